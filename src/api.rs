@@ -35,6 +35,7 @@ pub use error::Error;
 
 pub use crate::node::{NodeOutage, RestoreWait};
 pub use crate::protocol::hints::{HintCounts, HintOptions, HintOutcome};
+pub use crate::protocol::membership::MemberState;
 pub use crate::protocol::resends::ResendOptions;
 pub use crate::protocol::ring_change::RepairStats;
 pub use crate::storage::StorageError;

@@ -37,6 +37,7 @@ mod valkey;
 mod workload;
 
 use self::adapter::Engine;
+pub use self::adapter::Role;
 pub use self::cluster::{EngineCluster, EngineNode, EngineSettings, Movement, PutMode};
 pub use self::room::Demand;
 use self::room::Footprint;

@@ -25,6 +25,7 @@ mod http;
 pub mod identity;
 mod key_scan;
 mod keys;
+pub mod messages;
 mod routing_table;
 #[cfg(test)]
 mod tests;
@@ -35,13 +36,14 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use serde_json::Value as Json;
+use serde::de::DeserializeOwned;
 
 pub use self::flags::ClientFlags;
 use self::http::{HttpClient, NoResponse};
 pub use self::http::{NodeRequest, NodeResponse, peer_agent, peer_config, sender_agent, sender_name};
 pub use self::identity::{Identity, is_node_address};
-pub use self::keys::{labels_in, parse_version, send_change};
+pub use self::keys::send_change;
+use self::messages::{RingPage, StatusPage};
 pub use self::routing_table::RoutingTable;
 use crate::api::{ClusterSettings, Error, OpenTransactions};
 use crate::types::Time;
@@ -99,7 +101,7 @@ impl LiveClient {
             transactions: OpenTransactions::default(),
         };
         client.fetch_first_ring()?;
-        let opening = client.opening();
+        let opening = client.opening()?;
         Ok((client, opening))
     }
 
@@ -127,7 +129,7 @@ impl LiveClient {
     /// Asks all peers for the ring, takes the newest, and notes the peers that are of no use.
     fn fetch_first_ring(&mut self) -> Result<(), Error> {
         let peers = self.flags.peers.clone();
-        let pages = self.pages(&peers, "/ring");
+        let pages = self.pages::<RingPage>(&peers, "/ring")?;
         if pages.iter().all(|(_, page)| page.is_none()) {
             let asked = format!("{} {} not answer", addresses(&peers), if peers.len() == 1 { "does" } else { "do" });
             return Err(unanswered(asked, "start them (kvsim node PORT), or list other nodes with --peers"));
@@ -161,7 +163,7 @@ impl LiveClient {
     }
 
     /// Notes the peers that are silent, outside the ring, or in another cluster. `foreign` has one flag per page.
-    fn note_unused_peers(&mut self, pages: &[(NodeAddr, Option<Json>)], foreign: &[bool]) {
+    fn note_unused_peers(&mut self, pages: &[(NodeAddr, Option<RingPage>)], foreign: &[bool]) {
         let members = self.routing.nodes();
         let member_at = |peer: &NodeAddr| members.iter().find(|member| member.address == peer.address);
         for (peer, _) in pages.iter().filter(|(_, page)| page.is_none()) {
@@ -192,8 +194,8 @@ impl LiveClient {
     }
 
     /// Returns a line such as `2 of 3 nodes (a, b), 3 replicas, wall clock; leader a`.
-    fn opening(&mut self) -> String {
-        let pages = self.pages(&self.routing.nodes(), "/status");
+    fn opening(&mut self) -> Result<String, Error> {
+        let pages = self.pages::<StatusPage>(&self.routing.nodes(), "/status")?;
         let all = self.routing.members.len();
         let answered = pages.iter().filter(|(_, page)| page.is_some());
         let reached: Vec<&str> = answered.map(|(node, _)| &*node.label).collect();
@@ -204,15 +206,15 @@ impl LiveClient {
         let copies = counted(self.routing.copies.into(), "replica");
 
         // A node in an older term may still name a leader that has been replaced.
-        let newest = pages.iter().filter_map(|(_, page)| page.as_ref()).max_by_key(|status| status["term"].as_u64());
+        let newest = pages.iter().filter_map(|(_, page)| page.as_ref()).max_by_key(|status| status.term);
         let ring = if self.flags.is_static {
             "client-side ring".to_owned()
-        } else if let Some(leader) = newest.and_then(|status| status["leader"].as_str()) {
+        } else if let Some(leader) = newest.and_then(|status| status.leader.as_ref()) {
             format!("leader {leader}")
         } else {
             "no leader".to_owned()
         };
-        format!("{some_of}{nodes} ({}), {copies}, wall clock; {ring}", listed(&reached))
+        Ok(format!("{some_of}{nodes} ({}), {copies}, wall clock; {ring}", listed(&reached)))
     }
 
     /// Fetches the ring if that is due. It waits only briefly, since the old ring still leads to nodes.
@@ -228,7 +230,8 @@ impl LiveClient {
         nodes.sort_by_key(|node| self.silent.contains_key(&node.address));
 
         let fetch = |node| self.http.send(node, NodeRequest::new("GET", "/ring"), SHORT_TIMEOUT).ok();
-        let mut rings = nodes.into_iter().take(MAX_ASKED).filter_map(|node| RoutingTable::read(&fetch(node)?.json()));
+        let mut rings =
+            nodes.into_iter().take(MAX_ASKED).filter_map(|node| RoutingTable::read(&fetch(node)?.parse().ok()?));
         // A peer may belong to another cluster, and a node may lag behind the ring that the client has already.
         let current = rings.find(|ring| ring.cluster == self.routing.cluster && ring.epoch >= self.routing.epoch);
         if let Some(ring) = current {
@@ -247,17 +250,25 @@ impl LiveClient {
         responses.into_iter().map(|response| response.ok().filter(NodeResponse::is_success)).collect()
     }
 
-    /// Gets a page from each of `nodes`. A node that does not answer with a JSON object has none.
-    fn pages(&mut self, nodes: &[NodeAddr], path: &str) -> Vec<(NodeAddr, Option<Json>)> {
-        let responses = self.get_each(nodes, path);
-        let pages = responses.into_iter().map(|response| Some(response?.json()).filter(Json::is_object));
-        nodes.iter().cloned().zip(pages).collect()
+    /// Gets a page from each of `nodes`. A node that does not answer has none. Fails with E199 if a page is malformed.
+    fn pages<T: DeserializeOwned>(
+        &mut self,
+        nodes: &[NodeAddr],
+        path: &str,
+    ) -> Result<Vec<(NodeAddr, Option<T>)>, Error> {
+        let mut pages = Vec::new();
+        for (node, response) in nodes.iter().zip(self.get_each(nodes, path)) {
+            // A server that answers with anything but a JSON object is no node at all.
+            let response = response.filter(|response| response.body.starts_with(b"{"));
+            pages.push((node.clone(), response.map(|response| response.parse()).transpose()?));
+        }
+        Ok(pages)
     }
 
     /// Gets a page from every node. Fails with E145 if none answers.
-    fn all_pages(&mut self, path: &str) -> Result<Vec<(NodeAddr, Option<Json>)>, Error> {
+    fn all_pages<T: DeserializeOwned>(&mut self, path: &str) -> Result<Vec<(NodeAddr, Option<T>)>, Error> {
         let nodes = self.routing.nodes();
-        let pages = self.pages(&nodes, path);
+        let pages = self.pages(&nodes, path)?;
         if pages.iter().any(|(_, page)| page.is_some()) && !self.http.is_interrupted() {
             return Ok(pages);
         }

@@ -34,7 +34,7 @@ pub use limits::{
     DEFAULT_MAX_VALUE, LimitError, Limits, MAX_COPIES, MAX_NODES, MAX_TRANSACTION_READ_BYTES, MAX_VALUE_CAP,
     MAX_VNODES, check_label,
 };
-pub(crate) use named_enum::named_enum;
+pub(crate) use named_enum::{named_enum, serde_by_name};
 pub use transaction::{Expiry, Found, IntentChange, KeyWrite, Transaction, TransactionDraft};
 pub use update::{Condition, KeyChange, Lineage, Unchanged};
 

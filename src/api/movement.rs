@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::summary::{balance, copies_by_node, primary_shares};
 use crate::api::{
-    Error, NewPrimaries, PairReport, PlannedMember, PlannedTraffic, RepairReport, RingChangeReport, RingPlan,
-    StoredKeys,
+    Error, NewPrimaries, PairReport, PlannedMember, PlannedStatus, PlannedTraffic, RepairReport, RingChangeReport,
+    RingPlan, StoredKeys,
 };
 use crate::protocol::message::Request;
 use crate::protocol::ring_change::{Change, TransferStats};
@@ -361,13 +361,13 @@ impl RingPlan {
         let shares_after = primary_shares(&ring);
         let members = all.iter().map(|member| {
             let status = if !before.contains(member) {
-                "joining"
+                PlannedStatus::Joining
             } else if !after.contains(member) {
-                "leaving"
+                PlannedStatus::Leaving
             } else if !is_up(member.id) {
-                "down"
+                PlannedStatus::Down
             } else {
-                "valid"
+                PlannedStatus::Valid
             };
             let ring = shares_before.get(&member.id).copied().unwrap_or_default();
             let pending = shares_after.get(&member.id).copied().unwrap_or_default();

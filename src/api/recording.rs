@@ -12,6 +12,7 @@ use serde::{Serialize, Serializer};
 
 pub use self::placement::{KeySample, MAX_NAMED_KEYS, Movement, RingMember, SampleChange, content_id};
 use super::report::Fault;
+use crate::api::NodeState;
 use crate::node::Node;
 use crate::protocol::membership::MemberState;
 use crate::ring::Member;
@@ -124,7 +125,7 @@ pub enum RecordedEvent {
     /// The faults of the network that are on.
     Network { partitions: Vec<Sides>, faults: Vec<String> },
     /// A node's state and faults.
-    Node { node: Label, state: &'static str, faults: Vec<String> },
+    Node { node: Label, state: NodeState, faults: Vec<String> },
     /// The view of the cluster that some nodes now share.
     Beliefs {
         nodes: Vec<Label>,

@@ -5,19 +5,21 @@
 mod clients;
 mod faults;
 mod metrics;
+mod node_state;
 
 pub use clients::*;
 pub use faults::*;
 pub use metrics::*;
+pub use node_state::NodeState;
 
 use std::borrow::Cow;
 
 use serde::{Deserialize, Serialize};
 
-use crate::api::Error;
+use crate::api::{Error, MemberState};
 use crate::protocol::operation::Effect;
 use crate::protocol::ring_change::RepairStats;
-use crate::types::{Epoch, Found, Key, Time, Value, Version, named_enum};
+use crate::types::{Epoch, Found, Key, Time, Value, Version, named_enum, serde_by_name};
 
 /// The result of opening a cluster.
 #[derive(Clone, Debug, Default)]
@@ -365,13 +367,30 @@ pub struct PlannedTraffic {
 pub struct PlannedMember {
     /// The label of the node.
     pub id: String,
-    /// `valid`, `joining`, `leaving` or `down`.
-    pub status: &'static str,
+    /// Its part in the change.
+    pub status: PlannedStatus,
     /// The share of the hash space for which it is the primary, from 0 to 1.
     pub ring: f64,
     /// The same share in the new ring.
     pub pending: f64,
 }
+
+named_enum! {
+    /// The part of a [`PlannedMember`] in the change.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    pub enum PlannedStatus {
+        /// It stays, and is up.
+        Valid = "valid",
+        /// It joins.
+        Joining = "joining",
+        /// It leaves.
+        Leaving = "leaving",
+        /// It stays, and is down.
+        Down = "down",
+    }
+}
+
+serde_by_name!(PlannedStatus);
 
 /// A node as `nodes` lists it.
 #[derive(Clone, Debug)]
@@ -545,8 +564,8 @@ pub struct Placement {
 pub struct NodeReport {
     /// The label of the node.
     pub id: String,
-    /// `up`, `down`, `joining`, `leaving`, `recovering`, `read-only`, `stopped`, `paused`, `stopping`.
-    pub state: &'static str,
+    /// Its state.
+    pub state: NodeState,
     /// The faults injected into this node.
     #[serde(skip)]
     pub faults: Vec<Fault>,
@@ -647,8 +666,8 @@ pub struct LeaderReport {
 pub struct VoterReport {
     /// The label of the node.
     pub id: String,
-    /// As in [`NodeReport`].
-    pub state: &'static str,
+    /// Its state.
+    pub state: NodeState,
 }
 
 /// One node's belief about the leader.
@@ -689,8 +708,8 @@ pub struct MembersReport {
 pub struct MemberViewReport {
     /// The member's label.
     pub id: String,
-    /// `up`, `suspect`, `down`, or `left`.
-    pub state: &'static str,
+    /// The state that the observer believes it to be in.
+    pub state: MemberState,
     /// The suspicion level of the failure detector. At 8 the member is suspected. It is 0 for the observer itself.
     pub phi: f64,
     /// The member's incarnation; 0 if the observer has not heard from it yet.

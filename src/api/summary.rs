@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use super::error::Error;
 use super::report::{
-    CopyState, NodeReport, OperationCounts, OwnerReport, Placement, ReplicaCopy, RingReport, StatsReport, StatusReport,
-    TokenReport,
+    CopyState, NodeReport, NodeState, OperationCounts, OwnerReport, Placement, ReplicaCopy, RingReport, StatsReport,
+    StatusReport, TokenReport,
 };
 use crate::node::Replica;
 use crate::ring::topology::{Stage, Topology};
@@ -38,15 +38,17 @@ impl StatsReport {
         };
 
         let nodes: Vec<_> = nodes.collect();
-        let down_ids: Vec<NodeId> = nodes.iter().filter(|(_, node)| node.state == "down").map(|(id, _)| *id).collect();
+        let down_ids: Vec<NodeId> =
+            nodes.iter().filter(|(_, node)| node.state == NodeState::Down).map(|(id, _)| *id).collect();
         let mut nodes: Vec<NodeReport> = nodes.into_iter().map(counted).collect();
         nodes.sort_by(|one, other| one.id.cmp(&other.id));
 
         // The balance is in keys per token, so a node without tokens is left out.
-        let up = nodes.iter().filter(|node| node.state != "down" && node.tokens > 0);
+        let up = nodes.iter().filter(|node| node.state != NodeState::Down && node.tokens > 0);
         let (cv, max_over_mean) = balance(up.map(|node| (node.keys, node.tokens)));
 
-        let down: Vec<String> = nodes.iter().filter(|node| node.state == "down").map(|node| node.id.clone()).collect();
+        let down: Vec<String> =
+            nodes.iter().filter(|node| node.state == NodeState::Down).map(|node| node.id.clone()).collect();
         let is_down = |id: &NodeId| down_ids.contains(id);
         let is_partial = ring.ranges().any(|(_, owners)| owners.as_slice().iter().all(is_down));
 
@@ -68,7 +70,7 @@ impl StatsReport {
 
 impl NodeReport {
     /// Reports a node's cache and log; a node that is down has no `replica`. [`StatsReport::of`] counts its keys.
-    pub(crate) fn of(id: String, state: &'static str, tokens: u16, replica: Option<&Replica>) -> NodeReport {
+    pub(crate) fn of(id: String, state: NodeState, tokens: u16, replica: Option<&Replica>) -> NodeReport {
         let stats = replica.map(|replica| replica.store().stats()).unwrap_or_default();
         NodeReport {
             id,
@@ -152,12 +154,9 @@ pub fn down_note(down: &[String], one: &str, several: &str) -> Vec<String> {
     }
 }
 
-/// The states of a node that refuses requests, although gossip rightly calls it up.
-pub const OUTAGES: [&str; 3] = ["recovering", "read-only", "stopped"];
-
-/// Returns a note if `state` is one of the [`OUTAGES`].
-pub fn outage_note(label: &str, state: &str) -> Option<String> {
-    OUTAGES.contains(&state).then(|| format!("{label} is running, but {state}"))
+/// Returns a note if the node runs, but refuses requests.
+pub fn outage_note(label: &str, state: NodeState) -> Option<String> {
+    state.is_outage().then(|| format!("{label} is running, but {state}"))
 }
 
 /// Returns the share of the hash space for which each node is the primary, from 0 to 1.

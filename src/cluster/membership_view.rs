@@ -58,7 +58,6 @@ impl Cluster {
         for &(observer, agent) in &observers {
             for MemberView { node, label, state, phi, incarnation, epoch, .. } in agent.view(world.monotonic()) {
                 let id = label.map_or_else(|| world.label(node), |label| label.to_string());
-                let state = state.name();
                 let as_seen_by = world.label(observer);
                 rows.insert((node, observer), MemberViewReport { id, state, phi, incarnation, epoch, as_seen_by });
             }

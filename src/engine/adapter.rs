@@ -19,9 +19,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use crate::api::{Diagnostic, Error, ErrorCode, KeyAction, Scanned};
+use crate::api::{Diagnostic, Error, ErrorCode, KeyAction, NodeState, Scanned};
 use crate::types::clock::time::MonotonicClock;
-use crate::types::{Key, Level, Levels, Time, Value, Version};
+use crate::types::{Key, Level, Levels, Time, Value, Version, named_enum};
 
 /// One kind of store.
 pub trait Engine: Sync {
@@ -178,16 +178,15 @@ pub struct Answer {
 /// A node's report on itself and its cluster. A figure is `None` if the user has no right to see it.
 pub struct NodeView {
     pub version: Option<String>,
-    /// The store's word for the node: `leader`, `primary`, `replica` and so on.
-    pub role: Option<&'static str>,
+    pub role: Option<Role>,
     /// The number of keys that it holds.
     pub keys: Option<u64>,
     /// The bytes that it uses for them, by the store's own measure.
     pub bytes: Option<u64>,
     /// True if it serves requests, and follows its leader or its primary.
     pub is_ready: bool,
-    /// The store's word for the reason why the node refuses requests, if it names one.
-    pub outage: Option<&'static str>,
+    /// The state in which the node refuses requests, if it names one.
+    pub outage: Option<NodeState>,
     /// All nodes that it knows.
     pub members: Vec<Endpoint>,
     /// The nodes that it sends no requests, because it believes that they have failed.
@@ -197,6 +196,17 @@ pub struct NodeView {
     /// The groups of nodes in which one leads. That one comes first, and the others are sorted.
     pub groups: Vec<Vec<String>>,
     pub placement: Placement,
+}
+
+named_enum! {
+    /// The role of a node, in its store's word.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    pub enum Role {
+        Leader = "leader",
+        Follower = "follower",
+        Primary = "primary",
+        Replica = "replica",
+    }
 }
 
 /// Returns the replicas of a key, with its primary first.

@@ -11,7 +11,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use super::adapter::{
-    Access, Client, Endpoint, Engine, MAX_WAIT, NodeView, Placement, Request, Retry, Site, error, locked, unsupported,
+    Access, Client, Endpoint, Engine, MAX_WAIT, NodeView, Placement, Request, Retry, Role, Site, error, locked,
+    unsupported,
 };
 use super::local::LocalCluster;
 use super::process::KeyCleaner;
@@ -22,7 +23,7 @@ use super::{EngineKind, EngineUrl};
 use crate::api::workload::{KEY_PREFIX, Workload};
 use crate::api::{
     AdminCommand, AdminResult, Administration, Backend, ClientsOptions, ClientsReport, ClusterSettings, Error,
-    ErrorCode, FaultInjection, KeyAction, KeyRequest, Load, OpReport, OpenTransactions, ReadReport, Scanned,
+    ErrorCode, FaultInjection, KeyAction, KeyRequest, Load, NodeState, OpReport, OpenTransactions, ReadReport, Scanned,
 };
 use crate::history::{HistoryRecorder, Ownership, RecordedHistory};
 use crate::ring::{Member, Ring};
@@ -60,10 +61,9 @@ pub enum PutMode {
 pub struct EngineNode {
     pub name: String,
     pub address: String,
-    /// `up`, `down`, `paused`, `cut off`, `no answer` or `unproven`; or in place of `up`, the node's [outage](NodeView::outage).
-    pub state: &'static str,
+    pub state: NodeState,
     /// Its role, the number of its keys and the bytes that it uses, as far as it has told them.
-    pub role: Option<&'static str>,
+    pub role: Option<Role>,
     pub keys: Option<u64>,
     pub bytes: Option<u64>,
 }
@@ -235,16 +235,20 @@ impl EngineCluster {
     /// Asks all nodes at once, but none that is known to be down or paused.
     fn views(&mut self) -> Vec<(EngineNode, Option<NodeView>)> {
         let endpoints = self.access.endpoints();
-        let states: Vec<&str> =
-            endpoints.iter().map(|node| self.local.as_mut().map_or("up", |local| local.state(&node.name))).collect();
+        let states: Vec<NodeState> = endpoints
+            .iter()
+            .map(|node| self.local.as_mut().map_or(NodeState::Up, |local| local.state(&node.name)))
+            .collect();
         let (engine, access) = (self.engine, &self.access);
-        let ask = |node: &Endpoint, state: &'static str| {
-            let can_answer = ["up", "cut off"].contains(&state);
+        let ask = |node: &Endpoint, state: NodeState| {
+            let can_answer = [NodeState::Up, NodeState::CutOff].contains(&state);
             let (state, view) = match can_answer.then(|| engine.client(Arc::clone(access), 0).view(node)) {
                 None => (state, None),
                 Some(Ok(view)) => (state, Some(view)),
-                Some(Err(failure)) if failure.code() == ErrorCode::NodeState && !node.is_named => ("unproven", None),
-                Some(Err(_)) => ("no answer", None),
+                Some(Err(failure)) if failure.code() == ErrorCode::NodeState && !node.is_named => {
+                    (NodeState::Unproven, None)
+                }
+                Some(Err(_)) => (NodeState::NoAnswer, None),
             };
             let (role, keys, bytes) = view.as_ref().map(|view| (view.role, view.keys, view.bytes)).unwrap_or_default();
             (EngineNode { name: node.name.clone(), address: node.address.clone(), state, role, keys, bytes }, view)
@@ -257,14 +261,14 @@ impl EngineCluster {
 
     /// Returns the view of a node that is in touch with the others, if there is one, and else any.
     fn best_view(&mut self) -> Result<NodeView, Error> {
-        let views = self.views().into_iter().filter_map(|(node, view)| Some((node.state != "up", view?)));
+        let views = self.views().into_iter().filter_map(|(node, view)| Some((node.state != NodeState::Up, view?)));
         let best = views.min_by_key(|(is_cut_off, view)| (*is_cut_off, !view.is_ready));
         best.map(|(_, view)| view).ok_or_else(|| error(ErrorCode::NoAnswer, "no node answers", "bring the nodes back"))
     }
 
     pub fn nodes(&mut self) -> Vec<EngineNode> {
         let with_outage = |(node, view): (EngineNode, Option<NodeView>)| {
-            let outage = view.and_then(|view| view.outage).filter(|_| node.state == "up");
+            let outage = view.and_then(|view| view.outage).filter(|_| node.state == NodeState::Up);
             EngineNode { state: outage.unwrap_or(node.state), ..node }
         };
         self.views().into_iter().map(with_outage).collect()
@@ -304,7 +308,7 @@ impl EngineCluster {
 
     fn first_up(&mut self) -> usize {
         let Some(local) = &mut self.local else { return 0 };
-        local.sites().iter().position(|site| local.state(&site.name) == "up").unwrap_or(0)
+        local.sites().iter().position(|site| local.state(&site.name) == NodeState::Up).unwrap_or(0)
     }
 
     fn settled_heads(&mut self) -> Result<Vec<String>, Error> {
@@ -316,8 +320,8 @@ impl EngineCluster {
         let mut up = Vec::new();
         for (node, view) in &all {
             match view {
-                Some(view) if node.state == "up" => up.push((&node.name, view)),
-                None if node.state == "no answer" && self.local.is_some() => {
+                Some(view) if node.state == NodeState::Up => up.push((&node.name, view)),
+                None if node.state == NodeState::NoAnswer && self.local.is_some() => {
                     return unsettled(format!("{} does not answer", node.name));
                 }
                 _ => {}
@@ -332,7 +336,7 @@ impl EngineCluster {
         }
         let knows_all = |view: &NodeView| self.local.is_none() || view.members.len() == all.len();
         let replicates =
-            |name: &String, view: &NodeView| view.role != Some("replica") || view.groups.concat().contains(name);
+            |name: &String, view: &NodeView| view.role != Some(Role::Replica) || view.groups.concat().contains(name);
         let lags = |(name, view): &&(&String, &NodeView)| {
             !(view.is_ready && view.groups == first.groups && knows_all(view) && replicates(name, view))
         };
@@ -418,7 +422,7 @@ impl EngineCluster {
         let members = local.sites();
         let mut others = members.clone();
         let site = others.remove(local.index(name)?);
-        let is_down = local.state(name) == "down";
+        let is_down = local.state(name) == NodeState::Down;
         if is_down && !force {
             return Err(Error::LeavingNodeDown { label: name.to_owned() });
         }
@@ -449,7 +453,7 @@ impl EngineCluster {
         if let Some(fault) = local.faults.iter().find(|fault| !matches!(fault, crate::api::Fault::Latency(_))) {
             return Err(error(ErrorCode::NodeState, format!("a fault is on: {fault}"), "heal it first"));
         }
-        if let Some(site) = needed.iter().find(|site| local.state(&site.name) == "down") {
+        if let Some(site) = needed.iter().find(|site| local.state(&site.name) == NodeState::Down) {
             return Err(Error::NodeDown { label: site.name.clone() });
         }
         Ok(self.best_view()?.placement)
@@ -543,7 +547,7 @@ impl EngineCluster {
     pub fn note_faults(&mut self, is_changing: bool) {
         let Some(local) = &mut self.local else { return };
         let mut faults: Vec<String> = local.faults.iter().map(ToString::to_string).collect();
-        let down = local.sites().into_iter().filter(|site| local.state(&site.name) == "down");
+        let down = local.sites().into_iter().filter(|site| local.state(&site.name) == NodeState::Down);
         faults.extend(down.map(|site| format!("{} down", site.name)));
         faults.extend(is_changing.then(|| "ring change".to_owned()));
         self.history.note_faults(faults.clone());

@@ -23,7 +23,7 @@ use self::gateway::{Gateway, member_id};
 pub use self::room::FOOTPRINT;
 use super::adapter::{
     ADMIN_TIMEOUT, Access, Answer, BatchResults, Client, Endpoint, Engine, Launch, NodeView, PreferredNode, Request,
-    Retry, Site, error, no_transactions, one_group, unproven, unsupported,
+    Retry, Role, Site, error, no_transactions, one_group, unproven, unsupported,
 };
 use crate::api::{Error, ErrorCode, KeyAction, Scanned};
 use crate::types::{Entry, Found, KeyChange, Level, Levels, Time, Version};
@@ -382,7 +382,7 @@ impl Client for EtcdClient {
         let replicas: Vec<String> = groups.first().cloned().unwrap_or_else(names);
         Ok(NodeView {
             version: status.as_ref().and_then(|status| status["version"].as_str()).map(str::to_owned),
-            role: leader_id.map(|id| if *id == header["member_id"] { "leader" } else { "follower" }),
+            role: leader_id.map(|id| if *id == header["member_id"] { Role::Leader } else { Role::Follower }),
             keys: count.map(|count| number(&count["count"])),
             bytes: status.as_ref().map(|status| number(&status["dbSize"])),
             is_ready: leader.is_some(),

@@ -7,18 +7,17 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{env, io};
 
-use serde_json::Value as Json;
+use serde::de::DeserializeOwned;
 use ureq::Agent;
 
 use super::adapter::{
-    Access, Answer, Client, Endpoint, Engine, Launch, MAX_WAIT, NodeView, PreferredNode, Request, Retry, Site,
+    Access, Answer, Client, Endpoint, Engine, Launch, MAX_WAIT, NodeView, PreferredNode, Request, Retry, Role, Site,
     no_response, no_transactions, one_group, refused,
 };
-use crate::api::summary::OUTAGES;
-use crate::api::{Backend, ClusterSettings, Error, KeyAction, Scanned};
+use crate::api::{Backend, ClusterSettings, Error, KeyAction, KeyChange, MemberState, NodeState, Scanned};
+use crate::remote::messages::{MembersPage, Quorum, StatusPage};
 use crate::remote::{
-    ClientFlags, LiveClient, NodeAddr, NodeRequest, NodeResponse, RoutingTable, labels_in, parse_version, peer_agent,
-    send_change, sender_name,
+    ClientFlags, LiveClient, NodeAddr, NodeRequest, NodeResponse, RoutingTable, peer_agent, send_change, sender_name,
 };
 use crate::types::{Key, Level, Levels};
 
@@ -65,7 +64,7 @@ impl Engine for Kvsim {
         let request = NodeRequest::new("POST", &format!("/members/{}/remove?force={is_down}", node.name));
         // A node can be removed by force only once the others hold it dead.
         retry.until(|| match ring(&agent, &contact)?.member(&node.name) {
-            Some(_) => send(&agent, &contact, &request)?.into_json().map(drop),
+            Some(_) => send(&agent, &contact, &request)?.into_success().map(drop),
             None => Ok(()),
         })
     }
@@ -100,14 +99,17 @@ impl Client for KvsimClient {
             KeyAction::Change(change) => send_change(request.key, change, (request.level, timeout, request.ttl), send)?,
             KeyAction::Transaction(_) => return Err(no_transactions()),
         };
+        let is_delete =
+            matches!(request.action, KeyAction::Delete | KeyAction::Change(KeyChange::Write { value: None, .. }));
+        let Quorum { replicas, acks, needed } = response.quorum()?;
         Ok(Answer {
-            // Only the response to a delete has this field.
-            existed: request.is_write() && response.json()["existed"] == true,
-            replicas: labels_in(response.header("kvsim-replicas")),
-            acks: labels_in(response.header("kvsim-acks")),
-            needed: response.header("kvsim-needed").parse().unwrap_or_default(),
-            version: parse_version(response.header("etag")),
-            ttl: response.ttl(),
+            existed: is_delete && response.existed()?,
+            replicas,
+            acks,
+            needed,
+            // A key that was not found has no version.
+            version: response.is_success().then(|| response.version()).transpose()?,
+            ttl: response.expiry()?.map(|(_, ttl)| ttl),
             value,
         })
     }
@@ -123,23 +125,23 @@ impl Client for KvsimClient {
     }
 
     fn view(&mut self, node: &Endpoint) -> Result<NodeView, Error> {
-        let status = page(&self.agent, node, "/status")?;
+        let status: StatusPage = page(&self.agent, node, "/status")?;
         let ring = ring(&self.agent, node)?;
         let endpoint = |node: NodeAddr| Endpoint::named(&node.label, &node.address);
         let members: Vec<Endpoint> = ring.nodes().into_iter().map(endpoint).collect();
-        let gossip = page(&self.agent, node, "/members")?;
-        let suspected = gossip["members"].as_array().into_iter().flatten().filter(|member| member["standing"] != "up");
-        let leader = status["leader"].as_str().map(str::to_owned);
+        let gossip: MembersPage = page(&self.agent, node, "/members")?;
+        let suspected = gossip.members.into_iter().filter(|member| member.state != MemberState::Up);
+        let leader = status.leader;
         Ok(NodeView {
             version: Some(env!("CARGO_PKG_VERSION").to_owned()),
-            role: Some(if leader.as_ref() == Some(&node.name) { "leader" } else { "follower" }),
-            keys: status["keys"].as_u64(),
-            bytes: status["log_bytes"].as_u64(),
-            is_ready: status["state"] == "serving" && leader.is_some() && ring.change.is_none(),
-            outage: OUTAGES.into_iter().find(|state| status["state"] == *state),
+            role: Some(if leader.as_ref() == Some(&node.name) { Role::Leader } else { Role::Follower }),
+            keys: Some(status.keys),
+            bytes: Some(status.log_bytes),
+            is_ready: status.state == NodeState::Up && leader.is_some() && ring.change.is_none(),
+            outage: status.state.is_outage().then_some(status.state),
             groups: one_group(leader.as_ref(), &members),
             members,
-            suspected: suspected.filter_map(|member| member["node"].as_str()).map(str::to_owned).collect(),
+            suspected: suspected.map(|member| member.node).collect(),
             leader,
             placement: Box::new(move |key: &Key| ring.owners(key).map(|member| member.label.to_string()).collect()),
         })
@@ -150,10 +152,13 @@ fn ring(agent: &Agent, node: &Endpoint) -> Result<RoutingTable, Error> {
     RoutingTable::read(&page(agent, node, "/ring")?).ok_or_else(|| refused(node, "it has not joined a ring yet"))
 }
 
-fn page(agent: &Agent, node: &Endpoint, path: &str) -> Result<Json, Error> {
-    send(agent, node, &NodeRequest::new("GET", path))?.into_json()
+fn page<T: DeserializeOwned>(agent: &Agent, node: &Endpoint, path: &str) -> Result<T, Error> {
+    send(agent, node, &NodeRequest::new("GET", path))?.into_success()?.parse()
 }
 
 fn send(agent: &Agent, node: &Endpoint, request: &NodeRequest) -> Result<NodeResponse, Error> {
-    request.send(agent, &node.address, None).map_err(|failure| no_response(node, &failure, request.method != "GET"))
+    let sent = request.send(agent, &node.address, None);
+    let mut response = sent.map_err(|failure| no_response(node, &failure, request.method != "GET"))?;
+    response.sender.clone_from(&node.name);
+    Ok(response)
 }

@@ -9,7 +9,9 @@ use std::{fs, iter};
 use super::adapter::{Engine, Launch, Port, Site, error, unsupported};
 use super::process::{Processes, Signal, last_words};
 use super::proxy::Network;
-use crate::api::{Error, ErrorCode, Fault, FaultInjection, FaultReport, HealReport, HealScope, PowerLossReport};
+use crate::api::{
+    Error, ErrorCode, Fault, FaultInjection, FaultReport, HealReport, HealScope, NodeState, PowerLossReport,
+};
 use crate::types::Time;
 use crate::types::clock::boot_id;
 use crate::types::rng::Rng;
@@ -153,20 +155,20 @@ impl LocalCluster {
         index.ok_or_else(|| Error::UnknownNode { label: name.to_owned(), known: known() })
     }
 
-    /// Returns `down`, `paused`, `cut off` (from the majority of the nodes) or `up`.
-    pub fn state(&mut self, name: &str) -> &'static str {
+    /// Returns the state that follows from the faults alone. The node is not asked.
+    pub fn state(&mut self, name: &str) -> NodeState {
         let has_link = |other: &&LocalNode| {
             !self.network.is_cut(name, &other.site.name) && !self.network.is_cut(&other.site.name, name)
         };
         let reaches_majority = self.nodes.iter().filter(has_link).count() > self.nodes.len() / 2;
         if !self.processes.is_running(name) {
-            "down"
+            NodeState::Down
         } else if self.is_paused(name) {
-            "paused"
+            NodeState::Paused
         } else if reaches_majority {
-            "up"
+            NodeState::Up
         } else {
-            "cut off"
+            NodeState::CutOff
         }
     }
 

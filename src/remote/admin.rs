@@ -2,14 +2,12 @@
 //!
 //! Ctrl-C ends the client's wait, not the command.
 
-use serde_json::Value as Json;
-
-use super::backend::{items, number};
-use super::http::{NoResponse, NodeRequest};
+use super::http::{NoResponse, NodeRequest, NodeResponse};
 use super::keys::percent_encoded;
+use super::messages::{ClearReply, RemovalReply, RepairReply, StatusPage};
 use super::{LiveClient, NodeAddr, undelivered};
 use crate::api::movement::MoveTracker;
-use crate::api::{AdminResult, Backend, Diagnostic, Error, PairReport, RepairReport, RingChangeReport};
+use crate::api::{AdminResult, Backend, Diagnostic, Error, RepairReport, RingChangeReport};
 use crate::protocol::ring_change::{Change, RepairStats};
 use crate::ring::topology::{Topology, TopologyRecord};
 use crate::types::Time;
@@ -32,9 +30,8 @@ impl LiveClient {
         let stored = self.stored_keys().ok();
         let encoded: Vec<String> = labels.iter().map(|label| percent_encoded(label.as_bytes())).collect();
         let path = format!("/members/{}/remove?force={force}", encoded.join(","));
-        let result = self.post_to_any(&path, labels.first().map(String::as_str))?;
-        let pairs = pairs_of(&result);
-        let notes = strings(&result, "notes");
+        let response = self.post_to_any(&path, labels.first().map(String::as_str))?;
+        let RemovalReply { pairs, notes, .. } = response.into_success()?.parse()?;
         // The client's ring still has the removed nodes.
         self.refresh_at = Time(0);
         let took = self.http.now().since(started);
@@ -58,55 +55,52 @@ impl LiveClient {
     /// Runs anti-entropy: the replicas of every range are compared and made equal.
     pub(super) fn repair(&mut self) -> Result<AdminResult, Error> {
         let started = self.http.now();
-        let result = self.post_to_any("/repair", None)?;
-
-        let compared = RepairStats {
-            groups: 0,
-            digests: number(&result, "digests"),
-            tombstones: number(&result, "tombstones"),
-            dropped: number(&result, "dropped"),
+        let response = self.post_to_any("/repair", None)?;
+        // A repair that left nodes out has a report beside its error. Every prompt shows that, and names the nodes.
+        let RepairReply { pairs, left_out, digests, tombstones, dropped, .. } = match response.parse() {
+            Err(_) if !response.is_success() => return Err(response.error()),
+            report => report?,
         };
-        let left_out = strings(&result, "left_out");
+
+        let compared = RepairStats { groups: 0, digests, tombstones, dropped };
         let took = self.http.now().since(started);
-        Ok(AdminResult::Repaired(RepairReport { pairs: pairs_of(&result), left_out, compared, took }))
+        Ok(AdminResult::Repaired(RepairReport { pairs, left_out, compared, took }))
     }
 
     /// Deletes every key. The peers of a static ring are cleared one by one.
     pub(super) fn clear(&mut self) -> Result<AdminResult, Error> {
         let cleared = AdminResult::Cleared(self.key_count()?.found);
         if !self.flags.is_static {
-            self.post_to_any("/clear", None)?;
+            self.post_to_any("/clear", None).and_then(confirm_cleared)?;
             return Ok(cleared);
         }
 
         // All or nothing, as far as that can be known beforehand.
-        if let Some((peer, _)) = self.all_pages("/status")?.iter().find(|(_, page)| page.is_none()) {
+        if let Some((peer, _)) = self.all_pages::<StatusPage>("/status")?.iter().find(|(_, page)| page.is_none()) {
             return Err(undelivered(format!("{peer} does not answer"), "start it again"));
         }
         for (done, peer) in self.routing.nodes().iter().enumerate() {
-            self.post(peer, "/clear").map_err(|error| after(&self.nodes()[..done], error))?;
+            self.post(peer, "/clear").and_then(confirm_cleared).map_err(|error| after(&self.nodes()[..done], error))?;
         }
         Ok(cleared)
     }
 
     /// Returns the nodes that answer now, at least one.
     fn reachable(&mut self) -> Result<Vec<NodeAddr>, Error> {
-        let pages = self.all_pages("/status")?;
+        let pages = self.all_pages::<StatusPage>("/status")?;
         Ok(pages.into_iter().filter(|(_, page)| page.is_some()).map(|(node, _)| node).collect())
     }
 
     /// Posts a command to a node that answers now; to the `leaving` node only if no other does.
-    fn post_to_any(&mut self, path: &str, leaving: Option<&str>) -> Result<Json, Error> {
+    fn post_to_any(&mut self, path: &str, leaving: Option<&str>) -> Result<NodeResponse, Error> {
         let node = self.reachable()?.into_iter().min_by_key(|node| Some(&*node.label) == leaving);
         self.post(&node.ok_or(Error::NoNodes)?, path)
     }
 
-    fn post(&self, node: &NodeAddr, path: &str) -> Result<Json, Error> {
+    fn post(&self, node: &NodeAddr, path: &str) -> Result<NodeResponse, Error> {
         let request = NodeRequest { is_repeatable: false, ..NodeRequest::new("POST", path) };
         match self.http.send(node, request, CHANGE_TIMEOUT) {
-            // A repair that left nodes out has a report beside its error. Every prompt shows that, and names the nodes.
-            Ok(response) if response.json()["left_out"].is_array() => Ok(response.json()),
-            Ok(response) => response.into_json(),
+            Ok(response) => Ok(response),
             Err(failure @ NoResponse::Unreached(_)) => Err(undelivered(failure.describe(node), "try again")),
             // The node may have received the command, and may still carry it out.
             Err(failure) => {
@@ -131,12 +125,8 @@ fn after(done: &[String], error: Error) -> Error {
     Error::Relayed(Diagnostic { message, says_unchanged: false, is_indeterminate: true, ..cause })
 }
 
-fn pairs_of(result: &Json) -> Vec<PairReport> {
-    serde_json::from_value(result["pairs"].clone()).unwrap_or_default()
-}
-
-fn strings(result: &Json, name: &str) -> Vec<String> {
-    items(result, name).filter_map(Json::as_str).map(str::to_owned).collect()
+fn confirm_cleared(response: NodeResponse) -> Result<ClearReply, Error> {
+    response.into_success()?.parse()
 }
 
 /// The longest wait for a ring change.

@@ -3,20 +3,18 @@
 //! A request has its answer as soon as it is started, since the client blocks. For a report, all nodes are asked for
 //! their pages at once, and a node that does not answer counts as down.
 
-use serde_json::Value as Json;
-
-use super::routing_table::cluster_of;
-use super::{LiveClient, NodeAddr};
+use super::messages::{BadField, MembersPage, StatusPage};
+use super::{LiveClient, NodeAddr, NodeResponse};
 use crate::api::backend::unsupported;
 use crate::api::summary::outage_note;
 use crate::api::{
     AdminCommand, AdminResult, Administration, Backend, Error, Inspection, KeyAction, KeyRequest, LeaderReport,
-    LeaderView, MemberViewReport, MembersReport, MetricsView, NoLeaderReason, NodeCounters, NodeReport, NodeViews,
-    OpReport, OpenTransactions, OperationCounts, Placement, ReplicaCopy, RequestOptions, RingReport, Scanned,
-    StatsReport, StatusReport, StoredKeys, VoterReport,
+    LeaderView, MemberViewReport, MembersReport, MetricsView, NoLeaderReason, NodeCounters, NodeReport, NodeState,
+    NodeViews, OpReport, OpenTransactions, OperationCounts, Placement, ReplicaCopy, RequestOptions, RingReport,
+    Scanned, StatsReport, StatusReport, StoredKeys, VoterReport,
 };
 use crate::storage::directory::node_uid;
-use crate::types::{Epoch, Key, Level, Levels};
+use crate::types::{Key, Level, Levels};
 
 impl Backend for LiveClient {
     type Pending = Option<OpReport>;
@@ -134,36 +132,41 @@ impl Inspection for LiveClient {
             Some((self.routing.member(&node.id)?.id, NodeReport { cache_hits, cache_misses, ..node }))
         });
         let sum = |count: fn(&OperationCounts) -> u64| counters.iter().map(|node| count(&node.operations)).sum();
-        let all = operations([
-            sum(|counts| counts.ok),
-            sum(|counts| counts.failed),
-            sum(|counts| counts.indeterminate),
-            sum(|counts| counts.in_flight),
-        ]);
+        let all = OperationCounts {
+            issued: sum(|counts| counts.issued),
+            ok: sum(|counts| counts.ok),
+            failed: sum(|counts| counts.failed),
+            indeterminate: sum(|counts| counts.indeterminate),
+            in_flight: sum(|counts| counts.in_flight),
+        };
         Ok(StatsReport::of(nodes, &stored, &self.routing.ring, all))
     }
 
     fn node_reports(&mut self) -> Result<Vec<NodeReport>, Error> {
-        Ok(self.all_pages("/status")?.iter().map(|(node, status)| self.node_report(node, status.as_ref())).collect())
+        Ok(self
+            .all_pages::<StatusPage>("/status")?
+            .iter()
+            .map(|(node, status)| self.node_report(node, status.as_ref()))
+            .collect())
     }
 
     fn status_reports(&mut self) -> Result<Vec<StatusReport>, Error> {
-        let pages = self.all_pages("/status")?;
+        let pages = self.all_pages::<StatusPage>("/status")?;
         let ring = self.ring_report();
-        if let Some(stage) = &self.routing.change {
-            self.notes.push(format!("a ring change is in progress: {stage}"));
+        if let Some(stage) = self.routing.change {
+            self.notes.push(format!("a ring change is in progress: {}", stage.name()));
         }
         for (node, status) in &pages {
-            if let Some(outage) = status.as_ref().and_then(|status| status["outage"].as_str()) {
+            if let Some(outage) = status.as_ref().and_then(|status| status.outage.as_ref()) {
                 self.notes.push(format!("{}: {outage}", node.label));
             }
         }
 
         // A node that is down names no cluster, but its host ID needs one.
-        let any_cluster = pages.iter().find_map(|(_, status)| cluster_of(status.as_ref()?));
+        let any_cluster = pages.iter().find_map(|(_, status)| Some(status.as_ref()?.cluster.0));
         let reports = pages.iter().filter_map(|(node, status)| {
             // Each peer of a static ring is a cluster of its own.
-            let cluster = status.as_ref().and_then(cluster_of).or(any_cluster).unwrap_or_default();
+            let cluster = status.as_ref().map(|status| status.cluster.0).or(any_cluster).unwrap_or_default();
             let host_id = node_uid(cluster, &node.label, self.routing.member(&node.label)?.id);
             Some(StatusReport::of(host_id, self.node_report(node, status.as_ref()), &ring))
         });
@@ -175,8 +178,8 @@ impl NodeViews for LiveClient {
     fn members_report(&mut self, seen_by: Option<&str>) -> Result<MembersReport, Error> {
         self.check_is_cluster("members")?;
         let nodes = self.select(seen_by)?;
-        let views = self.pages(&nodes, "/members");
-        let statuses = self.pages(&nodes, "/status");
+        let views = self.pages::<MembersPage>(&nodes, "/members")?;
+        let statuses = self.pages::<StatusPage>(&nodes, "/status")?;
 
         let mut members = Vec::new();
         let mut leaders = Vec::new();
@@ -190,13 +193,13 @@ impl NodeViews for LiveClient {
                 continue;
             };
             leaders.push(leader_view(&node, &status));
-            notes.extend(outage_note(&node.label, status["state"].as_str().unwrap_or_default()));
-            members.extend(items(&view, "members").map(|member| MemberViewReport {
-                id: label(member),
-                state: member_state(member),
-                phi: member["phi"].as_f64().unwrap_or_default(),
-                incarnation: number(member, "incarnation"),
-                epoch: Epoch(number(member, "epoch")),
+            notes.extend(outage_note(&node.label, status.state));
+            members.extend(view.members.into_iter().map(|member| MemberViewReport {
+                id: member.node,
+                state: member.state,
+                phi: member.phi,
+                incarnation: member.incarnation,
+                epoch: member.epoch,
                 as_seen_by: node.label.clone(),
             }));
         }
@@ -208,7 +211,7 @@ impl NodeViews for LiveClient {
     /// Reports the leader of the newest term that any node knows a leader of.
     fn leader_report(&mut self) -> Result<LeaderReport, Error> {
         self.check_is_cluster("leader")?;
-        let pages = self.all_pages("/status")?;
+        let pages = self.all_pages::<StatusPage>("/status")?;
         let views: Vec<_> =
             pages.iter().filter_map(|(node, status)| Some(leader_view(node, status.as_ref()?))).collect();
         let newest = views.iter().filter(|view| view.leader.is_some()).max_by_key(|view| view.term);
@@ -216,9 +219,9 @@ impl NodeViews for LiveClient {
         let term = views.iter().map(|view| view.term).max().unwrap_or_default();
         let (agreeing, others): (Vec<_>, _) = views.into_iter().partition(|view| view.leader == leader);
 
-        let members = self.all_pages("/members")?.into_iter().find_map(|(_, page)| page).unwrap_or_default();
-        let voters = items(&members, "members").filter(|member| member["voter"] == true);
-        let voters = voters.map(|voter| VoterReport { id: label(voter), state: member_state(voter) }).collect();
+        let members = self.all_pages::<MembersPage>("/members")?.into_iter().find_map(|(_, page)| page);
+        let voters = members.into_iter().flat_map(|page| page.members).filter(|member| member.voter);
+        let voters = voters.map(|voter| VoterReport { id: voter.node, state: voter.state.into() }).collect();
 
         let absence = leader.is_none().then(|| NoLeaderReason {
             why: "no reachable node knows a leader".to_owned(),
@@ -244,15 +247,13 @@ impl LiveClient {
     }
 
     /// Returns the report of a node from its page `/status`. Without the page it is down.
-    fn node_report(&self, node: &NodeAddr, status: Option<&Json>) -> NodeReport {
-        let Some(status) = status else { return self.bare_report(&node.label, "down") };
-        let state = NODE_STATES.into_iter().find(|state| status["state"] == *state);
-        let log_bytes = number(status, "log_bytes");
-        let tombstones = number(status, "tombstones");
-        NodeReport { log_bytes, tombstones, ..self.bare_report(&node.label, state.unwrap_or("up")) }
+    fn node_report(&self, node: &NodeAddr, status: Option<&StatusPage>) -> NodeReport {
+        let Some(status) = status else { return self.bare_report(&node.label, NodeState::Down) };
+        let StatusPage { state, log_bytes, tombstones, .. } = *status;
+        NodeReport { log_bytes, tombstones, ..self.bare_report(&node.label, state) }
     }
 
-    fn bare_report(&self, label: &str, state: &'static str) -> NodeReport {
+    fn bare_report(&self, label: &str, state: NodeState) -> NodeReport {
         NodeReport::of(label.to_owned(), state, self.routing.member(label).map_or(0, |member| member.vnodes), None)
     }
 
@@ -263,7 +264,7 @@ impl LiveClient {
         let metrics = self.get_each(&self.routing.nodes(), "/metrics");
 
         let mut all = Vec::new();
-        for ((node, status), metrics) in self.all_pages("/status")?.into_iter().zip(metrics) {
+        for ((node, status), metrics) in self.all_pages::<StatusPage>("/status")?.into_iter().zip(metrics) {
             let (Some(status), Some(metrics)) = (status, metrics) else {
                 if !was_silent.contains_key(&node.address) {
                     self.notes.push(format!("{node} does not answer"));
@@ -271,56 +272,29 @@ impl LiveClient {
                 continue;
             };
 
-            let [ok, failed, indeterminate] =
-                ["ok", "failed", "indeterminate"].map(|name| number(&status["operations"], name));
             all.push(NodeCounters {
                 id: node.label,
-                operations: operations([ok, failed, indeterminate, number(&status, "in_flight")]),
-                cache_hits: replica_reads(&metrics.body, "cache"),
-                cache_misses: replica_reads(&metrics.body, "log"),
-                hints: number(&status, "hints"),
-                tombstones: number(&status, "tombstones"),
-                log_bytes: number(&status, "log_bytes"),
+                operations: status.operation_counts(),
+                cache_hits: replica_reads(&metrics, "cache")?,
+                cache_misses: replica_reads(&metrics, "log")?,
+                hints: status.hints,
+                tombstones: status.tombstones,
+                log_bytes: status.log_bytes,
             });
         }
         Ok(all)
     }
 }
 
-fn operations([ok, failed, indeterminate, in_flight]: [u64; 4]) -> OperationCounts {
-    OperationCounts { issued: ok + failed + indeterminate + in_flight, ok, failed, indeterminate, in_flight }
-}
-
-fn leader_view(node: &NodeAddr, status: &Json) -> LeaderView {
-    let leader = status["leader"].as_str().map(str::to_owned);
-    LeaderView { node: node.label.clone(), leader, term: number(status, "term") }
-}
-
-/// Returns the name of an item of `/members`.
-fn label(member: &Json) -> String {
-    member["node"].as_str().unwrap_or("?").to_owned()
-}
-
-/// Returns the state of an item of `/members`, as the prompt calls it.
-fn member_state(member: &Json) -> &'static str {
-    ["up", "suspect", "left"].into_iter().find(|state| member["standing"] == *state).unwrap_or("down")
-}
-
-/// Returns a number of a page; 0 if it is missing.
-pub fn number(page: &Json, name: &str) -> u64 {
-    page[name].as_u64().unwrap_or_default()
-}
-
-/// Returns the items of a list of a page; none if it is missing.
-pub fn items<'a>(page: &'a Json, name: &str) -> impl Iterator<Item = &'a Json> {
-    page[name].as_array().into_iter().flatten()
+fn leader_view(node: &NodeAddr, status: &StatusPage) -> LeaderView {
+    LeaderView { node: node.label.clone(), leader: status.leader.clone(), term: status.term }
 }
 
 /// Finds the number of reads from `source` in a node's metrics.
-fn replica_reads(metrics: &[u8], source: &str) -> u64 {
+fn replica_reads(metrics: &NodeResponse, source: &str) -> Result<u64, Error> {
     let name = format!("kvsim_replica_reads_total{{from=\"{source}\"}}");
-    String::from_utf8_lossy(metrics).lines().find_map(|line| line.strip_prefix(&name)?.trim().parse().ok()).unwrap_or(0)
+    let text = String::from_utf8_lossy(&metrics.body);
+    let value = text.lines().find_map(|line| line.strip_prefix(&name));
+    let value = value.ok_or_else(|| metrics.malformed(BadField::missing(&name)))?;
+    value.trim().parse().map_err(|_| metrics.malformed(BadField::invalid(&name)))
 }
-
-/// The states in `/status` other than `serving`, which the prompt calls `up`.
-const NODE_STATES: [&str; 6] = ["joining", "leaving", "recovering", "read-only", "stopped", "stopping"];

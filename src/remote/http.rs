@@ -11,14 +11,15 @@ use std::sync::mpsc::channel;
 use std::thread;
 use std::time::Duration;
 
-use serde_json::Value as Json;
+use serde::de::DeserializeOwned;
 use ureq::Agent;
 use ureq::config::ConfigBuilder;
 use ureq::http::{HeaderMap, Request};
 use ureq::typestate::AgentScope;
 
 use super::NodeAddr;
-use crate::api::{Diagnostic, Error};
+use super::messages::{BadField, ErrorReply, decode};
+use crate::api::{Diagnostic, Error, ErrorCode};
 use crate::remote::Identity;
 use crate::types::Time;
 use crate::types::clock::time::MonotonicClock;
@@ -55,54 +56,59 @@ impl NodeRequest {
 
         let (head, mut body) = agent.run(request.body(&self.body)?)?.into_parts();
         let body = body.with_config().limit(MAX_RESPONSE_BYTES).read_to_vec()?;
-        Ok(NodeResponse { status: head.status.as_u16(), headers: head.headers, body })
+        let sender = format!("the node at {address}");
+        Ok(NodeResponse {
+            sender,
+            is_to_write: self.method != "GET",
+            status: head.status.as_u16(),
+            headers: head.headers,
+            body,
+        })
     }
 }
 
 pub struct NodeResponse {
+    /// The node, as errors name it.
+    pub sender: String,
+    /// True if the request may have changed something.
+    is_to_write: bool,
     pub status: u16,
-    headers: HeaderMap,
+    pub(super) headers: HeaderMap,
     pub body: Vec<u8>,
 }
 
 impl NodeResponse {
-    /// Returns the value of a header field; empty if it is missing.
-    pub fn header(&self, name: &str) -> &str {
-        self.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
-    }
-
     /// Returns true if `node` has sent it, or if no node was expected.
     pub fn is_from(&self, node: Option<Identity>) -> bool {
         node.is_none_or(|node| Identity::from_headers(&self.headers).is_some_and(|sender| sender.matches(node)))
-    }
-
-    /// Returns the body as JSON; null if it is not valid JSON.
-    pub fn json(&self) -> Json {
-        serde_json::from_slice(&self.body).unwrap_or_default()
     }
 
     pub fn is_success(&self) -> bool {
         (200..300).contains(&self.status)
     }
 
-    /// Returns true if the response reports an error with a code. A key that is not found has none.
-    pub fn has_code(&self) -> bool {
-        self.json()["code"].is_string()
+    /// Returns the response if it is successful, or else its error.
+    pub fn into_success(self) -> Result<NodeResponse, Error> {
+        if self.is_success() { Ok(self) } else { Err(self.error()) }
+    }
+
+    /// Parses the body as one of the [`messages`](super::messages).
+    pub fn parse<T: DeserializeOwned>(&self) -> Result<T, Error> {
+        decode(&self.body).map_err(|problem| self.malformed(problem))
     }
 
     /// Returns the error that the response reports, in the node's words.
     pub fn error(&self) -> Error {
-        let json = self.json();
-        let status = format!("HTTP status {}", self.status);
-        let text = json["message"].as_str().unwrap_or(&status);
-        // A response that does not rule out an effect may have had one.
-        let is_indeterminate = json["indeterminate"].as_bool().unwrap_or(true);
-        Error::Relayed(Diagnostic::received(json["code"].as_str(), text, json["hint"].as_str(), is_indeterminate))
+        self.parse().map_or_else(|malformed| malformed, |reply: ErrorReply| Error::Relayed(reply.diagnostic()))
     }
 
-    /// Returns the body of a successful response as JSON, or else its error.
-    pub fn into_json(self) -> Result<Json, Error> {
-        if self.is_success() { Ok(self.json()) } else { Err(self.error()) }
+    /// Returns E199 for a response that cannot be read. It does not rule out that a write has taken effect.
+    pub fn malformed(&self, problem: BadField) -> Error {
+        let NodeResponse { sender, status, .. } = self;
+        let effect = if self.is_to_write { "the request may have taken effect, but " } else { "" };
+        let message = format!("{effect}{sender} sent an invalid response (HTTP status {status}): {problem}");
+        let error = Diagnostic::new(ErrorCode::Unknown, message).hint("run the same version of kvsim everywhere");
+        Error::Relayed(Diagnostic { is_indeterminate: self.is_to_write, ..error })
     }
 }
 
@@ -230,7 +236,9 @@ fn send_with_retry(agents: &Agents, node: &NodeAddr, request: &NodeRequest) -> R
     };
 
     Err(match response {
-        Ok(response) if response.is_from(node.identity) => return Ok(response),
+        Ok(response) if response.is_from(node.identity) => {
+            return Ok(NodeResponse { sender: node.to_string(), ..response });
+        }
         Ok(_) => NoResponse::OtherNode,
         Err(Io(io)) if io.kind() == ErrorKind::ConnectionRefused => NoResponse::Unreached("connection refused".into()),
         Err(error @ (HostNotFound | ConnectionFailed | BadUri(_))) => NoResponse::Unreached(error.to_string()),

@@ -60,7 +60,7 @@ pub fn is_node_address(address: &str) -> bool {
 }
 
 /// Parses exactly 16 hexadecimal digits.
-fn cluster_number(text: &str) -> Option<u64> {
+pub(super) fn cluster_number(text: &str) -> Option<u64> {
     // `from_str_radix` alone would accept fewer digits, and a plus sign.
     if text.len() != 16 || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return None;

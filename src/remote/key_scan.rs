@@ -2,18 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use base64::prelude::{BASE64_STANDARD, Engine as _};
-use serde_json::Value as Json;
-
-use super::backend::items;
 use super::http::NodeRequest;
-use super::keys::{parse_version, percent_encoded};
+use super::keys::percent_encoded;
+use super::messages::KeysPage;
 use super::{LiveClient, unanswered};
 use crate::api::Error;
 use crate::node::MergedScan;
 use crate::storage::StorageError;
 use crate::storage::store::KeyListing;
-use crate::types::Key;
+use crate::types::{Key, Value};
 
 /// The merged key listings of several nodes.
 pub struct MergedKeys {
@@ -61,7 +58,7 @@ impl LiveClient {
         let mut failures = Vec::new();
 
         // Each node that has more to list, with the key after which it goes on.
-        let mut cursors: Vec<(_, Option<Vec<u8>>)> = nodes.iter().map(|node| (node, None)).collect();
+        let mut cursors: Vec<(_, Option<Value>)> = nodes.iter().map(|node| (node, None)).collect();
         while !cursors.is_empty() {
             let requests = cursors.iter().map(|(node, after)| {
                 let after = after.as_ref().map_or(String::new(), |after| format!("&after={}", percent_encoded(after)));
@@ -70,18 +67,17 @@ impl LiveClient {
             let responses = self.http.send_all(requests.collect());
 
             for ((node, after), response) in std::mem::take(&mut cursors).into_iter().zip(responses) {
-                let page = match response {
-                    Ok(response) => response.into_json()?,
+                let response = match response {
+                    Ok(response) => response.into_success()?,
                     Err(failure) => {
                         failures.push((node, failure));
                         continue;
                     }
                 };
-                for item in items(&page, "keys") {
-                    listings.entry(&node.label).or_default().extend(parse_listing(item));
-                }
+                let page: KeysPage = response.parse()?;
+                let (listing, next) = page.into_listing().map_err(|problem| response.malformed(problem))?;
+                listings.entry(&node.label).or_default().extend(listing);
 
-                let next = bytes(&page, "next");
                 // A node that repeats its cursor would be read for ever.
                 if next.is_some() && next != after {
                     cursors.push((node, next));
@@ -102,19 +98,6 @@ impl LiveClient {
         self.unlisted = failures.iter().map(|(node, _)| node.label.clone()).collect();
         Ok(MergedKeys::of(listings))
     }
-}
-
-/// Parses one key of a page.
-fn parse_listing(item: &Json) -> Option<KeyListing> {
-    let key = Key::new(bytes(item, "key")?).ok()?;
-    let version = parse_version(item["version"].as_str()?)?;
-    Some(KeyListing { key, version, visible: item["value"] == true, has_intent: item["intent"] == true })
-}
-
-/// Returns a field of bytes. It is text, or in base64 under another name if the bytes are not UTF-8.
-fn bytes(object: &Json, name: &str) -> Option<Vec<u8>> {
-    let text = object[name].as_str().map(Vec::from);
-    text.or_else(|| BASE64_STANDARD.decode(object[&format!("{name}_base64")].as_str()?).ok())
 }
 
 /// The number of keys that one request asks for.

@@ -1,8 +1,11 @@
 //! Requests for keys: the nodes that they go to, and the reports that their responses give.
 
+use axum::http::HeaderName;
+use axum::http::header::ETAG;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 
 use super::http::{NoResponse, NodeRequest, NodeResponse};
+use super::messages::{BadField, EXPIRES, ErrorReply, Quorum, TTL, WriteReply, header};
 use super::transaction::{decode_response, encode_request};
 use super::{LiveClient, NodeAddr, not_static};
 use crate::api::{Error, ErrorCode, ReadReport, RequestOptions, TransactionReport, WriteReport};
@@ -45,8 +48,9 @@ pub fn send_change(
             let mut request = once("POST", Vec::new());
             request.path += &format!("&increment={by}");
             let response = send(&request)?.into_success()?;
-            let sum = response.json()["value"].as_str().map(|sum| sum.as_bytes().into());
-            return Ok((response, sum));
+            let sum = response.parse::<WriteReply>()?.value;
+            let sum = sum.ok_or_else(|| response.malformed(BadField::missing("value")))?;
+            return Ok((response, Some(sum.as_bytes().into())));
         }
     };
 
@@ -78,26 +82,43 @@ pub fn send_change(
 const MAX_COMPARISONS: usize = 16;
 
 impl NodeResponse {
-    /// Returns the response if it is successful, or else its error.
-    pub fn into_success(self) -> Result<NodeResponse, Error> {
-        if self.is_success() { Ok(self) } else { Err(self.error()) }
+    /// Returns the replicas that took part in a request for a key.
+    pub fn quorum(&self) -> Result<Quorum, Error> {
+        Quorum::from_headers(&self.headers).map_err(|problem| self.malformed(problem))
     }
 
-    /// Returns the time that the value in the response to a get has left, if it has a TTL.
-    pub fn ttl(&self) -> Option<Time> {
-        self.header("kvsim-ttl-us").parse().ok().map(Time)
+    /// Returns the version that was read or written.
+    pub fn version(&self) -> Result<Version, Error> {
+        header(&self.headers, &ETAG, |etag| etag.trim_matches('"').parse().ok())
+            .map_err(|problem| self.malformed(problem))
+    }
+
+    /// Returns true if the response is to a delete that has found a value.
+    pub fn existed(&self) -> Result<bool, Error> {
+        self.parse::<WriteReply>()?.existed.ok_or_else(|| self.malformed(BadField::missing("existed")))
+    }
+
+    /// Returns the time at which the value in the response to a get expires, and the time that it has left.
+    pub fn expiry(&self) -> Result<Option<(Time, Time)>, Error> {
+        if !self.headers.contains_key(EXPIRES) && !self.headers.contains_key(TTL) {
+            return Ok(None);
+        }
+        let time = |name: HeaderName| {
+            header(&self.headers, &name, |time| time.parse().ok().map(Time)).map_err(|problem| self.malformed(problem))
+        };
+        Ok(Some((time(EXPIRES)?, time(TTL)?)))
     }
 
     /// Returns the value and the version in the response to a get.
     pub fn found(&self) -> Result<Found, Error> {
         // A 404 with an error code is a failure. Without one it means that the key has no value.
-        if self.status == 404 && !self.has_code() {
+        if self.status == 404 && self.parse::<ErrorReply>()?.code.is_none() {
             return Ok(None);
         }
         if !self.is_success() {
             return Err(self.error());
         }
-        Ok(Some((self.body[..].into(), parse_version(self.header("etag")).unwrap_or(Version::ZERO))))
+        Ok(Some((self.body[..].into(), self.version()?)))
     }
 }
 
@@ -108,10 +129,9 @@ impl LiveClient {
         let request = NodeRequest::for_key("GET", key, Vec::new(), level, self.config.timeout, None);
         let (node, response) = self.send(key, &request, options, self.config.timeout)?;
         let (value, version) = response.found()?.unzip();
-        let expires = response.header("kvsim-expires-us").parse().ok().map(Time);
-        let ttl = response.ttl();
+        let (expires, ttl) = response.expiry()?.unzip();
 
-        let (replicas, acks, needed) = self.quorum_info(key, &node, &response);
+        let Quorum { replicas, acks, needed } = self.quorum_info(key, &node, &response)?;
         let took = self.http.now().since(started);
         let key = key.bytes().to_vec();
         Ok(ReadReport { key, version, value, expires, ttl, replicas, acks, needed, took, ..ReadReport::default() })
@@ -134,7 +154,7 @@ impl LiveClient {
         // A delete takes its version only after a read. The first of two could delete a later write of this client.
         request.is_repeatable = value.is_some();
         let (node, response) = self.send(key, &request, options, self.config.timeout)?;
-        Ok(self.write_report(key, &node, &response.into_success()?, started))
+        self.write_report(key, &node, &response.into_success()?, value.is_none(), started)
     }
 
     pub(super) fn change(
@@ -152,7 +172,8 @@ impl LiveClient {
             last = Some(node);
             Ok(response)
         })?;
-        Ok(WriteReport { value, ..self.write_report(key, &last.ok_or(Error::NoNodes)?, &response, started) })
+        let report = self.write_report(key, &last.ok_or(Error::NoNodes)?, &response, value.is_none(), started)?;
+        Ok(WriteReport { value, ..report })
     }
 
     /// Commits a transaction through a replica of `key`.
@@ -178,20 +199,28 @@ impl LiveClient {
             }
             sent => sent?,
         };
-        let unreadable = || Error::CommitUnknown { missing: vec![(node.label, "its answer is malformed".into())] };
-        let values = decode_response(&response.into_success()?.body).ok_or_else(unreadable)?;
+        let unreadable = |problem| Error::CommitUnknown {
+            missing: vec![(node.label, format!("its answer is malformed: {problem}").into())],
+        };
+        let values = decode_response(&response.into_success()?.body).map_err(unreadable)?;
         Ok(TransactionReport { values, took: self.http.now().since(started) })
     }
 
-    fn write_report(&mut self, key: &Key, node: &NodeAddr, response: &NodeResponse, started: Time) -> WriteReport {
-        let version = parse_version(response.header("etag")).unwrap_or(Version::ZERO);
-        let (replicas, acks, needed) = self.quorum_info(key, node, response);
+    fn write_report(
+        &mut self,
+        key: &Key,
+        node: &NodeAddr,
+        response: &NodeResponse,
+        is_delete: bool,
+        started: Time,
+    ) -> Result<WriteReport, Error> {
+        let version = response.version()?;
+        let Quorum { replicas, acks, needed } = self.quorum_info(key, node, response)?;
         let silent = self.routing.nodes().into_iter().filter(|node| self.is_silent(node));
         let unreachable = silent.map(|node| (node.label, "down".into())).collect();
-        // Only the response to a delete has this field.
-        let existed = response.json()["existed"] != false;
+        let existed = !is_delete || response.existed()?;
         let took = self.http.now().since(started);
-        WriteReport { replicas, acks, unreachable, needed, existed, took, ..WriteReport::new(key, version) }
+        Ok(WriteReport { replicas, acks, unreachable, needed, existed, took, ..WriteReport::new(key, version) })
     }
 
     /// Asks the key's primary, then the others, until one answers. Returns that node and its response. A node itself
@@ -282,15 +311,8 @@ impl LiveClient {
     }
 
     /// Returns the key's replicas, those that answered, and how many had to, according to the response of `node`.
-    fn quorum_info(
-        &mut self,
-        key: &Key,
-        node: &NodeAddr,
-        response: &NodeResponse,
-    ) -> (Vec<String>, Vec<String>, usize) {
-        let replicas = labels_in(response.header("kvsim-replicas"));
-        let acks = labels_in(response.header("kvsim-acks"));
-        let needed = response.header("kvsim-needed").parse().unwrap_or_default();
+    fn quorum_info(&mut self, key: &Key, node: &NodeAddr, response: &NodeResponse) -> Result<Quorum, Error> {
+        let Quorum { replicas, acks, needed } = response.quorum()?;
 
         if !self.flags.is_static {
             // The node and the client disagree on the replicas, so the client's ring may be old.
@@ -299,22 +321,12 @@ impl LiveClient {
             }
         } else if replicas.len() < 2 {
             // A static ring is the client's own, and so are the names in it.
-            return (vec![node.label.clone()], vec![node.label.clone()], needed);
+            return Ok(Quorum { replicas: vec![node.label.clone()], acks: vec![node.label.clone()], needed });
         } else if !self.notes.contains(&not_static(node, replicas.len())) {
             self.notes.push(not_static(node, replicas.len()));
         }
-        (replicas, acks, needed)
+        Ok(Quorum { replicas, acks, needed })
     }
-}
-
-/// Returns the names in a header's comma-separated list.
-pub fn labels_in(header: &str) -> Vec<String> {
-    header.split(',').map(str::trim).filter(|label| !label.is_empty()).map(str::to_owned).collect()
-}
-
-/// Parses `time.coordinator.counter`, which may be in quotes as in an ETag.
-pub fn parse_version(text: &str) -> Option<Version> {
-    text.trim_matches('"').parse().ok()
 }
 
 /// Encodes bytes for a path or a query.

@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value as Json;
-
 use super::NodeAddr;
+use super::messages::RingPage;
 use crate::api::Placement;
 use crate::remote::{Identity, is_node_address};
+use crate::ring::topology::Stage;
 use crate::ring::{Member, Ring};
 use crate::types::{Epoch, Key, MAX_COPIES, MAX_NODES, MAX_VNODES, NodeId};
 
@@ -22,35 +22,34 @@ pub struct RoutingTable {
     pub members: Vec<Member>,
     pub ring: Ring,
     /// The stage of the running ring change.
-    pub change: Option<String>,
+    pub change: Option<Stage>,
     addresses: BTreeMap<NodeId, String>,
 }
 
 impl RoutingTable {
-    /// Parses a node's page `/ring`. Returns `None` if it is invalid or has no members.
-    pub fn read(page: &Json) -> Option<RoutingTable> {
-        let copies = u8::try_from(page["copies"].as_u64()?).ok().filter(|copies| usize::from(*copies) <= MAX_COPIES)?;
-        let listed = page["members"].as_array().filter(|members| !members.is_empty())?;
+    /// Computes the ring of a node's page. Returns `None` if it has no members, or exceeds the limits.
+    pub fn read(page: &RingPage) -> Option<RoutingTable> {
+        let RingPage { cluster, epoch, copies, ring_change: change, .. } = *page;
+        // The page comes from the network. Without the limits it could describe a ring too large to build.
+        let is_too_large = usize::from(copies) > MAX_COPIES || page.members.iter().any(|it| it.vnodes > MAX_VNODES);
+        if page.members.is_empty() || is_too_large {
+            return None;
+        }
 
         let mut members = Vec::new();
         let mut addresses = BTreeMap::new();
-        // The page comes from the network. Without the limits it could describe a ring too large to build.
-        for member in listed.iter().take(MAX_NODES) {
-            let id = NodeId(u32::try_from(member["number"].as_u64()?).ok()?);
-            let vnodes = u16::try_from(member["vnodes"].as_u64()?).ok().filter(|vnodes| *vnodes <= MAX_VNODES)?;
-            members.push(Member { id, label: member["node"].as_str()?.into(), vnodes });
+        for member in page.members.iter().take(MAX_NODES) {
+            members.push(Member { id: member.number, label: member.node.as_str().into(), vnodes: member.vnodes });
             // A member without a valid address stays on the ring, but gets no requests.
-            if let Some(address) = member["address"].as_str()
+            if let Some(address) = &member.address
                 && is_node_address(address)
             {
-                addresses.insert(id, address.to_owned());
+                addresses.insert(member.number, address.clone());
             }
         }
 
-        let epoch = Epoch(page["epoch"].as_u64()?);
-        let change = page["ring_change"].as_str().map(str::to_owned);
         let ring = Ring::new(&members, copies);
-        Some(RoutingTable { cluster: Some(cluster_of(page)?), epoch, copies, members, ring, change, addresses })
+        Some(RoutingTable { cluster: Some(cluster.0), epoch, copies, members, ring, change, addresses })
     }
 
     /// Returns the static ring of peers that do not know each other.
@@ -101,11 +100,6 @@ impl RoutingTable {
     }
 }
 
-/// Returns the number of the cluster that a page names.
-pub fn cluster_of(page: &Json) -> Option<u64> {
-    u64::from_str_radix(page["cluster"].as_str()?, 16).ok()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -133,21 +127,17 @@ mod tests {
 
     #[test]
     fn ring_page_is_validated() {
-        let page = serde_json::json!({
-            "cluster": "00000000000000c1", "epoch": 5, "copies": 2, "ring_change": null,
-            "members": [{ "node": "a", "number": 1, "vnodes": 8, "address": "127.0.0.1:1", "share": 1.0 }],
-        });
-        let table = RoutingTable::read(&page).unwrap();
+        let read = |change: fn(&mut RingPage)| {
+            let mut page = serde_json::from_value(crate::remote::messages::tests::ring()).unwrap();
+            change(&mut page);
+            RoutingTable::read(&page)
+        };
+        let table = read(|_| ()).unwrap();
         assert_eq!((table.epoch, table.copies, table.labels()), (Epoch(5), 2, vec!["a".to_owned()]));
-        let mut elsewhere = page.clone();
-        elsewhere["members"][0]["address"] = "example.org:80".into();
-        assert_eq!((table.nodes().len(), RoutingTable::read(&elsewhere).unwrap().nodes().len()), (1, 0));
-        for (field, wrong) in
-            [("copies", 200.into()), ("members", Json::Array(Vec::new())), ("epoch", Json::Null), ("cluster", 5.into())]
-        {
-            let mut page = page.clone();
-            page[field] = wrong;
-            assert!(RoutingTable::read(&page).is_none(), "{field}");
-        }
+        let elsewhere = read(|page| page.members[0].address = Some("example.org:80".into())).unwrap();
+        assert_eq!((table.nodes().len(), elsewhere.nodes().len()), (1, 0));
+        assert!(read(|page| page.copies = 200).is_none());
+        assert!(read(|page| page.members[0].vnodes = u16::MAX).is_none());
+        assert!(read(|page| page.members.clear()).is_none());
     }
 }

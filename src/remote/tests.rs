@@ -7,8 +7,9 @@ use std::thread;
 
 use serde_json::json;
 
+use super::messages::tests::status;
 use super::*;
-use crate::api::{Backend, Inspection, RequestOptions};
+use crate::api::{Backend, Inspection, NodeViews, RequestOptions};
 use crate::types::{Condition, Key, KeyChange, KeyWrite, Level, Transaction};
 
 /// What a node says to a request: `GET /kv/a?consistency=quorum` and its body. None where it breaks off.
@@ -88,6 +89,16 @@ fn ring(epoch: u64, nodes: &[(&str, &str)]) -> String {
     json!({ "cluster": CLUSTER, "epoch": epoch, "copies": 3, "ring_change": null, "members": members }).to_string()
 }
 
+/// The page `/status` if that is asked for, and else the `ring`.
+fn page_for(request: &str, ring: &str) -> Option<(u16, String, String)> {
+    Some((200, String::new(), if request == "GET /status" { status().to_string() } else { ring.to_owned() }))
+}
+
+/// The body of an error that rules out an effect.
+fn refusal(code: Option<&str>, message: &str) -> String {
+    json!({ "code": code, "message": message, "hint": null, "indeterminate": false }).to_string()
+}
+
 const CLUSTER: &str = "00000000000000c1";
 
 fn client(peers: &[&str], is_static: bool) -> LiveClient {
@@ -112,7 +123,7 @@ fn pair(of_b: impl Fn(&str) -> Option<(u16, String, String)> + Send + 'static) -
     let page = ring(3, &[("a", &a_at), ("b", &b_at)]);
     let pages = move |request: &str| match request {
         "GET /ring" => Some((200, String::new(), page.clone())),
-        "GET /status" => Some((200, String::new(), json!({ "term": 1, "leader": "a" }).to_string())),
+        "GET /status" => Some((200, String::new(), status().to_string())),
         _ => None,
     };
     let of_a = pages.clone();
@@ -150,6 +161,30 @@ fn request_goes_to_primary_with_options() {
     assert!(client.take_notes().is_empty());
 }
 
+#[test]
+fn malformed_response_names_node_and_field() {
+    let (mut client, _a, b) = pair(|request| match request.split(['?', '/']).next()? {
+        "GET " if request == "GET /members" => Some((200, String::new(), json!({ "epoch": "3" }).to_string())),
+        "GET " => ok(&["b"], "v").map(|(status, head, body)| (status, head.replace("kvsim-needed", "other"), body)),
+        "PUT " => ok(&["b"], "").map(|(status, head, body)| (status, head.replace("7.1.2", "7"), body)),
+        _ => ok(&["b"], r#"{"version": "7.1.2"}"#),
+    });
+    let key = Key::new(key_of(&client, "b")).unwrap();
+    let options = RequestOptions::default();
+    for (error, problem, is_write) in [
+        (client.members_report(Some("b")).err(), "invalid field `epoch`", false),
+        (client.get(&key, &options).err(), "missing field `kvsim-needed`", false),
+        (client.write(&key, Some(b"v"), &options).err(), "invalid field `etag`", true),
+        (client.write(&key, None, &options).err(), "missing field `existed`", true),
+        (client.change(&key, &KeyChange::Increment(1), &options).err(), "missing field `value`", true),
+    ] {
+        let error = error.expect(problem);
+        let text = error.to_string();
+        assert!(text.contains(&format!("node b ({})", b.address)) && text.contains(problem), "{text}");
+        assert_eq!((error.code().name(), error.is_indeterminate()), ("KV-E199", is_write), "{text}");
+    }
+}
+
 /// A transaction has renamed "old" to "new", and has committed. The listing still describes the values before it.
 #[test]
 fn scan_reads_the_keys_with_intents() {
@@ -162,9 +197,9 @@ fn scan_reads_the_keys_with_intents() {
     ] });
     let words = move |request: &str, _: &[u8]| match request.split('?').next()? {
         "GET /keys" => Some((200, String::new(), keys.to_string())),
-        "GET /kv/old" => Some((404, String::new(), "{}".to_owned())),
+        "GET /kv/old" => ok(&["a"], &refusal(None, "key not found")).map(|(_, head, body)| (404, head, body)),
         "GET /kv/new" => ok(&["a"], "value"),
-        _ => Some((200, String::new(), page.clone())),
+        _ => page_for(request, &page),
     };
     let node = Fake::serve(listener, Box::new(words));
     assert_eq!(client(&[&node.address], false).scan().unwrap().found, [&b"new"[..], b"plain"]);
@@ -204,8 +239,8 @@ fn node_with_wrong_identity_is_skipped() {
 fn foreign_cluster_peer_is_reported_and_ignored() {
     let ((a, a_at), (b, b_at)) = (Fake::listen(), Fake::listen());
     let (own, other) = (ring(3, &[("a", &a_at)]), ring(9, &[("b", &b_at)]).replace(CLUSTER, "00000000000000c2"));
-    let a = Fake::serve(a, Box::new(move |_, _| Some((200, String::new(), own.clone()))));
-    let b = Fake::serve(b, Box::new(move |_, _| Some((200, String::new(), other.clone()))));
+    let a = Fake::serve(a, Box::new(move |request, _| page_for(request, &own)));
+    let b = Fake::serve(b, Box::new(move |request, _| page_for(request, &other)));
     let mut client = client(&[&a.address, &b.address], false);
     assert_eq!(client.nodes(), ["a"]);
     let port = b.address.rsplit_once(':').unwrap().1;
@@ -220,7 +255,7 @@ fn foreign_cluster_peer_is_reported_and_ignored() {
 /// A node that is shutting down replies with KV-E203.
 #[test]
 fn busy_node_triggers_failover() {
-    let busy = json!({ "code": "KV-E203", "message": "busy" }).to_string();
+    let busy = refusal(Some("KV-E203"), "busy");
     let (mut client, _a, _b) = pair(move |_| Some((503, String::new(), busy.clone())));
     let key = key_of(&client, "b");
     assert_eq!(get(&mut client, &key).unwrap(), "from a");
@@ -228,7 +263,7 @@ fn busy_node_triggers_failover() {
 
 #[test]
 fn quorum_error_is_returned_without_failover() {
-    let refusal = json!({ "code": "KV-E201", "message": "no quorum: 2 answers needed" }).to_string();
+    let refusal = refusal(Some("KV-E201"), "no quorum: 2 answers needed");
     let (mut client, a, _b) = pair(move |_| Some((503, String::new(), refusal.clone())));
     let key = key_of(&client, "b");
     let error = get(&mut client, &key).unwrap_err();
@@ -252,7 +287,7 @@ fn only_sent_writes_are_indeterminate() {
     let (listener, at) = Fake::listen();
     let page = ring(0, &[("x", &at)]);
     let words = move |request: &str, _: &[u8]| match request {
-        "GET /ring" | "GET /status" => Some((200, String::new(), page.clone())),
+        "GET /ring" | "GET /status" => page_for(request, &page),
         _ => None,
     };
     let fake = Fake::serve(listener, Box::new(words));
@@ -275,7 +310,7 @@ fn only_sent_writes_are_indeterminate() {
 fn unjoined_peer_requires_static_mode() {
     let (listener, _) = Fake::listen();
     let page = ring(0, &[]);
-    let fake = Fake::serve(listener, Box::new(move |_, _| Some((200, String::new(), page.clone()))));
+    let fake = Fake::serve(listener, Box::new(move |request, _| page_for(request, &page)));
     let error = connect(&[&fake.address], false).unwrap_err();
     assert!(error.code() == "KV-E145" && error.to_string().contains("no reachable node has joined a ring"), "{error}");
     assert_eq!(connect(&[&fake.address], true).unwrap().nodes().len(), 1);
@@ -299,7 +334,7 @@ fn key_list_merges_pages_by_newest_version() {
     let ((a, a_at), (b, b_at)) = (Fake::listen(), Fake::listen());
     let page = ring(3, &[("a", &a_at), ("b", &b_at)]);
     let pages = move |request: &str| match request {
-        "GET /ring" | "GET /status" => Some((200, String::new(), page.clone())),
+        "GET /ring" | "GET /status" => page_for(request, &page),
         _ => None,
     };
     let of_a = pages.clone();
@@ -320,7 +355,7 @@ fn ctrl_c_interrupts_pending_request() {
     let (listener, at) = Fake::listen();
     let page = ring(0, &[("x", &at)]);
     let words = move |request: &str, _: &[u8]| match request {
-        "GET /ring" | "GET /status" => Some((200, String::new(), page.clone())),
+        "GET /ring" | "GET /status" => page_for(request, &page),
         _ => loop {
             thread::park();
         },
@@ -350,12 +385,12 @@ fn refusal_after_unanswered_write_is_indeterminate() {
     let serve = |listener, answer: Option<(u16, String, String)>| {
         let page = ring(3, &[("a", &a_at), ("b", &b_at)]);
         let words = move |request: &str, _: &[u8]| {
-            if request.starts_with("GET") { Some((200, String::new(), page.clone())) } else { answer.clone() }
+            if request.starts_with("GET") { page_for(request, &page) } else { answer.clone() }
         };
         Fake::serve(listener, Box::new(words))
     };
-    let refusal = json!({ "code": "KV-E201", "message": "no quorum: nothing was changed", "indeterminate": false });
-    let refusing = serve(a, Some((503, String::new(), refusal.to_string())));
+    let refusal = refusal(Some("KV-E201"), "no quorum: nothing was changed");
+    let refusing = serve(a, Some((503, String::new(), refusal)));
     let silent = serve(b, None);
     let mut client = client(&[&refusing.address, &silent.address], false);
     client.config.timeout = Time(10_000_000);

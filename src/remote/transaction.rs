@@ -14,6 +14,7 @@
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::{Deserialize, Serialize};
 
+use super::messages::{BadField, MAX_PROBLEM_CHARS, bytes_of, decode, text_or_base64};
 use crate::api::{Diagnostic, Error, ErrorCode};
 use crate::types::{Condition, Expiry, Found, Key, KeyWrite, LimitError, Time, Transaction, Value, escape};
 
@@ -28,7 +29,7 @@ struct RequestBody {
 }
 
 #[derive(Serialize, Deserialize)]
-struct ResponseBody {
+pub struct ResponseBody {
     values: Vec<Item>,
 }
 
@@ -71,12 +72,12 @@ impl Item {
     }
 
     fn take_key(&mut self) -> Result<Key, Error> {
-        let bytes = bytes_of(self.key.take(), self.key_base64.take())?;
+        let bytes = bytes_of(self.key.take(), self.key_base64.take()).map_err(invalid)?;
         Ok(Key::new(bytes.ok_or_else(|| invalid("an element has no key"))?)?)
     }
 
     fn take_value(&mut self) -> Result<Option<Value>, Error> {
-        bytes_of(self.value.take(), self.value_base64.take())
+        bytes_of(self.value.take(), self.value_base64.take()).map_err(invalid)
     }
 
     fn take_condition(&mut self) -> Result<Condition, Error> {
@@ -180,29 +181,26 @@ pub fn decode_request(body: &[u8]) -> Result<Transaction, Error> {
 }
 
 /// Returns the response to a transaction that has found `values` for its `reads`.
-pub fn encode_response(reads: &[Key], values: &[Found]) -> serde_json::Value {
+pub fn encode_response(reads: &[Key], values: &[Found]) -> ResponseBody {
     let item = |(key, found): (&Key, &Found)| match found {
         Some((value, version)) => Item { version: Some(version.to_string()), ..Item::new(key, Some(value)) },
         None => Item { exists: Some(false), ..Item::new(key, None) },
     };
-    serde_json::json!(ResponseBody { values: reads.iter().zip(values).map(item).collect() })
+    ResponseBody { values: reads.iter().zip(values).map(item).collect() }
 }
 
 /// Parses the body of a successful response.
-pub fn decode_response(body: &[u8]) -> Option<Vec<Found>> {
-    let ResponseBody { values } = serde_json::from_slice(body).ok()?;
-    let found = |mut item: Item| match item.take_value().ok()? {
-        Some(value) => Some(Some((value, item.version?.parse().ok()?))),
-        None => Some(None),
+pub fn decode_response(body: &[u8]) -> Result<Vec<Found>, BadField> {
+    let ResponseBody { values } = decode(body)?;
+    let found = |mut item: Item| match item.take_value().map_err(|_| BadField::invalid("value"))? {
+        Some(value) => {
+            let version = item.version.ok_or_else(|| BadField::missing("version"))?;
+            Ok(Some((value, version.parse().map_err(|_| BadField::invalid("version"))?)))
+        }
+        None if item.exists == Some(false) => Ok(None),
+        None => Err(BadField::missing("value")),
     };
     values.into_iter().map(found).collect()
-}
-
-fn text_or_base64(bytes: &[u8]) -> (Option<String>, Option<String>) {
-    match str::from_utf8(bytes) {
-        Ok(text) => (Some(text.to_owned()), None),
-        Err(_) => (None, Some(BASE64_STANDARD.encode(bytes))),
-    }
 }
 
 /// Returns true if the escapes of `text` in JSON cost more than Base64 and the longer name of its field.
@@ -215,14 +213,6 @@ fn is_shorter_in_base64(text: &str) -> bool {
     text.len().div_ceil(3) * 4 + "_base64".len() < text.bytes().map(escaped_len).sum()
 }
 
-fn bytes_of(text: Option<String>, base64: Option<String>) -> Result<Option<Value>, Error> {
-    match (text, base64) {
-        (text, None) => Ok(text.map(|text| text.as_bytes().into())),
-        (None, Some(base64)) => Ok(Some(BASE64_STANDARD.decode(base64).map_err(|_| invalid("bad Base64"))?.into())),
-        (Some(_), Some(_)) => Err(invalid("an element has a field both as text and in Base64")),
-    }
-}
-
 fn invalid(problem: &str) -> Error {
     let hint = r#"send JSON such as {"if": [{"key": "a", "value": "1"}], "put": [{"key": "a", "value": "2"}]}"#;
     let problem: String = problem.chars().take(MAX_PROBLEM_CHARS).collect();
@@ -231,8 +221,6 @@ fn invalid(problem: &str) -> Error {
 
 /// The longest body of a request, in bytes. Parsing it may take a few times as much memory.
 pub const MAX_TRANSACTION_BODY: usize = 8 << 20;
-/// The parser's message may quote a whole field of the request.
-const MAX_PROBLEM_CHARS: usize = 200;
 
 #[cfg(test)]
 mod tests;

@@ -42,12 +42,14 @@ use crate::types::{
 named_enum! {
     /// The stage of a ring change. See the table in `protocol/ring_change/rebalance.rs`.
     #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+    #[serde(rename_all = "lowercase")]
     pub enum Stage {
         /// Writes go to old and new; old coordinators are being shut out.
         Fencing = "fencing",
         /// Writes go to old and new; the new owners copy.
         Copying = "copying",
         /// Writes go to old and new, reads ask a quorum of each.
+        #[serde(rename = "reading both")]
         ReadBoth = "reading both",
         /// Only the new owners are used; the old ones hand over what is left and discard.
         Retiring = "retiring",

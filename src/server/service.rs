@@ -4,11 +4,10 @@ use std::io::ErrorKind;
 use std::net::TcpStream;
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
-
 use crate::api::recording::Recording;
 use crate::api::{Diagnostic, Error, ErrorCode, KeyRequest, OpReport};
 use crate::remote::Identity;
+use crate::remote::messages::{AdminChange, MembersPage, RingPage, RpcResponse, StatusPage};
 pub use crate::storage::store::KeyListing;
 use crate::types::{Key, Time};
 
@@ -23,8 +22,14 @@ pub trait Service: Clone + Send + Sync + 'static {
         client: ClientConnection,
     ) -> impl Future<Output = Result<OpReport, Error>> + Send;
 
-    /// Returns a view of the node and the cluster.
-    fn view(&self, view: StatusView) -> impl Future<Output = Result<serde_json::Value, Error>> + Send;
+    /// Returns the node's report on itself.
+    fn status(&self) -> impl Future<Output = Result<StatusPage, Error>> + Send;
+
+    /// Returns the ring as the node knows it.
+    fn ring(&self) -> impl Future<Output = Result<RingPage, Error>> + Send;
+
+    /// Returns the members that the node knows, and their states as it sees them.
+    fn members(&self) -> impl Future<Output = Result<MembersPage, Error>> + Send;
 
     /// Returns the present state for the page in the browser.
     fn snapshot(&self) -> impl Future<Output = Result<Recording, Error>> + Send;
@@ -43,7 +48,7 @@ pub trait Service: Clone + Send + Sync + 'static {
         &self,
         change: AdminChange,
         client: ClientConnection,
-    ) -> impl Future<Output = Result<serde_json::Value, Error>> + Send;
+    ) -> impl Future<Output = Result<RpcResponse, Error>> + Send;
 
     /// Returns the node's identity.
     fn identity(&self) -> Identity;
@@ -83,31 +88,3 @@ impl ClientConnection {
 
 /// Keys in (token, key) order, and true if more follow.
 pub type ListedKeys = (Vec<KeyListing>, bool);
-
-/// A change that an operator asks for.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum AdminChange {
-    /// Removes nodes from the ring in one change.
-    Remove {
-        /// The name of one node, or of several that are all down.
-        labels: Vec<String>,
-        /// Allows removing nodes that are down. The others copy their data from each other.
-        force: bool,
-    },
-    /// Compares the replicas of every range, and makes them equal.
-    Repair,
-    /// Deletes every key.
-    Clear,
-}
-
-/// A read-only view of a node.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum StatusView {
-    /// The node itself, its leader, its epoch.
-    Status,
-    /// Tokens and owners.
-    Ring,
-    /// The members that the node knows, and their states as it sees them.
-    Members,
-}

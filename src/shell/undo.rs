@@ -474,7 +474,7 @@ fn cannot_undo(why: &str, remedy: &'static str) -> CommandError {
 
 /// Counts the nodes whose log has failed while no disk fault is injected.
 fn failed_disks(cluster: &Cluster) -> usize {
-    let failed = cluster.nodes().into_iter().filter(|node| matches!(node.state, "read-only" | "stopped"));
+    let failed = cluster.nodes().into_iter().filter(|node| node.state.has_failed_log());
     failed.filter(|node| !node.faults.iter().any(|fault| matches!(fault, Fault::Disk { .. }))).count()
 }
 

@@ -77,7 +77,7 @@ named_enum! {
         AlreadyRunning = "KV-E148",
         /// E149: the program of a real engine is missing, or has ended.
         EngineFailed = "KV-E149",
-        /// E199: a node has reported an error that this version does not know.
+        /// E199: a node has sent an error or a response that this version does not know.
         Unknown = "KV-E199",
         /// E201: too few replicas are reachable.
         NoQuorum = "KV-E201",

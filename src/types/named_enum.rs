@@ -32,4 +32,23 @@ macro_rules! named_enum {
     };
 }
 
-pub(crate) use named_enum;
+/// Makes serde write and read a [`named_enum`] as its name.
+macro_rules! serde_by_name {
+    ($type:ident) => {
+        impl serde::Serialize for $type {
+            fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                serializer.serialize_str(self.name())
+            }
+        }
+
+        impl<'de> serde::Deserialize<'de> for $type {
+            fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<$type, D::Error> {
+                let name = <String as serde::Deserialize>::deserialize(deserializer)?;
+                let found = $type::ALL.into_iter().find(|variant| variant.name() == name);
+                found.ok_or_else(|| serde::de::Error::custom(format_args!("unknown name {name:?}")))
+            }
+        }
+    };
+}
+
+pub(crate) use {named_enum, serde_by_name};

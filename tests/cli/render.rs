@@ -3,9 +3,9 @@
 use kvsim::api::latency::Latency;
 use kvsim::api::{
     ChangeUnderWay, CheckReport, DiskFault, Error, EventReport, Fault, FaultReport, HealReport, LeaderReport,
-    LeaderView, MemberViewReport, MembersReport, NewPrimaries, NoLeaderReason, NodeCounters, NodeReport,
-    OperationCounts, PairReport, Placement, ReadReport, RepairReport, RepairStats, RestartReport, RingChangeReport,
-    StatsReport, StatusReport, VoterReport, WriteReport,
+    LeaderView, MemberState, MemberViewReport, MembersReport, NewPrimaries, NoLeaderReason, NodeCounters, NodeReport,
+    NodeState, OperationCounts, PairReport, Placement, ReadReport, RepairReport, RepairStats, RestartReport,
+    RingChangeReport, StatsReport, StatusReport, VoterReport, WriteReport,
 };
 use kvsim::internals::command::{
     HelpSubject, KeyResult, LoadProgress, PutResponse, Response, SPECS, TextStyle, render_json, render_text,
@@ -72,7 +72,7 @@ fn written(key: &[u8], value: &[u8]) -> PutResponse {
     PutResponse { value: value.to_vec(), report: write(key), ttl: None }
 }
 
-fn node(id: &str, state: &'static str, keys: u64, primaries: u64, share: f64) -> NodeReport {
+fn node(id: &str, state: NodeState, keys: u64, primaries: u64, share: f64) -> NodeReport {
     NodeReport {
         tombstones: 0,
         id: id.to_owned(),
@@ -94,9 +94,9 @@ fn stats() -> StatsReport {
         is_partial: false,
         copies: 6_200,
         nodes: vec![
-            node("node1", "up", 3_000, 1_012, 1_012.0 / 3_000.0),
-            node("node2", "down", 0, 990, 0.33),
-            node("a-much-longer-name", "up", 3_200, 998, 998.0 / 3_000.0),
+            node("node1", NodeState::Up, 3_000, 1_012, 1_012.0 / 3_000.0),
+            node("node2", NodeState::Down, 0, 990, 0.33),
+            node("a-much-longer-name", NodeState::Up, 3_200, 998, 998.0 / 3_000.0),
         ],
         cv: 0.041_234,
         max_over_mean: 1.0512,
@@ -147,7 +147,7 @@ fn leader(leader: Option<&str>) -> LeaderReport {
         is_ready: leader.is_some(),
         term: 7,
         epoch: Epoch(12),
-        voters: vec![voter("node1", "up"), voter("node2", "down"), voter("node3", "paused")],
+        voters: vec![voter("node1", NodeState::Up), voter("node2", NodeState::Down), voter("node3", NodeState::Paused)],
         lost_votes: labels("node5"),
         known_to: leader.map(|_| labels("node1 node5")).unwrap_or_default(),
         others: vec![belief(None), belief(Some("node3")), belief(Some("node4"))],
@@ -169,15 +169,15 @@ fn members(seen_by: Option<&str>) -> MembersReport {
         as_seen_by: as_seen_by.to_owned(),
     };
     let rows = [
-        belief("node1", "up", 0.0, "node1"),
-        belief("node1", "down", 12.345, "node2"),
-        belief("node1", "up", 0.25, "node3"),
-        belief("node2", "suspect", 8.1, "node1"),
-        belief("node2", "up", 0.0, "node2"),
-        belief("node2", "suspect", 8.4, "node3"),
-        belief("node3", "up", 0.7, "node1"),
-        belief("node3", "up", 0.1, "node2"),
-        belief("node3", "up", 0.0, "node3"),
+        belief("node1", MemberState::Up, 0.0, "node1"),
+        belief("node1", MemberState::Down, 12.345, "node2"),
+        belief("node1", MemberState::Up, 0.25, "node3"),
+        belief("node2", MemberState::Suspect, 8.1, "node1"),
+        belief("node2", MemberState::Up, 0.0, "node2"),
+        belief("node2", MemberState::Suspect, 8.4, "node3"),
+        belief("node3", MemberState::Up, 0.7, "node1"),
+        belief("node3", MemberState::Up, 0.1, "node2"),
+        belief("node3", MemberState::Up, 0.0, "node3"),
     ];
     let asked = |observer: &str| seen_by.is_none_or(|node| node == observer);
     let leads = |node: &str| LeaderView { node: node.to_owned(), leader: Some("node1".to_owned()), term: 7 };
@@ -486,10 +486,10 @@ fn nodes_fit_40_columns() {
         let response = Response::Nodes { nodes: vec![status], change: None };
         String::from_utf8(render_text(&response, TextStyle { width: 40, ..TERMINAL })).expect("text")
     };
-    for text in ["up", "recovering"].map(listed) {
+    for text in [NodeState::Up, NodeState::Recovering].map(listed) {
         assert!(text.lines().all(|line| line.chars().count() <= 40), "{text}");
     }
-    assert!(listed("up").contains("100.0 %"));
+    assert!(listed(NodeState::Up).contains("100.0 %"));
 }
 
 /// Long lines are wrapped between words, or omit what does not fit.

@@ -1,6 +1,6 @@
 //! Basic cluster operations, run one at a time.
 
-use kvsim::api::{Error, RequestOptions};
+use kvsim::api::{Error, NodeState, RequestOptions};
 use kvsim::cluster::{Backing, Cluster, ClusterConfig, MAX_IN_FLIGHT};
 use kvsim::{Level, Levels, Time};
 
@@ -20,7 +20,7 @@ fn initial_nodes_start_immediately() {
         let (mut cluster, opened) = Cluster::open(ClusterConfig { nodes, ..small(1) }, Backing::Memory).unwrap();
         assert!(opened.is_new);
         assert_eq!((cluster.nodes().len(), cluster.now()), (nodes, Time(0)));
-        assert!(cluster.nodes().iter().all(|node| node.state == "up"));
+        assert!(cluster.nodes().iter().all(|node| node.state == NodeState::Up));
         assert_sound(&mut cluster);
         let label = format!("node{}", nodes + 1);
         cluster.add_node(&label, 1.0).unwrap();
@@ -140,7 +140,7 @@ fn concurrent_ring_change_is_rejected() {
     assert_eq!(code(cluster.start_add_node("B", 1.0)), "KV-E134");
     assert_eq!(code(cluster.start_remove_node("node1", false)), "KV-E301");
     assert_eq!(code(cluster.clear_data()), "KV-E301");
-    assert_eq!(cluster.nodes().iter().map(|node| node.state).collect::<Vec<_>>(), ["joining", "up"]);
+    assert_eq!(cluster.nodes().iter().map(|node| node.state).collect::<Vec<_>>(), [NodeState::Joining, NodeState::Up]);
     let mut stages = Vec::new();
     while let Some((stage, percent)) = cluster.ring_change() {
         assert!(percent <= 100);
@@ -154,10 +154,10 @@ fn concurrent_ring_change_is_rejected() {
     assert!(cluster.take_ring_change().is_none());
     cluster.start_remove_node("node1", false).unwrap();
     assert_eq!(code(cluster.start_add_node("NODE1", 1.0)), "KV-E134");
-    while cluster.nodes()[1].state == "up" {
+    while cluster.nodes()[1].state == NodeState::Up {
         assert!(cluster.step());
     }
-    assert_eq!(cluster.nodes()[1].state, "leaving");
+    assert_eq!(cluster.nodes()[1].state, NodeState::Leaving);
 }
 
 #[test]
@@ -221,7 +221,7 @@ fn stats_add_up() {
     assert_eq!((stats.keys, stats.copies), (200, 600));
     assert_eq!(stats.nodes.iter().map(|node| node.primaries).sum::<u64>(), 200);
     assert!((stats.nodes.iter().map(|node| node.share).sum::<f64>() - 1.0).abs() < 1e-9);
-    assert!(stats.nodes.iter().all(|node| node.tokens == 128 && node.log_bytes > 0 && node.state == "up"));
+    assert!(stats.nodes.iter().all(|node| node.tokens == 128 && node.log_bytes > 0 && node.state == NodeState::Up));
     assert!(stats.cv < 0.5 && stats.max_over_mean < 2.0);
     assert_eq!((stats.operations.issued, stats.operations.ok), (200, 200));
     let by_node: usize =
@@ -234,7 +234,7 @@ fn stats_add_up() {
     assert_eq!(placed.token, *tokens.iter().find(|token| **token >= placed.hash).unwrap_or(&tokens[0]));
     cluster.kill("node1").unwrap();
     let stats = cluster.stats();
-    assert_eq!((stats.keys, stats.nodes[0].keys, stats.nodes[0].state), (200, 0, "down"));
+    assert_eq!((stats.keys, stats.nodes[0].keys, stats.nodes[0].state), (200, 0, NodeState::Down));
     assert_eq!(code(cluster.keys(Some("node1"))), "KV-E136");
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kvsim::api::{DiskCorruption, OpenReport, RequestOptions};
+use kvsim::api::{DiskCorruption, NodeState, OpenReport, RequestOptions};
 use kvsim::cluster::{Backing, Cluster, ClusterConfig, Disk, LockedDir};
 use kvsim::internals::storage::{CrashEffect, FaultyDisk, MemoryDisk};
 use kvsim::{Level, SyncPolicy, Time};
@@ -164,7 +164,7 @@ fn down_node_catches_up_after_crash() {
     let (mut cluster, opened) = reopen(&config, &disk);
     assert_eq!(opened.recovered.len(), 6);
     assert!(opened.notes.is_empty(), "{opened:?}");
-    assert!(cluster.nodes().iter().all(|node| node.state == "up"));
+    assert!(cluster.nodes().iter().all(|node| node.state == NodeState::Up));
     assert_filled(&mut cluster, 40);
     assert_sound(&mut cluster);
 }
@@ -522,7 +522,7 @@ fn data_on_full_disks_still_counts() {
     disk.set_room(Some(0));
     assert!(cluster.put(b"new", b"1", &PLAIN).is_err());
     cluster.advance(Time::SECOND);
-    assert!(cluster.nodes().iter().all(|node| node.state == "read-only"));
+    assert!(cluster.nodes().iter().all(|node| node.state == NodeState::ReadOnly));
     assert!(cluster.count() >= 20);
     assert!(cluster.stats().copies >= 60);
     let report = cluster.check();

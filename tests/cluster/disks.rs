@@ -3,7 +3,9 @@
 use std::io;
 use std::sync::Arc;
 
-use kvsim::api::{DiskCorruption, DiskFault, Error, FaultInjection, OpenReport, RequestOptions};
+use kvsim::api::{
+    DiskCorruption, DiskFault, Error, FaultInjection, MemberState, NodeState, OpenReport, RequestOptions,
+};
 use kvsim::cluster::{Backing, Cluster, ClusterConfig, Disk, DiskFile};
 use kvsim::internals::storage::{FaultyDisk, MemoryDisk, SyncFault};
 use kvsim::{Level, Time};
@@ -41,7 +43,7 @@ fn full_disk_is_read_only_until_restart() {
         error => panic!("{error}"),
     }
     cluster.advance(Time(3_000_000));
-    assert!(cluster.nodes().iter().all(|node| node.state == "read-only"));
+    assert!(cluster.nodes().iter().all(|node| node.state == NodeState::ReadOnly));
     assert_filled(&mut cluster, 10);
     disk.set_room(None);
     assert!(cluster.put(b"new", b"2", &PLAIN).is_err(), "a later success proves nothing");
@@ -63,7 +65,7 @@ fn failed_sync_stops_node() {
     assert_eq!(cluster.nodes().len(), 3, "a node whose log cannot be made is none");
     assert_eq!(cluster.sync_host().unwrap_err().code(), "KV-E121");
     disk.fail_syncs(SyncFault::None);
-    let stopped: Vec<_> = cluster.nodes().into_iter().filter(|node| node.state == "stopped").collect();
+    let stopped: Vec<_> = cluster.nodes().into_iter().filter(|node| node.state == NodeState::Stopped).collect();
     assert!(!stopped.is_empty());
     for node in stopped {
         cluster.kill(&node.id).unwrap();
@@ -221,7 +223,10 @@ fn full_disk_opens_read_only() {
         }
         cluster.advance(Time(20 * Time::SECOND.0));
         let members = cluster.member_views(None).unwrap().members;
-        assert!(members.iter().all(|member| member.state == "up"), "with room for {room} bytes: {members:?}");
+        assert!(
+            members.iter().all(|member| member.state == MemberState::Up),
+            "with room for {room} bytes: {members:?}"
+        );
         assert_filled(&mut cluster, 10);
         // The watcher would blame the nodes for a fault that it has not seen.
         cluster.watch(false);

@@ -2,7 +2,7 @@
 //! lost.
 
 use kvsim::api::latency::Latency;
-use kvsim::api::{DiskFault, Error, Fault, HealScope, RequestOptions};
+use kvsim::api::{DiskFault, Error, Fault, HealScope, NodeState, RequestOptions};
 use kvsim::cluster::{Cluster, ClusterConfig, MembershipOptions};
 use kvsim::internals::types::Rng;
 use kvsim::{Level, SyncPolicy, Time};
@@ -214,7 +214,7 @@ fn resumed_replica_processes_queued_messages() {
     cluster.put(b"apple", b"1", &via("node1", Level::Quorum)).unwrap();
     let missing = text(cluster.put(b"apple", b"2", &via("node1", Level::All)));
     assert!(missing.contains("(node3: paused)"), "{missing}");
-    assert_eq!(cluster.nodes()[2].state, "paused");
+    assert_eq!(cluster.nodes()[2].state, NodeState::Paused);
     assert_eq!(cluster.keys(Some("node3")).unwrap().len(), 0);
     assert_sound(&mut cluster);
     let resumed = cluster.resume("node3").unwrap();
@@ -346,7 +346,7 @@ fn disk_faults_need_heal_and_restart() {
     let refused = text(cluster.put(b"apple", b"1", &via("node3", Level::Quorum)));
     assert!(refused.contains("node1: KV-E120 disk full") && refused.contains("node2: stopped"), "{refused}");
     let states = |cluster: &Cluster| cluster.nodes().iter().map(|node| node.state).collect::<Vec<_>>();
-    assert_eq!(states(&cluster), ["read-only", "stopped", "up"]);
+    assert_eq!(states(&cluster), [NodeState::ReadOnly, NodeState::Stopped, NodeState::Up]);
     assert_eq!(cluster.set_disk("node1", None).unwrap().notes.len(), 1);
     assert_eq!(cluster.heal(HealScope::All).notes.len(), 2, "both logs stay as they are");
     for node in ["node1", "node2"] {
@@ -427,11 +427,11 @@ fn campaign(seed: u64, with_skew: bool) -> u64 {
     }
     cluster.heal(HealScope::All);
     for node in cluster.nodes() {
-        if node.state != "down" && node.state != "up" && node.state != "recovering" {
+        if node.state != NodeState::Down && node.state != NodeState::Up && node.state != NodeState::Recovering {
             cluster.kill(&node.id).unwrap();
         }
     }
-    for node in cluster.nodes().into_iter().filter(|node| node.state == "down") {
+    for node in cluster.nodes().into_iter().filter(|node| node.state == NodeState::Down) {
         cluster.restart(&node.id).unwrap();
     }
     workload.finish(&mut cluster);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use kvsim::api::{DiskFault, Error, HealScope, RequestOptions, RingChangeReport};
+use kvsim::api::{DiskFault, Error, HealScope, NodeState, RequestOptions, RingChangeReport};
 use kvsim::cluster::{Trap, TrapEffect};
 use kvsim::internals::types::Rng;
 use kvsim::{Level, Time};
@@ -207,7 +207,7 @@ fn plan_matches_forced_removal() {
         )
     };
     assert_eq!(figures(&plan.change), figures(&report));
-    assert_eq!(plan.members.iter().filter(|member| member.status == "leaving").count(), 2);
+    assert_eq!(plan.members.iter().filter(|member| member.status.name() == "leaving").count(), 2);
     assert!((report.fair_share - 1.0 / 3.0).abs() < 1e-9);
 }
 
@@ -299,7 +299,7 @@ fn rejected_removal_keeps_voters() {
         assert_eq!(refused.code(), "KV-E136", "case {number}: {refused}");
         assert_eq!(cluster.leader().voters.len(), 5, "case {number}");
         cluster.heal(HealScope::All);
-        for node in cluster.nodes().into_iter().filter(|node| node.state != "up") {
+        for node in cluster.nodes().into_iter().filter(|node| node.state != NodeState::Up) {
             drop(cluster.kill(&node.id));
             drop(cluster.restart(&node.id));
         }

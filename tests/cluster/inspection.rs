@@ -1,6 +1,6 @@
 //! Read-only inspection of a cluster: plans, ownership, metrics and `explain` traces.
 
-use kvsim::api::{Explanation, Inspection, MessageEnd, OpReport, RequestOptions, TracedMessage};
+use kvsim::api::{Explanation, Inspection, MessageEnd, NodeState, OpReport, RequestOptions, TracedMessage};
 use kvsim::cluster::Cluster;
 use kvsim::internals::command::{Response, execute, parse, statements};
 use kvsim::{Level, Time};
@@ -90,7 +90,7 @@ fn plan_lists_shares_before_and_after() {
     let mut cluster = cluster_of(3, small(1));
     cluster.kill("node2").unwrap();
     let plan = cluster.plan_add_node("node0", 1.0).unwrap();
-    let told: Vec<(&str, &str)> = plan.members.iter().map(|member| (&*member.id, member.status)).collect();
+    let told: Vec<(&str, &str)> = plan.members.iter().map(|member| (&*member.id, member.status.name())).collect();
     assert_eq!(told, [("node0", "joining"), ("node1", "valid"), ("node2", "down"), ("node3", "valid")]);
     for share in [|member: &kvsim::api::PlannedMember| member.ring, |member: &kvsim::api::PlannedMember| member.pending]
     {
@@ -99,7 +99,7 @@ fn plan_lists_shares_before_and_after() {
     }
     assert!(plan.members[0].ring == 0.0 && plan.members[0].pending > 0.0);
     let plan = cluster.plan_remove_nodes(&["node3"]).unwrap();
-    assert_eq!((plan.members[2].status, plan.members[2].pending), ("leaving", 0.0));
+    assert_eq!((plan.members[2].status.name(), plan.members[2].pending), ("leaving", 0.0));
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn ownership_sums_to_replica_count() {
     let status = cluster.status_reports().unwrap();
     let owned: f64 = status.iter().map(|node| node.owns).sum();
     assert!((owned - 3.0).abs() < 1e-9, "{owned}");
-    assert!(status.iter().all(|status| status.node.state == "up" && status.node.log_bytes > 0));
+    assert!(status.iter().all(|status| status.node.state == NodeState::Up && status.node.log_bytes > 0));
     let ring = cluster.ring();
     let (primary, effective) =
         ring.owners.iter().fold((0.0, 0.0), |sum, owner| (sum.0 + owner.primary, sum.1 + owner.effective));
@@ -134,7 +134,9 @@ fn ownership_sums_to_replica_count() {
     assert_eq!(token.replicas, placement.replicas);
     cluster.kill("node3").unwrap();
     let status = cluster.status_reports().unwrap();
-    assert!(status[2].node.state == "down" && (status[2].owns - cluster.ring().owners[2].effective).abs() < 1e-9);
+    assert!(
+        status[2].node.state == NodeState::Down && (status[2].owns - cluster.ring().owners[2].effective).abs() < 1e-9
+    );
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Leader failures at every stage of a ring change: kill, pause and partition. A new leader is elected, and the change
 //! completes or is rolled back (MOVE-4). Only requests that the old leader coordinated may fail.
 
-use kvsim::api::{Error, HealScope, KillStage};
+use kvsim::api::{Error, HealScope, KillStage, NodeState};
 use kvsim::cluster::Cluster;
 use kvsim::internals::protocol::ELECTION_BOUND;
 use kvsim::{Level, Time};
@@ -422,13 +422,13 @@ fn kill_at_fires_once_unless_healed() {
     cluster.kill_at("node2", KillStage::Settled, false).unwrap();
     cluster.heal(HealScope::All);
     cluster.add_node("node4", 1.0).unwrap();
-    assert!(cluster.nodes().iter().all(|node| node.state == "up"));
+    assert!(cluster.nodes().iter().all(|node| node.state == NodeState::Up));
     cluster.kill_at("node2", KillStage::Reading, false).unwrap();
     cluster.add_node("node5", 1.0).unwrap();
     assert_eq!(cluster.kill_at("node2", KillStage::Reading, false).unwrap_err().code(), "KV-E136");
     cluster.restart("node2").unwrap();
     cluster.remove_node("node5", false).unwrap();
-    assert!(cluster.nodes().iter().all(|node| node.state == "up"), "once");
+    assert!(cluster.nodes().iter().all(|node| node.state == NodeState::Up), "once");
     assert_sound(&mut cluster);
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use kvsim::api::RequestOptions;
+use kvsim::api::{NodeState, RequestOptions};
 use kvsim::cluster::{Cluster, ClusterConfig, Limits};
 use kvsim::internals::command::{BulkCommand, Command, CommandError, Milestone, Response, execute, parse, statements};
 
@@ -102,7 +102,7 @@ fn stopped_restart_changes_nothing() {
     cluster.set_interrupt(Arc::clone(&interrupt));
     let error = run(&mut cluster, command("restart node1"), || {}).0.unwrap_err();
     assert!(error.to_string().contains("the command stopped: nothing was changed"), "{error}");
-    assert_eq!((cluster.nodes()[0].state, cluster.event_hash()), ("down", hash));
+    assert_eq!((cluster.nodes()[0].state, cluster.event_hash()), (NodeState::Down, hash));
 
     interrupt.store(false, Ordering::Relaxed);
     cluster.restart("node1").unwrap();

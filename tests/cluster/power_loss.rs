@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kvsim::api::{DiskCorruption, Error, OpReport, RequestOptions};
+use kvsim::api::{DiskCorruption, Error, NodeState, OpReport, RequestOptions};
 use kvsim::cluster::{Backing, Cluster, ClusterConfig, LockedDir, OperationId, ReplayPoint};
 use kvsim::internals::storage::{Disk, MemoryDisk};
 use kvsim::internals::types::Rng;
@@ -20,7 +20,7 @@ fn may_time_out(error: &Error, _: Level) -> bool {
     error.code() == "KV-E202"
 }
 
-fn state(cluster: &Cluster, label: &str) -> &'static str {
+fn state(cluster: &Cluster, label: &str) -> NodeState {
     cluster.nodes().into_iter().find(|node| node.id == label).unwrap().state
 }
 
@@ -38,10 +38,10 @@ fn removing_wiped_peer_unblocks_recovery() {
     cluster.damage_disk("node2", DiskCorruption::Wiped).unwrap();
     cluster.restart("node5").unwrap();
     assert_eq!(cluster.restart("node2").unwrap_err().code(), "KV-E102");
-    assert_eq!(state(&cluster, "node5"), "recovering");
+    assert_eq!(state(&cluster, "node5"), NodeState::Recovering);
     cluster.remove_node("node2", true).unwrap();
     cluster.advance(Time(20_000_000));
-    assert_eq!(state(&cluster, "node5"), "up");
+    assert_eq!(state(&cluster, "node5"), NodeState::Up);
     assert_filled(&mut cluster, 40);
     assert_sound(&mut cluster);
 }
@@ -94,7 +94,7 @@ fn single_power_loss_loses_no_write() {
             let report = cluster.restart(&victim).unwrap();
             torn += report.notes.iter().filter(|note| note.contains("dropped an incomplete")).count() as u64;
             assert!(report.notes.iter().any(|note| note.ends_with("restored from the other replicas")), "{report:?}");
-            assert_eq!(state(&cluster, &victim), "up");
+            assert_eq!(state(&cluster, &victim), NodeState::Up);
             let gone = cluster.check().notes.into_iter().find(|note| is_gone_note(note));
             assert_eq!(gone, None, "seed {seed}: fewer than a quorum lost it");
         }
@@ -152,13 +152,13 @@ fn total_power_loss_reports_exact_losses() {
         for waiting in ["node1", "node2"] {
             let report = cluster.restart(waiting).unwrap();
             assert!(report.notes.iter().any(|note| note.contains("accepts only writes until")), "{report:?}");
-            assert_eq!(state(&cluster, waiting), "recovering");
+            assert_eq!(state(&cluster, waiting), NodeState::Recovering);
         }
         let error = cluster.get(b"key1", &PLAIN).unwrap_err();
         assert!(error.to_string().contains("recovering"), "{error}");
         let report = cluster.restart("node3").unwrap();
         assert!(report.notes.iter().any(|note| note.contains("too few other replicas are intact")), "{report:?}");
-        assert!(NODES.iter().all(|node| state(&cluster, node) == "up"));
+        assert!(NODES.iter().all(|node| state(&cluster, node) == NodeState::Up));
         cluster.advance(Time(3_000_000));
         written.collect(&mut cluster);
         let mut missing = 0;
@@ -188,7 +188,7 @@ fn recovering_node_serves_no_reads() {
     cluster.power_loss("node1").unwrap();
     let report = cluster.restart("node1").unwrap();
     assert!(report.notes.iter().any(|note| note.contains("until node3 answers")), "{report:?}");
-    assert_eq!(state(&cluster, "node1"), "recovering");
+    assert_eq!(state(&cluster, "node1"), NodeState::Recovering);
     // It counts for writes, and not for reads.
     assert_eq!(cluster.put(b"new", b"1", &PLAIN).unwrap().acks.len(), 2);
     for key in ["key1", "new"] {
@@ -210,11 +210,11 @@ fn forced_removal_unblocks_recovery() {
     cluster.kill("node4").unwrap();
     cluster.power_loss("node1").unwrap();
     cluster.restart("node1").unwrap();
-    assert_eq!(state(&cluster, "node1"), "recovering");
+    assert_eq!(state(&cluster, "node1"), NodeState::Recovering);
     let notes = cluster.remove_node("node4", true).unwrap().notes;
     assert_eq!(notes.last().unwrap(), "node1 serves no reads until the leader has restored it");
     cluster.advance(Time::SECOND);
-    assert!(cluster.nodes().iter().all(|node| node.state == "up"));
+    assert!(cluster.nodes().iter().all(|node| node.state == NodeState::Up));
     super::assert_filled(&mut cluster, 20);
     assert_sound(&mut cluster);
 }
@@ -405,15 +405,19 @@ fn restore_survives_second_power_loss() {
         cluster.begin_command(Some(ReplayPoint::Poll(moment)));
         drop(cluster.restart("node2"));
         cluster.begin_command(None);
-        if state(&cluster, "node2") == "up" {
+        if state(&cluster, "node2") == NodeState::Up {
             return assert!(moment > 10, "the restore has only {moment} moments");
         }
         cluster.power_loss("node2").unwrap();
         cluster.restart("node2").unwrap();
-        while state(&cluster, "node2") == "recovering" && cluster.now() < Time(20_000_000) {
+        while state(&cluster, "node2") == NodeState::Recovering && cluster.now() < Time(20_000_000) {
             cluster.step();
         }
-        assert_eq!((state(&cluster, "node2"), cluster.keys(Some("node2")).unwrap().len()), ("up", 60), "at {moment}");
+        assert_eq!(
+            (state(&cluster, "node2"), cluster.keys(Some("node2")).unwrap().len()),
+            (NodeState::Up, 60),
+            "at {moment}"
+        );
     }
 }
 

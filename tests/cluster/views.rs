@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use kvsim::Time;
-use kvsim::api::{HealScope, MembersReport};
+use kvsim::api::{HealScope, MemberState, MembersReport, NodeState};
 use kvsim::cluster::{Cluster, MembershipOptions};
 use kvsim::internals::cluster::EVENT_KINDS;
 use kvsim::internals::protocol::ELECTION_BOUND;
@@ -20,7 +20,7 @@ fn settled(seed: u64) -> Cluster {
 
 /// What the observer says of the member.
 #[track_caller]
-fn state<'a>(report: &'a MembersReport, member: &str, observer: &str) -> &'a str {
+fn state(report: &MembersReport, member: &str, observer: &str) -> MemberState {
     let row = report.members.iter().find(|row| row.id == member && row.as_seen_by == observer);
     row.unwrap_or_else(|| panic!("{observer} says nothing of {member}")).state
 }
@@ -42,7 +42,7 @@ fn leader_report_follows_failover() {
     let leader = before.leader.clone().unwrap();
     assert!(before.is_ready && before.absence.is_none() && before.others.is_empty(), "{before:?}");
     assert_eq!((before.known_to.len(), before.voters.len()), (5, 5));
-    assert!(before.voters.iter().all(|voter| voter.state == "up"));
+    assert!(before.voters.iter().all(|voter| voter.state == NodeState::Up));
     cluster.kill(&leader).unwrap();
     let gap = cluster.leader();
     assert_eq!((gap.leader, gap.is_ready, gap.known_to.len(), gap.others.len()), (None, false, 0, 4));
@@ -52,7 +52,7 @@ fn leader_report_follows_failover() {
     assert_ne!(after.leader.as_ref().unwrap(), &leader);
     assert!(after.is_ready && after.term > before.term && after.known_to.len() == 4, "{after:?}");
     let dead = after.voters.iter().find(|voter| voter.id == leader).unwrap();
-    assert_eq!(dead.state, "down");
+    assert_eq!(dead.state, NodeState::Down);
 }
 
 #[test]
@@ -87,15 +87,18 @@ fn partition_sides_mark_each_other_down() {
     cluster.advance(death_bound());
     let beliefs = cluster.member_views(None).unwrap();
     for (one, other) in [("node1", "node4"), ("node5", "node2")] {
-        assert_eq!((state(&beliefs, one, other), state(&beliefs, other, one)), ("down", "down"));
+        assert_eq!((state(&beliefs, one, other), state(&beliefs, other, one)), (MemberState::Down, MemberState::Down));
     }
-    assert_eq!((state(&beliefs, "node1", "node2"), state(&beliefs, "node4", "node3")), ("up", "up"));
-    assert!(beliefs.members.iter().filter(|row| row.state == "down").all(|row| row.phi >= 8.0));
+    assert_eq!(
+        (state(&beliefs, "node1", "node2"), state(&beliefs, "node4", "node3")),
+        (MemberState::Up, MemberState::Up)
+    );
+    assert!(beliefs.members.iter().filter(|row| row.state == MemberState::Down).all(|row| row.phi >= 8.0));
     assert!(cluster.leader().known_to.len() == 3, "the majority's: {:?}", cluster.leader());
     cluster.heal(kvsim::api::HealScope::All);
     cluster.advance(MembershipOptions::default().healing_bound(5).plus(ELECTION_BOUND));
     let beliefs = cluster.member_views(None).unwrap();
-    assert!(beliefs.members.iter().all(|row| row.state == "up"), "{beliefs:?}");
+    assert!(beliefs.members.iter().all(|row| row.state == MemberState::Up), "{beliefs:?}");
     assert_eq!(beliefs.members.len(), 25, "a row for each observer and member");
 }
 
@@ -109,7 +112,7 @@ fn views_come_only_from_running_nodes() {
     let ids: Vec<&str> = alone.members.iter().map(|row| &*row.id).collect();
     assert_eq!(ids, ["node1", "node2", "node3", "node4", "node5"]);
     assert!(alone.members.iter().all(|row| row.as_seen_by == "node4") && alone.notes.is_empty());
-    assert_eq!(state(&alone, "node2", "node4"), "down");
+    assert_eq!(state(&alone, "node2", "node4"), MemberState::Down);
     let all = cluster.member_views(None).unwrap();
     let observers: BTreeSet<&str> = all.members.iter().map(|row| &*row.as_seen_by).collect();
     assert_eq!(observers.into_iter().collect::<Vec<_>>(), ["node1", "node4", "node5"]);

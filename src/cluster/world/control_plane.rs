@@ -5,12 +5,11 @@ use std::sync::Arc;
 
 use super::World;
 use super::observation::{Observation, Sink};
-use crate::api::RingReport;
+use crate::api::{NodeState, RingReport};
 use crate::node::{self, MemberHealth};
 use crate::protocol::agent::Agent;
 use crate::ring::Member;
 use crate::ring::topology::{Stage, Topology};
-use crate::storage::StorageError;
 use crate::types::{Key, NodeId};
 
 impl World {
@@ -118,28 +117,28 @@ impl World {
         &self.topology.record().members
     }
 
-    /// Returns a node's state in one word. If several apply, it returns the worst.
-    pub(crate) fn state(&self, id: NodeId) -> &'static str {
-        let Some(host) = self.nodes.get(&id).filter(|host| host.process.is_some()) else { return "down" };
+    /// Returns a node's state. If several apply, it returns the worst.
+    pub(crate) fn state(&self, id: NodeId) -> NodeState {
+        let Some(host) = self.nodes.get(&id).filter(|host| host.process.is_some()) else { return NodeState::Down };
         if let Some(error) = self.log_error(id) {
-            return if matches!(error, StorageError::DiskFull { .. }) { "read-only" } else { "stopped" };
+            return NodeState::of_failed_log(&error);
         }
         if self.faults.is_paused(id) {
-            return "paused";
+            return NodeState::Paused;
         }
         if host.is_recovering() {
-            return "recovering";
+            return NodeState::Recovering;
         }
 
         let record = self.topology.record();
         let is_in = |members: &[Member]| members.iter().any(|member| member.id == id);
         if !is_in(&record.members) {
             // A retiring node is no member any more, so it looks like a joiner.
-            return if host.is_retiring { "leaving" } else { "joining" };
+            return if host.is_retiring { NodeState::Leaving } else { NodeState::Joining };
         }
         match &record.change {
-            Some((_, next)) if !is_in(next) => "leaving",
-            _ => "up",
+            Some((_, next)) if !is_in(next) => NodeState::Leaving,
+            _ => NodeState::Up,
         }
     }
 }

@@ -394,7 +394,7 @@ fn node_state(StatusReport { node, owns, host_id }: &StatusReport) -> Value {
 /// A node that is down cannot be asked, so its own figures are null and not 0.
 fn node_figures(node: &NodeReport) -> Value {
     let mut figures = json!(node);
-    if node.state == "down" {
+    if node.state == crate::api::NodeState::Down {
         for unknown in ["keys", "cache_hits", "cache_misses", "log_bytes"] {
             figures[unknown] = Value::Null;
         }

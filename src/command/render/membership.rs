@@ -4,7 +4,7 @@ use std::borrow::Borrow;
 
 use super::TextWriter;
 use crate::api::error::first_names;
-use crate::api::{LeaderReport, LeaderView, MemberViewReport, MembersReport, NoLeaderReason};
+use crate::api::{LeaderReport, LeaderView, MemberState, MemberViewReport, MembersReport, NoLeaderReason, NodeState};
 
 pub(super) fn leader(out: &mut TextWriter, report: &LeaderReport) {
     let term = report.term;
@@ -20,7 +20,7 @@ pub(super) fn leader(out: &mut TextWriter, report: &LeaderReport) {
     }
 
     let voters = report.voters.iter().map(|voter| match voter.state {
-        "up" => voter.id.clone(),
+        NodeState::Up => voter.id.clone(),
         state => format!("{} ({state})", voter.id),
     });
     out.line(&format!("voters: {}", Vec::from_iter(voters).join(", ")));
@@ -52,7 +52,8 @@ pub(super) fn members(out: &mut TextWriter, report: &MembersReport) {
         && let Some(observer) = report.leaders.first()
     {
         out.line(&leader_view(observer));
-        out.table(["member", "state", "phi", "incarnation", "epoch"], 2, report.members.iter().map(row));
+        let rows = report.members.iter().map(|view| row(view, view.state.name()));
+        out.table(["member", "state", "phi", "incarnation", "epoch"], 2, rows);
     } else if report.members.is_empty() {
         out.line("no node is running");
     } else {
@@ -68,26 +69,25 @@ fn all_views(out: &mut TextWriter, report: &MembersReport) {
     for views in report.members.chunk_by(|one, other| one.id == other.id) {
         // A member always says that it is up, so its own view counts only if nobody else can be asked.
         let others = || views.iter().filter(|view| view.as_seen_by != view.id);
-        let votes = |state: &str| others().filter(|view| view.state == state).count();
-        let severity = |state: &str| STATES.iter().position(|known| *known == state).unwrap_or_default();
-        let common =
-            others().max_by_key(|view| (votes(view.state), severity(view.state), view.epoch)).unwrap_or(&views[0]);
+        let votes = |state: MemberState| others().filter(|view| view.state == state).count();
+        // A tie between views goes to the worse state.
+        let common = others().max_by_key(|view| (votes(view.state), view.state, view.epoch)).unwrap_or(&views[0]);
 
         // A state needs more than half of the other nodes' views.
         let is_disputed = votes(common.state) * 2 <= others().count() && others().count() > 0;
-        rows.push(row(&MemberViewReport {
-            state: if is_disputed { "disputed" } else { common.state },
+        let summary = MemberViewReport {
             phi: views.iter().filter(|view| view.state == common.state).map(|view| view.phi).fold(0.0, f64::max),
             incarnation: views.iter().map(|view| view.incarnation).max().unwrap_or_default(),
             epoch: views.iter().map(|view| view.epoch).max().unwrap_or_default(),
             ..common.clone()
-        }));
+        };
+        rows.push(row(&summary, if is_disputed { "disputed" } else { common.state.name() }));
 
-        for state in STATES.into_iter().filter(|state| *state != common.state) {
+        for state in MemberState::ALL.into_iter().filter(|state| *state != common.state) {
             let observers: Vec<&str> =
                 views.iter().filter(|view| view.state == state).map(|view| &*view.as_seen_by).collect();
             if !observers.is_empty() {
-                minorities.push(((state, observers), &*common.id));
+                minorities.push(((state.name(), observers), &*common.id));
             }
         }
     }
@@ -106,15 +106,13 @@ fn all_views(out: &mut TextWriter, report: &MembersReport) {
     }
 }
 
-fn row(MemberViewReport { id, state, phi, incarnation, epoch, .. }: &MemberViewReport) -> [String; 5] {
-    [id.clone(), state.to_string(), format!("{phi:.1}"), incarnation.to_string(), epoch.0.to_string()]
+fn row(MemberViewReport { id, phi, incarnation, epoch, .. }: &MemberViewReport, state: &str) -> [String; 5] {
+    [id.clone(), state.to_owned(), format!("{phi:.1}"), incarnation.to_string(), epoch.0.to_string()]
 }
 
 fn names(nodes: &[impl Borrow<str>]) -> String {
     first_names(nodes, MAX_NAMES)
 }
 
-/// The states of a member, from best to worst. A tie between views goes to the worse state.
-const STATES: [&str; 4] = ["up", "suspect", "down", "left"];
 /// The most nodes that a line names.
 const MAX_NAMES: usize = 8;

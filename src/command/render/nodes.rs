@@ -1,7 +1,7 @@
 //! `nodes` and `stats`: tables with a row for each node.
 
 use super::{TextWriter, TimeBase};
-use crate::api::{ChangeUnderWay, Fault, NodeReport, OperationCounts, StatsReport, StatusReport};
+use crate::api::{ChangeUnderWay, Fault, NodeReport, NodeState, OperationCounts, StatsReport, StatusReport};
 use crate::command::numbers::{bytes, counted, grouped, percent, share};
 
 pub(super) fn nodes(out: &mut TextWriter, nodes: &[StatusReport], change: Option<&ChangeUnderWay>) {
@@ -27,7 +27,7 @@ pub(super) fn stats(out: &mut TextWriter, stats: &StatsReport) {
 
     let rows = stats.nodes.iter().map(|node| {
         // A node that is down cannot be asked, and 0 would be misleading.
-        let if_up = |number: String| if node.state == "down" { "?".to_owned() } else { number };
+        let if_up = |number: String| if node.state == NodeState::Down { "?".to_owned() } else { number };
         [
             node.id.clone(),
             state(node),
@@ -66,6 +66,7 @@ fn operations(OperationCounts { issued, ok, failed, indeterminate, in_flight }: 
 
 /// Returns a node's state, with its other faults in parentheses.
 pub(super) fn state(node: &NodeReport) -> String {
-    let faults: Vec<String> = node.faults.iter().map(Fault::short).filter(|fault| fault != node.state).collect();
-    if faults.is_empty() { node.state.to_owned() } else { format!("{} ({})", node.state, faults.join(", ")) }
+    let is_the_state = |fault: &Fault| node.state == NodeState::Paused && matches!(fault, Fault::Pause { .. });
+    let faults: Vec<String> = node.faults.iter().filter(|fault| !is_the_state(fault)).map(Fault::short).collect();
+    if faults.is_empty() { node.state.to_string() } else { format!("{} ({})", node.state, faults.join(", ")) }
 }

@@ -1,7 +1,7 @@
 //! `addnode`, `removenode`, `plan` and `repair`: the data that moved, compared with the minimum and with `hash mod N`.
 
 use super::{TextWriter, TimeBase};
-use crate::api::{NewPrimaries, PairReport, RepairReport, RingChangeReport, RingPlan};
+use crate::api::{NewPrimaries, PairReport, PlannedStatus, RepairReport, RingChangeReport, RingPlan};
 use crate::command::escape;
 use crate::command::numbers::{bytes, counted, grouped, percent, share};
 use crate::protocol::ring_change::RepairStats;
@@ -31,8 +31,8 @@ fn nodes_removed(nodes: &[String]) -> String {
 /// Shows each member's share of the ring before and after, then the data that would move.
 pub(super) fn planned(out: &mut TextWriter, plan: &RingPlan) {
     let rows = plan.members.iter().map(|member| {
-        let pending = if member.status == "leaving" { 0.0 } else { member.pending };
-        [member.status.to_owned(), percent(member.ring), percent(pending), member.id.clone()]
+        let pending = if member.status == PlannedStatus::Leaving { 0.0 } else { member.pending };
+        [member.status.name().to_owned(), percent(member.ring), percent(pending), member.id.clone()]
     });
     out.table(["status", "ring now", "ring after", "node"], 4, rows);
 

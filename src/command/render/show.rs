@@ -1,7 +1,7 @@
 //! `show`: where the data is, in the whole cluster, on one node, or of one key.
 
 use super::{TextWriter, nodes};
-use crate::api::{CopyState, NodeReport, ReplicaCopy, StatsReport};
+use crate::api::{CopyState, NodeReport, NodeState, ReplicaCopy, StatsReport};
 use crate::command::escape;
 use crate::command::numbers::{counted, grouped, percent};
 use crate::command::wrap::{flow, widest};
@@ -41,8 +41,9 @@ pub(super) fn cluster(out: &mut TextWriter, stats: &StatsReport) {
 /// Returns the columns to the right of the bars, the most important first.
 fn number_columns(stats: &StatsReport) -> Vec<Vec<String>> {
     let known = |count: u64, is_unknown: bool| if is_unknown { "?".to_owned() } else { grouped(count) };
-    let copies = stats.nodes.iter().map(|node| known(node.keys, node.state == "down"));
-    let primaries = stats.nodes.iter().map(|node| known(node.primaries, node.state == "down" && stats.is_partial));
+    let copies = stats.nodes.iter().map(|node| known(node.keys, node.state == NodeState::Down));
+    let primaries =
+        stats.nodes.iter().map(|node| known(node.primaries, node.state == NodeState::Down && stats.is_partial));
 
     let mut columns = vec![column("copies", copies), column("primary for", primaries)];
     if !stats.is_partial {
@@ -58,8 +59,7 @@ fn column(title: &str, cells: impl IntoIterator<Item = String>) -> Vec<String> {
 
 /// Returns a node's state, or an empty string if it is up and has no fault.
 fn unusual_state(node: &NodeReport) -> String {
-    let state = nodes::state(node);
-    if state == "up" { String::new() } else { state }
+    if node.state == NodeState::Up && node.faults.is_empty() { String::new() } else { nodes::state(node) }
 }
 
 /// Returns a bar that has `room` cells for `fullest` copies. A part that is not empty gets at least one cell.

@@ -13,8 +13,8 @@ use super::server::Server;
 use super::slots::SlotMap;
 use crate::api::{Error, ErrorCode, KeyAction, Scanned};
 use crate::engine::adapter::{
-    Access, Answer, BatchResults, Client, Endpoint, NodeView, Request, error, no_transactions, refused, unconfirmed,
-    unsupported,
+    Access, Answer, BatchResults, Client, Endpoint, NodeView, Request, Role, error, no_transactions, refused,
+    unconfirmed, unsupported,
 };
 use crate::types::{Condition, KeyChange, Level, Time, Unchanged, Value, Version};
 
@@ -198,7 +198,7 @@ impl Client for ValkeyClient {
         let info = server.info.as_deref().unwrap_or_default();
         Ok(NodeView {
             version: server.version,
-            role: server.is_replica.map(|is_replica| if is_replica { "replica" } else { "primary" }),
+            role: server.is_replica.map(|is_replica| if is_replica { Role::Replica } else { Role::Primary }),
             keys: if let Some(Reply::Integer(keys)) = keys { Some(keys.unsigned_abs()) } else { None },
             bytes: field(info, "used_memory").and_then(|bytes| bytes.parse().ok()),
             is_ready: map.is_ok && field(info, "master_link_status").is_none_or(|link| link == "up"),

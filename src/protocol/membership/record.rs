@@ -7,7 +7,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::types::{Epoch, NodeId, named_enum};
+use crate::types::{Epoch, NodeId, named_enum, serde_by_name};
 
 named_enum! {
     /// The state of a member, from best to worst. Gossip encodes it by its place in this list.
@@ -24,6 +24,8 @@ named_enum! {
         Left = "left",
     }
 }
+
+serde_by_name!(MemberState);
 
 /// The problems that a member reports about its own data. The leader acts on them.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]

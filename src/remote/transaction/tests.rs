@@ -18,8 +18,8 @@ fn request_and_response_survive_encoding() {
     assert_eq!(decode_request(&encode_request(&transaction).unwrap()).unwrap(), transaction);
 
     let values = vec![Some((binary, version)), None];
-    let response = encode_response(&transaction.reads, &values).to_string();
-    assert_eq!(decode_response(response.as_bytes()), Some(values));
+    let response = serde_json::to_vec(&encode_response(&transaction.reads, &values)).unwrap();
+    assert_eq!(decode_response(&response).unwrap(), values);
 }
 
 #[test]

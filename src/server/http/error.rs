@@ -1,15 +1,15 @@
-//! Error responses: a status, and the JSON that the prompt prints for errors, with two more fields.
+//! Error responses: a status, and an [`ErrorReply`].
 
 use axum::Extension;
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
-use serde_json::json;
 
 use super::counters::HostileKind;
 use super::{ISOLATION_HEADERS, JSON};
 use crate::api::{Diagnostic, Error, ErrorCode};
 use crate::command::render::json;
+use crate::remote::messages::{ErrorReply, encode};
 
 /// The response to a request that has failed.
 #[derive(Debug)]
@@ -85,14 +85,8 @@ impl HttpError {
     }
 
     fn body(&self) -> Vec<u8> {
-        json::line(&json::merge([json!({ "command": null }), error_fields(&self.error)]))
+        json::line(&encode(&ErrorReply::new(&self.error)))
     }
-}
-
-/// Returns the JSON fields of an error. With the last two, a client can take the error apart again.
-pub fn error_fields(error: &Diagnostic) -> serde_json::Value {
-    let parts = json!({ "hint": error.hint, "indeterminate": error.is_indeterminate });
-    json::merge([json!({ "ok": false }), json::error_fields(error), parts])
 }
 
 impl From<Error> for HttpError {

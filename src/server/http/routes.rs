@@ -5,14 +5,14 @@ use std::sync::Arc;
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::header::{CONTENT_TYPE, ETAG};
-use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{delete, get, post};
 use axum::{Extension, Router};
-use serde_json::json;
+use serde::Serialize;
 
 use super::counters::HttpCounters;
-use super::error::{HttpError, error_fields};
+use super::error::HttpError;
 use super::request::{self, Parameters};
 use super::{HttpLimits, HttpServer, JSON, MAX_PEER_BODY, ui};
 use crate::api::{Diagnostic, Error, ErrorCode, KeyAction, KeyChange, KeyRequest, OpReport, WriteReport};
@@ -20,8 +20,11 @@ use crate::command::escape;
 use crate::command::render::json;
 use crate::page::{LiveState, PageData, html};
 use crate::remote::Identity;
+use crate::remote::messages::{
+    AdminChange, EXPIRES, ErrorReply, KeysPage, Quorum, RpcResponse, TTL, WriteReply, encode,
+};
 use crate::remote::transaction::{decode_request, encode_response};
-use crate::server::service::{AdminChange, ClientConnection, KeyListing, Service, StatusView};
+use crate::server::service::{ClientConnection, Service};
 use crate::types::{Time, Value, Version};
 
 /// The state that all handlers share.
@@ -59,9 +62,9 @@ fn routes<S: Service>() -> Router<Arc<AppState<S>>> {
         .route("/", get(async || ui::page(html(&PageData::Watch).into())))
         .route("/updates", get(updates))
         .route("/layer", post(async |app: App<S>, body| ui::layer(&app.service.snapshot().await?, body).await))
-        .route("/status", get(|app, uri| page(app, uri, StatusView::Status)))
-        .route("/ring", get(|app, uri| page(app, uri, StatusView::Ring)))
-        .route("/members", get(|app, uri| page(app, uri, StatusView::Members)))
+        .route("/status", get(async |app: App<S>, uri| page(uri, app.service.status()).await))
+        .route("/ring", get(async |app: App<S>, uri| page(uri, app.service.ring()).await))
+        .route("/members", get(async |app: App<S>, uri| page(uri, app.service.members()).await))
         .route("/members/{label}", delete(remove))
         .route("/members/{label}/remove", post(remove))
         .route("/txn", post(transaction))
@@ -80,7 +83,7 @@ async fn read<S: Service>(app: App<S>, client: Client, uri: Uri, headers: Header
     let request = KeyRequest { key: key.clone(), action: KeyAction::Get, options: query.options };
     let read = app.service.request(request, query.timeout, client.0).await?.into_read();
 
-    let quorum = quorum_headers(&read.replicas, &read.acks, read.needed);
+    let quorum = Quorum { replicas: read.replicas, acks: read.acks, needed: read.needed }.headers();
     let Some((value, version)) = read.value.zip(read.version) else {
         let what = format!("key not found: {}", escape::abbreviated(key.bytes()));
         return Ok((quorum, HttpError::new(StatusCode::NOT_FOUND, Diagnostic::new(None, what))).into_response());
@@ -115,11 +118,8 @@ async fn write<S: Service>(
         (Some(_), _) => return Err(HttpError::bad_request("an increment has no body, condition or ttl", "omit them")),
     };
     let written = write_key(&app, KeyRequest { key, action, options: query.options }, query.timeout, client).await?;
-    let fields = match (query.increment, &written.value) {
-        (Some(_), Some(sum)) => json::bytes("value", sum),
-        _ => json!({}),
-    };
-    Ok(acknowledged(fields, &written))
+    let sum = query.increment.and(written.value.as_deref()).map(|sum| String::from_utf8_lossy(sum).into_owned());
+    Ok(acknowledged(sum, None, written))
 }
 
 async fn transaction<S: Service>(app: App<S>, client: Client, uri: Uri, body: Body) -> Result<Response, HttpError> {
@@ -132,7 +132,7 @@ async fn transaction<S: Service>(app: App<S>, client: Client, uri: Uri, body: Bo
         Some(request) => app.service.request(request, query.timeout, client.0).await?.into_committed().values,
         None => Vec::new(),
     };
-    Ok(json(encode_response(&reads, &values)))
+    Ok(json(&encode_response(&reads, &values)))
 }
 
 async fn delete_key<S: Service>(
@@ -148,7 +148,7 @@ async fn delete_key<S: Service>(
     };
     let request = KeyRequest { key: request::key(&uri)?, action, options: query.options };
     let deleted = write_key(&app, request, query.timeout, client).await?;
-    Ok(acknowledged(json!({ "existed": deleted.existed }), &deleted))
+    Ok(acknowledged(None, Some(deleted.existed), deleted))
 }
 
 async fn write_key<S: Service>(
@@ -162,9 +162,9 @@ async fn write_key<S: Service>(
     result.map(OpReport::into_written).map_err(|error| action.with_own_hint(error))
 }
 
-async fn page<S: Service>(app: App<S>, uri: Uri, page: StatusView) -> Result<Response, HttpError> {
+async fn page(uri: Uri, page: impl Future<Output = Result<impl Serialize, Error>>) -> Result<Response, HttpError> {
     Parameters::parse(&uri, &[])?;
-    Ok(json(app.service.view(page).await?))
+    Ok(json(&page.await?))
 }
 
 /// Sends one event and ends. The browser asks again after a second, and holds up no shutdown meanwhile.
@@ -179,52 +179,35 @@ async fn remove<S: Service>(app: App<S>, client: Client, uri: Uri) -> Result<Res
     let names = part.strip_suffix("/remove").unwrap_or(part);
     // The names are split before they are decoded, so that an encoded comma separates nothing.
     let labels = names.split(',').map(request::label).collect::<Result<_, _>>()?;
-    Ok(json(app.service.change(AdminChange::Remove { labels, force: query.force }, client.0).await?))
+    Ok(json(&app.service.change(AdminChange::Remove { labels, force: query.force }, client.0).await?))
 }
 
 /// Answers with the report. If the repair has left nodes out, it is an error too: scripts look only at the status.
 async fn repair<S: Service>(app: App<S>, client: Client, uri: Uri) -> Result<Response, HttpError> {
     Parameters::parse(&uri, &[])?;
-    let report = app.service.change(AdminChange::Repair, client.0).await?;
-    let left_out: Vec<&str> =
-        report["left_out"].as_array().into_iter().flatten().filter_map(|node| node.as_str()).collect();
-    if left_out.is_empty() {
-        return Ok(json(report));
-    }
+    let mut report = match app.service.change(AdminChange::Repair, client.0).await? {
+        RpcResponse::Repaired(report) if !report.left_out.is_empty() => report,
+        complete => return Ok(json(&complete)),
+    };
 
-    let message = format!("the repair skipped {} (not answering, or unable to write)", left_out.join(" "));
+    let message = format!("the repair skipped {} (not answering, or unable to write)", report.left_out.join(" "));
     let skipped = Diagnostic::new(ErrorCode::NodeState, message).hint("bring all nodes back, then repair again");
     // The other nodes have been repaired.
-    let error = error_fields(&Diagnostic { is_indeterminate: true, ..skipped });
-    Ok((StatusCode::SERVICE_UNAVAILABLE, json(json::merge([report, error]))).into_response())
+    let mut error = ErrorReply::new(&Diagnostic { is_indeterminate: true, ..skipped });
+    error.command = None;
+    report.error = Some(error);
+    Ok((StatusCode::SERVICE_UNAVAILABLE, json(&report)).into_response())
 }
 
 async fn clear<S: Service>(app: App<S>, client: Client, uri: Uri) -> Result<Response, HttpError> {
     Parameters::parse(&uri, &[])?;
-    Ok(json(app.service.change(AdminChange::Clear, client.0).await?))
+    Ok(json(&app.service.change(AdminChange::Clear, client.0).await?))
 }
 
 async fn keys<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError> {
     let query = Parameters::parse(&uri, &["after", "limit"])?;
     let (listed, more) = app.service.keys(query.after, query.limit.unwrap_or(DEFAULT_LIMIT)).await?;
-
-    let next = match listed.last() {
-        Some(last) if more => json::bytes("next", last.key.bytes()),
-        _ => json!({ "next": null }),
-    };
-    let entries: Vec<_> = listed.iter().map(key_json).collect();
-    let page = json::merge([serde_json::Value::from_iter([("keys", entries)]), next]);
-    Ok(([(CONTENT_TYPE, JSON)], json::line(&page)).into_response())
-}
-
-fn key_json(listed: &KeyListing) -> serde_json::Value {
-    let version = listed.version.to_string();
-    let intent = if listed.has_intent { json!({ "intent": true }) } else { json!({}) };
-    json::merge([
-        json::bytes("key", listed.key.bytes()),
-        json!({ "version": version, "value": listed.visible }),
-        intent,
-    ])
+    Ok(([(CONTENT_TYPE, JSON)], json::line(&encode(&KeysPage::new(&listed, more)))).into_response())
 }
 
 async fn health<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError> {
@@ -291,37 +274,19 @@ fn etag(version: Version) -> String {
     format!("\"{version}\"")
 }
 
-fn acknowledged(mut fields: serde_json::Value, write: &WriteReport) -> Response {
-    fields["version"] = write.version.to_string().into();
-    let quorum = quorum_headers(&write.replicas, &write.acks, write.needed);
-    let body = json::line(&fields);
-    (quorum, [(CONTENT_TYPE, HeaderValue::from_static(JSON))], [(ETAG, etag(write.version))], body).into_response()
-}
-
-/// Returns the headers that name the replicas of a key, those that answered, and how many had to.
-fn quorum_headers(replicas: &[String], acks: &[String], needed: usize) -> HeaderMap {
-    let fields = [(REPLICAS, replicas.join(",")), (ACKS, acks.join(",")), (NEEDED, needed.to_string())];
-    // Node names consist of letters, digits, '.', '_' and '-'.
-    let field = |(name, value): (HeaderName, String)| Some((name, HeaderValue::try_from(value).ok()?));
-    fields.into_iter().filter_map(field).collect()
+fn acknowledged(sum: Option<String>, existed: Option<bool>, write: WriteReport) -> Response {
+    let WriteReport { replicas, acks, needed, version, .. } = write;
+    let body = json::line(&encode(&WriteReply { value: sum, existed, version: version.to_string() }));
+    let quorum = Quorum { replicas, acks, needed }.headers();
+    (quorum, [(CONTENT_TYPE, HeaderValue::from_static(JSON))], [(ETAG, etag(version))], body).into_response()
 }
 
 /// Returns a response with a line of JSON, whose objects have their keys sorted.
-fn json(mut value: serde_json::Value) -> Response {
+fn json(message: &impl Serialize) -> Response {
+    let mut value = encode(message);
     value.sort_all_objects();
-    let line = escape::json(&value.to_string()) + "\n";
-    ([(CONTENT_TYPE, JSON)], line).into_response()
+    ([(CONTENT_TYPE, JSON)], json::line(&value)).into_response()
 }
 
-/// The replicas of the key, in preference order.
-const REPLICAS: HeaderName = HeaderName::from_static("kvsim-replicas");
-/// The replicas that answered before the client got its response, in order of arrival.
-const ACKS: HeaderName = HeaderName::from_static("kvsim-acks");
-/// The number of answers needed.
-const NEEDED: HeaderName = HeaderName::from_static("kvsim-needed");
-/// The time at which a value with a TTL expires, in microseconds by the clock of the nodes.
-const EXPIRES: HeaderName = HeaderName::from_static("kvsim-expires-us");
-/// The time that a value with a TTL has left, in microseconds.
-const TTL: HeaderName = HeaderName::from_static("kvsim-ttl-us");
 /// The number of keys in a page if the request gives no `limit`.
 const DEFAULT_LIMIT: usize = 1_000;

@@ -4,6 +4,7 @@ mod fake;
 mod hostile;
 
 use crate::api::Error;
+use crate::remote::messages::tests as samples;
 use crate::storage::StorageError;
 use crate::types::LimitError;
 use crate::types::testing::wait_until;
@@ -214,9 +215,9 @@ fn key_is_percent_decoded_path_suffix() {
 #[test]
 fn serves_status_health_and_metrics() {
     let server = server();
-    for (path, page) in [("/status", "Status"), ("/ring", "Ring"), ("/members", "Members")] {
+    for (path, page) in [("/status", samples::status()), ("/ring", samples::ring()), ("/members", samples::members())] {
         let reply = server.ask("GET", path, "");
-        assert_eq!((reply.status, reply.json()), (200, serde_json::json!({ "page": page })));
+        assert_eq!((reply.status, reply.json()), (200, page));
     }
     let healthy = server.ask("GET", "/healthz", "");
     assert_eq!((healthy.status, healthy.body.as_slice()), (200, &b"ok\n"[..]));

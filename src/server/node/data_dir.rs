@@ -13,13 +13,13 @@
 //! aborted. A node that joins anew gets another number and an empty log.
 
 use super::address_book::AddressBook;
-use super::rpc::JoinResponse;
 use super::{NodeError, NodeSettings};
 use crate::api::Error;
 use crate::node::{Node, NodeConfig, Now};
 use crate::protocol::agent::AgentOptions;
 use crate::protocol::election::LOST_VOTE;
 use crate::protocol::witness::Witness;
+use crate::remote::messages::JoinResponse;
 use crate::ring::Member;
 use crate::ring::topology::{Topology, TopologyCache, TopologyRecord};
 use crate::storage::StorageError;
@@ -54,7 +54,7 @@ impl NodeDir {
     pub fn open(settings: &NodeSettings, joined: Option<&JoinResponse>) -> Result<NodeDir, NodeError> {
         let copies = joined.map_or(settings.config.replicas, |joined| joined.copies);
         let vnodes = joined.map_or(settings.config.vnodes, |joined| joined.vnodes);
-        let joined_uid = joined.and_then(|joined| u64::from_str_radix(&joined.cluster, 16).ok());
+        let joined_uid = joined.map(|joined| joined.cluster.0);
         let cluster_uid = joined_uid.unwrap_or_else(boot_id::random);
         let fresh = Manifest { clock: ClockKind::Wall, copies, vnodes, cluster_uid };
         let (directory, labels) = match &settings.data_dir {

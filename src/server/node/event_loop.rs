@@ -31,6 +31,7 @@ use crate::protocol::envelope::OperationId;
 use crate::protocol::envelope::{Body, RequestId};
 use crate::protocol::wire::{Envelope, Frame, PeerAddr, PeerList};
 use crate::remote::Identity;
+use crate::remote::messages::ClusterId;
 use crate::ring::topology::Topology;
 use crate::types::clock::time::{MonotonicClock, wall_clock};
 use crate::types::sync::Arc;
@@ -143,9 +144,8 @@ impl NodeLoop {
         Identity { cluster: self.dir.cluster(), node: Some(self.me()) }
     }
 
-    /// Returns the number of the cluster in hexadecimal.
-    fn cluster(&self) -> String {
-        format!("{:016x}", self.dir.cluster())
+    fn cluster(&self) -> ClusterId {
+        ClusterId(self.dir.cluster())
     }
 
     fn now(&self) -> Now {

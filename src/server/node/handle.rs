@@ -3,18 +3,20 @@
 use std::io::ErrorKind;
 use std::sync::mpsc::SyncSender;
 
-use serde_json::Value as Json;
 use tokio::sync::oneshot;
 
 use super::event_loop::{NodeInput, NodeLoop, QueuedRequest, RpcReply, no_leader};
 use super::peers::MAX_QUEUED_BYTES;
-use super::rpc::{Rpc, RpcError, RpcRequest, sorted};
+use super::rpc::RpcError;
 use crate::api::recording::Recording;
 use crate::api::{Diagnostic, Error, ErrorCode, KeyRequest, OpReport};
 use crate::protocol::wire::Frames;
 use crate::remote::Identity;
+use crate::remote::messages::{
+    AdminChange, MembersPage, RingPage, Rpc, RpcRequest, RpcResponse, StatusPage, decode, encode,
+};
 use crate::server::limits::ByteBudget;
-use crate::server::service::{AdminChange, ClientConnection, KeyListing, Service, StatusView};
+use crate::server::service::{ClientConnection, KeyListing, Service};
 use crate::types::{Key, Time};
 
 /// The sending end of the event loop's queue.
@@ -59,12 +61,12 @@ impl NodeHandle {
     }
 
     /// Answers an RPC. If another node leads, forwards it there, unless it was forwarded already.
-    async fn call(&self, rpc: Rpc, client: ClientConnection) -> Result<Json, Error> {
+    async fn call(&self, rpc: Rpc, client: ClientConnection) -> Result<RpcResponse, Error> {
         let failed = |why: &str| no_leader(why, TRY_AGAIN);
         let request = rpc.request.clone();
         let answer = self.queue(|node, reply| node.on_rpc(request, client, reply))?;
         let leader = match answer.await.map_err(|_| unanswered("the node has stopped"))?? {
-            RpcReply::Done(json) => return Ok(sorted(json)),
+            RpcReply::Done(response) => return Ok(response),
             RpcReply::Redirect(leader) if rpc.forwards == 0 => leader,
             // Two nodes that take each other for the leader would otherwise forward it for ever.
             RpcReply::Redirect(_) => return Err(failed("the leader changed during the request")),
@@ -72,7 +74,7 @@ impl NodeHandle {
 
         let identity = Identity { node: Some(leader.node), ..self.identity };
         let address = leader.address.clone();
-        let forwarded = tokio::task::spawn_blocking(move || Rpc { forwards: 1, ..rpc }.send(&address, Some(identity)));
+        let forwarded = tokio::task::spawn_blocking(move || rpc.forward(&address, identity));
         let answer = forwarded.await.map_err(|_| unanswered("forwarding to the leader was interrupted"))?;
         answer.map_err(|error| forwarding_error(error, &leader.address))
     }
@@ -82,7 +84,7 @@ impl NodeHandle {
 fn forwarding_error(error: RpcError, address: &str) -> Error {
     let why = format!("{address} does not answer: {error}");
     match error {
-        RpcError::Refused(diagnostic) => Error::Relayed(diagnostic),
+        RpcError::Refused(diagnostic) | RpcError::Malformed(diagnostic) => Error::Relayed(diagnostic),
         RpcError::OtherNode => no_leader(&why, TRY_AGAIN),
         RpcError::Transport(ureq::Error::Io(error)) if error.kind() == ErrorKind::ConnectionRefused => {
             no_leader(&why, TRY_AGAIN)
@@ -121,8 +123,16 @@ impl Service for NodeHandle {
         }
     }
 
-    async fn view(&self, view: StatusView) -> Result<Json, Error> {
-        self.inspect(move |node| node.view(view)).await.map(sorted)
+    async fn status(&self) -> Result<StatusPage, Error> {
+        self.inspect(NodeLoop::status_page).await
+    }
+
+    async fn ring(&self) -> Result<RingPage, Error> {
+        self.inspect(NodeLoop::ring_page).await
+    }
+
+    async fn members(&self) -> Result<MembersPage, Error> {
+        self.inspect(NodeLoop::members_page).await
     }
 
     async fn snapshot(&self) -> Result<Recording, Error> {
@@ -144,7 +154,7 @@ impl Service for NodeHandle {
         self.inspect(move |node| node.keys(after.as_ref(), limit)).await
     }
 
-    async fn change(&self, change: AdminChange, client: ClientConnection) -> Result<Json, Error> {
+    async fn change(&self, change: AdminChange, client: ClientConnection) -> Result<RpcResponse, Error> {
         self.call(Rpc::new(RpcRequest::Change(change)), client).await
     }
 
@@ -162,9 +172,8 @@ impl Service for NodeHandle {
     }
 
     async fn admit(&self, body: Vec<u8>, client: ClientConnection) -> Result<Vec<u8>, Error> {
-        let rpc =
-            serde_json::from_slice(&body).map_err(|why| no_leader(&format!("invalid request: {why}"), TRY_AGAIN))?;
-        Ok(self.call(rpc, client).await?.to_string().into_bytes())
+        let rpc = decode(&body).map_err(|why| no_leader(&format!("invalid request: {why}"), TRY_AGAIN))?;
+        Ok(encode(&self.call(rpc, client).await?).to_string().into_bytes())
     }
 }
 

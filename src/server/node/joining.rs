@@ -8,11 +8,12 @@ use super::address_book::AddressBook;
 use super::data_dir::NodeDir;
 use super::event_loop::NodeInput;
 use super::handle::NodeHandle;
-use super::rpc::{JoinResponse, Rpc, RpcError, RpcRequest};
+use super::rpc::RpcError;
 use super::{NodeError, NodeSettings};
 use crate::api::{Error, ErrorCode};
 use crate::protocol::wire::PeerAddr;
 use crate::remote::Identity;
+use crate::remote::messages::{JoinResponse, Rpc, RpcRequest};
 use crate::storage::StorageError;
 use crate::storage::directory::FORMAT;
 use crate::types::clock::time::MonotonicClock;
@@ -65,22 +66,20 @@ pub fn find_identity(
     let mut addresses = AddressBook::default();
     addresses.merge(&joined.book);
     dir.save_addresses(&addresses)?;
-    Ok((dir, Some(NodeId(joined.number))))
+    Ok((dir, Some(joined.number)))
 }
 
 /// Creates the directory of a member that has lost its own. Returns false if the cluster has no member of its name.
 fn reclaim_identity(settings: &NodeSettings, contact: &str, address: &str) -> Result<bool, NodeError> {
     let no_contact = |why: String| NodeError::NoContact { address: contact.to_owned(), why };
     let answer = Rpc::new(RpcRequest::Identify { label: settings.label() }).send(contact, None);
-    let answer = answer.map_err(|error| no_contact(error.to_string()))?;
-    let member: Option<JoinResponse> = serde_json::from_value(answer).map_err(|error| no_contact(error.to_string()))?;
+    let member: Option<JoinResponse> = answer.map_err(|error| no_contact(error.to_string()))?;
     let Some(member) = member else { return Ok(false) };
 
     let mut addresses = AddressBook::default();
     addresses.merge(&member.book);
     // The address that the cluster knows wins, so that a process which still runs there is found.
-    let own =
-        PeerAddr { node: NodeId(member.number), label: settings.label(), address: address.to_owned(), since: Time(0) };
+    let own = PeerAddr { node: member.number, label: settings.label(), address: address.to_owned(), since: Time(0) };
     addresses.merge(&[own]);
     NodeDir::open(settings, Some(&member))?.become_lost_member(&addresses)?;
     Ok(true)
@@ -97,7 +96,9 @@ fn find_peers(
 ) -> Result<(), NodeError> {
     let cluster = dir.cluster();
     let directory = dir.settings.place();
-    let ask = move |address: &str, node| Rpc::new(RpcRequest::Peers).send(address, Some(Identity { cluster, node }));
+    let ask = move |address: &str, node| {
+        Rpc::new(RpcRequest::Peers).send::<Vec<PeerAddr>>(address, Some(Identity { cluster, node }))
+    };
 
     // All contacts are asked at once, so that the timeouts of those that hang do not add up.
     let (sender, answers) = channel();
@@ -113,11 +114,12 @@ fn find_peers(
 
     for (answer, address) in answers {
         match answer {
-            Ok(_) if dir.settings.is_alone => return Err(NodeError::NotAlone { address }),
-            Ok(peers) => {
-                let peers: Vec<PeerAddr> = serde_json::from_value(peers).unwrap_or_default();
-                known.merge(&peers);
+            Ok(_) | Err(RpcError::Malformed(_)) if dir.settings.is_alone => {
+                return Err(NodeError::NotAlone { address });
             }
+            Ok(peers) => _ = known.merge(&peers),
+            // The other contacts may know the addresses.
+            Err(RpcError::Malformed(problem)) => (dir.settings.print)(&format!("note: {problem}")),
             // A member that accepts the connection and then hangs is still there.
             Err(RpcError::Transport(ureq::Error::Timeout(step)))
                 if dir.settings.is_alone && step != ureq::Timeout::Connect =>
@@ -138,7 +140,7 @@ fn find_peers(
             if nth > 0 {
                 thread::sleep(RETRY_DELAY);
             }
-            if matches!(ask(&address, Some(number)), Ok(_) | Err(RpcError::Refused(_))) {
+            if matches!(ask(&address, Some(number)), Ok(_) | Err(RpcError::Refused(_) | RpcError::Malformed(_))) {
                 return Err(NodeError::Running { label, address, directory });
             }
         }
@@ -159,9 +161,9 @@ pub fn keep_asking(contact: &str, node: &NodeHandle) {
     let cluster = Identity { node: None, ..node.identity };
     let peers: Vec<PeerAddr> = loop {
         match Rpc::new(RpcRequest::Peers).send(contact, Some(cluster)) {
-            Ok(peers) => break serde_json::from_value(peers).unwrap_or_default(),
+            Ok(peers) => break peers,
             Err(RpcError::OtherNode) => return,
-            Err(RpcError::Transport(_) | RpcError::Refused(_)) => thread::sleep(RETRY_DELAY),
+            Err(RpcError::Transport(_) | RpcError::Refused(_) | RpcError::Malformed(_)) => thread::sleep(RETRY_DELAY),
         }
     };
     // This fails only if the node has ended.
@@ -187,12 +189,8 @@ fn join(
         let mut last_error = None;
         for address in contacts.iter().cloned() {
             last_error = match rpc.send(&address, cluster) {
-                Ok(response) => {
-                    return serde_json::from_value(response).map_err(|error| {
-                        let why = format!("invalid reply to the join request ({error})");
-                        NodeError::NoContact { address, why }
-                    });
-                }
+                Ok(response) => return Ok(response),
+                Err(RpcError::Malformed(problem)) => return Err(NodeError::Refused(problem)),
                 Err(RpcError::Refused(refusal)) => {
                     // A joining node has no data that could have changed.
                     let refusal = refusal.unchanged_if(false);

@@ -5,51 +5,11 @@
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-use serde_json::{Value as Json, json};
+use serde::de::DeserializeOwned;
 
 use crate::api::Diagnostic;
-use crate::protocol::wire::PeerAddr;
+use crate::remote::messages::{AdminChange, Rpc, RpcRequest, RpcResponse, encode};
 use crate::remote::{Identity, NodeRequest, peer_agent};
-use crate::server::service::AdminChange;
-
-/// A request of a node, or of a process that wants to become one.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Rpc {
-    /// The number of times it was forwarded to the leader: at most once.
-    #[serde(rename = "passed_on")]
-    pub forwards: u8,
-    #[serde(rename = "wish")]
-    pub request: RpcRequest,
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum RpcRequest {
-    /// Adds the sender to the ring. A [`JoinResponse`] comes once a majority knows of it, so it must soon listen.
-    Join { label: String, address: String },
-    /// Asks for the [`JoinResponse`] of a member that has lost its directory. It is `null` if no member has that name.
-    Identify { label: String },
-    /// An operator's command to the leader.
-    Change(AdminChange),
-    /// Asks for a list of [`PeerAddr`]s.
-    Peers,
-}
-
-/// The facts that a joining node needs.
-#[derive(Serialize, Deserialize)]
-pub struct JoinResponse {
-    /// The cluster's number in hexadecimal, since readers of JSON round large numbers.
-    pub cluster: String,
-    pub copies: u8,
-    pub vnodes: u16,
-    /// The number of the joining node.
-    pub number: u32,
-    /// The number of the node that answers.
-    pub contact: u32,
-    /// The addresses of the other nodes.
-    pub book: Vec<PeerAddr>,
-}
 
 #[derive(Debug, thiserror::Error)]
 pub enum RpcError {
@@ -60,6 +20,9 @@ pub enum RpcError {
     /// The node answered with this error.
     #[error("{0}")]
     Refused(Diagnostic),
+    /// The node reported success, in a response that cannot be read.
+    #[error("{0}")]
+    Malformed(Diagnostic),
 }
 
 impl Rpc {
@@ -68,14 +31,28 @@ impl Rpc {
     }
 
     /// Sends the request to `node` at `address`, and waits for the answer. Without `node`, any node may answer.
-    pub fn send(&self, address: &str, node: Option<Identity>) -> Result<Json, RpcError> {
-        let body = sorted(json!(self)).to_string();
+    pub fn send<T: DeserializeOwned>(&self, address: &str, node: Option<Identity>) -> Result<T, RpcError> {
+        let body = encode(self).to_string();
         let request = NodeRequest { body: body.into(), ..NodeRequest::new("POST", "/peer/join") };
         let response = request.send(&peer_agent(self.timeout()), address, node)?;
         if !response.is_from(node) {
             return Err(RpcError::OtherNode);
         }
-        response.into_json().map_err(|error| RpcError::Refused(error.diagnostic()))
+        let response = response.into_success().map_err(|error| RpcError::Refused(error.diagnostic()))?;
+        response.parse().map_err(|error| RpcError::Malformed(error.diagnostic()))
+    }
+
+    /// Passes the request on to the `leader` at `address`, and waits for the answer.
+    pub fn forward(self, address: &str, leader: Identity) -> Result<RpcResponse, RpcError> {
+        let rpc = Rpc { forwards: 1, ..self };
+        let leader = Some(leader);
+        Ok(match rpc.request {
+            RpcRequest::Join { .. } | RpcRequest::Identify { .. } => RpcResponse::Joined(rpc.send(address, leader)?),
+            RpcRequest::Peers => RpcResponse::Peers(rpc.send(address, leader)?),
+            RpcRequest::Change(AdminChange::Remove { .. }) => RpcResponse::Removed(rpc.send(address, leader)?),
+            RpcRequest::Change(AdminChange::Repair) => RpcResponse::Repaired(rpc.send(address, leader)?),
+            RpcRequest::Change(AdminChange::Clear) => RpcResponse::Cleared(rpc.send(address, leader)?),
+        })
     }
 
     /// Returns the time for which the request may queue and run.
@@ -87,10 +64,4 @@ impl Rpc {
             RpcRequest::Change(_) => Duration::from_secs(120),
         }
     }
-}
-
-/// Sorts the keys of all objects. A node writes all its JSON in this order.
-pub fn sorted(mut json: Json) -> Json {
-    json.sort_all_objects();
-    json
 }

@@ -2,12 +2,12 @@
 
 use serde_json::{Value, json};
 
-use crate::api::{Backend, ClientsReport, FrequentError, OperationMetrics};
+use crate::api::{Backend, ClientsReport, FrequentError, NodeState, OperationMetrics};
 use crate::command::findings::{Figure, FigureTable, Findings};
 use crate::command::numbers::{bytes, counted, grouped, percent, plural, timespan};
 use crate::command::render::{frequent_error, json};
 use crate::command::{Response, escape};
-use crate::engine::{EngineCluster, EngineKind, EngineNode, Movement};
+use crate::engine::{EngineCluster, EngineKind, EngineNode, Movement, Role};
 use crate::history::Verdict;
 use crate::types::Time;
 
@@ -35,10 +35,10 @@ fn levels(cluster: &mut EngineCluster) -> String {
 pub fn nodes(cluster: &mut EngineCluster) -> Response {
     let nodes = cluster.nodes();
     let row = |node: &EngineNode| [identity(node), vec![Figure::words("address", "address", &node.address)]].concat();
-    let up = nodes.iter().filter(|node| node.state == "up").count();
+    let up = nodes.iter().filter(|node| node.state == NodeState::Up).count();
     let headline = format!("{}: {up} of {} up", title(cluster), plural(nodes.len(), "node"));
     let remark = "unproven: from here, the advertised address may lead to another server, so kvsim sends it no key";
-    let remarks = nodes.iter().any(|node| node.state == "unproven").then(|| remark.to_owned());
+    let remarks = nodes.iter().any(|node| node.state == NodeState::Unproven).then(|| remark.to_owned());
     table(headline, "nodes", nodes.iter().map(row).collect(), Vec::from_iter(remarks))
 }
 
@@ -68,8 +68,9 @@ pub fn load(cluster: &mut EngineCluster) -> Response {
 }
 
 fn identity(node: &EngineNode) -> Vec<Figure> {
-    let role = Figure::new("role", "role", node.role, node.role.unwrap_or("?"));
-    vec![Figure::words("id", "node", &node.name), Figure::words("state", "state", node.state), role]
+    let role = node.role.map(Role::name);
+    let role = Figure::new("role", "role", role, role.unwrap_or("?"));
+    vec![Figure::words("id", "node", &node.name), Figure::words("state", "state", node.state.name()), role]
 }
 
 pub fn placement(key: &[u8], replicas: &[String]) -> Response {

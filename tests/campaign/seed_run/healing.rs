@@ -5,7 +5,9 @@
 
 use std::collections::BTreeSet;
 
-use kvsim::api::{DiskCorruption, Error, Fault, HealScope, LeaderReport, NodeReport, OpReport, RequestOptions};
+use kvsim::api::{
+    DiskCorruption, Error, Fault, HealScope, LeaderReport, NodeReport, NodeState, OpReport, RequestOptions,
+};
 use kvsim::cluster::{Cluster, OperationId};
 use kvsim::internals::api::RecordedEvent;
 use kvsim::internals::cluster::Rig;
@@ -153,7 +155,7 @@ impl SeedRun<'_> {
         let Some(outage) = self.plan.outage else { return Vec::new() };
         let mut nodes = self.cluster.nodes();
         let leader = self.cluster.leader().leader;
-        let is_dead = |node: &NodeReport| outage == Outage::Dead && node.state == "down";
+        let is_dead = |node: &NodeReport| outage == Outage::Dead && node.state == NodeState::Down;
         // `false` sorts first.
         nodes.sort_by_key(|node| !is_dead(node) && Some(&node.id) != leader.as_ref());
 
@@ -165,7 +167,7 @@ impl SeedRun<'_> {
     fn restart_all_but(&mut self, absent: &[String]) -> Vec<String> {
         let mut damaged = Vec::new();
         for node in self.cluster.nodes() {
-            let is_stopped = matches!(node.state, "down" | "stopped" | "read-only");
+            let is_stopped = node.state == NodeState::Down || node.state.has_failed_log();
             if !is_stopped || absent.contains(&node.id) {
                 continue;
             }
@@ -195,7 +197,7 @@ impl SeedRun<'_> {
         self.check()?;
 
         // A node that has lost data needs more than a quorum to get it back, and answers no reads until then.
-        let can_read = self.cluster.nodes().iter().all(|node| node.state != "recovering");
+        let can_read = self.cluster.nodes().iter().all(|node| node.state != NodeState::Recovering);
         // The other half of the keys keeps its values for the removal.
         let mut half: KeySet = self.clients.keys.iter().step_by(2).cloned().collect();
         // A put that meets a ballot has to read too. The keys of transactions are read once more, for their history.
@@ -207,7 +209,7 @@ impl SeedRun<'_> {
 
     fn kill_all(&mut self, labels: &[String]) {
         for node in self.cluster.nodes() {
-            if labels.contains(&node.id) && node.state != "down" {
+            if labels.contains(&node.id) && node.state != NodeState::Down {
                 self.operate(NemesisOp::Kill { node: node.id, power_loss: false });
             }
         }

@@ -217,10 +217,14 @@ fn e199_unknown_code_keeps_its_message_and_hint() {
             let lines = BufReader::new(&stream).lines().map_while(Result::ok);
             let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
             let (status, body) = match head.first() {
-                Some(line) if line.contains("/kv/") => {
-                    (500, r#"{"code":"KV-E777","message":"too warm; wait; retry","hint":"wait; retry"}"#)
+                Some(line) if line.contains("/kv/") => (
+                    500,
+                    r#"{"code":"KV-E777","message":"too warm; wait; retry","hint":"wait; retry","indeterminate":false}"#,
+                ),
+                Some(line) if line.contains("/ring") => {
+                    (200, r#"{"cluster":"00000000000000c1","epoch":0,"copies":1,"ring_change":null,"members":[]}"#)
                 }
-                _ => (200, "{}"),
+                _ => (404, ""),
             };
             let _ = write!(
                 stream,

@@ -4,8 +4,8 @@ use super::dial::Dial;
 use super::drawing::{Drawing, hue_class, listed};
 use super::movement::panels;
 use super::walk::{self, ordinal};
-use crate::api::NodeReport;
 use crate::api::recording::{KeySample, RecordedEvent, Recording, RingMember};
+use crate::api::{NodeReport, NodeState};
 use crate::cluster::Cluster;
 use crate::command::numbers::counted;
 use crate::page::svg::{Point, short, xml};
@@ -76,12 +76,12 @@ fn card(node: &NodeReport, hue: Option<u8>, rank: Option<usize>, value: Option<&
         card.text((302.0 - width / 2.0, 18.0), "bold centred sheet", &text);
     }
 
-    if node.state == "up" {
+    if node.state == NodeState::Up {
         let length = 170.0 * node.keys as f64 / most as f64;
         card.rectangle((10.0, 37.0), (length, 7.0), 3.5, &format!("fill {}", hue_class(hue)));
         card.text((18.0 + length, 41.0), "minor dim", &counted(node.keys, "copy"));
     } else {
-        card.text((10.0, 41.0), "minor bold fault", node.state);
+        card.text((10.0, 41.0), "minor bold fault", node.state.name());
     }
     card
 }

@@ -13,7 +13,10 @@ use super::super::counters::HostileKind;
 use super::super::*;
 use crate::api::recording::Recording;
 use crate::api::{Error, KeyAction, KeyRequest, OpReport, ReadReport, WriteReport};
-use crate::server::service::{AdminChange, ClientConnection, KeyListing, StatusView};
+use crate::remote::messages::{
+    AdminChange, ClearReply, MembersPage, RemovalReply, RingPage, RpcResponse, StatusPage, tests as samples,
+};
+use crate::server::service::{ClientConnection, KeyListing};
 use crate::types::{Entry, Epoch, Key, NodeId, Time, Value, Version};
 
 /// A node of which everything is known.
@@ -125,8 +128,16 @@ impl Service for Fake {
         Ok(OpReport::Written(WriteReport { replicas, acks, needed: 1, existed, ..WriteReport::new(&key, version) }))
     }
 
-    async fn view(&self, page: StatusView) -> Result<serde_json::Value, Error> {
-        Ok(serde_json::json!({ "page": format!("{page:?}") }))
+    async fn status(&self) -> Result<StatusPage, Error> {
+        Ok(serde_json::from_value(samples::status()).unwrap())
+    }
+
+    async fn ring(&self) -> Result<RingPage, Error> {
+        Ok(serde_json::from_value(samples::ring()).unwrap())
+    }
+
+    async fn members(&self) -> Result<MembersPage, Error> {
+        Ok(serde_json::from_value(samples::members()).unwrap())
     }
 
     async fn snapshot(&self) -> Result<Recording, Error> {
@@ -155,13 +166,15 @@ impl Service for Fake {
         Ok((page, rest.next().is_some()))
     }
 
-    async fn change(&self, change: AdminChange, _: ClientConnection) -> Result<serde_json::Value, Error> {
+    async fn change(&self, change: AdminChange, _: ClientConnection) -> Result<RpcResponse, Error> {
         self.note(format!("{change:?}"));
-        let AdminChange::Remove { labels, .. } = change else { return Ok(serde_json::json!({ "done": true })) };
+        let AdminChange::Remove { labels, .. } = change else {
+            return Ok(RpcResponse::Cleared(ClearReply { cleared: true }));
+        };
         let label = labels[0].clone();
         match label.as_str() {
             "busy" => Err(Error::ChangeInProgress { percent: 3 }),
-            "node1" => Ok(serde_json::json!({ "node": label })),
+            "node1" => Ok(RpcResponse::Removed(RemovalReply { removed: label, pairs: Vec::new(), notes: Vec::new() })),
             _ => Err(Error::UnknownNode { label, known: vec!["node1".to_owned()] }),
         }
     }

@@ -4,23 +4,24 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Value as Json, json};
 use tokio::sync::oneshot;
 
 use super::NodeLoop;
-use crate::api::Error;
 use crate::api::error::outcome::{self, NodeFacts};
+use crate::api::{Error, PairReport};
 use crate::node::{Rejection, admission};
 use crate::protocol::agent::{AgentEvent, ChangeId, LeaderTask};
 use crate::protocol::ring_change::{Change, ChangeOutcome, RepairStats, TransferStats};
 use crate::protocol::wire::PeerAddr;
 use crate::remote::is_node_address;
-use crate::server::node::rpc::{JoinResponse, RpcRequest};
-use crate::server::service::{AdminChange, ClientConnection};
+use crate::remote::messages::{
+    AdminChange, ClearReply, JoinResponse, RemovalReply, RepairReply, RpcRequest, RpcResponse,
+};
+use crate::server::service::ClientConnection;
 use crate::types::{NodeId, Time, Version, check_label};
 
 pub enum RpcReply {
-    Done(Json),
+    Done(RpcResponse),
     /// The request is for the leader, which is this other node.
     Redirect(PeerAddr),
 }
@@ -84,13 +85,13 @@ impl NodeLoop {
         // The order of the arms matters: only the last two need this node to be the leader.
         let begun = match &request {
             RpcRequest::Peers => {
-                _ = reply.send(Ok(RpcReply::Done(json!(self.addresses.to_vec()))));
+                _ = reply.send(Ok(RpcReply::Done(RpcResponse::Peers(self.addresses.to_vec()))));
                 return;
             }
             RpcRequest::Join { address, .. } if !is_node_address(address) => Err(Error::NoNodeAddress),
             RpcRequest::Identify { label } => {
                 let member = agent.adopted().record().members.iter().find(|member| *member.label == **label);
-                let response = member.map_or(Json::Null, |member| self.join_response(member.id));
+                let response = member.map_or(RpcResponse::Joined(None), |member| self.join_response(member.id));
                 _ = reply.send(Ok(RpcReply::Done(response)));
                 return;
             }
@@ -249,7 +250,12 @@ impl NodeLoop {
     }
 
     /// Returns the answer to the RPC whose change is `running`, if the event decides it.
-    fn answer(&self, event: &AgentEvent, running: ChangeId, purpose: &ChangePurpose) -> Option<Result<Json, Error>> {
+    fn answer(
+        &self,
+        event: &AgentEvent,
+        running: ChangeId,
+        purpose: &ChangePurpose,
+    ) -> Option<Result<RpcResponse, Error>> {
         match (event, purpose) {
             // A joining node starts only after this answer, so the answer cannot wait for the end of the change.
             (AgentEvent::Committed(topology), ChangePurpose::Join(node)) if topology.label(*node).is_some() => {
@@ -266,7 +272,7 @@ impl NodeLoop {
     }
 
     /// Returns the answer to an RPC whose change has ended.
-    fn final_answer(&self, ended: &ChangeOutcome, purpose: &ChangePurpose) -> Result<Json, Error> {
+    fn final_answer(&self, ended: &ChangeOutcome, purpose: &ChangePurpose) -> Result<RpcResponse, Error> {
         match (ended, purpose) {
             (ChangeOutcome::Complete(_), ChangePurpose::Join(node)) => Ok(self.join_response(*node)),
             (ChangeOutcome::Complete(moved), ChangePurpose::Admin(command)) => Ok(self.report(command, moved)),
@@ -300,37 +306,40 @@ impl NodeLoop {
         }
     }
 
-    fn join_response(&self, NodeId(number): NodeId) -> Json {
+    fn join_response(&self, number: NodeId) -> RpcResponse {
         let topology = self.topology();
         let response = JoinResponse {
             cluster: self.cluster(),
             copies: topology.record().copies,
             vnodes: topology.record().vnodes,
             number,
-            contact: self.me().0,
+            contact: self.me(),
             book: self.addresses.to_vec(),
         };
-        json!(response)
+        RpcResponse::Joined(Some(response))
     }
 
     /// Returns the result of an operator's command.
-    fn report(&self, command: &AdminChange, moved: &TransferStats) -> Json {
-        let pairs = moved.pairs.iter().filter(|(_, pair)| pair.keys > 0).map(|((from, to), pair)| {
-            json!({ "from": self.name(*from), "to": self.name(*to), "keys": pair.keys, "bytes": pair.bytes })
+    fn report(&self, command: &AdminChange, moved: &TransferStats) -> RpcResponse {
+        let pairs = moved.pairs.iter().filter(|(_, pair)| pair.keys > 0).map(|((from, to), pair)| PairReport {
+            from: self.name(*from),
+            to: self.name(*to),
+            keys: pair.keys,
+            bytes: pair.bytes,
         });
-        let pairs: Vec<Json> = pairs.collect();
+        let pairs: Vec<PairReport> = pairs.collect();
         let left_out: Vec<String> = moved.left_out.iter().map(|node| self.name(*node)).collect();
         let RepairStats { digests, tombstones, dropped, .. } = moved.compared;
 
         match command {
-            AdminChange::Remove { labels, force: false } => json!({ "removed": labels.join(","), "pairs": pairs }),
-            AdminChange::Remove { labels, force: true } => {
-                json!({ "removed": labels.join(","), "pairs": pairs, "notes": FORCED_REMOVAL_NOTES })
+            AdminChange::Remove { labels, force } => {
+                let notes = if *force { FORCED_REMOVAL_NOTES.map(str::to_owned).into() } else { Vec::new() };
+                RpcResponse::Removed(RemovalReply { removed: labels.join(","), pairs, notes })
             }
-            AdminChange::Repair => json!({
-                "pairs": pairs, "left_out": left_out, "digests": digests, "tombstones": tombstones, "dropped": dropped,
-            }),
-            AdminChange::Clear => json!({ "cleared": true }),
+            AdminChange::Repair => {
+                RpcResponse::Repaired(RepairReply { pairs, left_out, digests, tombstones, dropped, error: None })
+            }
+            AdminChange::Clear => RpcResponse::Cleared(ClearReply { cleared: true }),
         }
     }
 }

@@ -1,71 +1,85 @@
 //! A node's reports on itself: its JSON pages, its keys, its picture of the cluster and its metrics.
 
-use std::cell::LazyCell;
-
-use serde_json::{Value as Json, json};
-
 use super::NodeLoop;
+use crate::api::NodeState;
 use crate::api::error::outcome::NodeFacts;
 use crate::api::recording::{RecordedEvent, Recording, figures_event, view_of};
 use crate::api::summary::primary_shares;
 use crate::node::NodeOutage;
 use crate::protocol::membership::{MemberState, MemberView};
-use crate::ring::topology::Stage;
+use crate::remote::messages::{EndedOperations, GossipMember, MembersPage, RingMember, RingPage, StatusPage};
+use crate::ring::Member;
 use crate::server::prometheus::{family, figure};
-use crate::server::service::StatusView;
-use crate::storage::StorageError;
 use crate::storage::store::KeyListing;
-use crate::types::{Key, TokenRange};
+use crate::types::{Key, NodeId, TokenRange};
 
 impl NodeLoop {
-    /// Returns the page `/status`, `/ring` or `/members`.
-    pub fn view(&self, view: StatusView) -> Json {
+    pub fn status_page(&self) -> StatusPage {
         let topology = self.topology();
-        let record = topology.record();
-        let stage = topology.stage().map(Stage::name);
         let agent = self.node.agent();
         let counts = &self.operations;
-        // Counting locks every shard of the table, and only one page needs it.
-        let stats = LazyCell::new(|| self.node.replica().store().stats());
-        let address = |node| self.addresses.get(node).map(|peer| &peer.address);
-
-        match view {
-            StatusView::Status => json!({
-                "node": &*self.dir.label, "number": self.me().0, "address": address(self.me()), "state": self.state(),
-                "outage": self.outage().map(|outage| outage.diagnostic().without_code()),
-                "cluster": self.cluster(), "epoch": record.epoch.0, "copies": record.copies, "ring_change": stage,
-                "leader": agent.leader().map(|leader| self.name(leader)), "term": agent.election().term(),
-                "keys": stats.keys, "tombstones": stats.tombstones, "log_bytes": stats.log_bytes,
-                "in_flight": self.node.tasks().count(), "hints": self.node.hints().counts().pending,
-                "operations": { "ok": counts.ok, "failed": counts.failed, "indeterminate": counts.indeterminate },
-            }),
-            // A client computes the ring from this page.
-            StatusView::Ring => {
-                let shares = primary_shares(topology.ring());
-                let members = record.members.iter().map(|member| {
-                    json!({
-                        "node": &*member.label, "number": member.id.0, "address": address(member.id),
-                        "vnodes": member.vnodes, "share": shares.get(&member.id).copied().unwrap_or_default(),
-                    })
-                });
-                json!({
-                    "cluster": self.cluster(), "epoch": record.epoch.0, "copies": record.copies, "ring_change": stage,
-                    "members": Json::from_iter(members),
-                })
-            }
-            StatusView::Members => {
-                let member = |MemberView { node, state, phi, incarnation, epoch, .. }| {
-                    let is_in_ring = record.members.iter().any(|member| member.id == node);
-                    json!({
-                        "node": self.name(node), "number": node.0, "address": address(node),
-                        "standing": state.name(), "phi": phi, "incarnation": incarnation, "epoch": epoch.0,
-                        "in_ring": is_in_ring, "voter": record.voters.contains(&node),
-                    })
-                };
-                let members = agent.view(self.now().monotonic).into_iter().map(member);
-                json!({ "epoch": record.epoch.0, "members": Json::from_iter(members) })
-            }
+        let stats = self.node.replica().store().stats();
+        StatusPage {
+            node: self.dir.label.to_string(),
+            number: self.me(),
+            address: self.address_of(self.me()),
+            state: self.state(),
+            outage: self.outage().map(|outage| outage.diagnostic().without_code()),
+            cluster: self.cluster(),
+            epoch: topology.epoch(),
+            copies: topology.record().copies,
+            ring_change: topology.stage(),
+            leader: agent.leader().map(|leader| self.name(leader)),
+            term: agent.election().term(),
+            keys: stats.keys,
+            tombstones: stats.tombstones,
+            log_bytes: stats.log_bytes,
+            in_flight: self.node.tasks().count() as u64,
+            hints: self.node.hints().counts().pending,
+            operations: EndedOperations { ok: counts.ok, failed: counts.failed, indeterminate: counts.indeterminate },
         }
+    }
+
+    pub fn ring_page(&self) -> RingPage {
+        let topology = self.topology();
+        let record = topology.record();
+        let shares = primary_shares(topology.ring());
+        let member = |member: &Member| RingMember {
+            node: member.label.to_string(),
+            number: member.id,
+            address: self.address_of(member.id),
+            vnodes: member.vnodes,
+            share: shares.get(&member.id).copied().unwrap_or_default(),
+        };
+        RingPage {
+            cluster: self.cluster(),
+            epoch: record.epoch,
+            copies: record.copies,
+            ring_change: topology.stage(),
+            members: record.members.iter().map(member).collect(),
+        }
+    }
+
+    pub fn members_page(&self) -> MembersPage {
+        let topology = self.topology();
+        let record = topology.record();
+        let member = |MemberView { node, state, phi, incarnation, epoch, .. }| GossipMember {
+            node: self.name(node),
+            number: node,
+            address: self.address_of(node),
+            state,
+            phi,
+            incarnation,
+            epoch,
+            in_ring: record.members.iter().any(|member| member.id == node),
+            voter: record.voters.contains(&node),
+        };
+        let members = self.node.agent().view(self.now().monotonic).into_iter().map(member).collect();
+        MembersPage { epoch: record.epoch, members }
+    }
+
+    fn address_of(&self, node: NodeId) -> Option<String> {
+        self.addresses.get(node).map(|peer| peer.address.clone())
     }
 
     /// Returns the cluster as this node sees it. It knows the figures and the views of no other node.
@@ -77,16 +91,16 @@ impl NodeLoop {
 
         let mut events = vec![RecordedEvent::ring(&topology)];
         for member in topology.nodes() {
-            let state = if member.id == self.me() && own_state != "serving" {
+            let state = if member.id == self.me() && own_state != NodeState::Up {
                 own_state
             } else if view.dead.contains(&member.label) {
-                "down"
+                NodeState::Down
             } else if view.suspects.contains(&member.label) {
-                "suspect"
+                NodeState::Suspect
             } else if self.is_recovering(member.id) {
-                "recovering"
+                NodeState::Recovering
             } else {
-                "up"
+                NodeState::Up
             };
             events.push(RecordedEvent::Node { node: member.label, state, faults: Vec::new() });
         }
@@ -105,18 +119,19 @@ impl NodeLoop {
         self.node.replica().store().list(&[TokenRange::ALL], after, limit, self.now().wall)
     }
 
-    /// Returns the node's state in one word. It follows from the outage, so that it agrees with `/healthz`.
-    fn state(&self) -> &'static str {
+    /// Returns the node's state. It follows from the outage, so that it agrees with `/healthz`.
+    fn state(&self) -> NodeState {
         match self.outage() {
-            Some(NodeOutage::Log(StorageError::DiskFull { .. })) => "read-only",
-            Some(NodeOutage::Log(_)) => "stopped",
-            Some(NodeOutage::Joining) => "joining",
-            Some(NodeOutage::Recovering(_) | NodeOutage::RolledBack(_)) => "recovering",
-            Some(NodeOutage::Removed) => "leaving",
-            Some(NodeOutage::ShuttingDown) => "stopping",
+            Some(NodeOutage::Log(failure)) => NodeState::of_failed_log(&failure),
+            Some(NodeOutage::Joining) => NodeState::Joining,
+            Some(NodeOutage::Recovering(_) | NodeOutage::RolledBack(_)) => NodeState::Recovering,
+            Some(NodeOutage::Removed) => NodeState::Leaving,
+            Some(NodeOutage::ShuttingDown) => NodeState::Stopping,
             // A node serves while it hands over its keys.
-            None if self.topology().record().next_members().iter().all(|member| member.id != self.me()) => "leaving",
-            None => "serving",
+            None if self.topology().record().next_members().iter().all(|member| member.id != self.me()) => {
+                NodeState::Leaving
+            }
+            None => NodeState::Up,
         }
     }
 

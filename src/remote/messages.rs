@@ -1,0 +1,454 @@
+//! The messages of our HTTP protocol. A node writes these types, and clients and other nodes read the same ones.
+//!
+//! A field that is missing or has the wrong type is an error that names it: nothing reads as 0. So a field that may be
+//! null has `Option::deserialize`, without which serde would take a missing one for null. Unknown fields are ignored.
+//!
+//! The body of `POST /txn` is in [`transaction`](super::transaction).
+
+use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use serde::de::{DeserializeOwned, Error as _};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::identity::cluster_number;
+use crate::api::{Diagnostic, MemberState, NodeState, OperationCounts, PairReport};
+use crate::protocol::wire::PeerAddr;
+use crate::ring::topology::Stage;
+use crate::storage::store::KeyListing;
+use crate::types::{Epoch, Key, NodeId, Value};
+
+/// `GET /status`: a node's report on itself.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct StatusPage {
+    pub node: String,
+    pub number: NodeId,
+    #[serde(deserialize_with = "Option::deserialize")]
+    pub address: Option<String>,
+    #[serde(with = "own_state")]
+    pub state: NodeState,
+    /// The reason why it serves no clients, with a hint.
+    #[serde(deserialize_with = "Option::deserialize")]
+    pub outage: Option<String>,
+    pub cluster: ClusterId,
+    pub epoch: Epoch,
+    pub copies: u8,
+    #[serde(deserialize_with = "Option::deserialize")]
+    pub ring_change: Option<Stage>,
+    #[serde(deserialize_with = "Option::deserialize")]
+    pub leader: Option<String>,
+    pub term: u64,
+    pub keys: u64,
+    pub tombstones: u64,
+    pub log_bytes: u64,
+    pub in_flight: u64,
+    /// The hints that wait for unreachable replicas.
+    pub hints: u64,
+    pub operations: EndedOperations,
+}
+
+impl StatusPage {
+    /// Returns the counts of the operations that the node has coordinated.
+    pub fn operation_counts(&self) -> OperationCounts {
+        let EndedOperations { ok, failed, indeterminate } = self.operations;
+        let in_flight = self.in_flight;
+        let issued = [ok, failed, indeterminate, in_flight].into_iter().fold(0, u64::saturating_add);
+        OperationCounts { issued, ok, failed, indeterminate, in_flight }
+    }
+}
+
+/// The operations that a node has answered, by outcome.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct EndedOperations {
+    pub ok: u64,
+    pub failed: u64,
+    pub indeterminate: u64,
+}
+
+/// `GET /ring`: all that a client needs to compute the ring.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct RingPage {
+    pub cluster: ClusterId,
+    pub epoch: Epoch,
+    pub copies: u8,
+    #[serde(deserialize_with = "Option::deserialize")]
+    pub ring_change: Option<Stage>,
+    /// Empty until the node has joined.
+    pub members: Vec<RingMember>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct RingMember {
+    pub node: String,
+    pub number: NodeId,
+    #[serde(deserialize_with = "Option::deserialize")]
+    pub address: Option<String>,
+    pub vnodes: u16,
+    /// The share of the hash space for which it is the primary, from 0 to 1.
+    pub share: f64,
+}
+
+/// `GET /members`: the members as a node knows them from gossip.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct MembersPage {
+    pub epoch: Epoch,
+    pub members: Vec<GossipMember>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct GossipMember {
+    pub node: String,
+    pub number: NodeId,
+    #[serde(deserialize_with = "Option::deserialize")]
+    pub address: Option<String>,
+    #[serde(rename = "standing")]
+    pub state: MemberState,
+    pub phi: f64,
+    pub incarnation: u64,
+    /// The epoch that the member last reported.
+    pub epoch: Epoch,
+    pub in_ring: bool,
+    pub voter: bool,
+}
+
+/// `GET /keys`: a part of a node's own table. Bytes that are not UTF-8 go into a field that ends in `_base64`.
+#[derive(Serialize, Deserialize)]
+pub struct KeysPage {
+    keys: Vec<ListedKey>,
+    /// The key after which the next page begins; null on the last page. Only `next_base64` may take its place.
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
+    next: Option<Option<String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next_base64: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct ListedKey {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_base64: Option<String>,
+    version: String,
+    value: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    intent: bool,
+}
+
+impl KeysPage {
+    pub fn new(listing: &[KeyListing], has_more: bool) -> KeysPage {
+        let listed = |listed: &KeyListing| {
+            let (key, key_base64) = text_or_base64(listed.key.bytes());
+            let version = listed.version.to_string();
+            ListedKey { key, key_base64, version, value: listed.visible, intent: listed.has_intent }
+        };
+        let last = listing.last().filter(|_| has_more);
+        let (next, next_base64) = last.map(|last| text_or_base64(last.key.bytes())).unwrap_or_default();
+        let keys = listing.iter().map(listed).collect();
+        KeysPage { keys, next: next_base64.is_none().then_some(next), next_base64 }
+    }
+
+    /// Returns the keys, and the one after which the next page begins.
+    pub fn into_listing(self) -> Result<(Vec<KeyListing>, Option<Value>), BadField> {
+        let listed = |listed: ListedKey| {
+            let bytes = bytes_of(listed.key, listed.key_base64).map_err(|_| BadField::invalid("key"))?;
+            let key = Key::new(bytes.ok_or_else(|| BadField::missing("key"))?).map_err(|_| BadField::invalid("key"))?;
+            let version = listed.version.parse().map_err(|_| BadField::invalid("version"))?;
+            Ok(KeyListing { key, version, visible: listed.value, has_intent: listed.intent })
+        };
+        if self.next.is_none() && self.next_base64.is_none() {
+            return Err(BadField::missing("next"));
+        }
+
+        let next = bytes_of(self.next.flatten(), self.next_base64).map_err(|_| BadField::invalid("next"))?;
+        Ok((self.keys.into_iter().map(listed).collect::<Result<_, _>>()?, next))
+    }
+}
+
+/// The body of the response to a write of one key.
+#[derive(Serialize, Deserialize)]
+pub struct WriteReply {
+    /// The sum of an increment.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub value: Option<String>,
+    /// Whether a delete has found a value.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub existed: Option<bool>,
+    pub version: String,
+}
+
+/// The replicas that took part in a request for one key. They are in headers, since the body may be the value.
+pub struct Quorum {
+    /// The replicas of the key, in preference order.
+    pub replicas: Vec<String>,
+    /// The replicas that answered before the client got its response, in order of arrival.
+    pub acks: Vec<String>,
+    /// The number of answers needed.
+    pub needed: usize,
+}
+
+impl Quorum {
+    pub fn headers(&self) -> HeaderMap {
+        let Quorum { replicas, acks, needed } = self;
+        let fields = [(REPLICAS, replicas.join(",")), (ACKS, acks.join(",")), (NEEDED, needed.to_string())];
+        // Node names consist of letters, digits, '.', '_' and '-'.
+        let field = |(name, value): (HeaderName, String)| Some((name, HeaderValue::try_from(value).ok()?));
+        fields.into_iter().filter_map(field).collect()
+    }
+
+    pub fn from_headers(headers: &HeaderMap) -> Result<Quorum, BadField> {
+        let labels = |list: &str| Some(list.split_terminator(',').map(str::to_owned).collect());
+        Ok(Quorum {
+            replicas: header(headers, &REPLICAS, labels)?,
+            acks: header(headers, &ACKS, labels)?,
+            needed: header(headers, &NEEDED, |number| number.parse().ok())?,
+        })
+    }
+}
+
+/// The body of a response that reports an error: the JSON that the prompt prints for errors, with two more fields.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ErrorReply {
+    /// Null, since there is no command of the prompt. It is left out beside the report of a repair.
+    #[serde(skip_serializing_if = "Option::is_none", skip_deserializing)]
+    pub command: Option<()>,
+    #[serde(skip_deserializing)]
+    ok: bool,
+    /// Null if a key was not found.
+    #[serde(deserialize_with = "Option::deserialize")]
+    pub code: Option<String>,
+    /// The whole text, which ends with the hint.
+    message: String,
+    #[serde(deserialize_with = "Option::deserialize")]
+    hint: Option<String>,
+    indeterminate: bool,
+}
+
+impl ErrorReply {
+    pub fn new(error: &Diagnostic) -> ErrorReply {
+        ErrorReply {
+            command: Some(()),
+            ok: false,
+            code: error.code.map(|code| code.name().to_owned()),
+            message: error.without_code(),
+            hint: error.hint.clone(),
+            indeterminate: error.is_indeterminate,
+        }
+    }
+
+    pub fn diagnostic(&self) -> Diagnostic {
+        Diagnostic::received(self.code.as_deref(), &self.message, self.hint.as_deref(), self.indeterminate)
+    }
+}
+
+/// `POST /peer/join`: a request of a node, or of a process that wants to become one.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Rpc {
+    /// The number of times it was forwarded to the leader: at most once.
+    #[serde(rename = "passed_on")]
+    pub forwards: u8,
+    #[serde(rename = "wish")]
+    pub request: RpcRequest,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RpcRequest {
+    /// Adds the sender to the ring. A [`JoinResponse`] comes once a majority knows of it, so it must soon listen.
+    Join { label: String, address: String },
+    /// Asks for the [`JoinResponse`] of a member that has lost its directory. It is `null` if no member has that name.
+    Identify { label: String },
+    /// An operator's command to the leader.
+    Change(AdminChange),
+    /// Asks for a list of [`PeerAddr`]s.
+    Peers,
+}
+
+/// A change that an operator asks for.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AdminChange {
+    /// Removes nodes from the ring in one change.
+    Remove {
+        /// The name of one node, or of several that are all down.
+        labels: Vec<String>,
+        /// Allows removing nodes that are down. The others copy their data from each other.
+        force: bool,
+    },
+    /// Compares the replicas of every range, and makes them equal.
+    Repair,
+    /// Deletes every key.
+    Clear,
+}
+
+/// The answer to an [`RpcRequest`]. It has no tag on the wire: the sender knows what it has asked.
+#[derive(Serialize)]
+#[serde(untagged)]
+pub enum RpcResponse {
+    Joined(Option<JoinResponse>),
+    Peers(Vec<PeerAddr>),
+    Removed(RemovalReply),
+    Repaired(RepairReply),
+    Cleared(ClearReply),
+}
+
+/// The facts that a joining node needs.
+#[derive(Serialize, Deserialize)]
+pub struct JoinResponse {
+    pub cluster: ClusterId,
+    pub copies: u8,
+    pub vnodes: u16,
+    /// The number of the joining node.
+    pub number: NodeId,
+    /// The number of the node that answers.
+    pub contact: NodeId,
+    /// The addresses of the other nodes.
+    pub book: Vec<PeerAddr>,
+}
+
+/// The result of [`AdminChange::Remove`].
+#[derive(Serialize, Deserialize)]
+pub struct RemovalReply {
+    /// The names, separated by commas.
+    pub removed: String,
+    pub pairs: Vec<PairReport>,
+    /// The warnings of a forced removal.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
+}
+
+/// The result of [`AdminChange::Repair`].
+#[derive(Serialize, Deserialize)]
+pub struct RepairReply {
+    pub pairs: Vec<PairReport>,
+    pub left_out: Vec<String>,
+    pub digests: u64,
+    pub tombstones: u64,
+    pub dropped: u64,
+    /// The error that `POST /repair` adds if nodes were left out.
+    #[serde(flatten, skip_deserializing)]
+    pub error: Option<ErrorReply>,
+}
+
+/// The result of [`AdminChange::Clear`].
+#[derive(Serialize, Deserialize)]
+pub struct ClearReply {
+    pub cleared: bool,
+}
+
+/// The number of a cluster. It is written in hexadecimal, since readers of JSON round large numbers.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ClusterId(pub u64);
+
+impl Serialize for ClusterId {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&format!("{:016x}", self.0))
+    }
+}
+
+impl<'de> Deserialize<'de> for ClusterId {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<ClusterId, D::Error> {
+        let number = cluster_number(&String::deserialize(deserializer)?);
+        number.map(ClusterId).ok_or_else(|| D::Error::custom("expected 16 hexadecimal digits"))
+    }
+}
+
+/// A node says of itself `serving`, where the prompt says `up`.
+mod own_state {
+    use serde::de::IntoDeserializer;
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    use crate::api::NodeState;
+
+    pub fn serialize<S: Serializer>(state: &NodeState, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(if *state == NodeState::Up { SERVING } else { state.name() })
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<NodeState, D::Error> {
+        let name = String::deserialize(deserializer)?;
+        if name == SERVING { Ok(NodeState::Up) } else { NodeState::deserialize(name.into_deserializer()) }
+    }
+
+    const SERVING: &str = "serving";
+}
+
+/// Tells a field that is null from one that is missing.
+fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Option<String>>, D::Error> {
+    Option::deserialize(deserializer).map(Some)
+}
+
+/// The reason why a message cannot be read. It names the field.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct BadField(String);
+
+impl BadField {
+    pub fn missing(name: &str) -> BadField {
+        BadField(format!("missing field `{name}`"))
+    }
+
+    pub fn invalid(name: &str) -> BadField {
+        BadField(format!("invalid field `{name}`"))
+    }
+
+    fn in_json(body: &[u8], error: &serde_json::Error) -> BadField {
+        let problem: String = error.to_string().chars().take(MAX_PROBLEM_CHARS).collect();
+        if error.is_eof() || problem.starts_with("missing field") {
+            return BadField(problem);
+        }
+
+        // For a wrong value, serde names only its place. The field's name is the last one before that place.
+        let lines = body.split_inclusive(|byte| *byte == b'\n').take(error.line().saturating_sub(1));
+        let end = lines.map(<[u8]>::len).sum::<usize>() + error.column();
+        let before = String::from_utf8_lossy(body.get(..end).unwrap_or(body));
+        match before.rsplit_once("\":").and_then(|(before, _)| before.rsplit_once('"')) {
+            Some((_, name)) => BadField(format!("invalid field `{name:.MAX_PROBLEM_CHARS$}`: {problem}")),
+            None => BadField(problem),
+        }
+    }
+}
+
+/// Parses a body.
+pub fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, BadField> {
+    serde_json::from_slice(body).map_err(|error| BadField::in_json(body, &error))
+}
+
+/// Returns a body as a tree, which can be sorted and printed.
+pub fn encode(message: &impl Serialize) -> serde_json::Value {
+    // Only a map whose keys are not text could fail, and no message has one.
+    serde_json::to_value(message).unwrap_or_default()
+}
+
+/// Parses a header that must be there.
+pub fn header<T>(headers: &HeaderMap, name: &HeaderName, parse: impl Fn(&str) -> Option<T>) -> Result<T, BadField> {
+    let value = headers.get(name).ok_or_else(|| BadField::missing(name.as_str()))?;
+    value.to_str().ok().and_then(parse).ok_or_else(|| BadField::invalid(name.as_str()))
+}
+
+/// Returns bytes for a field of text, or else for its twin that ends in `_base64`.
+pub(super) fn text_or_base64(bytes: &[u8]) -> (Option<String>, Option<String>) {
+    match str::from_utf8(bytes) {
+        Ok(text) => (Some(text.to_owned()), None),
+        Err(_) => (None, Some(BASE64_STANDARD.encode(bytes))),
+    }
+}
+
+/// Reverses [`text_or_base64`].
+pub(super) fn bytes_of(text: Option<String>, base64: Option<String>) -> Result<Option<Value>, &'static str> {
+    match (text, base64) {
+        (text, None) => Ok(text.map(|text| text.as_bytes().into())),
+        (None, Some(base64)) => Ok(Some(BASE64_STANDARD.decode(base64).map_err(|_| "bad Base64")?.into())),
+        (Some(_), Some(_)) => Err("an element has a field both as text and in Base64"),
+    }
+}
+
+/// The parser's message may quote a whole field.
+pub(super) const MAX_PROBLEM_CHARS: usize = 200;
+const REPLICAS: HeaderName = HeaderName::from_static("kvsim-replicas");
+const ACKS: HeaderName = HeaderName::from_static("kvsim-acks");
+const NEEDED: HeaderName = HeaderName::from_static("kvsim-needed");
+/// The time at which a value with a TTL expires, in microseconds by the clock of the nodes.
+pub const EXPIRES: HeaderName = HeaderName::from_static("kvsim-expires-us");
+/// The time that a value with a TTL has left, in microseconds.
+pub const TTL: HeaderName = HeaderName::from_static("kvsim-ttl-us");
+
+#[cfg(test)]
+pub mod tests;
