@@ -37,7 +37,9 @@ mod wall_clock;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-pub use admin::{MemberHealth, Rejection, admission, appointment, missing_voters, removal};
+pub use admin::{
+    AdminCommand, MemberHealth, Rejection, admission, appointment, joiner, missing_voters, removal, vnodes_of_weight,
+};
 pub use commit::CommitResult;
 pub use coordinator::{ClientAnswer, ClientOp, ClientRequest, Task};
 pub use merged_scan::{MergedScan, hide_cleared, list_page};

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::error::Error;
 use super::report::{PairReport, RepairReport, RestartReport, RingChangeReport};
+pub use crate::node::AdminCommand;
 use crate::node::ClientOp;
 use crate::types::{Key, KeyChange, Level, LimitError, Time, Transaction, Value};
 
@@ -113,36 +114,6 @@ pub struct RequestOptions {
     pub via: Option<String>,
     /// The time to live of a put.
     pub ttl: Option<Time>,
-}
-
-/// A command of the operator.
-#[derive(Clone, Debug)]
-pub enum AdminCommand {
-    /// Adds a node to the ring.
-    AddNode {
-        /// The name of the new node.
-        label: String,
-        /// The node gets `weight` times `vnodes` tokens.
-        weight: f64,
-        /// The node to join through; `None` for the first one that serves.
-        via: Option<String>,
-    },
-    /// Removes nodes from the ring in one change.
-    RemoveNodes {
-        /// One node, or several that are all down.
-        labels: Vec<String>,
-        /// Allows removing nodes that are down. Their ranges are copied from the surviving replicas.
-        force: bool,
-    },
-    /// Restarts a node that is down or whose log has failed.
-    Restart {
-        /// The name of the node.
-        label: String,
-    },
-    /// Runs anti-entropy repair on all ranges.
-    Repair,
-    /// Deletes all keys.
-    ClearData,
 }
 
 /// The result of an [`AdminCommand`].

@@ -16,12 +16,12 @@ use super::Cluster;
 use super::admin::settle::poll_settled;
 use super::admin::voters::{appoint_voters, hurry_election};
 use super::admin::wait::{WaitTimer, await_leader, poll_change};
-use super::lifecycle::{create_founders, vnodes_of_weight};
+use super::lifecycle::create_founders;
 use super::world::World;
 use super::world::disks::{ClusterDir, files_remain};
 use super::world::observation::{Observation, Sink};
 use crate::api::{Error, OpenReport};
-use crate::node::{Durability, NodeConfig};
+use crate::node::{Durability, NodeConfig, vnodes_of_weight};
 use crate::protocol::election::HardState;
 use crate::protocol::witness::Witness;
 use crate::ring::Member;
@@ -134,7 +134,8 @@ pub(super) fn create(cluster: &mut Cluster) -> Result<(), Error> {
     }
 
     let member = |id| {
-        Ok(Member { id: NodeId(id), label: format!("node{id}").into(), vnodes: vnodes_of_weight(&cluster.world, 1.0)? })
+        let vnodes = vnodes_of_weight(&cluster.world.topology, 1.0).map_err(|why| cluster.world.rejected(why))?;
+        Ok(Member { id: NodeId(id), label: format!("node{id}").into(), vnodes })
     };
     let members = (1..).take(given).map(member).collect::<Result<Vec<_>, Error>>()?;
     create_founders(cluster, &members)?;

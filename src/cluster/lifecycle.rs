@@ -3,14 +3,13 @@
 use std::sync::Arc;
 
 use super::Cluster;
-use super::world::World;
 use super::world::observation::{Observation, Sink};
 use crate::api::{Error, RestartReport};
 use crate::node::NodeConfig;
 use crate::ring::Member;
 use crate::ring::topology::{Topology, TopologyCache, founding_voters};
 use crate::storage::store::RecoveredState;
-use crate::types::{MAX_VNODES, NodeId, Time};
+use crate::types::{NodeId, Time};
 
 /// The least time between two clock records, so that they stay a small part of a log.
 const CLOCK_INTERVAL: Time = Time(100_000);
@@ -121,14 +120,6 @@ impl Cluster {
         self.world.note_closed();
         Ok(closed)
     }
-}
-
-/// Returns the number of tokens for `weight`, or E401 if it is 0 or too large.
-pub(super) fn vnodes_of_weight(world: &World, weight: f64) -> Result<u16, Error> {
-    // The cast saturates, and turns NaN into 0.
-    let given = (weight * f64::from(world.config.vnodes)).round() as usize;
-    let error = Error::Setting { setting: "weight times vnodes", given, least: 1, most: MAX_VNODES.into() };
-    u16::try_from(given).ok().filter(|tokens| (1..=MAX_VNODES).contains(tokens)).ok_or(error)
 }
 
 /// Creates nodes in an empty ring. Each starts with a topology that names them all, so no data has to move.

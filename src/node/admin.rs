@@ -1,9 +1,11 @@
-//! Admin commands that change the ring: the rules for joining and leaving, and the start of a change at the leader.
+//! Administration: [`Node::administer`] turns an operator's command into a [`Change`], which the leader then runs.
 //!
-//! The rules are free functions because they have three callers. A node knows the members from gossip; the operator of
-//! a simulated cluster looks at them directly; and in the embedded store all are up.
+//! The rules for joining and leaving are free functions because they have three callers. A node knows the members from
+//! gossip; the operator of a simulated cluster looks at them directly; and in the embedded store all are up.
 
 use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
 
 use super::{Node, Now};
 use crate::protocol::agent::ChangeId;
@@ -12,13 +14,61 @@ use crate::protocol::ring_change::{Change, RingChange};
 use crate::ring::Member;
 use crate::ring::topology::{Topology, TopologyRecord, founding_voters};
 use crate::types::sync::Arc;
-use crate::types::{MAX_NODES, NodeId};
+use crate::types::{LimitError, MAX_NODES, MAX_VNODES, NodeId, Version, check_label};
+
+/// A command of the operator. It has this shape from the prompt or from HTTP down to the leader.
+// Nodes forward it to the leader as JSON. The commands that need a new process are not accepted that way.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AdminCommand {
+    /// Adds a node to the ring.
+    #[serde(skip)]
+    AddNode {
+        /// The name of the new node.
+        label: String,
+        /// The node gets `weight` times `vnodes` tokens.
+        weight: f64,
+        /// The node to join through; `None` for the first one that serves.
+        via: Option<String>,
+    },
+    /// Removes nodes from the ring in one change.
+    #[serde(rename = "remove")]
+    RemoveNodes {
+        /// One node, or several that are all down.
+        labels: Vec<String>,
+        /// Allows removing nodes that are down. Their ranges are copied from the surviving replicas.
+        force: bool,
+    },
+    /// Restarts a node that is down or whose log has failed.
+    #[serde(skip)]
+    Restart {
+        /// The name of the node.
+        label: String,
+    },
+    /// Runs anti-entropy repair on all ranges.
+    Repair,
+    /// Deletes all keys.
+    #[serde(rename = "clear")]
+    ClearData,
+}
 
 /// The reason why a ring change was not started.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Rejection {
+    /// Another node leads, or none can be elected.
+    NotLeader(Option<NodeId>),
+    /// No leader is known, but one may soon be.
+    Electing,
+    /// A node cannot restart a process.
+    NeedsHost,
     /// Another change is running, and is `percent` (0 to 100) done.
     ChangeInProgress { percent: u8 },
+    /// The joining node's name is not valid.
+    InvalidName(LimitError),
+    /// The joining node's weight gives it this many tokens: none, or more than [`MAX_VNODES`].
+    InvalidWeight { vnodes: usize },
+    /// No member is called `label`.
+    UnknownNode { label: String, members: Vec<String> },
     /// This member already has the joining node's name.
     NameTaken(NodeId),
     /// The ring has [`MAX_NODES`] members.
@@ -51,6 +101,20 @@ pub struct MemberHealth {
 impl MemberHealth {
     /// A member that answers and can vote.
     pub const UP: MemberHealth = MemberHealth { is_up: true, is_suspect: false, has_lost_vote: false };
+}
+
+/// Like [`admission`], for a name and a weight that have not been checked.
+pub fn joiner(topology: &Topology, label: &str, weight: f64) -> Result<Member, Rejection> {
+    check_label(label).map_err(Rejection::InvalidName)?;
+    admission(topology, label, vnodes_of_weight(topology, weight)?)
+}
+
+/// Returns the number of tokens of a node with this `weight`.
+pub fn vnodes_of_weight(topology: &Topology, weight: f64) -> Result<u16, Rejection> {
+    // The cast saturates, and turns NaN into 0.
+    let vnodes = (weight * f64::from(topology.record().vnodes)).round() as usize;
+    let valid = u16::try_from(vnodes).ok().filter(|vnodes| (1..=MAX_VNODES).contains(vnodes));
+    valid.ok_or(Rejection::InvalidWeight { vnodes })
 }
 
 /// Returns the member that a node called `label` becomes if it joins `topology` with `vnodes` tokens.
@@ -148,8 +212,74 @@ pub fn appointment(
 }
 
 impl Node {
+    /// Begins an operator's command, if this node leads. Returns the change that carries it out. An
+    /// [event](crate::protocol::agent::AgentEvent::ChangeEnded) with the same id reports its end.
+    ///
+    /// # Errors
+    /// After [`Rejection::NotLeader`] the caller may ask the leader. After [`Rejection::Electing`] and
+    /// [`Rejection::ChangeInProgress`] it may ask again. Only a forced removal can have had an effect: see
+    /// [`Node::appoint_voters`].
+    pub fn administer(&mut self, now: &Now, command: &AdminCommand) -> Result<(ChangeId, Change), Rejection> {
+        self.require_leadership(now, command)?;
+
+        let committed = self.agent.election().committed();
+        let change = match command {
+            AdminCommand::AddNode { label, weight, .. } => Change::Add(joiner(committed, label, *weight)?),
+            AdminCommand::RemoveNodes { labels, force } => self.removal(now, &self.members_named(labels)?, *force)?,
+            AdminCommand::Repair => Change::Repair,
+            AdminCommand::ClearData => Change::Clear(self.version(now, Version::ZERO)),
+            AdminCommand::Restart { .. } => return Err(Rejection::NeedsHost),
+        };
+        Ok((self.change_ring(now, change.clone())?, change))
+    }
+
+    /// Checks that this node leads. If no node does, a forced removal prepares the election of one.
+    fn require_leadership(&mut self, now: &Now, command: &AdminCommand) -> Result<(), Rejection> {
+        if self.agent.election().is_leader() {
+            return Ok(());
+        }
+        if let Some(leader) = self.leader() {
+            return Err(Rejection::NotLeader(Some(leader)));
+        }
+
+        if let AdminCommand::RemoveNodes { labels, force: true } = command {
+            self.appoint_voters(now, &self.members_named(labels)?)?;
+        } else if !self.missing_voters().is_empty() {
+            return Err(Rejection::NotLeader(None));
+        }
+        // An election is under way, or this node has just started and has not heard from the leader yet.
+        Err(Rejection::Electing)
+    }
+
+    /// Returns the node that takes commands, as far as this one knows.
+    pub fn leader(&self) -> Option<NodeId> {
+        // Gossip may still name a leader that has lost its vote since.
+        self.agent.leader().filter(|leader| !self.agent.has_lost_vote(*leader))
+    }
+
+    /// Returns the members with these names: at least one.
+    fn members_named(&self, labels: &[String]) -> Result<BTreeSet<NodeId>, Rejection> {
+        let members = &self.agent.election().committed().record().members;
+        let unknown = |label: &str| Rejection::UnknownNode {
+            label: label.to_owned(),
+            members: members.iter().map(|member| member.label.to_string()).collect(),
+        };
+        if labels.is_empty() {
+            return Err(unknown(""));
+        }
+
+        let mut nodes = BTreeSet::new();
+        for label in labels {
+            let Some(member) = members.iter().find(|member| *member.label == **label) else {
+                return Err(unknown(label));
+            };
+            nodes.insert(member.id);
+        }
+        Ok(nodes)
+    }
+
     /// Like [`removal`], with the health of the members as this node knows it from gossip.
-    pub fn removal(&self, now: &Now, leavers: &BTreeSet<NodeId>, forced: bool) -> Result<Change, Rejection> {
+    fn removal(&self, now: &Now, leavers: &BTreeSet<NodeId>, forced: bool) -> Result<Change, Rejection> {
         let committed = self.agent.election().committed();
         let health = |node| self.health_of(now, node);
         removal(committed, leavers, forced, &health, || self.replica.store().stats().keys)
@@ -169,7 +299,7 @@ impl Node {
     ///
     /// # Errors
     /// Those of [`removal`] and [`appointment`]. The voters are unchanged then.
-    pub fn appoint_voters(&mut self, now: &Now, leavers: &BTreeSet<NodeId>) -> Result<(), Rejection> {
+    pub(super) fn appoint_voters(&mut self, now: &Now, leavers: &BTreeSet<NodeId>) -> Result<(), Rejection> {
         let election = self.agent.election();
         let committed = election.committed();
         let is_forced = matches!(self.removal(now, leavers, true)?, Change::ForceRemove(_));
@@ -204,7 +334,7 @@ impl Node {
         }
     }
 
-    /// Starts a ring change at the leader. An [event](crate::protocol::agent::AgentEvent::ChangeEnded) reports its end.
+    /// Starts a change that the rules have allowed: the last step of [`Node::administer`].
     ///
     /// # Errors
     /// [`Rejection::ChangeInProgress`] if another change is running, or the node is not ready to propose.

@@ -11,7 +11,7 @@ use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::identity::cluster_number;
-use crate::api::{Diagnostic, MemberState, NodeState, OperationCounts, PairReport};
+use crate::api::{AdminCommand, Diagnostic, MemberState, NodeState, OperationCounts, PairReport};
 use crate::protocol::wire::PeerAddr;
 use crate::ring::topology::Stage;
 use crate::storage::store::KeyListing;
@@ -257,26 +257,9 @@ pub enum RpcRequest {
     /// Asks for the [`JoinResponse`] of a member that has lost its directory. It is `null` if no member has that name.
     Identify { label: String },
     /// An operator's command to the leader.
-    Change(AdminChange),
+    Change(AdminCommand),
     /// Asks for a list of [`PeerAddr`]s.
     Peers,
-}
-
-/// A change that an operator asks for.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum AdminChange {
-    /// Removes nodes from the ring in one change.
-    Remove {
-        /// The name of one node, or of several that are all down.
-        labels: Vec<String>,
-        /// Allows removing nodes that are down. The others copy their data from each other.
-        force: bool,
-    },
-    /// Compares the replicas of every range, and makes them equal.
-    Repair,
-    /// Deletes every key.
-    Clear,
 }
 
 /// The answer to an [`RpcRequest`]. It has no tag on the wire: the sender knows what it has asked.
@@ -304,7 +287,7 @@ pub struct JoinResponse {
     pub book: Vec<PeerAddr>,
 }
 
-/// The result of [`AdminChange::Remove`].
+/// The result of [`AdminCommand::RemoveNodes`].
 #[derive(Serialize, Deserialize)]
 pub struct RemovalReply {
     /// The names, separated by commas.
@@ -315,7 +298,7 @@ pub struct RemovalReply {
     pub notes: Vec<String>,
 }
 
-/// The result of [`AdminChange::Repair`].
+/// The result of [`AdminCommand::Repair`].
 #[derive(Serialize, Deserialize)]
 pub struct RepairReply {
     pub pairs: Vec<PairReport>,
@@ -328,7 +311,7 @@ pub struct RepairReply {
     pub error: Option<ErrorReply>,
 }
 
-/// The result of [`AdminChange::Clear`].
+/// The result of [`AdminCommand::ClearData`].
 #[derive(Serialize, Deserialize)]
 pub struct ClearReply {
     pub cleared: bool,

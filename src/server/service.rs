@@ -5,9 +5,9 @@ use std::net::TcpStream;
 use std::sync::Arc;
 
 use crate::api::recording::Recording;
-use crate::api::{Diagnostic, Error, ErrorCode, KeyRequest, OpReport};
+use crate::api::{AdminCommand, Diagnostic, Error, ErrorCode, KeyRequest, OpReport};
 use crate::remote::Identity;
-use crate::remote::messages::{AdminChange, MembersPage, RingPage, RpcResponse, StatusPage};
+use crate::remote::messages::{MembersPage, RingPage, RpcResponse, StatusPage};
 pub use crate::storage::store::KeyListing;
 use crate::types::{Key, Time};
 
@@ -46,7 +46,7 @@ pub trait Service: Clone + Send + Sync + 'static {
     /// Has the leader make a change, and returns the report when it is finished.
     fn change(
         &self,
-        change: AdminChange,
+        change: AdminCommand,
         client: ClientConnection,
     ) -> impl Future<Output = Result<RpcResponse, Error>> + Send;
 

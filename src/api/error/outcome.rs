@@ -1,14 +1,16 @@
-//! Turns the outcome of a failed operation, or a rejected ring change, into an [`Error`]. Simulated clusters, processes
-//! and the library all use it.
+//! Turns the outcome of a failed operation, or a rejected or aborted ring change, into an [`Error`]. Simulated
+//! clusters, processes and the library all use it.
 
 use std::borrow::Cow;
 
 use super::{DISK_FULL, Error};
 use crate::node::Rejection;
 use crate::protocol::operation::{FailureReason, MissingReplicas, Outcome, Unavailable};
+use crate::protocol::ring_change::Change;
 use crate::protocol::transaction::{StepFailure, TransactionError};
+use crate::ring::Member;
 use crate::ring::topology::NoPlan;
-use crate::types::{NodeId, escape};
+use crate::types::{MAX_VNODES, NodeId, escape};
 
 /// The caller's knowledge of the nodes, for error messages.
 pub(crate) trait NodeFacts {
@@ -154,6 +156,18 @@ pub(crate) fn transaction_error(failed: TransactionError, coordinator: NodeId, f
 /// Returns the error for a ring change that the leader refused to begin.
 pub(crate) fn rejected(rejection: Rejection, name: &impl Fn(NodeId) -> String) -> Error {
     match rejection {
+        Rejection::NotLeader(_) | Rejection::Electing => Error::NoLeader {
+            why: "this node knows no leader".to_owned(),
+            remedy: "try again in a few seconds".to_owned(),
+        },
+        Rejection::NeedsHost => {
+            Error::Unsupported { what: "restart", on: "a node", instead: "start the process again with kvsim node" }
+        }
+        Rejection::InvalidName(error) => error.into(),
+        Rejection::InvalidWeight { vnodes } => {
+            Error::Setting { setting: "weight times vnodes", given: vnodes, least: 1, most: MAX_VNODES.into() }
+        }
+        Rejection::UnknownNode { label, members } => Error::UnknownNode { label, known: members },
         Rejection::ChangeInProgress { percent } => Error::ChangeInProgress { percent },
         Rejection::NameTaken(node) => Error::NodeExists { label: name(node) },
         Rejection::RingFull => {
@@ -175,6 +189,58 @@ pub(crate) fn rejected(rejection: Rejection, name: &impl Fn(NodeId) -> String) -
         }
         Rejection::AllDown(node) => Error::NodeDown { label: name(node) },
         Rejection::LastCopy { node, keys } => Error::LastCopy { label: name(node), keys },
+    }
+}
+
+/// The caller's knowledge of the node for lack of which a change has aborted.
+pub(crate) struct SilentNode {
+    pub(crate) id: NodeId,
+    pub(crate) is_down: bool,
+    /// True if the leader believes that it is alive.
+    pub(crate) is_heard: bool,
+    /// True if it is up and has lost data.
+    pub(crate) is_recovering: bool,
+    /// The nodes that have to be up before it can be restored.
+    pub(crate) awaited: Vec<NodeId>,
+    /// True if its queue has delayed or dropped the change's requests.
+    pub(crate) is_overloaded: bool,
+    /// The number of its keys; 0 if that is not known.
+    pub(crate) keys: u64,
+}
+
+/// Returns the error for a change that has aborted, and left the ring with these `members`.
+pub(crate) fn aborted(
+    change: &Change,
+    silent: &SilentNode,
+    members: &[Member],
+    name: &impl Fn(NodeId) -> String,
+) -> Error {
+    let label = name(silent.id);
+    if matches!(change, Change::Repair) {
+        return Error::NodeDown { label };
+    }
+    if silent.keys > 0 && matches!(members, [last] if last.id == silent.id) {
+        return Error::LastCopy { label, keys: silent.keys };
+    }
+
+    // A node that is down too could be removed together with the leavers, if another member remains.
+    if let Change::ForceRemove(leavers) = change
+        && silent.is_down
+        && leavers.len() + 1 < members.len()
+    {
+        let mut leavers = leavers.clone();
+        leavers.insert(silent.id);
+        return Error::ReceiverDown { label, leavers: leavers.into_iter().map(name).collect() };
+    }
+
+    if silent.is_recovering && !silent.awaited.is_empty() {
+        Error::ReceiverRecovering { label, awaited: silent.awaited.iter().copied().map(name).collect() }
+    } else if silent.is_recovering && silent.is_heard {
+        Error::ReceiverNotRestored { label }
+    } else if silent.is_overloaded {
+        Error::ChangeOverloaded { label }
+    } else {
+        Error::ChangeAborted { label }
     }
 }
 

@@ -3,20 +3,16 @@
 use std::collections::BTreeSet;
 
 use crate::api::Error;
-use crate::api::error::outcome;
 use crate::cluster::change::ChangeLog;
-use crate::cluster::lifecycle::vnodes_of_weight;
 use crate::cluster::world::World;
 use crate::node;
 use crate::protocol::ring_change::Change;
 use crate::ring::Member;
-use crate::types::{NodeId, check_label};
+use crate::types::NodeId;
 
 /// Returns the member that `label` would become, or the reason why it cannot join now.
 pub(super) fn joiner(world: &World, changes: &ChangeLog, label: &str, weight: f64) -> Result<Member, Error> {
-    check_label(label)?;
-    let member = node::admission(&world.topology, label, vnodes_of_weight(world, weight)?)
-        .map_err(|rejection| outcome::rejected(rejection, &|node| world.label(node)))?;
+    let member = node::joiner(&world.topology, label, weight).map_err(|why| world.rejected(why))?;
 
     // A node that is joining or has just left is no member, but its directory has that name.
     if let Some(twin) = world.nodes.values().find(|host| host.label.eq_ignore_ascii_case(label)) {
@@ -40,7 +36,7 @@ pub(super) fn removal(
     let first = *nodes.first().ok_or(Error::NoNodes)?;
     let health = |id| world.health_of(id);
     let change = node::removal(&world.topology, &nodes, force, &health, || world.live_keys(first).len() as u64)
-        .map_err(|rejection| outcome::rejected(rejection, &|node| world.label(node)))?;
+        .map_err(|why| world.rejected(why))?;
     Ok((nodes, change))
 }
 
@@ -60,8 +56,7 @@ pub(super) fn check_ready(world: &World, changes: &ChangeLog) -> Result<(), Erro
 /// Beyond the [rule](node::appointment), the survivors must work and reach each other, so that the removal cannot
 /// abort.
 pub(super) fn check_survivors(world: &World, gone: &BTreeSet<NodeId>) -> Result<(), Error> {
-    node::appointment(&world.topology, gone, &|id| world.health_of(id))
-        .map_err(|rejection| outcome::rejected(rejection, &|node| world.label(node)))?;
+    node::appointment(&world.topology, gone, &|id| world.health_of(id)).map_err(|why| world.rejected(why))?;
 
     let survivors = || world.ring_members().iter().map(|member| member.id).filter(|id| !gone.contains(id));
     for id in survivors() {

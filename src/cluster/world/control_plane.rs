@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use super::World;
 use super::observation::{Observation, Sink};
-use crate::api::{NodeState, RingReport};
-use crate::node::{self, MemberHealth};
+use crate::api::error::outcome;
+use crate::api::{Error, NodeState, RingReport};
+use crate::node::{self, MemberHealth, Rejection};
 use crate::protocol::agent::Agent;
 use crate::ring::Member;
 use crate::ring::topology::{Stage, Topology};
@@ -100,6 +101,11 @@ impl World {
     /// Returns the health of a member. The operator sees its true state, so it is never only suspected.
     pub(crate) fn health_of(&self, id: NodeId) -> MemberHealth {
         MemberHealth { is_up: !self.is_down(id), is_suspect: false, has_lost_vote: self.has_lost_vote(id) }
+    }
+
+    /// Returns the error for a command that the rules of administration refuse.
+    pub(crate) fn rejected(&self, rejection: Rejection) -> Error {
+        outcome::rejected(rejection, &|node| self.label(node))
     }
 
     /// Returns true if a node is up but neither votes nor serves, because it has lost synced records.

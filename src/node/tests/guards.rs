@@ -82,8 +82,54 @@ fn voters_are_appointed_only_without_majority() {
 fn second_change_is_rejected() {
     let mut net = Net::of(3, 1);
     let (now, leader) = (net.now(), net.leader());
-    net.node(leader).change_ring(&now, Change::Repair).unwrap();
-    assert!(matches!(net.node(leader).change_ring(&now, Change::Repair), Err(Rejection::ChangeInProgress { .. })));
+    net.node(leader).administer(&now, &AdminCommand::Repair).unwrap();
+    let second = net.node(leader).administer(&now, &AdminCommand::Repair);
+    assert!(matches!(second, Err(Rejection::ChangeInProgress { .. })));
+}
+
+#[test]
+fn only_the_leader_takes_commands() {
+    let mut net = Net::of(3, 1);
+    net.advance(Time::SECOND);
+    let (now, leader) = (net.now(), net.leader());
+    let add = |label: &str, weight| AdminCommand::AddNode { label: label.to_owned(), weight, via: None };
+    let mut ask = |node, command| net.node(node).administer(&now, &command).map(|(_, change)| change);
+
+    assert_eq!(ask(leader % 3 + 1, add("node4", 1.0)).err(), Some(Rejection::NotLeader(Some(NodeId(leader)))));
+    assert_eq!(ask(leader, add("node4", 0.0)).err(), Some(Rejection::InvalidWeight { vnodes: 0 }));
+    assert!(matches!(ask(leader, add("../node4", 1.0)), Err(Rejection::InvalidName(_))));
+    assert!(matches!(ask(leader, remove(&["node4"], false)), Err(Rejection::UnknownNode { .. })));
+    assert!(matches!(ask(leader, add("node4", 2.0)), Ok(Change::Add(Member { id: NodeId(4), vnodes: 32, .. }))));
+}
+
+#[test]
+fn only_forced_removal_works_without_majority() {
+    let mut net = Net::of(3, 1);
+    net.kill(2);
+    net.kill(3);
+    let mut ask = |command| {
+        net.advance(DETECTION);
+        let now = net.now();
+        net.node(1).administer(&now, &command).map(|(_, change)| change)
+    };
+    assert_eq!(ask(remove(&["node2", "node3"], false)).err(), Some(Rejection::NotLeader(None)));
+    assert_eq!(ask(remove(&["node2", "node3"], true)).err(), Some(Rejection::Electing));
+    assert!(matches!(ask(remove(&["node2", "node3"], true)), Ok(Change::ForceRemove(_))));
+}
+
+/// Nodes of different releases forward commands to each other, and a stranger may send any.
+#[test]
+#[cfg(feature = "cli")]
+fn rpc_carries_no_command_that_needs_a_process() {
+    let parse = |text| serde_json::from_str::<AdminCommand>(text).ok();
+    assert!(matches!(parse(r#"{"remove":{"labels":["a"],"force":true}}"#), Some(AdminCommand::RemoveNodes { .. })));
+    assert!(matches!(parse(r#""clear""#), Some(AdminCommand::ClearData)));
+    assert!(parse(r#"{"add_node":{"label":"a","weight":1.0,"via":null}}"#).is_none());
+    assert!(parse(r#"{"restart":{"label":"a"}}"#).is_none());
+}
+
+fn remove(labels: &[&str], force: bool) -> AdminCommand {
+    AdminCommand::RemoveNodes { labels: labels.iter().map(|label| (*label).to_owned()).collect(), force }
 }
 
 #[test]

@@ -15,14 +15,12 @@ use super::counters::HttpCounters;
 use super::error::HttpError;
 use super::request::{self, Parameters};
 use super::{HttpLimits, HttpServer, JSON, MAX_PEER_BODY, ui};
-use crate::api::{Diagnostic, Error, ErrorCode, KeyAction, KeyChange, KeyRequest, OpReport, WriteReport};
+use crate::api::{AdminCommand, Diagnostic, Error, ErrorCode, KeyAction, KeyChange, KeyRequest, OpReport, WriteReport};
 use crate::command::escape;
 use crate::command::render::json;
 use crate::page::{LiveState, PageData, html};
 use crate::remote::Identity;
-use crate::remote::messages::{
-    AdminChange, EXPIRES, ErrorReply, KeysPage, Quorum, RpcResponse, TTL, WriteReply, encode,
-};
+use crate::remote::messages::{EXPIRES, ErrorReply, KeysPage, Quorum, RpcResponse, TTL, WriteReply, encode};
 use crate::remote::transaction::{decode_request, encode_response};
 use crate::server::service::{ClientConnection, Service};
 use crate::types::{Time, Value, Version};
@@ -179,13 +177,13 @@ async fn remove<S: Service>(app: App<S>, client: Client, uri: Uri) -> Result<Res
     let names = part.strip_suffix("/remove").unwrap_or(part);
     // The names are split before they are decoded, so that an encoded comma separates nothing.
     let labels = names.split(',').map(request::label).collect::<Result<_, _>>()?;
-    Ok(json(&app.service.change(AdminChange::Remove { labels, force: query.force }, client.0).await?))
+    Ok(json(&app.service.change(AdminCommand::RemoveNodes { labels, force: query.force }, client.0).await?))
 }
 
 /// Answers with the report. If the repair has left nodes out, it is an error too: scripts look only at the status.
 async fn repair<S: Service>(app: App<S>, client: Client, uri: Uri) -> Result<Response, HttpError> {
     Parameters::parse(&uri, &[])?;
-    let mut report = match app.service.change(AdminChange::Repair, client.0).await? {
+    let mut report = match app.service.change(AdminCommand::Repair, client.0).await? {
         RpcResponse::Repaired(report) if !report.left_out.is_empty() => report,
         complete => return Ok(json(&complete)),
     };
@@ -201,7 +199,7 @@ async fn repair<S: Service>(app: App<S>, client: Client, uri: Uri) -> Result<Res
 
 async fn clear<S: Service>(app: App<S>, client: Client, uri: Uri) -> Result<Response, HttpError> {
     Parameters::parse(&uri, &[])?;
-    Ok(json(&app.service.change(AdminChange::Clear, client.0).await?))
+    Ok(json(&app.service.change(AdminCommand::ClearData, client.0).await?))
 }
 
 async fn keys<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError> {

@@ -145,12 +145,12 @@ fn query_parameters_are_validated_and_forwarded() {
         ("PUT", "/kv/k?ttl=1.5s&consistency=ALL", "put Some(Time(1500000)) Some(All)"),
         ("PUT", "/kv/k?ttl=%31%30ms", "put Some(Time(10000)) None"),
         ("DELETE", "/kv/k?consistency=quorum", "delete Some(Quorum)"),
-        ("DELETE", "/members/node1?force=true", "Remove { labels: [\"node1\"], force: true }"),
-        ("POST", "/members/node1/remove?force=false", "Remove { labels: [\"node1\"], force: false }"),
-        ("POST", "/members/node1,b/remove?force=true", "Remove { labels: [\"node1\", \"b\"], force: true }"),
-        ("POST", "/members/%6eode%31/remove", "Remove { labels: [\"node1\"], force: false }"),
+        ("DELETE", "/members/node1?force=true", "RemoveNodes { labels: [\"node1\"], force: true }"),
+        ("POST", "/members/node1/remove?force=false", "RemoveNodes { labels: [\"node1\"], force: false }"),
+        ("POST", "/members/node1,b/remove?force=true", "RemoveNodes { labels: [\"node1\", \"b\"], force: true }"),
+        ("POST", "/members/%6eode%31/remove", "RemoveNodes { labels: [\"node1\"], force: false }"),
         ("POST", "/repair", "Repair"),
-        ("POST", "/clear", "Clear"),
+        ("POST", "/clear", "ClearData"),
         ("GET", "/keys", "keys None 1000"),
     ] {
         let reply = server.ask(method, target, "");

@@ -9,12 +9,10 @@ use super::event_loop::{NodeInput, NodeLoop, QueuedRequest, RpcReply, no_leader}
 use super::peers::MAX_QUEUED_BYTES;
 use super::rpc::RpcError;
 use crate::api::recording::Recording;
-use crate::api::{Diagnostic, Error, ErrorCode, KeyRequest, OpReport};
+use crate::api::{AdminCommand, Diagnostic, Error, ErrorCode, KeyRequest, OpReport};
 use crate::protocol::wire::Frames;
 use crate::remote::Identity;
-use crate::remote::messages::{
-    AdminChange, MembersPage, RingPage, Rpc, RpcRequest, RpcResponse, StatusPage, decode, encode,
-};
+use crate::remote::messages::{MembersPage, RingPage, Rpc, RpcRequest, RpcResponse, StatusPage, decode, encode};
 use crate::server::limits::ByteBudget;
 use crate::server::service::{ClientConnection, KeyListing, Service};
 use crate::types::{Key, Time};
@@ -154,7 +152,7 @@ impl Service for NodeHandle {
         self.inspect(move |node| node.keys(after.as_ref(), limit)).await
     }
 
-    async fn change(&self, change: AdminChange, client: ClientConnection) -> Result<RpcResponse, Error> {
+    async fn change(&self, change: AdminCommand, client: ClientConnection) -> Result<RpcResponse, Error> {
         self.call(Rpc::new(RpcRequest::Change(change)), client).await
     }
 

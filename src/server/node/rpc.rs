@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 
-use crate::api::Diagnostic;
-use crate::remote::messages::{AdminChange, Rpc, RpcRequest, RpcResponse, encode};
+use crate::api::{AdminCommand, Diagnostic};
+use crate::remote::messages::{Rpc, RpcRequest, RpcResponse, encode};
 use crate::remote::{Identity, NodeRequest, peer_agent};
 
 #[derive(Debug, thiserror::Error)]
@@ -49,9 +49,12 @@ impl Rpc {
         Ok(match rpc.request {
             RpcRequest::Join { .. } | RpcRequest::Identify { .. } => RpcResponse::Joined(rpc.send(address, leader)?),
             RpcRequest::Peers => RpcResponse::Peers(rpc.send(address, leader)?),
-            RpcRequest::Change(AdminChange::Remove { .. }) => RpcResponse::Removed(rpc.send(address, leader)?),
-            RpcRequest::Change(AdminChange::Repair) => RpcResponse::Repaired(rpc.send(address, leader)?),
-            RpcRequest::Change(AdminChange::Clear) => RpcResponse::Cleared(rpc.send(address, leader)?),
+            RpcRequest::Change(AdminCommand::RemoveNodes { .. }) => RpcResponse::Removed(rpc.send(address, leader)?),
+            RpcRequest::Change(AdminCommand::Repair) => RpcResponse::Repaired(rpc.send(address, leader)?),
+            RpcRequest::Change(AdminCommand::ClearData) => RpcResponse::Cleared(rpc.send(address, leader)?),
+            RpcRequest::Change(command @ (AdminCommand::AddNode { .. } | AdminCommand::Restart { .. })) => {
+                unreachable!("no RPC carries {command:?}")
+            }
         })
     }
 

@@ -12,9 +12,9 @@ use tokio::sync::{oneshot, watch};
 use super::super::counters::HostileKind;
 use super::super::*;
 use crate::api::recording::Recording;
-use crate::api::{Error, KeyAction, KeyRequest, OpReport, ReadReport, WriteReport};
+use crate::api::{AdminCommand, Error, KeyAction, KeyRequest, OpReport, ReadReport, WriteReport};
 use crate::remote::messages::{
-    AdminChange, ClearReply, MembersPage, RemovalReply, RingPage, RpcResponse, StatusPage, tests as samples,
+    ClearReply, MembersPage, RemovalReply, RingPage, RpcResponse, StatusPage, tests as samples,
 };
 use crate::server::service::{ClientConnection, KeyListing};
 use crate::types::{Entry, Epoch, Key, NodeId, Time, Value, Version};
@@ -166,9 +166,9 @@ impl Service for Fake {
         Ok((page, rest.next().is_some()))
     }
 
-    async fn change(&self, change: AdminChange, _: ClientConnection) -> Result<RpcResponse, Error> {
+    async fn change(&self, change: AdminCommand, _: ClientConnection) -> Result<RpcResponse, Error> {
         self.note(format!("{change:?}"));
-        let AdminChange::Remove { labels, .. } = change else {
+        let AdminCommand::RemoveNodes { labels, .. } = change else {
             return Ok(RpcResponse::Cleared(ClearReply { cleared: true }));
         };
         let label = labels[0].clone();

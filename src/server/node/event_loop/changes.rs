@@ -1,24 +1,22 @@
-//! Answers RPCs. The leader runs joins and operators' commands as ring changes, one at a time.
+//! Answers RPCs. Joins and operators' commands go to [`Node::administer`](crate::node::Node::administer).
 //!
-//! Only a forced removal works without a leader: the node that is asked appoints new voters, and waits for their election.
+//! The node decides. This file keeps an RPC that has to wait, names the leader's address, and answers when a change ends.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use tokio::sync::oneshot;
 
 use super::NodeLoop;
-use crate::api::error::outcome::{self, NodeFacts};
-use crate::api::{Error, PairReport};
-use crate::node::{Rejection, admission};
+use crate::api::error::outcome::{self, NodeFacts, SilentNode};
+use crate::api::{AdminCommand, Error, PairReport};
+use crate::node::Rejection;
 use crate::protocol::agent::{AgentEvent, ChangeId, LeaderTask};
 use crate::protocol::ring_change::{Change, ChangeOutcome, RepairStats, TransferStats};
 use crate::protocol::wire::PeerAddr;
 use crate::remote::is_node_address;
-use crate::remote::messages::{
-    AdminChange, ClearReply, JoinResponse, RemovalReply, RepairReply, RpcRequest, RpcResponse,
-};
+use crate::remote::messages::{ClearReply, JoinResponse, RemovalReply, RepairReply, RpcRequest, RpcResponse};
 use crate::server::service::ClientConnection;
-use crate::types::{NodeId, Time, Version, check_label};
+use crate::types::{NodeId, Time};
 
 pub enum RpcReply {
     Done(RpcResponse),
@@ -32,7 +30,7 @@ type RpcResponder = oneshot::Sender<Result<RpcReply, Error>>;
 #[derive(Default)]
 pub struct PendingChanges {
     /// The RPCs whose ring changes have begun. The next may begin before the event that ends the last one is handled.
-    running: BTreeMap<ChangeId, (ChangePurpose, RpcResponder)>,
+    running: BTreeMap<ChangeId, RunningRpc>,
     /// The RPCs that wait for an election, or for the leader to finish a task of its own.
     pub queued: Vec<QueuedRpc>,
     /// The last restore that this node has begun as the leader, and the node that it is for.
@@ -48,11 +46,11 @@ pub struct QueuedRpc {
     deadline: Time,
 }
 
-enum ChangePurpose {
-    /// An operator's command. It is answered when the change has ended.
-    Admin(AdminChange),
-    /// The join of this node. It is answered once a committed topology names the node.
-    Join(NodeId),
+/// An RPC whose command has begun, as `change`.
+struct RunningRpc {
+    command: AdminCommand,
+    change: Change,
+    reply: RpcResponder,
 }
 
 impl NodeLoop {
@@ -68,121 +66,56 @@ impl NodeLoop {
         }
     }
 
-    /// Answers an RPC, queues it, or begins its ring change.
-    fn try_rpc(&mut self, QueuedRpc { request, client, reply, deadline }: QueuedRpc) {
-        if let Err(error) = client.check_open() {
-            return drop(reply.send(Err(error)));
+    /// Answers an RPC, or passes its command to the node.
+    fn try_rpc(&mut self, rpc: QueuedRpc) {
+        if let Err(error) = rpc.client.check_open() {
+            return drop(rpc.reply.send(Err(error)));
         }
 
-        let agent = self.node.agent();
-        let changes = &self.changes;
-        // Gossip may still name a leader that has lost its vote since.
-        let leader = agent.leader().filter(|leader| !agent.has_lost_vote(*leader));
-        // The leader's own tasks end soon, so it is worth waiting for them.
-        let may_wait =
-            changes.running.is_empty() && changes.queued.len() < MAX_QUEUED && self.now().monotonic < deadline;
-
-        // The order of the arms matters: only the last two need this node to be the leader.
-        let begun = match &request {
-            RpcRequest::Peers => {
-                _ = reply.send(Ok(RpcReply::Done(RpcResponse::Peers(self.addresses.to_vec()))));
-                return;
+        let answer = match &rpc.request {
+            RpcRequest::Peers => Ok(RpcResponse::Peers(self.addresses.to_vec())),
+            RpcRequest::Identify { label } => {
+                let members = &self.node.agent().adopted().record().members;
+                let member = members.iter().find(|member| *member.label == **label);
+                Ok(member.map_or(RpcResponse::Joined(None), |member| self.join_response(member.id)))
             }
             RpcRequest::Join { address, .. } if !is_node_address(address) => Err(Error::NoNodeAddress),
-            RpcRequest::Identify { label } => {
-                let member = agent.adopted().record().members.iter().find(|member| *member.label == **label);
-                let response = member.map_or(RpcResponse::Joined(None), |member| self.join_response(member.id));
-                _ = reply.send(Ok(RpcReply::Done(response)));
-                return;
+            // A process that asks a second time has to wait until its first join has ended: it may have lost its state,
+            // and the promises made under its number must not be forgotten.
+            RpcRequest::Join { label, .. } => {
+                return self.administer(AdminCommand::AddNode { label: label.clone(), weight: 1.0, via: None }, rpc);
             }
-            RpcRequest::Change(AdminChange::Remove { labels, force: true }) if may_wait && leader.is_none() => {
-                match self.appoint_voters(labels) {
-                    // The removal itself waits until the new voters have elected a leader.
-                    Ok(()) => self.changes.queued.push(QueuedRpc { request, client, reply, deadline }),
-                    Err(error) => _ = reply.send(Err(error)),
+            RpcRequest::Change(command) => return self.administer(command.clone(), rpc),
+        };
+        _ = rpc.reply.send(answer.map(RpcReply::Done));
+    }
+
+    /// Begins the command of an RPC. If the node rejects it, the RPC is queued, redirected or answered.
+    fn administer(&mut self, command: AdminCommand, rpc: QueuedRpc) {
+        let now = self.now();
+        let changes = &self.changes;
+        // The leader's own tasks end soon, so it is worth waiting for them.
+        let may_wait = changes.running.is_empty() && changes.queued.len() < MAX_QUEUED && now.monotonic < rpc.deadline;
+        // A forced removal that cannot wait for an election must not appoint voters.
+        if !may_wait && self.node.leader().is_none() {
+            return drop(rpc.reply.send(Err(self.leaderless())));
+        }
+
+        match self.node.administer(&now, &command) {
+            Ok((id, change)) => {
+                if let (Change::Add(member), RpcRequest::Join { label, address }) = (&change, rpc.request) {
+                    // The others need its address before they hear of it, since they ask it at once.
+                    self.merge_addresses(&[PeerAddr { node: member.id, label, address, since: now.wall }]);
                 }
-                return;
+                self.changes.running.insert(id, RunningRpc { command, change, reply: rpc.reply });
             }
-            // An election is under way, or this node has just started and has not heard from the leader yet.
-            _ if may_wait && leader.is_none() && self.node.missing_voters().is_empty() => {
-                self.changes.queued.push(QueuedRpc { request, client, reply, deadline });
-                return;
-            }
-            _ if !agent.election().is_leader() => {
+            Err(Rejection::Electing | Rejection::ChangeInProgress { .. }) if may_wait => self.changes.queued.push(rpc),
+            Err(Rejection::NotLeader(leader)) => {
                 let leader = leader.and_then(|leader| self.addresses.get(leader)).cloned();
-                _ = reply.send(leader.map(RpcReply::Redirect).ok_or_else(|| self.leaderless()));
-                return;
+                _ = rpc.reply.send(leader.map(RpcReply::Redirect).ok_or_else(|| self.leaderless()));
             }
-            RpcRequest::Join { label, address } => self.begin_join(label, address),
-            RpcRequest::Change(command) => self.begin_admin(command),
-        };
-
-        match begun {
-            Ok((change, purpose)) => {
-                self.changes.running.insert(change, (purpose, reply));
-            }
-            Err(Error::ChangeInProgress { .. }) if may_wait => {
-                self.changes.queued.push(QueuedRpc { request, client, reply, deadline })
-            }
-            Err(error) => _ = reply.send(Err(error)),
+            Err(rejection) => _ = rpc.reply.send(Err(self.rejected(rejection))),
         }
-    }
-
-    /// Begins to add a process to the ring. If it asks a second time, it has to wait until this change has ended:
-    /// it may have lost its state, and the promises made under its number must not be forgotten.
-    fn begin_join(&mut self, label: &str, address: &str) -> Result<(ChangeId, ChangePurpose), Error> {
-        check_label(label)?;
-        let now = self.now();
-        let committed = self.node.agent().election().committed();
-        let member = admission(committed, label, committed.record().vnodes).map_err(|why| self.rejected(why))?;
-        let node = member.id;
-        let change = self.node.change_ring(&now, Change::Add(member)).map_err(|why| self.rejected(why))?;
-
-        // The others need its address before they hear of it, since they ask it at once.
-        let peer = PeerAddr { node, label: label.to_owned(), address: address.to_owned(), since: now.wall };
-        self.merge_addresses(&[peer]);
-        Ok((change, ChangePurpose::Join(node)))
-    }
-
-    fn begin_admin(&mut self, command: &AdminChange) -> Result<(ChangeId, ChangePurpose), Error> {
-        let now = self.now();
-        let change = match command {
-            AdminChange::Remove { labels, force } => {
-                let leavers = self.members_named(labels)?;
-                self.node.removal(&now, &leavers, *force).map_err(|why| self.rejected(why))?
-            }
-            AdminChange::Repair => Change::Repair,
-            AdminChange::Clear => Change::Clear(self.node.version(&now, Version::ZERO)),
-        };
-        let change = self.node.change_ring(&now, change).map_err(|why| self.rejected(why))?;
-        Ok((change, ChangePurpose::Admin(command.clone())))
-    }
-
-    fn appoint_voters(&mut self, leavers: &[String]) -> Result<(), Error> {
-        let now = self.now();
-        let leavers = self.members_named(leavers)?;
-        self.node.appoint_voters(&now, &leavers).map_err(|why| self.rejected(why))
-    }
-
-    /// Returns the members with these names: at least one.
-    fn members_named(&self, labels: &[String]) -> Result<BTreeSet<NodeId>, Error> {
-        let members = &self.node.agent().election().committed().record().members;
-        let unknown = |label: &str| Error::UnknownNode {
-            label: label.to_owned(),
-            known: members.iter().map(|member| member.label.to_string()).collect(),
-        };
-        if labels.is_empty() {
-            return Err(unknown(""));
-        }
-
-        let mut nodes = BTreeSet::new();
-        for label in labels {
-            let Some(member) = members.iter().find(|member| *member.label == **label) else {
-                return Err(unknown(label));
-            };
-            nodes.insert(member.id);
-        }
-        Ok(nodes)
     }
 
     /// Returns the error for an RPC while this node knows no leader.
@@ -205,7 +138,7 @@ impl NodeLoop {
             Some(voter) if may_remove => {
                 format!("stop {voter}, run removenode {voter} --force, and let it join with a new directory")
             }
-            _ => return no_leader("this node knows no leader", "try again in a few seconds"),
+            _ => return self.rejected(Rejection::Electing),
         };
         no_leader(&format!("{} cannot vote, and the other voters are not a majority", missing.join(", ")), &remedy)
     }
@@ -221,11 +154,11 @@ impl NodeLoop {
         }
         self.print_possible_loss(&event);
 
-        for (change, (purpose, reply)) in std::mem::take(&mut self.changes.running) {
-            if let Some(answer) = self.answer(&event, change, &purpose) {
-                _ = reply.send(answer.map(RpcReply::Done));
+        for (id, rpc) in std::mem::take(&mut self.changes.running) {
+            if let Some(answer) = self.answer(&event, id, &rpc) {
+                _ = rpc.reply.send(answer.map(RpcReply::Done));
             } else {
-                self.changes.running.insert(change, (purpose, reply));
+                self.changes.running.insert(id, rpc);
             }
         }
     }
@@ -249,61 +182,41 @@ impl NodeLoop {
         }
     }
 
-    /// Returns the answer to the RPC whose change is `running`, if the event decides it.
-    fn answer(
-        &self,
-        event: &AgentEvent,
-        running: ChangeId,
-        purpose: &ChangePurpose,
-    ) -> Option<Result<RpcResponse, Error>> {
-        match (event, purpose) {
+    /// Returns the answer to the RPC whose change has this `id`, if the event decides it.
+    fn answer(&self, event: &AgentEvent, id: ChangeId, rpc: &RunningRpc) -> Option<Result<RpcResponse, Error>> {
+        match (event, &rpc.change) {
             // A joining node starts only after this answer, so the answer cannot wait for the end of the change.
-            (AgentEvent::Committed(topology), ChangePurpose::Join(node)) if topology.label(*node).is_some() => {
-                Some(Ok(self.join_response(*node)))
+            (AgentEvent::Committed(topology), Change::Add(member)) if topology.label(member.id).is_some() => {
+                Some(Ok(self.join_response(member.id)))
             }
-            (AgentEvent::ChangeEnded { change, ended }, _) if *change == running => {
-                Some(self.final_answer(ended, purpose))
-            }
-            (AgentEvent::ChangeAbandoned { change, .. }, _) if *change == running => {
-                Some(Err(Error::LeaderSteppedDown))
-            }
+            (AgentEvent::ChangeEnded { change, ended }, _) if *change == id => Some(self.final_answer(ended, rpc)),
+            (AgentEvent::ChangeAbandoned { change, .. }, _) if *change == id => Some(Err(Error::LeaderSteppedDown)),
             _ => None,
         }
     }
 
     /// Returns the answer to an RPC whose change has ended.
-    fn final_answer(&self, ended: &ChangeOutcome, purpose: &ChangePurpose) -> Result<RpcResponse, Error> {
-        match (ended, purpose) {
-            (ChangeOutcome::Complete(_), ChangePurpose::Join(node)) => Ok(self.join_response(*node)),
-            (ChangeOutcome::Complete(moved), ChangePurpose::Admin(command)) => Ok(self.report(command, moved)),
-            (ChangeOutcome::Aborted { silent }, ChangePurpose::Admin(AdminChange::Repair)) => {
-                Err(Error::NodeDown { label: self.name(*silent) })
-            }
-            (ChangeOutcome::Aborted { silent }, ChangePurpose::Admin(AdminChange::Remove { labels, force: true }))
-                if !self.is_alive(*silent) && !labels.contains(&self.name(*silent)) =>
-            {
-                let label = self.name(*silent);
-                let leavers = labels.iter().chain([&label]).cloned().collect();
-                Err(Error::ReceiverDown { leavers, label })
-            }
-            (ChangeOutcome::Aborted { silent }, _) => Err(self.aborted(*silent)),
+    fn final_answer(&self, ended: &ChangeOutcome, rpc: &RunningRpc) -> Result<RpcResponse, Error> {
+        match (ended, &rpc.change) {
+            (ChangeOutcome::Complete(_), Change::Add(member)) => Ok(self.join_response(member.id)),
+            (ChangeOutcome::Complete(moved), _) => Ok(self.report(&rpc.command, moved)),
+            (ChangeOutcome::Aborted { silent }, change) => Err(self.aborted(change, *silent)),
         }
     }
 
-    /// Returns the error for a change that aborted because the node `silent` did not answer, or has lost data.
-    fn aborted(&self, silent: NodeId) -> Error {
-        let label = self.name(silent);
-        let agent = self.node.agent();
-        if !self.is_alive(silent) || !agent.is_recovering(silent) {
-            return Error::ChangeAborted { label };
-        }
-
-        let awaited: Vec<String> = agent.awaited_by(silent).into_iter().map(|node| self.name(node)).collect();
-        if awaited.is_empty() {
-            Error::ReceiverNotRestored { label }
-        } else {
-            Error::ReceiverRecovering { label, awaited }
-        }
+    /// Returns the error for a change that aborted for lack of the node `id`, by what the gossip says of that node.
+    fn aborted(&self, change: &Change, id: NodeId) -> Error {
+        let is_alive = self.is_alive(id);
+        let silent = SilentNode {
+            id,
+            is_down: !is_alive,
+            is_heard: is_alive,
+            is_recovering: is_alive && self.is_recovering(id),
+            awaited: self.node.agent().awaited_by(id),
+            is_overloaded: false,
+            keys: if id == self.me() { self.node.replica().store().stats().keys } else { 0 },
+        };
+        outcome::aborted(change, &silent, &self.topology().record().members, &|node| self.name(node))
     }
 
     fn join_response(&self, number: NodeId) -> RpcResponse {
@@ -320,7 +233,7 @@ impl NodeLoop {
     }
 
     /// Returns the result of an operator's command.
-    fn report(&self, command: &AdminChange, moved: &TransferStats) -> RpcResponse {
+    fn report(&self, command: &AdminCommand, moved: &TransferStats) -> RpcResponse {
         let pairs = moved.pairs.iter().filter(|(_, pair)| pair.keys > 0).map(|((from, to), pair)| PairReport {
             from: self.name(*from),
             to: self.name(*to),
@@ -332,14 +245,15 @@ impl NodeLoop {
         let RepairStats { digests, tombstones, dropped, .. } = moved.compared;
 
         match command {
-            AdminChange::Remove { labels, force } => {
+            AdminCommand::RemoveNodes { labels, force } => {
                 let notes = if *force { FORCED_REMOVAL_NOTES.map(str::to_owned).into() } else { Vec::new() };
                 RpcResponse::Removed(RemovalReply { removed: labels.join(","), pairs, notes })
             }
-            AdminChange::Repair => {
+            AdminCommand::Repair => {
                 RpcResponse::Repaired(RepairReply { pairs, left_out, digests, tombstones, dropped, error: None })
             }
-            AdminChange::Clear => RpcResponse::Cleared(ClearReply { cleared: true }),
+            AdminCommand::ClearData => RpcResponse::Cleared(ClearReply { cleared: true }),
+            AdminCommand::AddNode { .. } | AdminCommand::Restart { .. } => unreachable!("no RPC carries {command:?}"),
         }
     }
 }
