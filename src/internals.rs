@@ -32,7 +32,7 @@ pub mod cluster {
     pub use crate::cluster::world::clients::PendingClient;
     pub use crate::cluster::world::event::SimEvent;
     pub use crate::cluster::world::host::HostProcess;
-    pub use crate::cluster::world::observation::{ChangeKind, Crash, Observation};
+    pub use crate::cluster::world::observation::{ChangeOrigin, Crash, Observation};
 }
 
 #[cfg(feature = "cli")]

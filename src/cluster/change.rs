@@ -11,16 +11,16 @@ mod progress;
 
 use std::collections::BTreeMap;
 use std::mem;
-use std::sync::mpsc::{Receiver, SendError, Sender, channel};
+use std::sync::mpsc::{SendError, Sender};
 
 use self::progress::aborted;
 use super::Cluster;
 use super::world::World;
-use super::world::observation::{ChangeKind, Observation, Sink};
+use super::world::observation::{ChangeOrigin, Observation, Sink};
 use crate::api::movement::MoveTracker;
-use crate::api::{ChangeUnderWay, Error, PairReport, RingChangeReport};
+use crate::api::{AdminCommand, AdminResult, ChangeUnderWay, Error, PairReport, RepairReport, RingChangeReport};
 use crate::node::Node;
-use crate::protocol::agent::{Agent, ChangeId, LeaderTask};
+use crate::protocol::agent::{ChangeId, LeaderTask};
 use crate::protocol::envelope::{Body, Envelope, RequestId};
 use crate::protocol::ring_change::{Change, ChangeOutcome, RingChange, TransferStats};
 use crate::types::{Key, NodeId, Time};
@@ -32,7 +32,7 @@ pub(super) struct ChangeLog {
     /// A completed removal whose nodes still have clients, with its report.
     retiring: Option<(ObservedChange, RingChangeReport)>,
     /// A repair or clearing that was lost with its leader. The next idle leader starts it again.
-    retry: Option<(ChangeKind, Change, ChangeWaiter)>,
+    retry: Option<(Change, ChangeWaiter)>,
     /// The result of the last join or removal that no job waited for.
     unclaimed: Option<Result<RingChangeReport, Error>>,
     /// The last outcome of each of the leader's own tasks, with the number of tasks that had ended before it.
@@ -46,7 +46,7 @@ pub(super) struct ChangeLog {
 pub(super) struct ObservedChange {
     id: ChangeId,
     leader: NodeId,
-    kind: ChangeKind,
+    origin: ChangeOrigin,
     /// Present if nodes join or leave.
     tracker: Option<MoveTracker>,
     /// The data that moved under earlier leaders.
@@ -54,24 +54,22 @@ pub(super) struct ObservedChange {
     /// The progress under the previous leader.
     percent_before: u8,
     started: Time,
-    waiter: ChangeWaiter,
+    /// Present if the operator has asked for the change.
+    waiter: Option<ChangeWaiter>,
 }
 
-/// The channel to the job that asked for a change, if one did. Jobs overlap, so each has its own.
-type ChangeWaiter = Option<Sender<ChangeEnd>>;
-
-/// The end of an operator's change.
+/// The job that has asked for a change. Jobs overlap, so each has its own channel.
 #[derive(Debug)]
-pub(super) enum ChangeEnd {
-    /// The result of a join or a removal.
-    Members(Result<RingChangeReport, Error>),
-    /// The outcome of a repair or a clearing.
-    Data(ChangeOutcome),
+pub(super) struct ChangeWaiter {
+    pub(super) command: AdminCommand,
+    /// The number of keys that were visible when a clearing was submitted.
+    pub(super) cleared_keys: u64,
+    pub(super) reply: Sender<Result<AdminResult, Error>>,
 }
 
 impl ChangeLog {
-    pub(super) fn running_kind(&self) -> Option<ChangeKind> {
-        self.running.as_ref().map(|running| running.kind)
+    pub(super) fn running_origin(&self) -> Option<&ChangeOrigin> {
+        self.running.as_ref().map(|running| &running.origin)
     }
 
     /// Shows a message to the tracker of the running change, if it is a request of that change.
@@ -98,15 +96,24 @@ impl ChangeLog {
         recent.map(|(task, (_, outcome))| (*task, outcome.clone())).collect()
     }
 
-    /// Gives the end of a change to its job. If none waits, it is left for [`Cluster::take_ring_change`].
-    pub(super) fn deliver(&mut self, waiter: ChangeWaiter, end: ChangeEnd) {
-        let undelivered = match waiter {
-            // Sending fails if the job has been dropped, as after a timeout or an interrupt.
-            Some(waiter) => waiter.send(end).err().map(|SendError(end)| end),
-            None => Some(end),
-        };
-        if let Some(ChangeEnd::Members(result)) = undelivered {
-            self.unclaimed = Some(result);
+    /// Gives the result of a change to its job.
+    fn deliver(&mut self, change: ObservedChange, result: Result<AdminResult, Error>) {
+        // Sending fails if the job has been dropped, as after a timeout or an interrupt.
+        if let Some(waiter) = change.waiter
+            && let Err(SendError(result)) = waiter.reply.send(result)
+        {
+            self.leave_unclaimed(&waiter.command, result);
+        }
+    }
+
+    /// Leaves the result of a join or a removal for [`Cluster::take_ring_change`]. Drops that of another command.
+    pub(super) fn leave_unclaimed(&mut self, command: &AdminCommand, result: Result<AdminResult, Error>) {
+        match (command, result) {
+            (_, Ok(AdminResult::Added(report) | AdminResult::Removed(report))) => self.unclaimed = Some(Ok(report)),
+            (AdminCommand::AddNode { .. } | AdminCommand::RemoveNodes { .. }, Err(error)) => {
+                self.unclaimed = Some(Err(error));
+            }
+            _ => {}
         }
     }
 
@@ -122,15 +129,15 @@ impl ChangeLog {
     pub(super) fn on_task_begun(&mut self, world: &World, leader: NodeId, id: ChangeId, task: LeaderTask) {
         // A deposed leader may not know yet that it is deposed.
         if id.term == world.ready_term {
-            self.running = Some(ObservedChange::new(id, leader, ChangeKind::Task(task), world.now));
+            self.running = Some(ObservedChange::new(id, leader, ChangeOrigin::Task(task), world.now));
         }
     }
 }
 
 impl ObservedChange {
-    fn new(id: ChangeId, leader: NodeId, kind: ChangeKind, started: Time) -> ObservedChange {
+    fn new(id: ChangeId, leader: NodeId, origin: ChangeOrigin, started: Time) -> ObservedChange {
         let moved_before = TransferStats::default();
-        ObservedChange { id, leader, kind, tracker: None, moved_before, percent_before: 0, started, waiter: None }
+        ObservedChange { id, leader, origin, tracker: None, moved_before, percent_before: 0, started, waiter: None }
     }
 
     /// Returns the nodes that join or leave.
@@ -161,22 +168,28 @@ impl Cluster {
             && self.world.missing_voters().iter().any(|voter| labels.contains(&self.world.label(*voter)))
     }
 
-    /// Gives an operator's change to an idle leader. Returns the channel on which its end arrives.
-    pub(super) fn begin_change(&mut self, leader: NodeId, kind: ChangeKind, change: Change) -> Receiver<ChangeEnd> {
-        let (waiter, end) = channel();
-        self.submit_change(leader, kind, change, Some(waiter));
-        end
-    }
-
-    fn submit_change(&mut self, leader: NodeId, kind: ChangeKind, change: Change, waiter: ChangeWaiter) {
-        let Some(id) = self.world.agent(leader).map(Agent::next_change) else { return };
+    /// Gives a job's command to an idle leader. `change` is what the rules make of it, by the true state of the cluster.
+    pub(super) fn begin_change(&mut self, leader: NodeId, change: Change, waiter: ChangeWaiter) {
+        let Some(agent) = self.world.agent(leader) else { return };
+        let id = agent.next_change();
+        // The leader would judge a removal by its gossip, and take the version of a clearing from its own clock. There, and
+        // if it has missed a topology, the simulated operator overrules it.
+        let is_current = agent.election().committed().epoch() == self.world.topology.epoch();
+        let leader_decides = is_current && matches!(change, Change::Add(_) | Change::Repair);
+        let command = waiter.command.clone();
 
         // The change is noted first, because `with_node` already handles the leader's first requests and events.
+        let observed = ObservedChange::new(id, leader, ChangeOrigin::Operator(change.clone()), self.world.now);
         let tracker = track(&self.world, &change);
-        self.changes.running =
-            Some(ObservedChange { tracker, waiter, ..ObservedChange::new(id, leader, kind, self.world.now) });
+        self.changes.running = Some(ObservedChange { tracker, waiter: Some(waiter), ..observed });
 
-        let begun = self.with_node(leader, |node, now| node.change_ring(now, change));
+        let begun = self.with_node(leader, |node, now| {
+            if leader_decides {
+                node.administer(now, &command).map(|(id, _)| id)
+            } else {
+                node.change_ring(now, change)
+            }
+        });
         debug_assert_eq!(begun, Some(Ok(id)), "the leader is ready and idle");
     }
 
@@ -186,9 +199,9 @@ impl Cluster {
         if is_free
             && let Some(leader) = self.world.ready_leader()
             && self.world.is_idle(leader)
-            && let Some((kind, change, waiter)) = self.changes.retry.take()
+            && let Some((change, waiter)) = self.changes.retry.take()
         {
-            self.submit_change(leader, kind, change, waiter);
+            self.begin_change(leader, change, waiter);
         }
     }
 
@@ -200,11 +213,11 @@ impl Cluster {
         }
         self.world.ready_term = term;
 
-        let found = resumed.map(|id| ObservedChange::new(id, leader, ChangeKind::Resume, self.world.now));
+        let found = resumed.map(|id| ObservedChange::new(id, leader, ChangeOrigin::Resumed, self.world.now));
         let orphan = mem::replace(&mut self.changes.running, found);
         // The new leader finds out by itself which tasks are still needed.
         if let Some(orphan) = orphan
-            && !matches!(orphan.kind, ChangeKind::Task(_))
+            && !orphan.origin.is_task()
         {
             self.take_over(orphan, leader, resumed);
         }
@@ -225,14 +238,13 @@ impl Cluster {
         change.moved_before.add_earlier(moved.unwrap_or_default());
 
         let former = mem::replace(&mut change.leader, leader);
-        let joins = change.kind == ChangeKind::Add;
+        let joins = matches!(change.origin, ChangeOrigin::Operator(Change::Add(_)));
         let is_done = |node: &NodeId| self.world.ring_members().iter().any(|member| member.id == *node) == joins;
-        match (change.kind, resumed) {
+        match (&change.origin, resumed) {
             // The topology names no stage for a clearing or a repair, so these begin again.
-            (ChangeKind::Clear(before), _) => {
-                self.changes.retry = Some((change.kind, Change::Clear(before), change.waiter))
+            (ChangeOrigin::Operator(again @ (Change::Clear(_) | Change::Repair)), _) => {
+                self.changes.retry = change.waiter.map(|waiter| (again.clone(), waiter));
             }
-            (ChangeKind::Repair, _) => self.changes.retry = Some((change.kind, Change::Repair, change.waiter)),
             (_, Some(id)) => self.changes.running = Some(ObservedChange { id, ..change }),
             // The leader has found nothing to resume, so the members of the ring tell how the change has ended.
             _ if change.nodes().iter().all(is_done) => {
@@ -240,9 +252,9 @@ impl Cluster {
             }
             // The former leader need not be silent: it may have been deposed before it began.
             _ => {
-                self.observers.observe(&self.world, Observation::ChangeLost { leader, kind: change.kind });
+                self.observers.observe(&self.world, Observation::ChangeLost { leader, origin: &change.origin });
                 let error = Error::ChangeLost { leader: self.world.label(former) };
-                self.changes.deliver(change.waiter, ChangeEnd::Members(Err(error)));
+                self.changes.deliver(change, Err(error));
             }
         }
     }
@@ -257,42 +269,59 @@ impl Cluster {
         if let ChangeOutcome::Complete(moved) = &mut outcome {
             moved.add_earlier(mem::take(&mut change.moved_before));
         }
-        let ObservedChange { leader, kind, started, .. } = change;
-        self.observers.observe(&self.world, Observation::ChangeEnded { leader, kind, outcome: &outcome, started });
+        let ObservedChange { leader, started, .. } = change;
+        let origin = &change.origin.clone();
+        self.observers.observe(&self.world, Observation::ChangeEnded { leader, origin, outcome: &outcome, started });
 
-        let nodes = change.nodes();
-        match (change.kind, outcome, &mut change.tracker) {
-            (ChangeKind::Task(task), outcome, _) => {
-                self.changes.tasks.insert(task, (self.changes.tasks_ended, outcome));
+        match (origin, outcome) {
+            (ChangeOrigin::Task(task), outcome) => {
+                self.changes.tasks.insert(*task, (self.changes.tasks_ended, outcome));
                 self.changes.tasks_ended += 1;
             }
-            (_, outcome, None) => self.changes.deliver(change.waiter, ChangeEnd::Data(outcome)),
-            (_, ChangeOutcome::Aborted { silent }, _) => {
-                let error = aborted(&self.world, &change, silent);
-                self.changes.deliver(change.waiter, ChangeEnd::Members(Err(error)));
+            (ChangeOrigin::Resumed, _) => {}
+            (ChangeOrigin::Operator(asked), ChangeOutcome::Aborted { silent }) => {
+                let error = aborted(&self.world, &change, asked, silent);
+                self.changes.deliver(change, Err(error));
             }
-            (ChangeKind::Remove { is_forced }, ChangeOutcome::Complete(moved), Some(tracker)) => {
-                let lost = self.retire(&nodes, is_forced);
-                let mut report = move_report(&self.world, tracker, &moved, &lost, change.started);
-                self.observers.observe(&self.world, Observation::Moved { tracker, report: &report });
-                for host in self.world.nodes.values().filter(|host| host.is_recovering() && !host.is_retiring) {
-                    report.notes.push(format!("{} serves no reads until the leader has restored it", host.label));
+            (ChangeOrigin::Operator(asked), ChangeOutcome::Complete(moved)) => {
+                match self.complete(&mut change, asked, &moved) {
+                    // A removal ends only when the leaving nodes have answered their clients.
+                    AdminResult::Removed(report) => {
+                        self.changes.retiring = Some((change, report));
+                        return self.finish_retirement();
+                    }
+                    result => self.changes.deliver(change, Ok(result)),
                 }
-
-                // The removal ends only when the leaving nodes have answered their clients.
-                self.changes.retiring = Some((change, report));
-                self.finish_retirement();
-                return;
-            }
-            (_, ChangeOutcome::Complete(moved), Some(tracker)) => {
-                let report = move_report(&self.world, tracker, &moved, &[], change.started);
-                self.observers.observe(&self.world, Observation::Moved { tracker, report: &report });
-                self.changes.deliver(change.waiter, ChangeEnd::Members(Ok(report)));
             }
         }
 
         self.world.remove_former_members(&mut self.observers);
         self.retry_change();
+    }
+
+    /// Returns the result of the change that the operator has `asked` for, and retires the nodes that have left in it.
+    fn complete(&mut self, change: &mut ObservedChange, asked: &Change, moved: &TransferStats) -> AdminResult {
+        let nodes = change.nodes();
+        let Some(tracker) = &mut change.tracker else {
+            if let (Change::Clear(_), Some(waiter)) = (asked, &change.waiter) {
+                return AdminResult::Cleared(waiter.cleared_keys);
+            }
+            let took = self.world.now.since(change.started);
+            return AdminResult::Repaired(RepairReport::of(moved, |node| self.world.label(node), took));
+        };
+
+        let joins = matches!(asked, Change::Add(_));
+        let lost = if joins { Vec::new() } else { self.retire(&nodes, matches!(asked, Change::ForceRemove(_))) };
+        let mut report = move_report(&self.world, tracker, moved, &lost, change.started);
+        self.observers.observe(&self.world, Observation::Moved { tracker, report: &report });
+        if joins {
+            return AdminResult::Added(report);
+        }
+
+        for host in self.world.nodes.values().filter(|host| host.is_recovering() && !host.is_retiring) {
+            report.notes.push(format!("{} serves no reads until the leader has restored it", host.label));
+        }
+        AdminResult::Removed(report)
     }
 
     /// Tells nodes that they have left the ring. Returns the keys whose newest version a forced removal lost, sorted.
@@ -323,7 +352,7 @@ impl Cluster {
         if let Some((change, mut report)) = self.changes.retiring.take() {
             report.notes.extend(notes);
             report.took = self.world.now.since(change.started);
-            self.changes.deliver(change.waiter, ChangeEnd::Members(Ok(report)));
+            self.changes.deliver(change, Ok(AdminResult::Removed(report)));
         }
         self.retry_change();
     }
@@ -365,7 +394,7 @@ pub(super) fn move_report(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::{AdminCommand, DiskCorruption};
+    use crate::api::DiskCorruption;
     use crate::cluster::admin::wait::await_leader;
     use crate::cluster::{Backing, ClusterConfig};
 

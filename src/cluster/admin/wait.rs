@@ -5,7 +5,7 @@ use std::task::{Poll, ready};
 use crate::api::Error;
 use crate::cluster::Cluster;
 use crate::cluster::world::host::Host;
-use crate::cluster::world::observation::ChangeKind;
+use crate::cluster::world::observation::ChangeOrigin;
 use crate::protocol::election::ELECTION_BOUND;
 use crate::types::{NodeId, Time};
 
@@ -103,7 +103,7 @@ pub(in crate::cluster) fn poll_change(
         return Poll::Ready(Err(cluster.changes.no_leader(world)));
     }
 
-    let is_clear = matches!(cluster.changes.running_kind(), Some(ChangeKind::Clear(_)));
+    let is_clear = cluster.changes.running_origin().is_some_and(ChangeOrigin::is_clear);
     if world.now.since(timer.since) > CHANGE_TIMEOUT || (cluster.is_interrupted() && !is_clear) {
         return Poll::Ready(Err(Error::ChangeUnfinished { percent: cluster.changes.percent(world) }));
     }

@@ -3,13 +3,14 @@
 use std::borrow::Cow;
 
 use super::{ChangeLog, ObservedChange, machine};
+use crate::api::error::outcome::{self, SilentNode};
 use crate::api::summary::stage_name;
 use crate::api::{ChangeUnderWay, Error, NoLeaderReason};
 use crate::cluster::world::World;
-use crate::cluster::world::observation::ChangeKind;
+use crate::cluster::world::observation::ChangeOrigin::{self, Operator, Resumed, Task};
 use crate::node::RestoreWait;
 use crate::protocol::agent::LeaderTask;
-use crate::protocol::ring_change::RingChange;
+use crate::protocol::ring_change::{Change, RingChange};
 use crate::ring::topology::Stage;
 use crate::types::NodeId;
 
@@ -31,18 +32,19 @@ impl ChangeLog {
         let change = self.current()?;
 
         let nodes = world.labels_of(&change.nodes());
-        let what = match change.kind {
-            ChangeKind::Add => format!("{} joins", nodes.join(", ")),
-            ChangeKind::Remove { .. } if nodes.len() == 1 => format!("{} leaves", nodes.join(", ")),
-            ChangeKind::Remove { .. } => format!("{} leave", nodes.join(", ")),
-            ChangeKind::Clear(_) => "deleting all data".to_owned(),
-            ChangeKind::Repair | ChangeKind::Task(LeaderTask::Repair) => "repairing the replicas".to_owned(),
-            ChangeKind::Resume => "resuming an interrupted change".to_owned(),
-            ChangeKind::Task(LeaderTask::HandOff(id)) => {
+        let what = match change.origin {
+            Operator(Change::Add(_)) => format!("{} joins", nodes.join(", ")),
+            Operator(Change::Remove(_) | Change::ForceRemove(_)) => {
+                format!("{} {}", nodes.join(", "), if nodes.len() == 1 { "leaves" } else { "leave" })
+            }
+            Operator(Change::Clear(_)) => "deleting all data".to_owned(),
+            Operator(Change::Repair) | Task(LeaderTask::Repair) => "repairing the replicas".to_owned(),
+            Operator(Change::HandOff(id)) | Task(LeaderTask::HandOff(id)) => {
                 format!("{} hands over keys it does not own", world.label(id))
             }
-            ChangeKind::Task(LeaderTask::Restore(id)) => format!("restoring {}", world.label(id)),
-            ChangeKind::Task(LeaderTask::ReplaceVoters) => "replacing voters".to_owned(),
+            Operator(Change::Restore(id)) | Task(LeaderTask::Restore(id)) => format!("restoring {}", world.label(id)),
+            Task(LeaderTask::ReplaceVoters) => "replacing voters".to_owned(),
+            Resumed => "resuming an interrupted change".to_owned(),
         };
         Some(ChangeUnderWay { stage, percent, what })
     }
@@ -53,7 +55,7 @@ impl ChangeLog {
 
     /// Returns E301 while a change is in progress. A leader's own task is no error: it ends soon, and commands wait.
     pub fn check_no_change(&self, world: &World) -> Result<(), Error> {
-        let is_task = matches!(self.running_kind(), Some(ChangeKind::Task(_))) && self.blocked(world).is_none();
+        let is_task = self.running_origin().is_some_and(ChangeOrigin::is_task) && self.blocked(world).is_none();
         if is_task || self.current().is_none() { Ok(()) } else { Err(self.busy(world)) }
     }
 
@@ -197,30 +199,16 @@ fn diagnose(world: &World, id: NodeId, leader: NodeId) -> (Cow<'static, str>, St
     }
 }
 
-/// Returns the error for a change that aborted because the node `silent` did not answer, or has lost data.
-pub(super) fn aborted(world: &World, change: &ObservedChange, silent: NodeId) -> Error {
-    let label = world.label(silent);
-    let keys = world.live_keys(silent).len() as u64;
-    let members = world.ring_members();
-
-    // The error of a forced removal lists the silent node with the leavers: they could be removed together.
-    let mut leavers = [change.nodes(), vec![silent]].concat();
-    leavers.sort_unstable();
-
-    let is_forced = change.kind == ChangeKind::Remove { is_forced: true };
-    let awaited = world.leader_agent().map(|leader| leader.awaited_by(silent)).unwrap_or_default();
-
-    if keys > 0 && matches!(members, [member] if member.id == silent) {
-        Error::LastCopy { label, keys }
-    } else if is_forced && world.is_down(silent) && leavers.len() < members.len() {
-        Error::ReceiverDown { label, leavers: world.labels_of(&leavers) }
-    } else if world.is_recovering(silent) && !awaited.is_empty() {
-        Error::ReceiverRecovering { label, awaited: world.labels_of(&awaited) }
-    } else if world.is_recovering(silent) && world.is_believed_alive(change.leader, silent) {
-        Error::ReceiverNotRestored { label }
-    } else if world.is_responsive(silent) && world.was_overloaded(silent, change.started) {
-        Error::ChangeOverloaded { label }
-    } else {
-        Error::ChangeAborted { label }
-    }
+/// Returns the error for a change that aborted for lack of the node `id`, by the true state of that node.
+pub(super) fn aborted(world: &World, observed: &ObservedChange, change: &Change, id: NodeId) -> Error {
+    let silent = SilentNode {
+        id,
+        is_down: world.is_down(id),
+        is_heard: world.is_believed_alive(observed.leader, id),
+        is_recovering: world.is_recovering(id),
+        awaited: world.leader_agent().map(|leader| leader.awaited_by(id)).unwrap_or_default(),
+        is_overloaded: world.is_responsive(id) && world.was_overloaded(id, observed.started),
+        keys: world.live_keys(id).len() as u64,
+    };
+    outcome::aborted(change, &silent, world.ring_members(), &|node| world.label(node))
 }

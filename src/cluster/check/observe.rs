@@ -66,8 +66,8 @@ impl Checkers {
             Observation::Damaging(node) => self.keep_incarnation(world, node),
 
             Observation::TopologyChanged { before, .. } => self.on_topology_changed(world, before),
-            Observation::ChangeEnded { kind, outcome: ChangeOutcome::Complete(moved), started, .. }
-                if kind.is_repair() =>
+            Observation::ChangeEnded { origin, outcome: ChangeOutcome::Complete(moved), started, .. }
+                if origin.is_repair() =>
             {
                 // Replicas must be equal only after a repair that has left out no node.
                 self.equal_since = moved.left_out.is_empty().then_some((started, world.topology.epoch()));

@@ -70,7 +70,7 @@ impl Sink for Metrics {
             Observation::Receiving { envelope, is_trusted: true, .. } => self.count_answer(world, envelope),
             // The metrics cover the whole session, so the counts must outlive the process.
             Observation::ProcessEnded { hints, .. } => self.hints_of_gone.add(hints),
-            Observation::ChangeEnded { kind, outcome: ChangeOutcome::Complete(moved), .. } if kind.is_repair() => {
+            Observation::ChangeEnded { origin, outcome: ChangeOutcome::Complete(moved), .. } if origin.is_repair() => {
                 self.count_repair(moved)
             }
             _ => {}

@@ -31,7 +31,7 @@ use crate::cluster::check::ack_history::{AckHistory, write_summary};
 use crate::cluster::world::World;
 use crate::cluster::world::clients::PendingClient;
 use crate::cluster::world::event::SimEvent;
-use crate::cluster::world::observation::{ChangeKind, Crash, LossCause, Observation};
+use crate::cluster::world::observation::{Crash, LossCause, Observation};
 use crate::node::{ClientOp, NodeEvent};
 use crate::protocol::agent::AgentEvent;
 use crate::protocol::envelope::{Body, Envelope, OperationId, RequestId};
@@ -171,7 +171,7 @@ impl Recorder {
                 self.mark_node(world, node, "heal", "restarts");
             }
             Observation::Moved { tracker, report } => self.on_moved(world, tracker, report),
-            Observation::ChangeEnded { kind: ChangeKind::Clear(_), .. } => {
+            Observation::ChangeEnded { origin, .. } if origin.is_clear() => {
                 self.sampler.reset_from(world);
                 self.is_state_stale = true;
             }

@@ -16,7 +16,7 @@ use crate::node::{ClientAnswer, ClientOp, CommitResult, NodeEvent};
 use crate::protocol::agent::LeaderTask;
 use crate::protocol::envelope::{Envelope, OperationId};
 use crate::protocol::hints::HintCounts;
-use crate::protocol::ring_change::ChangeOutcome;
+use crate::protocol::ring_change::{Change, ChangeOutcome};
 use crate::ring::Member;
 use crate::ring::topology::Topology;
 use crate::storage::log::LogRecovery;
@@ -114,9 +114,9 @@ pub enum Observation<'a> {
     /// A change passes to a new leader.
     ChangeTakenOver { leader: NodeId, from: NodeId },
     /// The new `leader` has found no trace of a join or a removal that its predecessor had begun.
-    ChangeLost { leader: NodeId, kind: ChangeKind },
+    ChangeLost { leader: NodeId, origin: &'a ChangeOrigin },
     /// A change has completed or aborted.
-    ChangeEnded { leader: NodeId, kind: ChangeKind, outcome: &'a ChangeOutcome, started: Time },
+    ChangeEnded { leader: NodeId, origin: &'a ChangeOrigin, outcome: &'a ChangeOutcome, started: Time },
     /// A forced removal is complete, and the data of these nodes is about to be given up.
     WritingOff(&'a [NodeId]),
     /// A join or a removal is complete, and has its report. `stored` has the keys after it.
@@ -149,19 +149,27 @@ pub enum Crash {
     Rollback,
 }
 
-/// The purpose of a change: an operator's command, a change that was found in the topology, or a leader's own task.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ChangeKind {
-    Add,
-    Remove { is_forced: bool },
-    Clear(Version),
-    Repair,
-    Resume,
+/// The reason why a leader runs a change.
+#[derive(Clone, Debug)]
+pub enum ChangeOrigin {
+    /// The operator has asked for this change.
+    Operator(Change),
+    /// The leader has found it in the topology, and no job knows of it.
+    Resumed,
+    /// The leader has begun this task on its own.
     Task(LeaderTask),
 }
 
-impl ChangeKind {
-    pub(crate) fn is_repair(self) -> bool {
-        matches!(self, ChangeKind::Repair | ChangeKind::Task(LeaderTask::Repair))
+impl ChangeOrigin {
+    pub(crate) fn is_repair(&self) -> bool {
+        matches!(self, ChangeOrigin::Operator(Change::Repair) | ChangeOrigin::Task(LeaderTask::Repair))
+    }
+
+    pub(crate) fn is_clear(&self) -> bool {
+        matches!(self, ChangeOrigin::Operator(Change::Clear(_)))
+    }
+
+    pub(crate) fn is_task(&self) -> bool {
+        matches!(self, ChangeOrigin::Task(_))
     }
 }

@@ -2,7 +2,7 @@
 
 use kvsim::api::HealScope;
 use kvsim::cluster::{Trap, TrapEffect};
-use kvsim::internals::cluster::{ChangeKind, SimEvent};
+use kvsim::internals::cluster::{ChangeOrigin, SimEvent};
 use kvsim::internals::node::NodeEvent;
 use kvsim::internals::protocol::{
     AgentEvent, ChangeId, ChangeOutcome, LeaderTask, LogClaim, LogMark, MembershipEvent, Refusal, Reply,
@@ -350,11 +350,11 @@ fn silence_needs_a_fault() {
     let mut scene = Scene::new();
     let Scene { leader, follower, .. } = scene;
     let (outcome, started) = (ChangeOutcome::Aborted { silent: follower }, scene.cluster.now());
-    scene.observe(Observation::ChangeEnded { leader, kind: ChangeKind::Add, outcome: &outcome, started });
+    scene.observe(Observation::ChangeEnded { leader, origin: &ChangeOrigin::Resumed, outcome: &outcome, started });
     scene.finds("AV-2", "calls the second silent");
 
     scene.cluster.kill(&scene.cluster.world_view().label(follower)).unwrap();
-    scene.observe(Observation::ChangeEnded { leader, kind: ChangeKind::Add, outcome: &outcome, started });
+    scene.observe(Observation::ChangeEnded { leader, origin: &ChangeOrigin::Resumed, outcome: &outcome, started });
     assert_eq!(caught(&scene.cluster), [""; 0]);
 }
 

@@ -5,13 +5,13 @@ use crate::api::stats::OpStatus;
 use crate::api::summary::stage_name;
 use crate::cluster::record::metrics::OperationKind;
 use crate::cluster::world::World;
-use crate::cluster::world::observation::{ChangeKind, Crash, LossCause, Observation, Sink};
+use crate::cluster::world::observation::{ChangeOrigin, Crash, LossCause, Observation, Sink};
 use crate::node::{Durability, NodeEvent};
 use crate::protocol::agent::{AgentEvent, LeaderTask};
 use crate::protocol::envelope::Envelope;
 use crate::protocol::hints::HintOutcome;
 use crate::protocol::membership::MembershipEvent;
-use crate::protocol::ring_change::ChangeOutcome;
+use crate::protocol::ring_change::{Change, ChangeOutcome};
 use crate::types::{NodeId, Partition, Time};
 
 impl Sink for Trace {
@@ -130,20 +130,22 @@ fn event_of(world: &World, observation: Observation) -> Option<TraceEvent> {
         Observation::ChangeTakenOver { leader, from } => {
             TraceEvent { what: TAKEN_OVER, peer: Some(from), number: epoch, ..at(leader, "change") }
         }
-        Observation::ChangeLost { leader, kind } => {
-            TraceEvent { what: end_name(kind, false), number: epoch, ..at(leader, "change") }
+        Observation::ChangeLost { leader, origin } => {
+            TraceEvent { what: end_name(origin, false), number: epoch, ..at(leader, "change") }
         }
-        Observation::ChangeEnded { leader, kind, outcome, .. } => {
-            let peer = match kind {
-                ChangeKind::Task(LeaderTask::HandOff(node) | LeaderTask::Restore(node)) => Some(node),
+        Observation::ChangeEnded { leader, origin, outcome, .. } => {
+            let peer = match *origin {
+                ChangeOrigin::Task(LeaderTask::HandOff(node) | LeaderTask::Restore(node)) => Some(node),
                 _ => None,
             };
             let number = match outcome {
-                ChangeOutcome::Complete(moved) if kind.is_repair() => moved.pairs.values().map(|pair| pair.keys).sum(),
+                ChangeOutcome::Complete(moved) if origin.is_repair() => {
+                    moved.pairs.values().map(|pair| pair.keys).sum()
+                }
                 _ => epoch,
             };
             let is_complete = matches!(outcome, ChangeOutcome::Complete(_));
-            TraceEvent { what: end_name(kind, is_complete), peer, number, ..at(leader, "change") }
+            TraceEvent { what: end_name(origin, is_complete), peer, number, ..at(leader, "change") }
         }
         _ => return None,
     })
@@ -189,17 +191,17 @@ fn membership_event(event: &MembershipEvent) -> (&'static str, Option<NodeId>, u
 }
 
 /// Returns the trace's words for the end of a change.
-fn end_name(kind: ChangeKind, is_complete: bool) -> &'static str {
-    use LeaderTask::{HandOff, Repair, ReplaceVoters, Restore};
-    let (complete, aborted) = match kind {
-        ChangeKind::Add => ("joining complete", "joining aborted"),
-        ChangeKind::Remove { .. } => ("leaving complete", "leaving aborted"),
-        ChangeKind::Clear(_) => ("clearing complete", "clearing aborted"),
-        ChangeKind::Task(HandOff(_)) => ("has handed over", "could not hand over"),
-        ChangeKind::Task(Restore(_)) => ("restored", "not restored"),
-        ChangeKind::Task(ReplaceVoters) => ("voters replaced", "voters not replaced"),
-        ChangeKind::Repair | ChangeKind::Task(Repair) => (REPAIRED, "repair aborted"),
-        ChangeKind::Resume => ("resumed change complete", "resumed change aborted"),
+fn end_name(origin: &ChangeOrigin, is_complete: bool) -> &'static str {
+    use ChangeOrigin::{Operator, Resumed, Task};
+    let (complete, aborted) = match origin {
+        Operator(Change::Add(_)) => ("joining complete", "joining aborted"),
+        Operator(Change::Remove(_) | Change::ForceRemove(_)) => ("leaving complete", "leaving aborted"),
+        Operator(Change::Clear(_)) => ("clearing complete", "clearing aborted"),
+        Operator(Change::HandOff(_)) | Task(LeaderTask::HandOff(_)) => ("has handed over", "could not hand over"),
+        Operator(Change::Restore(_)) | Task(LeaderTask::Restore(_)) => ("restored", "not restored"),
+        Operator(Change::Repair) | Task(LeaderTask::Repair) => (REPAIRED, "repair aborted"),
+        Task(LeaderTask::ReplaceVoters) => ("voters replaced", "voters not replaced"),
+        Resumed => ("resumed change complete", "resumed change aborted"),
     };
     if is_complete { complete } else { aborted }
 }
