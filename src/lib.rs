@@ -19,6 +19,28 @@
 //!
 //! `kvsim node` runs the same node, with sockets in step 7. [`KeyValueStore`] runs the same put on the caller's thread.
 //!
+//! # The way of one addnode
+//!
+//! `addnode node4` changes the ring while clients go on. It takes these steps:
+//!
+//! 1. `command/execute.rs` hands an `AdminCommand` to the backend, here the simulated cluster.
+//! 2. `cluster/admin/job.rs` waits for an idle leader, and starts node4 with an empty log.
+//! 3. `node/admin.rs`, on the leader, checks the name and the weight, and makes a `Change` of the command.
+//! 4. `protocol/agent/leader.rs` runs the change. Each of its four stages is a topology with the next epoch.
+//! 5. `protocol/election.rs` has a majority of the voters commit that topology. So a new leader can resume the change.
+//! 6. `protocol/ring_change/run.rs` sends it to all nodes as a fence: they refuse requests of older epochs from then on.
+//! 7. `protocol/ring_change/rebalance.rs` does the work of the stage, and goes back to step 5 with the next:
+//!    - *Fencing*: writes go to the old and the new replicas.
+//!    - *Copying*: `protocol/ring_change/stream.rs` copies node4's ranges to it, page by page.
+//!    - *ReadBoth*: reads ask the old and the new replicas too.
+//!    - *Retiring*: only the new replicas serve. The old ones hand over what these lack, and discard the ranges.
+//! 8. A last topology has node4 as a member, and no stage. The leader reports a `ChangeOutcome`.
+//! 9. `cluster/change.rs` makes an `AdminResult` of it, with the keys that `api/movement.rs` has counted.
+//! 10. `command/render/ring_change.rs` puts the result into words.
+//!
+//! `kvsim node PORT --join ADDRESS` asks a running node instead (`server/node/joining.rs`). The leader's
+//! `server/node/event_loop/changes.rs` makes the same `AdminCommand` of that request, and steps 3 to 8 are the same.
+//!
 //! # The modules
 //!
 //! Each imports only from the rows below it. The page [`contributing`](guide::contributing) explains how they are tested.

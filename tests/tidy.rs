@@ -104,6 +104,14 @@ fn every_file_is_compiled() {
     }
 }
 
+#[test]
+fn tours_name_files_that_exist() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let named: Vec<&str> = include_str!("../src/lib.rs").split('`').filter(|text| text.ends_with(".rs")).collect();
+    let missing: Vec<&&str> = named.iter().filter(|path| !root.join(path).is_file()).collect();
+    assert!(!named.is_empty() && missing.is_empty(), "src/lib.rs names {missing:?}");
+}
+
 /// The compiler counts all that `internals` exports as used, so a needless export hides dead code.
 #[test]
 fn internals_exports_only_what_is_named() {
