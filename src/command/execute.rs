@@ -7,8 +7,8 @@ use super::response::{KeyResult, Milestone, ProgressFn, PutResponse};
 use super::{Command, CommandError, Response, UsageError, bulk, latency, transaction};
 use crate::api::backend::unsupported;
 use crate::api::{
-    AdminCommand, AdminResult, Backend, ChangeUnderWay, Error, Explanation, Fault, Inspection, KeyAction, KeyRequest,
-    MetricsView, RequestOptions, Scanned, WriteReport,
+    AdminCommand, Backend, ChangeUnderWay, Error, Explanation, Fault, Inspection, KeyAction, KeyRequest, MetricsView,
+    RequestOptions, Scanned, WriteReport,
 };
 use crate::types::{Key, KeyChange, Level, Levels, LimitError, Time};
 
@@ -142,18 +142,7 @@ fn administer(
     // A broken output is reported when the response is written.
     let result =
         backend.administration()?.administer(command, &mut |percent| _ = progress(Milestone::Percent(percent)));
-    result.map(admin_response).map_err(|error| interrupted(backend, name, error))
-}
-
-fn admin_response(result: AdminResult) -> Response {
-    match result {
-        AdminResult::Added(report) => Response::NodeAdded(report),
-        AdminResult::Removed(report) => Response::NodeRemoved(report),
-        AdminResult::HandedOver { nodes, pairs, notes, took } => Response::Removed { nodes, pairs, notes, took },
-        AdminResult::Restarted(report) => Response::Restarted(report),
-        AdminResult::Repaired(report) => Response::Repaired(report),
-        AdminResult::Cleared(keys) => Response::Cleared(keys),
-    }
+    result.map(Response::Admin).map_err(|error| interrupted(backend, name, error))
 }
 
 fn inspect(backend: &mut impl Backend, command: InspectCommand) -> Result<Response, Error> {

@@ -2,10 +2,9 @@
 
 use super::grammar::HelpSubject;
 use crate::api::{
-    ChangeUnderWay, CheckReport, ClientsOptions, ClientsReport, Error, EventReport, Explanation, FaultReport,
-    HealReport, LeaderReport, MembersReport, MetricsReport, NodeCounters, PairReport, Placement, PowerLossReport,
-    ReadReport, RepairReport, ReplicaCopy, RestartReport, RingChangeReport, RingPlan, RingReport, StatsReport,
-    StatusReport, WriteReport,
+    AdminResult, ChangeUnderWay, CheckReport, ClientsOptions, ClientsReport, Error, EventReport, Explanation,
+    FaultReport, HealReport, LeaderReport, MembersReport, MetricsReport, NodeCounters, Placement, PowerLossReport,
+    ReadReport, ReplicaCopy, RingPlan, RingReport, StatsReport, StatusReport, WriteReport,
 };
 use crate::history::Verdict;
 use crate::types::{Key, Levels, Time, Value};
@@ -14,18 +13,12 @@ use crate::types::{Key, Levels, Time, Value};
 /// With `verbose`, the text has hashes, versions and epochs too.
 #[derive(Debug)]
 pub enum Response {
-    /// `addnode`
-    NodeAdded(RingChangeReport),
-    /// `removenode`
-    NodeRemoved(RingChangeReport),
+    /// `addnode`, `removenode`, `restart`, `repair` and `clear --data`
+    Admin(AdminResult),
     /// `plan`
     Planned(RingPlan),
     /// `compare`, `balance` and the other queries
     Findings(Box<super::findings::Findings>),
-    /// `removenode` on live nodes whose keys could not be counted
-    Removed { nodes: Vec<String>, pairs: Vec<PairReport>, notes: Vec<String>, took: Time },
-    /// `repair`
-    Repaired(RepairReport),
     /// `explain` of the `operation` put, get, incr or commit. `put` is the value of a put. For a commit, `key` is the name
     /// of the transaction.
     Explained {
@@ -61,8 +54,6 @@ pub enum Response {
     Count { keys: u64, notes: Vec<String> },
     /// `clear`
     ClearScreen,
-    /// `clear --data`, with the number of keys that it deleted
-    Cleared(u64),
     /// `nodes`, with the ring change in progress
     Nodes { nodes: Vec<StatusReport>, change: Option<ChangeUnderWay> },
     /// `show`
@@ -87,8 +78,6 @@ pub enum Response {
     Killed { node: String, now: Time },
     /// `kill --power-loss`
     PowerLost { report: PowerLossReport, now: Time },
-    /// `restart`
-    Restarted(RestartReport),
     /// `partition`, `drop`, `slow`, `pause`, `resume` and the other fault commands
     Faulted(FaultReport),
     /// `heal`
@@ -235,15 +224,15 @@ impl Response {
     /// Returns the notes that go with the response, as complete sentences.
     pub fn notes(&self) -> &[String] {
         match self {
-            Response::NodeAdded(report) | Response::NodeRemoved(report) => &report.notes,
+            Response::Admin(AdminResult::Added(report) | AdminResult::Removed(report)) => &report.notes,
             Response::Planned(plan) => &plan.change.notes,
-            Response::Restarted(report) => &report.notes,
+            Response::Admin(AdminResult::Restarted(report)) => &report.notes,
             Response::Faulted(report) => &report.notes,
             Response::Healed(report) => &report.notes,
             Response::Checked { report, .. } => &report.notes,
             Response::Show(report) | Response::Stats(report) => &report.notes,
             Response::Members(report) => &report.notes,
-            Response::Removed { notes, .. } | Response::Consistency { notes, .. } => notes,
+            Response::Admin(AdminResult::HandedOver { notes, .. }) | Response::Consistency { notes, .. } => notes,
             Response::Dumped { notes, .. } | Response::Judged { notes, .. } => notes,
             Response::Keys { notes, .. } | Response::Count { notes, .. } | Response::Saved { notes, .. } => notes,
             Response::Live(answer) => answer.notes(),

@@ -11,7 +11,7 @@ use super::save::{SaveTarget, SessionExport};
 use super::undo::{UndoLog, is_refusal};
 use super::{CtrlC, Printer, verdict};
 use crate::api::recording::{AsText, RecordedEvent, ShortKey};
-use crate::api::{Backend, Error, FailedStep, OpenReport, RequestOptions, Spoils};
+use crate::api::{AdminResult, Backend, Error, FailedStep, OpenReport, RequestOptions, Spoils};
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::capacity_flags::CapacityFlags;
 use crate::command::findings::Findings;
@@ -130,7 +130,7 @@ impl SimSession {
         self.picture = match &answer {
             Ok(Response::Ring { key, .. }) => Picture::Ring(key.as_ref().map(|key| key.bytes().to_vec())),
             Ok(Response::Where { key, .. }) => Picture::Ring(Some(key.clone())),
-            Ok(Response::NodeAdded(_) | Response::NodeRemoved(_)) => Picture::Movement,
+            Ok(Response::Admin(AdminResult::Added(_) | AdminResult::Removed(_))) => Picture::Movement,
             Ok(Response::Explained { operation, key, put, explanation, .. }) => {
                 Picture::Svg(svg::explanation(operation, key, put.as_deref(), explanation))
             }

@@ -2,10 +2,10 @@
 
 use kvsim::api::latency::Latency;
 use kvsim::api::{
-    ChangeUnderWay, CheckReport, DiskFault, Error, EventReport, Fault, FaultReport, HealReport, LeaderReport,
-    LeaderView, MemberState, MemberViewReport, MembersReport, NewPrimaries, NoLeaderReason, NodeCounters, NodeReport,
-    NodeState, OperationCounts, PairReport, Placement, ReadReport, RepairReport, RepairStats, RestartReport,
-    RingChangeReport, StatsReport, StatusReport, VoterReport, WriteReport,
+    AdminResult, ChangeUnderWay, CheckReport, DiskFault, Error, EventReport, Fault, FaultReport, HealReport,
+    LeaderReport, LeaderView, MemberState, MemberViewReport, MembersReport, NewPrimaries, NoLeaderReason, NodeCounters,
+    NodeReport, NodeState, OperationCounts, PairReport, Placement, ReadReport, RepairReport, RepairStats,
+    RestartReport, RingChangeReport, StatsReport, StatusReport, VoterReport, WriteReport,
 };
 use kvsim::internals::command::{
     HelpSubject, KeyResult, LoadProgress, PutResponse, Response, SPECS, TextStyle, render_json, render_text,
@@ -214,9 +214,17 @@ fn answers() -> Vec<(&'static str, Response)> {
     let no_nodes = || Err(Error::NoNodes);
     let hostile = b"\x1b[2J\xff\nx";
     vec![
-        ("addnode", Response::NodeAdded(ring_change())),
-        ("addnode", Response::NodeAdded(RingChangeReport { copies: 0, copied: 0, pairs: vec![], ..ring_change() })),
-        ("removenode", Response::NodeRemoved(RingChangeReport { notes: vec![], ..ring_change() })),
+        ("addnode", Response::Admin(AdminResult::Added(ring_change()))),
+        (
+            "addnode",
+            Response::Admin(AdminResult::Added(RingChangeReport {
+                copies: 0,
+                copied: 0,
+                pairs: vec![],
+                ..ring_change()
+            })),
+        ),
+        ("removenode", Response::Admin(AdminResult::Removed(RingChangeReport { notes: vec![], ..ring_change() }))),
         ("put", Response::Put(written(b"apple", b"1"))),
         ("put", Response::Put(written(b"two words", &[b'v'; 70]))),
         ("put", Response::Put(written(hostile, hostile))),
@@ -286,7 +294,7 @@ fn answers() -> Vec<(&'static str, Response)> {
         ),
         ("count", Response::Count { keys: 1, notes: Vec::new() }),
         ("clear", Response::ClearScreen),
-        ("clear", Response::Cleared(3_000)),
+        ("clear", Response::Admin(AdminResult::Cleared(3_000))),
         ("nodes", Response::Nodes { nodes: status(), change: Some(joining()) }),
         ("nodes", Response::Nodes { nodes: vec![], change: None }),
         ("show", Response::Show(stats())),
@@ -303,11 +311,11 @@ fn answers() -> Vec<(&'static str, Response)> {
         ("kill", Response::Killed { node: "node2".to_owned(), now: Time(412_999) }),
         (
             "restart",
-            Response::Restarted(RestartReport {
+            Response::Admin(AdminResult::Restarted(RestartReport {
                 node: "node2".to_owned(),
                 records: 214,
                 notes: vec!["note: node2: dropped an incomplete last record".to_owned()],
-            }),
+            })),
         ),
         ("partition", Response::Faulted(fault(partition(false), true))),
         ("partition", Response::Faulted(fault(partition(true), true))),
@@ -392,14 +400,14 @@ fn live_answers() -> Vec<(&'static str, Response)> {
         ),
         (
             "removenode",
-            Response::Removed {
+            Response::Admin(AdminResult::HandedOver {
                 nodes: labels("8083"),
                 pairs: ring_change().pairs,
                 notes: Vec::new(),
                 took: Time(6_512),
-            },
+            }),
         ),
-        ("repair", Response::Repaired(repair)),
+        ("repair", Response::Admin(AdminResult::Repaired(repair))),
         ("stats", Response::Stats(stats())),
         (
             "metrics",

@@ -10,10 +10,10 @@ use serde_json::{Map, Value, json};
 
 use super::{TimeBase, findings};
 use crate::api::{
-    CheckReport, ClientsOptions, ClientsReport, Diagnostic, DiskFault, ErrorCode, Explanation, Fault, FaultReport,
-    FrequentError, LeaderReport, Load, LostWrite, MemberViewReport, MessageEnd, MetricsReport, NodeCounters,
-    NodeReport, OpReport, Placement, PlannedTraffic, ReadReport, RepairReport, ReplicaCopy, RingChangeReport, RingPlan,
-    RingReport, StatusReport, TracedMessage, TracedPhase, WriteReport, WriteSummary, Ycsb,
+    AdminResult, CheckReport, ClientsOptions, ClientsReport, Diagnostic, DiskFault, ErrorCode, Explanation, Fault,
+    FaultReport, FrequentError, LeaderReport, Load, LostWrite, MemberViewReport, MessageEnd, MetricsReport,
+    NodeCounters, NodeReport, OpReport, Placement, PlannedTraffic, ReadReport, RepairReport, ReplicaCopy,
+    RingChangeReport, RingPlan, RingReport, StatusReport, TracedMessage, TracedPhase, WriteReport, WriteSummary, Ycsb,
 };
 use crate::command::error::CommandError;
 use crate::command::escape;
@@ -79,11 +79,13 @@ fn list<T>(items: &[T], to_json: impl FnMut(&T) -> Value) -> Value {
 fn fields(response: &Response, base: TimeBase) -> Value {
     match response {
         Response::Live(response) => fields(response, TimeBase::Wall),
-        Response::NodeAdded(report) => ring_change(report),
-        Response::NodeRemoved(report) => removal(report),
+        Response::Admin(AdminResult::Added(report)) => ring_change(report),
+        Response::Admin(AdminResult::Removed(report)) => removal(report),
         Response::Planned(plan) => ring_plan(plan),
-        Response::Removed { nodes, pairs, took, .. } => json!({ "nodes": nodes, "pairs": pairs, base.field(): took }),
-        Response::Repaired(report) => repair(report, base),
+        Response::Admin(AdminResult::HandedOver { nodes, pairs, took, .. }) => {
+            json!({ "nodes": nodes, "pairs": pairs, base.field(): took })
+        }
+        Response::Admin(AdminResult::Repaired(report)) => repair(report, base),
         Response::Explained { operation, key, put, explanation, .. } => explained(operation, key, put, explanation),
         Response::Transaction(response) => transaction(response, base),
         Response::Put(put) => write(&put.report, Some(&put.value), base),
@@ -102,7 +104,7 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         Response::Keys { keys, .. } => key_lists("keys", keys),
         Response::Count { keys, .. } => json!({ "count": keys }),
         Response::ClearScreen | Response::Exit => Value::Null,
-        Response::Cleared(keys) => json!({ "cleared": keys }),
+        Response::Admin(AdminResult::Cleared(keys)) => json!({ "cleared": keys }),
         Response::Nodes { nodes, change } => {
             merge([optional("ring_change", change), json!({ "nodes": list(nodes, node_state) })])
         }
@@ -119,7 +121,7 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         Response::PowerLost { report, now } => json!({
             "node": report.node, "power_loss": true, "unsynced_bytes": report.unsynced_bytes, "virtual_us": now,
         }),
-        Response::Restarted(report) => json!({ "node": report.node, "records": report.records }),
+        Response::Admin(AdminResult::Restarted(report)) => json!({ "node": report.node, "records": report.records }),
         Response::Faulted(report) => merge([fault(report), virtual_time(report.now, base)]),
         Response::Healed(report) => json!({ "ended": faults(&report.ended), "lost": list(&report.lost, lost_write) }),
         Response::Advanced { now, change } => merge([json!({ "virtual_us": now }), optional("ring_change", change)]),

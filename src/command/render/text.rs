@@ -5,7 +5,7 @@ use super::{
     TextStyle, TextWriter, TimeBase, clients, explain, faults, findings, group_by_key, membership, metrics, nodes,
     ring, ring_change, show, transaction, verdict,
 };
-use crate::api::{CheckReport, EventReport, PowerLossReport, ReadReport, WriteReport};
+use crate::api::{AdminResult, CheckReport, EventReport, PowerLossReport, ReadReport, WriteReport};
 use crate::command::error::CommandError;
 use crate::command::grammar::HelpSubject;
 use crate::command::numbers::{bytes, clock, counted, grouped, precise_clock};
@@ -46,11 +46,13 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::KeyCopies { key, copies, verbose } => show::key(out, key, copies, *verbose),
         Response::Stats(stats) => nodes::stats(out, stats),
         Response::Members(report) => membership::members(out, report),
-        Response::NodeAdded(report) => ring_change::added(out, report),
-        Response::NodeRemoved(report) => ring_change::removed(out, report),
+        Response::Admin(AdminResult::Added(report)) => ring_change::added(out, report),
+        Response::Admin(AdminResult::Removed(report)) => ring_change::removed(out, report),
         Response::Planned(plan) => ring_change::planned(out, plan),
-        Response::Removed { nodes, pairs, took, .. } => ring_change::handed_over(out, nodes, pairs, *took),
-        Response::Repaired(report) => ring_change::repaired(out, report),
+        Response::Admin(AdminResult::HandedOver { nodes, pairs, took, .. }) => {
+            ring_change::handed_over(out, nodes, pairs, *took)
+        }
+        Response::Admin(AdminResult::Repaired(report)) => ring_change::repaired(out, report),
         Response::Explained { operation, key, put, explanation, verbose } => {
             explain::explained(out, operation, key, put.as_deref(), explanation, *verbose)
         }
@@ -67,7 +69,7 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::Keys { keys, .. } => list(out, keys, "key", |key| escape::word(key)),
         Response::Count { keys, .. } => out.line(&counted(*keys, "key")),
         Response::ClearScreen if out.style.terminal => out.clear_screen(),
-        Response::Cleared(count) => out.line(&format!("cleared {}", counted(*count, "key"))),
+        Response::Admin(AdminResult::Cleared(count)) => out.line(&format!("cleared {}", counted(*count, "key"))),
         Response::Nodes { nodes, change } => nodes::nodes(out, nodes, change.as_ref()),
         Response::Leader(report) => membership::leader(out, report),
         Response::Ring { ring, key, tokens, verbose } => ring::ring(out, ring, key.as_ref(), *tokens, *verbose),
@@ -75,7 +77,7 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::NodeCounters(nodes) => metrics::node_counters(out, nodes),
         Response::Killed { node, .. } => killed(out, node, None),
         Response::PowerLost { report, .. } => killed(out, &report.node, Some(report)),
-        Response::Restarted(report) => restarted(out, &report.node, report.records),
+        Response::Admin(AdminResult::Restarted(report)) => restarted(out, &report.node, report.records),
         Response::Faulted(report) => faults::faulted(out, report),
         Response::Healed(report) => faults::healed(out, report),
         Response::Advanced { now, change } => {

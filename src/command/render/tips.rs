@@ -1,6 +1,6 @@
 //! Tips for a person at the prompt: what to try after a command. They are no part of its response.
 
-use crate::api::{DiskFault, Fault, WriteReport};
+use crate::api::{AdminResult, DiskFault, Fault, WriteReport};
 use crate::command::numbers::duration_literal;
 use crate::command::response::{PutResponse, Response};
 use crate::protocol::hlc::MAX_AHEAD;
@@ -23,10 +23,10 @@ pub fn tip(response: &Response) -> Option<Tip> {
             format!("time stands still between commands; advance {} lets the key expire", duration_literal(*ttl)),
         ),
         Response::Put(PutResponse { report, .. }) => return of_put(report),
-        Response::NodeAdded(report) if report.copies < FEW_COPIES => {
+        Response::Admin(AdminResult::Added(report)) if report.copies < FEW_COPIES => {
             ("join", "type fill 1000 before the next addnode, to see how few of many keys move".to_owned())
         }
-        Response::NodeAdded(report) | Response::NodeRemoved(report) if report.new_primaries.is_some() => (
+        Response::Admin(AdminResult::Added(report) | AdminResult::Removed(report)) if report.new_primaries.is_some() => (
             "ring change",
             "virtual nodes are a node's positions on the ring that places the keys. hash mod N is a simpler way to \
              place them, shown only for comparison. See help vnode and help hashing."
