@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::{ValueEnum, value_parser};
 
+use crate::command::units;
 use crate::storage::log::SyncPolicy;
 use crate::types::{DEFAULT_MAX_VALUE, Level, MAX_COPIES, named_enum};
 
@@ -31,9 +32,9 @@ pub struct Flags {
     #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = value_parser!(u32).range(1..=MAX_KEYS))]
     pub keys: u32,
 
-    /// Value size in bytes
-    #[arg(long, value_name = "N", default_value_t = 100, value_parser = value_parser!(u32).range(0..=MAX_VALUE_BYTES))]
-    pub value_bytes: u32,
+    /// The size of a value, in bytes or with a unit such as KiB
+    #[arg(long, value_name = "SIZE", default_value_t = 100, value_parser = value_size)]
+    pub value_size: usize,
 
     /// Client threads of the embedded store
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = value_parser!(u16).range(1..=MAX_THREADS))]
@@ -152,7 +153,7 @@ impl Settings {
             ops: flags.ops,
             duration: DEFAULT_DURATION,
             keys: flags.keys,
-            value_bytes: flags.value_bytes as usize,
+            value_bytes: flags.value_size,
             threads: usize::from(flags.threads),
             in_flight: usize::from(flags.in_flight),
             nodes: DEFAULT_NODES,
@@ -202,6 +203,11 @@ impl Settings {
     }
 }
 
+fn value_size(text: &str) -> Result<usize, String> {
+    let size = units::size(text).filter(|size| *size <= DEFAULT_MAX_VALUE as u64);
+    size.map(|size| size as usize).ok_or_else(|| format!("expected {}, at most 1MiB", units::SIZE_FORM))
+}
+
 const DEFAULT_WORKLOADS: [Workload; 4] = [Workload::Write, Workload::Read, Workload::Mixed, Workload::Simulated];
 /// The default workloads take ten seconds together.
 const DEFAULT_DURATION: Duration = Duration::from_millis(2_500);
@@ -211,7 +217,6 @@ const DEFAULT_NODES: usize = 5;
 const MAX_OPS: u64 = 1_000_000_000;
 /// The keys and their checks are in memory beside the store.
 const MAX_KEYS: i64 = 10_000_000;
-const MAX_VALUE_BYTES: i64 = DEFAULT_MAX_VALUE as i64;
 /// Far more than cores: beyond it the figures are those of the scheduler.
 const MAX_THREADS: i64 = 256;
 /// `set_many` never has more puts in flight.

@@ -58,7 +58,7 @@ fn benchmark_settings(ops: Option<u64>, cluster: &Cluster, format: OutputFormat)
         curve: None,
         ops,
         keys: KEYS,
-        value_bytes: 100,
+        value_size: 100,
         threads: 2,
         in_flight: 1,
     };

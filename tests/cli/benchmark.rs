@@ -91,7 +91,7 @@ fn csv_has_header_and_row_per_result() {
 #[test]
 fn text_shows_table_and_settings() {
     let folder = tempfile::tempdir().unwrap();
-    let flags = "--sync never --seed 7 --nodes 4 --replicas 2 --vnodes 16 --consistency one --value-bytes 30";
+    let flags = "--sync never --seed 7 --nodes 4 --replicas 2 --vnodes 16 --consistency one --value-size 0.03KB";
     let output = small(folder.path(), flags);
     assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
     let page = text(&output.stdout);
@@ -173,7 +173,7 @@ fn invalid_arguments_exit_2() {
         "--ops 99999999999999999999",
         "--keys 0",
         "--keys 10000001",
-        "--value-bytes 1048577",
+        "--value-size 1048577",
         "--threads 0",
         "--threads 257",
         "--in-flight 0",
