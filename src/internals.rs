@@ -1,4 +1,4 @@
-//! The private items that `main.rs`, `tests/` and `benches/` name, by top-level module. They may change at any time.
+//! The private items that `tests/` and `benches/` name, by top-level module. They may change at any time.
 //!
 //! Each is exported by its name, never by a glob or with its module, so that the compiler finds the code that nobody
 //! uses. An item is renamed if its name says too little without its module.
@@ -10,7 +10,7 @@ pub mod api {
 
 #[cfg(feature = "cli")]
 pub mod cli {
-    pub use crate::cli::{command as clap_command, main, print_error};
+    pub use crate::cli::{command as clap_command, print_error};
 }
 
 #[cfg(feature = "cli")]

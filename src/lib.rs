@@ -157,6 +157,11 @@ pub use {
     types::{Epoch, Key, Level, Levels, LimitError, NodeId, Replicas, Time, Token, TokenRange, Value, Version},
 };
 
+// For `src/main.rs` alone: the program's code needs the library's private modules.
+#[cfg(feature = "cli")]
+#[doc(hidden)]
+pub use cli::main as run_program;
+
 /// The README's example is run with those of this documentation; the guide's are in [`guide`].
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

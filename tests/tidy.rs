@@ -116,7 +116,7 @@ fn tours_name_files_that_exist() {
 #[test]
 fn internals_exports_only_what_is_named() {
     let users = [sources("tests"), sources("benches")].concat();
-    let texts = users.iter().map(|(_, text)| text.as_str()).chain([include_str!("../src/main.rs")]);
+    let texts = users.iter().map(|(_, text)| text.as_str());
     let named: BTreeSet<&str> = texts.flat_map(|text| text.split("internals::").skip(1)).flat_map(used_names).collect();
 
     let internals = code(include_str!("../src/internals.rs"));
