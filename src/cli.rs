@@ -1,7 +1,7 @@
 //! The command line: the program's arguments, the subcommand that they select, and its exit code.
 //!
-//! The parser, `--help`, the shell completions and the man pages all come from the definitions here. A shared flag may
-//! stand before or after the subcommand. A subcommand that does not support it hides it from its help and rejects it.
+//! The parser, `--help`, the shell completions and the man pages all come from the definitions here. Each subcommand
+//! declares the groups of flags that it takes. Such a flag may also stand before the subcommand.
 //!
 //! Tests: `tests/cli/exit.rs` (arguments, streams, exit codes) and `tests/cli/help.rs` (help, completions, man pages).
 
@@ -9,21 +9,25 @@ mod help;
 mod queries;
 mod run;
 mod shared;
+mod support;
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::error::{ContextKind, ErrorKind};
-use clap::{ArgMatches, Command, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{Arg, ArgMatches, Command, CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
 
 pub use self::run::print_error;
-use self::shared::{EngineChoice, SharedFlags};
+use self::shared::{
+    BailFlag, ConnectFlags, EngineChoice, EngineFlags, FormatFlag, RequestFlags, SaveFlag, SharedFlags, StorageFlags,
+    SyncFlag, TrustFlag,
+};
 use crate::benchmark;
-use crate::command::capacity_flags::CapacityFlags;
-use crate::command::script_header::ScriptHeader;
-use crate::command::{FileAccess, escape, grammar, topics};
+use crate::command::capacity_flags::{CapacityFlags, ResendFlags};
+use crate::command::cluster_flags::{ClusterFlags, NodesFlag, ReplicasFlag, SeedFlag, VnodesFlag};
+use crate::command::{FileAccess, escape, grammar, script_header, topics};
 use crate::engine::{EngineUrl, parse_prefix};
 use crate::guide;
 use crate::remote;
@@ -32,51 +36,64 @@ use crate::shell::{self, OutputFormat, SessionStatus};
 
 /// Runs the program with the arguments of this process, and returns its exit code.
 pub fn main() -> ExitCode {
-    let typed: Vec<OsString> = std::env::args_os().collect();
-    let status = match command().override_help(help::first_screen()).try_get_matches_from(&typed) {
+    let mut typed: Vec<OsString> = std::env::args_os().collect();
+    let program = command().override_help(help::first_screen());
+    let subcommand = support::move_subcommand_first(&program, &mut typed);
+    let status = match program.try_get_matches_from(&typed) {
         Ok(matches) => {
-            let is_json = matches.get_one("format") == Some(&benchmark::Format::Json);
+            let is_json = format_of(&matches) == benchmark::Format::Json;
             let format = if is_json { OutputFormat::Json } else { OutputFormat::Text };
             check_and_run(&matches, format).unwrap_or_else(|error| print_error(&error, format))
         }
-        Err(error) => run::print_usage_error(&with_hint(error, &typed)),
+        Err(error) => match subcommand.and_then(|name| support::undeclared_flag(&name, &error)) {
+            Some(problem) => run::print_usage_error(&invalid(problem)),
+            None => run::print_usage_error(&with_hint(error, &typed)),
+        },
     };
     ExitCode::from(status as u8)
 }
 
 /// Returns the definition of all arguments.
 pub fn command() -> Command {
-    Cli::command().subcommands(queries::specs().map(queries::subcommand)).mut_subcommands(|action| {
-        let unsupported = shared::unsupported_flags(action.get_name());
-        let reworded = shared::reworded_flags(action.get_name());
-        // clap lists a shared flag as it is defined, unless the subcommand has a flag of the same name.
-        action.args(unsupported.into_iter().map(|flag| flag.hide(true))).args(reworded)
-    })
+    Cli::command().subcommands(queries::specs().map(queries::subcommand))
 }
 
 /// Checks the rules between the arguments, then runs the subcommand.
-///
-/// These rules cannot be clap's `conflicts_with` and `requires`: clap checks each level of the command line alone, and
-/// would miss a shared flag in front of the subcommand.
 fn check_and_run(matches: &ArgMatches, format: OutputFormat) -> anyhow::Result<SessionStatus> {
-    let invalid = |problem| command().error(ErrorKind::ArgumentConflict, problem);
     check_subcommand(matches).map_err(invalid)?;
     if let Some(query) = queries::read(matches) {
         return Ok(shell::run_query(&query, format)?);
     }
 
     let mut cli = Cli::from_arg_matches(matches)?;
-    if let Some(CliCommand::Run { file, .. } | CliCommand::Ui { script: Some(file), .. }) = &cli.action {
-        let access = FileAccess::of_script(Some(file), cli.shared.trust);
-        let header = ScriptHeader::from_file(file, &access).map_err(invalid)?;
-        cli.shared.default_to(header);
+    if let Some(action) = &cli.action {
+        cli.shared = action.shared_flags();
     }
-    if let Some(CliCommand::Benchmark(benchmark::Flags { curve: Some(_), .. })) = cli.action {
-        cli.shared.capacity.capacity.get_or_insert(benchmark::Curve::DEFAULT_CAPACITY);
+    if let Some(CliCommand::Run { file, .. } | CliCommand::Ui { script: Some(file), .. }) = &cli.action {
+        let access = FileAccess::of_script(Some(file), cli.shared.trust.value);
+        let header = script_header::from_file(file, &access).map_err(invalid)?;
+        cli.shared.cluster = cli.shared.cluster.or(header);
+    }
+    if let Some(CliCommand::Benchmark { flags: benchmark::Flags { curve: Some(_), .. }, .. }) = cli.action {
+        cli.shared.cluster.capacity.capacity.get_or_insert(benchmark::Curve::DEFAULT_CAPACITY);
     }
     cli.check_values().map_err(invalid)?;
-    cli.shared.capacity.validate().map_err(invalid)?;
+    cli.shared.cluster.capacity.validate().map_err(invalid)?;
     run::run(cli, format)
+}
+
+fn invalid(problem: String) -> clap::Error {
+    command().error(ErrorKind::ArgumentConflict, problem)
+}
+
+/// Returns the arguments of the subcommand, or those of the program if there is none.
+fn innermost(matches: &ArgMatches) -> &ArgMatches {
+    matches.subcommand().map_or(matches, |(_, inner)| inner)
+}
+
+fn format_of(matches: &ArgMatches) -> benchmark::Format {
+    // The lookup fails for a subcommand that does not declare the flag.
+    innermost(matches).try_get_one("format").ok().flatten().copied().unwrap_or_default()
 }
 
 /// Checks that the subcommand goes with the flags that were given.
@@ -90,9 +107,11 @@ fn check_subcommand(matches: &ArgMatches) -> Result<(), String> {
         Err("--demo cannot be used with a subcommand or -c".to_owned())
     } else if has_commands && subcommand.is_some() {
         Err("-c cannot be used with a subcommand".to_owned())
-    } else if let Some(problem) = shared::find_unsupported(matches) {
+    } else if matches.contains_id("remove_prefix") && (has_commands || subcommand.is_some()) {
+        Err("--remove-prefix cannot be used with a subcommand or -c".to_owned())
+    } else if let Some(problem) = support::ignored_flag(subcommand, innermost(matches)) {
         Err(problem)
-    } else if matches.get_one("format") == Some(&benchmark::Format::Csv) && subcommand != Some("benchmark") {
+    } else if format_of(matches) == benchmark::Format::Csv && subcommand != Some("benchmark") {
         Err("only benchmark supports --format csv".to_owned())
     } else {
         Ok(())
@@ -161,7 +180,7 @@ struct Cli {
     shared: SharedFlags,
 }
 
-#[derive(Subcommand, Debug)]
+#[derive(Subcommand, Clone, Debug)]
 enum CliCommand {
     /// Run a script. In memory, unless --data-dir is given
     Run {
@@ -173,6 +192,8 @@ enum CliCommand {
         /// With --demo: do not wait for Enter between chapters
         #[arg(long, requires = "demo")]
         no_pause: bool,
+        #[command(flatten)]
+        shared: SharedFlags,
     },
     /// Show a tour of kvsim, chapter by chapter
     Demo {
@@ -181,6 +202,10 @@ enum CliCommand {
         /// Do not wait for Enter between chapters
         #[arg(long)]
         no_pause: bool,
+        #[command(flatten)]
+        seed: SeedFlag,
+        #[command(flatten)]
+        save: SaveFlag,
     },
     /// List the lessons, or start one with its questions and exercises
     Lesson {
@@ -190,6 +215,12 @@ enum CliCommand {
         /// Grade this script: exit with 0 if it solves every exercise, otherwise with 1
         #[arg(long, value_name = "SCRIPT", requires = "name")]
         answer: Option<PathBuf>,
+        #[command(flatten)]
+        format: FormatFlag,
+        #[command(flatten)]
+        trust: TrustFlag,
+        #[command(flatten)]
+        save: SaveFlag,
     },
     /// Show a simulated cluster in the browser, with a prompt. In memory, unless --data-dir is given
     Ui {
@@ -201,19 +232,85 @@ enum CliCommand {
         /// Print the address without opening a browser
         #[arg(long)]
         no_open: bool,
+        #[command(flatten)]
+        storage: StorageFlags,
+        #[command(flatten)]
+        request: RequestFlags,
+        #[command(flatten)]
+        trust: TrustFlag,
+        #[command(flatten)]
+        save: SaveFlag,
+        #[command(flatten)]
+        cluster: ClusterFlags,
     },
     /// Measure throughput and latency on this machine, in about ten seconds
-    Benchmark(benchmark::Flags),
+    #[command(mut_args = reworded_for_benchmark)]
+    Benchmark {
+        #[command(flatten)]
+        flags: benchmark::Flags,
+        #[command(flatten)]
+        nodes: NodesFlag,
+        #[command(flatten)]
+        replicas: ReplicasFlag,
+        #[command(flatten)]
+        vnodes: VnodesFlag,
+        #[command(flatten)]
+        sync: SyncFlag,
+        #[command(flatten)]
+        request: RequestFlags,
+        #[command(flatten)]
+        seed: SeedFlag,
+        #[command(flatten)]
+        format: FormatFlag,
+        #[command(flatten)]
+        save: SaveFlag,
+        #[command(flatten)]
+        started: EngineFlags,
+        #[command(flatten)]
+        connected: ConnectFlags,
+        #[command(flatten)]
+        capacity: CapacityFlags,
+    },
     /// Check whether a recorded history of reads and writes is linearizable
-    #[command(after_help = CHECK_HELP)]
+    #[command(after_help = CHECK_HELP, mut_arg("save", |flag| flag.help("Save the verdict as a page (.html)")))]
     Check {
         /// The history, in Jepsen's EDN or in JSON Lines
         file: PathBuf,
+        #[command(flatten)]
+        format: FormatFlag,
+        #[command(flatten)]
+        save: SaveFlag,
     },
     /// Run one cluster node as a process that serves HTTP on localhost. Data is kept in ./kvsim-node-PORT
-    Node(node::NodeFlags),
+    Node {
+        #[command(flatten)]
+        flags: node::NodeFlags,
+        #[command(flatten)]
+        storage: StorageFlags,
+        #[command(flatten)]
+        replicas: ReplicasFlag,
+        #[command(flatten)]
+        vnodes: VnodesFlag,
+        #[command(flatten)]
+        request: RequestFlags,
+        #[command(flatten)]
+        resends: ResendFlags,
+    },
     /// Connect the prompt to running nodes
-    Client(remote::ClientFlags),
+    Client {
+        #[command(flatten)]
+        flags: remote::ClientFlags,
+        #[command(flatten)]
+        vnodes: VnodesFlag,
+        #[command(flatten)]
+        request: RequestFlags,
+        #[command(flatten)]
+        format: FormatFlag,
+        #[command(flatten)]
+        bail: BailFlag,
+        #[command(flatten)]
+        trust: TrustFlag,
+    },
     /// Print a shell completion script
     Completions {
         /// The shell
@@ -239,22 +336,78 @@ enum CliCommand {
     },
 }
 
+impl CliCommand {
+    /// Returns the groups of flags that the subcommand takes, with defaults for the other groups.
+    fn shared_flags(&self) -> SharedFlags {
+        let (none, no_cluster) = (SharedFlags::default(), ClusterFlags::default());
+        match self.clone() {
+            Self::Run { shared, .. } => shared,
+            Self::Demo { seed, save, .. } => SharedFlags { cluster: ClusterFlags { seed, ..no_cluster }, save, ..none },
+            Self::Lesson { format, trust, save, .. } => SharedFlags { format, trust, save, ..none },
+            Self::Ui { storage, request, trust, save, cluster, .. } => {
+                SharedFlags { storage, request, trust, save, cluster, ..none }
+            }
+            Self::Benchmark {
+                nodes,
+                replicas,
+                vnodes,
+                sync,
+                request,
+                seed,
+                format,
+                save,
+                started,
+                connected,
+                capacity,
+                ..
+            } => {
+                let cluster = ClusterFlags { nodes, replicas, vnodes, seed, capacity, ..no_cluster };
+                let storage = StorageFlags { sync, ..StorageFlags::default() };
+                SharedFlags { cluster, storage, request, format, save, started, connected, ..none }
+            }
+            Self::Check { format, save, .. } => SharedFlags { format, save, ..none },
+            Self::Node { storage, replicas, vnodes, request, resends, .. } => {
+                let cluster = ClusterFlags { replicas, vnodes, capacity: resends.into(), ..no_cluster };
+                SharedFlags { storage, request, cluster, ..none }
+            }
+            Self::Client { vnodes, request, format, bail, trust, .. } => {
+                SharedFlags { cluster: ClusterFlags { vnodes, ..no_cluster }, request, format, bail, trust, ..none }
+            }
+            Self::Completions { .. } | Self::Guide { .. } | Self::Man { .. } | Self::Help { .. } => none,
+        }
+    }
+}
+
+/// Replaces the general help of a shared flag where it is untrue for `kvsim benchmark`.
+fn reworded_for_benchmark(flag: Arg) -> Arg {
+    match flag.get_id().as_str() {
+        "nodes" => flag.help("Number of nodes [default: 5]"),
+        "save" => flag.help("With --curve: save it as a page (.html) or a picture (.svg)"),
+        "capacity" => flag.help("With --curve: requests that each node serves per second [default: 1000]"),
+        "engine" => flag.help("Instead, measure a new cluster of this store, with fixed workloads on 1,000 keys. This and --connect take --ops, but no other option that shapes the load"),
+        // Only a real engine follows these.
+        "read" | "write" | "timeout" => flag.hide(true),
+        _ => flag,
+    }
+}
+
 impl Cli {
     /// Checks that the values of the flags go together.
     fn check_values(&self) -> Result<(), String> {
-        let SharedFlags { replicas, vnodes, save, recover, data_dir, .. } = &self.shared;
-        let SharedFlags { engine, set, connect, capacity, format, .. } = &self.shared;
+        let SharedFlags { storage, request, cluster, started: EngineFlags { engine, set }, .. } = &self.shared;
+        let ConnectFlags { connect, room } = &self.shared.connected;
+        let ClusterFlags { replicas, vnodes, capacity, .. } = cluster;
+        let (save, format) = (&self.shared.save.value, &self.shared.format.value);
         let is_script = self.commands.is_some() || self.action.is_some();
         let is_file = matches!(&self.action, Some(CliCommand::Run { file, .. }) if file.is_file() || !file.exists() && file != "-");
         let problem = match &self.action {
             // clap would repeat the URL in its error, and with it a password.
             _ if let Some(Err(problem)) = connect.as_deref().map(EngineUrl::parse) => &format!("--connect: {problem}"),
-            _ if self.remove_prefix.is_some() && is_script => "--remove-prefix cannot be used with a subcommand or -c",
-            _ if self.shared.room.is_some() && connect.is_none() => "--room requires --connect",
+            _ if room.is_some() && connect.is_none() => "--room requires --connect",
             _ if !set.is_empty() && !matches!(engine[..], [EngineChoice(Some(_))]) => {
                 "--set requires --engine with one real engine"
             }
-            Some(CliCommand::Benchmark(_)) if self.shared.is_real() => match engine[..] {
+            Some(CliCommand::Benchmark { .. }) if self.shared.is_real() => match engine[..] {
                 _ if *format == benchmark::Format::Csv => "a benchmark of a real engine has no --format csv: use json",
                 [] | [EngineChoice(Some(_))] => return Ok(()),
                 _ => "benchmark takes one real engine: run it once for each, and without --engine for sim",
@@ -263,36 +416,45 @@ impl Cli {
                 "several engines require a script that can be read again: kvsim run FILE, or -c"
             }
             _ if engine.len() > 1 && save.is_some() => "--save cannot be used with several engines",
-            Some(CliCommand::Benchmark(flags))
+            Some(CliCommand::Benchmark { .. })
+                if request.read.or(request.write).is_some() || request.timeout.is_some() =>
+            {
+                "benchmark takes --read, --write and --timeout only with --engine or --connect"
+            }
+            Some(CliCommand::Benchmark { flags, .. })
                 if flags.curve.is_none() && (save.is_some() || *capacity != CapacityFlags::default()) =>
             {
                 "benchmark takes --save and the flags of busy nodes only with --curve"
             }
-            Some(CliCommand::Benchmark(_))
+            Some(CliCommand::Benchmark { .. })
                 if capacity.capacity.is_some_and(|rate| rate < benchmark::Curve::MIN_CAPACITY) =>
             {
                 &format!("--curve requires a --capacity from {} to 1M", benchmark::Curve::MIN_CAPACITY)
             }
-            Some(CliCommand::Benchmark(flags)) if flags.curve.is_some() && *format == benchmark::Format::Csv => {
+            Some(CliCommand::Benchmark { flags, .. }) if flags.curve.is_some() && *format == benchmark::Format::Csv => {
                 "--curve cannot be used with --format csv: use json"
             }
-            Some(CliCommand::Benchmark(flags)) => return self.shared.benchmark(flags.clone()).validate(),
-            Some(CliCommand::Lesson { name, answer }) if save.is_some() && (name.is_none() || answer.is_some()) => {
+            Some(CliCommand::Benchmark { flags, .. }) => return self.shared.benchmark(flags.clone()).validate(),
+            Some(CliCommand::Lesson { name, answer, .. }) if save.is_some() && (name.is_none() || answer.is_some()) => {
                 "--save requires a lesson, and cannot be used with --answer"
             }
-            Some(CliCommand::Node(flags)) if flags.join.is_some() && (replicas.is_some() || vnodes.is_some()) => {
+            Some(CliCommand::Node { flags, .. })
+                if flags.join.is_some() && (replicas.value.is_some() || vnodes.value.is_some()) =>
+            {
                 "--replicas and --vnodes cannot be used with --join: the cluster sets them"
             }
             // A node has a data directory by default.
-            Some(CliCommand::Node(_)) => return Ok(()),
-            Some(CliCommand::Client(flags)) if let Some(peer) = flags.duplicate_peer() => {
+            Some(CliCommand::Node { .. }) => return Ok(()),
+            Some(CliCommand::Client { flags, .. }) if let Some(peer) = flags.duplicate_peer() => {
                 &format!("--peers lists {peer} twice")
             }
-            Some(CliCommand::Client(flags)) if vnodes.is_some() && !flags.is_static => {
+            Some(CliCommand::Client { flags, .. }) if vnodes.value.is_some() && !flags.is_static => {
                 "--vnodes requires --static: otherwise the cluster sets it"
             }
             // The prompt has a data directory by default too.
-            _ if recover.is_some() && data_dir.is_none() && is_script => "--recover requires --data-dir",
+            _ if storage.recover.is_some() && storage.data_dir.is_none() && is_script => {
+                "--recover requires --data-dir"
+            }
             _ => return Ok(()),
         };
         Err(problem.to_owned())

@@ -19,6 +19,7 @@
 pub mod availability;
 pub mod bulk;
 pub mod capacity_flags;
+pub mod cluster_flags;
 pub mod error;
 pub mod execute;
 pub mod files;

@@ -26,7 +26,7 @@ pub(super) fn text(word: &str) -> Result<String, clap::Error> {
     }
 
     let mut program = command();
-    // Building passes the shared flags on to the subcommands, whose help would otherwise lack them.
+    // Building puts the program's name into the usage of each subcommand.
     program.build();
     let subject = HelpSubject::find(word);
     if matches!(subject, Some(HelpSubject::Everything)) {

@@ -2,8 +2,9 @@
 //! flags.
 
 use clap::parser::ValueSource;
-use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, ValueHint};
 
+use super::shared::FormatFlag;
 use crate::command::grammar::{ArgKind, Flag, HelpGroup, SPECS, Spec};
 use crate::command::{Query, paths};
 
@@ -18,11 +19,11 @@ pub(super) fn find(name: &str) -> Option<&'static Spec> {
 pub(super) fn subcommand(spec: &'static Spec) -> Command {
     let first_sentence = spec.summary.split_once(". ").map_or(spec.summary, |(first, _)| first);
 
-    Command::new(spec.name)
+    let own = Command::new(spec.name).args(spec.flags.iter().map(flag_arg));
+    FormatFlag::augment_args(own)
         .about(first_sentence.trim_end_matches('.'))
         .long_about(spec.summary)
         .visible_aliases(spec.aliases)
-        .args(spec.flags.iter().map(flag_arg))
         .after_help(format!("Example: kvsim {}\nMore: kvsim guide answers", spec.example))
 }
 
@@ -39,7 +40,7 @@ fn flag_arg(flag: &Flag) -> Arg {
     }
 }
 
-/// Returns the query that was typed, if the subcommand is one. A shared flag in front of the subcommand counts too.
+/// Returns the query that was typed, if the subcommand is one.
 pub(super) fn read(matches: &ArgMatches) -> Option<Query> {
     let (name, matches) = matches.subcommand()?;
     let spec = find(name)?;

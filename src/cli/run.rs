@@ -24,8 +24,8 @@ pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatu
     let typed = |commands: Option<String>| session(commands.map_or(LineSource::Standard, LineSource::Text));
     let done = |()| SessionStatus::Done;
     let run_session = |options: &SessionOptions| {
-        let engines: Vec<_> = shared.engine.iter().map(|choice| choice.0).collect();
-        match shared.connect.as_deref().and_then(|url| EngineUrl::parse(url).ok()) {
+        let engines: Vec<_> = shared.started.engine.iter().map(|choice| choice.0).collect();
+        match shared.connected.connect.as_deref().and_then(|url| EngineUrl::parse(url).ok()) {
             Some(url) if let Some(prefix) = &remove_prefix => {
                 shell::remove_prefix(&url, prefix, &shared.engine_settings(), options)
             }
@@ -42,28 +42,28 @@ pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatu
     };
 
     Ok(match action {
-        CliCommand::Run { file, demo: true, no_pause } => {
+        CliCommand::Run { file, demo: true, no_pause, .. } => {
             shell::demo(None, !no_pause, &session(LineSource::File(file)))?
         }
         CliCommand::Run { file, .. } if file.as_os_str() == "-" => run_session(&session(LineSource::Piped))?,
         CliCommand::Run { file, .. } => run_session(&session(LineSource::File(file)))?,
-        CliCommand::Demo { chapter, no_pause } => shell::demo(chapter, !no_pause, &typed(None))?,
-        CliCommand::Lesson { name, answer } => shell::lesson(name.as_deref(), answer.as_deref(), &typed(None))?,
-        CliCommand::Ui { script, port, no_open } => {
+        CliCommand::Demo { chapter, no_pause, .. } => shell::demo(chapter, !no_pause, &typed(None))?,
+        CliCommand::Lesson { name, answer, .. } => shell::lesson(name.as_deref(), answer.as_deref(), &typed(None))?,
+        CliCommand::Ui { script, port, no_open, .. } => {
             let input = script.map_or(LineSource::Text(String::new()), LineSource::File);
             shell::run_ui(&session(input), port.unwrap_or(0), !no_open)?
         }
-        CliCommand::Benchmark(flags) if shared.is_real() => {
+        CliCommand::Benchmark { flags, .. } if shared.is_real() => {
             let ops = flags.ops.map_or_else(String::new, |ops| ops.to_string());
             run_session(&session(LineSource::Text(format!("benchmark {ops}"))))?
         }
-        CliCommand::Benchmark(flags @ benchmark::Flags { curve: Some(curve), .. }) => {
-            shell::run_curve(curve, &shared.config(), &shared.benchmark(flags), shared.save.as_deref(), format)?
+        CliCommand::Benchmark { flags: flags @ benchmark::Flags { curve: Some(curve), .. }, .. } => {
+            shell::run_curve(curve, &shared.config(), &shared.benchmark(flags), shared.save.value.as_deref(), format)?
         }
-        CliCommand::Benchmark(flags) => benchmark(&shared.benchmark(flags)),
-        CliCommand::Check { file } => shell::check_history(&file, format, shared.save.as_deref())?,
-        CliCommand::Node(flags) => node::run(&shared.node(flags, print_line)).map(done)?,
-        CliCommand::Client(flags) => {
+        CliCommand::Benchmark { flags, .. } => benchmark(&shared.benchmark(flags)),
+        CliCommand::Check { file, .. } => shell::check_history(&file, format, shared.save.value.as_deref())?,
+        CliCommand::Node { flags, .. } => node::run(&shared.node(flags, print_line)).map(done)?,
+        CliCommand::Client { flags, .. } => {
             let options = typed(flags.commands.clone());
             shell::run_live(flags, &options)?
         }

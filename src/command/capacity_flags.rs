@@ -1,5 +1,5 @@
-//! The flags that make simulated nodes busy, and those for a coordinator's extra requests. The command line and a script's
-//! `# with:` line both take them.
+//! The flags that make simulated nodes busy, and those for a coordinator's extra requests. They are part of
+//! [`ClusterFlags`](super::cluster_flags::ClusterFlags).
 
 use std::fmt;
 
@@ -11,38 +11,46 @@ use crate::types::Time;
 
 /// The values that were given.
 #[derive(clap::Args, Clone, Copy, PartialEq, Debug, Default)]
-#[command(next_help_heading = "Busy nodes (kvsim guide load)")]
+#[command(next_help_heading = HEADING)]
 pub struct CapacityFlags {
     /// Requests that each simulated node serves per second; the others wait in its queue [default: no limit]
-    #[arg(long, value_name = "N", global = true, value_parser = rate)]
+    #[arg(long, value_name = "N", value_parser = rate)]
     pub capacity: Option<u64>,
 
     /// With --capacity: every request takes the same time (fixed), or a random one (exp) [default: fixed]
-    #[arg(long, value_name = "fixed|exp", global = true, value_parser = service)]
+    #[arg(long, value_name = "fixed|exp", value_parser = service)]
     service: Option<ServiceTime>,
 
     /// With --capacity: bytes that a node receives and sends per second, such as 100MB/s [default: no limit]
-    #[arg(long, value_name = "RATE", global = true, value_parser = bandwidth)]
+    #[arg(long, value_name = "RATE", value_parser = bandwidth)]
     bandwidth: Option<u64>,
 
     /// With --capacity: the extra time of a read that misses the cache [default: 0ms]
-    #[arg(long, value_name = "D", global = true, value_parser = miss_cost)]
+    #[arg(long, value_name = "D", value_parser = miss_cost)]
     miss_cost: Option<Time>,
 
     /// With --capacity: requests that can wait at a node; further ones are dropped [default: 10000]
-    #[arg(long, value_name = "N", global = true, value_parser = queue)]
+    #[arg(long, value_name = "N", value_parser = queue)]
     queue: Option<usize>,
 
     /// With --capacity: drop queued requests whose operation began longer ago than this [default: off]
-    #[arg(long, value_name = "D|off", global = true, value_parser = delay)]
+    #[arg(long, value_name = "D|off", value_parser = delay)]
     shed: Option<OrOff<Time>>,
 
+    #[command(flatten)]
+    pub resends: ResendFlags,
+}
+
+/// The values that were given for a coordinator's extra requests.
+#[derive(clap::Args, Clone, Copy, PartialEq, Debug, Default)]
+#[command(next_help_heading = HEADING)]
+pub struct ResendFlags {
     /// A read asks further replicas after this time [default: 10ms]
-    #[arg(long, value_name = "D|off", global = true, value_parser = delay)]
+    #[arg(long, value_name = "D|off", value_parser = delay)]
     hedge: Option<OrOff<Time>>,
 
     /// Re-sends and hedged reads that a busy replica may get, as a share of its requests; off is no limit [default: 10%]
-    #[arg(long, value_name = "P%|off", global = true, value_parser = share)]
+    #[arg(long, value_name = "P%|off", value_parser = share)]
     resend_budget: Option<OrOff<f64>>,
 }
 
@@ -65,24 +73,11 @@ impl CapacityFlags {
             miss_cost: unless_usual(capacity.miss_cost, usual.miss_cost),
             queue: unless_usual(capacity.queue, usual.queue),
             shed: unless_usual(capacity.shed, usual.shed).map(OrOff),
-            hedge: unless_usual(config.resends.hedge, ResendOptions::default().hedge).map(OrOff),
-            resend_budget: unless_usual(config.resends.budget, ResendOptions::default().budget).map(OrOff),
+            resends: ResendFlags {
+                hedge: unless_usual(config.resends.hedge, ResendOptions::default().hedge).map(OrOff),
+                resend_budget: unless_usual(config.resends.budget, ResendOptions::default().budget).map(OrOff),
+            },
         }
-    }
-
-    /// Sets the flag `name`. Returns `None` if it is none of these, and an error that names the range for a wrong value.
-    pub fn set(&mut self, name: &str, text: &str) -> Option<Result<(), &'static str>> {
-        Some(match name {
-            "--capacity" => rate(text).map(|value| self.capacity = Some(value)),
-            "--service" => service(text).map(|value| self.service = Some(value)),
-            "--bandwidth" => bandwidth(text).map(|value| self.bandwidth = Some(value)),
-            "--miss-cost" => miss_cost(text).map(|value| self.miss_cost = Some(value)),
-            "--queue" => queue(text).map(|value| self.queue = Some(value)),
-            "--shed" => delay(text).map(|value| self.shed = Some(value)),
-            "--hedge" => delay(text).map(|value| self.hedge = Some(value)),
-            "--resend-budget" => share(text).map(|value| self.resend_budget = Some(value)),
-            _ => return None,
-        })
     }
 
     /// Takes the flags that were not given from `other`.
@@ -94,14 +89,16 @@ impl CapacityFlags {
             miss_cost: self.miss_cost.or(other.miss_cost),
             queue: self.queue.or(other.queue),
             shed: self.shed.or(other.shed),
-            hedge: self.hedge.or(other.hedge),
-            resend_budget: self.resend_budget.or(other.resend_budget),
+            resends: ResendFlags {
+                hedge: self.resends.hedge.or(other.resends.hedge),
+                resend_budget: self.resends.resend_budget.or(other.resends.resend_budget),
+            },
         }
     }
 
     /// Returns an error for a flag that would have no effect.
     pub fn validate(&self) -> Result<(), String> {
-        let of_queue = CapacityFlags { hedge: None, resend_budget: None, ..*self };
+        let of_queue = CapacityFlags { resends: ResendFlags::default(), ..*self };
         match of_queue.to_string().split_whitespace().next() {
             Some(flag) if self.capacity.is_none() => {
                 Err(format!("{flag} requires --capacity, such as --capacity 1000"))
@@ -122,14 +119,22 @@ impl CapacityFlags {
             ..usual
         })
     }
+}
 
+impl ResendFlags {
     /// Returns the settings of hedged reads and re-sends.
-    pub fn resends(&self) -> ResendOptions {
+    pub fn options(&self) -> ResendOptions {
         let usual = ResendOptions::default();
         ResendOptions {
             hedge: self.hedge.map_or(usual.hedge, |hedge| hedge.0),
             budget: self.resend_budget.map_or(usual.budget, |budget| budget.0),
         }
+    }
+}
+
+impl From<ResendFlags> for CapacityFlags {
+    fn from(resends: ResendFlags) -> CapacityFlags {
+        CapacityFlags { resends, ..CapacityFlags::default() }
     }
 }
 
@@ -147,8 +152,8 @@ impl fmt::Display for CapacityFlags {
             ("miss-cost", self.miss_cost.map(duration_literal)),
             ("queue", self.queue.map(|places| places.to_string())),
             ("shed", self.shed.map(delay)),
-            ("hedge", self.hedge.map(delay)),
-            ("resend-budget", self.resend_budget.map(|OrOff(share)| share.map_or_else(off, percent))),
+            ("hedge", self.resends.hedge.map(delay)),
+            ("resend-budget", self.resends.resend_budget.map(|OrOff(share)| share.map_or_else(off, percent))),
         ];
         for (name, value) in flags {
             if let Some(value) = value {
@@ -197,5 +202,6 @@ fn or_off<T>(text: &str, value: Option<T>) -> Option<OrOff<T>> {
     (text == "off" || value.is_some()).then_some(OrOff(value))
 }
 
+const HEADING: &str = "Busy nodes (kvsim guide load)";
 /// The longest timeout of an operation.
 const MAX_DELAY: Time = Time(3_600 * Time::SECOND.0);

@@ -131,7 +131,7 @@ fn subcommand_help_hides_unsupported_flags() {
 
 /// The flag may come before or after the subcommand.
 #[test]
-fn unsupported_global_flags_are_rejected() {
+fn unsupported_shared_flags_are_rejected() {
     for arguments in ["--bail completions bash", "completions bash --bail", "man --bail", "--bail benchmark write"] {
         let output = kvsim(&std::env::temp_dir()).args(arguments.split(' ')).output().expect("the program");
         let said = text(&output.stderr);
@@ -143,11 +143,30 @@ fn unsupported_global_flags_are_rejected() {
         ("--format json ui", "ui does not take --format"),
         ("ui --no-open --format text", "ui does not take --format"),
         ("node 8081 --seed 2", "node does not take --seed"),
+        ("--seed=2 --bail node 8081", "node does not take --seed"),
+        ("--bail predict", "compare does not take --bail"),
+        ("--nodes 2 --demo", "--demo does not take --nodes"),
+        ("--nodes 2 run --demo x", "run --demo does not take --nodes"),
+        ("--vnodes 2 run x --connect etcd://a", "--connect does not take --vnodes"),
+        ("--timeout 2s benchmark", "only with --engine or --connect"),
+        ("--data-dir d run x --ephemeral", "cannot be used with '--ephemeral'"),
+        ("--seed 2 -c count run x", "-c cannot be used with a subcommand"),
     ] {
         let output = kvsim(&std::env::temp_dir()).args(arguments.split(' ')).output().expect("the program");
         assert_eq!((output.status.code(), text(&output.stdout)), (Some(2), String::new()), "{arguments}");
         assert!(text(&output.stderr).contains(refused), "{output:?}");
     }
+}
+
+/// A value of a flag may be the name of a subcommand.
+#[test]
+fn shared_flags_work_before_the_subcommand() {
+    let folder = tempfile::tempdir().expect("a directory");
+    std::fs::write(folder.path().join("script"), "nodes\n").expect("a file");
+    let arguments = ["--data-dir", "ui", "--bail", "--nodes=2", "run", "script", "--vnodes", "4"];
+    let output = kvsim(folder.path()).args(arguments).output().expect("the program");
+    assert!(output.status.success() && text(&output.stderr).contains("2 nodes, "), "{output:?}");
+    assert!(folder.path().join("ui").is_dir());
 }
 
 #[test]

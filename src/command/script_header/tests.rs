@@ -1,4 +1,7 @@
 use super::*;
+use crate::cluster::ClusterConfig;
+use crate::command::capacity_flags::CapacityFlags;
+use crate::command::cluster_flags::{NodesFlag, SeedFlag};
 
 #[test]
 fn header_sets_cluster_options() {
@@ -6,11 +9,15 @@ fn header_sets_cluster_options() {
     let shape = |text: &str| {
         let path = folder.path().join("script");
         std::fs::write(&path, text).unwrap();
-        ScriptHeader::from_file(&path, &FileAccess::Any)
+        from_file(&path, &FileAccess::Any)
     };
-    let five = ScriptHeader { nodes: Some(5), seed: Some(7), ..ScriptHeader::default() };
+    let five = ClusterFlags {
+        nodes: NodesFlag { value: Some(5) },
+        seed: SeedFlag { value: Some(7) },
+        ..ClusterFlags::default()
+    };
     assert_eq!(shape("\u{feff}# What to look at.\r\n# with: --nodes 5 --seed=7\r\nput a 1\n"), Ok(five));
-    assert_eq!(shape("put a 1\n# with: --nodes 5\n"), Ok(ScriptHeader::default()), "only comments stand before it");
+    assert_eq!(shape("put a 1\n# with: --nodes 5\n"), Ok(ClusterFlags::default()), "only comments stand before it");
     for (flags, said) in [
         ("--data-dir x", "does not take --data-dir"),
         ("--recover prefix", "does not take --recover"),
@@ -19,12 +26,15 @@ fn header_sets_cluster_options() {
         ("--latency soon", "value: --latency soon"),
         ("--capacity 0", "value: --capacity 0 (expected requests per second, from 1 to 1M)"),
         ("--shed 1s", "--shed requires --capacity"),
-        ("--nodes", "value: --nodes"),
+        ("--help", "does not take --help: only --nodes, --replicas, "),
+        ("five", "does not take five"),
+        ("--nodes -1", "value: --nodes -1"),
+        ("--nodes", "lacks the value of --nodes"),
     ] {
         let error = shape(&format!("# with: {flags}\n")).unwrap_err();
         assert!(error.contains(said), "{error}");
     }
-    assert_eq!(ScriptHeader::from_file(Path::new("/nowhere"), &FileAccess::Any), Ok(ScriptHeader::default()));
+    assert_eq!(from_file(Path::new("/nowhere"), &FileAccess::Any), Ok(ClusterFlags::default()));
 }
 
 /// A saved script has to repeat its session.
@@ -33,7 +43,7 @@ fn capacity_flags_survive_a_script() {
     let flags = " --capacity 1500 --service exp --bandwidth 2000B/s --miss-cost 2ms --queue 7 --shed 900ms --hedge off \
                  --resend-budget 7%";
     for flags in [flags, " --hedge 2ms --resend-budget off", ""] {
-        let config = ScriptHeader::read(flags, &FileAccess::Any).unwrap().into_config(1);
+        let config = read(flags, &FileAccess::Any).unwrap().config(ClusterConfig::default());
         assert_eq!(CapacityFlags::of(&config).to_string(), flags);
     }
 }

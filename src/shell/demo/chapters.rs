@@ -6,7 +6,8 @@
 use super::ExerciseGoal;
 use crate::api::recording::QuizQuestion;
 use crate::cluster::ClusterConfig;
-use crate::command::script_header::ScriptHeader;
+use crate::command::cluster_flags::{ClusterFlags, DEFAULT_NODES};
+use crate::command::script_header;
 use crate::command::{FileAccess, grammar};
 
 /// A chapter of the demo, or a lesson.
@@ -14,7 +15,7 @@ use crate::command::{FileAccess, grammar};
 pub struct Chapter {
     /// The title.
     pub title: String,
-    header: ScriptHeader,
+    header: ClusterFlags,
     /// True if it goes on with the cluster of the chapter before.
     pub continues: bool,
     /// The files that its commands may use.
@@ -102,7 +103,7 @@ pub fn verdict(question: &QuizQuestion, choice: Option<usize>) -> ChapterStep {
 impl Chapter {
     /// Returns the configuration of its cluster. `seed` applies unless the chapter names one.
     pub fn config(&self, seed: u64) -> ClusterConfig {
-        self.header.clone().into_config(seed)
+        self.header.config(ClusterConfig { nodes: DEFAULT_NODES, seed, ..ClusterConfig::default() })
     }
 
     /// Adds a marked comment. If the line before `has_same_mark`, the text continues that line.
@@ -118,7 +119,7 @@ impl Chapter {
             ("# with:", _) if self.continues => {
                 return Err("`# with:` cannot change the cluster of a continued chapter".to_owned());
             }
-            ("# with:", _) => self.header = ScriptHeader::read(&text, &self.access)?,
+            ("# with:", _) => self.header = script_header::read(&text, &self.access)?,
             ("#:", _) => self.steps.push(Step::Say(text)),
             ("#=", _) => self.steps.push(Step::Conclude(text)),
             ("# question:", _) => {

@@ -4,7 +4,8 @@ use std::path::Path;
 use std::{io, mem};
 
 use super::{Flow, LineContext, LineOrigin, Session};
-use crate::command::script_header::ScriptHeader;
+use crate::command::cluster_flags::ClusterFlags;
+use crate::command::script_header;
 use crate::command::{CommandError, FileAccess};
 use crate::shell::script::{Script, unreadable};
 use crate::shell::simulated::TYPED_BY_LESSON;
@@ -22,7 +23,7 @@ impl Session {
                 format!("scripts source each other in a cycle, or are nested more than {MAX_SOURCE_DEPTH} deep");
             return Err(CommandError::file(name, &problem, "it was not run", "remove this source command"));
         }
-        if ScriptHeader::from_file(&path, &script.access).is_ok_and(|header| header != ScriptHeader::default()) {
+        if script_header::from_file(&path, &script.access).is_ok_and(|header| header != ClusterFlags::default()) {
             self.output.note(&format!("source runs on this cluster; kvsim run {name} applies the `# with:` line"));
         }
 

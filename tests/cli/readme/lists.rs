@@ -71,11 +71,11 @@ fn bounds() -> String {
 /// What the program itself takes, then each of its commands with what is its own.
 fn program() -> String {
     let program = clap_command();
-    let own = program.get_arguments().filter(|argument| !argument.is_global_set());
+    let own = program.get_arguments().filter(|argument| !is_shared(argument));
     let mut list: String =
         own.map(|argument| item(0, &format!("kvsim {}", usage(argument)), &about(argument))).collect();
     for action in program.get_subcommands() {
-        let own = || action.get_arguments().filter(|argument| !argument.is_global_set());
+        let own = || action.get_arguments().filter(|argument| !is_shared(argument));
         let places: String = own().filter(|own| own.is_positional()).map(|own| format!(" {}", usage(own))).collect();
         let summary = action.get_about().map(ToString::to_string).unwrap_or_default();
         list.push_str(&item(0, &format!("kvsim {}{places}", action.get_name()), &summary));
@@ -90,8 +90,13 @@ fn program() -> String {
 /// The flags that stand before or after a command alike.
 fn shared_flags() -> String {
     let program = clap_command();
-    let shared = program.get_arguments().filter(|argument| argument.is_global_set());
+    let shared = program.get_arguments().filter(|argument| is_shared(argument));
     shared.map(|argument| item(0, &usage(argument), &about(argument))).collect()
+}
+
+/// Only the groups of shared flags have a heading.
+fn is_shared(argument: &Arg) -> bool {
+    argument.get_help_heading().is_some()
 }
 
 /// An argument as it is typed: `--nodes N`, `FILE`, `[RESULT]..`.

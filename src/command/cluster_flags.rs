@@ -1,0 +1,116 @@
+//! The flags that describe a simulated cluster. The command line and a script's `# with:` line both take them.
+//!
+//! A flag that some subcommand takes without the others is a group of its own.
+
+use clap::{Args, value_parser};
+
+use super::capacity_flags::CapacityFlags;
+use super::{CommandError, UsageError, latency};
+use crate::api::latency::Latency;
+use crate::cluster::ClusterConfig;
+use crate::types::{MAX_COPIES, MAX_NODES, MAX_VNODES};
+
+/// The settings of a simulated cluster that were given.
+#[derive(Args, Clone, PartialEq, Debug, Default)]
+#[command(next_help_heading = SHARED)]
+pub struct ClusterFlags {
+    #[command(flatten)]
+    pub nodes: NodesFlag,
+
+    #[command(flatten)]
+    pub replicas: ReplicasFlag,
+
+    #[command(flatten)]
+    pub vnodes: VnodesFlag,
+
+    #[command(flatten)]
+    pub seed: SeedFlag,
+
+    /// Message latency, in ms or with a unit: const:MS, uniform:FROM,TO, exp:RATE, pareto:XM,ALPHA, mix:P%PART+.. or file:PATH
+    #[arg(long, value_name = "SPEC", value_parser = parse_latency)]
+    pub latency: Option<Latency>,
+
+    #[command(flatten)]
+    pub capacity: CapacityFlags,
+}
+
+/// `--nodes`
+#[derive(Args, Clone, PartialEq, Debug, Default)]
+#[command(next_help_heading = SHARED)]
+pub struct NodesFlag {
+    /// Number of nodes in a new cluster; 0 for none [default: 3; 5 for benchmark]
+    #[arg(id = "nodes", long, value_name = "N", value_parser = value_parser!(u16).range(0..=MAX_NODES as i64))]
+    pub value: Option<u16>,
+}
+
+/// `--replicas`
+#[derive(Args, Clone, PartialEq, Debug, Default)]
+#[command(next_help_heading = SHARED)]
+pub struct ReplicasFlag {
+    /// Replicas per key [default: 3]
+    #[arg(id = "replicas", long, value_name = "N", value_parser = value_parser!(u8).range(1..=MAX_COPIES as i64))]
+    pub value: Option<u8>,
+}
+
+/// `--vnodes`
+#[derive(Args, Clone, PartialEq, Debug, Default)]
+#[command(next_help_heading = SHARED)]
+pub struct VnodesFlag {
+    /// Virtual nodes (tokens) per node [default: 128]
+    #[arg(id = "vnodes", long, value_name = "N", value_parser = value_parser!(u16).range(1..=i64::from(MAX_VNODES)))]
+    pub value: Option<u16>,
+}
+
+/// `--seed`
+#[derive(Args, Clone, PartialEq, Debug, Default)]
+#[command(next_help_heading = SHARED)]
+pub struct SeedFlag {
+    /// Random seed [default: 1]
+    #[arg(id = "seed", long, value_name = "N")]
+    pub value: Option<u64>,
+}
+
+impl ClusterFlags {
+    /// Takes the flags that were not given from `other`.
+    pub fn or(self, other: ClusterFlags) -> ClusterFlags {
+        ClusterFlags {
+            nodes: NodesFlag { value: self.nodes.value.or(other.nodes.value) },
+            replicas: ReplicasFlag { value: self.replicas.value.or(other.replicas.value) },
+            vnodes: VnodesFlag { value: self.vnodes.value.or(other.vnodes.value) },
+            seed: SeedFlag { value: self.seed.value.or(other.seed.value) },
+            latency: self.latency.or(other.latency),
+            capacity: self.capacity.or(other.capacity),
+        }
+    }
+
+    /// Returns `usual` with the flags that were given.
+    pub fn config(&self, usual: ClusterConfig) -> ClusterConfig {
+        ClusterConfig {
+            nodes: self.nodes.value.map_or(usual.nodes, usize::from),
+            replicas: self.replicas.value.unwrap_or(usual.replicas),
+            vnodes: self.vnodes.value.unwrap_or(usual.vnodes),
+            seed: self.seed.value.unwrap_or(usual.seed),
+            latency: self.latency.clone().unwrap_or(usual.latency),
+            capacity: self.capacity.node_capacity(),
+            resends: self.capacity.resends.options(),
+            ..usual
+        }
+    }
+}
+
+/// Parses the value of `--latency`, and reads the file that it names.
+pub(super) fn parse_latency(text: &str) -> Result<Latency, String> {
+    latency::read(text).map_err(|error| match error {
+        CommandError::Usage(UsageError::BadLatency { at, expected, .. }) => {
+            format!("at character {at}: expected {expected}")
+        }
+        // clap adds the code and the value. Its tip is printed as the hint.
+        CommandError::File { problem, remedy, .. } => format!("{problem}\n  tip: {remedy}"),
+        error => error.to_string(),
+    })
+}
+
+/// The number of nodes of a new cluster, unless a flag or a script chooses another.
+pub const DEFAULT_NODES: usize = 3;
+/// The heading in `--help` of the flags that several subcommands take.
+pub const SHARED: &str = "Shared options";
