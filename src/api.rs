@@ -31,7 +31,7 @@ pub(crate) mod summary;
 #[cfg(feature = "cli")]
 pub(crate) mod workload;
 
-pub use error::Error;
+pub use error::{Absence, Error};
 
 pub use crate::node::{NodeOutage, RestoreWait};
 pub use crate::protocol::hints::{HintCounts, HintOptions, HintOutcome};

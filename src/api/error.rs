@@ -6,11 +6,13 @@
 //! Tests: `src/api/error/tests.rs` pins the messages; the golden scripts in `tests/cli/scripts` and the tests in
 //! `tests/cluster` cause the errors.
 
+mod absence;
 mod change;
 pub(crate) mod outcome;
 
-use std::borrow::{Borrow, Cow};
+use std::borrow::Borrow;
 
+pub use self::absence::Absence;
 use crate::node::NodeOutage;
 use crate::storage::StorageError;
 use crate::types::{Diagnostic, ErrorCode, Key, LimitError, Unchanged, Value, Version, error_with_diagnostic, escape};
@@ -75,12 +77,12 @@ pub enum Error {
         of: String,
         needed: usize,
         reachable: usize,
-        missing: Vec<(String, Cow<'static, str>)>,
+        missing: Vec<(String, Absence)>,
         is_disk_full: bool,
         restore: Option<String>,
     },
     /// E202: the commit of a transaction was not confirmed. **All its writes may take effect, or none.**
-    CommitUnknown { missing: Vec<(String, Cow<'static, str>)> },
+    CommitUnknown { missing: Vec<(String, Absence)> },
     /// E120: the disks of all running nodes are full, or of too many replicas for an update. Nothing was written.
     DiskFull { nodes: Vec<String> },
     /// E120 if `is_full`, otherwise E121: there is no quorum without the replicas `failed`, whose disks refuse. **A write
@@ -93,7 +95,7 @@ pub enum Error {
         failed: Vec<String>,
         needed: usize,
         acks: Vec<String>,
-        missing: Vec<(String, Cow<'static, str>)>,
+        missing: Vec<(String, Absence)>,
     },
     /// E201: fewer replicas are reachable than the level needs. No replica has stored the write.
     ///
@@ -102,20 +104,15 @@ pub enum Error {
         is_write: bool,
         needed: usize,
         reachable: usize,
-        missing: Vec<(String, Cow<'static, str>)>,
+        missing: Vec<(String, Absence)>,
         restore: Option<String>,
     },
     /// E202: too few replicas acknowledged a write in time. **The write may still take effect.**
     ///
     /// `acks` lists the replicas that answered, `missing` the others with the reason.
-    WriteTimeout {
-        needed: usize,
-        acks: Vec<String>,
-        missing: Vec<(String, Cow<'static, str>)>,
-        restore: Option<String>,
-    },
+    WriteTimeout { needed: usize, acks: Vec<String>, missing: Vec<(String, Absence)>, restore: Option<String> },
     /// E202: too few replicas answered a read in time. The fields are as for [`Error::WriteTimeout`].
-    ReadTimeout { needed: usize, acks: Vec<String>, missing: Vec<(String, Cow<'static, str>)>, restore: Option<String> },
+    ReadTimeout { needed: usize, acks: Vec<String>, missing: Vec<(String, Absence)>, restore: Option<String> },
     /// An error that is known only by its description, such as one that another node has reported.
     Relayed(Diagnostic),
     /// E145: no live node answered the request. `asked` says which were tried, and why they failed.
@@ -143,7 +140,7 @@ pub enum Error {
     /// E301: the running ring change needs a node that is down. It can neither continue nor be rolled back.
     ChangeBlocked { label: String, percent: u8 },
     /// E301: the running ring change waits for unreachable nodes. `nodes` lists each with the reason.
-    ChangeNeeds { nodes: Vec<(String, Cow<'static, str>)>, percent: u8, remedy: String },
+    ChangeNeeds { nodes: Vec<(String, Absence)>, percent: u8, remedy: String },
     /// E301: the running ring change waits for a paused node.
     ChangePaused { label: String, percent: u8 },
     /// E301: the running ring change has lost its leader, and no other is elected yet.
@@ -475,12 +472,6 @@ impl Error {
     }
 }
 
-/// The reason why a replica with a full disk refuses writes. It includes the code, which users search for.
-pub(crate) const DISK_FULL: &str = "KV-E120 disk full";
-
-/// The reason why a simulated node with a long or a full queue does not answer in time.
-pub(crate) const OVERLOADED: &str = "overloaded";
-
 /// Returns the reassurance that a failed write needs, and a failed read does not.
 pub(crate) fn unchanged(is_write: bool) -> &'static str {
     if is_write { ": nothing was changed" } else { "" }
@@ -498,7 +489,7 @@ pub(crate) fn reword_for_plan(error: Error) -> Error {
 }
 
 /// Returns a phrase such as `got 1 of the 2 answers needed (node2: down)`.
-fn too_few(acks: &[String], needed: usize, missing: &[(String, Cow<'static, str>)]) -> String {
+fn too_few(acks: &[String], needed: usize, missing: &[(String, Absence)]) -> String {
     if acks.len() >= needed {
         let got = format!("got {} {}", acks.len(), answers(acks.len()));
         return format!(
@@ -520,7 +511,7 @@ fn answers(needed: usize) -> &'static str {
 }
 
 /// Returns the remedies for E201 that can work, given how many replicas are reachable and which are not.
-fn quorum_hint(reachable: usize, missing: &[(String, Cow<'static, str>)], restore: Option<&str>) -> String {
+fn quorum_hint(reachable: usize, missing: &[(String, Absence)], restore: Option<&str>) -> String {
     let lower = format!("lower the consistency level (--consistency {reachable})");
     match (reachable, missing) {
         (0, _) => format!("{}, then try again", node_remedy(missing, restore)),
@@ -547,8 +538,9 @@ pub(crate) fn first_names(names: &[impl Borrow<str>], max: usize) -> String {
 }
 
 /// Returns the advice for full disks or missing nodes. It comes first, because nothing else helps before.
-fn first_remedy(missing: &[(String, Cow<'static, str>)], restore: Option<&str>) -> String {
-    let full: Vec<&str> = missing.iter().filter(|(_, why)| *why == DISK_FULL).map(|(node, _)| node.as_str()).collect();
+fn first_remedy(missing: &[(String, Absence)], restore: Option<&str>) -> String {
+    let full: Vec<&str> =
+        missing.iter().filter(|(_, why)| *why == Absence::DiskFull).map(|(node, _)| node.as_str()).collect();
     match (&full[..], missing) {
         ([], []) => String::new(),
         ([], _) => format!("{}, then ", node_remedy(missing, restore)),
@@ -557,9 +549,9 @@ fn first_remedy(missing: &[(String, Cow<'static, str>)], restore: Option<&str>) 
 }
 
 /// Returns the remedies for a read that got too few `answers`. Without any, a lower level would not help.
-fn read_timeout_hint(answers: usize, missing: &[(String, Cow<'static, str>)], restore: Option<&str>) -> String {
+fn read_timeout_hint(answers: usize, missing: &[(String, Absence)], restore: Option<&str>) -> String {
     match answers {
-        0 if restore.is_none() && missing.iter().all(|(_, why)| *why != OVERLOADED) => {
+        0 if restore.is_none() && missing.iter().all(|(_, why)| *why != Absence::Overloaded) => {
             "try again, or through another node (at the prompt: --via NODE)".to_owned()
         }
         0 => quorum_hint(0, missing, restore),
@@ -568,11 +560,11 @@ fn read_timeout_hint(answers: usize, missing: &[(String, Cow<'static, str>)], re
 }
 
 /// Returns the remedy that makes the `missing` nodes answer again. The step to `restore` replicas counts first.
-pub(crate) fn node_remedy<'a>(missing: &[(String, Cow<'static, str>)], restore: Option<&'a str>) -> &'a str {
+pub(crate) fn node_remedy<'a>(missing: &[(String, Absence)], restore: Option<&'a str>) -> &'a str {
     if let Some(restore) = restore {
         return restore;
     }
-    match missing.iter().filter(|(_, why)| *why == OVERLOADED).count() {
+    match missing.iter().filter(|(_, why)| *why == Absence::Overloaded).count() {
         0 => "bring nodes back",
         overloaded if overloaded == missing.len() => "lower the load until the queues drain",
         _ => "bring nodes back and lower the load",
@@ -580,7 +572,7 @@ pub(crate) fn node_remedy<'a>(missing: &[(String, Cow<'static, str>)], restore: 
 }
 
 /// Formats nodes with their reasons: ` (node2: down, node3: recovering)`.
-pub(crate) fn reasons(missing: &[(String, Cow<'static, str>)]) -> String {
+pub(crate) fn reasons(missing: &[(String, Absence)]) -> String {
     let each: Vec<String> = missing.iter().map(|(node, why)| format!("{node}: {why}")).collect();
     if each.is_empty() { String::new() } else { format!(" ({})", each.join(", ")) }
 }

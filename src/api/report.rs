@@ -12,11 +12,9 @@ pub use faults::*;
 pub use metrics::*;
 pub use node_state::NodeState;
 
-use std::borrow::Cow;
-
 use serde::{Deserialize, Serialize};
 
-use crate::api::{Error, MemberState};
+use crate::api::{Absence, Error, MemberState};
 use crate::protocol::operation::Effect;
 use crate::protocol::ring_change::RepairStats;
 use crate::types::{Epoch, Found, Key, Time, Value, Version, named_enum, serde_by_name};
@@ -41,8 +39,8 @@ pub struct WriteReport {
     pub replicas: Vec<String>,
     /// The replicas that acknowledged before the answer, in order of arrival. A real engine may name fewer than `needed`.
     pub acks: Vec<String>,
-    /// The replicas that could not acknowledge, with the reason: `down`, `paused`, `partitioned from node1`.
-    pub unreachable: Vec<(String, Cow<'static, str>)>,
+    /// The replicas that could not acknowledge, each with the reason.
+    pub unreachable: Vec<(String, Absence)>,
     /// The number of acknowledgements needed.
     pub needed: usize,
     /// The version written; zero on a real engine.

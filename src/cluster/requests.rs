@@ -1,6 +1,5 @@
 //! The client's side of an operation: choosing a coordinator, and turning its outcome into a report or an error.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::task::Poll;
 
@@ -11,10 +10,9 @@ use super::world::World;
 use super::world::clients::PendingClient;
 use super::world::event::SimEvent;
 use super::world::observation::{Observation, Sink};
-use crate::api::error::OVERLOADED;
-use crate::api::error::outcome::{self, NO_ANSWER, NodeFacts, ReadOrWrite};
+use crate::api::error::outcome::{self, NodeFacts, ReadOrWrite};
 use crate::api::stats::OpStatus;
-use crate::api::{Error, MissedWrite, OpReport, ReadReport, RequestOptions, TransactionReport, WriteReport};
+use crate::api::{Absence, Error, MissedWrite, OpReport, ReadReport, RequestOptions, TransactionReport, WriteReport};
 use crate::node::{ClientAnswer, ClientOp, ClientRequest};
 use crate::protocol::envelope::OperationId;
 use crate::protocol::operation::Outcome;
@@ -191,11 +189,11 @@ impl Cluster {
             Ok(Outcome::Stored { version, acks, newer }) => {
                 let replicas = answer.planned.replicas.as_slice();
                 let silent = replicas.iter().copied().filter(|id| !acks.contains(*id));
-                let reasons =
-                    silent.map(|id| (id, why_silent(&self.world, id, Some(node), self.world.log_state(id).into())));
-                // The reason is empty if nothing is known to be wrong. Such a replica may just be late.
-                let unreachable =
-                    reasons.filter(|(_, why)| !why.is_empty()).map(|(id, why)| (self.world.label(id), why));
+                // A replica of which nothing is known to be wrong may just be late.
+                let unreachable = silent.filter_map(|id| {
+                    let why = why_silent(&self.world, id, Some(node)).or_else(|| self.world.log_absence(id))?;
+                    Some((self.world.label(id), why))
+                });
                 let report = WriteReport {
                     replicas: self.world.labels_of(replicas),
                     acks: self.world.labels_of(acks.as_slice()),
@@ -281,10 +279,9 @@ impl Cluster {
             return;
         }
 
-        let why =
-            if is_paused { "paused while coordinating this request" } else { "died while coordinating this request" };
+        let why = if is_paused { Absence::CoordinatorPaused } else { Absence::CoordinatorDied };
         let needed = client.request.level.need(self.world.topology.replicas(client.request.key.token()).len());
-        let missing = vec![(self.world.label(client.coordinator), why.into())];
+        let missing = vec![(self.world.label(client.coordinator), why)];
         let error = match client.request.op {
             ref op if !op.is_write() => Error::ReadTimeout { needed, acks: Vec::new(), missing, restore: None },
             ClientOp::Transaction(_) => Error::CommitUnknown { missing },
@@ -335,10 +332,14 @@ impl NodeFacts for CoordinatorFacts<'_> {
         self.world.is_believed_alive(self.coordinator, node)
     }
 
-    fn why(&self, node: NodeId, known: Cow<'static, str>) -> Cow<'static, str> {
+    fn why(&self, node: NodeId, known: Absence) -> Absence {
         let began = self.world.now.since(self.world.config.timeout);
-        let is_overloaded = known == NO_ANSWER && self.world.was_overloaded(node, began);
-        why_silent(self.world, node, Some(self.coordinator), if is_overloaded { OVERLOADED.into() } else { known })
+        let is_overloaded = known == Absence::NoAnswer && self.world.was_overloaded(node, began);
+        why_silent(self.world, node, Some(self.coordinator)).unwrap_or(if is_overloaded {
+            Absence::Overloaded
+        } else {
+            known
+        })
     }
 
     fn is_recovering(&self, node: NodeId) -> bool {
@@ -372,25 +373,21 @@ fn choose_coordinator(
         Some(first) => Ok(*first),
         None if replicas.is_empty() => Err(Error::NoNodes),
         None => {
-            let missing = replicas.iter().map(|&id| (world.label(id), why_silent(world, id, None, "down".into())));
+            let missing =
+                replicas.iter().map(|&id| (world.label(id), why_silent(world, id, None).unwrap_or(Absence::Down)));
             let needed = level.need(replicas.len());
             Err(Error::NoQuorum { is_write, needed, reachable: 0, missing: missing.collect(), restore: None })
         }
     }
 }
 
-/// Returns the true reason why a node does not answer a coordinator, or else `otherwise`.
-fn why_silent(
-    world: &World,
-    id: NodeId,
-    coordinator: Option<NodeId>,
-    otherwise: Cow<'static, str>,
-) -> Cow<'static, str> {
+/// Returns the true reason why a node does not answer a coordinator, if a fault is to blame.
+fn why_silent(world: &World, id: NodeId, coordinator: Option<NodeId>) -> Option<Absence> {
     let cut_off = coordinator.filter(|from| world.are_partitioned(*from, id));
     match world.nodes.get(&id) {
-        Some(host) if host.process.is_none() => "down".into(),
-        Some(host) if !host.is_serving() => "starting".into(),
-        Some(_) if world.faults.is_paused(id) => "paused".into(),
-        _ => cut_off.map_or(otherwise, |from| format!("partitioned from {}", world.label(from)).into()),
+        Some(host) if host.process.is_none() => Some(Absence::Down),
+        Some(host) if !host.is_serving() => Some(Absence::Starting),
+        Some(_) if world.faults.is_paused(id) => Some(Absence::Paused),
+        _ => cut_off.map(|from| Absence::PartitionedFrom(world.label(from))),
     }
 }

@@ -33,10 +33,9 @@ use self::host::{Host, HostProcess, NodeMap};
 use self::network::Network;
 use self::queue::EventQueue;
 use super::ClusterConfig;
-use crate::api::error::outcome::FLUSH_FAILED;
 use crate::api::latency::Latency;
 use crate::api::recording::Label;
-use crate::api::{Error, QueueCounts};
+use crate::api::{Absence, Error, QueueCounts};
 use crate::node::{Now, Replica};
 use crate::protocol::agent::Agent;
 use crate::ring::topology::Topology;
@@ -292,13 +291,10 @@ impl World {
         self.labels.get(&node).cloned().unwrap_or_else(|| self.label(node).into())
     }
 
-    /// Describes why the log of a node takes no writes. The text is empty if it takes them.
-    pub(crate) fn log_state(&self, id: NodeId) -> &'static str {
-        match self.log_error(id) {
-            Some(error) if error.code() == ErrorCode::DiskFull => "read-only, its disk is full",
-            Some(_) => FLUSH_FAILED,
-            None => "",
-        }
+    /// Returns the reason why the log of a node takes no writes, if there is one.
+    pub(crate) fn log_absence(&self, id: NodeId) -> Option<Absence> {
+        let is_full = self.log_error(id)?.code() == ErrorCode::DiskFull;
+        Some(if is_full { Absence::ReadOnly } else { Absence::Stopped })
     }
 
     pub(crate) fn has_event_by(&self, time: Time) -> bool {

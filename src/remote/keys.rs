@@ -8,7 +8,7 @@ use super::http::{NoResponse, NodeRequest, NodeResponse};
 use super::messages::{BadField, EXPIRES, ErrorReply, Quorum, TTL, WriteReply, header};
 use super::transaction::{decode_response, encode_request};
 use super::{LiveClient, NodeAddr, not_static};
-use crate::api::{Error, ErrorCode, ReadReport, RequestOptions, TransactionReport, WriteReport};
+use crate::api::{Absence, Error, ErrorCode, ReadReport, RequestOptions, TransactionReport, WriteReport};
 use crate::types::{
     Condition, Found, Key, KeyChange, Level, MAX_VALUE_CAP, Time, Transaction, Unchanged, Value, Version,
 };
@@ -199,8 +199,8 @@ impl LiveClient {
             }
             sent => sent?,
         };
-        let unreadable = |problem| Error::CommitUnknown {
-            missing: vec![(node.label, format!("its answer is malformed: {problem}").into())],
+        let unreadable = |problem: BadField| Error::CommitUnknown {
+            missing: vec![(node.label, Absence::Malformed(problem.to_string()))],
         };
         let values = decode_response(&response.into_success()?.body).map_err(unreadable)?;
         Ok(TransactionReport { values, took: self.http.now().since(started) })
@@ -217,7 +217,7 @@ impl LiveClient {
         let version = response.version()?;
         let Quorum { replicas, acks, needed } = self.quorum_info(key, node, response)?;
         let silent = self.routing.nodes().into_iter().filter(|node| self.is_silent(node));
-        let unreachable = silent.map(|node| (node.label, "down".into())).collect();
+        let unreachable = silent.map(|node| (node.label, Absence::Down)).collect();
         let existed = !is_delete || response.existed()?;
         let took = self.http.now().since(started);
         Ok(WriteReport { replicas, acks, unreachable, needed, existed, took, ..WriteReport::new(key, version) })

@@ -2,7 +2,7 @@
 
 use kvsim::api::latency::Latency;
 use kvsim::api::{
-    AdminResult, ChangeUnderWay, CheckReport, DiskFault, Error, EventReport, Fault, FaultReport, HealReport,
+    Absence, AdminResult, ChangeUnderWay, CheckReport, DiskFault, Error, EventReport, Fault, FaultReport, HealReport,
     LeaderReport, LeaderView, MemberState, MemberViewReport, MembersReport, NewPrimaries, NoLeaderReason, NodeCounters,
     NodeReport, NodeState, OperationCounts, PairReport, Placement, ReadReport, RepairReport, RepairStats,
     RestartReport, RingChangeReport, StatsReport, StatusReport, VoterReport, WriteReport,
@@ -44,7 +44,7 @@ fn write(key: &[u8]) -> WriteReport {
 fn without_its_primary() -> WriteReport {
     WriteReport {
         acks: labels("node1"),
-        unreachable: vec![("node2".to_owned(), "down".into())],
+        unreachable: vec![("node2".to_owned(), Absence::Down)],
         hinted: labels("node2"),
         needed: 1,
         ..write(b"apple")

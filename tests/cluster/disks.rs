@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use kvsim::api::{
-    DiskCorruption, DiskFault, Error, FaultInjection, MemberState, NodeState, OpenReport, RequestOptions,
+    Absence, DiskCorruption, DiskFault, Error, FaultInjection, MemberState, NodeState, OpenReport, RequestOptions,
 };
 use kvsim::cluster::{Backing, Cluster, ClusterConfig, Disk, DiskFile};
 use kvsim::internals::storage::{FaultyDisk, MemoryDisk, SyncFault};
@@ -38,7 +38,7 @@ fn full_disk_is_read_only_until_restart() {
         Error::ReplicaDisks { acks, missing, .. } => {
             assert_eq!(acks, Vec::<String>::new());
             // Two of three are enough to know.
-            assert!(missing.iter().filter(|(_, why)| *why == "KV-E120 disk full").count() >= 2, "{missing:?}");
+            assert!(missing.iter().filter(|(_, why)| *why == Absence::DiskFull).count() >= 2, "{missing:?}");
         }
         error => panic!("{error}"),
     }

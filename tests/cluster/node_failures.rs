@@ -1,6 +1,6 @@
 //! Node failures: kill, restart and forced removal.
 
-use kvsim::api::{Error, HealScope, OpReport, RequestOptions};
+use kvsim::api::{Absence, Error, HealScope, OpReport, RequestOptions};
 use kvsim::cluster::{Cluster, ClusterConfig};
 use kvsim::internals::types::Rng;
 use kvsim::{Level, Time};
@@ -21,9 +21,9 @@ fn quorum_tolerates_only_one_failure() {
     let started = cluster.now();
     match cluster.put(b"new", b"2", &PLAIN).unwrap_err() {
         Error::WriteTimeout { needed, acks, mut missing, .. } => {
-            missing.sort_unstable();
+            missing.sort_by(|one, other| one.0.cmp(&other.0));
             assert_eq!((needed, acks), (2, vec!["node2".to_owned()]));
-            assert_eq!(missing, [("node1".to_owned(), "down".into()), ("node3".to_owned(), "down".into())]);
+            assert_eq!(missing, [("node1".to_owned(), Absence::Down), ("node3".to_owned(), Absence::Down)]);
         }
         error => panic!("{error}"),
     }

@@ -1,9 +1,7 @@
 //! Turns the outcome of a failed operation, or a rejected or aborted ring change, into an [`Error`]. Simulated
 //! clusters, processes and the library all use it.
 
-use std::borrow::Cow;
-
-use super::{DISK_FULL, Error};
+use super::{Absence, Error};
 use crate::node::Rejection;
 use crate::protocol::operation::{FailureReason, MissingReplicas, Outcome, Unavailable};
 use crate::protocol::ring_change::Change;
@@ -22,7 +20,7 @@ pub(crate) trait NodeFacts {
 
     /// Returns the reason why a replica did not count.
     /// `known` is all that the coordinator knows; the caller may know more.
-    fn why(&self, _node: NodeId, known: Cow<'static, str>) -> Cow<'static, str> {
+    fn why(&self, _node: NodeId, known: Absence) -> Absence {
         known
     }
 
@@ -60,7 +58,7 @@ pub(crate) fn error(
         &Ok(Outcome::Contended { may_have_written }) => return Error::Contended { may_have_written },
         Ok(Outcome::Failed(votes)) => {
             let needed = votes.needed.into();
-            let missing = missing(votes, attempt, "not waited for", facts);
+            let missing = missing(votes, attempt, Absence::NotWaitedFor, facts);
             // Full disks refuse the prepare of an update, also for a get that continues as one.
             return match to_blame(votes, |reason| reason == FailureReason::ReadOnly, facts) {
                 Some(nodes) if is_write => Error::DiskFull { nodes },
@@ -76,7 +74,7 @@ pub(crate) fn error(
         Ok(Outcome::Indeterminate(votes)) => {
             let acks = acks(votes, facts);
             let needed = votes.needed.into();
-            let missing = missing(votes, attempt, NO_ANSWER, facts);
+            let missing = missing(votes, attempt, Absence::NoAnswer, facts);
 
             // A read is refused by a full disk only if it finds a write that the disk did not take.
             let is_disk = |reason| reason == FailureReason::ReadOnly || (is_write && reason == FailureReason::Stopped);
@@ -97,14 +95,14 @@ pub(crate) fn error(
 
     // Too few replicas are alive, so nothing was sent.
     let (alive, dead): (Vec<NodeId>, Vec<NodeId>) = replicas.iter().partition(|node| facts.is_alive(**node));
-    let belief = format!("{} believes it is down", facts.name(coordinator));
-    let why = |node| (facts.name(node), facts.why(node, belief.clone().into()));
+    let belief = Absence::BelievedDownBy(facts.name(coordinator));
+    let why = |node| (facts.name(node), facts.why(node, belief.clone()));
     let mut missing: Vec<_> = dead.into_iter().map(why).collect();
 
     // A recovering replica would refuse a read at a lower level too, so it is not reachable for one.
     let recovering: Vec<NodeId> =
         alive.iter().copied().filter(|node| !is_write && facts.is_recovering(*node)).collect();
-    missing.extend(recovering.iter().map(|node| (facts.name(*node), RECOVERING.into())));
+    missing.extend(recovering.iter().map(|node| (facts.name(*node), Absence::Recovering)));
     let reachable = alive.len() - recovering.len();
     Error::NoQuorum { is_write, needed: need.into(), reachable, missing, restore: restore(&recovering, facts) }
 }
@@ -121,7 +119,7 @@ pub(crate) fn transaction_error(failed: TransactionError, coordinator: NodeId, f
             let Ok(Outcome::Indeterminate(votes)) = &failure.outcome else {
                 return Error::CommitUnknown { missing: Vec::new() };
             };
-            return Error::CommitUnknown { missing: missing(votes, ReadOrWrite::Write, NO_ANSWER, facts) };
+            return Error::CommitUnknown { missing: missing(votes, ReadOrWrite::Write, Absence::NoAnswer, facts) };
         }
         TransactionError::Failed(failure) => *failure,
     };
@@ -130,10 +128,10 @@ pub(crate) fn transaction_error(failed: TransactionError, coordinator: NodeId, f
     let (needed, reachable, missing) = match &outcome {
         Ok(Outcome::Contended { .. }) => return Error::Contended { may_have_written: false },
         Ok(Outcome::Indeterminate(votes)) => {
-            (votes.needed.into(), votes.acks.len(), missing(votes, ReadOrWrite::Write, NO_ANSWER, facts))
+            (votes.needed.into(), votes.acks.len(), missing(votes, ReadOrWrite::Write, Absence::NoAnswer, facts))
         }
         Ok(Outcome::Failed(votes)) => {
-            (votes.needed.into(), votes.acks.len(), missing(votes, ReadOrWrite::Write, "not waited for", facts))
+            (votes.needed.into(), votes.acks.len(), missing(votes, ReadOrWrite::Write, Absence::NotWaitedFor, facts))
         }
         _ => match error(&outcome, ReadOrWrite::Write, coordinator, facts) {
             Error::NoQuorum { needed, reachable, missing, .. } => (needed, reachable, missing),
@@ -278,25 +276,18 @@ fn acks(votes: &MissingReplicas, facts: &impl NodeFacts) -> Vec<String> {
 fn missing(
     votes: &MissingReplicas,
     attempt: ReadOrWrite,
-    default: &'static str,
+    default: Absence,
     facts: &impl NodeFacts,
-) -> Vec<(String, Cow<'static, str>)> {
+) -> Vec<(String, Absence)> {
     let known = |reason| match reason {
-        FailureReason::NoAnswer => default,
-        FailureReason::TimedOut => NO_ANSWER,
-        FailureReason::ReadOnly => DISK_FULL,
-        FailureReason::Stopped if attempt == ReadOrWrite::Read => "its disk has failed",
-        FailureReason::Stopped => FLUSH_FAILED,
-        FailureReason::Recovering => RECOVERING,
-        FailureReason::Refused => "refused",
+        FailureReason::NoAnswer => default.clone(),
+        FailureReason::TimedOut => Absence::NoAnswer,
+        FailureReason::ReadOnly => Absence::DiskFull,
+        FailureReason::Stopped if attempt == ReadOrWrite::Read => Absence::DiskFailed,
+        FailureReason::Stopped => Absence::Stopped,
+        FailureReason::Recovering => Absence::Recovering,
+        FailureReason::Refused => Absence::Refused,
     };
-    let why = |&(node, reason): &(NodeId, _)| (facts.name(node), facts.why(node, known(reason).into()));
+    let why = |&(node, reason): &(NodeId, _)| (facts.name(node), facts.why(node, known(reason)));
     votes.missing.iter().map(why).collect()
 }
-
-/// The reason why a node whose log has failed accepts no more writes.
-pub(crate) const FLUSH_FAILED: &str = "stopped, a write to its disk failed";
-/// The reason why a replica does not count, if no more is known than that it was silent until the deadline.
-pub(crate) const NO_ANSWER: &str = "no answer";
-/// The reason why a replica that may have lost data does not count.
-const RECOVERING: &str = "recovering";

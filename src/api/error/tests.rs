@@ -14,7 +14,7 @@ fn ring_change_explains_enough_answers() {
 
 #[test]
 fn messages_match_snapshot() {
-    let missing = || vec![("node2".to_owned(), "down".into()), ("node3".to_owned(), "KV-E120 disk full".into())];
+    let missing = || vec![("node2".to_owned(), Absence::Down), ("node3".to_owned(), Absence::DiskFull)];
     let acks = || vec!["node1".to_owned()];
     let all = [
         Error::UnknownNode { label: "nod1".to_owned(), known: vec![label(), "node2".to_owned()] },

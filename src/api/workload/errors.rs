@@ -2,17 +2,18 @@
 
 use std::mem::{Discriminant, discriminant};
 
-use crate::api::error::Error;
+use crate::api::error::{Absence, Error};
 use crate::api::report::FrequentError;
 
 #[derive(Debug, Default)]
 pub(super) struct ErrorTally(Vec<ErrorKind>);
 
-/// Errors with the same variant, code and cause. Digits do not count in a cause: they only tell keys and nodes apart.
+/// Errors with the same variant, code and cause. Digits do not count in a message: they only tell keys and nodes apart.
 #[derive(Debug)]
 struct ErrorKind {
     variant: Discriminant<Error>,
-    cause: Vec<u8>,
+    absence: Option<Discriminant<Absence>>,
+    message: Vec<u8>,
     first: FrequentError,
 }
 
@@ -21,7 +22,8 @@ impl ErrorTally {
         let is_same = |kind: &&mut ErrorKind| {
             kind.variant == discriminant(error)
                 && kind.first.error.code == Some(error.code())
-                && without_digits(cause(error)).eq(kind.cause.iter().copied())
+                && kind.absence == first_absence(error)
+                && relayed_message(error).eq(kind.message.iter().copied())
         };
         if let Some(kind) = self.0.iter_mut().find(is_same) {
             kind.first.count += 1;
@@ -29,7 +31,8 @@ impl ErrorTally {
             let first = FrequentError { error: error.diagnostic(), count: 1 };
             self.0.push(ErrorKind {
                 variant: discriminant(error),
-                cause: without_digits(cause(error)).collect(),
+                absence: first_absence(error),
+                message: relayed_message(error).collect(),
                 first,
             });
         }
@@ -40,19 +43,19 @@ impl ErrorTally {
     }
 }
 
-/// Returns words that the error has already. Describing each error in full would slow an overloaded simulation down.
-fn cause(error: &Error) -> &str {
+fn first_absence(error: &Error) -> Option<Discriminant<Absence>> {
     match error {
-        Error::Relayed(relayed) => &relayed.message,
         Error::NoQuorum { missing, .. } | Error::WriteTimeout { missing, .. } | Error::ReadTimeout { missing, .. } => {
-            missing.first().map_or("", |(_, why)| why)
+            missing.first().map(|(_, why)| discriminant(why))
         }
-        _ => "",
+        _ => None,
     }
 }
 
-fn without_digits(text: &str) -> impl Iterator<Item = u8> {
-    text.bytes().filter(|byte| !byte.is_ascii_digit())
+/// Returns the words of another process, without digits. They are all that is known of the cause.
+fn relayed_message(error: &Error) -> impl Iterator<Item = u8> {
+    let message = if let Error::Relayed(relayed) = error { relayed.message.as_str() } else { "" };
+    message.bytes().filter(|byte| !byte.is_ascii_digit())
 }
 
 /// Later kinds are not counted. It takes a server that words each refusal differently to have so many.

@@ -1,11 +1,9 @@
 //! Describes the change in progress: how far it is, and why it cannot go on.
 
-use std::borrow::Cow;
-
 use super::{ChangeLog, ObservedChange, machine};
 use crate::api::error::outcome::{self, SilentNode};
 use crate::api::summary::stage_name;
-use crate::api::{ChangeUnderWay, Error, NoLeaderReason};
+use crate::api::{Absence, ChangeUnderWay, Error, NoLeaderReason};
 use crate::cluster::world::World;
 use crate::cluster::world::observation::ChangeOrigin::{self, Operator, Resumed, Task};
 use crate::node::RestoreWait;
@@ -186,16 +184,16 @@ impl ChangeLog {
 }
 
 /// Returns the reason why a stuck node does not answer `leader`, and the commands that bring it back.
-fn diagnose(world: &World, id: NodeId, leader: NodeId) -> (Cow<'static, str>, String) {
+fn diagnose(world: &World, id: NodeId, leader: NodeId) -> (Absence, String) {
     let label = world.label(id);
     if world.is_down(id) {
-        ("down".into(), format!("restart {label}"))
-    } else if world.log_error(id).is_some() {
-        (world.log_state(id).into(), format!("kill {label}; restart {label}"))
+        (Absence::Down, format!("restart {label}"))
+    } else if let Some(absence) = world.log_absence(id) {
+        (absence, format!("kill {label}; restart {label}"))
     } else if world.faults.is_paused(id) {
-        ("paused".into(), format!("resume {label}"))
+        (Absence::Paused, format!("resume {label}"))
     } else {
-        (format!("partitioned from {}", world.label(leader)).into(), "heal network".to_owned())
+        (Absence::PartitionedFrom(world.label(leader)), "heal network".to_owned())
     }
 }
 

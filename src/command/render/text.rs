@@ -200,8 +200,8 @@ fn write_details(out: &mut TextWriter, verb: &str, report: &WriteReport) {
     for node in report.replicas.iter().filter(|node| !report.acks.contains(node)) {
         let is_hinted = report.hinted.contains(node);
         let why = match report.unreachable.iter().find(|(unreachable, _)| unreachable == node) {
-            Some((_, why)) => &**why,
-            None if is_hinted => "believed to be down",
+            Some((_, why)) => why.to_string(),
+            None if is_hinted => "believed to be down".to_owned(),
             None => continue,
         };
         let hint = if is_hinted { ", hint kept" } else { "" };

@@ -168,7 +168,7 @@ fn others() -> Vec<Error> {
         ClusterError::ReadTimeout {
             needed: 2,
             acks: Vec::new(),
-            missing: vec![("ann".to_owned(), why().into())],
+            missing: vec![("ann".to_owned(), crate::api::Absence::NoAnswer)],
             restore: None,
         }
         .into(),
