@@ -71,7 +71,7 @@ use crate::types::{Levels, Time};
 
 pub use crate::api::workload::MAX_CLIENTS;
 pub use admin::job::AdminJob;
-pub(crate) use record::explain::EVENT_KINDS;
+pub(crate) use record::trace::EventKind;
 pub use requests::MAX_IN_FLIGHT;
 pub use world::capacity::{Capacity, ServiceTime};
 pub(crate) use world::delays;

@@ -26,7 +26,7 @@ pub mod cluster {
     };
     pub use crate::cluster::check::truth::{believed, is_removed, promises_in_memory};
     pub use crate::cluster::observers::Observer;
-    pub use crate::cluster::record::explain::EVENT_KINDS;
+    pub use crate::cluster::record::trace::EventKind;
     pub use crate::cluster::rig::Rig;
     pub use crate::cluster::view::WorldView;
     pub use crate::cluster::world::clients::PendingClient;

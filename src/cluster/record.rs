@@ -4,4 +4,4 @@ mod digest;
 pub mod explain;
 pub(super) mod metrics;
 pub(super) mod recorder;
-pub(super) mod trace;
+pub(crate) mod trace;

@@ -1,6 +1,7 @@
 //! The commands that read the [records](super::record): the trace, the metrics and the recording for the page.
 
 use super::Cluster;
+use super::EventKind;
 use super::record::explain::event_report;
 use super::record::recorder::Recorder;
 use crate::api::recording::{Activity, RecordedEvent, Recording, Transcript};
@@ -30,6 +31,11 @@ impl Cluster {
     /// Returns the latest `limit` events, oldest first, optionally only those of one node or kind.
     pub fn events(&self, limit: usize, node: Option<&str>, kind: Option<&str>) -> Result<Vec<EventReport>, Error> {
         let node = node.map(|label| self.world.find(label)).transpose()?;
+        let named = |name: &str| EventKind::ALL.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(name));
+        let kind = match kind.map(named) {
+            Some(None) => return Ok(Vec::new()),
+            kind => kind.flatten(),
+        };
         Ok(self
             .observers
             .trace

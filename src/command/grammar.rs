@@ -21,7 +21,7 @@ pub use table::SPECS;
 use super::topics::{self, TOPICS, Topic};
 use super::{UsageError, paths, suggest, units};
 use crate::api::{HealScope, KillStage, Ycsb};
-use crate::cluster::EVENT_KINDS;
+use crate::cluster::EventKind;
 use crate::types::{Level, Time, Version, named_enum};
 
 /// The specification of one command: its syntax, its help, and how to build it.
@@ -212,7 +212,7 @@ impl ArgKind {
             Self::Scope => one_of(&HealScope::ALL.map(HealScope::name)),
             Self::DiskState => one_of(&["full", "slow", "failing", "ok"]),
             Self::Stage => one_of(&KillStage::ALL.map(KillStage::name)),
-            Self::EventKind => one_of(&EVENT_KINDS.map(|(kind, _)| kind)),
+            Self::EventKind => one_of(&EventKind::ALL.map(EventKind::name)),
             Self::Switch => one_of(&["on", "off"]),
             Self::Failover => one_of(&["failover"]),
             Self::Path | Self::Lesson => Some(paths::expand_home(text)),

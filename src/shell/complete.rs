@@ -5,7 +5,7 @@
 use std::collections::VecDeque;
 
 use crate::api::{KillStage, Ycsb};
-use crate::cluster::EVENT_KINDS;
+use crate::cluster::EventKind;
 use crate::command::escape;
 use crate::command::grammar::{self, ArgKind, SPECS, Spec};
 use crate::types::Level;
@@ -140,7 +140,7 @@ impl CursorWord<'_> {
             (_, Some(ArgKind::Switch)) => vec!["on".to_owned(), "off".to_owned()],
             (_, Some(ArgKind::Failover)) => vec!["failover".to_owned()],
             (_, Some(ArgKind::Scope)) => ["network", "disk", "clock", "all"].map(str::to_owned).into(),
-            (_, Some(ArgKind::EventKind)) => EVENT_KINDS.map(|(kind, _)| kind.to_owned()).into(),
+            (_, Some(ArgKind::EventKind)) => EventKind::ALL.map(|kind| kind.name().to_owned()).into(),
             (_, Some(ArgKind::Stage)) => KillStage::ALL.map(|at| at.name().to_owned()).into(),
             (_, Some(ArgKind::Workload)) => Ycsb::ALL.map(|ycsb| ycsb.name().to_owned()).into(),
             (_, Some(ArgKind::DiskState)) => ["full", "slow", "failing", "ok"].map(str::to_owned).into(),

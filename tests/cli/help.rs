@@ -3,7 +3,7 @@
 #![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
 
 use crate::cli::{kvsim, text};
-use kvsim::internals::cluster::EVENT_KINDS;
+use kvsim::internals::cluster::EventKind;
 use kvsim::internals::command::{HelpSubject, SPECS, find_spec, help_text, parse, statements};
 
 #[test]
@@ -89,7 +89,7 @@ fn help_fits_screen_and_lists_event_kinds() {
     }
     let events = find_spec("events").expect("events");
     let flag = events.flag("--kind").expect("--kind");
-    for (kind, _) in EVENT_KINDS {
+    for kind in EventKind::ALL.map(EventKind::name) {
         assert!(flag.summary.split([' ', ',', ';']).any(|word| word == kind), "{kind}");
     }
 }

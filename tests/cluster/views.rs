@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use kvsim::Time;
 use kvsim::api::{HealScope, MemberState, MembersReport, NodeState};
 use kvsim::cluster::{Cluster, MembershipOptions};
-use kvsim::internals::cluster::EVENT_KINDS;
+use kvsim::internals::cluster::EventKind;
 use kvsim::internals::protocol::ELECTION_BOUND;
 
 use super::workload::assert_sound;
@@ -155,8 +155,8 @@ fn control_plane_events_are_readable() {
     assert!(said("return").iter().any(|detail| detail.starts_with("node5 is up again, incarnation ")));
     assert!(said("raise").iter().all(|detail| detail.starts_with("its own incarnation to ")));
     assert!(said("elect").contains(&"term 1: becomes leader".to_owned()), "{:?}", said("elect"));
-    let kinds: BTreeSet<&str> = EVENT_KINDS.iter().map(|(kind, _)| *kind).collect();
-    assert_eq!(kinds.len(), EVENT_KINDS.len());
+    let kinds: BTreeSet<&str> = EventKind::ALL.map(EventKind::name).into();
+    assert_eq!(kinds.len(), EventKind::ALL.len());
     let all = cluster.events(usize::MAX, None, None).unwrap();
     assert!(all.iter().all(|event| kinds.contains(event.kind)), "every kind is explained");
     let chatter = |detail: &str| detail.starts_with("gossip") || detail.starts_with("heartbeat");

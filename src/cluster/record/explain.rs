@@ -4,48 +4,12 @@
 //! the details: `node3  suspect  node1 phi 8.1`.
 
 use super::digest::NO_OPERATION;
-use super::trace::{REPAIRED, TAKEN_OVER, Trace, TraceEvent};
+use super::trace::{EventKind as Kind, REPAIRED, TAKEN_OVER, Trace, TraceEvent};
 use crate::api::{Error, EventReport, Explanation, MessageEnd, OpReport, TracedMessage, TracedPhase};
 use crate::cluster::world::World;
+use crate::cluster::world::observation::FaultUnit;
 use crate::protocol::envelope::OperationId;
 use crate::types::{NodeId, Time};
-
-/// Every kind of event with its meaning, those of the control plane first.
-pub const EVENT_KINDS: [(&str, &str); 33] = [
-    ("meet", "learns of a new member"),
-    ("suspect", "suspects a member: its phi has reached 8, or another node suspects it"),
-    ("refuted", "learns that a suspected member is alive"),
-    ("dead", "declares a member dead: it was suspected and stayed silent"),
-    ("return", "learns that a member declared dead is up again"),
-    ("raise", "learns that it is suspected, and raises its incarnation to refute that"),
-    ("left", "learns that a member is leaving"),
-    ("removed", "learns that a node was permanently removed"),
-    ("elect", "is elected leader for a term"),
-    ("depose", "steps down: there is a new leader, or no majority answers"),
-    ("stage", "is the first to learn that a stage of a ring change is committed"),
-    ("change", "finishes or takes over a ring change or a background task, or is appointed as a voter"),
-    ("open", "recovers from its log when the cluster is opened"),
-    ("add", "is created, with the given number of tokens"),
-    ("remove", "begins to leave the ring"),
-    ("stop", "has left the ring and stops"),
-    ("kill", "is killed, or loses power"),
-    ("restart", "restarts, after reading the given number of log records"),
-    ("fault", "gets a fault (some faults affect all nodes)"),
-    ("heal", "has a fault cleared (some faults affect all nodes)"),
-    ("start", "coordinates an operation"),
-    ("phase", "begins a phase of a transaction"),
-    ("answer", "answers the client"),
-    ("replan", "replans an operation for a newer topology"),
-    ("hint", "stores a hint for a replica that missed a write, or delivers or drops a hint"),
-    ("send", "sends a message"),
-    ("deliver", "receives a message"),
-    ("local", "sends a message to itself"),
-    ("drop", "misses a message that was dropped"),
-    ("cut", "misses a message because of a partition"),
-    ("duplicate", "sends a message that arrives twice"),
-    ("commit", "has written or synced a batch of writes, and replies"),
-    ("upkeep", "does background work: syncing, expiry and merging"),
-];
 
 impl Trace {
     /// Reconstructs the course of a finished operation from the trace.
@@ -65,8 +29,8 @@ impl Trace {
             let was_never_asked = messages.iter().all(|message| message.to != **label);
             was_never_asked && coordinator.zip(world.find(label).ok()).is_some_and(is_dead)
         };
-        let hints = self.latest(usize::MAX, None, Some("hint")).into_iter().filter(|event| event.number == id.0);
-        let phases = self.latest(usize::MAX, None, Some("phase")).into_iter().filter(|event| event.number == id.0);
+        let hints = self.latest(usize::MAX, None, Some(Kind::Hint)).into_iter().filter(|event| event.number == id.0);
+        let phases = self.latest(usize::MAX, None, Some(Kind::Phase)).into_iter().filter(|event| event.number == id.0);
         let phase = |event: &TraceEvent| TracedPhase { name: event.what, started: event.at, round_trips: event.digest };
         Ok(Explanation {
             phases: phases.map(phase).collect(),
@@ -84,7 +48,7 @@ impl Trace {
 
     /// Returns the messages of all operations on `key` that are still in the trace, in the order of sending.
     pub(crate) fn messages_about(&self, world: &World, key: &[u8]) -> Vec<TracedMessage> {
-        let starts = self.latest(usize::MAX, None, Some("start")).into_iter();
+        let starts = self.latest(usize::MAX, None, Some(Kind::Start)).into_iter();
         let starts = starts.filter(|event| event.key.as_ref().is_some_and(|of| of.bytes() == key));
         let mut messages: Vec<_> =
             starts.flat_map(|event| self.messages_of(world, OperationId(event.number)).1).collect();
@@ -107,10 +71,10 @@ impl Trace {
                 version,
             };
             match (kind, event.peer) {
-                ("start", _) => coordinator = Some(node),
-                ("send" | "duplicate", Some(peer)) => messages.push(message(node, peer, MessageEnd::InFlight)),
-                ("local", Some(_)) => messages.push(message(node, node, MessageEnd::Arrived(at))),
-                ("deliver" | "drop" | "cut", Some(peer)) => {
+                (Kind::Start, _) => coordinator = Some(node),
+                (Kind::Send | Kind::Duplicate, Some(peer)) => messages.push(message(node, peer, MessageEnd::InFlight)),
+                (Kind::Local, Some(_)) => messages.push(message(node, node, MessageEnd::Arrived(at))),
+                (Kind::Deliver | Kind::Drop | Kind::Cut, Some(peer)) => {
                     // The trace does not number messages, so this ends the oldest one in flight that matches.
                     let from = world.label(peer);
                     let to = world.label(node);
@@ -118,7 +82,8 @@ impl Trace {
                         sent.from == from && sent.to == to && sent.what == what && sent.end == MessageEnd::InFlight
                     };
                     if let Some(message) = messages.iter_mut().find(|sent| is_match(sent)) {
-                        message.end = if kind == "deliver" { MessageEnd::Arrived(at) } else { MessageEnd::Lost(at) };
+                        message.end =
+                            if kind == Kind::Deliver { MessageEnd::Arrived(at) } else { MessageEnd::Lost(at) };
                     }
                 }
                 _ => {}
@@ -142,28 +107,32 @@ impl TracedMessage {
 }
 
 /// Describes the number of an event, whose meaning depends on the kind.
-fn describe_number(&TraceEvent { kind, what, number, .. }: &TraceEvent) -> Option<String> {
+fn describe_number(&TraceEvent { kind, what, number, unit, .. }: &TraceEvent) -> Option<String> {
     let counted = |one, many| format!("{number} {}", if number == 1 { one } else { many });
     Some(match (kind, what) {
-        ("send" | "deliver" | "local" | "drop" | "cut" | "duplicate" | "phase", _) if number != NO_OPERATION => {
+        (Kind::Send | Kind::Deliver | Kind::Local | Kind::Drop | Kind::Cut | Kind::Duplicate | Kind::Phase, _)
+            if number != NO_OPERATION =>
+        {
             format!("#{}", number & !NO_OPERATION)
         }
-        ("start" | "answer", _) => format!("#{number}"),
-        ("hint", _) if number > 0 => format!("#{number}"),
-        ("elect", _) => format!("term {number}: becomes leader"),
-        ("depose", _) => format!("term {number}: steps down"),
-        ("suspect", _) => format!("phi {:.1}", number as f64 / 1_000.0),
-        ("refuted" | "return", _) => format!("incarnation {number}"),
-        ("raise", _) => format!("its own incarnation to {number}"),
-        ("commit", _) => format!("for {}", counted("reply", "replies")),
-        ("change", REPAIRED) => counted("version", "versions"),
-        ("stage" | "change" | "replan", _) => format!("epoch {number}"),
-        ("add", _) => format!("{number} tokens"),
-        ("restart", _) => counted("record", "records"),
-        ("fault", "drop" | "duplicate") => format!("{}%", number as f64 / 10_000.0),
-        ("fault", "slow") => format!("{}x", number as f64 / 1_000_000.0),
-        ("fault", "clock ahead" | "clock behind") => format!("by {} ms", number as f64 / 1_000.0),
-        ("fault", "partition: side" | "partition, one way: side") => number.to_string(),
+        (Kind::Start | Kind::Answer, _) => format!("#{number}"),
+        (Kind::Hint, _) if number > 0 => format!("#{number}"),
+        (Kind::Elect, _) => format!("term {number}: becomes leader"),
+        (Kind::Depose, _) => format!("term {number}: steps down"),
+        (Kind::Suspect, _) => format!("phi {:.1}", number as f64 / 1_000.0),
+        (Kind::Refuted | Kind::Return, _) => format!("incarnation {number}"),
+        (Kind::Raise, _) => format!("its own incarnation to {number}"),
+        (Kind::Commit, _) => format!("for {}", counted("reply", "replies")),
+        (Kind::Change, REPAIRED) => counted("version", "versions"),
+        (Kind::Stage | Kind::Change | Kind::Replan, _) => format!("epoch {number}"),
+        (Kind::Add, _) => format!("{number} tokens"),
+        (Kind::Restart, _) => counted("record", "records"),
+        (Kind::Fault, _) => match unit? {
+            FaultUnit::Probability => format!("{}%", number as f64 / 10_000.0),
+            FaultUnit::Factor => format!("{}x", number as f64 / 1_000_000.0),
+            FaultUnit::Offset => format!("by {} ms", number as f64 / 1_000.0),
+            FaultUnit::Side => number.to_string(),
+        },
         _ => return None,
     })
 }
@@ -171,23 +140,23 @@ fn describe_number(&TraceEvent { kind, what, number, .. }: &TraceEvent) -> Optio
 pub(in crate::cluster) fn event_report(world: &World, event: &TraceEvent) -> EventReport {
     let peer = event.peer.map(|peer| world.label(peer));
     // A leader's task is about the peer, which then is the subject of the sentence.
-    let is_task = event.kind == "change" && event.what != TAKEN_OVER;
+    let is_task = event.kind == Kind::Change && event.what != TAKEN_OVER;
     let (subject, peer) = if is_task { (peer, None) } else { (None, peer) };
     let what = (!event.what.is_empty()).then(|| event.what.to_owned());
     let key = event.key.as_ref().map(|key| key.bytes().escape_ascii().to_string());
     let peer = peer.map(|peer| match event.kind {
-        "send" | "duplicate" => format!("to {peer}"),
-        "deliver" | "local" | "drop" | "cut" | "change" => format!("from {peer}"),
-        "dead" => format!("{peer} was suspected and stayed silent"),
-        "refuted" => format!("{peer} is up after all,"),
-        "return" => format!("{peer} is up again,"),
-        "left" => format!("{peer} is leaving"),
-        "removed" => format!("{peer} is permanently removed"),
-        "hint" => format!("for {peer}"),
+        Kind::Send | Kind::Duplicate => format!("to {peer}"),
+        Kind::Deliver | Kind::Local | Kind::Drop | Kind::Cut | Kind::Change => format!("from {peer}"),
+        Kind::Dead => format!("{peer} was suspected and stayed silent"),
+        Kind::Refuted => format!("{peer} is up after all,"),
+        Kind::Return => format!("{peer} is up again,"),
+        Kind::Left => format!("{peer} is leaving"),
+        Kind::Removed => format!("{peer} is permanently removed"),
+        Kind::Hint => format!("for {peer}"),
         _ => peer,
     });
 
     let words: Vec<String> = [subject, what, key, peer, describe_number(event)].into_iter().flatten().collect();
     let node = event.node.map(|node| world.label(node));
-    EventReport { at: event.at, node, kind: event.kind, detail: words.join(" ") }
+    EventReport { at: event.at, node, kind: event.kind.name(), detail: words.join(" ") }
 }

@@ -4,13 +4,16 @@
 //! hashes only if all their events were equal. An event holds virtual time, node ids, fixed words, keys and digests;
 //! never a path, a process id or anything else that depends on the machine.
 
+mod kind;
 mod observe;
 
 use std::collections::VecDeque;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+pub use self::kind::EventKind;
 use crate::cluster::push_bounded;
+use crate::cluster::world::observation::FaultUnit;
 use crate::storage::cache_line::prefetch_ends;
 use crate::types::{Key, NodeId, Time, Version};
 
@@ -27,14 +30,14 @@ pub struct Trace {
 }
 
 /// One event. The meaning of a field depends on `kind`; unused fields are `None`, empty or zero.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TraceEvent {
     /// The virtual time.
     pub at: Time,
     /// The node at which it happens.
     pub node: Option<NodeId>,
-    /// One word: `send`, `deliver`, `commit`, `answer` and so on.
-    pub kind: &'static str,
+    /// The kind of event.
+    pub kind: EventKind,
     /// A few fixed words that name the message, answer or change.
     pub what: &'static str,
     /// The other node: the receiver of a sent message, the sender of a delivered one.
@@ -43,6 +46,8 @@ pub struct TraceEvent {
     pub key: Option<Key>,
     /// A count, an epoch, or the number of an operation.
     pub number: u64,
+    /// The unit of the `number` of a fault, if that is shown. It is not hashed, since `what` determines it.
+    pub unit: Option<FaultUnit>,
     /// A hash of the contents; for a phase, its round trips.
     pub digest: u64,
     /// The version in a message. It is not hashed, since the digest covers it.
@@ -51,8 +56,19 @@ pub struct TraceEvent {
 
 impl TraceEvent {
     /// Returns an event with only a time and a kind.
-    pub fn new(at: Time, kind: &'static str) -> TraceEvent {
-        TraceEvent { at, kind, ..TraceEvent::default() }
+    pub fn new(at: Time, kind: EventKind) -> TraceEvent {
+        TraceEvent {
+            at,
+            kind,
+            node: None,
+            what: "",
+            peer: None,
+            key: None,
+            number: 0,
+            unit: None,
+            digest: 0,
+            version: None,
+        }
     }
 }
 
@@ -61,11 +77,11 @@ impl Trace {
     pub fn record(&mut self, event: TraceEvent) {
         let number_of = |node: Option<NodeId>| node.map_or(u64::MAX, |node| u64::from(node.0));
         let numbers = [event.at.0, number_of(event.node), number_of(event.peer), event.number, event.digest];
-        self.hash_fields(numbers, [event.kind, event.what], event.key.as_ref());
+        self.hash_fields(numbers, [event.kind.name(), event.what], event.key.as_ref());
         self.total += 1;
 
         if !self.is_hash_only {
-            if !is_routine(event.kind) {
+            if !event.kind.is_routine() {
                 push_bounded(&mut self.landmarks, event.clone(), KEPT_LANDMARKS);
             }
             self.keep(event);
@@ -115,11 +131,10 @@ impl Trace {
     ///
     /// It searches the latest [`KEPT_EVENTS`]; for a kind that is not routine, such as `elect`, the latest
     /// [`KEPT_LANDMARKS`].
-    pub fn latest(&self, limit: usize, node: Option<NodeId>, kind: Option<&str>) -> Vec<&TraceEvent> {
-        let matches = |event: &&TraceEvent| {
-            (node.is_none() || event.node == node) && kind.is_none_or(|kind| kind.eq_ignore_ascii_case(event.kind))
-        };
-        let is_landmark = kind.is_some_and(|kind| !is_routine(&kind.to_ascii_lowercase()));
+    pub fn latest(&self, limit: usize, node: Option<NodeId>, kind: Option<EventKind>) -> Vec<&TraceEvent> {
+        let matches =
+            |event: &&TraceEvent| (node.is_none() || event.node == node) && kind.is_none_or(|kind| kind == event.kind);
+        let is_landmark = kind.is_some_and(|kind| !kind.is_routine());
         let kept = if is_landmark { &self.landmarks } else { &self.latest };
 
         // The search runs backwards, so that the limit keeps the newest events.
@@ -127,12 +142,6 @@ impl Trace {
         events.reverse();
         events
     }
-}
-
-/// Returns true for the kinds of events that every operation causes.
-fn is_routine(kind: &str) -> bool {
-    matches!(kind, "start" | "phase" | "answer" | "replan" | "commit" | "upkeep")
-        || matches!(kind, "send" | "deliver" | "local" | "drop" | "cut" | "duplicate")
 }
 
 /// The trace's word for a completed repair.

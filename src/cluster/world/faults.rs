@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::World;
 use super::capacity::Capacity;
 use super::event::SimEvent;
-use super::observation::{LossCause, Observation, Sink};
+use super::observation::{FaultUnit, LossCause, Observation, Sink};
 use super::trap::{Trap, TrapEffect};
 use crate::api::latency::Latency;
 use crate::api::{DiskFault, Error, Fault, FaultReport, KillStage};
@@ -187,7 +187,7 @@ impl World {
     pub(crate) fn drop_messages(&mut self, percent: f64, sink: &mut impl Sink) -> FaultReport {
         self.faults.drop_percent = percent;
         self.network.drop.probability = percent / 100.0;
-        self.note_fault(None, "drop", millionths(percent / 100.0), percent > 0.0, sink);
+        self.note_fault(None, "drop", millionths(percent / 100.0), Some(FaultUnit::Probability), percent > 0.0, sink);
         self.fault_report(Fault::Drop { percent }, percent > 0.0)
     }
 
@@ -195,14 +195,21 @@ impl World {
     pub(crate) fn duplicate_messages(&mut self, percent: f64, sink: &mut impl Sink) -> FaultReport {
         self.faults.duplicate_percent = percent;
         self.network.duplicate.probability = percent / 100.0;
-        self.note_fault(None, "duplicate", millionths(percent / 100.0), percent > 0.0, sink);
+        self.note_fault(
+            None,
+            "duplicate",
+            millionths(percent / 100.0),
+            Some(FaultUnit::Probability),
+            percent > 0.0,
+            sink,
+        );
         self.fault_report(Fault::Duplicate { percent }, percent > 0.0)
     }
 
     /// Implements [`Cluster::corrupt_gossip`](crate::cluster::Cluster::corrupt_gossip).
     pub(crate) fn corrupt_gossip(&mut self, percent: f64, sink: &mut impl Sink) {
         self.network.corrupt.probability = percent.clamp(0.0, 100.0) / 100.0;
-        self.note_fault(None, "corrupt", millionths(percent), percent > 0.0, sink);
+        self.note_fault(None, "corrupt", millionths(percent), None, percent > 0.0, sink);
     }
 
     /// Implements [`Cluster::set_latency`](crate::cluster::Cluster::set_latency).
@@ -214,7 +221,7 @@ impl World {
     fn override_latency(&mut self, latency: Option<Latency>, sink: &mut impl Sink) {
         self.network.set_latency(latency.clone());
         self.faults.latency = latency;
-        self.note_fault(None, "latency", 0, self.faults.latency.is_some(), sink);
+        self.note_fault(None, "latency", 0, None, self.faults.latency.is_some(), sink);
     }
 
     /// Implements [`Cluster::slow`](crate::cluster::Cluster::slow).
@@ -225,7 +232,7 @@ impl World {
 
         set_or_remove(&mut self.faults.slow, id, is_on.then_some(factor));
         self.network.set_slow(id, factor);
-        self.note_fault(Some(id), "slow", millionths(factor), is_on, sink);
+        self.note_fault(Some(id), "slow", millionths(factor), Some(FaultUnit::Factor), is_on, sink);
         Ok(self.fault_report(Fault::Slow { node: label.to_owned(), factor }, is_on))
     }
 
@@ -262,7 +269,7 @@ impl World {
             0 => "clock",
             1.. => "clock ahead",
         };
-        self.note_fault(Some(id), what, us.unsigned_abs(), is_on, sink);
+        self.note_fault(Some(id), what, us.unsigned_abs(), Some(FaultUnit::Offset), is_on, sink);
     }
 
     /// Implements [`Cluster::set_disk`](crate::cluster::Cluster::set_disk).
@@ -283,7 +290,7 @@ impl World {
             Some(DiskFault::Failing) => "disk failing",
             None => "disk",
         };
-        self.note_fault(Some(id), what, 0, is_on, sink);
+        self.note_fault(Some(id), what, 0, None, is_on, sink);
 
         let mut notes = Vec::new();
         if !is_on && let Some(note) = self.stopped_log_note(id) {
@@ -312,7 +319,7 @@ impl World {
         }
 
         self.faults.paused.insert(id, PausedInbox::default());
-        self.note_fault(Some(id), "pause", 0, true, sink);
+        self.note_fault(Some(id), "pause", 0, None, true, sink);
         self.orphan_clients_of(id);
         Ok(self.fault_report(Fault::Pause { node: label.to_owned() }, true))
     }
@@ -322,7 +329,7 @@ impl World {
         let id = self.find_running(label)?;
         let inbox = self.faults.paused.remove(&id).ok_or(Error::NotPaused { label: label.to_owned() })?;
         let waited = inbox.messages as u64;
-        self.note_fault(Some(id), "pause", waited, false, sink);
+        self.note_fault(Some(id), "pause", waited, None, false, sink);
 
         let report = FaultReport { waited, ..self.fault_report(Fault::Pause { node: label.to_owned() }, false) };
         Ok((report, inbox.events))
@@ -369,7 +376,7 @@ impl World {
     ) -> Result<FaultReport, Error> {
         let id = self.find_running(label)?;
         self.faults.kills.insert(id, (at, power_loss));
-        self.note_fault(Some(id), at.description(), 0, true, sink);
+        self.note_fault(Some(id), at.description(), 0, None, true, sink);
         Ok(self.fault_report(Fault::ScheduledKill { node: label.to_owned(), at, power_loss }, true))
     }
 
@@ -474,7 +481,7 @@ impl World {
             Fault::Partition { .. } => {
                 self.faults.partitions.clear();
                 self.network.cuts.clear();
-                self.note_fault(None, "partition", 0, false, sink);
+                self.note_fault(None, "partition", 0, None, false, sink);
             }
             Fault::Drop { .. } => drop(self.drop_messages(0.0, sink)),
             Fault::Duplicate { .. } => drop(self.duplicate_messages(0.0, sink)),
@@ -487,7 +494,7 @@ impl World {
             Fault::ScheduledKill { node, at, .. } => {
                 let Ok(id) = self.find(node) else { return };
                 self.faults.kills.remove(&id);
-                self.note_fault(Some(id), at.description(), 0, false, sink);
+                self.note_fault(Some(id), at.description(), 0, None, false, sink);
             }
         }
     }
@@ -503,9 +510,17 @@ impl World {
         self.network.set_slow(id, 1.0);
     }
 
-    fn note_fault(&mut self, node: Option<NodeId>, name: &'static str, amount: u64, is_on: bool, sink: &mut impl Sink) {
+    fn note_fault(
+        &mut self,
+        node: Option<NodeId>,
+        name: &'static str,
+        amount: u64,
+        unit: Option<FaultUnit>,
+        is_on: bool,
+        sink: &mut impl Sink,
+    ) {
         self.faults.changed = self.now;
-        sink.observe(self, Observation::FaultChanged { node, name, amount, is_on });
+        sink.observe(self, Observation::FaultChanged { node, name, amount, unit, is_on });
     }
 
     fn fault_report(&self, fault: Fault, is_on: bool) -> FaultReport {

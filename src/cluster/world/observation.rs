@@ -94,8 +94,8 @@ pub enum Observation<'a> {
     Damaged { node: NodeId, damage: DiskCorruption },
     /// The network has been cut.
     Partitioned(&'a Partition),
-    /// Another fault has begun or ended, at one node or at all. The unit of `amount` depends on `name`.
-    FaultChanged { node: Option<NodeId>, name: &'static str, amount: u64, is_on: bool },
+    /// Another fault has begun or ended, at one node or at all. Only an `amount` with a `unit` is shown.
+    FaultChanged { node: Option<NodeId>, name: &'static str, amount: u64, unit: Option<FaultUnit>, is_on: bool },
     /// The clock of a node steps back.
     ClockSetBack(NodeId),
     /// A trap has got the message or the sync that it waited for.
@@ -121,6 +121,19 @@ pub enum Observation<'a> {
     WritingOff(&'a [NodeId]),
     /// A join or a removal is complete, and has its report. `stored` has the keys after it.
     Moved { tracker: &'a MoveTracker, report: &'a RingChangeReport },
+}
+
+/// The unit of the amount of a fault.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum FaultUnit {
+    /// A probability, in millionths.
+    Probability,
+    /// A factor, in millionths.
+    Factor,
+    /// The offset of a clock, in microseconds.
+    Offset,
+    /// The number of a partition's side.
+    Side,
 }
 
 /// The reason why a message is lost.

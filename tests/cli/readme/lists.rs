@@ -7,7 +7,7 @@ use clap::{Arg, ArgAction};
 use kvsim::Time;
 use kvsim::cluster::MembershipOptions;
 use kvsim::internals::cli::clap_command;
-use kvsim::internals::cluster::EVENT_KINDS;
+use kvsim::internals::cluster::EventKind;
 use kvsim::internals::command::{HelpGroup, SPECS, fold};
 use kvsim::internals::protocol::ELECTION_BOUND;
 
@@ -22,7 +22,7 @@ pub(crate) fn named(name: &str) -> Option<String> {
         "bounds" => Some(bounds()),
         "commands" => Some(commands()),
         "flags of commands" => Some(flags_of_commands()),
-        "kinds of events" => Some(EVENT_KINDS.iter().map(|(kind, meaning)| item(0, kind, meaning)).collect()),
+        "kinds of events" => Some(EventKind::ALL.iter().map(|kind| item(0, kind.name(), kind.meaning())).collect()),
         "shared flags" => Some(shared_flags()),
         _ => None,
     }

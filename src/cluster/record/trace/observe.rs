@@ -1,11 +1,11 @@
 //! Turns observations into the events of the trace. Changing a word here changes the hash of every seed.
 
-use super::{REPAIRED, TAKEN_OVER, Trace, TraceEvent};
+use super::{EventKind, REPAIRED, TAKEN_OVER, Trace, TraceEvent};
 use crate::api::stats::OpStatus;
 use crate::api::summary::stage_name;
 use crate::cluster::record::metrics::OperationKind;
 use crate::cluster::world::World;
-use crate::cluster::world::observation::{ChangeOrigin, Crash, LossCause, Observation, Sink};
+use crate::cluster::world::observation::{ChangeOrigin, Crash, FaultUnit, LossCause, Observation, Sink};
 use crate::node::{Durability, NodeEvent};
 use crate::protocol::agent::{AgentEvent, LeaderTask};
 use crate::protocol::envelope::Envelope;
@@ -21,22 +21,28 @@ impl Sink for Trace {
         match observation {
             Observation::Sent { envelope, .. } => {
                 if envelope.travels() {
-                    self.record_message(now, envelope, [envelope.from, envelope.to], "send", envelope.digest());
+                    self.record_message(
+                        now,
+                        envelope,
+                        [envelope.from, envelope.to],
+                        EventKind::Send,
+                        envelope.digest(),
+                    );
                 }
             }
             Observation::Duplicated(envelope) => {
-                self.record_message(now, envelope, [envelope.from, envelope.to], "duplicate", 0);
+                self.record_message(now, envelope, [envelope.from, envelope.to], EventKind::Duplicate, 0);
             }
             Observation::Receiving { envelope, .. } => {
-                let kind = if envelope.travels() { "deliver" } else { "local" };
+                let kind = if envelope.travels() { EventKind::Deliver } else { EventKind::Local };
                 self.record_message(now, envelope, [envelope.to, envelope.from], kind, 0);
             }
             // Even chatter is kept here, to show all that a paused node has missed.
             Observation::Lost { envelope, cause: LossCause::Unread, .. } => {
-                self.record(message_event(now, envelope, [envelope.to, envelope.from], "drop"));
+                self.record(message_event(now, envelope, [envelope.to, envelope.from], EventKind::Drop));
             }
             Observation::Lost { envelope, cause, .. } => {
-                let kind = if cause == LossCause::Cut { "cut" } else { "drop" };
+                let kind = if cause == LossCause::Cut { EventKind::Cut } else { EventKind::Drop };
                 self.record_message(now, envelope, [envelope.to, envelope.from], kind, 0);
             }
             Observation::Partitioned(partition) => self.record_partition(now, partition),
@@ -62,11 +68,11 @@ impl Trace {
         now: Time,
         envelope: &Envelope,
         [node, peer]: [NodeId; 2],
-        kind: &'static str,
+        kind: EventKind,
         digest: u64,
     ) {
         let numbers = [now.0, node.0.into(), peer.0.into(), envelope.number(), digest];
-        self.hash_fields(numbers, [kind, envelope.name()], envelope.key());
+        self.hash_fields(numbers, [kind.name(), envelope.name()], envelope.key());
         if !self.is_hash_only && !envelope.is_chatter() {
             self.total += 1;
             self.keep(TraceEvent { digest, ..message_event(now, envelope, [node, peer], kind) });
@@ -78,7 +84,12 @@ impl Trace {
         let what = if partition.is_one_way { "partition, one way: side" } else { "partition: side" };
         for (side, number) in partition.sides.iter().zip(1..) {
             for &node in side {
-                self.record(TraceEvent { what, number, ..event_at(now, node, "fault") });
+                self.record(TraceEvent {
+                    what,
+                    number,
+                    unit: Some(FaultUnit::Side),
+                    ..event_at(now, node, EventKind::Fault)
+                });
             }
         }
     }
@@ -93,45 +104,57 @@ fn event_of(world: &World, observation: Observation) -> Option<TraceEvent> {
         Observation::Committed { node, result } => {
             let success = if result.durability == Durability::Synced { "synced" } else { "written" };
             let what = if result.failure.is_some() { "failed" } else { success };
-            TraceEvent { what, number: result.replies as u64, ..at(node, "commit") }
+            TraceEvent { what, number: result.replies as u64, ..at(node, EventKind::Commit) }
         }
         Observation::Reported { node, event } => node_event(now, node, event)?,
 
         Observation::Requested { id, client } => {
             let what = OperationKind::of(&client.request.op).name();
-            TraceEvent { what, key: Some(client.request.key.clone()), number: id.0, ..at(client.coordinator, "start") }
+            TraceEvent {
+                what,
+                key: Some(client.request.key.clone()),
+                number: id.0,
+                ..at(client.coordinator, EventKind::Start)
+            }
         }
         Observation::Answered { id, client, answer } => {
             let what = OpStatus::of(answer).name();
-            TraceEvent { what, key: Some(client.request.key.clone()), number: id.0, ..at(client.coordinator, "answer") }
+            TraceEvent {
+                what,
+                key: Some(client.request.key.clone()),
+                number: id.0,
+                ..at(client.coordinator, EventKind::Answer)
+            }
         }
 
-        Observation::Created(member) => TraceEvent { number: member.vnodes.into(), ..at(member.id, "add") },
-        Observation::Recovered { node, log } => TraceEvent { number: log.records, ..at(node, "open") },
-        Observation::Restarted { node, log, .. } => TraceEvent { number: log.records, ..at(node, "restart") },
-        Observation::Leaving(node) => at(node, "remove"),
-        Observation::HostRemoved(node) => at(node, "stop"),
+        Observation::Created(member) => TraceEvent { number: member.vnodes.into(), ..at(member.id, EventKind::Add) },
+        Observation::Recovered { node, log } => TraceEvent { number: log.records, ..at(node, EventKind::Open) },
+        Observation::Restarted { node, log, .. } => TraceEvent { number: log.records, ..at(node, EventKind::Restart) },
+        Observation::Leaving(node) => at(node, EventKind::Remove),
+        Observation::HostRemoved(node) => at(node, EventKind::Stop),
 
-        Observation::Crashed { node, crash: Crash::PowerLoss } => TraceEvent { what: "power loss", ..at(node, "kill") },
-        Observation::Crashed { node, .. } => at(node, "kill"),
-        Observation::Damaged { node, damage } => TraceEvent { what: damage.name(), ..at(node, "fault") },
-        Observation::TrapSprung { node, .. } => TraceEvent { what: "trap", ..at(node, "fault") },
-        Observation::FaultChanged { node, name, amount, is_on } => {
-            let kind = if is_on { "fault" } else { "heal" };
-            TraceEvent { node, what: name, number: amount, ..TraceEvent::new(now, kind) }
+        Observation::Crashed { node, crash: Crash::PowerLoss } => {
+            TraceEvent { what: "power loss", ..at(node, EventKind::Kill) }
+        }
+        Observation::Crashed { node, .. } => at(node, EventKind::Kill),
+        Observation::Damaged { node, damage } => TraceEvent { what: damage.name(), ..at(node, EventKind::Fault) },
+        Observation::TrapSprung { node, .. } => TraceEvent { what: "trap", ..at(node, EventKind::Fault) },
+        Observation::FaultChanged { node, name, amount, unit, is_on } => {
+            let kind = if is_on { EventKind::Fault } else { EventKind::Heal };
+            TraceEvent { node, what: name, number: amount, unit, ..TraceEvent::new(now, kind) }
         }
 
         Observation::VotersAppointed => {
-            TraceEvent { what: "voters appointed", number: epoch, ..TraceEvent::new(now, "change") }
+            TraceEvent { what: "voters appointed", number: epoch, ..TraceEvent::new(now, EventKind::Change) }
         }
         Observation::TopologyChanged { node, .. } => {
-            TraceEvent { what: stage_name(world.topology.stage()), number: epoch, ..at(node, "stage") }
+            TraceEvent { what: stage_name(world.topology.stage()), number: epoch, ..at(node, EventKind::Stage) }
         }
         Observation::ChangeTakenOver { leader, from } => {
-            TraceEvent { what: TAKEN_OVER, peer: Some(from), number: epoch, ..at(leader, "change") }
+            TraceEvent { what: TAKEN_OVER, peer: Some(from), number: epoch, ..at(leader, EventKind::Change) }
         }
         Observation::ChangeLost { leader, origin } => {
-            TraceEvent { what: end_name(origin, false), number: epoch, ..at(leader, "change") }
+            TraceEvent { what: end_name(origin, false), number: epoch, ..at(leader, EventKind::Change) }
         }
         Observation::ChangeEnded { leader, origin, outcome, .. } => {
             let peer = match *origin {
@@ -145,7 +168,7 @@ fn event_of(world: &World, observation: Observation) -> Option<TraceEvent> {
                 _ => epoch,
             };
             let is_complete = matches!(outcome, ChangeOutcome::Complete(_));
-            TraceEvent { what: end_name(origin, is_complete), peer, number, ..at(leader, "change") }
+            TraceEvent { what: end_name(origin, is_complete), peer, number, ..at(leader, EventKind::Change) }
         }
         _ => return None,
     })
@@ -158,18 +181,22 @@ fn node_event(now: Time, node: NodeId, event: &NodeEvent) -> Option<TraceEvent> 
             let (kind, peer, number) = membership_event(event);
             TraceEvent { peer, number, ..at(kind) }
         }
-        NodeEvent::Agent(AgentEvent::Elected { term }) => TraceEvent { number: term, ..at("elect") },
-        NodeEvent::Agent(AgentEvent::Deposed { term }) => TraceEvent { number: term, ..at("depose") },
-        NodeEvent::Replanned(epoch) => TraceEvent { number: epoch.0, ..at("replan") },
+        NodeEvent::Agent(AgentEvent::Elected { term }) => TraceEvent { number: term, ..at(EventKind::Elect) },
+        NodeEvent::Agent(AgentEvent::Deposed { term }) => TraceEvent { number: term, ..at(EventKind::Depose) },
+        NodeEvent::Replanned(epoch) => TraceEvent { number: epoch.0, ..at(EventKind::Replan) },
         NodeEvent::Hint { target, ref key, operation, end } => {
             let what = end.map_or("kept", HintOutcome::name);
             let number = operation.map_or(0, |id| id.0);
-            TraceEvent { what, peer: Some(target), key: Some(key.clone()), number, ..at("hint") }
+            TraceEvent { what, peer: Some(target), key: Some(key.clone()), number, ..at(EventKind::Hint) }
         }
-        NodeEvent::RolledBack { witness } => TraceEvent { what: "log rolled back", peer: Some(witness), ..at("fault") },
-        NodeEvent::Maintained(is_done) => TraceEvent { what: if is_done { "" } else { "failed" }, ..at("upkeep") },
+        NodeEvent::RolledBack { witness } => {
+            TraceEvent { what: "log rolled back", peer: Some(witness), ..at(EventKind::Fault) }
+        }
+        NodeEvent::Maintained(is_done) => {
+            TraceEvent { what: if is_done { "" } else { "failed" }, ..at(EventKind::Upkeep) }
+        }
         NodeEvent::Phase { operation, phase, round_trips } => {
-            TraceEvent { what: phase.name(), number: operation.0, digest: round_trips.into(), ..at("phase") }
+            TraceEvent { what: phase.name(), number: operation.0, digest: round_trips.into(), ..at(EventKind::Phase) }
         }
         NodeEvent::Agent(_) | NodeEvent::Versioned { .. } | NodeEvent::Adopted => return None,
         NodeEvent::Blocked(_) | NodeEvent::Applied(_) => return None,
@@ -177,16 +204,16 @@ fn node_event(now: Time, node: NodeId, event: &NodeEvent) -> Option<TraceEvent> 
 }
 
 /// Returns the trace's kind, peer and number for a gossip event.
-fn membership_event(event: &MembershipEvent) -> (&'static str, Option<NodeId>, u64) {
+fn membership_event(event: &MembershipEvent) -> (EventKind, Option<NodeId>, u64) {
     match *event {
-        MembershipEvent::Joined { node } => ("meet", Some(node), 0),
-        MembershipEvent::Suspected { node, phi } => ("suspect", Some(node), (phi * 1_000.0) as u64),
-        MembershipEvent::Refuted { node, incarnation } => ("refuted", Some(node), incarnation),
-        MembershipEvent::Died { node } => ("dead", Some(node), 0),
-        MembershipEvent::Returned { node, incarnation } => ("return", Some(node), incarnation),
-        MembershipEvent::Left { node } => ("left", Some(node), 0),
-        MembershipEvent::Removed { node } => ("removed", Some(node), 0),
-        MembershipEvent::Raised { incarnation } => ("raise", None, incarnation),
+        MembershipEvent::Joined { node } => (EventKind::Meet, Some(node), 0),
+        MembershipEvent::Suspected { node, phi } => (EventKind::Suspect, Some(node), (phi * 1_000.0) as u64),
+        MembershipEvent::Refuted { node, incarnation } => (EventKind::Refuted, Some(node), incarnation),
+        MembershipEvent::Died { node } => (EventKind::Dead, Some(node), 0),
+        MembershipEvent::Returned { node, incarnation } => (EventKind::Return, Some(node), incarnation),
+        MembershipEvent::Left { node } => (EventKind::Left, Some(node), 0),
+        MembershipEvent::Removed { node } => (EventKind::Removed, Some(node), 0),
+        MembershipEvent::Raised { incarnation } => (EventKind::Raise, None, incarnation),
     }
 }
 
@@ -208,7 +235,7 @@ fn end_name(origin: &ChangeOrigin, is_complete: bool) -> &'static str {
 
 /// Describes a message as `node` sees it. `peer` is the node at the other end.
 #[inline(always)]
-fn message_event(now: Time, envelope: &Envelope, [node, peer]: [NodeId; 2], kind: &'static str) -> TraceEvent {
+fn message_event(now: Time, envelope: &Envelope, [node, peer]: [NodeId; 2], kind: EventKind) -> TraceEvent {
     TraceEvent {
         what: envelope.name(),
         peer: Some(peer),
@@ -219,6 +246,6 @@ fn message_event(now: Time, envelope: &Envelope, [node, peer]: [NodeId; 2], kind
     }
 }
 
-fn event_at(now: Time, node: NodeId, kind: &'static str) -> TraceEvent {
+fn event_at(now: Time, node: NodeId, kind: EventKind) -> TraceEvent {
     TraceEvent { node: Some(node), ..TraceEvent::new(now, kind) }
 }

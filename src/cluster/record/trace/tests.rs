@@ -1,6 +1,6 @@
 use super::*;
 
-fn at(time: u64, node: u32, kind: &'static str) -> TraceEvent {
+fn at(time: u64, node: u32, kind: EventKind) -> TraceEvent {
     TraceEvent { node: Some(NodeId(node)), ..TraceEvent::new(Time(time), kind) }
 }
 
@@ -12,12 +12,12 @@ fn hash_of(events: &[TraceEvent]) -> u64 {
 
 #[test]
 fn hash_covers_all_fields_and_order() {
-    let event = at(1, 1, "send");
+    let event = at(1, 1, EventKind::Send);
     let others = [
         TraceEvent { at: Time(2), ..event.clone() },
         TraceEvent { node: None, ..event.clone() },
         TraceEvent { node: None, peer: Some(NodeId(1)), ..event.clone() },
-        TraceEvent { kind: "sen", what: "d", ..event.clone() },
+        TraceEvent { kind: EventKind::Local, ..event.clone() },
         TraceEvent { what: "put", ..event.clone() },
         TraceEvent { peer: Some(NodeId(2)), ..event.clone() },
         TraceEvent { key: Key::new(*b"k").ok(), ..event.clone() },
@@ -39,35 +39,35 @@ fn hash_covers_all_fields_and_order() {
 fn latest_filters_by_node_and_kind() {
     let mut trace = Trace::default();
     for time in 0..10 {
-        trace.record(at(time, time as u32 % 2, if time % 3 == 0 { "send" } else { "deliver" }));
+        trace.record(at(time, time as u32 % 2, if time % 3 == 0 { EventKind::Send } else { EventKind::Deliver }));
     }
     let times = |limit, node: Option<u32>, kind| {
         trace.latest(limit, node.map(NodeId), kind).iter().map(|event| event.at.0).collect::<Vec<_>>()
     };
     assert_eq!(times(3, None, None), [7, 8, 9]);
     assert_eq!(times(2, Some(0), None), [6, 8]);
-    assert_eq!(times(9, Some(1), Some("SEND")), [3, 9]);
+    assert_eq!(times(9, Some(1), Some(EventKind::Send)), [3, 9]);
     assert_eq!(trace.total(), 10);
 }
 
 #[test]
 fn landmarks_survive_frequent_events() {
     let mut trace = Trace::default();
-    trace.record(at(0, 1, "elect"));
-    (1..=2 * KEPT_EVENTS as u64).for_each(|time| trace.record(at(time, 1, "deliver")));
-    assert_eq!(trace.latest(1, None, Some("Elect")).first().map(|event| event.at), Some(Time(0)));
-    (0..=KEPT_LANDMARKS as u64).for_each(|time| trace.record(at(time, 2, "dead")));
-    assert_eq!(trace.latest(usize::MAX, None, Some("dead")).len(), KEPT_LANDMARKS, "they are bounded too");
+    trace.record(at(0, 1, EventKind::Elect));
+    (1..=2 * KEPT_EVENTS as u64).for_each(|time| trace.record(at(time, 1, EventKind::Deliver)));
+    assert_eq!(trace.latest(1, None, Some(EventKind::Elect)).first().map(|event| event.at), Some(Time(0)));
+    (0..=KEPT_LANDMARKS as u64).for_each(|time| trace.record(at(time, 2, EventKind::Dead)));
+    assert_eq!(trace.latest(usize::MAX, None, Some(EventKind::Dead)).len(), KEPT_LANDMARKS, "they are bounded too");
 }
 
 #[test]
 fn evicted_events_stay_in_hash() {
     let mut trace = Trace::default();
     for time in 0..=KEPT_EVENTS as u64 {
-        trace.record(at(time, 1, "send"));
+        trace.record(at(time, 1, EventKind::Send));
     }
     assert_eq!(trace.latest(usize::MAX, None, None).first().map(|event| event.at), Some(Time(1)));
     let mut shorter = Trace::default();
-    (1..=KEPT_EVENTS as u64).for_each(|time| shorter.record(at(time, 1, "send")));
+    (1..=KEPT_EVENTS as u64).for_each(|time| shorter.record(at(time, 1, EventKind::Send)));
     assert_ne!(trace.hash(), shorter.hash());
 }
