@@ -99,12 +99,31 @@ impl CapacityFlags {
     /// Returns an error for a flag that would have no effect.
     pub fn validate(&self) -> Result<(), String> {
         let of_queue = CapacityFlags { resends: ResendFlags::default(), ..*self };
-        match of_queue.to_string().split_whitespace().next() {
-            Some(flag) if self.capacity.is_none() => {
-                Err(format!("{flag} requires --capacity, such as --capacity 1000"))
+        match of_queue.given().next() {
+            Some((name, _)) if self.capacity.is_none() => {
+                Err(format!("--{name} requires --capacity, such as --capacity 1000"))
             }
             _ => Ok(()),
         }
+    }
+
+    /// Returns the name and the value of each flag that was given.
+    fn given(self) -> impl Iterator<Item = (&'static str, String)> {
+        let off = || "off".to_owned();
+        let delay = |OrOff(delay): OrOff<Time>| delay.map_or_else(off, duration_literal);
+        // Rounding turns 7.000000000000001 into 7.
+        let percent = |share: f64| format!("{}%", (share * 1e12).round() / 1e10);
+        let flags = [
+            ("capacity", self.capacity.map(|rate| rate.to_string())),
+            ("service", self.service.map(|service| service.name().to_owned())),
+            ("bandwidth", self.bandwidth.map(|bytes| format!("{bytes}B/s"))),
+            ("miss-cost", self.miss_cost.map(duration_literal)),
+            ("queue", self.queue.map(|places| places.to_string())),
+            ("shed", self.shed.map(delay)),
+            ("hedge", self.resends.hedge.map(delay)),
+            ("resend-budget", self.resends.resend_budget.map(|OrOff(share)| share.map_or_else(off, percent))),
+        ];
+        flags.into_iter().filter_map(|(name, value)| Some((name, value?)))
     }
 
     /// Returns the capacity of each node; `None` if nodes never get busy.
@@ -141,26 +160,7 @@ impl From<ResendFlags> for CapacityFlags {
 /// Writes the given flags as they can be typed, each with a space in front.
 impl fmt::Display for CapacityFlags {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let off = || "off".to_owned();
-        let delay = |OrOff(delay): OrOff<Time>| delay.map_or_else(off, duration_literal);
-        // Rounding turns 7.000000000000001 into 7.
-        let percent = |share: f64| format!("{}%", (share * 1e12).round() / 1e10);
-        let flags = [
-            ("capacity", self.capacity.map(|rate| rate.to_string())),
-            ("service", self.service.map(|service| service.name().to_owned())),
-            ("bandwidth", self.bandwidth.map(|bytes| format!("{bytes}B/s"))),
-            ("miss-cost", self.miss_cost.map(duration_literal)),
-            ("queue", self.queue.map(|places| places.to_string())),
-            ("shed", self.shed.map(delay)),
-            ("hedge", self.resends.hedge.map(delay)),
-            ("resend-budget", self.resends.resend_budget.map(|OrOff(share)| share.map_or_else(off, percent))),
-        ];
-        for (name, value) in flags {
-            if let Some(value) = value {
-                write!(f, " --{name} {value}")?;
-            }
-        }
-        Ok(())
+        self.given().try_for_each(|(name, value)| write!(f, " --{name} {value}"))
     }
 }
 

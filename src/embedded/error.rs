@@ -324,8 +324,7 @@ fn storage_text(error: &StorageError) -> Option<String> {
         StorageError::NotMade { path, why } => {
             format!("cannot create {path} ({why}); check the path, or choose another directory")
         }
-        StorageError::Contradiction { flag, given, kept, directory } => {
-            let setting = if *flag == "--replicas" { "replicas" } else { "vnodes" };
+        StorageError::Contradiction { setting, given, kept, directory } => {
             format!(
                 "{directory} was created with {setting}({kept}), not {given}; omit the setting, or choose another \
                  directory"

@@ -53,13 +53,14 @@ fn event(moment: Moment, operation: &Operation, format: HistoryFormat) -> String
         Outcome::Failed => "fail",
         Outcome::Indeterminate => "info",
     };
+    let has_result = moment != operation.start && operation.outcome == Outcome::Done;
     let text = |value: &Option<Value>| literal(value.as_deref(), format);
     let (function, value) = match &operation.action {
-        Action::Read(value) if kind == "ok" => ("read", text(value)),
+        Action::Read(value) if has_result => ("read", text(value)),
         Action::Read(_) => ("read", text(&None)),
         Action::Write(value) => (if value.is_some() { "write" } else { "delete" }, text(value)),
         Action::Initial(value) => ("initial", text(value)),
-        Action::Increment { sum: Some(sum), .. } if kind == "ok" => ("incr", sum.to_string()),
+        Action::Increment { sum: Some(sum), .. } if has_result => ("incr", sum.to_string()),
         Action::Increment { by, .. } => ("incr", by.to_string()),
         Action::CompareAndSet { expected, new } => ("cas", format!("[{}, {}]", text(expected), text(new))),
     };

@@ -10,6 +10,7 @@ use super::demo::ChapterStep;
 use super::save::{SaveTarget, SessionExport};
 use super::undo::{UndoLog, is_refusal};
 use super::{CtrlC, Printer, verdict};
+use crate::api::latency::Latency;
 use crate::api::recording::{AsText, RecordedEvent, ShortKey};
 use crate::api::{AdminResult, Backend, Error, FailedStep, OpenReport, RequestOptions, Spoils};
 use crate::cluster::{Backing, Cluster, ClusterConfig};
@@ -349,7 +350,7 @@ impl ReplayScript {
         }
 
         let mut caveats = BTreeSet::new();
-        if latency.contains("file:") {
+        if matches!(config.latency, Latency::Measured { .. }) {
             caveats.insert(format!("the script needs the file of{latency}"));
         }
         if !flags.is_empty() {

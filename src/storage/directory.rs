@@ -298,14 +298,14 @@ impl Directory {
 
     /// Fails with E140 if a flag that the user gave differs from the setting that the directory was created with.
     pub fn check_flags(&self, copies: Option<u8>, vnodes: Option<u16>) -> Result<(), StorageError> {
-        let check = |flag, given: Option<u64>, kept| match given {
+        let check = |setting, given: Option<u64>, kept| match given {
             Some(given) if given != kept => {
-                Err(StorageError::Contradiction { flag, given, kept, directory: shown(&self.path) })
+                Err(StorageError::Contradiction { setting, given, kept, directory: shown(&self.path) })
             }
             _ => Ok(()),
         };
-        check("--replicas", copies.map(u64::from), self.format.copies.into())?;
-        check("--vnodes", vnodes.map(u64::from), self.format.vnodes.into())
+        check("replicas", copies.map(u64::from), self.format.copies.into())?;
+        check("vnodes", vnodes.map(u64::from), self.format.vnodes.into())
     }
 
     /// Runs `write`, and names the file `name` in its error.

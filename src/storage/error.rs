@@ -60,7 +60,7 @@ pub enum StorageError {
     /// A record exceeds the limit of the format. Values are checked much earlier; this is the log's own guard.
     RecordTooLarge { len: usize, max: usize },
     /// A flag differs from the setting that the directory was created with. Nothing was changed.
-    Contradiction { flag: &'static str, given: u64, kept: u64, directory: String },
+    Contradiction { setting: &'static str, given: u64, kept: u64, directory: String },
 }
 
 error_with_diagnostic!(StorageError);
@@ -250,8 +250,8 @@ impl StorageError {
             Self::RecordTooLarge { len, max } => {
                 error(format!("the record is too large ({len} bytes, the limit is {max})")).hint("write less at once")
             }
-            Self::Contradiction { flag, given, kept, directory } => {
-                error(format!("{flag} {given} conflicts with {directory}, which was created with {kept}"))
+            Self::Contradiction { setting, given, kept, directory } => {
+                error(format!("--{setting} {given} conflicts with {directory}, which was created with {kept}"))
                     .hint("omit the flag, or choose another --data-dir")
             }
         };

@@ -34,7 +34,7 @@ fn error_messages_are_pinned() {
     insta::assert_snapshot!(StorageError::NoFormat { directory: directory() }, @"KV-E103 ./kvsim-data holds node directories but no FORMAT file; restore FORMAT from a backup, or choose another --data-dir");
     insta::assert_snapshot!(StorageError::AllLogsGone { directory: directory() }, @"KV-E102 all node logs in ./kvsim-data are missing: nothing was changed; put the node directories back, or choose another --data-dir");
     insta::assert_snapshot!(StorageError::RecordTooLarge { len: 40_000_000, max: 33_554_432 }, @"KV-E131 the record is too large (40000000 bytes, the limit is 33554432); write less at once");
-    insta::assert_snapshot!(StorageError::Contradiction { flag: "--replicas", given: 2, kept: 3, directory: directory() }, @"KV-E140 --replicas 2 conflicts with ./kvsim-data, which was created with 3; omit the flag, or choose another --data-dir");
+    insta::assert_snapshot!(StorageError::Contradiction { setting: "replicas", given: 2, kept: 3, directory: directory() }, @"KV-E140 --replicas 2 conflicts with ./kvsim-data, which was created with 3; omit the flag, or choose another --data-dir");
 }
 
 #[test]
