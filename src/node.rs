@@ -162,7 +162,16 @@ pub struct NodeConfig {
 /// Boxed, because a map moves its entries and an operation has about a kilobyte.
 type RunningTask = (Box<Task>, Box<Operation>);
 
-/// One node. The docs of this module explain its rules.
+/// One node. The docs of this module explain how a runtime drives it.
+///
+/// # Invariants
+/// - The reply to a request, and a vote, leave only after the commit that they depend on. If that commit fails, the
+///   reply becomes a refusal, and the vote is dropped.
+/// - At most one commit runs at a time.
+/// - Every message carries `run`, which is drawn anew at each start. An answer to another run's request is dropped.
+/// - `clock` sees the version of a put, and of the answer to a read, before the node acts on that message.
+/// - No two running tasks have the same id. A task has at most one entry in `timers`, at its `wake_at`.
+/// - Of the updates in the queue of a key, only the first has begun. `update_queues` has no empty queue.
 #[derive(Debug)]
 pub struct Node {
     run: RunId,

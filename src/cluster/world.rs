@@ -48,6 +48,15 @@ use crate::types::{ErrorCode, NodeId, Time, Version};
 pub(crate) const BOOTED_BEFORE: Time = Time(1_000 * Time::SECOND.0);
 
 /// The state of a cluster at one moment.
+///
+/// # Invariants
+/// - `now` never decreases. Only a played event, an advance and the opening of a directory move it.
+/// - Events are played in the order of their times, and in the order of scheduling if the times are equal.
+/// - Every host in `nodes` has an entry in `labels`, and that entry stays when the host is removed.
+/// - `newest`, `elected_term` and `last_message` never decrease. `ready_term` does: it starts over at 0 when later
+///   leaders may have earlier terms, as after an appointment of voters.
+/// - A client gets at most one answer: the answer takes it out of `clients`, and a later one is dropped.
+/// - All randomness comes from `streams`, one stream for each purpose, so a draw for one purpose shifts no other.
 #[derive(Debug)]
 pub(crate) struct World {
     pub(crate) config: ClusterConfig,

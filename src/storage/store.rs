@@ -142,6 +142,15 @@ impl KeyListing {
 }
 
 /// The storage of one node. It is thread-safe. A method locks one shard at a time, unless it says otherwise.
+///
+/// # Invariants
+/// - The epoch only grows, and only after its topology is appended to the log. A put is applied only at the store's epoch.
+/// - An entry is appended to the log before the table and the cache change, all under the lock of its shard. So a
+///   replay gives the same table (WAL-3), and the cache has no outdated value (CACHE-1).
+/// - A put replaces an entry only by one that supersedes it. An entry that a floor has made droppable counts as missing.
+/// - [`Store::put`] applies nothing at or below the floor or the promise of its key.
+/// - The result of a put or a get names the position to commit, if the entry's record is only staged.
+/// - Every read counts as one hit or one miss (STAT-1).
 #[derive(Debug)]
 pub struct Store {
     log: Log,

@@ -13,6 +13,13 @@ use crate::storage::StorageError;
 use crate::types::{Epoch, NodeId, Time};
 
 /// A simulated machine. It outlives the processes that run on it.
+///
+/// # Invariants
+/// - It runs at most one process, and is down exactly while `process` is `None`.
+/// - `generation` grows by one with each start. A timer or a commit carries the generation that scheduled it, and has
+///   no effect on another.
+/// - A process that ends is dropped with all its memory and its queued requests. The disk stays.
+/// - `in_flight` is at most `MAX_IN_FLIGHT`: a request beyond that is refused before anything is sent.
 #[derive(Debug, Default)]
 pub(crate) struct Host {
     pub(crate) label: Arc<str>,
