@@ -1,30 +1,35 @@
-//! The ring's three costs: looking a key up, building a ring, and comparing two.
+//! The ring's three costs: looking a key up, building a ring, and planning a change.
 
 use std::hint::black_box;
 
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use kvsim::ring::{Member, Ring};
-use kvsim::{NodeId, Token};
+use kvsim::NodeId;
+use kvsim::Ring;
+use kvsim::internals::ring::{Member, Stage, Topology, TopologyRecord};
 
 const VNODES: u16 = 128;
 const COPIES: u8 = 3;
 
-fn members(nodes: u32) -> Vec<Member> {
-    let member = |id| Member { id: NodeId(id), label: format!("node{id}").into(), vnodes: VNODES };
-    (1..=nodes).map(member).collect()
+fn names(nodes: u32) -> Vec<String> {
+    (1..=nodes).map(|id| format!("node{id}")).collect()
 }
 
-/// Tokens that no cache can foresee: steps of an odd constant around the circle.
+fn members(nodes: u32) -> Vec<Member> {
+    let member = |(id, name): (u32, String)| Member { id: NodeId(id), label: name.into(), vnodes: VNODES };
+    (1..).zip(names(nodes)).map(member).collect()
+}
+
+/// Each key is new, so no cache can foresee its token.
 fn lookup(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("ring/lookup");
     group.throughput(Throughput::Elements(1));
     for nodes in [3, 100, 1_000] {
-        let ring = Ring::new(&members(nodes), COPIES);
-        let mut token = 0_u64;
+        let ring = Ring::new(names(nodes));
+        let mut key = 0_u64;
         group.bench_function(BenchmarkId::from_parameter(nodes), |bench| {
             bench.iter(|| {
-                token = token.wrapping_add(0x9e37_79b9_7f4a_7c15);
-                ring.owners(black_box(Token(token))).len()
+                key += 1;
+                ring.primary(black_box(key.to_le_bytes()))
             });
         });
     }
@@ -35,26 +40,29 @@ fn build(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("ring/build");
     group.sample_size(20);
     for nodes in [4, 100, 1_000] {
-        let members = members(nodes);
+        let names = names(nodes);
         group.throughput(Throughput::Elements(u64::from(nodes) * u64::from(VNODES)));
         group.bench_function(BenchmarkId::from_parameter(nodes), |bench| {
-            bench.iter(|| Ring::new(black_box(&members), COPIES));
+            bench.iter(|| Ring::new(black_box(&names)));
         });
     }
     group.finish();
 }
 
-fn diff(criterion: &mut Criterion) {
-    let mut group = criterion.benchmark_group("ring/diff");
+/// The topology of a join builds both rings, and compares them.
+fn change(criterion: &mut Criterion) {
+    let mut group = criterion.benchmark_group("ring/change");
     group.sample_size(20);
     for nodes in [4, 100, 1_000] {
-        let (old, new) = (Ring::new(&members(nodes), COPIES), Ring::new(&members(nodes + 1), COPIES));
+        let change = Some((Stage::Copying, members(nodes + 1)));
+        let record =
+            TopologyRecord { members: members(nodes), change, ..Topology::empty(COPIES, VNODES).next_record() };
         group.bench_function(BenchmarkId::from_parameter(nodes), |bench| {
-            bench.iter(|| old.diff(black_box(&new)));
+            bench.iter(|| Topology::new(black_box(record.clone())));
         });
     }
     group.finish();
 }
 
-criterion_group!(benches, lookup, build, diff);
+criterion_group!(benches, lookup, build, change);
 criterion_main!(benches);

@@ -97,6 +97,7 @@ pub mod remote {
 }
 
 pub mod ring {
+    pub use crate::ring::Member;
     pub use crate::ring::naive::NaiveRing;
     pub use crate::ring::topology::{MAX_VOTERS, Need, ReadPlan, Stage, Topology, TopologyRecord, WritePlan};
 }

@@ -90,7 +90,7 @@
 //! | change several keys atomically | [`KeyValueStore::transaction`] |
 //! | test against a cluster that you can break, in virtual time | [`cluster::Cluster`] |
 //! | write code for any kind of cluster | [`api::Backend`] |
-//! | place keys by consistent hashing | [`ring::Ring`] |
+//! | place keys by consistent hashing | [`Ring`] |
 //! | handle a failure by its code, such as `KV-E201` | [`Error`] of the store, [`api::Error`] of the cluster |
 //! | learn the program | the [`guide`] |
 //!
@@ -116,7 +116,6 @@ pub mod cluster;
 pub mod guide;
 #[doc(hidden)]
 pub mod internals;
-pub mod ring;
 
 #[cfg(feature = "cli")]
 mod benchmark;
@@ -141,6 +140,7 @@ mod page;
 mod protocol;
 #[cfg(feature = "cli")]
 mod remote;
+mod ring;
 #[cfg(feature = "cli")]
 mod server;
 #[cfg(feature = "cli")]
@@ -153,6 +153,7 @@ mod types;
 #[doc(inline)]
 pub use {
     embedded::{Builder, Error, ErrorKind, Iter, KeyValueStore, ServerStats, Stats, Txn},
+    ring::Ring,
     storage::log::SyncPolicy,
     types::{Epoch, Key, Level, Levels, LimitError, NodeId, Replicas, Time, Token, TokenRange, Value, Version},
 };

@@ -31,8 +31,8 @@ pub use diagnostic::{Diagnostic, ErrorCode};
 pub use intent::{Intent, TransactionId};
 pub use key::{ByToken, Key, scatter};
 pub use limits::{
-    DEFAULT_MAX_VALUE, LimitError, Limits, MAX_COPIES, MAX_NODES, MAX_TRANSACTION_READ_BYTES, MAX_VALUE_CAP,
-    MAX_VNODES, check_label,
+    DEFAULT_COPIES, DEFAULT_MAX_VALUE, DEFAULT_VNODES, LimitError, Limits, MAX_COPIES, MAX_NODES,
+    MAX_TRANSACTION_READ_BYTES, MAX_VALUE_CAP, MAX_VNODES, check_label,
 };
 pub(crate) use named_enum::{named_enum, serde_by_name};
 pub use transaction::{Expiry, Found, IntentChange, KeyWrite, Transaction, TransactionDraft};
@@ -53,6 +53,14 @@ pub struct RunId(pub u64);
 /// A position on the ring: the xxh3-64 hash of a key or of a virtual node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Token(pub u64);
+
+impl Token {
+    /// Returns the position of a key. Changing this moves every key of every cluster.
+    #[inline]
+    pub(crate) fn of(key: &[u8]) -> Token {
+        Token(xxhash_rust::xxh3::xxh3_64(key))
+    }
+}
 
 /// The tokens from `first` to `last`, both included. A range never wraps: an arc that crosses zero is two ranges.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]

@@ -346,7 +346,7 @@ impl RingPlan {
         }
         let after: Vec<Member> =
             all.iter().copied().filter(|member| joins || !tracker.members.contains(member)).cloned().collect();
-        let ring = Ring::new(&after, topology.record().copies);
+        let ring = Ring::of_members(&after, topology.record().copies);
 
         let mut moved = TransferStats::default();
         for key in &stored.keys {

@@ -3,7 +3,7 @@
 use crate::protocol::hints::HintOptions;
 use crate::protocol::resends::ResendOptions;
 use crate::storage::log::SyncPolicy;
-use crate::types::{DEFAULT_MAX_VALUE, Level, Levels, Time};
+use crate::types::{DEFAULT_COPIES, DEFAULT_MAX_VALUE, DEFAULT_VNODES, Level, Levels, Time};
 
 /// The settings of a live node, or of a client of live nodes. A simulated cluster has the same defaults.
 #[derive(Clone, Debug)]
@@ -33,8 +33,8 @@ pub struct ClusterSettings {
 impl Default for ClusterSettings {
     fn default() -> ClusterSettings {
         ClusterSettings {
-            replicas: 3,
-            vnodes: 128,
+            replicas: DEFAULT_COPIES,
+            vnodes: DEFAULT_VNODES,
             cache_entries: 1_000,
             sync: SyncPolicy::Interval,
             levels: Levels::both(Level::Quorum),

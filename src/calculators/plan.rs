@@ -214,9 +214,9 @@ impl PlannedChange {
     }
 
     fn cost(&self, mut members: Vec<Member>, data: &DataVolume, bandwidth: u64) -> ChangeCost {
-        let with = Ring::new(&members, self.copies as u8);
+        let with = Ring::of_members(&members, self.copies as u8);
         members.retain(|member| !self.changed.contains(&member.id));
-        let without = Ring::new(&members, self.copies as u8);
+        let without = Ring::of_members(&members, self.copies as u8);
         let moves = if self.joins { without.diff(&with) } else { with.diff(&without) };
 
         let is_up = |node| !self.down.iter().any(|label| label == self.label(node));

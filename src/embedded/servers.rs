@@ -9,12 +9,12 @@ use crate::api::Error as ClusterError;
 use crate::api::error::outcome;
 use crate::node::{self, MemberHealth, Rejection, Replica};
 use crate::protocol::ring_change::{Change, ChangeOutcome, RingChange, TransferStats};
-use crate::ring::Member;
 use crate::ring::topology::{Topology, TopologyRecord};
+use crate::ring::{Member, weighted_vnodes};
 use crate::storage::log::Log;
 use crate::types::sync::atomic::Ordering;
 use crate::types::sync::{Arc, PoisonError, thread};
-use crate::types::{Key, MAX_NODES, MAX_VNODES, NodeId, check_label};
+use crate::types::{Key, MAX_NODES, NodeId, check_label};
 
 /// The data that a ring change moved, or its error.
 type ChangeResult<T = TransferStats> = Result<T, ClusterError>;
@@ -255,8 +255,7 @@ impl StoreInner {
         }
 
         let record = topology.record();
-        // The cast saturates.
-        let vnodes = ((f64::from(record.vnodes) * weight).round() as u16).clamp(1, MAX_VNODES);
+        let vnodes = weighted_vnodes(record.vnodes, weight);
         let member = node::admission(&topology, label, vnodes).map_err(|rejection| rejected(rejection, &topology))?;
 
         // An old directory of that name is moved aside first, because a failed join deletes the directory.

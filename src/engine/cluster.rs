@@ -473,7 +473,7 @@ impl EngineCluster {
             // No two nodes have the same port, so it can serve as a node's number on both rings.
             let member =
                 |site: &Site| Member { id: NodeId(site.client.own.into()), label: (*site.name).into(), vnodes };
-            Ring::new(&Vec::from_iter(sites.iter().map(member)), replicas as u8)
+            Ring::of_members(&Vec::from_iter(sites.iter().map(member)), replicas as u8)
         };
         let (old_ring, new_ring) = (ring(members_before), ring(&local.sites()));
 

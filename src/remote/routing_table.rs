@@ -48,7 +48,7 @@ impl RoutingTable {
             }
         }
 
-        let ring = Ring::new(&members, copies);
+        let ring = Ring::of_members(&members, copies);
         Some(RoutingTable { cluster: Some(cluster.0), epoch, copies, members, ring, change, addresses })
     }
 
@@ -57,7 +57,7 @@ impl RoutingTable {
         let numbered = || (1..).map(NodeId).zip(peers);
         let members: Vec<_> = numbered().map(|(id, peer)| Member { id, label: (*peer.label).into(), vnodes }).collect();
         let addresses = numbered().map(|(id, peer)| (id, peer.address.clone())).collect();
-        let ring = Ring::new(&members, 1);
+        let ring = Ring::of_members(&members, 1);
         RoutingTable { cluster: None, epoch: Epoch(0), copies: 1, members, ring, change: None, addresses }
     }
 

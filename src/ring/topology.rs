@@ -137,8 +137,7 @@ pub struct TopologyRecord {
 /// The members and rings of one epoch.
 ///
 /// ```
-/// use kvsim::internals::ring::{Stage, Topology};
-/// use kvsim::ring::Member;
+/// use kvsim::internals::ring::{Member, Stage, Topology};
 /// use kvsim::{Epoch, Key, Level, NodeId};
 ///
 /// let member = |id, label: &str| Member { id: NodeId(id), label: label.into(), vnodes: 128 };
@@ -215,10 +214,10 @@ impl Topology {
     /// another topology's is; [`Topology::decode`] checks what comes from elsewhere.
     pub fn new(mut record: TopologyRecord) -> Topology {
         record.members.sort_by_key(|member| member.id);
-        let ring = Ring::new(&record.members, record.copies);
+        let ring = Ring::of_members(&record.members, record.copies);
         let change = record.change.as_mut().map(|(stage, members)| {
             members.sort_by_key(|member| member.id);
-            let next = Ring::new(members, record.copies);
+            let next = Ring::of_members(members, record.copies);
             RingTransition { stage: *stage, moves: ring.diff(&next), ring: next }
         });
         Topology { record, ring, change }
@@ -253,6 +252,11 @@ impl Topology {
     /// Returns the ring in force.
     pub fn ring(&self) -> &Ring {
         &self.ring
+    }
+
+    /// Returns the ranges of the ring in force with their replicas, ascending.
+    pub fn ranges(&self) -> impl Iterator<Item = (TokenRange, &Replicas)> {
+        self.ring.ranges()
     }
 
     /// Returns the stage of the change under way.

@@ -12,7 +12,6 @@ use std::hash::{BuildHasherDefault, Hash, Hasher};
 use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
-use xxhash_rust::xxh3::xxh3_64;
 
 use super::intent::TransactionId;
 use super::limits::MAX_KEY_BYTES;
@@ -39,7 +38,7 @@ impl Key {
         if bytes.is_empty() || bytes.len() > Self::MAX_LEN {
             return Err(LimitError::Key { len: bytes.len(), max: Self::MAX_LEN });
         }
-        Ok(Key { token: Token(xxh3_64(bytes)), bytes: KeyBytes::new(bytes) })
+        Ok(Key { token: Token::of(bytes), bytes: KeyBytes::new(bytes) })
     }
 
     /// Returns the hidden key of this key's ballot. It has the same token and bytes, and comes next in the order.

@@ -14,6 +14,10 @@ pub(super) const MAX_TRANSACTION_KEYS: usize = 100_000;
 pub(super) const MAX_TRANSACTION_KEY_BYTES: usize = 8 << 20;
 /// The most bytes of the values that a transaction returns.
 pub const MAX_TRANSACTION_READ_BYTES: usize = 32 << 20;
+/// The default replication factor.
+pub const DEFAULT_COPIES: u8 = 3;
+/// The default number of virtual nodes of a node of weight 1.
+pub const DEFAULT_VNODES: u16 = 128;
 /// The highest replication factor.
 pub const MAX_COPIES: usize = 7;
 /// The maximum number of nodes in a cluster.

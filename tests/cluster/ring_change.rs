@@ -11,10 +11,9 @@ use kvsim::internals::node::{Durability, Replica};
 use kvsim::internals::protocol::{
     Change, ChangeOutcome, ChangeStep, Origin, Refusal, Reply, Request, RingChange, SILENCE_TIMEOUT, TransferStats,
 };
-use kvsim::internals::ring::{NaiveRing, Stage, Topology, TopologyRecord};
+use kvsim::internals::ring::{Member, NaiveRing, Stage, Topology, TopologyRecord};
 use kvsim::internals::storage::{CacheLimit, LogOptions, MemoryDisk, StoreOptions};
 use kvsim::internals::types::{Entry, Rng};
-use kvsim::ring::Member;
 use kvsim::{Epoch, Key, Level, NodeId, SyncPolicy, Time, TokenRange, Version};
 
 /// Replicas, the leader's topology, and a network that misbehaves by a seed.
@@ -457,7 +456,7 @@ fn forced_removal_spreads_sole_surviving_version() {
         let dead: BTreeSet<NodeId> = dead.iter().copied().map(NodeId).collect();
         let mut expected = Vec::new();
         for n in 0..200 {
-            let owners = *world.topology.ring().owners(key(n).token());
+            let owners = *world.topology.replicas(key(n).token());
             let survivors: Vec<NodeId> =
                 owners.as_slice().iter().filter(|node| !dead.contains(node)).copied().collect();
             let Some(only) = survivors.get(n as usize % survivors.len().max(1)) else { continue };

@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use kvsim::cluster::MembershipOptions;
 use kvsim::internals::protocol::{AcceptedTopology, HardState, MAX_MESSAGE_BYTES, Membership, MembershipOutbox};
-use kvsim::internals::ring::{MAX_VOTERS, Need, Stage, Topology, TopologyRecord};
+use kvsim::internals::ring::{MAX_VOTERS, Member, Need, Stage, Topology, TopologyRecord};
 use kvsim::internals::types::{MAX_COPIES, Rng};
-use kvsim::ring::Member;
 use kvsim::{Epoch, Level, NodeId, Time, Token, Version};
 use xxhash_rust::xxh3::xxh3_64;
 

@@ -6,13 +6,12 @@ use std::sync::{Arc, Mutex};
 use kvsim::internals::embedded::InlineDriver;
 use kvsim::internals::node::Replica;
 use kvsim::internals::protocol::{Origin, Outcome, Refusal, Request};
-use kvsim::internals::ring::{Topology, TopologyRecord};
+use kvsim::internals::ring::{Member, Topology, TopologyRecord};
 use kvsim::internals::storage::{
     CacheLimit, Disk, Log, LogIdentity, LogOptions, MemoryDisk, PutResult, Record, RecordBody, Store, StoreOptions,
     StoreRefusal,
 };
 use kvsim::internals::types::Entry;
-use kvsim::ring::Member;
 use kvsim::{Epoch, Key, Level, NodeId, SyncPolicy, Time, TokenRange, Value, Version};
 use shuttle::rand::{Rng, thread_rng};
 use shuttle::thread;

@@ -147,7 +147,7 @@ fn is_log_too_long(world: &WorldView, node: NodeId, store: &Store) -> bool {
         let data: usize = all_entries(store).map(|entry| size(entry) + RECORD_BYTES).sum();
         // A floor may have been written once for each range of the ring.
         let floors = store.floors(&[TokenRange::ALL]).len();
-        let ranges = world.topology.ring().ranges().filter(|(_, owners)| floors > 0 && owners.contains(node));
+        let ranges = world.topology.ranges().filter(|(_, owners)| floors > 0 && owners.contains(node));
         (data + (floors + ranges.count() + CONTROL_RECORDS) * RECORD_BYTES) as u64
     };
     // `live` reads the whole store, which the first comparison avoids for a short log.

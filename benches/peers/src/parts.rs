@@ -8,9 +8,8 @@ use std::time::Instant;
 
 use anyhow::{Context, Result};
 use kvsim::internals::storage::{Cache, CacheIndex, CacheLimit, KeyMap};
-use kvsim::internals::types::ByToken;
-use kvsim::ring::{Member, Ring};
-use kvsim::{Key, NodeId, Value, Version};
+use kvsim::internals::types::{ByToken};
+use kvsim::{Key, Ring, Value, Version};
 
 use crate::data::{key, scatter, value};
 use crate::table::{Plan, median, print_head, print_row, rate};
@@ -32,12 +31,11 @@ pub fn compare(plan: &Plan) -> Result<()> {
 
 /// Both rings have 100 nodes with 128 virtual nodes each, and hash the key's bytes.
 fn rings(keys: &[Key]) -> [Row; 1] {
-    let member = |id| Member { id: NodeId(id), label: format!("node{id}").into(), vnodes: 128 };
-    let ours = Ring::new(&Vec::from_iter((1..=100).map(member)), 3);
+    let ours = Ring::new((1..=100).map(|id| format!("node{id}")));
     let mut theirs = hashring::HashRing::new();
     theirs.batch_add((1..=100_u32).flat_map(|node| (0..128_u32).map(move |vnode| (node, vnode))).collect());
 
-    let our_rate = each(keys, |key| Key::new(key.bytes()).map(|key| ours.owners(key.token()).as_slice()[0]));
+    let our_rate = each(keys, |key| ours.primary(key.bytes()));
     [("ring: owner of a key", our_rate, "hashring", each(keys, |key| theirs.get(&key.bytes()).copied()))]
 }
 

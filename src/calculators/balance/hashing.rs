@@ -55,7 +55,7 @@ impl HashScheme {
     pub fn build(self, layout: &NodeLayout) -> KeyLocator {
         let labels = layout.labels.iter().map(|label| label.as_bytes());
         match self {
-            HashScheme::Ring { vnodes, copies } => KeyLocator::Ring(Ring::new(&layout.members(vnodes), copies)),
+            HashScheme::Ring { vnodes, copies } => KeyLocator::Ring(Ring::of_members(&layout.members(vnodes), copies)),
             HashScheme::Jump => KeyLocator::Jump(layout.len()),
             HashScheme::Rendezvous => {
                 // A float cannot be the key of a map, but its bits can.

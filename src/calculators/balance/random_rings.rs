@@ -34,7 +34,7 @@ impl RandomRings {
                 let mut rng = Rng::from_seed(seed.wrapping_add(ring as u64));
                 normalized(&Vec::from_iter(layout.tokens(vnodes).map(|tokens| gamma(tokens as f64, &mut rng))))
             } else {
-                KeyLocator::Ring(Ring::new(&layout.random_members(vnodes, seed, ring), copies)).shares(layout)
+                KeyLocator::Ring(Ring::of_members(&layout.random_members(vnodes, seed, ring), copies)).shares(layout)
             };
             let loads = loads(&shares, &fair);
             let fullest = loads.iter().copied().fold(0.0, f64::max);

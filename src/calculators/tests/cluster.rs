@@ -125,7 +125,7 @@ impl Experiment<'_> {
         let n = self.row.quorums.n;
         let member = |number| Member { id: NodeId(number), label: format!("node{number}").into(), vnodes: 1 };
         let mut members: Vec<_> = (1..=2 * n as u32).map(member).collect();
-        let ring = Ring::new(&members, n as u8);
+        let ring = Ring::of_members(&members, n as u8);
 
         // All keys come from one range, so they have the same replicas. In the widest range they are found soonest.
         let widest = ring.ranges().max_by_key(|(range, _)| range.last.0 - range.first.0).map(|(_, replicas)| replicas);

@@ -8,8 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kvsim::internals::cluster::{Finding, Holds, shortfall, shown, wrong_step};
-use kvsim::internals::ring::{NaiveRing, Stage, TopologyRecord};
-use kvsim::ring::Member;
+use kvsim::internals::ring::{Member, NaiveRing, Stage, TopologyRecord};
 use kvsim::{Epoch, Level, NodeId, Replicas, Token, Version};
 
 use super::QuorumClaim;

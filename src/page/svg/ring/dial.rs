@@ -31,7 +31,7 @@ pub struct Arcs {
 
 impl Dial {
     pub fn new(members: &[RingMember], replicas: u8) -> Dial {
-        let ring = Ring::new(&Vec::from_iter(members.iter().map(|it| it.member.clone())), replicas);
+        let ring = Ring::of_members(&Vec::from_iter(members.iter().map(|it| it.member.clone())), replicas);
         let members = members.iter().map(|it| (it.member.id, it.clone())).collect();
         Dial { tokens: ring.tokens().collect(), ring, members }
     }
