@@ -7,8 +7,8 @@
 use std::time::Duration;
 
 use criterion::{Criterion, SamplingMode, Throughput, criterion_group, criterion_main};
-use kvsim::Time;
-use kvsim::cluster::{Backing, Cluster, ClusterConfig};
+use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
+use kvsim::{Cluster, Time};
 
 /// A cluster whose leader is elected and whose members know each other.
 fn idle(nodes: usize) -> Cluster {

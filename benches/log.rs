@@ -9,8 +9,8 @@ use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_mai
 use kvsim::internals::storage::{
     Disk, Location, Log, LogIdentity, LogOptions, MemoryDisk, RealDisk, RecordBody, encode_record,
 };
-use kvsim::internals::types::Entry;
-use kvsim::{Epoch, Key, NodeId, SyncPolicy, Time, Version};
+use kvsim::internals::types::{Entry, Epoch, Key, NodeId, Version};
+use kvsim::{SyncPolicy, Time};
 
 fn version(number: u64) -> RecordBody {
     let version = Version { time: Time(number), coordinator: NodeId(1), counter: 0 };

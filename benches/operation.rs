@@ -6,10 +6,10 @@
 use std::hint::black_box;
 
 use criterion::{Criterion, criterion_group, criterion_main};
+use kvsim::Time;
 use kvsim::internals::protocol::{NodeList, Operation, Outcome, Refusal, Reply, Request, Step};
 use kvsim::internals::ring::{Need, ReadPlan, WritePlan};
-use kvsim::internals::types::Entry;
-use kvsim::{Epoch, Key, NodeId, Time, Token, Version};
+use kvsim::internals::types::{Entry, Epoch, Key, NodeId, Token, Version};
 
 const NOW: Time = Time(0);
 const DEADLINE: Time = Time::SECOND;

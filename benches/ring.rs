@@ -3,9 +3,9 @@
 use std::hint::black_box;
 
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use kvsim::NodeId;
 use kvsim::Ring;
 use kvsim::internals::ring::{Member, Stage, Topology, TopologyRecord};
+use kvsim::internals::types::NodeId;
 
 const VNODES: u16 = 128;
 const COPIES: u8 = 3;

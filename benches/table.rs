@@ -6,9 +6,9 @@ use std::hint::black_box;
 use std::sync::Arc;
 
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
+use kvsim::Time;
 use kvsim::internals::storage::{CacheLimit, LogIdentity, LogOptions, MemoryDisk, PutResult, Store, StoreOptions};
-use kvsim::internals::types::{Entry, Rng};
-use kvsim::{Epoch, Key, NodeId, Time, Token, TokenRange, Version};
+use kvsim::internals::types::{Entry, Epoch, Key, NodeId, Rng, Token, TokenRange, Version};
 
 const KEYS: u64 = 100_000;
 

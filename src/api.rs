@@ -33,13 +33,11 @@ pub(crate) mod workload;
 
 pub use error::{Absence, Error};
 
-pub use crate::node::{NodeOutage, RestoreWait};
 pub use crate::protocol::hints::{HintCounts, HintOptions, HintOutcome};
 pub use crate::protocol::membership::MemberState;
 pub use crate::protocol::resends::ResendOptions;
-pub use crate::protocol::ring_change::RepairStats;
 pub use crate::storage::StorageError;
-pub use crate::types::{Condition, Diagnostic, ErrorCode, Expiry, Found, KeyChange, KeyWrite, Transaction};
+pub use crate::types::{Condition, Diagnostic, ErrorCode, KeyChange, KeyWrite, Transaction};
 
 #[cfg(feature = "cli")]
 pub use {backend::*, open_transactions::*, report::*, request::*, settings::ClusterSettings, summary::StoredKeys};

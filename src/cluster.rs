@@ -24,13 +24,14 @@
 //! Caveats: a client sits beside its coordinator, so its request and the answer take no network time. A killed node
 //! is silent. All nodes share the real machine, so simulated copies do not protect against the loss of its disk.
 //!
-//! Tests: `tests/cluster/` drives the public API, one file per topic. The golden scripts of
+//! Tests: `tests/cluster/` drives it from outside, one file per topic. The golden scripts of
 //! `tests/cli/scripts.rs` pin the output. `tests.rs` in the subfolders covers recovery, data movement, forks and the
 //! checkers. Campaigns (`tests/campaign`) run all of it under random faults, while the watcher (`tests/watcher`) checks
 //! every event.
 
 mod admin;
 mod backend;
+mod builder;
 mod change;
 #[allow(missing_docs, rustdoc::private_intra_doc_links, reason = "only `internals` exports it")]
 pub(crate) mod check;
@@ -46,6 +47,7 @@ pub(crate) mod observers;
 pub(crate) mod record;
 mod recording;
 mod requests;
+#[allow(missing_docs, reason = "only `internals` exports it")]
 pub(crate) mod rig;
 pub(crate) mod view;
 mod workload;
@@ -65,26 +67,22 @@ use self::world::observation::{LossCause, Observation, Sink};
 use crate::api::latency::Latency;
 use crate::api::{ClusterSettings, Error, OpReport, OpenReport, ResendOptions};
 use crate::node::NodeOutput;
+use crate::protocol::agent::AgentOptions;
+use crate::protocol::envelope::OperationId;
 use crate::protocol::hints::HintOptions;
+use crate::storage::directory::LockedDir;
+use crate::storage::disk::Disk;
 use crate::storage::log::SyncPolicy;
-use crate::types::{Levels, Time};
+use crate::types::{Levels, Limits, Time};
 
 pub use crate::api::workload::MAX_CLIENTS;
 pub use admin::job::AdminJob;
+pub use builder::ClusterBuilder;
 pub(crate) use record::trace::EventKind;
 pub use requests::MAX_IN_FLIGHT;
 pub use world::capacity::{Capacity, ServiceTime};
 pub(crate) use world::delays;
 pub use world::trap::{Trap, TrapEffect};
-
-pub use crate::protocol::agent::AgentOptions;
-pub use crate::protocol::detector::DetectorOptions;
-pub use crate::protocol::election::ElectionOptions;
-pub use crate::protocol::envelope::OperationId;
-pub use crate::protocol::membership::MembershipOptions;
-pub use crate::storage::directory::LockedDir;
-pub use crate::storage::disk::{Disk, DiskFile};
-pub use crate::types::Limits;
 
 /// The settings of a simulated cluster. Most are flags of the command line, with the same defaults.
 #[derive(Clone, Debug)]
@@ -241,26 +239,42 @@ impl InterruptState {
     }
 }
 
-/// The simulated cluster. Virtual time moves only inside its methods.
+/// A simulated cluster that you can break. It runs on the caller's thread, and the same seed gives the same run.
 ///
 /// ```
-/// use kvsim::cluster::{Backing, Cluster, ClusterConfig};
-/// use kvsim::api::RequestOptions;
+/// use kvsim::simulator::{ErrorCode, HealScope, RequestOptions};
+/// use kvsim::{Cluster, Time};
 ///
-/// let config = ClusterConfig { nodes: 3, seed: 7, ..ClusterConfig::default() };
-/// let (mut cluster, _) = Cluster::open(config, Backing::Memory)?;
+/// let mut cluster = Cluster::builder().nodes(3).seed(7).build()?;
 /// let usual = RequestOptions::default();
 /// cluster.put(b"apple", b"red", &usual)?;
 ///
-/// // One of three replicas is down. The other two are a quorum.
-/// cluster.kill("node2")?;
-/// assert_eq!(cluster.get(b"apple", &usual)?.value.as_deref(), Some(&b"red"[..]));
-/// cluster.restart("node2")?;
+/// // The side with one node has no quorum. The other side goes on.
+/// cluster.partition(&[vec!["node1"], vec!["node2", "node3"]], false)?;
+/// let via = |node: &str| RequestOptions { via: Some(node.to_owned()), ..RequestOptions::default() };
+/// assert_eq!(cluster.get(b"apple", &via("node1")).unwrap_err().code(), ErrorCode::Timeout);
+/// cluster.put(b"apple", b"green", &via("node2"))?;
 ///
-/// cluster.add_node("node4", 1.0)?;
+/// cluster.heal(HealScope::All);
+/// cluster.advance(Time::SECOND);
+/// assert_eq!(cluster.get(b"apple", &usual)?.value.as_deref(), Some(&b"green"[..]));
 /// assert!(cluster.check().violations.is_empty());
-/// # Ok::<(), kvsim::api::Error>(())
+/// # Ok::<(), kvsim::simulator::Error>(())
 /// ```
+///
+/// | to | call |
+/// |---|---|
+/// | read and write | [`get`](Self::get), [`put`](Self::put), [`delete`](Self::delete) |
+/// | have several requests in flight | [`start_get`](Self::start_get), [`start_put`](Self::start_put), [`take_answer`](Self::take_answer) |
+/// | move virtual time | [`advance`](Self::advance), [`step`](Self::step), [`now`](Self::now) |
+/// | break a node | [`kill`](Self::kill), [`power_loss`](Self::power_loss), [`pause`](Self::pause), [`slow`](Self::slow), [`skew`](Self::skew), [`set_disk`](Self::set_disk) |
+/// | break the network | [`partition`](Self::partition), [`drop_messages`](Self::drop_messages) |
+/// | recover | [`restart`](Self::restart), [`resume`](Self::resume), [`heal`](Self::heal), [`repair`](Self::repair) |
+/// | change the ring | [`add_node`](Self::add_node), [`remove_node`](Self::remove_node) |
+/// | look inside | [`members`](Self::members), [`locate`](Self::locate), [`peek`](Self::peek), [`check`](Self::check) |
+///
+/// Virtual time moves in `advance` and `step`, and while a call waits for its result. A request times out after one
+/// virtual second. The types of these methods are in [`simulator`](crate::simulator).
 #[derive(Debug)]
 pub struct Cluster {
     world: World,
@@ -280,7 +294,7 @@ impl Cluster {
     ///
     /// # Errors
     /// E401 for a setting out of range, E140 for one that contradicts the directory, and the errors of damaged logs.
-    pub fn open(config: ClusterConfig, backing: Backing) -> Result<(Cluster, OpenReport), Error> {
+    pub(crate) fn open(config: ClusterConfig, backing: Backing) -> Result<(Cluster, OpenReport), Error> {
         Cluster::open_interruptible(config, backing, Arc::default())
     }
 
@@ -315,11 +329,6 @@ impl Cluster {
         Ok((cluster, report))
     }
 
-    /// Sets the consistency levels of requests that name none.
-    pub fn set_levels(&mut self, levels: Levels) {
-        self.world.config.levels = levels;
-    }
-
     /// Plays the next event. Returns false if there is none.
     pub fn step(&mut self) -> bool {
         self.observers.observe(&self.world, Observation::Stepping);
@@ -340,12 +349,12 @@ impl Cluster {
         true
     }
 
-    /// Advances virtual time by `duration` and plays the events that fall due. An interrupt stops it early.
+    /// Advances virtual time by `duration` and plays the events that fall due.
     pub fn advance(&mut self, duration: Time) {
         self.advance_with_progress(duration, |_| {});
     }
 
-    /// Like [`Cluster::advance`], but calls `progress` with the virtual time after each event.
+    /// Like [`Cluster::advance`], but calls `progress` with the virtual time after each event. An interrupt stops both.
     pub(crate) fn advance_with_progress(&mut self, duration: Time, mut progress: impl FnMut(Time)) {
         let end = self.world.now.plus(duration);
         let until = if let Some(ReplayPoint::Time(at)) = self.interrupt.planned { end.min(at) } else { end };
@@ -365,7 +374,7 @@ impl Cluster {
 
     /// Advances virtual time to `until`, ignoring interrupts. Any number of parts followed by `advance(Time(0))` give
     /// the same event hash as one [`advance`](Cluster::advance). A time in the past changes nothing.
-    pub fn advance_part(&mut self, until: Time) {
+    pub(crate) fn advance_part(&mut self, until: Time) {
         while self.world.has_event_by(until) {
             self.step();
         }
@@ -376,7 +385,7 @@ impl Cluster {
     /// Makes `flag` interrupt [`advance`](Cluster::advance) and admin commands. They stop between two events, so the
     /// cluster stays consistent. The commands that look at all keys, and a restart that still replays its log, end without
     /// a result.
-    pub fn set_interrupt(&mut self, flag: Arc<AtomicBool>) {
+    pub(crate) fn set_interrupt(&mut self, flag: Arc<AtomicBool>) {
         self.world.interrupt = flag;
     }
 
@@ -386,7 +395,7 @@ impl Cluster {
     }
 
     /// Marks the start of a command. A replayed command stops at `planned`.
-    pub fn begin_command(&mut self, planned: Option<ReplayPoint>) {
+    pub(crate) fn begin_command(&mut self, planned: Option<ReplayPoint>) {
         self.interrupt = InterruptState { planned, ..InterruptState::default() };
         if let Some(recorder) = &mut self.observers.recorder {
             recorder.between_commands(&self.world);

@@ -37,7 +37,7 @@ pages! {
     engines: "the same prompt on etcd, Valkey and Redis",
     storage: "logs, what survives a crash, the data directory",
     errors: "every error, and what to do",
-    library: "the embedded key-value store",
+    library: "the ring, the simulated cluster and the store in your program",
     speed: "benchmarks, and a comparison with peers",
     contributing: "a map of the code, and how to change and test it",
 }

@@ -5,7 +5,19 @@
 
 #[cfg(feature = "cli")]
 pub mod api {
+    pub use crate::api::latency::{Latency, MAX_LATENCY};
     pub use crate::api::recording::RecordedEvent;
+    pub use crate::api::{
+        AdminCommand, AdminResult, Administration, Backend, ChangeUnderWay, ClientsOptions, ClientsReport,
+        ClusterSettings, DiskCorruption, EventReport, Explanation, Fault, FaultInjection, FaultReport, HealReport,
+        Inspection, KeyAction, KeyRequest, KillStage, LeaderReport, LeaderView, Load, LoadInterval, MemberViewReport,
+        MembersReport, MessageEnd, NoLeaderReason, NodeCounters, NodeReport, NodeState, NodeViews, OpenReport,
+        OpenTransactions, OperationCounts, PlannedMember, Scanned, Simulator, StatsReport, StatusReport, TracedMessage,
+        VoterReport, Ycsb,
+    };
+    pub use crate::api::{
+        Condition, HintCounts, HintOptions, HintOutcome, KeyChange, KeyWrite, ResendOptions, Transaction,
+    };
 }
 
 #[cfg(feature = "cli")]
@@ -33,6 +45,9 @@ pub mod cluster {
     pub use crate::cluster::world::event::SimEvent;
     pub use crate::cluster::world::host::HostProcess;
     pub use crate::cluster::world::observation::{ChangeOrigin, Crash, Observation};
+    pub use crate::cluster::{
+        AdminJob, Backing, Capacity, ClusterConfig, MAX_IN_FLIGHT, ReplayPoint, ServiceTime, Trap, TrapEffect,
+    };
 }
 
 #[cfg(feature = "cli")]
@@ -78,7 +93,7 @@ pub mod protocol {
     pub use crate::protocol::hints::Hints;
     pub use crate::protocol::hlc::is_from_future;
     pub use crate::protocol::membership::{
-        MAX_MESSAGE_BYTES, MemberState, MemberView, Membership, MembershipEvent, MembershipOutbox,
+        MAX_MESSAGE_BYTES, MemberState, MemberView, Membership, MembershipEvent, MembershipOptions, MembershipOutbox,
     };
     pub use crate::protocol::message::{Origin, Refusal, Reply, Request};
     pub use crate::protocol::operation::{
@@ -112,8 +127,8 @@ pub mod shell {
 
 pub mod storage {
     pub use crate::storage::cache::{Cache, CacheIndex, CacheLimit};
-    pub use crate::storage::directory::{ClockKind, Directory, Manifest};
-    pub use crate::storage::disk::{CrashEffect, Disk, FaultyDisk, MemoryDisk, RealDisk, SyncFault};
+    pub use crate::storage::directory::{ClockKind, Directory, LockedDir, Manifest};
+    pub use crate::storage::disk::{CrashEffect, Disk, DiskFile, FaultyDisk, MemoryDisk, RealDisk, SyncFault};
     pub use crate::storage::key_map::KeyMap;
     pub use crate::storage::log::{Location, Log, LogIdentity, LogOptions, LogPosition, LogRecovery};
     pub use crate::storage::record::{
@@ -128,7 +143,7 @@ pub mod types {
     pub use crate::types::escape::{escaped, is_unsafe, word as escaped_word};
     pub use crate::types::rng::{Rng, RngStreams};
     pub use crate::types::{
-        ByToken, DEFAULT_MAX_VALUE, Entry, MAX_COPIES, MAX_NODES, MAX_VALUE_CAP, RangeDigest, RangeFloor, RunId,
-        parse_integer,
+        ByToken, DEFAULT_MAX_VALUE, Entry, Epoch, Key, Levels, Limits, MAX_COPIES, MAX_NODES, MAX_VALUE_CAP, NodeId,
+        RangeDigest, RangeFloor, Replicas, RunId, Token, TokenRange, Version, parse_integer,
     };
 }

@@ -64,6 +64,16 @@
 //!
 //! # The library
 //!
+//! | to | use | example |
+//! |---|---|---|
+//! | place keys on your own servers by consistent hashing | [`Ring`] | `examples/ring.rs` |
+//! | test against a cluster that you can break, in virtual time | [`Cluster`] | `examples/cluster.rs` |
+//! | keep data in your program | [`KeyValueStore`] | `examples/visits.rs` |
+//!
+//! The other types serve these three. The cluster's are in [`simulator`]. The [`guide`] explains the program.
+//!
+//! A store looks like this:
+//!
 //! ```
 //! # let folder = tempfile::tempdir().unwrap();
 //! # let path = folder.path();
@@ -84,16 +94,6 @@
 //! # Ok::<(), kvsim::Error>(())
 //! ```
 //!
-//! | to | use |
-//! |---|---|
-//! | keep data in your program | [`KeyValueStore`], with settings from [`Builder`] |
-//! | change several keys atomically | [`KeyValueStore::transaction`] |
-//! | test against a cluster that you can break, in virtual time | [`cluster::Cluster`] |
-//! | write code for any kind of cluster | [`api::Backend`] |
-//! | place keys by consistent hashing | [`Ring`] |
-//! | handle a failure by its code, such as `KV-E201` | [`Error`] of the store, [`api::Error`] of the cluster |
-//! | learn the program | the [`guide`] |
-//!
 //! Only what this documentation shows is public API. One hidden module serves kvsim's own tests, and may change at any time.
 //!
 //! # Features
@@ -110,19 +110,19 @@
     allow(dead_code, unused_imports, reason = "much of the lower modules serves only the simulator and the nodes")
 )]
 
-pub mod api;
-#[cfg(feature = "cli")]
-pub mod cluster;
 pub mod guide;
 #[doc(hidden)]
 pub mod internals;
 
+mod api;
 #[cfg(feature = "cli")]
 mod benchmark;
 #[cfg(feature = "cli")]
 mod calculators;
 #[cfg(feature = "cli")]
 mod cli;
+#[cfg(feature = "cli")]
+mod cluster;
 #[cfg(feature = "cli")]
 #[allow(missing_docs, rustdoc::private_intra_doc_links, reason = "only `internals` exports it")]
 mod command;
@@ -155,13 +155,38 @@ pub use {
     embedded::{Builder, Error, ErrorKind, Iter, KeyValueStore, ServerStats, Stats, Txn},
     ring::Ring,
     storage::log::SyncPolicy,
-    types::{Epoch, Key, Level, Levels, LimitError, NodeId, Replicas, Time, Token, TokenRange, Value, Version},
+    types::{Level, Time, Value},
 };
 
 // For `src/main.rs` alone: the program's code needs the library's private modules.
 #[cfg(feature = "cli")]
 #[doc(hidden)]
 pub use cli::main as run_program;
+
+#[cfg(feature = "cli")]
+#[doc(inline)]
+pub use cluster::Cluster;
+
+/// The types that the methods of a [`Cluster`] take and return.
+///
+/// Begin with [`RequestOptions`](simulator::RequestOptions), [`ReadReport`](simulator::ReadReport) and
+/// [`Error`](simulator::Error). Most others are parts of a report or of an error.
+#[cfg(feature = "cli")]
+pub mod simulator {
+    #[doc(inline)]
+    pub use crate::{
+        api::{
+            Absence, CheckReport, DiskFault, Error, HealScope, LostWrite, MissedWrite, NewPrimaries, OpReport,
+            PairReport, Placement, ReadReport, RepairReport, RequestOptions, RestartReport, RingChangeReport,
+            TransactionReport, WriteReport, WriteSummary,
+        },
+        cluster::ClusterBuilder,
+        node::{NodeOutage, RestoreWait},
+        protocol::{envelope::OperationId, ring_change::RepairStats},
+        storage::StorageError,
+        types::{Diagnostic, Epoch, ErrorCode, Found, LimitError, NodeId, Version},
+    };
+}
 
 /// The README's example is run with those of this documentation; the guide's are in [`guide`].
 #[cfg(doctest)]

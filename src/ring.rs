@@ -31,8 +31,9 @@ use crate::types::{DEFAULT_COPIES, DEFAULT_VNODES, MAX_COPIES, MAX_VNODES, NodeI
 /// Places keys on named nodes by consistent hashing. It stores no keys.
 ///
 /// When a node is added, keys move only to that node. When one is removed, only its keys move. The placement depends on
-/// the names, the weights and the two settings, and not on the order of adding or on the platform. A cluster or a
-/// [`KeyValueStore`](crate::KeyValueStore) with the same nodes and settings places its keys in the same way.
+/// the names, the weights and the two settings, and not on the order of adding or on the platform. A cluster with the same
+/// nodes and settings places its keys in the same way. So does a [`KeyValueStore`](crate::KeyValueStore), whose default
+/// is 150 virtual nodes.
 ///
 /// ```
 /// use kvsim::Ring;

@@ -39,7 +39,7 @@ pub use transaction::{Expiry, Found, IntentChange, KeyWrite, Transaction, Transa
 pub use update::{Condition, KeyChange, Lineage, Unchanged};
 
 /// The number of a node. The topology assigns it once and never reuses it. Users see the node's label instead.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct NodeId(pub u32);
 
 /// The id of one start of a node: 64 random bits that no later start uses again.
@@ -168,7 +168,7 @@ impl Time {
 ///
 /// `time` is the coordinator's clock, but never behind a version that it has seen (Kulkarni et al., "Logical Physical
 /// Clocks", 2014).
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Version {
     /// Hybrid time in microseconds.
     pub time: Time,

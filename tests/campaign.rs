@@ -35,7 +35,7 @@ use std::{num::NonZero, ops::RangeInclusive, time::Duration};
 
 use clap::value_parser;
 use indicatif::{ProgressBar, ProgressStyle};
-use kvsim::cluster::Cluster;
+use kvsim::Cluster;
 use kvsim::internals::command::{ArgKind, TextStyle, TextWriter, counted, grouped, parse_duration};
 
 use self::{gate::CoverageGate, plan::SeedPlan, profile::Profile, runner::Campaign, seed_run::Violation, story::Story};

@@ -24,6 +24,7 @@ mod long_commands;
 mod long_load;
 mod node_failures;
 mod power_loss;
+mod public_api;
 mod rebalancing;
 mod repairs;
 mod ring_change;
@@ -34,9 +35,10 @@ mod updates;
 mod views;
 mod workload;
 
-use kvsim::Level;
-use kvsim::api::RequestOptions;
-use kvsim::cluster::{Backing, Cluster, ClusterConfig};
+use kvsim::internals::api::{Fault, KillStage};
+use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
+use kvsim::simulator::RequestOptions;
+use kvsim::{Cluster, Level};
 
 use crate::watcher::Watch;
 
@@ -62,6 +64,10 @@ fn small(seed: u64) -> ClusterConfig {
 
 fn at(level: Level) -> RequestOptions {
     RequestOptions { level: Some(level), ..RequestOptions::default() }
+}
+
+fn kill_at(node: &str, at: KillStage, power_loss: bool) -> Fault {
+    Fault::ScheduledKill { node: node.to_owned(), at, power_loss }
 }
 
 fn fill(cluster: &mut Cluster, keys: u64) {

@@ -6,9 +6,11 @@
 mod map;
 mod output;
 
-use kvsim::api::{Backend, ErrorCode, KeyAction, KeyRequest, RequestOptions};
-use kvsim::cluster::{Backing, Cluster, ClusterConfig};
+use kvsim::Cluster;
+use kvsim::internals::api::{Backend, KeyAction, KeyRequest};
+use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
 use kvsim::internals::command::{CommandError, TextStyle, execute, parse, render_text, statements};
+use kvsim::simulator::{ErrorCode, RequestOptions};
 
 #[test]
 fn map_conforms() {
@@ -31,7 +33,7 @@ fn simulated_cluster_conforms() {
 #[cfg(unix)]
 #[test]
 fn live_nodes_conform() {
-    use kvsim::api::ClusterSettings;
+    use kvsim::internals::api::ClusterSettings;
     use kvsim::internals::remote::{ClientFlags, LiveClient, NodeAddr};
 
     let mut world = crate::processes::world::World::new();

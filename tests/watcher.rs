@@ -43,11 +43,11 @@ mod votes;
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 
-use kvsim::api::CheckReport;
-use kvsim::cluster::{Cluster, OperationId};
 use kvsim::internals::cluster::{Finding, MemberBelief, MembershipChecker, Observation, Observer, Rig, WorldView};
 use kvsim::internals::protocol::is_from_future;
-use kvsim::{Epoch, Key, NodeId, Time, Version};
+use kvsim::internals::types::{Epoch, Key, NodeId, Version};
+use kvsim::simulator::{CheckReport, OperationId};
+use kvsim::{Cluster, Time};
 
 use self::availability::Impairments;
 use self::changes::ChangeTraffic;

@@ -17,7 +17,7 @@ use crate::node::NodeOutage;
 use crate::storage::StorageError;
 use crate::types::{Diagnostic, ErrorCode, Key, LimitError, Unchanged, Value, Version, error_with_diagnostic, escape};
 
-/// Any failure of a [`Cluster`](crate::cluster::Cluster). [`KeyValueStore`](crate::KeyValueStore) has
+/// Any failure of a [`Cluster`](crate::Cluster). [`KeyValueStore`](crate::KeyValueStore) has
 /// [an error type of its own](crate::Error).
 ///
 /// A failed call has changed nothing, unless its variant says otherwise. A field `label` is the name of a node,
@@ -27,7 +27,7 @@ use crate::types::{Diagnostic, ErrorCode, Key, LimitError, Unchanged, Value, Ver
 /// # Examples
 ///
 /// ```
-/// use kvsim::api::{Error, ErrorCode};
+/// use kvsim::simulator::{Error, ErrorCode};
 ///
 /// let error = Error::NodeDown { label: "node2".to_owned() };
 /// assert_eq!(error.code(), ErrorCode::NodeState);

@@ -22,7 +22,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use crate::types::Time;
-pub use crate::types::rng::Rng;
+use crate::types::rng::Rng;
 
 /// A distribution of times.
 #[derive(Clone, PartialEq, Debug)]

@@ -31,7 +31,7 @@ pub struct OpenReport {
 }
 
 /// The result of an acknowledged put or delete.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct WriteReport {
     /// The key.
     pub key: Vec<u8>,
@@ -59,7 +59,7 @@ pub struct WriteReport {
 
 impl WriteReport {
     /// Returns the report of a write that names no replicas.
-    pub fn new(key: &Key, version: Version) -> WriteReport {
+    pub(crate) fn new(key: &Key, version: Version) -> WriteReport {
         WriteReport {
             key: key.bytes().to_vec(),
             replicas: Vec::new(),

@@ -35,7 +35,7 @@ impl Cluster {
     ///
     /// Several nodes can leave together only by `force`, when all of them are down. Removing them one by one may be
     /// impossible, because each removal could need the others.
-    pub fn remove_nodes(&mut self, labels: &[impl AsRef<str>], force: bool) -> Result<RingChangeReport, Error> {
+    pub(crate) fn remove_nodes(&mut self, labels: &[impl AsRef<str>], force: bool) -> Result<RingChangeReport, Error> {
         let labels = labels.iter().map(|label| label.as_ref().to_owned()).collect();
         let result = self.run_admin(AdminCommand::RemoveNodes { labels, force })?;
         if let AdminResult::Removed(report) = result { Ok(report) } else { unreachable!("{result:?}") }
@@ -64,28 +64,28 @@ impl Cluster {
     }
 
     /// Deletes all keys on all nodes with one topology entry. Returns the number of keys that were visible.
-    pub fn clear_data(&mut self) -> Result<u64, Error> {
+    pub(crate) fn clear_data(&mut self) -> Result<u64, Error> {
         let result = self.run_admin(AdminCommand::ClearData)?;
         if let AdminResult::Cleared(keys) = result { Ok(keys) } else { unreachable!("{result:?}") }
     }
 
     /// Like [`Cluster::add_node`], but returns as soon as the leader has begun the change.
-    pub fn start_add_node(&mut self, label: &str, weight: f64) -> Result<(), Error> {
+    pub(crate) fn start_add_node(&mut self, label: &str, weight: f64) -> Result<(), Error> {
         AdminJob::launch(self, AdminCommand::AddNode { label: label.to_owned(), weight, via: None })
     }
 
     /// Like [`Cluster::remove_node`], but returns as soon as the leader has begun the change.
-    pub fn start_remove_node(&mut self, label: &str, force: bool) -> Result<(), Error> {
+    pub(crate) fn start_remove_node(&mut self, label: &str, force: bool) -> Result<(), Error> {
         self.start_remove_nodes(&[label.to_owned()], force)
     }
 
     /// Like [`Cluster::remove_nodes`], but returns as soon as the leader has begun the change.
-    pub fn start_remove_nodes(&mut self, labels: &[String], force: bool) -> Result<(), Error> {
+    pub(crate) fn start_remove_nodes(&mut self, labels: &[String], force: bool) -> Result<(), Error> {
         AdminJob::launch(self, AdminCommand::RemoveNodes { labels: labels.to_vec(), force })
     }
 
     /// Like [`Cluster::clear_data`], but returns as soon as the leader has begun the change.
-    pub fn start_clear_data(&mut self) -> Result<(), Error> {
+    pub(crate) fn start_clear_data(&mut self) -> Result<(), Error> {
         AdminJob::launch(self, AdminCommand::ClearData)
     }
 
@@ -105,13 +105,13 @@ impl Cluster {
     }
 
     /// Does a dry run of [`Cluster::add_node`], with the same errors. It reads the values that would move. O(keys).
-    pub fn plan_add_node(&self, label: &str, weight: f64) -> Result<RingPlan, Error> {
+    pub(crate) fn plan_add_node(&self, label: &str, weight: f64) -> Result<RingPlan, Error> {
         let member = joiner(&self.world, &self.changes, label, weight)?;
         plan(&self.world, &Change::Add(member))
     }
 
     /// Does a dry run of [`Cluster::remove_nodes`] with `force`.
-    pub fn plan_remove_nodes(&self, labels: &[impl AsRef<str>]) -> Result<RingPlan, Error> {
+    pub(crate) fn plan_remove_nodes(&self, labels: &[impl AsRef<str>]) -> Result<RingPlan, Error> {
         let (_, change) = removal(&self.world, &self.changes, labels, true)?;
         plan(&self.world, &change)
     }

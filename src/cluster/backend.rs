@@ -4,9 +4,9 @@ use super::Cluster;
 use crate::api::error::reword_for_plan;
 use crate::api::{
     AdminCommand, AdminResult, Administration, Backend, ChangeUnderWay, CheckReport, ClientsOptions, Error,
-    EventReport, Explanation, Fault, FaultInjection, FaultReport, HealReport, HealScope, Inspection, KeyRequest,
-    LeaderReport, MembersReport, MetricsView, NodeViews, OpReport, OpenTransactions, Placement, PowerLossReport,
-    ReplicaCopy, RingPlan, RingReport, Scanned, Simulator, StatsReport, StatusReport,
+    EventReport, Explanation, FaultInjection, Inspection, KeyRequest, LeaderReport, MembersReport, MetricsView,
+    NodeViews, OpReport, OpenTransactions, Placement, ReplicaCopy, RingPlan, RingReport, Scanned, Simulator,
+    StatsReport, StatusReport,
 };
 use crate::protocol::envelope::OperationId;
 use crate::types::{Levels, Time};
@@ -120,7 +120,7 @@ impl Administration for Cluster {
     }
 
     fn set_default_levels(&mut self, levels: Levels) {
-        self.set_levels(levels);
+        self.world.config.levels = levels;
     }
 }
 
@@ -167,38 +167,6 @@ impl NodeViews for Cluster {
 
     fn metrics_report(&mut self) -> Result<MetricsView, Error> {
         Ok(MetricsView::Cluster(Box::new(self.metrics())))
-    }
-}
-
-impl FaultInjection for Cluster {
-    fn kill_node(&mut self, node: &str) -> Result<(), Error> {
-        self.kill(node)
-    }
-
-    fn cut_power(&mut self, node: &str) -> Result<PowerLossReport, Error> {
-        self.power_loss(node)
-    }
-
-    fn inject(&mut self, fault: Fault) -> Result<FaultReport, Error> {
-        match fault {
-            Fault::Partition { sides, is_one_way } => self.partition(&sides, is_one_way),
-            Fault::Drop { percent } => Ok(self.drop_messages(percent)),
-            Fault::Duplicate { percent } => Ok(self.duplicate_messages(percent)),
-            Fault::Latency(latency) => Ok(self.set_latency(latency)),
-            Fault::Slow { node, factor } => self.slow(&node, factor),
-            Fault::Skew { node, us } => self.skew(&node, us),
-            Fault::Pause { node } => self.pause(&node),
-            Fault::ScheduledKill { node, at, power_loss } => self.kill_at(&node, at, power_loss),
-            Fault::Disk { node, fault } => self.set_disk(&node, fault),
-        }
-    }
-
-    fn resume_node(&mut self, node: &str) -> Result<FaultReport, Error> {
-        self.resume(node)
-    }
-
-    fn heal_faults(&mut self, scope: HealScope) -> HealReport {
-        self.heal(scope)
     }
 }
 

@@ -148,17 +148,17 @@ impl ObservedChange {
 
 impl Cluster {
     /// Takes the result of the last join or removal that has ended while no call was waiting for it.
-    pub fn take_ring_change(&mut self) -> Option<Result<RingChangeReport, Error>> {
+    pub(crate) fn take_ring_change(&mut self) -> Option<Result<RingChangeReport, Error>> {
         self.changes.unclaimed.take()
     }
 
     /// Returns the stage and the percent done of the change in progress.
-    pub fn ring_change(&self) -> Option<(&'static str, u8)> {
+    pub(crate) fn ring_change(&self) -> Option<(&'static str, u8)> {
         self.changes.progress(&self.world)
     }
 
     /// Returns the progress and the purpose of the change in progress.
-    pub fn change_under_way(&self) -> Option<ChangeUnderWay> {
+    pub(crate) fn change_under_way(&self) -> Option<ChangeUnderWay> {
         self.changes.describe(&self.world)
     }
 

@@ -4,9 +4,8 @@ use super::Cluster;
 use super::check::ack_history::loss_reports;
 use super::world::observation::Crash;
 use super::world::trap::Trap;
-use crate::api::latency::Latency;
 use crate::api::{
-    DiskCorruption, DiskFault, Error, Fault, FaultReport, HealReport, HealScope, KillStage, PowerLossReport,
+    DiskCorruption, DiskFault, Error, Fault, FaultInjection, FaultReport, HealReport, HealScope, PowerLossReport,
 };
 use crate::protocol::agent::Agent;
 use crate::types::NodeId;
@@ -28,10 +27,8 @@ impl Cluster {
     ///
     /// # Errors
     /// E133 for an unknown node, E136 for one that is down. After a disk error the node is down, with partly cut files.
-    pub fn power_loss(&mut self, label: &str) -> Result<PowerLossReport, Error> {
-        let id = self.prepare_crash(label)?;
-        let unsynced_bytes = self.world.cut_power(id, &mut self.observers)?;
-        Ok(PowerLossReport { node: label.to_owned(), unsynced_bytes })
+    pub fn power_loss(&mut self, label: &str) -> Result<(), Error> {
+        self.cut_power(label).map(drop)
     }
 
     /// Cuts a node's power and corrupts its disk. This is for tests and campaigns.
@@ -43,7 +40,7 @@ impl Cluster {
     ///
     /// # Errors
     /// E133 for an unknown node, E136 for one that is down.
-    pub fn damage_disk(&mut self, label: &str, damage: DiskCorruption) -> Result<(), Error> {
+    pub(crate) fn damage_disk(&mut self, label: &str, damage: DiskCorruption) -> Result<(), Error> {
         let id = self.prepare_crash(label)?;
         self.world.damage_disk(id, damage, &mut self.observers)
     }
@@ -61,76 +58,110 @@ impl Cluster {
     ///
     /// # Errors
     /// E133 for an unknown node, E136 for one that is down.
-    pub fn back_up(&mut self, label: &str) -> Result<(), Error> {
+    pub(crate) fn back_up(&mut self, label: &str) -> Result<(), Error> {
         self.world.back_up(label)
     }
 
     /// Cuts the network between `sides`, or with `is_one_way` only from the first side to the second.
     ///
     /// A node on no side can talk to all. Partitions add up. Returns E401 if a node is on two sides.
-    pub fn partition(&mut self, sides: &[Vec<String>], is_one_way: bool) -> Result<FaultReport, Error> {
-        self.world.partition(sides, is_one_way, &mut self.observers)
+    pub fn partition(&mut self, sides: &[Vec<impl AsRef<str>>], is_one_way: bool) -> Result<(), Error> {
+        let sides =
+            Vec::from_iter(sides.iter().map(|side| side.iter().map(|label| label.as_ref().to_owned()).collect()));
+        self.world.partition(&sides, is_one_way, &mut self.observers).map(drop)
     }
 
     /// Loses `percent` of all messages; 0 ends the fault.
-    pub fn drop_messages(&mut self, percent: f64) -> FaultReport {
-        self.world.drop_messages(percent, &mut self.observers)
-    }
-
-    /// Delivers `percent` of all messages twice; 0 ends the fault.
-    pub fn duplicate_messages(&mut self, percent: f64) -> FaultReport {
-        self.world.duplicate_messages(percent, &mut self.observers)
+    pub fn drop_messages(&mut self, percent: f64) {
+        self.world.drop_messages(percent, &mut self.observers);
     }
 
     /// Flips a bit in `percent` of all gossip messages; 0 ends the fault.
-    pub fn corrupt_gossip(&mut self, percent: f64) {
+    pub(crate) fn corrupt_gossip(&mut self, percent: f64) {
         self.world.corrupt_gossip(percent, &mut self.observers);
     }
 
-    /// Replaces the latency of messages.
-    pub fn set_latency(&mut self, latency: Latency) -> FaultReport {
-        self.world.set_latency(latency, &mut self.observers)
-    }
-
     /// Makes a node's messages and commits take `factor` times as long; 1 ends the fault.
-    pub fn slow(&mut self, label: &str, factor: f64) -> Result<FaultReport, Error> {
-        self.world.slow(label, factor, &mut self.observers)
+    pub fn slow(&mut self, label: &str, factor: f64) -> Result<(), Error> {
+        self.world.slow(label, factor, &mut self.observers).map(drop)
     }
 
     /// Sets a node's clock `us` microseconds ahead of virtual time, or behind it if negative; 0 ends the fault.
-    pub fn skew(&mut self, label: &str, us: i64) -> Result<FaultReport, Error> {
-        self.world.skew(label, us, &mut self.observers)
+    pub fn skew(&mut self, label: &str, us: i64) -> Result<(), Error> {
+        self.world.skew(label, us, &mut self.observers).map(drop)
     }
 
     /// Sets the clocks of all hosts at once, as if they shared a machine. See [`Cluster::skew`].
-    pub fn skew_all(&mut self, us: i64) {
+    pub(crate) fn skew_all(&mut self, us: i64) {
         self.world.skew_all(us, &mut self.observers);
     }
 
     /// Sets or ends the fault of a node's disk. A log that has failed stays stopped until the node restarts.
-    pub fn set_disk(&mut self, label: &str, fault: Option<DiskFault>) -> Result<FaultReport, Error> {
-        self.world.set_disk(label, fault, &mut self.observers)
-    }
-
-    /// Kills a node once, when a ring change reaches a stage. [`Cluster::heal`] cancels it.
-    ///
-    /// The node dies when the leader learns that the stage is committed. Messages sent before that still arrive.
-    pub fn kill_at(&mut self, label: &str, at: KillStage, power_loss: bool) -> Result<FaultReport, Error> {
-        self.world.kill_at(label, at, power_loss, &mut self.observers)
+    pub fn set_disk(&mut self, label: &str, fault: Option<DiskFault>) -> Result<(), Error> {
+        self.world.set_disk(label, fault, &mut self.observers).map(drop)
     }
 
     /// Sets a trap. It replaces one that waits for the same type of message at the same node.
-    pub fn set_trap(&mut self, trap: Trap) -> Result<(), Error> {
+    pub(crate) fn set_trap(&mut self, trap: Trap) -> Result<(), Error> {
         self.world.set_trap(trap)
     }
 
     /// Pauses a node's process. It is not down: others send to it and get no answer. Returns E136 if it is paused.
-    pub fn pause(&mut self, label: &str) -> Result<FaultReport, Error> {
-        self.world.pause(label, &mut self.observers)
+    pub fn pause(&mut self, label: &str) -> Result<(), Error> {
+        self.world.pause(label, &mut self.observers).map(drop)
     }
 
     /// Resumes a paused node, which handles all waiting events at once. Returns E136 if it is not paused.
-    pub fn resume(&mut self, label: &str) -> Result<FaultReport, Error> {
+    pub fn resume(&mut self, label: &str) -> Result<(), Error> {
+        self.resume_node(label).map(drop)
+    }
+
+    /// Ends the faults of `scope`. It restarts no node.
+    pub fn heal(&mut self, scope: HealScope) {
+        self.heal_faults(scope);
+    }
+
+    /// Ends the faults that [`Cluster::heal`] leaves on: traps, rare branches, overload and corrupt gossip.
+    pub(crate) fn end_campaign_faults(&mut self) {
+        self.world.end_campaign_faults(&mut self.observers);
+    }
+
+    /// Gives the messages of reads and writes their own delays, which replace those of the network and the disks.
+    ///
+    /// `data_centres` assigns each node to a data centre.
+    #[cfg(test)]
+    pub(crate) fn set_delays(&mut self, delays: super::delays::Delays, data_centres: &[(&str, usize)]) {
+        self.world.set_delays(delays, data_centres);
+    }
+}
+
+impl FaultInjection for Cluster {
+    fn kill_node(&mut self, label: &str) -> Result<(), Error> {
+        self.kill(label)
+    }
+
+    fn cut_power(&mut self, label: &str) -> Result<PowerLossReport, Error> {
+        let id = self.prepare_crash(label)?;
+        let unsynced_bytes = self.world.cut_power(id, &mut self.observers)?;
+        Ok(PowerLossReport { node: label.to_owned(), unsynced_bytes })
+    }
+
+    fn inject(&mut self, fault: Fault) -> Result<FaultReport, Error> {
+        let Cluster { world, observers, .. } = self;
+        match fault {
+            Fault::Partition { sides, is_one_way } => world.partition(&sides, is_one_way, observers),
+            Fault::Drop { percent } => Ok(world.drop_messages(percent, observers)),
+            Fault::Duplicate { percent } => Ok(world.duplicate_messages(percent, observers)),
+            Fault::Latency(latency) => Ok(world.set_latency(latency, observers)),
+            Fault::Slow { node, factor } => world.slow(&node, factor, observers),
+            Fault::Skew { node, us } => world.skew(&node, us, observers),
+            Fault::Pause { node } => world.pause(&node, observers),
+            Fault::ScheduledKill { node, at, power_loss } => world.kill_at(&node, at, power_loss, observers),
+            Fault::Disk { node, fault } => world.set_disk(&node, fault, observers),
+        }
+    }
+
+    fn resume_node(&mut self, label: &str) -> Result<FaultReport, Error> {
         let (report, waiting) = self.world.resume(label, &mut self.observers)?;
         for event in waiting {
             self.play(event);
@@ -138,8 +169,7 @@ impl Cluster {
         Ok(report)
     }
 
-    /// Ends the faults of `scope`, and reports them.
-    pub fn heal(&mut self, scope: HealScope) -> HealReport {
+    fn heal_faults(&mut self, scope: HealScope) -> HealReport {
         let ended: Vec<Fault> = self.world.faults().into_iter().filter(|fault| fault.is_in(scope)).collect();
 
         // Paused nodes resume last, so that they find the cluster healthy.
@@ -169,18 +199,5 @@ impl Cluster {
         }
 
         HealReport { ended, lost: loss_reports(&self.world, lost.iter()), notes }
-    }
-
-    /// Ends the faults that [`Cluster::heal`] leaves on: traps, rare branches, overload and corrupt gossip.
-    pub(crate) fn end_campaign_faults(&mut self) {
-        self.world.end_campaign_faults(&mut self.observers);
-    }
-
-    /// Gives the messages of reads and writes their own delays, which replace those of the network and the disks.
-    ///
-    /// `data_centres` assigns each node to a data centre.
-    #[cfg(test)]
-    pub(crate) fn set_delays(&mut self, delays: super::delays::Delays, data_centres: &[(&str, usize)]) {
-        self.world.set_delays(delays, data_centres);
     }
 }

@@ -9,7 +9,7 @@ use crate::types::{Key, NodeId, Time, Value, Version};
 
 impl Cluster {
     /// Returns the configuration. In a recovered cluster, `replicas` and `vnodes` come from the directory.
-    pub fn config(&self) -> &ClusterConfig {
+    pub(crate) fn config(&self) -> &ClusterConfig {
         &self.world.config
     }
 
@@ -34,12 +34,12 @@ impl Cluster {
     }
 
     /// Returns the faults that are on: first those of the network, then those of each node.
-    pub fn faults(&self) -> Vec<Fault> {
+    pub(crate) fn faults(&self) -> Vec<Fault> {
         self.world.faults()
     }
 
     /// Returns the current ring: each member's share, and every token. O(tokens).
-    pub fn ring(&self) -> RingReport {
+    pub(crate) fn ring(&self) -> RingReport {
         self.world.ring()
     }
 
@@ -52,28 +52,28 @@ impl Cluster {
     ///
     /// # Errors
     /// The node is unknown or down, or an [interrupt](Cluster::set_interrupt) has ended the listing.
-    pub fn keys(&self, node: Option<&str>) -> Result<Vec<Vec<u8>>, Error> {
+    pub(crate) fn keys(&self, node: Option<&str>) -> Result<Vec<Vec<u8>>, Error> {
         self.world.keys(node)
     }
 
     /// Returns the number of distinct keys with a visible value on the nodes that are up.
-    pub fn count(&self) -> u64 {
+    pub(crate) fn count(&self) -> u64 {
         self.world.count()
     }
 
-    /// Returns the value of `key` on one node; `None` if the node is not running, or is just writing the value.
-    /// Unlike a read, this changes nothing.
+    /// Returns the value of `key` on one node: `Some(None)` if it has none, and `None` if the node is not running, or is
+    /// just writing the value. Unlike a read, this changes nothing.
     pub fn peek(&self, node: &str, key: &[u8]) -> Option<Option<Value>> {
         self.world.peek(node, key)
     }
 
     /// Returns the nodes with their states, sorted by label.
-    pub fn nodes(&self) -> Vec<NodeReport> {
+    pub(crate) fn nodes(&self) -> Vec<NodeReport> {
         self.stats().nodes
     }
 
     /// Returns the figures of balance, caches and logs. O(keys).
-    pub fn stats(&self) -> StatsReport {
+    pub(crate) fn stats(&self) -> StatsReport {
         self.stats_of(&self.world.stored_keys())
     }
 
@@ -93,7 +93,7 @@ impl Cluster {
     ///
     /// # Errors
     /// E130 for an invalid key, E135 if there are no nodes.
-    pub fn copies_of(&self, key: &[u8]) -> Result<Vec<ReplicaCopy>, Error> {
+    pub(crate) fn copies_of(&self, key: &[u8]) -> Result<Vec<ReplicaCopy>, Error> {
         let world = &self.world;
         world.locate(key)?;
         let key = Key::new(key)?;

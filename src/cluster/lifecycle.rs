@@ -109,12 +109,12 @@ impl Cluster {
     /// Syncs the real files, unless the policy is `never`. The shell calls this before each prompt.
     ///
     /// The nodes do not count it as their own sync, so a simulated power loss still takes their unsynced bytes.
-    pub fn sync_host(&mut self) -> Result<(), Error> {
+    pub(crate) fn sync_host(&mut self) -> Result<(), Error> {
         self.world.sync_host()
     }
 
     /// Syncs and closes every log, and returns their number. Logs that have already failed are skipped.
-    pub fn close(self) -> Result<usize, Error> {
+    pub(crate) fn close(self) -> Result<usize, Error> {
         let closed = self.world.seal_logs()?;
         self.world.save_marks();
         self.world.note_closed();

@@ -15,7 +15,7 @@ use crate::types::NodeId;
 
 impl Cluster {
     /// Returns the leader, the voters, and the nodes that know the leader. Of two leaders, the newer term counts.
-    pub fn leader(&self) -> LeaderReport {
+    pub(crate) fn leader(&self) -> LeaderReport {
         let world = &self.world;
         let leaders = observers(world).filter(|(_, agent)| agent.election().is_leader());
         let leader = leaders.map(|(id, _)| id).max_by_key(|id| world.term_of(*id));
@@ -46,7 +46,7 @@ impl Cluster {
     ///
     /// # Errors
     /// E133 for an unknown node, E136 for one that is down or paused.
-    pub fn member_views(&self, seen_by: Option<&str>) -> Result<MembersReport, Error> {
+    pub(crate) fn member_views(&self, seen_by: Option<&str>) -> Result<MembersReport, Error> {
         let world = &self.world;
         let only = seen_by.map(|label| find_observer(world, label)).transpose()?;
         let observers: Vec<_> = match only {

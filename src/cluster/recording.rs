@@ -13,12 +13,12 @@ const STEP_TIMEOUT: Time = Time(10 * Time::SECOND.0);
 
 impl Cluster {
     /// Returns the metrics of operations, messages, repairs, hints and caches since the cluster was opened.
-    pub fn metrics(&self) -> MetricsReport {
+    pub(crate) fn metrics(&self) -> MetricsReport {
         self.observers.metrics.report(&self.world, &self.observers.checkers.acks)
     }
 
     /// Returns the hash of all events so far. Runs with the same seed, initial data and commands have the same hash.
-    pub fn event_hash(&self) -> u64 {
+    pub(crate) fn event_hash(&self) -> u64 {
         self.observers.trace.hash()
     }
 
@@ -29,7 +29,12 @@ impl Cluster {
     }
 
     /// Returns the latest `limit` events, oldest first, optionally only those of one node or kind.
-    pub fn events(&self, limit: usize, node: Option<&str>, kind: Option<&str>) -> Result<Vec<EventReport>, Error> {
+    pub(crate) fn events(
+        &self,
+        limit: usize,
+        node: Option<&str>,
+        kind: Option<&str>,
+    ) -> Result<Vec<EventReport>, Error> {
         let node = node.map(|label| self.world.find(label)).transpose()?;
         let named = |name: &str| EventKind::ALL.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(name));
         let kind = match kind.map(named) {

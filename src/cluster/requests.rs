@@ -42,7 +42,7 @@ impl Cluster {
         Ok(report)
     }
 
-    /// Starts a put without waiting.
+    /// Starts a put without waiting. It proceeds while virtual time moves; [`Cluster::take_answer`] has its result.
     pub fn start_put(&mut self, key: &[u8], value: &[u8], options: &RequestOptions) -> Result<OperationId, Error> {
         if value.len() > self.world.config.max_value {
             return Err(LimitError::Value { len: value.len(), max: self.world.config.max_value }.into());
@@ -51,11 +51,11 @@ impl Cluster {
     }
 
     /// Starts a delete without waiting.
-    pub fn start_delete(&mut self, key: &[u8], options: &RequestOptions) -> Result<OperationId, Error> {
+    pub(crate) fn start_delete(&mut self, key: &[u8], options: &RequestOptions) -> Result<OperationId, Error> {
         self.start_op(Key::new(key)?, ClientOp::Delete, options)
     }
 
-    /// Starts a get without waiting.
+    /// Starts a get without waiting, like [`Cluster::start_put`].
     pub fn start_get(&mut self, key: &[u8], options: &RequestOptions) -> Result<OperationId, Error> {
         self.start_op(Key::new(key)?, ClientOp::Get, options)
     }
@@ -66,7 +66,7 @@ impl Cluster {
     }
 
     /// Takes the answers of all operations that have ended.
-    pub fn take_answers(&mut self) -> BTreeMap<OperationId, Result<OpReport, Error>> {
+    pub(crate) fn take_answers(&mut self) -> BTreeMap<OperationId, Result<OpReport, Error>> {
         std::mem::take(&mut self.answers).into_iter().map(|(id, answer)| (id, *answer)).collect()
     }
 
@@ -76,7 +76,7 @@ impl Cluster {
     }
 
     /// Plays events until the operations so far have heard from all their replicas, or have timed out.
-    pub fn finish_operations(&mut self) {
+    pub(crate) fn finish_operations(&mut self) {
         let running = |cluster: &Cluster| {
             let processes = cluster.world.processes().filter(|(id, _)| cluster.world.is_responsive(*id));
             let operations = processes.flat_map(|(_, process)| process.node.operations());

@@ -1,10 +1,22 @@
-//! The commands that the campaigns and the watcher in `tests/` need beyond the public API. Only `internals` exports them.
+//! The commands that `tests/` and `benches/` need beyond the public API and the traits of a backend. Only `internals`
+//! exports them.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use super::admin::job::AdminJob;
 use super::observers::Observer;
 use super::view::WorldView;
-use super::{AdminJob, Cluster, OperationId};
+use super::world::trap::Trap;
+use super::{Backing, Cluster, ClusterConfig, ReplayPoint};
 use crate::api::recording::RecordedEvent;
-use crate::api::{AdminCommand, AdminResult, Error, OpReport, TracedMessage};
+use crate::api::{
+    AdminCommand, AdminResult, ClientsReport, DiskCorruption, Error, Fault, LeaderReport, MetricsReport, NodeReport,
+    OpReport, OpenReport, RequestOptions, RingChangeReport, RingPlan, StatsReport, TracedMessage,
+};
+use crate::protocol::envelope::OperationId;
+use crate::types::Time;
 
 /// The private methods of a [`Cluster`] that a test rig may call.
 pub trait Rig {
@@ -52,6 +64,52 @@ pub trait Rig {
 
     /// Adds an entry to the transcript. `event` is called only while recording.
     fn narrate(&mut self, event: impl FnOnce() -> RecordedEvent);
+
+    // The rest are the methods of `Cluster` with the same names, and have their docs there.
+
+    // The start and the end.
+    fn open(config: ClusterConfig, backing: Backing) -> Result<(Cluster, OpenReport), Error>;
+    fn config(&self) -> &ClusterConfig;
+    fn sync_host(&mut self) -> Result<(), Error>;
+    fn close(self) -> Result<usize, Error>;
+
+    // Time and interrupts.
+    fn advance_part(&mut self, until: Time);
+    fn set_interrupt(&mut self, flag: Arc<AtomicBool>);
+    fn begin_command(&mut self, planned: Option<ReplayPoint>);
+
+    // Clients.
+    fn start_delete(&mut self, key: &[u8], options: &RequestOptions) -> Result<OperationId, Error>;
+    fn take_answers(&mut self) -> BTreeMap<OperationId, Result<OpReport, Error>>;
+    fn take_clients(&mut self) -> Option<ClientsReport>;
+
+    // The operator.
+    fn remove_nodes(&mut self, labels: &[impl AsRef<str>], force: bool) -> Result<RingChangeReport, Error>;
+    fn clear_data(&mut self) -> Result<u64, Error>;
+    fn start_add_node(&mut self, label: &str, weight: f64) -> Result<(), Error>;
+    fn start_remove_node(&mut self, label: &str, force: bool) -> Result<(), Error>;
+    fn start_remove_nodes(&mut self, labels: &[String], force: bool) -> Result<(), Error>;
+    fn start_clear_data(&mut self) -> Result<(), Error>;
+    fn plan_add_node(&self, label: &str, weight: f64) -> Result<RingPlan, Error>;
+    fn plan_remove_nodes(&self, labels: &[impl AsRef<str>]) -> Result<RingPlan, Error>;
+    fn ring_change(&self) -> Option<(&'static str, u8)>;
+    fn take_ring_change(&mut self) -> Option<Result<RingChangeReport, Error>>;
+
+    // Faults that the prompt does not have.
+    fn damage_disk(&mut self, label: &str, damage: DiskCorruption) -> Result<(), Error>;
+    fn back_up(&mut self, label: &str) -> Result<(), Error>;
+    fn corrupt_gossip(&mut self, percent: f64);
+    fn skew_all(&mut self, us: i64);
+    fn set_trap(&mut self, trap: Trap) -> Result<(), Error>;
+
+    // Reports.
+    fn keys(&self, node: Option<&str>) -> Result<Vec<Vec<u8>>, Error>;
+    fn count(&self) -> u64;
+    fn nodes(&self) -> Vec<NodeReport>;
+    fn stats(&self) -> StatsReport;
+    fn faults(&self) -> Vec<Fault>;
+    fn leader(&self) -> LeaderReport;
+    fn metrics(&self) -> MetricsReport;
 }
 
 // Where `Cluster` has a method of the same name, the call goes to that.
@@ -116,5 +174,133 @@ impl Rig for Cluster {
 
     fn narrate(&mut self, event: impl FnOnce() -> RecordedEvent) {
         Cluster::narrate(self, event);
+    }
+
+    fn open(config: ClusterConfig, backing: Backing) -> Result<(Cluster, OpenReport), Error> {
+        Cluster::open(config, backing)
+    }
+
+    fn config(&self) -> &ClusterConfig {
+        Cluster::config(self)
+    }
+
+    fn sync_host(&mut self) -> Result<(), Error> {
+        Cluster::sync_host(self)
+    }
+
+    fn close(self) -> Result<usize, Error> {
+        Cluster::close(self)
+    }
+
+    fn advance_part(&mut self, until: Time) {
+        Cluster::advance_part(self, until);
+    }
+
+    fn set_interrupt(&mut self, flag: Arc<AtomicBool>) {
+        Cluster::set_interrupt(self, flag);
+    }
+
+    fn begin_command(&mut self, planned: Option<ReplayPoint>) {
+        Cluster::begin_command(self, planned);
+    }
+
+    fn start_delete(&mut self, key: &[u8], options: &RequestOptions) -> Result<OperationId, Error> {
+        Cluster::start_delete(self, key, options)
+    }
+
+    fn take_answers(&mut self) -> BTreeMap<OperationId, Result<OpReport, Error>> {
+        Cluster::take_answers(self)
+    }
+
+    fn take_clients(&mut self) -> Option<ClientsReport> {
+        Cluster::take_clients(self)
+    }
+
+    fn remove_nodes(&mut self, labels: &[impl AsRef<str>], force: bool) -> Result<RingChangeReport, Error> {
+        Cluster::remove_nodes(self, labels, force)
+    }
+
+    fn clear_data(&mut self) -> Result<u64, Error> {
+        Cluster::clear_data(self)
+    }
+
+    fn start_add_node(&mut self, label: &str, weight: f64) -> Result<(), Error> {
+        Cluster::start_add_node(self, label, weight)
+    }
+
+    fn start_remove_node(&mut self, label: &str, force: bool) -> Result<(), Error> {
+        Cluster::start_remove_node(self, label, force)
+    }
+
+    fn start_remove_nodes(&mut self, labels: &[String], force: bool) -> Result<(), Error> {
+        Cluster::start_remove_nodes(self, labels, force)
+    }
+
+    fn start_clear_data(&mut self) -> Result<(), Error> {
+        Cluster::start_clear_data(self)
+    }
+
+    fn plan_add_node(&self, label: &str, weight: f64) -> Result<RingPlan, Error> {
+        Cluster::plan_add_node(self, label, weight)
+    }
+
+    fn plan_remove_nodes(&self, labels: &[impl AsRef<str>]) -> Result<RingPlan, Error> {
+        Cluster::plan_remove_nodes(self, labels)
+    }
+
+    fn ring_change(&self) -> Option<(&'static str, u8)> {
+        Cluster::ring_change(self)
+    }
+
+    fn take_ring_change(&mut self) -> Option<Result<RingChangeReport, Error>> {
+        Cluster::take_ring_change(self)
+    }
+
+    fn damage_disk(&mut self, label: &str, damage: DiskCorruption) -> Result<(), Error> {
+        Cluster::damage_disk(self, label, damage)
+    }
+
+    fn back_up(&mut self, label: &str) -> Result<(), Error> {
+        Cluster::back_up(self, label)
+    }
+
+    fn corrupt_gossip(&mut self, percent: f64) {
+        Cluster::corrupt_gossip(self, percent);
+    }
+
+    fn skew_all(&mut self, us: i64) {
+        Cluster::skew_all(self, us);
+    }
+
+    fn set_trap(&mut self, trap: Trap) -> Result<(), Error> {
+        Cluster::set_trap(self, trap)
+    }
+
+    fn keys(&self, node: Option<&str>) -> Result<Vec<Vec<u8>>, Error> {
+        Cluster::keys(self, node)
+    }
+
+    fn count(&self) -> u64 {
+        Cluster::count(self)
+    }
+
+    fn nodes(&self) -> Vec<NodeReport> {
+        Cluster::nodes(self)
+    }
+
+    fn stats(&self) -> StatsReport {
+        Cluster::stats(self)
+    }
+
+    fn faults(&self) -> Vec<Fault> {
+        Cluster::faults(self)
+    }
+
+    fn leader(&self) -> LeaderReport {
+        Cluster::leader(self)
+    }
+
+    fn metrics(&self) -> MetricsReport {
+        Cluster::metrics(self)
     }
 }

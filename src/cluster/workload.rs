@@ -156,7 +156,7 @@ impl Cluster {
     /// # Errors
     /// E135 without nodes, E401 for a setting out of range, such as more than [`MAX_CLIENTS`](super::MAX_CLIENTS), E131 for
     /// values that are too large, E203 while other clients run.
-    pub fn start_clients(&mut self, options: ClientsOptions) -> Result<(), Error> {
+    pub(crate) fn start_clients(&mut self, options: ClientsOptions) -> Result<(), Error> {
         let world = &mut self.world;
         if world.nodes.is_empty() {
             return Err(Error::NoNodes);
@@ -191,7 +191,7 @@ impl Cluster {
     }
 
     /// Takes the report of the simulated clients, if they have ended since the previous call.
-    pub fn take_clients(&mut self) -> Option<ClientsReport> {
+    pub(crate) fn take_clients(&mut self) -> Option<ClientsReport> {
         self.workload.ended.take()
     }
 

@@ -14,7 +14,7 @@ use crate::ring::{Member, weighted_vnodes};
 use crate::storage::log::Log;
 use crate::types::sync::atomic::Ordering;
 use crate::types::sync::{Arc, PoisonError, thread};
-use crate::types::{Key, MAX_NODES, NodeId, check_label};
+use crate::types::{Key, MAX_NODES, MAX_VNODES, NodeId, check_label};
 
 /// The data that a ring change moved, or its error.
 type ChangeResult<T = TransferStats> = Result<T, ClusterError>;

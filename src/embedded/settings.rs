@@ -3,7 +3,7 @@
 use crate::storage::cache::CacheLimit;
 use crate::storage::log::{LogOptions, SyncPolicy};
 use crate::storage::store::StoreOptions;
-use crate::types::{DEFAULT_MAX_VALUE, Level};
+use crate::types::{DEFAULT_COPIES, DEFAULT_MAX_VALUE, Level};
 
 /// The settings in force.
 #[derive(Clone, Debug)]
@@ -26,7 +26,7 @@ impl Default for StoreSettings {
     fn default() -> StoreSettings {
         StoreSettings {
             tokens: 150,
-            copies: 3,
+            copies: DEFAULT_COPIES,
             cache: CacheLimit::Bytes(32 << 20),
             sync: SyncPolicy::default(),
             read_level: Level::default(),

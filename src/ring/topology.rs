@@ -138,7 +138,8 @@ pub struct TopologyRecord {
 ///
 /// ```
 /// use kvsim::internals::ring::{Member, Stage, Topology};
-/// use kvsim::{Epoch, Key, Level, NodeId};
+/// use kvsim::internals::types::{Epoch, Key, NodeId};
+/// use kvsim::Level;
 ///
 /// let member = |id, label: &str| Member { id: NodeId(id), label: label.into(), vnodes: 128 };
 /// let mut record = Topology::empty(3, 128).record().clone();

@@ -137,32 +137,32 @@ pub struct Diagnostic {
 
 impl Diagnostic {
     /// Returns a description without a hint.
-    pub fn new(code: impl Into<Option<ErrorCode>>, message: impl Into<String>) -> Diagnostic {
+    pub(crate) fn new(code: impl Into<Option<ErrorCode>>, message: impl Into<String>) -> Diagnostic {
         Diagnostic { code: code.into(), message: message.into(), ..Diagnostic::default() }
     }
 
     /// Sets the hint.
-    pub fn hint(self, hint: impl Into<String>) -> Diagnostic {
+    pub(crate) fn hint(self, hint: impl Into<String>) -> Diagnostic {
         Diagnostic { hint: Some(hint.into()), ..self }
     }
 
     /// Makes the text say that nothing was changed.
-    pub fn unchanged(self) -> Diagnostic {
+    pub(crate) fn unchanged(self) -> Diagnostic {
         self.unchanged_if(true)
     }
 
     /// Sets whether the text says that nothing was changed.
-    pub fn unchanged_if(self, says_unchanged: bool) -> Diagnostic {
+    pub(crate) fn unchanged_if(self, says_unchanged: bool) -> Diagnostic {
         Diagnostic { says_unchanged, ..self }
     }
 
     /// Puts `context` before the message, such as the line of a script.
-    pub fn context(self, context: impl fmt::Display) -> Diagnostic {
+    pub(crate) fn context(self, context: impl fmt::Display) -> Diagnostic {
         Diagnostic { message: format!("{context}: {}", self.message), ..self }
     }
 
     /// Returns the text without the hint.
-    pub fn summary(&self) -> String {
+    pub(crate) fn summary(&self) -> String {
         match self.code {
             Some(code) => format!("{code} {}", self.sentence()),
             None => self.sentence(),
@@ -170,7 +170,7 @@ impl Diagnostic {
     }
 
     /// Returns the text without the code. This is the field `message` of an error in JSON.
-    pub fn without_code(&self) -> String {
+    pub(crate) fn without_code(&self) -> String {
         match &self.hint {
             Some(hint) => format!("{}; {hint}", self.sentence()),
             None => self.sentence(),
@@ -181,7 +181,7 @@ impl Diagnostic {
     /// the `hint` with which the text ends.
     ///
     /// A newer node may send a code that is unknown here. That becomes E199, and the message names the node's code.
-    pub fn received(code: Option<&str>, text: &str, hint: Option<&str>, is_indeterminate: bool) -> Diagnostic {
+    pub(crate) fn received(code: Option<&str>, text: &str, hint: Option<&str>, is_indeterminate: bool) -> Diagnostic {
         let before_hint = hint.and_then(|hint| text.strip_suffix(hint)?.strip_suffix("; "));
         let hint = before_hint.and(hint).map(str::to_owned);
         let sentence = before_hint.unwrap_or(text);
@@ -196,7 +196,7 @@ impl Diagnostic {
     }
 
     /// Returns the text without the code and the hint.
-    pub fn sentence(&self) -> String {
+    pub(crate) fn sentence(&self) -> String {
         format!("{}{}", self.message, if self.says_unchanged { UNCHANGED } else { "" })
     }
 }

@@ -5,11 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kvsim::Time;
-use kvsim::api::{Error, OpReport, ReadReport, RequestOptions, TransactionReport, WriteReport};
-use kvsim::cluster::{Cluster, OperationId};
 use kvsim::internals::cluster::{Rig, violation};
 use kvsim::internals::history::{HistoryAction, HistoryEntry, check_zones};
+use kvsim::simulator::{Error, OpReport, OperationId, ReadReport, RequestOptions, TransactionReport, WriteReport};
+use kvsim::{Cluster, Time};
 
 use super::plan::{PlanOp, PlanRequest, number_of, value_of};
 use super::transactions::TransactionClients;

@@ -2,10 +2,10 @@
 
 use std::collections::VecDeque;
 
-use kvsim::api::latency::Latency;
-use kvsim::api::{DiskCorruption, DiskFault, Fault, HealScope, KillStage};
-use kvsim::cluster::{ClusterConfig, Limits, Trap, TrapEffect};
-use kvsim::internals::types::{Rng, RngStreams};
+use kvsim::internals::api::{DiskCorruption, Fault, KillStage, Latency};
+use kvsim::internals::cluster::{ClusterConfig, Trap, TrapEffect};
+use kvsim::internals::types::{Limits, Rng, RngStreams};
+use kvsim::simulator::{DiskFault, HealScope};
 use kvsim::{Level, SyncPolicy, Time};
 
 use super::plan::{NemesisOp, Outage, PlanOp, PlanRequest, PlanStep, SeedPlan};

@@ -8,11 +8,11 @@
 
 use std::fmt;
 
-use kvsim::api::{AdminCommand, DiskCorruption, DiskFault, Error, Fault, HealScope};
-use kvsim::cluster::{Cluster, ClusterConfig, Trap, TrapEffect};
-use kvsim::internals::cluster::Rig;
+use kvsim::internals::api::{AdminCommand, DiskCorruption, Fault, FaultInjection};
+use kvsim::internals::cluster::{ClusterConfig, Rig, Trap, TrapEffect};
 use kvsim::internals::types::named_enum;
-use kvsim::{Level, Time};
+use kvsim::simulator::{DiskFault, Error, HealScope};
+use kvsim::{Cluster, Level, Time};
 
 /// The plan of one seed.
 #[derive(Clone, Debug)]
@@ -270,21 +270,11 @@ impl NemesisOp {
     /// Applies it to a cluster.
     pub(super) fn apply(&self, cluster: &mut Cluster) -> Result<(), Error> {
         match self {
-            NemesisOp::Fault(Fault::Partition { sides, is_one_way }) => _ = cluster.partition(sides, *is_one_way)?,
-            NemesisOp::Fault(Fault::Drop { percent }) => _ = cluster.drop_messages(*percent),
-            NemesisOp::Fault(Fault::Duplicate { percent }) => _ = cluster.duplicate_messages(*percent),
-            NemesisOp::Fault(Fault::Latency(latency)) => _ = cluster.set_latency(latency.clone()),
-            NemesisOp::Fault(Fault::Slow { node, factor }) => _ = cluster.slow(node, *factor)?,
-            NemesisOp::Fault(Fault::Skew { node, us }) => _ = cluster.skew(node, *us)?,
-            NemesisOp::Fault(Fault::Pause { node }) => _ = cluster.pause(node)?,
-            NemesisOp::Fault(Fault::ScheduledKill { node, at, power_loss }) => {
-                _ = cluster.kill_at(node, *at, *power_loss)?
-            }
-            NemesisOp::Fault(Fault::Disk { node, fault }) => _ = cluster.set_disk(node, *fault)?,
+            NemesisOp::Fault(fault) => _ = cluster.inject(fault.clone())?,
             NemesisOp::SkewAll(us) => cluster.skew_all(*us),
             NemesisOp::Corrupt(percent) => cluster.corrupt_gossip(*percent),
             NemesisOp::Kill { node, power_loss: false } => cluster.kill(node)?,
-            NemesisOp::Kill { node, power_loss: true } => _ = cluster.power_loss(node)?,
+            NemesisOp::Kill { node, power_loss: true } => cluster.power_loss(node)?,
             // With an older topology the node would act on that until it meets a witness, which no contract covers.
             NemesisOp::Damage { node, damage: DiskCorruption::Backup }
                 if !cluster.world_view().has_current_backup(node) =>
@@ -294,8 +284,8 @@ impl NemesisOp {
             NemesisOp::Damage { node, damage } => cluster.damage_disk(node, *damage)?,
             NemesisOp::BackUp(node) => cluster.back_up(node)?,
             NemesisOp::Restart(node) => _ = cluster.restart(node)?,
-            NemesisOp::Resume(node) => _ = cluster.resume(node)?,
-            NemesisOp::Heal(scope) => _ = cluster.heal(*scope),
+            NemesisOp::Resume(node) => cluster.resume(node)?,
+            NemesisOp::Heal(scope) => cluster.heal(*scope),
             NemesisOp::Join(node, weight) => cluster.start_add_node(node, *weight)?,
             NemesisOp::Trap(trap) => cluster.set_trap(trap.clone())?,
             NemesisOp::Clear => cluster.start_clear_data()?,

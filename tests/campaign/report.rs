@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use kvsim::Time;
-use kvsim::cluster::ClusterConfig;
+use kvsim::internals::cluster::ClusterConfig;
 use kvsim::internals::command::{CapacityFlags, TextWriter, counted, diagram, fold, grouped, json_line, timespan};
 use serde_json::{Value, json};
 

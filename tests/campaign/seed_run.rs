@@ -11,12 +11,11 @@ use std::fmt::Display;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::Arc;
 
-use kvsim::Time;
-use kvsim::api::{Error, ErrorCode, TracedMessage};
-use kvsim::cluster::{AdminJob, Backing, Cluster, Disk};
-use kvsim::internals::api::RecordedEvent;
-use kvsim::internals::cluster::{self, Rig};
-use kvsim::internals::storage::MemoryDisk;
+use kvsim::internals::api::{RecordedEvent, Simulator, TracedMessage};
+use kvsim::internals::cluster::{self, AdminJob, Backing, Rig};
+use kvsim::internals::storage::{Disk, MemoryDisk};
+use kvsim::simulator::{Error, ErrorCode};
+use kvsim::{Cluster, Time};
 
 use super::clients::PlanClients;
 use super::plan::{NemesisOp, PlanStep, SeedPlan};
@@ -273,7 +272,7 @@ impl<'a> SeedRun<'a> {
             latency: clients.latency,
             terms: cluster.world_view().elected_term(),
             took: cluster.now(),
-            hash: cluster.event_hash(),
+            hash: cluster.trace_hash(),
             messages_about,
             ..outcome
         }

@@ -1,7 +1,6 @@
-use kvsim::api::{DiskCorruption, MessageEnd, TracedMessage};
-use kvsim::cluster::{Backing, Cluster, ClusterConfig};
-use kvsim::internals::cluster::Rig;
-use kvsim::{Level, SyncPolicy, Time};
+use kvsim::internals::api::{DiskCorruption, MessageEnd, TracedMessage};
+use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
+use kvsim::{Cluster, Level, SyncPolicy, Time};
 
 use super::plan::{Mechanism, NemesisOp, PlanOp, PlanStep, SeedPlan};
 use super::profile::Profile;

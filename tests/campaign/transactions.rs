@@ -9,13 +9,11 @@
 
 use std::collections::BTreeMap;
 
-use kvsim::api::{
-    Backend, Condition, Error, KeyAction, KeyChange, KeyRequest, KeyWrite, OpReport, RequestOptions, Transaction,
-};
-use kvsim::cluster::{Cluster, OperationId};
+use kvsim::internals::api::{Backend, Condition, KeyAction, KeyChange, KeyRequest, KeyWrite, Transaction};
 use kvsim::internals::cluster::violation;
-use kvsim::internals::types::{Rng, parse_integer};
-use kvsim::{Key, Level, Time, Value};
+use kvsim::internals::types::{Key, Rng, parse_integer};
+use kvsim::simulator::{Error, OpReport, OperationId, RequestOptions};
+use kvsim::{Cluster, Level, Time, Value};
 
 use super::dependencies::{ObservedTransaction, find_isolation_anomaly};
 use super::plan::{PlanOp, PlanRequest, PlanStep, SeedPlan, TransactionOp, number_of, value_of};

@@ -8,13 +8,13 @@
 
 use std::collections::BTreeMap;
 
-use kvsim::api::{Backend, Condition, Error, KeyAction, KeyChange, KeyRequest, OpReport, RequestOptions};
-use kvsim::cluster::{Cluster, OperationId};
+use kvsim::internals::api::{Backend, Condition, KeyAction, KeyChange, KeyRequest};
 use kvsim::internals::cluster::violation;
 use kvsim::internals::command::counted;
 use kvsim::internals::history::{Action, Moment, Operation, Outcome, judge};
-use kvsim::internals::types::{Rng, parse_integer};
-use kvsim::{Level, Time, Value, Version};
+use kvsim::internals::types::{Rng, Version, parse_integer};
+use kvsim::simulator::{Error, OpReport, OperationId, RequestOptions};
+use kvsim::{Cluster, Level, Time, Value};
 
 use super::plan::{HotOp, PlanOp, PlanStep, SeedPlan, value_of};
 use crate::watcher::Watch;

@@ -6,9 +6,10 @@
 use std::collections::BTreeSet;
 
 use kvsim::Time;
-use kvsim::api::{Fault, HealScope};
-use kvsim::cluster::{Capacity, ServiceTime, Trap, TrapEffect};
+use kvsim::internals::api::Fault;
+use kvsim::internals::cluster::{Capacity, ServiceTime, Trap, TrapEffect};
 use kvsim::internals::types::{Rng, RngStreams};
+use kvsim::simulator::HealScope;
 
 use super::draw::{ENTRY_BYTES, pick, tiny};
 use super::plan::{Mechanism, NemesisOp, PlanOp, PlanRequest, PlanStep, SeedPlan};

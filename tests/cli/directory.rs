@@ -8,7 +8,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use kvsim::cluster::{Backing, Cluster, ClusterConfig, LockedDir};
+use kvsim::Cluster;
+use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
+use kvsim::internals::storage::LockedDir;
 
 use crate::cli::{kvsim, objects, text};
 

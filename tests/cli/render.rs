@@ -1,17 +1,20 @@
 //! Renders hand-made responses as text and JSON. They cover every response type, including rare cases.
 
-use kvsim::api::latency::Latency;
-use kvsim::api::{
-    Absence, AdminResult, ChangeUnderWay, CheckReport, DiskFault, Error, EventReport, Fault, FaultReport, HealReport,
-    LeaderReport, LeaderView, MemberState, MemberViewReport, MembersReport, NewPrimaries, NoLeaderReason, NodeCounters,
-    NodeReport, NodeState, OperationCounts, PairReport, Placement, ReadReport, RepairReport, RepairStats,
-    RestartReport, RingChangeReport, StatsReport, StatusReport, VoterReport, WriteReport,
+use kvsim::internals::api::{
+    AdminResult, ChangeUnderWay, EventReport, Fault, FaultReport, HealReport, Latency, LeaderReport, LeaderView,
+    MemberViewReport, MembersReport, NoLeaderReason, NodeCounters, NodeReport, NodeState, OperationCounts, StatsReport,
+    StatusReport, VoterReport,
 };
 use kvsim::internals::command::{
     HelpSubject, KeyResult, LoadProgress, PutResponse, Response, SPECS, TextStyle, render_json, render_text,
 };
-use kvsim::internals::types::is_unsafe;
-use kvsim::{Epoch, Level, Levels, NodeId, Time, Version};
+use kvsim::internals::protocol::MemberState;
+use kvsim::internals::types::{Epoch, Levels, NodeId, Version, is_unsafe};
+use kvsim::simulator::{
+    Absence, CheckReport, DiskFault, Error, NewPrimaries, PairReport, Placement, ReadReport, RepairReport, RepairStats,
+    RestartReport, RingChangeReport, WriteReport,
+};
+use kvsim::{Level, Time};
 
 const PIPE: TextStyle = TextStyle { terminal: false, color: false, width: 80 };
 const TERMINAL: TextStyle = TextStyle { terminal: true, color: false, width: 80 };

@@ -1,8 +1,10 @@
 //! Basic cluster operations, run one at a time.
 
-use kvsim::api::{Error, NodeState, RequestOptions};
-use kvsim::cluster::{Backing, Cluster, ClusterConfig, MAX_IN_FLIGHT};
-use kvsim::{Level, Levels, Time};
+use kvsim::internals::api::{Administration, Inspection, NodeState, Simulator};
+use kvsim::internals::cluster::{Backing, ClusterConfig, MAX_IN_FLIGHT, Rig};
+use kvsim::internals::types::Levels;
+use kvsim::simulator::{Error, RequestOptions};
+use kvsim::{Cluster, Level, Time};
 
 use super::workload::assert_sound;
 use super::{at, cluster_of, fill, small};
@@ -63,7 +65,7 @@ fn consistency_level_sets_required_acks() {
         let read = cluster.get(b"key", &at(level)).unwrap();
         assert_eq!((read.needed, read.acks.len()), (needed, needed));
     }
-    cluster.set_levels(Levels::both(Level::All));
+    cluster.set_default_levels(Levels::both(Level::All));
     assert_eq!(cluster.put(b"key", b"x", &PLAIN).unwrap().needed, 3);
 }
 
@@ -92,7 +94,7 @@ fn bad_input_changes_nothing() {
     }
     assert_eq!(cluster.clear_data().unwrap(), 0);
     cluster.add_node("a", 1.0).unwrap();
-    let hash = cluster.event_hash();
+    let hash = cluster.trace_hash();
     assert_eq!(code(cluster.put(b"", b"v", &PLAIN)), "KV-E130");
     assert_eq!(code(cluster.get(&[b'k'; 1_025], &PLAIN)), "KV-E130");
     assert_eq!(code(cluster.put(b"k", &vec![0; (1 << 20) + 1], &PLAIN)), "KV-E131");
@@ -108,12 +110,12 @@ fn bad_input_changes_nothing() {
         cluster.kill("b").err(),
         cluster.restart("b").err(),
         cluster.keys(Some("b")).err(),
-        cluster.events(9, Some("b"), None).err(),
+        cluster.last_events(9, Some("b"), None).err(),
     ] {
         assert_eq!(result.unwrap().code(), "KV-E133");
     }
     assert_eq!(code(cluster.restart("a")), "KV-E136");
-    assert_eq!(cluster.event_hash(), hash);
+    assert_eq!(cluster.trace_hash(), hash);
     assert_eq!(cluster.nodes().len(), 1);
     cluster.put(&[b'k'; 1_024], &vec![0; 1 << 20], &PLAIN).unwrap();
 }
@@ -230,7 +232,7 @@ fn stats_add_up() {
     let placed = cluster.locate(b"key7").unwrap();
     assert_eq!(placed.replicas.len(), 3);
     assert!(placed.replicas.iter().all(|node| cluster.keys(Some(node)).unwrap().contains(&b"key7".to_vec())));
-    let tokens: Vec<u64> = cluster.ring().tokens.iter().map(|token| token.token).collect();
+    let tokens: Vec<u64> = cluster.ring_report().tokens.iter().map(|token| token.token).collect();
     assert_eq!(placed.token, *tokens.iter().find(|token| **token >= placed.hash).unwrap_or(&tokens[0]));
     cluster.kill("node1").unwrap();
     let stats = cluster.stats();
@@ -242,13 +244,13 @@ fn stats_add_up() {
 fn events_trace_an_operation() {
     let mut cluster = cluster_of(3, small(1));
     cluster.put(b"apple", b"1", &PLAIN).unwrap();
-    let kinds: Vec<&str> = cluster.events(100, None, None).unwrap().iter().map(|event| event.kind).collect();
+    let kinds: Vec<&str> = cluster.last_events(100, None, None).unwrap().iter().map(|event| event.kind).collect();
     for kind in ["start", "send", "deliver", "local", "commit", "answer", "stage", "change"] {
         assert!(kinds.contains(&kind), "{kind} in {kinds:?}");
     }
-    let last = cluster.events(1, None, Some("answer")).unwrap();
+    let last = cluster.last_events(1, None, Some("answer")).unwrap();
     assert_eq!(last[0].detail, "ok apple #0");
-    let here = cluster.events(5, Some("node2"), None).unwrap();
+    let here = cluster.last_events(5, Some("node2"), None).unwrap();
     assert!(!here.is_empty() && here.iter().all(|event| event.node.as_deref() == Some("node2")));
 }
 
@@ -273,7 +275,7 @@ fn concurrent_puts_use_group_commit() {
     cluster.advance(Time::SECOND);
     // Agents write their promises down: those commits are for no reply.
     let commits = |cluster: &Cluster| {
-        let commits = cluster.events(usize::MAX, None, Some("commit")).unwrap();
+        let commits = cluster.last_events(usize::MAX, None, Some("commit")).unwrap();
         commits.into_iter().filter(|commit| !commit.detail.ends_with("for 0 replies")).count()
     };
     let before = commits(&cluster);

@@ -1,9 +1,11 @@
 //! Nodes that get busy. The expected figures come from queueing theory; a client's way there and back adds 1 ms.
 
-use kvsim::api::latency::Latency;
-use kvsim::api::{ClientsOptions, ClientsReport, Load, LoadInterval, RequestOptions, ResendOptions, Ycsb};
-use kvsim::cluster::{Backing, Capacity, Cluster, ClusterConfig, MAX_IN_FLIGHT, ServiceTime};
-use kvsim::{Level, Time};
+use kvsim::internals::api::{
+    ClientsOptions, ClientsReport, Fault, FaultInjection, Latency, Load, LoadInterval, ResendOptions, Simulator, Ycsb,
+};
+use kvsim::internals::cluster::{Backing, Capacity, ClusterConfig, MAX_IN_FLIGHT, Rig, ServiceTime};
+use kvsim::simulator::RequestOptions;
+use kvsim::{Cluster, Level, Time};
 
 use super::workload::assert_sound;
 use super::{at, cluster_of, small};
@@ -41,7 +43,7 @@ fn puts_at_all(clients: usize, duration: Time) -> ClientsOptions {
 }
 
 fn run(cluster: &mut Cluster, options: ClientsOptions) -> ClientsReport {
-    cluster.start_clients(options).unwrap();
+    cluster.start_workload(options).unwrap();
     finish(cluster)
 }
 
@@ -137,7 +139,7 @@ fn only_a_cache_miss_costs_extra() {
 fn hedging_hides_a_slow_replica() {
     let p99 = |resends| {
         let mut cluster = open(6, exponential(), resends);
-        cluster.set_latency(Latency::Constant { ms: 0.05 });
+        cluster.inject(Fault::Latency(Latency::Constant { ms: 0.05 })).unwrap();
         cluster.slow("node1", 10.0).unwrap();
         ms(run(&mut cluster, reads(150, seconds(100))).operations[1].p99)
     };
@@ -181,7 +183,7 @@ fn busy_node_gets_few_resends() {
 #[test]
 fn budget_fails_no_read_of_a_dead_replica() {
     let mut cluster = cluster_of(3, small(1));
-    cluster.start_clients(reads(2_000, Time::SECOND)).unwrap();
+    cluster.start_workload(reads(2_000, Time::SECOND)).unwrap();
     cluster.advance(Time(100_000));
     cluster.partition(&[vec!["node1".to_owned()], vec!["node2".to_owned()]], false).unwrap();
     let get = finish(&mut cluster).operations[1];
@@ -195,9 +197,9 @@ fn budget_fails_no_read_on_a_slow_network() {
     let slow = Latency::Constant { ms: 100.0 };
     for latency in [slow.clone(), Latency::NETWORK] {
         let mut cluster = cluster_of(3, ClusterConfig { latency, ..small(1) });
-        cluster.start_clients(reads(500, seconds(2))).unwrap();
+        cluster.start_workload(reads(500, seconds(2))).unwrap();
         cluster.advance(Time(200_000));
-        cluster.set_latency(slow.clone());
+        cluster.inject(Fault::Latency(slow.clone())).unwrap();
         cluster.advance(Time::SECOND);
         cluster.partition(&[vec!["node1".to_owned()], vec!["node2".to_owned()]], false).unwrap();
         let get = finish(&mut cluster).operations[1];
@@ -211,7 +213,7 @@ fn storm(rate: usize, shed: Option<Time>, retry_budget: Option<f64>, duration: u
     let mut cluster = busy(1, Capacity { shed, ..Capacity::new(300) });
     let options =
         ClientsOptions { retries: 1, retry_budget, every: Some(seconds(1)), ..reads(rate, seconds(duration)) };
-    cluster.start_clients(options).unwrap();
+    cluster.start_workload(options).unwrap();
     cluster.advance(seconds(10));
     cluster.slow("node1", 100.0).unwrap();
     cluster.advance(seconds(10));
@@ -249,7 +251,7 @@ fn retry_budget_ends_a_storm_slowly() {
 fn every_request_has_one_fate() {
     let capacity = Some(Capacity { queue: 50, shed: Some(Time(300_000)), ..Capacity::new(100) });
     let mut cluster = cluster_of(3, ClusterConfig { capacity, ..small(1) });
-    cluster.start_clients(ClientsOptions { reads: 0.5, ..reads(500, seconds(2)) }).unwrap();
+    cluster.start_workload(ClientsOptions { reads: 0.5, ..reads(500, seconds(2)) }).unwrap();
     cluster.advance(Time::SECOND);
     cluster.kill("node2").unwrap();
     let queues = cluster.metrics().queues.unwrap();
@@ -267,7 +269,7 @@ fn every_request_has_one_fate() {
 #[ignore = "slow"]
 fn queue_is_bounded_by_bytes_too() {
     let mut cluster = busy(1, Capacity::new(1));
-    cluster.start_clients(ClientsOptions { value_size: 1 << 20, ..puts_at_all(300, Time::SECOND) }).unwrap();
+    cluster.start_workload(ClientsOptions { value_size: 1 << 20, ..puts_at_all(300, Time::SECOND) }).unwrap();
     cluster.advance(Time(1_000));
     let queues = cluster.metrics().queues.unwrap();
     assert_eq!((queues.queued, queues.overflowed), (1 + 256, 43));
@@ -281,7 +283,7 @@ fn overload_never_looks_like_death() {
     let term = cluster.leader().term;
     let total = run(&mut cluster, reads(1_000, seconds(10))).total;
     assert!(total.failures > total.offered * 98 / 100, "those of the last second count too: {total:?}");
-    assert!(cluster.leader().term == term && cluster.events(1, None, Some("suspect")).unwrap().is_empty());
+    assert!(cluster.leader().term == term && cluster.last_events(1, None, Some("suspect")).unwrap().is_empty());
 }
 
 /// The pages of all streams wait at the new node for longer than a leader waits for a silent one.

@@ -1,9 +1,9 @@
 //! Simulated clients.
 
-use kvsim::api::latency::Latency;
-use kvsim::api::{ClientsOptions, ClientsReport, Load, RequestOptions};
-use kvsim::cluster::{Cluster, ClusterConfig};
-use kvsim::{Level, Time};
+use kvsim::internals::api::{ClientsOptions, ClientsReport, Latency, Load, Simulator};
+use kvsim::internals::cluster::{ClusterConfig, Rig};
+use kvsim::simulator::RequestOptions;
+use kvsim::{Cluster, Level, Time};
 
 use super::workload::assert_sound;
 use super::{cluster_of, small};
@@ -18,7 +18,7 @@ fn clients(clients: usize, reads: f64) -> ClientsOptions {
 #[ignore = "slow"]
 fn ring_changes_fail_no_client_request() {
     let mut cluster = cluster_of(3, small(1));
-    cluster.start_clients(clients(100, 0.5)).unwrap();
+    cluster.start_workload(clients(100, 0.5)).unwrap();
     cluster.add_node("node4", 1.0).unwrap();
     cluster.remove_node("node1", false).unwrap();
     assert!(cluster.take_clients().is_none(), "the changes took less than half a second");
@@ -40,7 +40,7 @@ fn ring_changes_fail_no_client_request() {
 #[test]
 fn modulo_estimate_includes_concurrent_writes() {
     let mut cluster = cluster_of(3, small(1));
-    cluster.start_clients(clients(50, 0.0)).unwrap();
+    cluster.start_workload(clients(50, 0.0)).unwrap();
     let report = cluster.add_node("node4", 1.0).unwrap();
     assert_eq!(report.minimum, 0, "there were no keys when it began");
     assert!(report.copies > 100, "{report:?}");
@@ -52,7 +52,7 @@ fn modulo_estimate_includes_concurrent_writes() {
 #[test]
 fn join_under_load_counts_primaries_and_copies_of_the_same_keys() {
     let mut cluster = cluster_of(3, small(1));
-    cluster.start_clients(clients(50, 0.0)).unwrap();
+    cluster.start_workload(clients(50, 0.0)).unwrap();
     cluster.advance(Time(20_000));
     let keys_before = cluster.count();
     let report = cluster.add_node("node4", 1.0).unwrap();
@@ -64,7 +64,7 @@ fn join_under_load_counts_primaries_and_copies_of_the_same_keys() {
 #[test]
 fn client_outcomes_are_counted() {
     let mut cluster = cluster_of(3, small(1));
-    cluster.start_clients(clients(10, 0.0)).unwrap();
+    cluster.start_workload(clients(10, 0.0)).unwrap();
     cluster.advance(Time(100_000));
     for node in ["node1", "node2", "node3"] {
         cluster.kill(node).unwrap();
@@ -81,15 +81,15 @@ fn client_outcomes_are_counted() {
 
 #[test]
 fn invalid_client_runs_are_rejected() {
-    assert_eq!(cluster_of(0, small(1)).start_clients(clients(1, 0.5)).unwrap_err().code(), "KV-E135");
+    assert_eq!(cluster_of(0, small(1)).start_workload(clients(1, 0.5)).unwrap_err().code(), "KV-E135");
     let mut cluster = cluster_of(1, small(1));
-    assert_eq!(cluster.start_clients(clients(0, 0.5)).unwrap_err().code(), "KV-E401");
-    assert_eq!(cluster.start_clients(clients(1_001, 0.5)).unwrap_err().code(), "KV-E401");
-    cluster.start_clients(clients(1, 0.5)).unwrap();
-    assert_eq!(cluster.start_clients(clients(1, 0.5)).unwrap_err().code(), "KV-E203");
+    assert_eq!(cluster.start_workload(clients(0, 0.5)).unwrap_err().code(), "KV-E401");
+    assert_eq!(cluster.start_workload(clients(1_001, 0.5)).unwrap_err().code(), "KV-E401");
+    cluster.start_workload(clients(1, 0.5)).unwrap();
+    assert_eq!(cluster.start_workload(clients(1, 0.5)).unwrap_err().code(), "KV-E203");
     cluster.put(b"apple", b"1", &RequestOptions::default()).unwrap();
     cluster.advance(Time::SECOND);
-    cluster.start_clients(clients(1, 0.5)).unwrap();
+    cluster.start_workload(clients(1, 0.5)).unwrap();
 }
 
 /// Without the cap, a thousand clients would take minutes to simulate.
@@ -97,7 +97,7 @@ fn invalid_client_runs_are_rejected() {
 #[ignore = "slow"]
 fn total_request_rate_is_capped() {
     let mut cluster = cluster_of(3, small(1));
-    cluster.start_clients(clients(1_000, 0.5)).unwrap();
+    cluster.start_workload(clients(1_000, 0.5)).unwrap();
     cluster.advance(Time::SECOND);
     let ok: u64 = cluster.take_clients().unwrap().operations.iter().map(|kind| kind.ok).sum();
     assert!((45_000..51_000).contains(&ok), "{ok} in half a second");
@@ -109,7 +109,7 @@ fn total_request_rate_is_capped() {
 fn reads_go_stale_at_one_not_quorum() {
     let stale = |level| {
         let mut cluster = cluster_of(3, small(1));
-        cluster.start_clients(ClientsOptions { level: Some(level), ..clients(50, 0.5) }).unwrap();
+        cluster.start_workload(ClientsOptions { level: Some(level), ..clients(50, 0.5) }).unwrap();
         cluster.advance(Time(100_000));
         cluster.kill("node2").unwrap();
         cluster.advance(Time(100_000));
@@ -128,7 +128,7 @@ fn latency_at_one_includes_client_round_trip() {
     let latency = Latency::Constant { ms: 1.0 };
     let mut cluster = cluster_of(3, ClusterConfig { latency, ..small(1) });
     let options = ClientsOptions { level: Some(Level::One), duration: Time(5_000_000), ..clients(20, 0.5) };
-    cluster.start_clients(options).unwrap();
+    cluster.start_workload(options).unwrap();
     cluster.advance(Time(6_000_000));
     let report = cluster.take_clients().unwrap();
     assert!(report.operations.iter().all(|kind| kind.p50 >= Time(1_990)), "{report:?}");
@@ -137,7 +137,7 @@ fn latency_at_one_includes_client_round_trip() {
 
 /// Runs clients to their end.
 fn report_of(cluster: &mut Cluster, options: ClientsOptions) -> ClientsReport {
-    cluster.start_clients(options).unwrap();
+    cluster.start_workload(options).unwrap();
     cluster.advance(options.duration.plus(Time(5_000_000)));
     cluster.take_clients().unwrap()
 }
@@ -148,7 +148,7 @@ fn report_of(cluster: &mut Cluster, options: ClientsOptions) -> ClientsReport {
 fn pause_is_reported_as_stall() {
     for pause in [Time(300_000), Time(5_000_000)] {
         let mut cluster = cluster_of(3, small(1));
-        cluster.start_clients(ClientsOptions { duration: Time::SECOND, ..clients(10, 0.5) }).unwrap();
+        cluster.start_workload(ClientsOptions { duration: Time::SECOND, ..clients(10, 0.5) }).unwrap();
         cluster.advance(Time(100_000));
         cluster.pause("node2").unwrap();
         cluster.advance(pause);
@@ -194,10 +194,10 @@ fn client_runs_are_deterministic() {
     let run = |seed| {
         let mut cluster = cluster_of(3, small(seed));
         for _ in 0..2 {
-            cluster.start_clients(clients(20, 0.5)).unwrap();
+            cluster.start_workload(clients(20, 0.5)).unwrap();
             cluster.advance(Time::SECOND);
         }
-        cluster.event_hash()
+        cluster.trace_hash()
     };
     assert_eq!(run(1), run(1));
     assert_ne!(run(1), run(2));

@@ -1,8 +1,8 @@
 //! Large clock skew: clocks that jump back, run ahead, and are corrected.
 
-use kvsim::api::{HealScope, RequestOptions};
-use kvsim::cluster::Cluster;
-use kvsim::{Level, Time};
+use kvsim::internals::cluster::Rig;
+use kvsim::simulator::{HealScope, RequestOptions};
+use kvsim::{Cluster, Level, Time};
 
 use super::workload::assert_sound;
 use super::{at, cluster_of, fill, small};

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use kvsim::api::{DiskCorruption, NodeState, OpenReport, RequestOptions};
-use kvsim::cluster::{Backing, Cluster, ClusterConfig, Disk, LockedDir};
-use kvsim::internals::storage::{CrashEffect, FaultyDisk, MemoryDisk};
-use kvsim::{Level, SyncPolicy, Time};
+use kvsim::internals::api::{DiskCorruption, NodeState, OpenReport};
+use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
+use kvsim::internals::storage::{CrashEffect, Disk, FaultyDisk, LockedDir, MemoryDisk};
+use kvsim::simulator::RequestOptions;
+use kvsim::{Cluster, Level, SyncPolicy, Time};
 
 use super::workload::{Workload, assert_sound, none};
 use super::{assert_filled, at, cluster_on, fill, small};

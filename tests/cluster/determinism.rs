@@ -1,8 +1,10 @@
 //! The same seed and the same commands give the same run, event by event (DET-1).
 
-use kvsim::api::Error;
-use kvsim::cluster::{Backing, Cluster, LockedDir};
-use kvsim::{Level, Time};
+use kvsim::internals::api::Simulator;
+use kvsim::internals::cluster::{Backing, Rig};
+use kvsim::internals::storage::LockedDir;
+use kvsim::simulator::Error;
+use kvsim::{Cluster, Level, Time};
 
 use super::workload::{Workload, assert_sound};
 use super::{cluster_on, small};
@@ -20,7 +22,7 @@ fn story(seed: u64, backing: Backing, look: bool) -> (u64, Time, Vec<Vec<u8>>) {
             cluster.keys(None).unwrap();
             cluster.keys(Some("node1")).unwrap();
             cluster.locate(b"x").unwrap();
-            cluster.events(10, None, None).unwrap();
+            cluster.last_events(10, None, None).unwrap();
             cluster.sync_host().unwrap();
         }
     };
@@ -38,7 +40,7 @@ fn story(seed: u64, backing: Backing, look: bool) -> (u64, Time, Vec<Vec<u8>>) {
     clients.finish(&mut cluster);
     cluster.advance(Time::SECOND);
     clients.judge();
-    (cluster.event_hash(), cluster.now(), cluster.keys(None).unwrap())
+    (cluster.trace_hash(), cluster.now(), cluster.keys(None).unwrap())
 }
 
 #[test]

@@ -3,12 +3,12 @@
 use std::io;
 use std::sync::Arc;
 
-use kvsim::api::{
-    Absence, DiskCorruption, DiskFault, Error, FaultInjection, MemberState, NodeState, OpenReport, RequestOptions,
-};
-use kvsim::cluster::{Backing, Cluster, ClusterConfig, Disk, DiskFile};
-use kvsim::internals::storage::{FaultyDisk, MemoryDisk, SyncFault};
-use kvsim::{Level, Time};
+use kvsim::internals::api::{DiskCorruption, FaultInjection, NodeState, NodeViews, OpenReport};
+use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
+use kvsim::internals::protocol::MemberState;
+use kvsim::internals::storage::{Disk, DiskFile, FaultyDisk, MemoryDisk, SyncFault};
+use kvsim::simulator::{Absence, DiskFault, Error, RequestOptions};
+use kvsim::{Cluster, Level, Time};
 
 use super::workload::assert_sound;
 use super::{assert_filled, at, cluster_of, cluster_on, fill, small};
@@ -222,7 +222,7 @@ fn full_disk_opens_read_only() {
             }
         }
         cluster.advance(Time(20 * Time::SECOND.0));
-        let members = cluster.member_views(None).unwrap().members;
+        let members = cluster.members_report(None).unwrap().members;
         assert!(
             members.iter().all(|member| member.state == MemberState::Up),
             "with room for {room} bytes: {members:?}"

@@ -5,9 +5,11 @@
 
 use NemesisOp::{BackUp, Join, Repair, Restart, Together};
 use PlanStep::{Advance, Nemesis};
-use kvsim::api::{DiskCorruption, HealScope, RequestOptions};
-use kvsim::cluster::{Backing, Cluster, ClusterConfig, Limits, Trap, TrapEffect};
-use kvsim::{Level, SyncPolicy, Time};
+use kvsim::internals::api::DiskCorruption;
+use kvsim::internals::cluster::{Backing, ClusterConfig, Rig, Trap, TrapEffect};
+use kvsim::internals::types::Limits;
+use kvsim::simulator::{HealScope, RequestOptions};
+use kvsim::{Cluster, Level, SyncPolicy, Time};
 
 use crate::campaign::plan::{NemesisOp, PlanOp, PlanRequest, PlanStep, SeedPlan};
 use crate::campaign::profile::Profile;

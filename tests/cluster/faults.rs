@@ -1,11 +1,12 @@
 //! Injected faults, alone and combined. Checks client errors and operator reports, and that no acknowledged write is
 //! lost.
 
-use kvsim::api::latency::Latency;
-use kvsim::api::{DiskFault, Error, Fault, HealScope, NodeState, RequestOptions};
-use kvsim::cluster::{Cluster, ClusterConfig, MembershipOptions};
+use kvsim::internals::api::{Fault, FaultInjection, Latency, NodeState, Simulator};
+use kvsim::internals::cluster::{ClusterConfig, Rig};
+use kvsim::internals::protocol::MembershipOptions;
 use kvsim::internals::types::Rng;
-use kvsim::{Level, SyncPolicy, Time};
+use kvsim::simulator::{DiskFault, Error, HealScope, RequestOptions};
+use kvsim::{Cluster, Level, SyncPolicy, Time};
 
 use super::workload::{Workload, assert_sound};
 use super::{at, cluster_of, fill, small};
@@ -34,7 +35,7 @@ fn replica_and_stranger(cluster: &Cluster, key: &[u8]) -> (String, String) {
 fn only_majority_side_serves_quorum() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 5);
-    let report = cluster.partition(&sides("node1 | node2 node3"), false).unwrap();
+    let report = cluster.inject(Fault::Partition { sides: sides("node1 | node2 node3"), is_one_way: false }).unwrap();
     assert!(report.is_on && report.bystanders.is_empty());
     cluster.put(b"key1", b"new", &via("node2", Level::Quorum)).unwrap();
     let refused = text(cluster.put(b"key1", b"lost", &via("node1", Level::Quorum)));
@@ -42,7 +43,7 @@ fn only_majority_side_serves_quorum() {
     assert!(refused.contains("node3: partitioned from node1"), "{refused}");
     let stale = cluster.get(b"key1", &via("node1", Level::One)).unwrap();
     assert_ne!(stale.value.as_deref(), Some(&b"new"[..]), "the minority has not heard of it");
-    let healed = cluster.heal(HealScope::Network);
+    let healed = cluster.heal_faults(HealScope::Network);
     assert_eq!(healed.ended.iter().map(ToString::to_string).collect::<Vec<_>>(), ["partition node1 | node2,node3"]);
     assert!(cluster.faults().is_empty());
     cluster.repair().unwrap();
@@ -91,7 +92,7 @@ fn suspects_still_receive_requests() {
     cluster.kill("node3").unwrap();
     let gossip = MembershipOptions::default();
     cluster.advance(gossip.conviction().plus(Time(2 * gossip.interval.0)));
-    let told = |cluster: &Cluster, kind| cluster.events(usize::MAX, Some("node1"), Some(kind)).unwrap().len();
+    let told = |cluster: &Cluster, kind| cluster.last_events(usize::MAX, Some("node1"), Some(kind)).unwrap().len();
     assert_eq!((told(&cluster, "suspect"), told(&cluster, "dead")), (2, 0));
     let refused = text(cluster.put(b"k", b"v", &via("node1", Level::Quorum)));
     assert!(refused.starts_with("KV-E202 "), "{refused}");
@@ -100,7 +101,7 @@ fn suspects_still_receive_requests() {
 #[test]
 fn unlisted_node_reaches_both_sides() {
     let mut cluster = cluster_of(3, small(1));
-    let report = cluster.partition(&sides("node1 | node3"), false).unwrap();
+    let report = cluster.inject(Fault::Partition { sides: sides("node1 | node3"), is_one_way: false }).unwrap();
     assert_eq!(report.bystanders, ["node2"]);
     for node in ["node1", "node2", "node3"] {
         cluster.put(b"apple", node.as_bytes(), &via(node, Level::Quorum)).unwrap();
@@ -120,9 +121,9 @@ fn one_way_partition_drops_one_direction() {
     assert!(cluster.get(b"apple", &via("node2", Level::One)).unwrap().value.is_none());
     assert!(cluster.put(b"apple", b"2", &via("node2", Level::All)).is_err());
     assert_eq!(cluster.get(b"apple", &via("node1", Level::One)).unwrap().value.as_deref(), Some(&b"2"[..]));
-    let cuts = cluster.events(10_000, None, Some("cut")).unwrap();
+    let cuts = cluster.last_events(10_000, None, Some("cut")).unwrap();
     assert!(!cuts.is_empty() && cuts.iter().all(|event| event.node.as_deref() == Some("node2")), "{cuts:?}");
-    assert_eq!(cluster.heal(HealScope::All).ended[0].to_string(), "partition node1 -> node2");
+    assert_eq!(cluster.heal_faults(HealScope::All).ended[0].to_string(), "partition node1 -> node2");
     assert_sound(&mut cluster);
 }
 
@@ -162,7 +163,7 @@ fn faults_reject_invalid_nodes() {
 fn requests_tolerate_drops_and_duplicates() {
     let mut cluster = cluster_of(3, small(1));
     cluster.drop_messages(20.0);
-    cluster.duplicate_messages(20.0);
+    cluster.inject(Fault::Duplicate { percent: 20.0 }).unwrap();
     for key in 0..100 {
         let key = format!("key{key}");
         cluster.put(key.as_bytes(), b"1", &at(Level::All)).unwrap();
@@ -175,7 +176,7 @@ fn requests_tolerate_drops_and_duplicates() {
     cluster.add_node("node4", 1.0).unwrap();
     cluster.remove_node("node1", false).unwrap();
     assert_sound(&mut cluster);
-    assert_eq!(cluster.heal(HealScope::Network).ended.len(), 2);
+    assert_eq!(cluster.heal_faults(HealScope::Network).ended.len(), 2);
     // Until all have heard that node1 is out some still gossip to it.
     cluster.advance(Time(5_000_000));
     let dropped = cluster.metrics().messages.dropped;
@@ -188,7 +189,7 @@ fn requests_tolerate_drops_and_duplicates() {
 fn latency_faults_apply_until_healed() {
     let mut cluster = cluster_of(3, small(1));
     let took = |cluster: &mut Cluster| cluster.put(b"apple", b"1", &at(Level::All)).unwrap().took.0;
-    cluster.set_latency(Latency::parse("const:5").unwrap());
+    cluster.inject(Fault::Latency(Latency::parse("const:5").unwrap())).unwrap();
     assert!((10_000..11_000).contains(&took(&mut cluster)));
     cluster.heal(HealScope::Network);
     assert!(took(&mut cluster) < 5_000);
@@ -201,7 +202,7 @@ fn latency_faults_apply_until_healed() {
     assert!(took(&mut cluster) < 5_000);
     cluster.set_disk("node2", Some(DiskFault::Slow)).unwrap();
     assert!((5_000..60_000).contains(&took(&mut cluster)));
-    assert_eq!(cluster.heal(HealScope::Disk).ended.len(), 1);
+    assert_eq!(cluster.heal_faults(HealScope::Disk).ended.len(), 1);
     assert!(took(&mut cluster) < 5_000);
 }
 
@@ -217,7 +218,7 @@ fn resumed_replica_processes_queued_messages() {
     assert_eq!(cluster.nodes()[2].state, NodeState::Paused);
     assert_eq!(cluster.keys(Some("node3")).unwrap().len(), 0);
     assert_sound(&mut cluster);
-    let resumed = cluster.resume("node3").unwrap();
+    let resumed = cluster.resume_node("node3").unwrap();
     assert!(resumed.waited > 10, "the second put was sent again and again: {}", resumed.waited);
     cluster.advance(Time(10_000));
     assert_eq!(cluster.keys(Some("node3")).unwrap().len(), 1);
@@ -264,7 +265,7 @@ fn kill_ends_pause() {
 #[ignore = "slow"]
 fn paused_node_queue_is_bounded() {
     // Only unlimited re-sends can fill the queue.
-    let resends = kvsim::api::ResendOptions { budget: None, ..Default::default() };
+    let resends = kvsim::internals::api::ResendOptions { budget: None, ..Default::default() };
     let mut cluster = cluster_of(3, ClusterConfig { timeout: Time(5_000_000), resends, ..small(1) });
     cluster.pause("node3").unwrap();
     let started: Vec<_> = (0..3_000)
@@ -272,7 +273,7 @@ fn paused_node_queue_is_bounded() {
         .collect();
     cluster.advance(Time(400_000));
     assert_sound(&mut cluster);
-    assert_eq!(cluster.resume("node3").unwrap().waited, 10_000);
+    assert_eq!(cluster.resume_node("node3").unwrap().waited, 10_000);
     cluster.advance(Time(5_000_000));
     for id in started {
         cluster.take_answer(id).unwrap().unwrap();
@@ -347,8 +348,8 @@ fn disk_faults_need_heal_and_restart() {
     assert!(refused.contains("node1: KV-E120 disk full") && refused.contains("node2: stopped"), "{refused}");
     let states = |cluster: &Cluster| cluster.nodes().iter().map(|node| node.state).collect::<Vec<_>>();
     assert_eq!(states(&cluster), [NodeState::ReadOnly, NodeState::Stopped, NodeState::Up]);
-    assert_eq!(cluster.set_disk("node1", None).unwrap().notes.len(), 1);
-    assert_eq!(cluster.heal(HealScope::All).notes.len(), 2, "both logs stay as they are");
+    assert_eq!(cluster.inject(Fault::Disk { node: "node1".to_owned(), fault: None }).unwrap().notes.len(), 1);
+    assert_eq!(cluster.heal_faults(HealScope::All).notes.len(), 2, "both logs stay as they are");
     for node in ["node1", "node2"] {
         cluster.kill(node).unwrap();
         cluster.restart(node).unwrap();
@@ -392,16 +393,16 @@ fn break_something(cluster: &mut Cluster, rng: &mut Rng, with_skew: bool) {
                 cluster.partition(&sides, rng.below(3) == 0).unwrap();
             }
         }
-        2 => drop(cluster.drop_messages(rng.below(30) as f64)),
-        3 => drop(cluster.duplicate_messages(rng.below(30) as f64)),
+        2 => cluster.drop_messages(rng.below(30) as f64),
+        3 => drop(cluster.inject(Fault::Duplicate { percent: rng.below(30) as f64 }).unwrap()),
         4 => {
             let specs = ["const:1", "uniform:.1,20", "exp:.3", "mix:90%pareto:.3,1.5+10%const:80"];
-            drop(cluster.set_latency(Latency::parse(specs[rng.below(4) as usize]).unwrap()));
+            drop(cluster.inject(Fault::Latency(Latency::parse(specs[rng.below(4) as usize]).unwrap())).unwrap());
         }
         5 => drop(cluster.slow(&node, 1.0 + rng.below(50) as f64)),
         6 => drop(cluster.pause(&node)),
         7 => drop(cluster.resume(&node)),
-        8 => drop(cluster.heal([HealScope::Network, HealScope::All][rng.below(2) as usize])),
+        8 => cluster.heal([HealScope::Network, HealScope::All][rng.below(2) as usize]),
         9 if rng.below(2) == 0 => drop(cluster.kill(&node)),
         9 => drop(cluster.restart(&node)),
         10 | 11 => drop(cluster.skew(&node, rng.below(1_400_000) as i64 - 700_000)),
@@ -416,7 +417,8 @@ fn campaign(seed: u64, with_skew: bool) -> u64 {
     let mut cluster = cluster_of(5, small(seed));
     let mut rng = Rng::from_seed(seed);
     let mut workload = Workload::new(seed, 8, 10, &[Level::Quorum, Level::One, Level::All], |error, _| {
-        matches!(error.code().name(), "KV-E201" | "KV-E202") || matches!(error, kvsim::api::Error::ReplicaDisks { .. })
+        matches!(error.code().name(), "KV-E201" | "KV-E202")
+            || matches!(error, kvsim::simulator::Error::ReplicaDisks { .. })
     });
     for _ in 0..20 {
         break_something(&mut cluster, &mut rng, with_skew);
@@ -443,7 +445,7 @@ fn campaign(seed: u64, with_skew: bool) -> u64 {
         assert_eq!(cluster.metrics().lost_to_skew.count, 0, "seed {seed}: no clock was wrong");
         workload.judge();
     }
-    cluster.event_hash()
+    cluster.trace_hash()
 }
 
 #[test]

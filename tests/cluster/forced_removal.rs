@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use kvsim::api::{DiskFault, Error, HealScope, NodeState, RequestOptions, RingChangeReport};
-use kvsim::cluster::{Trap, TrapEffect};
+use kvsim::internals::api::NodeState;
+use kvsim::internals::cluster::{Rig, Trap, TrapEffect};
 use kvsim::internals::types::Rng;
+use kvsim::simulator::{DiskFault, Error, HealScope, RequestOptions, RingChangeReport};
 use kvsim::{Level, Time};
 
 use super::workload::assert_sound;
@@ -273,11 +274,11 @@ fn rejected_removal_keeps_voters() {
         // Two other voters are down too, and may return.
         (|_| (), &["node1"]),
         (|cluster| (4..6).for_each(|node| cluster.kill(&format!("node{node}")).unwrap()), &["node1"]),
-        (|cluster| drop(cluster.pause("node4").unwrap()), &["node1", "node2", "node3"]),
+        (|cluster| cluster.pause("node4").unwrap(), &["node1", "node2", "node3"]),
         (
             |cluster| {
                 let sides = [vec!["node4".to_owned()], vec!["node5".to_owned()]];
-                drop(cluster.partition(&sides, false).unwrap());
+                cluster.partition(&sides, false).unwrap();
             },
             &["node1", "node2", "node3"],
         ),

@@ -1,8 +1,8 @@
 //! Growing from nothing to four nodes and shrinking to one, with clients at every level throughout.
 
-use kvsim::Level;
-use kvsim::api::Error;
-use kvsim::cluster::{Backing, Cluster, ClusterConfig};
+use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
+use kvsim::simulator::Error;
+use kvsim::{Cluster, Level};
 
 use super::workload::{Workload, assert_sound};
 

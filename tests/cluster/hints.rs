@@ -1,8 +1,9 @@
 //! Hinted handoff (HINT-1, HINT-2): how a coordinator stores, delivers and drops hints.
 
-use kvsim::api::{Error, HintCounts, HintOptions, HintOutcome, RequestOptions};
-use kvsim::cluster::{Cluster, ClusterConfig};
-use kvsim::{Level, Time};
+use kvsim::internals::api::{HintCounts, HintOptions, HintOutcome};
+use kvsim::internals::cluster::{ClusterConfig, Rig};
+use kvsim::simulator::{Error, RequestOptions};
+use kvsim::{Cluster, Level, Time};
 
 use super::{at, cluster_of, small};
 
@@ -134,9 +135,7 @@ fn clear_invalidates_hints() {
 #[test]
 fn hints_are_delivered_after_partition_heals() {
     let mut cluster = cluster_of(5, small(8));
-    cluster
-        .partition(&[vec!["node1".into(), "node2".into(), "node3".into()], vec!["node4".into(), "node5".into()]], false)
-        .unwrap();
+    cluster.partition(&[vec!["node1", "node2", "node3"], vec!["node4", "node5"]], false).unwrap();
     cluster.advance(NOTICED);
     let one = |label: &str| RequestOptions { level: Some(Level::One), ..via(label) };
     for key in 0..30 {
@@ -144,7 +143,7 @@ fn hints_are_delivered_after_partition_heals() {
         let _ = cluster.put(format!("right{key}").as_bytes(), b"new", &one("node4"));
     }
     assert!(hints(&cluster).pending > 30);
-    cluster.heal(kvsim::api::HealScope::All);
+    cluster.heal(kvsim::simulator::HealScope::All);
     cluster.advance(NOTICED);
     let counts = hints(&cluster);
     assert_eq!((counts.pending, counts.ended(HintOutcome::Delivered)), (0, counts.created), "{counts:?}");

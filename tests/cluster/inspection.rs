@@ -1,9 +1,10 @@
 //! Read-only inspection of a cluster: plans, ownership, metrics and `explain` traces.
 
-use kvsim::api::{Explanation, Inspection, MessageEnd, NodeState, OpReport, RequestOptions, TracedMessage};
-use kvsim::cluster::Cluster;
+use kvsim::internals::api::{Explanation, Inspection, MessageEnd, NodeState, PlannedMember, Simulator, TracedMessage};
+use kvsim::internals::cluster::Rig;
 use kvsim::internals::command::{Response, execute, parse, statements};
-use kvsim::{Level, Time};
+use kvsim::simulator::{OpReport, RequestOptions};
+use kvsim::{Cluster, Level, Time};
 
 use super::{at, cluster_of, fill, small};
 
@@ -13,9 +14,9 @@ const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None
 fn plan_predicts_change_without_side_effects() {
     let mut cluster = cluster_of(4, small(1));
     fill(&mut cluster, 500);
-    let (hash, now) = (cluster.event_hash(), cluster.now());
+    let (hash, now) = (cluster.trace_hash(), cluster.now());
     let joining = cluster.plan_add_node("node5", 2.0).unwrap();
-    assert_eq!((cluster.event_hash(), cluster.now()), (hash, now));
+    assert_eq!((cluster.trace_hash(), cluster.now()), (hash, now));
     let added = cluster.add_node("node5", 2.0).unwrap();
     let leaving = cluster.plan_remove_nodes(&["node2"]).unwrap();
     let removed = cluster.remove_node("node2", false).unwrap();
@@ -27,7 +28,7 @@ fn plan_predicts_change_without_side_effects() {
             (done.tokens, done.moved_keys, done.copied, done.minimum, done.copies)
         );
         assert_eq!((planned.fair_share, planned.modulo_moved), (done.fair_share, done.modulo_moved));
-        let pairs = |report: &kvsim::api::RingChangeReport| {
+        let pairs = |report: &kvsim::simulator::RingChangeReport| {
             let pairs = report.pairs.iter();
             pairs.map(|pair| (pair.from.clone(), pair.to.clone(), pair.keys, pair.bytes)).collect::<Vec<_>>()
         };
@@ -53,7 +54,7 @@ fn planned_transfers_match_actual_join() {
         let weight = if seed % 2 == 0 { 1.0 } else { 2.5 };
         let plan = cluster.plan_add_node("joiner", weight).unwrap();
         let added = cluster.add_node("joiner", weight).unwrap();
-        let told = |report: &kvsim::api::RingChangeReport| format!("{:?}", report.pairs);
+        let told = |report: &kvsim::simulator::RingChangeReport| format!("{:?}", report.pairs);
         assert_eq!(told(&plan.change), told(&added), "seed {seed}");
         assert_eq!((plan.change.copied, added.copied), (added.minimum, added.minimum), "seed {seed}");
         assert_eq!(plan.bytes(), added.pairs.iter().map(|pair| pair.bytes).sum::<u64>());
@@ -71,10 +72,10 @@ fn planned_transfers_match_actual_join() {
 fn ring_change_reports_progress() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 100);
-    assert!(cluster.change_under_way().is_none());
+    assert!(cluster.running_change().is_none());
     cluster.start_add_node("node4", 1.0).unwrap();
     let mut seen = Vec::new();
-    while let Some(change) = cluster.change_under_way() {
+    while let Some(change) = cluster.running_change() {
         assert_eq!(change.what, "node4 joins");
         if seen.last().is_none_or(|(stage, _)| *stage != change.stage) {
             seen.push((change.stage, change.percent));
@@ -92,8 +93,7 @@ fn plan_lists_shares_before_and_after() {
     let plan = cluster.plan_add_node("node0", 1.0).unwrap();
     let told: Vec<(&str, &str)> = plan.members.iter().map(|member| (&*member.id, member.status.name())).collect();
     assert_eq!(told, [("node0", "joining"), ("node1", "valid"), ("node2", "down"), ("node3", "valid")]);
-    for share in [|member: &kvsim::api::PlannedMember| member.ring, |member: &kvsim::api::PlannedMember| member.pending]
-    {
+    for share in [|member: &PlannedMember| member.ring, |member: &PlannedMember| member.pending] {
         let all: f64 = plan.members.iter().map(share).sum();
         assert!((all - 1.0).abs() < 1e-9, "{all}");
     }
@@ -123,7 +123,7 @@ fn ownership_sums_to_replica_count() {
     let owned: f64 = status.iter().map(|node| node.owns).sum();
     assert!((owned - 3.0).abs() < 1e-9, "{owned}");
     assert!(status.iter().all(|status| status.node.state == NodeState::Up && status.node.log_bytes > 0));
-    let ring = cluster.ring();
+    let ring = cluster.ring_report();
     let (primary, effective) =
         ring.owners.iter().fold((0.0, 0.0), |sum, owner| (sum.0 + owner.primary, sum.1 + owner.effective));
     assert!((primary - 1.0).abs() < 1e-9 && (effective - 3.0).abs() < 1e-9);
@@ -135,7 +135,8 @@ fn ownership_sums_to_replica_count() {
     cluster.kill("node3").unwrap();
     let status = cluster.status_reports().unwrap();
     assert!(
-        status[2].node.state == NodeState::Down && (status[2].owns - cluster.ring().owners[2].effective).abs() < 1e-9
+        status[2].node.state == NodeState::Down
+            && (status[2].owns - cluster.ring_report().owners[2].effective).abs() < 1e-9
     );
 }
 
@@ -218,7 +219,7 @@ fn explain_traces_every_message() {
     assert!(
         story.messages.iter().filter(|message| message.what == "put").all(|put| put.version == Some(report.version))
     );
-    let answered = |message: &&kvsim::api::TracedMessage| {
+    let answered = |message: &&kvsim::internals::api::TracedMessage| {
         message.what == "stored"
             && matches!(message.end, MessageEnd::Arrived(at) if at <= story.started.plus(story.took))
     };

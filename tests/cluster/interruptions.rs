@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use kvsim::Time;
-use kvsim::api::{Error, RequestOptions};
-use kvsim::cluster::Cluster;
+use kvsim::internals::cluster::Rig;
+use kvsim::simulator::{Error, RequestOptions};
+use kvsim::{Cluster, Time};
 
 use super::workload::assert_sound;
 use super::{assert_filled, cluster_of, fill, small};
@@ -43,7 +43,7 @@ fn interrupted_ring_change_continues() {
 #[test]
 fn interrupt_stops_advance() {
     let mut cluster = cluster_of(3, small(1));
-    cluster.start_put(b"a", b"1", &kvsim::api::RequestOptions::default()).unwrap();
+    cluster.start_put(b"a", b"1", &kvsim::simulator::RequestOptions::default()).unwrap();
     let flag = stopped(&mut cluster);
     let before = cluster.now();
     cluster.advance(Time::SECOND);

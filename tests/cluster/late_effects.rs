@@ -1,9 +1,9 @@
 //! Follows the hints of KV-E202, after a fault at each event of a request. No effect may count twice, or come too late.
 
-use kvsim::Time;
-use kvsim::api::{Backend, Diagnostic, Error, KeyRequest, OpReport, OpenTransactions, Scanned, Simulator};
-use kvsim::cluster::Cluster;
+use kvsim::internals::api::{Backend, KeyRequest, OpenTransactions, Scanned, Simulator};
 use kvsim::internals::command::{Response, execute, parse, statements};
+use kvsim::simulator::{Diagnostic, Error, OpReport};
+use kvsim::{Cluster, Time};
 
 use super::workload::assert_sound;
 use super::{cluster_of, small};
@@ -212,9 +212,9 @@ impl Prompt {
     fn inject(&mut self, fault: Fault) {
         self.planned = None;
         match fault {
-            Fault::PausedCoordinator => drop(self.cluster.pause("node1").unwrap()),
+            Fault::PausedCoordinator => self.cluster.pause("node1").unwrap(),
             Fault::KilledCoordinator => self.cluster.kill("node1").unwrap(),
-            Fault::PausedReplicas => drop(["node2", "node3"].map(|node| self.cluster.pause(node).unwrap())),
+            Fault::PausedReplicas => ["node2", "node3"].iter().for_each(|node| self.cluster.pause(node).unwrap()),
         }
     }
 }

@@ -1,13 +1,14 @@
 //! Leader failures at every stage of a ring change: kill, pause and partition. A new leader is elected, and the change
 //! completes or is rolled back (MOVE-4). Only requests that the old leader coordinated may fail.
 
-use kvsim::api::{Error, HealScope, KillStage, NodeState};
-use kvsim::cluster::Cluster;
+use kvsim::internals::api::{FaultInjection, KillStage, NodeState, Simulator};
+use kvsim::internals::cluster::Rig;
 use kvsim::internals::protocol::ELECTION_BOUND;
-use kvsim::{Level, Time};
+use kvsim::simulator::{Error, HealScope};
+use kvsim::{Cluster, Level, Time};
 
 use super::workload::{Workload, assert_sound, none};
-use super::{assert_filled, cluster_of, fill, small};
+use super::{assert_filled, cluster_of, fill, kill_at, small};
 
 const KEYS: u64 = 30;
 
@@ -53,7 +54,7 @@ impl Scene {
 
     /// Takes note of an election.
     fn look(&mut self) {
-        let Some(elected) = self.cluster.events(1, None, Some("elect")).unwrap().pop() else { return };
+        let Some(elected) = self.cluster.last_events(1, None, Some("elect")).unwrap().pop() else { return };
         let term = elected.detail.split(|c: char| !c.is_ascii_digit()).find_map(|word| word.parse().ok()).unwrap();
         if term > self.term {
             (self.leader, self.term) = (elected.node.unwrap(), term);
@@ -105,10 +106,10 @@ impl Scene {
         let alone = vec![leader.clone()];
         match blow {
             Blow::Kill => self.cluster.kill(&leader).unwrap(),
-            Blow::Pause => drop(self.cluster.pause(&leader).unwrap()),
-            Blow::CutOff => drop(self.cluster.partition(&[alone, others], false).unwrap()),
-            Blow::Mute => drop(self.cluster.partition(&[alone, others], true).unwrap()),
-            Blow::Deaf => drop(self.cluster.partition(&[others, alone], true).unwrap()),
+            Blow::Pause => self.cluster.pause(&leader).unwrap(),
+            Blow::CutOff => self.cluster.partition(&[alone, others], false).unwrap(),
+            Blow::Mute => self.cluster.partition(&[alone, others], true).unwrap(),
+            Blow::Deaf => self.cluster.partition(&[others, alone], true).unwrap(),
         }
         self.blown.push(leader);
     }
@@ -385,7 +386,7 @@ fn pending_handoff_resumes_after_heal() {
     let mut cluster = cluster_of(5, small(1));
     fill(&mut cluster, KEYS);
     for node in ["node1", "node2", "node3", "node4"] {
-        cluster.partition(&[vec!["node5".into()], vec![node.into()]], false).unwrap();
+        cluster.partition(&[vec!["node5"], vec![node]], false).unwrap();
         cluster.start_add_node(&format!("beside_{node}"), 1.0).unwrap();
         cluster.advance(Time(8_000_000));
         cluster.heal(HealScope::All);
@@ -401,8 +402,8 @@ fn pending_handoff_resumes_after_heal() {
 fn leaderless_change_reports_blocked() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, KEYS);
-    cluster.kill_at("node1", KillStage::Copying, false).unwrap();
-    cluster.kill_at("node2", KillStage::Copying, true).unwrap();
+    cluster.inject(kill_at("node1", KillStage::Copying, false)).unwrap();
+    cluster.inject(kill_at("node2", KillStage::Copying, true)).unwrap();
     let error = cluster.add_node("node4", 1.0).unwrap_err();
     assert_eq!(error.code(), "KV-E301", "{error}");
     assert!(error.to_string().contains("restart node1"), "{error}");
@@ -418,14 +419,14 @@ fn leaderless_change_reports_blocked() {
 #[test]
 fn kill_at_fires_once_unless_healed() {
     let mut cluster = cluster_of(3, small(1));
-    assert_eq!(cluster.kill_at("nobody", KillStage::Settled, false).unwrap_err().code(), "KV-E133");
-    cluster.kill_at("node2", KillStage::Settled, false).unwrap();
+    assert_eq!(cluster.inject(kill_at("nobody", KillStage::Settled, false)).unwrap_err().code(), "KV-E133");
+    cluster.inject(kill_at("node2", KillStage::Settled, false)).unwrap();
     cluster.heal(HealScope::All);
     cluster.add_node("node4", 1.0).unwrap();
     assert!(cluster.nodes().iter().all(|node| node.state == NodeState::Up));
-    cluster.kill_at("node2", KillStage::Reading, false).unwrap();
+    cluster.inject(kill_at("node2", KillStage::Reading, false)).unwrap();
     cluster.add_node("node5", 1.0).unwrap();
-    assert_eq!(cluster.kill_at("node2", KillStage::Reading, false).unwrap_err().code(), "KV-E136");
+    assert_eq!(cluster.inject(kill_at("node2", KillStage::Reading, false)).unwrap_err().code(), "KV-E136");
     cluster.restart("node2").unwrap();
     cluster.remove_node("node5", false).unwrap();
     assert!(cluster.nodes().iter().all(|node| node.state == NodeState::Up), "once");

@@ -3,9 +3,12 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use kvsim::api::{NodeState, RequestOptions};
-use kvsim::cluster::{Cluster, ClusterConfig, Limits};
+use kvsim::Cluster;
+use kvsim::internals::api::{NodeState, Simulator};
+use kvsim::internals::cluster::{ClusterConfig, Rig};
 use kvsim::internals::command::{BulkCommand, Command, CommandError, Milestone, Response, execute, parse, statements};
+use kvsim::internals::types::Limits;
+use kvsim::simulator::RequestOptions;
 
 use super::{cluster_of, small};
 use crate::watcher::Watch;
@@ -96,13 +99,13 @@ fn stopped_restart_changes_nothing() {
     cluster.watch(false);
     execute(&mut cluster, command("fill 10100"), &mut |_| Ok(())).unwrap();
     cluster.kill("node1").unwrap();
-    let hash = cluster.event_hash();
+    let hash = cluster.trace_hash();
 
     let interrupt = Arc::new(AtomicBool::new(true));
     cluster.set_interrupt(Arc::clone(&interrupt));
     let error = run(&mut cluster, command("restart node1"), || {}).0.unwrap_err();
     assert!(error.to_string().contains("the command stopped: nothing was changed"), "{error}");
-    assert_eq!((cluster.nodes()[0].state, cluster.event_hash()), (NodeState::Down, hash));
+    assert_eq!((cluster.nodes()[0].state, cluster.trace_hash()), (NodeState::Down, hash));
 
     interrupt.store(false, Ordering::Relaxed);
     cluster.restart("node1").unwrap();

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use kvsim::Time;
-use kvsim::api::RequestOptions;
-use kvsim::cluster::{Backing, Cluster};
+use kvsim::internals::cluster::{Backing, Rig};
 use kvsim::internals::command::{
     BulkCommand, Command, CommandError, LoadProgress, Milestone, Response, execute, parse, statements,
 };
 use kvsim::internals::storage::{FaultyDisk, MemoryDisk};
+use kvsim::simulator::RequestOptions;
+use kvsim::{Cluster, Time};
 
 use super::{cluster_on, small};
 use crate::watcher::Watch;

@@ -1,9 +1,10 @@
 //! Node failures: kill, restart and forced removal.
 
-use kvsim::api::{Absence, Error, HealScope, OpReport, RequestOptions};
-use kvsim::cluster::{Cluster, ClusterConfig};
+use kvsim::internals::api::Simulator;
+use kvsim::internals::cluster::{ClusterConfig, Rig};
 use kvsim::internals::types::Rng;
-use kvsim::{Level, Time};
+use kvsim::simulator::{Absence, Error, HealScope, OpReport, RequestOptions};
+use kvsim::{Cluster, Level, Time};
 
 use super::workload::{Workload, assert_sound};
 use super::{assert_filled, at, cluster_of, fill, small};
@@ -86,7 +87,7 @@ fn read_repair_spreads_minority_write() {
 fn kill_drops_uncommitted_write() {
     let mut cluster = cluster_of(1, small(1));
     let id = cluster.start_put(b"k", b"v", &PLAIN).unwrap();
-    while cluster.events(1, None, Some("local")).unwrap().is_empty() {
+    while cluster.last_events(1, None, Some("local")).unwrap().is_empty() {
         cluster.step();
     }
     cluster.kill("node1").unwrap();
@@ -440,7 +441,7 @@ fn phi_threshold_scales_detection_time() {
         cluster.kill("node2").unwrap();
         let killed = cluster.now();
         cluster.advance(Time(20_000_000));
-        let suspicions = cluster.events(usize::MAX, None, Some("suspect")).unwrap();
+        let suspicions = cluster.last_events(usize::MAX, None, Some("suspect")).unwrap();
         assert!(suspicions.iter().all(|event| event.detail.starts_with("node2")), "{suspicions:?}");
         suspicions.first().unwrap().at.since(killed)
     };
@@ -463,7 +464,7 @@ fn partitioned_restart_hands_off_after_heal() {
     let via = RequestOptions { via: Some("node4".to_owned()), ..PLAIN };
     assert_eq!(cluster.get(b"key1", &via).unwrap_err().code(), "KV-E201");
     assert_eq!(cluster.check().violations, Vec::<String>::new());
-    cluster.heal(kvsim::api::HealScope::All);
+    cluster.heal(kvsim::simulator::HealScope::All);
     cluster.advance(Time(6_000_000));
     assert!(cluster.get(b"key1", &via).is_ok());
     assert_filled(&mut cluster, 30);

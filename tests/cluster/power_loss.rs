@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use kvsim::api::{DiskCorruption, Error, NodeState, OpReport, RequestOptions};
-use kvsim::cluster::{Backing, Cluster, ClusterConfig, LockedDir, OperationId, ReplayPoint};
-use kvsim::internals::storage::{Disk, MemoryDisk};
+use kvsim::internals::api::{DiskCorruption, FaultInjection, NodeState};
+use kvsim::internals::cluster::{Backing, ClusterConfig, ReplayPoint, Rig};
+use kvsim::internals::storage::{Disk, LockedDir, MemoryDisk};
 use kvsim::internals::types::Rng;
-use kvsim::{Level, SyncPolicy, Time};
+use kvsim::simulator::{Error, OpReport, OperationId, RequestOptions};
+use kvsim::{Cluster, Level, SyncPolicy, Time};
 
 use super::workload::{Workload, assert_sound};
 use super::{assert_filled, at, cluster_of, cluster_on, fill, small};
@@ -87,7 +88,7 @@ fn single_power_loss_loses_no_write() {
                 cluster.step();
             }
             let victim = format!("node{}", 1 + random.below(u64::from(nodes)));
-            unsynced += u64::from(cluster.power_loss(&victim).unwrap().unsynced_bytes > 0);
+            unsynced += u64::from(cluster.cut_power(&victim).unwrap().unsynced_bytes > 0);
             if random.below(2) == 0 {
                 clients.run_answers(&mut cluster, 1 + random.below(40));
             }
@@ -148,7 +149,7 @@ fn total_power_loss_reports_exact_losses() {
             written.collect(&mut cluster);
         }
         written.collect(&mut cluster);
-        NODES.iter().for_each(|node| drop(cluster.power_loss(node).unwrap()));
+        NODES.iter().for_each(|node| cluster.power_loss(node).unwrap());
         for waiting in ["node1", "node2"] {
             let report = cluster.restart(waiting).unwrap();
             assert!(report.notes.iter().any(|note| note.contains("accepts only writes until")), "{report:?}");
@@ -225,7 +226,7 @@ fn sync_policy_bounds_power_loss() {
         let mut cluster = cluster_of(3, ClusterConfig { sync, ..small(3) });
         fill(&mut cluster, 10);
         cluster.advance(after);
-        let unsynced: Vec<u64> = NODES.iter().map(|node| cluster.power_loss(node).unwrap().unsynced_bytes).collect();
+        let unsynced: Vec<u64> = NODES.iter().map(|node| cluster.cut_power(node).unwrap().unsynced_bytes).collect();
         NODES.iter().for_each(|node| drop(cluster.restart(node).unwrap()));
         assert_sound(&mut cluster);
         (unsynced.iter().sum::<u64>(), 10 - cluster.count())
@@ -255,7 +256,7 @@ fn lost_data_is_restored_after_reopen() {
     cluster.advance(Time::SECOND);
     fill(&mut cluster, 20);
     cluster.sync_host().unwrap();
-    let report = cluster.power_loss("node2").unwrap();
+    let report = cluster.cut_power("node2").unwrap();
     assert!(report.unsynced_bytes > 20 * 20, "{report:?}");
     cluster.close().unwrap();
     let (mut cluster, opened) = Cluster::open(config, backing()).unwrap();
@@ -338,7 +339,7 @@ fn reported_loss_stays_legal_after_growth() {
             cluster.advance(Time(5_000_000));
             cluster.put(b"apple", b"1", &PLAIN).unwrap();
             let names: Vec<String> = (1..=nodes).map(|number| format!("node{number}")).collect();
-            names.iter().for_each(|name| drop(cluster.power_loss(name).unwrap()));
+            names.iter().for_each(|name| cluster.power_loss(name).unwrap());
             names.iter().for_each(|name| drop(cluster.restart(name).unwrap()));
             cluster.advance(Time(5_000_000));
             for number in nodes + 1..=nodes + joiners {

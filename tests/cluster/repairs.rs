@@ -1,8 +1,9 @@
 //! Anti-entropy repair, manual and periodic.
 
-use kvsim::api::{DiskFault, Error, HealScope, HintOptions, RequestOptions};
-use kvsim::cluster::{ClusterConfig, Limits};
-use kvsim::internals::types::Rng;
+use kvsim::internals::api::HintOptions;
+use kvsim::internals::cluster::{ClusterConfig, Rig};
+use kvsim::internals::types::{Limits, Rng};
+use kvsim::simulator::{DiskFault, Error, HealScope, RequestOptions};
 use kvsim::{Level, Time};
 
 use super::workload::assert_sound;
@@ -15,7 +16,7 @@ fn repair_converges_in_one_pass() {
     let mut cluster = cluster_of(4, small(1));
     fill(&mut cluster, 200);
     cluster.kill("node2").unwrap();
-    let is_on_node2 = |cluster: &kvsim::cluster::Cluster, key: &String| {
+    let is_on_node2 = |cluster: &kvsim::Cluster, key: &String| {
         cluster.locate(key.as_bytes()).unwrap().replicas.contains(&"node2".to_owned())
     };
     let keys: Vec<String> = (0..200).map(|number| format!("key{number}")).collect();
@@ -188,7 +189,7 @@ fn floor_spares_partitioned_nodes_writes() {
     cluster.partition(&[vec!["node5".to_owned()], others], false).unwrap();
     cluster.advance(Time(5 * Time::SECOND.0));
     let alone = RequestOptions { via: Some("node5".to_owned()), ..at(Level::One) };
-    let is_stored = |number: &u32, cluster: &mut kvsim::cluster::Cluster| {
+    let is_stored = |number: &u32, cluster: &mut kvsim::Cluster| {
         cluster.put(format!("alone{number}").as_bytes(), b"stored", &alone).is_ok()
     };
     let stored: Vec<u32> = (0..60).filter(|number| is_stored(number, &mut cluster)).collect();
@@ -237,7 +238,7 @@ fn indeterminate_clear_is_not_data_loss() {
     let mut cluster = cluster_of(3, small(1));
     cluster.put(b"key", b"value", &PLAIN).unwrap();
     cluster.advance(Time::SECOND);
-    drop(cluster.drop_messages(99.0));
+    cluster.drop_messages(99.0);
     let cleared = cluster.clear_data();
     cluster.heal(HealScope::All);
     cluster.advance(Time(30 * Time::SECOND.0));
@@ -270,7 +271,7 @@ fn oversized_message_is_lost_and_reported() {
 }
 
 /// Writes 20 values of 1,000 bytes that node3 misses. Their hints are lost.
-fn miss_large_values(cluster: &mut kvsim::cluster::Cluster) {
+fn miss_large_values(cluster: &mut kvsim::Cluster) {
     cluster.kill("node3").unwrap();
     let through = RequestOptions { via: Some("node1".to_owned()), ..PLAIN };
     for number in 0..20 {
@@ -282,7 +283,7 @@ fn miss_large_values(cluster: &mut kvsim::cluster::Cluster) {
 }
 
 /// Returns three nodes with 40 values of 10 kB that expire after ten minutes. node3 has them, and is down.
-fn expiring_while_one_is_down() -> kvsim::cluster::Cluster {
+fn expiring_while_one_is_down() -> kvsim::Cluster {
     let mut cluster = cluster_of(3, small(1));
     let expiring = RequestOptions { ttl: Some(Time(600 * Time::SECOND.0)), ..at(Level::All) };
     for key in 0..40 {

@@ -6,15 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kvsim::cluster::{Disk, Limits};
 use kvsim::internals::node::{Durability, Replica};
 use kvsim::internals::protocol::{
     Change, ChangeOutcome, ChangeStep, Origin, Refusal, Reply, Request, RingChange, SILENCE_TIMEOUT, TransferStats,
 };
 use kvsim::internals::ring::{Member, NaiveRing, Stage, Topology, TopologyRecord};
-use kvsim::internals::storage::{CacheLimit, LogOptions, MemoryDisk, StoreOptions};
-use kvsim::internals::types::{Entry, Rng};
-use kvsim::{Epoch, Key, Level, NodeId, SyncPolicy, Time, TokenRange, Version};
+use kvsim::internals::storage::{CacheLimit, Disk, LogOptions, MemoryDisk, StoreOptions};
+use kvsim::internals::types::{Entry, Epoch, Key, Limits, NodeId, Rng, TokenRange, Version};
+use kvsim::{Level, SyncPolicy, Time};
 
 /// Replicas, the leader's topology, and a network that misbehaves by a seed.
 struct World {

@@ -3,10 +3,11 @@
 
 use std::collections::BTreeSet;
 
-use kvsim::Time;
-use kvsim::cluster::{Backing, Cluster, ClusterConfig, MembershipOptions};
-use kvsim::internals::protocol::ELECTION_BOUND;
+use kvsim::internals::api::Simulator;
+use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
+use kvsim::internals::protocol::{ELECTION_BOUND, MembershipOptions};
 use kvsim::internals::types::Rng;
+use kvsim::{Cluster, Time};
 
 use super::{cluster_of, small};
 
@@ -17,13 +18,13 @@ fn cluster(nodes: usize, seed: u64) -> Cluster {
 
 /// Of the events of a kind since `since`: where, and the rest for people.
 fn told(cluster: &Cluster, kind: &str, since: Time) -> Vec<(String, String)> {
-    let events = cluster.events(usize::MAX, None, Some(kind)).unwrap();
+    let events = cluster.last_events(usize::MAX, None, Some(kind)).unwrap();
     let recent = events.into_iter().filter(|event| event.at >= since);
     recent.map(|event| (event.node.unwrap(), event.detail)).collect()
 }
 
 fn leader(cluster: &Cluster) -> String {
-    cluster.events(1, None, Some("elect")).unwrap().pop().unwrap().node.unwrap()
+    cluster.last_events(1, None, Some("elect")).unwrap().pop().unwrap().node.unwrap()
 }
 
 /// Everybody but `gone` has told of an event of this kind about `about`, once, and nobody of another's.

@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
-use kvsim::api::{
-    Backend, Condition, ErrorCode, KeyAction, KeyChange, KeyRequest, KeyWrite, RequestOptions, Simulator, Transaction,
-};
-use kvsim::cluster::{Backing, Cluster};
+use kvsim::internals::api::{Backend, Condition, KeyAction, KeyChange, KeyRequest, KeyWrite, Simulator, Transaction};
+use kvsim::internals::cluster::{Backing, Rig};
 use kvsim::internals::storage::MemoryDisk;
-use kvsim::internals::types::Rng;
-use kvsim::{Key, Time};
+use kvsim::internals::types::{Key, Rng};
+use kvsim::simulator::{ErrorCode, RequestOptions};
+use kvsim::{Cluster, Time};
 
 use super::workload::assert_sound;
 use super::{cluster_of, cluster_on, small};
@@ -180,10 +179,10 @@ fn transaction_is_atomic_across_a_reopening() {
 #[test]
 fn oversized_transaction_sends_no_message() {
     let mut cluster = cluster_of(3, small(1));
-    let before = cluster.event_hash();
+    let before = cluster.trace_hash();
     let too_many = set(&Vec::from_iter((0..100_001).map(|index| (index, 0))));
     assert_eq!(cluster.call(request(too_many, None)).unwrap_err().code(), ErrorCode::TooLarge);
-    assert_eq!((cluster.event_hash(), cluster.count()), (before, 0));
+    assert_eq!((cluster.trace_hash(), cluster.count()), (before, 0));
 }
 
 #[test]

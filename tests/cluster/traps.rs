@@ -1,11 +1,12 @@
 //! Precisely timed faults: a chosen message, a rare branch, or a clock step before a sync.
 
-use kvsim::api::{HealScope, KillStage, RequestOptions};
-use kvsim::cluster::{ClusterConfig, Trap, TrapEffect};
+use kvsim::internals::api::{FaultInjection, KillStage};
+use kvsim::internals::cluster::{ClusterConfig, Rig, Trap, TrapEffect};
+use kvsim::simulator::{HealScope, RequestOptions};
 use kvsim::{Level, Time};
 
 use super::workload::assert_sound;
-use super::{at, cluster_of, small};
+use super::{at, cluster_of, kill_at, small};
 use crate::watcher::Watch;
 use crate::watcher::probes::Probe;
 
@@ -44,7 +45,7 @@ fn clock_step_does_not_delay_sync() {
         cluster.skew("node1", skew).unwrap();
         cluster.advance_part(cluster.now().plus(Time(110_000)));
     }
-    assert_eq!(cluster.power_loss("node1").unwrap().unsynced_bytes, 0);
+    assert_eq!(cluster.cut_power("node1").unwrap().unsynced_bytes, 0);
 }
 
 /// node1 commits that it is the only voter, and then loses that commit in a power loss. So it still needs the former
@@ -53,7 +54,7 @@ fn clock_step_does_not_delay_sync() {
 fn lost_voter_commit_allows_no_election() {
     let mut cluster = cluster_of(3, small(1));
     for node in ["node1", "node3"] {
-        cluster.kill_at(node, KillStage::Settled, true).unwrap();
+        cluster.inject(kill_at(node, KillStage::Settled, true)).unwrap();
     }
     cluster.kill("node2").unwrap();
     cluster.start_remove_node("node2", true).unwrap();

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use kvsim::Time;
-use kvsim::api::{Backend, Condition, Error, KeyAction, KeyChange, KeyRequest, OpReport, RequestOptions};
-use kvsim::cluster::{Backing, Cluster};
+use kvsim::internals::api::{Backend, Condition, KeyAction, KeyChange, KeyRequest};
+use kvsim::internals::cluster::{Backing, Rig};
 use kvsim::internals::storage::MemoryDisk;
+use kvsim::simulator::{Error, OpReport, RequestOptions};
+use kvsim::{Cluster, Time};
 
 use super::workload::assert_sound;
 use super::{cluster_of, cluster_on, small};

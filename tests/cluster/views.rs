@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use kvsim::Time;
-use kvsim::api::{HealScope, MemberState, MembersReport, NodeState};
-use kvsim::cluster::{Cluster, MembershipOptions};
-use kvsim::internals::cluster::EventKind;
-use kvsim::internals::protocol::ELECTION_BOUND;
+use kvsim::internals::api::{MembersReport, NodeState, NodeViews, Simulator};
+use kvsim::internals::cluster::{EventKind, Rig};
+use kvsim::internals::protocol::{ELECTION_BOUND, MemberState, MembershipOptions};
+use kvsim::simulator::HealScope;
+use kvsim::{Cluster, Time};
 
 use super::workload::assert_sound;
 use super::{cluster_of, small};
@@ -85,7 +85,7 @@ fn partition_sides_mark_each_other_down() {
     let mut cluster = settled(3);
     cut(&mut cluster);
     cluster.advance(death_bound());
-    let beliefs = cluster.member_views(None).unwrap();
+    let beliefs = cluster.members_report(None).unwrap();
     for (one, other) in [("node1", "node4"), ("node5", "node2")] {
         assert_eq!((state(&beliefs, one, other), state(&beliefs, other, one)), (MemberState::Down, MemberState::Down));
     }
@@ -95,9 +95,9 @@ fn partition_sides_mark_each_other_down() {
     );
     assert!(beliefs.members.iter().filter(|row| row.state == MemberState::Down).all(|row| row.phi >= 8.0));
     assert!(cluster.leader().known_to.len() == 3, "the majority's: {:?}", cluster.leader());
-    cluster.heal(kvsim::api::HealScope::All);
+    cluster.heal(kvsim::simulator::HealScope::All);
     cluster.advance(MembershipOptions::default().healing_bound(5).plus(ELECTION_BOUND));
-    let beliefs = cluster.member_views(None).unwrap();
+    let beliefs = cluster.members_report(None).unwrap();
     assert!(beliefs.members.iter().all(|row| row.state == MemberState::Up), "{beliefs:?}");
     assert_eq!(beliefs.members.len(), 25, "a row for each observer and member");
 }
@@ -108,17 +108,17 @@ fn views_come_only_from_running_nodes() {
     cluster.kill("node2").unwrap();
     cluster.pause("node3").unwrap();
     cluster.advance(death_bound());
-    let alone = cluster.member_views(Some("node4")).unwrap();
+    let alone = cluster.members_report(Some("node4")).unwrap();
     let ids: Vec<&str> = alone.members.iter().map(|row| &*row.id).collect();
     assert_eq!(ids, ["node1", "node2", "node3", "node4", "node5"]);
     assert!(alone.members.iter().all(|row| row.as_seen_by == "node4") && alone.notes.is_empty());
     assert_eq!(state(&alone, "node2", "node4"), MemberState::Down);
-    let all = cluster.member_views(None).unwrap();
+    let all = cluster.members_report(None).unwrap();
     let observers: BTreeSet<&str> = all.members.iter().map(|row| &*row.as_seen_by).collect();
     assert_eq!(observers.into_iter().collect::<Vec<_>>(), ["node1", "node4", "node5"]);
     assert_eq!(all.notes, ["node2 is down: its view is not shown", "node3 is paused: its view is not shown"]);
     for (node, code) in [("node2", "KV-E136"), ("node3", "KV-E136"), ("node9", "KV-E133")] {
-        assert_eq!(cluster.member_views(Some(node)).unwrap_err().code(), code);
+        assert_eq!(cluster.members_report(Some(node)).unwrap_err().code(), code);
     }
 }
 
@@ -127,10 +127,10 @@ fn view_queries_have_no_side_effects() {
     let mut cluster = settled(7);
     cut(&mut cluster);
     cluster.advance(Time::SECOND);
-    let before = (cluster.event_hash(), cluster.now());
+    let before = (cluster.trace_hash(), cluster.now());
     cluster.leader();
-    cluster.member_views(None).unwrap();
-    assert_eq!((cluster.event_hash(), cluster.now()), before);
+    cluster.members_report(None).unwrap();
+    assert_eq!((cluster.trace_hash(), cluster.now()), before);
 }
 
 #[test]
@@ -142,10 +142,10 @@ fn control_plane_events_are_readable() {
     cluster.advance(Time::SECOND);
     cut(&mut cluster);
     cluster.advance(death_bound());
-    cluster.heal(kvsim::api::HealScope::All);
+    cluster.heal(kvsim::simulator::HealScope::All);
     cluster.advance(Time(10_000_000));
     let said = |kind: &str| {
-        let events = cluster.events(usize::MAX, None, Some(kind)).unwrap();
+        let events = cluster.last_events(usize::MAX, None, Some(kind)).unwrap();
         assert!(!events.is_empty(), "{kind}");
         assert!(events.iter().all(|event| event.node.is_some()), "{kind} is told by a node");
         events.into_iter().map(|event| event.detail).collect::<Vec<_>>()
@@ -157,7 +157,7 @@ fn control_plane_events_are_readable() {
     assert!(said("elect").contains(&"term 1: becomes leader".to_owned()), "{:?}", said("elect"));
     let kinds: BTreeSet<&str> = EventKind::ALL.map(EventKind::name).into();
     assert_eq!(kinds.len(), EventKind::ALL.len());
-    let all = cluster.events(usize::MAX, None, None).unwrap();
+    let all = cluster.last_events(usize::MAX, None, None).unwrap();
     assert!(all.iter().all(|event| kinds.contains(event.kind)), "every kind is explained");
     let chatter = |detail: &str| detail.starts_with("gossip") || detail.starts_with("heartbeat");
     assert!(!all.iter().any(|event| chatter(&event.detail)), "what says only that all is well is not kept");
@@ -172,7 +172,7 @@ fn minority_side_reports_no_leader() {
     let with = vec![leader.clone(), others[0].clone()];
     cluster.partition(&[with.clone(), others[1..].to_vec()], false).unwrap();
     cluster.advance(death_bound());
-    let believed = cluster.member_views(None).unwrap().leaders;
+    let believed = cluster.members_report(None).unwrap().leaders;
     for belief in believed.iter().filter(|belief| with.contains(&belief.node)) {
         assert_eq!(belief.leader, None, "{} has no majority near it", belief.node);
     }

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use kvsim::api::{Error, OpReport, RequestOptions};
-use kvsim::cluster::{Cluster, OperationId};
+use kvsim::internals::api::Simulator;
 use kvsim::internals::history::{HistoryAction, HistoryEntry, check_zones};
 use kvsim::internals::types::Rng;
-use kvsim::{Level, Time};
+use kvsim::simulator::{Error, OpReport, OperationId, RequestOptions};
+use kvsim::{Cluster, Level, Time};
 
 /// Clients at work on one cluster.
 pub(crate) struct Workload {
@@ -186,8 +186,8 @@ pub(crate) fn none(_: &Error, _: Level) -> bool {
 /// A cluster on which `check` finds nothing.
 #[track_caller]
 pub(crate) fn assert_sound(cluster: &mut Cluster) {
-    let hash = cluster.event_hash();
+    let hash = cluster.trace_hash();
     let report = cluster.check();
     assert_eq!(report.violations, Vec::<String>::new(), "notes: {:?}", report.notes);
-    assert_eq!(cluster.event_hash(), hash, "looking changes nothing");
+    assert_eq!(cluster.trace_hash(), hash, "looking changes nothing");
 }

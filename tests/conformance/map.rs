@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use kvsim::api::{Backend, Error, KeyAction, KeyRequest, OpReport, ReadReport, Scanned, WriteReport};
-use kvsim::{Key, Version};
+use kvsim::internals::api::{Backend, KeyAction, KeyRequest, Scanned};
+use kvsim::internals::types::Key;
+use kvsim::simulator::{Error, OpReport, ReadReport, WriteReport};
 
 #[derive(Default)]
 pub(super) struct MapBackend(BTreeMap<Vec<u8>, std::sync::Arc<[u8]>>);
@@ -38,5 +39,5 @@ impl Backend for MapBackend {
 }
 
 fn written(key: &Key, existed: bool) -> OpReport {
-    OpReport::Written(WriteReport { existed, ..WriteReport::new(key, Version::ZERO) })
+    OpReport::Written(WriteReport { key: key.bytes().to_vec(), existed, ..Default::default() })
 }

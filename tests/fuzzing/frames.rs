@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use kvsim::cluster::OperationId;
+use kvsim::Time;
 use kvsim::internals::protocol::{
     AgentMessage, Body, Envelope, Frame, FrameError, Frames, Origin, PeerAddr, PeerList, Refusal, Reply, Request,
     RequestId, TaskId, WIRE_VERSION,
 };
 use kvsim::internals::ring::Topology;
-use kvsim::internals::types::{Entry, RunId};
-use kvsim::{Epoch, Key, NodeId, Time, Token, TokenRange, Version};
+use kvsim::internals::types::{Entry, Epoch, Key, NodeId, RunId, Token, TokenRange, Version};
+use kvsim::simulator::OperationId;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::messages::record;

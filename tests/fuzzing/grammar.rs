@@ -2,12 +2,12 @@
 
 use std::str;
 
-use kvsim::api::latency::{Latency, MAX_LATENCY, Rng};
+use kvsim::internals::api::{Latency, MAX_LATENCY};
 use kvsim::internals::command::{
     MAX_DURATION, MAX_OFFSET, ParsedCommand, Statement, UsageError, Word, is_open, parse, parse_duration, parse_factor,
     parse_latency, parse_mix, parse_offset, parse_percent, parse_sides, parse_size, statements,
 };
-use kvsim::internals::types::{escaped, escaped_word, is_unsafe};
+use kvsim::internals::types::{Rng, escaped, escaped_word, is_unsafe};
 
 /// A line is refused with E401 or read; reading it again gives the same. So it is with each figure, which is within
 /// its limits.

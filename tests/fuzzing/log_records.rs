@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use kvsim::api::StorageError;
 use kvsim::internals::storage::{
     CacheLimit, FRAME_BYTES, HEADER_BYTES, Log, LogIdentity, LogOptions, LogRecovery, LostData, MemoryDisk, PutResult,
     Record, RecordBody, SegmentHeader, Store, StoreOptions, decode_record, encode_record, record_seed,
 };
-use kvsim::internals::types::Entry;
-use kvsim::{Epoch, Key, NodeId, SyncPolicy, Time, Token, TokenRange, Version};
+use kvsim::internals::types::{Entry, Epoch, Key, NodeId, Token, TokenRange, Version};
+use kvsim::simulator::StorageError;
+use kvsim::{SyncPolicy, Time};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::supply::{Supply, damaged};

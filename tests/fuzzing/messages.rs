@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use kvsim::cluster::MembershipOptions;
-use kvsim::internals::protocol::{AcceptedTopology, HardState, MAX_MESSAGE_BYTES, Membership, MembershipOutbox};
+use kvsim::internals::protocol::{
+    AcceptedTopology, HardState, MAX_MESSAGE_BYTES, Membership, MembershipOptions, MembershipOutbox,
+};
 use kvsim::internals::ring::{MAX_VOTERS, Member, Need, Stage, Topology, TopologyRecord};
-use kvsim::internals::types::{MAX_COPIES, Rng};
-use kvsim::{Epoch, Level, NodeId, Time, Token, Version};
+use kvsim::internals::types::{Epoch, MAX_COPIES, NodeId, Rng, Token, Version};
+use kvsim::{Level, Time};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::frames;

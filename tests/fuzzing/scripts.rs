@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::rc::Rc;
 
 use kvsim::SyncPolicy;
-use kvsim::cluster::ClusterConfig;
+use kvsim::internals::cluster::ClusterConfig;
 use kvsim::internals::shell::{LineSource, OutputFormat, Printer, SessionOptions, SessionStatus, run_into};
 use kvsim::internals::types::MAX_COPIES;
 use serde_json::Value;

@@ -3,7 +3,7 @@
 //! Each runs scripts that differ in a few commands, and compares what they print.
 
 use kvsim::Time;
-use kvsim::cluster::ClusterConfig;
+use kvsim::internals::cluster::ClusterConfig;
 use kvsim::internals::shell::{LineSource, OutputFormat, Printer, SessionOptions, run_into};
 use serde_json::Value;
 

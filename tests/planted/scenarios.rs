@@ -3,9 +3,9 @@
 //!
 //! Caveat: what is refused in a scene is part of it; only the checks judge.
 
-use kvsim::api::{DiskFault, HealScope, RequestOptions};
-use kvsim::cluster::{Backing, Cluster, ClusterConfig};
-use kvsim::{Level, SyncPolicy, Time};
+use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
+use kvsim::simulator::{DiskFault, HealScope, RequestOptions};
+use kvsim::{Cluster, Level, SyncPolicy, Time};
 
 use crate::watcher::Watch;
 

@@ -11,8 +11,8 @@ use kvsim::internals::storage::{
     CacheLimit, Disk, Log, LogIdentity, LogOptions, MemoryDisk, PutResult, Record, RecordBody, Store, StoreOptions,
     StoreRefusal,
 };
-use kvsim::internals::types::Entry;
-use kvsim::{Epoch, Key, Level, NodeId, SyncPolicy, Time, TokenRange, Value, Version};
+use kvsim::internals::types::{Entry, Epoch, Key, NodeId, TokenRange, Version};
+use kvsim::{Level, SyncPolicy, Time, Value};
 use shuttle::rand::{Rng, thread_rng};
 use shuttle::thread;
 

@@ -6,11 +6,12 @@
 
 use std::sync::Arc;
 
-use kvsim::api::{OpenReport, RequestOptions};
-use kvsim::cluster::{Backing, Cluster, ClusterConfig, Disk};
-use kvsim::internals::storage::MemoryDisk;
+use kvsim::internals::api::OpenReport;
+use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
+use kvsim::internals::storage::{Disk, MemoryDisk};
 use kvsim::internals::types::Rng;
-use kvsim::{Level, SyncPolicy, Time};
+use kvsim::simulator::RequestOptions;
+use kvsim::{Cluster, Level, SyncPolicy, Time};
 
 use crate::log_damage::overwritten_headers;
 use crate::{Row, grouped, is_hour, on_all_cores};
@@ -149,7 +150,7 @@ fn founded() -> MemoryDisk {
     disk
 }
 
-fn open(disk: &MemoryDisk, recover_prefix: bool) -> Result<(Cluster, OpenReport), kvsim::api::Error> {
+fn open(disk: &MemoryDisk, recover_prefix: bool) -> Result<(Cluster, OpenReport), kvsim::simulator::Error> {
     let sync = SyncPolicy::Always;
     let config =
         ClusterConfig { nodes: 3, vnodes: 4, cache_entries: 1, sync, recover_prefix, ..ClusterConfig::default() };

@@ -6,14 +6,13 @@
 
 use std::sync::Arc;
 
-use kvsim::api::StorageError;
-use kvsim::cluster::Disk;
 use kvsim::internals::storage::{
-    CacheLimit, FaultyDisk, HEADER_BYTES, Location, Log, LogIdentity, LogOptions, LogPosition, MemoryDisk, PutResult,
-    Record, RecoveredState, Store, StoreOptions, StoreRefusal,
+    CacheLimit, Disk, FaultyDisk, HEADER_BYTES, Location, Log, LogIdentity, LogOptions, LogPosition, MemoryDisk,
+    PutResult, Record, RecoveredState, Store, StoreOptions, StoreRefusal,
 };
-use kvsim::internals::types::{Entry, RangeFloor};
-use kvsim::{Epoch, Key, NodeId, SyncPolicy, Time, Token, TokenRange, Version};
+use kvsim::internals::types::{Entry, Epoch, Key, NodeId, RangeFloor, Token, TokenRange, Version};
+use kvsim::simulator::StorageError;
+use kvsim::{SyncPolicy, Time};
 
 use crate::Row;
 use crate::crash_harness::{Points, Remains, everywhere};

@@ -4,12 +4,12 @@
 
 use std::sync::Arc;
 
-use kvsim::api::StorageError;
 use kvsim::internals::storage::{
     HEADER_BYTES, Location, Log, LogIdentity, LogOptions, MemoryDisk, Record, RecordBody, SegmentHeader,
 };
-use kvsim::internals::types::{Entry, Rng};
-use kvsim::{Epoch, Key, NodeId, SyncPolicy, Time, Token, TokenRange, Version};
+use kvsim::internals::types::{Entry, Epoch, Key, NodeId, Rng, Token, TokenRange, Version};
+use kvsim::simulator::StorageError;
+use kvsim::{SyncPolicy, Time};
 
 use crate::{Row, grouped, is_hour, on_all_cores};
 

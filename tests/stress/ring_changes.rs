@@ -6,10 +6,10 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
-use kvsim::api::{OpReport, RequestOptions};
-use kvsim::cluster::{Backing, Cluster, ClusterConfig, Disk, OperationId};
-use kvsim::internals::storage::{FaultyDisk, MemoryDisk};
-use kvsim::{SyncPolicy, Time};
+use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
+use kvsim::internals::storage::{Disk, FaultyDisk, MemoryDisk};
+use kvsim::simulator::{OpReport, OperationId, RequestOptions};
+use kvsim::{Cluster, SyncPolicy, Time};
 
 use crate::crash_harness::{Points, Remains, everywhere};
 use crate::{Row, is_hour};
@@ -89,7 +89,7 @@ fn founded(nodes: usize) -> MemoryDisk {
     disk
 }
 
-fn open(disk: Arc<dyn Disk>) -> Result<(Cluster, kvsim::api::OpenReport), kvsim::api::Error> {
+fn open(disk: Arc<dyn Disk>) -> Result<(Cluster, kvsim::internals::api::OpenReport), kvsim::simulator::Error> {
     Cluster::open(config(), Backing::Disk(disk))
 }
 

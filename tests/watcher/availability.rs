@@ -14,12 +14,13 @@
 
 use std::collections::BTreeMap;
 
-use kvsim::api::latency::Latency;
-use kvsim::api::{DiskFault, Fault};
+use kvsim::Time;
+use kvsim::internals::api::{Fault, Latency};
 use kvsim::internals::cluster::{Finding, WorldView, asked, shown};
 use kvsim::internals::node::ClientAnswer;
 use kvsim::internals::protocol::{MAX_NEW_VERSIONS, Outcome};
-use kvsim::{Epoch, NodeId, Replicas, Time};
+use kvsim::internals::types::{Epoch, NodeId, Replicas};
+use kvsim::simulator::DiskFault;
 
 use super::Watcher;
 use super::probes::Probe;

@@ -8,10 +8,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kvsim::api::latency::Latency;
+use kvsim::Time;
+use kvsim::internals::api::Latency;
 use kvsim::internals::cluster::{Finding, WorldView};
 use kvsim::internals::protocol::{ChangeId, ChangeOutcome, Envelope, RESEND_AFTER, Refusal, Reply, RequestId};
-use kvsim::{Epoch, NodeId, Time};
+use kvsim::internals::types::{Epoch, NodeId};
 
 use super::Watcher;
 use super::availability::Impairment;

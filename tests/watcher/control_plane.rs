@@ -1,11 +1,12 @@
 //! ELECT, MEM and RING-7, event by event: elections, gossip and topologies.
 
+use kvsim::Time;
 use kvsim::internals::cluster::{
     Finding, GroundTruth, MemberBelief, WorldView, believed, check_elected, is_removed, promises_in_memory,
 };
 use kvsim::internals::protocol::{Agent, AgentMessage, ElectionMessage, Envelope, MemberView};
 use kvsim::internals::ring::Topology;
-use kvsim::{Epoch, NodeId, Time};
+use kvsim::internals::types::{Epoch, NodeId};
 
 use super::Watcher;
 use super::disks::promises_on_disk;

@@ -1,11 +1,11 @@
 //! AV-2: the state that a cluster must reach by itself once its faults have ended, or have left it a quorum.
 
-use kvsim::cluster::{Cluster, OperationId};
+use kvsim::Cluster;
 use kvsim::internals::cluster::{Rig, WorldView, believed, sentence, shown, shown_version};
 use kvsim::internals::ring::TopologyRecord;
 use kvsim::internals::storage::Store;
-use kvsim::internals::types::Entry;
-use kvsim::{Key, NodeId, TokenRange, Version};
+use kvsim::internals::types::{Entry, Key, NodeId, TokenRange, Version};
+use kvsim::simulator::OperationId;
 
 /// Describes the first thing that background work has yet to do: elect a leader, end a ring change, restore a node,
 /// deliver hints, make replicas equal, merge logs. It ignores the `absent` nodes, and work that needs them.

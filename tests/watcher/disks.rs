@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use kvsim::internals::cluster::{VoterPromises, WorldView, written_promises};
 use kvsim::internals::storage::Store;
-use kvsim::{Epoch, Key, NodeId, TokenRange, Version};
+use kvsim::internals::types::{Epoch, Key, NodeId, TokenRange, Version};
 
 /// Returns a function that gives the version of a key on a node's disk. It reads each disk at most once.
 pub fn durable_versions(world: &WorldView) -> impl Fn(NodeId, &Key) -> Option<Version> {

@@ -12,7 +12,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use kvsim::internals::cluster::{Finding, Observer, WorldView, shown, shown_version};
 use kvsim::internals::protocol::{Body, Envelope, Refusal, Reply, RequestId};
-use kvsim::{Epoch, Key, Level, NodeId, SyncPolicy, Time, Version};
+use kvsim::internals::types::{Epoch, Key, NodeId, Version};
+use kvsim::{Level, SyncPolicy, Time};
 
 use super::Watcher;
 use super::availability::Impairment;

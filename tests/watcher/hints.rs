@@ -11,9 +11,10 @@
 
 use std::collections::BTreeMap;
 
+use kvsim::Time;
 use kvsim::internals::cluster::{Finding, WorldView};
 use kvsim::internals::protocol::{Envelope, Hints, Refusal, Reply, Request, RequestId};
-use kvsim::{Epoch, NodeId, Time};
+use kvsim::internals::types::{Epoch, NodeId};
 
 /// The hints that one process has sent.
 #[derive(Debug, Default)]

@@ -2,7 +2,8 @@
 
 use kvsim::internals::cluster::{Crash, WorldView};
 use kvsim::internals::ring::Topology;
-use kvsim::{NodeId, SyncPolicy, Time};
+use kvsim::internals::types::NodeId;
+use kvsim::{SyncPolicy, Time};
 
 use super::Watcher;
 

@@ -1,10 +1,10 @@
 //! Gives each message, and each event that a node reports, to the checks of its preconditions.
 
-use kvsim::NodeId;
 use kvsim::internals::cluster::{Finding, WorldView};
 use kvsim::internals::node::NodeEvent;
 use kvsim::internals::protocol::MembershipEvent::{Refuted, Returned};
 use kvsim::internals::protocol::{AgentEvent, AgentMessage, Body, Envelope, Request, RequestId};
+use kvsim::internals::types::NodeId;
 
 use super::Watcher;
 use super::hints::check_capacity;

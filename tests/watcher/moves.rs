@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use kvsim::Level;
 use kvsim::internals::cluster::{Finding, WorldView};
 use kvsim::internals::node::{ClientAnswer, Replica};
 use kvsim::internals::protocol::Request;
 use kvsim::internals::ring::{Stage, Topology};
-use kvsim::{Epoch, Key, Level, NodeId, TokenRange, Version};
+use kvsim::internals::types::{Epoch, Key, NodeId, TokenRange, Version};
 
 use super::Watcher;
 use super::disks::durable_versions;

@@ -1,12 +1,13 @@
 //! Reads the observations of the world, and gives each to the checks that need it.
 
-use kvsim::api::{Error, ErrorCode, HintOutcome};
+use kvsim::internals::api::HintOutcome;
 use kvsim::internals::cluster::{Crash, HostProcess, Observation, SimEvent, WorldView};
 use kvsim::internals::node::{ClientAnswer, CommitResult, NodeEvent};
 use kvsim::internals::protocol::{
     AgentEvent, Body, Envelope, MembershipEvent, Outcome, Reply, Request, RequestId, is_from_future,
 };
-use kvsim::{Key, NodeId, Version};
+use kvsim::internals::types::{Key, NodeId, Version};
+use kvsim::simulator::{Error, ErrorCode};
 
 use super::Watcher;
 use super::control_plane::{OPERATOR, StateBefore};

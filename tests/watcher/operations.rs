@@ -16,8 +16,7 @@
 
 use std::collections::BTreeSet;
 
-use kvsim::api::latency::Latency;
-use kvsim::cluster::OperationId;
+use kvsim::internals::api::Latency;
 use kvsim::internals::cluster::{
     Finding, PendingClient, WorldView, is_majority, needed, shortfall, shown, shown_version,
 };
@@ -26,8 +25,9 @@ use kvsim::internals::protocol::{
     Envelope, FailureReason, MissingReplicas, NodeList, Origin, Outcome, Refusal, Reply, Request, RequestId, TaskId,
     Unavailable, WIDEN_AFTER,
 };
-use kvsim::internals::types::Entry;
-use kvsim::{Epoch, Level, NodeId, Replicas, Time, Version};
+use kvsim::internals::types::{Entry, Epoch, NodeId, Replicas, Version};
+use kvsim::simulator::OperationId;
+use kvsim::{Level, Time};
 
 use super::Watcher;
 

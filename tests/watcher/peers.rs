@@ -11,12 +11,12 @@
 
 use std::collections::BTreeMap;
 
+use kvsim::Time;
 use kvsim::internals::cluster::{Finding, WorldView};
 use kvsim::internals::protocol::{
     AgentEvent, AgentMessage, Body, ElectionMessage, Envelope, LeaderTask, LogMark, MemberState, MembershipEvent,
 };
-use kvsim::internals::types::RunId;
-use kvsim::{Epoch, NodeId, Time};
+use kvsim::internals::types::{Epoch, NodeId, RunId};
 
 use super::votes::{minority, voter_sets};
 

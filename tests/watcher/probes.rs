@@ -8,13 +8,11 @@
 
 use std::collections::BTreeMap;
 
-use kvsim::api::HintOutcome;
-use kvsim::cluster::{Trap, TrapEffect};
-use kvsim::internals::cluster::WorldView;
+use kvsim::internals::api::HintOutcome;
+use kvsim::internals::cluster::{Trap, TrapEffect, WorldView};
 use kvsim::internals::protocol::Refusal;
 use kvsim::internals::ring::Stage;
-use kvsim::internals::types::named_enum;
-use kvsim::{Key, NodeId, Version};
+use kvsim::internals::types::{Key, NodeId, Version, named_enum};
 
 use super::Watcher;
 use super::convergence::stale_replica;

@@ -14,10 +14,10 @@
 //! [`durability`](super::durability) checks the versions that `Stored`, `Absorbed` and `Done` confirm,
 //! and [`transfers`](super::transfers) the content of the replies to a leader.
 
-use kvsim::api::ErrorCode;
 use kvsim::internals::cluster::{Finding, WorldView, shown, shown_version};
 use kvsim::internals::protocol::{Envelope, Refusal, Reply, Request, RequestId};
-use kvsim::{Epoch, Key, NodeId, TokenRange, Version};
+use kvsim::internals::types::{Epoch, Key, NodeId, TokenRange, Version};
+use kvsim::simulator::ErrorCode;
 
 use super::Watcher;
 use super::disks::epoch_on_disk;

@@ -18,9 +18,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kvsim::Time;
 use kvsim::internals::cluster::{Finding, WorldView, shown, shown_version};
 use kvsim::internals::protocol::{Envelope, Request, RequestId};
-use kvsim::{Epoch, Key, NodeId, Time, Token, TokenRange, Version};
+use kvsim::internals::types::{Epoch, Key, NodeId, Token, TokenRange, Version};
 
 use super::Watcher;
 use super::values::replica_at_epoch;

@@ -6,7 +6,8 @@ pub mod gossip;
 pub mod moves;
 pub mod values;
 
-use kvsim::{Epoch, Key, Level, NodeId, Version};
+use kvsim::Level;
+use kvsim::internals::types::{Epoch, Key, NodeId, Version};
 
 /// A step that is correct only if enough replicas hold a version: acknowledging it, returning it, or dropping a copy.
 #[derive(Clone, Copy, Debug)]

@@ -7,17 +7,16 @@ mod preconditions;
 
 use std::sync::Arc;
 
-use kvsim::api::RequestOptions;
-use kvsim::cluster::{Backing, ClusterConfig, Disk};
-use kvsim::internals::cluster::{AckHistory, UnsyncedLoss};
+use kvsim::internals::cluster::{AckHistory, Backing, ClusterConfig, Rig, UnsyncedLoss};
 use kvsim::internals::node::Durability;
 use kvsim::internals::protocol::{
     AgentMessage, Body, ELECTION_BOUND, ElectionMessage, Envelope, Origin, Request, RequestId, TopologyOrder,
 };
 use kvsim::internals::ring::{Stage, Topology};
-use kvsim::internals::storage::MemoryDisk;
-use kvsim::internals::types::{Entry, RunId};
-use kvsim::{Level, SyncPolicy, TokenRange};
+use kvsim::internals::storage::{Disk, MemoryDisk};
+use kvsim::internals::types::{Entry, RunId, TokenRange};
+use kvsim::simulator::RequestOptions;
+use kvsim::{Level, SyncPolicy};
 
 use super::rules::QuorumClaim;
 use super::*;

@@ -14,8 +14,7 @@
 
 use kvsim::internals::cluster::{Finding, WorldView, shown};
 use kvsim::internals::protocol::{Envelope, Refusal, Reply, Request, RequestId};
-use kvsim::internals::types::Entry;
-use kvsim::{Key, NodeId, Version};
+use kvsim::internals::types::{Entry, Key, NodeId, Version};
 
 use super::Watcher;
 

@@ -4,8 +4,7 @@
 use kvsim::internals::cluster::{Finding, Observer, UNWRITTEN_ENTRY, WRITTEN_ENTRY, WorldView, asked, shown};
 use kvsim::internals::node::{ClientAnswer, Replica};
 use kvsim::internals::protocol::{Body, Envelope, Reply, Request, RequestId, is_from_future};
-use kvsim::internals::types::{Entry, RangeFloor};
-use kvsim::{Epoch, Key, NodeId, Replicas, Version};
+use kvsim::internals::types::{Entry, Epoch, Key, NodeId, RangeFloor, Replicas, Version};
 
 use super::Watcher;
 use super::rules::QuorumClaim;

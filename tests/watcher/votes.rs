@@ -21,10 +21,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kvsim::Time;
 use kvsim::internals::cluster::{Finding, WorldView};
 use kvsim::internals::protocol::{Election, ElectionMessage, Envelope, TopologyOrder};
 use kvsim::internals::ring::TopologyRecord;
-use kvsim::{Epoch, NodeId, Time};
+use kvsim::internals::types::{Epoch, NodeId};
 
 use super::Watcher;
 use super::disks::promises_on_disk;

@@ -8,8 +8,8 @@ use std::time::Instant;
 
 use anyhow::{Context, Result};
 use kvsim::internals::storage::{Cache, CacheIndex, CacheLimit, KeyMap};
-use kvsim::internals::types::{ByToken};
-use kvsim::{Key, Ring, Value, Version};
+use kvsim::internals::types::{ByToken, Key, Version};
+use kvsim::{Ring, Value};
 
 use crate::data::{key, scatter, value};
 use crate::table::{Plan, median, print_head, print_row, rate};

@@ -104,7 +104,7 @@ named_enum! {
         Rot = "bit rot",
         /// All files are gone.
         Wiped = "disk wiped",
-        /// The files are those of the last [backup](crate::cluster::Cluster::back_up).
+        /// The files are those of the last backup.
         Backup = "backup put back",
     }
 }

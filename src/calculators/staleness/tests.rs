@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::api::{ClientsOptions, Load};
+use crate::api::{ClientsOptions, Fault, FaultInjection, Load};
 use crate::calculators::testing::{ask, ask_about, ask_json, numbers};
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::latency;
@@ -79,7 +79,7 @@ fn compare_agrees_with_clients() {
     for (level, row) in [(Level::One, 0), (Level::Quorum, 4), (Level::All, 8)] {
         let config = ClusterConfig { nodes: 12, vnodes: 4, table_shards: 1, ..ClusterConfig::default() };
         let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
-        cluster.set_latency(latency::read(PAUSES).unwrap());
+        cluster.inject(Fault::Latency(latency::read(PAUSES).unwrap())).unwrap();
         let predicted = ask_about(&cluster, "compare --trials 20k").tables.remove(0);
         let options = ClientsOptions { reads: 0.9, level: Some(level), ..ClientsOptions::new(Load::Clients(20)) };
         cluster.start_clients(options).unwrap();
@@ -101,7 +101,7 @@ fn compare_agrees_with_clients() {
 fn write_p99(spec: &str, level: Level, row: usize) -> (f64, f64, String) {
     let config = ClusterConfig { nodes: 12, vnodes: 4, table_shards: 1, ..ClusterConfig::default() };
     let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
-    cluster.set_latency(latency::read(spec).unwrap());
+    cluster.inject(Fault::Latency(latency::read(spec).unwrap())).unwrap();
     let findings = ask_about(&cluster, "compare --trials 20k");
     let options = ClientsOptions { reads: 0.0, level: Some(level), ..ClientsOptions::new(Load::Clients(20)) };
     cluster.start_clients(options).unwrap();

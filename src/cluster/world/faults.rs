@@ -191,7 +191,7 @@ impl World {
         self.fault_report(Fault::Drop { percent }, percent > 0.0)
     }
 
-    /// Implements [`Cluster::duplicate_messages`](crate::cluster::Cluster::duplicate_messages).
+    /// Delivers `percent` of all messages twice; 0 ends the fault.
     pub(crate) fn duplicate_messages(&mut self, percent: f64, sink: &mut impl Sink) -> FaultReport {
         self.faults.duplicate_percent = percent;
         self.network.duplicate.probability = percent / 100.0;
@@ -212,7 +212,7 @@ impl World {
         self.note_fault(None, "corrupt", millionths(percent), None, percent > 0.0, sink);
     }
 
-    /// Implements [`Cluster::set_latency`](crate::cluster::Cluster::set_latency).
+    /// Replaces the latency of messages.
     pub(crate) fn set_latency(&mut self, latency: Latency, sink: &mut impl Sink) -> FaultReport {
         self.override_latency(Some(latency.clone()), sink);
         self.fault_report(Fault::Latency(latency), true)
@@ -366,7 +366,9 @@ impl World {
         }
     }
 
-    /// Implements [`Cluster::kill_at`](crate::cluster::Cluster::kill_at).
+    /// Kills a node once, when a ring change reaches a stage. Healing cancels it.
+    ///
+    /// The node dies when the leader learns that the stage is committed. Messages sent before that still arrive.
     pub(crate) fn kill_at(
         &mut self,
         label: &str,

@@ -2,6 +2,8 @@ use std::mem::size_of;
 
 use proptest::prelude::*;
 
+use xxhash_rust::xxh3::xxh3_64;
+
 use super::*;
 
 #[test]

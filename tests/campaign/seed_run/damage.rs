@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
-use kvsim::Level;
-use kvsim::api::{Error, RequestOptions};
-use kvsim::cluster::{Backing, Cluster, ClusterConfig, Disk};
-use kvsim::internals::cluster::{self, Rig};
+use kvsim::internals::cluster::{self, Backing, ClusterConfig, Rig};
+use kvsim::internals::storage::Disk;
+use kvsim::simulator::{Error, RequestOptions};
+use kvsim::{Cluster, Level};
 
 use super::healing::{POLL_INTERVAL, TIMEOUT, shown_value};
 use super::{RunResult, SeedRun, an_error, ensure_none, violation};

@@ -5,15 +5,12 @@
 
 use std::collections::BTreeSet;
 
-use kvsim::api::{
-    DiskCorruption, Error, Fault, HealScope, LeaderReport, NodeReport, NodeState, OpReport, RequestOptions,
-};
-use kvsim::cluster::{Cluster, OperationId};
-use kvsim::internals::api::RecordedEvent;
+use kvsim::internals::api::{DiskCorruption, Fault, LeaderReport, NodeReport, NodeState, RecordedEvent};
 use kvsim::internals::cluster::Rig;
 use kvsim::internals::command::counted;
 use kvsim::internals::node::SWEEP_EVERY;
-use kvsim::{Level, Time};
+use kvsim::simulator::{Error, HealScope, OpReport, OperationId, RequestOptions};
+use kvsim::{Cluster, Level, Time};
 
 use super::{EarlyEnd, RunResult, SeedRun, an_error, ensure_none, violation};
 use crate::campaign::plan::{NemesisOp, Outage, PlanOp, PlanRequest, PlanStep, TransactionOp};

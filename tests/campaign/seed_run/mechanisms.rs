@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use kvsim::api::RequestOptions;
+use kvsim::Level;
 use kvsim::internals::cluster::Rig;
-use kvsim::{Level, Version};
+use kvsim::internals::types::Version;
+use kvsim::simulator::RequestOptions;
 
 use super::healing::TIMEOUT;
 use super::{RunResult, SeedRun, an_error, ensure_none, violation};

@@ -1,7 +1,8 @@
 //! Admin commands that overlap, as those of several operators do. Each must get its own result (MOVE-5).
 
-use kvsim::api::{AdminResult, Error};
+use kvsim::internals::api::AdminResult;
 use kvsim::internals::cluster::{Rig, violation};
+use kvsim::simulator::Error;
 
 use super::SeedRun;
 use crate::campaign::plan::NemesisOp;

@@ -5,11 +5,10 @@ use std::collections::BTreeMap;
 
 use clap::{Arg, ArgAction};
 use kvsim::Time;
-use kvsim::cluster::MembershipOptions;
 use kvsim::internals::cli::clap_command;
 use kvsim::internals::cluster::EventKind;
 use kvsim::internals::command::{HelpGroup, SPECS, fold};
-use kvsim::internals::protocol::ELECTION_BOUND;
+use kvsim::internals::protocol::{ELECTION_BOUND, MembershipOptions};
 
 /// What lists there are, sorted.
 pub(crate) const NAMES: [&str; 6] =

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use kvsim::internals::cluster::{Finding, VoterPromises};
-use kvsim::{Epoch, NodeId};
+use kvsim::internals::types::{Epoch, NodeId};
 
 /// All the state in a voter's memory that an election message can change.
 #[derive(Clone, PartialEq, Eq, Debug)]

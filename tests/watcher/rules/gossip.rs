@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use kvsim::Time;
 use kvsim::internals::cluster::Finding;
-use kvsim::{NodeId, Time};
+use kvsim::internals::types::NodeId;
 
 /// Checks gossip, message by message.
 #[derive(Debug, Default)]

@@ -7,9 +7,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use kvsim::Level;
 use kvsim::internals::cluster::{Finding, Holds, shortfall, shown, wrong_step};
 use kvsim::internals::ring::{Member, NaiveRing, Stage, TopologyRecord};
-use kvsim::{Epoch, Level, NodeId, Replicas, Token, Version};
+use kvsim::internals::types::{Epoch, NodeId, Replicas, Token, Version};
 
 use super::QuorumClaim;
 

@@ -4,8 +4,9 @@
 
 use std::collections::BTreeMap;
 
+use kvsim::Level;
 use kvsim::internals::cluster::{Finding, Holds, needed, shortfall, shown, shown_version};
-use kvsim::{Level, NodeId, Replicas, Version};
+use kvsim::internals::types::{NodeId, Replicas, Version};
 
 use super::QuorumClaim;
 

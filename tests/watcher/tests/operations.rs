@@ -2,11 +2,12 @@
 
 use std::fmt;
 
-use kvsim::api::HealScope;
-use kvsim::api::latency::Latency;
+use kvsim::internals::api::{Fault, FaultInjection, Latency};
+use kvsim::internals::cluster::Rig;
 use kvsim::internals::node::{ClientAnswer, ClientOp};
 use kvsim::internals::protocol::{FailureReason, MissingReplicas, NodeList, Outcome, TaskId, Unavailable};
 use kvsim::internals::ring::Need;
+use kvsim::simulator::HealScope;
 
 use super::*;
 
@@ -202,8 +203,14 @@ fn short_fault_excuses_no_timeout() {
         cluster.partition(&[vec!["a".to_owned()], vec!["b".to_owned(), "c".to_owned()]], false).unwrap();
     };
     assert_eq!([400_000, 600_000].map(|lasts| is_excused(cut, Time(lasts))), [false, true]);
-    assert!(!is_excused(|cluster| _ = cluster.set_latency(Latency::Constant { ms: 50.0 }), Time(900_000)));
-    assert!(is_excused(|cluster| _ = cluster.set_latency(Latency::Constant { ms: 51.0 }), Time(900_000)));
+    assert!(!is_excused(
+        |cluster| _ = cluster.inject(Fault::Latency(Latency::Constant { ms: 50.0 })).unwrap(),
+        Time(900_000)
+    ));
+    assert!(is_excused(
+        |cluster| _ = cluster.inject(Fault::Latency(Latency::Constant { ms: 51.0 })).unwrap(),
+        Time(900_000)
+    ));
     assert!(!is_excused(|cluster| _ = cluster.slow("a", 20.0), Time(900_000)));
     assert!(is_excused(|cluster| _ = cluster.slow("a", 21.0), Time(900_000)));
 }

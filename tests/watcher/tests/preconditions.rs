@@ -1,13 +1,12 @@
 //! Each precondition of a message gets a message that breaks it, from a node of a healthy cluster.
 
-use kvsim::api::HealScope;
-use kvsim::cluster::{Trap, TrapEffect};
-use kvsim::internals::cluster::{ChangeOrigin, SimEvent};
+use kvsim::internals::cluster::{ChangeOrigin, Rig, SimEvent, Trap, TrapEffect};
 use kvsim::internals::node::NodeEvent;
 use kvsim::internals::protocol::{
     AgentEvent, ChangeId, ChangeOutcome, LeaderTask, LogClaim, LogMark, MembershipEvent, Refusal, Reply,
 };
 use kvsim::internals::types::{RangeDigest, RangeFloor};
+use kvsim::simulator::HealScope;
 
 use super::*;
 

@@ -1,7 +1,8 @@
 //! Each test breaks a rule that the checker must detect.
 
+use kvsim::Time;
 use kvsim::internals::ring::Topology;
-use kvsim::{Key, Time};
+use kvsim::internals::types::Key;
 
 use super::*;
 

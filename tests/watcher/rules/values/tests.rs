@@ -1,6 +1,7 @@
 //! Each rule broken once.
 
-use kvsim::{Epoch, Key, Time};
+use kvsim::Time;
+use kvsim::internals::types::{Epoch, Key};
 
 use super::*;
 

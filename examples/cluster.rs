@@ -1,0 +1,43 @@
+//! Shows a stale read in a simulated cluster, and that a quorum prevents it. Every run prints the same.
+//!
+//! Run it with `cargo run --example cluster`.
+
+use kvsim::simulator::{Error, HealScope, RequestOptions};
+use kvsim::{Cluster, Level, Time};
+
+fn main() -> Result<(), Error> {
+    let mut cluster = Cluster::builder().nodes(3).seed(7).build()?;
+    cluster.put(b"apple", b"red", &via("node1", Level::All))?;
+
+    println!("node1 is cut off, and the others store green");
+    cluster.partition(&[vec!["node1"], vec!["node2", "node3"]], false)?;
+    cluster.put(b"apple", b"green", &via("node2", Level::Quorum))?;
+    assert_eq!(read(&mut cluster, Level::One).as_deref(), Some("red"));
+    assert_eq!(read(&mut cluster, Level::Quorum), None);
+
+    println!("the network heals");
+    cluster.heal(HealScope::Network);
+    cluster.advance(Time::SECOND);
+    assert_eq!(read(&mut cluster, Level::Quorum).as_deref(), Some("green"));
+    assert!(cluster.check().violations.is_empty());
+    Ok(())
+}
+
+/// Reads the key through node1, and prints the answer. Returns `None` if the read fails.
+fn read(cluster: &mut Cluster, level: Level) -> Option<String> {
+    match cluster.get(b"apple", &via("node1", level)) {
+        Ok(report) => {
+            let value = String::from_utf8_lossy(&report.value?).into_owned();
+            println!("  node1 at {level:?}: {value}");
+            Some(value)
+        }
+        Err(error) => {
+            println!("  node1 at {level:?}: {}", error.diagnostic().message);
+            None
+        }
+    }
+}
+
+fn via(node: &str, level: Level) -> RequestOptions {
+    RequestOptions { via: Some(node.to_owned()), level: Some(level), ..RequestOptions::default() }
+}

@@ -1,0 +1,62 @@
+//! The library as its users see it: nothing here comes from `internals`.
+
+use kvsim::simulator::{ErrorCode, RequestOptions};
+use kvsim::{Cluster, KeyValueStore, Level, Ring, SyncPolicy};
+
+#[track_caller]
+fn assert_same_placement(ring: &Ring, cluster: &Cluster, store: &KeyValueStore) {
+    assert_eq!(Vec::from_iter(ring.nodes()), cluster.members());
+    for key in (0..200).map(|number| format!("key{number}")) {
+        assert_eq!(ring.replicas(&key), cluster.locate(key.as_bytes()).unwrap().replicas);
+        assert_eq!(ring.replicas(&key), store.servers_for_key(&key).unwrap());
+    }
+}
+
+#[test]
+fn ring_and_cluster_have_the_same_defaults() {
+    let ring = Ring::new(["node1", "node2", "node3"]);
+    let store = KeyValueStore::builder().vnodes(128).build().unwrap();
+    ring.nodes().for_each(|node| assert!(store.add_server(node).unwrap()));
+    assert_same_placement(&ring, &Cluster::builder().build().unwrap(), &store);
+}
+
+#[test]
+fn ring_cluster_and_store_agree_after_changes() {
+    let mut ring = Ring::new(["node1", "node2", "node3", "node4"]).with_replicas(2).with_vnodes(9);
+    let mut cluster = Cluster::builder().nodes(4).replicas(2).vnodes(9).build().unwrap();
+    let store = KeyValueStore::builder().replicas(2).vnodes(9).build().unwrap();
+    ring.nodes().for_each(|node| assert!(store.add_server(node).unwrap()));
+
+    // This weight needs rounding, and this name sorts before the older ones.
+    ring.add_node("large", 2.5);
+    cluster.add_node("large", 2.5).unwrap();
+    store.add_weighted_server("large", 2.5).unwrap();
+    assert_same_placement(&ring, &cluster, &store);
+
+    ring.remove_node("node2");
+    cluster.remove_node("node2", false).unwrap();
+    store.remove_server("node2").unwrap();
+    assert_same_placement(&ring, &cluster, &store);
+}
+
+#[test]
+fn builder_refuses_settings_out_of_range() {
+    let usual = Cluster::builder;
+    for builder in
+        [usual().nodes(1_025), usual().replicas(0), usual().replicas(8), usual().vnodes(0), usual().vnodes(4_097)]
+    {
+        assert_eq!(builder.clone().build().err().map(|error| error.code()), Some(ErrorCode::Usage), "{builder:?}");
+    }
+}
+
+#[test]
+fn seed_and_sync_policy_decide_the_run() {
+    let all = RequestOptions { level: Some(Level::All), ..RequestOptions::default() };
+    let took = |seed, sync| {
+        let mut cluster = Cluster::builder().vnodes(4).seed(seed).sync(sync).build().unwrap();
+        cluster.put(b"apple", b"red", &all).unwrap().took
+    };
+    assert_eq!(took(1, SyncPolicy::Never), took(1, SyncPolicy::Never));
+    assert_ne!(took(1, SyncPolicy::Never), took(2, SyncPolicy::Never));
+    assert_ne!(took(1, SyncPolicy::Never), took(1, SyncPolicy::Always));
+}
