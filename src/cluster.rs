@@ -73,7 +73,7 @@ use crate::protocol::hints::HintOptions;
 use crate::storage::directory::LockedDir;
 use crate::storage::disk::Disk;
 use crate::storage::log::SyncPolicy;
-use crate::types::{Levels, Limits, Time};
+use crate::types::{Levels, Limits, MAX_COPIES, MAX_VNODES, Time};
 
 pub use crate::api::workload::MAX_CLIENTS;
 pub use admin::job::AdminJob;
@@ -165,6 +165,18 @@ impl Default for ClusterConfig {
 }
 
 impl ClusterConfig {
+    /// Returns E401 if the ring's settings are out of range. No topology with them could be read back from a log.
+    fn validate(&self) -> Result<(), Error> {
+        let settings =
+            [("replicas", self.replicas.into(), MAX_COPIES), ("vnodes", self.vnodes.into(), MAX_VNODES.into())];
+        for (setting, given, most) in settings {
+            if !(1..=most).contains(&given) {
+                return Err(Error::Setting { setting, given, least: 1, most });
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the settings that live nodes have too.
     pub(crate) fn settings(&self) -> ClusterSettings {
         ClusterSettings {
@@ -304,6 +316,7 @@ impl Cluster {
         backing: Backing,
         interrupt: Arc<AtomicBool>,
     ) -> Result<(Cluster, OpenReport), Error> {
+        config.validate()?;
         let (dir, labels) = world::disks::ClusterDir::open(&mut config, backing)?;
         let mut report = OpenReport { is_new: dir.directory.is_new, ..OpenReport::default() };
 
