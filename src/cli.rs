@@ -400,13 +400,19 @@ impl Cli {
         let (save, format) = (&self.shared.save.value, &self.shared.format.value);
         let is_script = self.commands.is_some() || self.action.is_some();
         let is_file = matches!(&self.action, Some(CliCommand::Run { file, .. }) if file.is_file() || !file.exists() && file != "-");
+        let url = connect.as_deref().map(EngineUrl::parse);
+        let is_own = matches!(&url, Some(Ok(url)) if !url.is_foreign());
         let problem = match &self.action {
             // clap would repeat the URL in its error, and with it a password.
-            _ if let Some(Err(problem)) = connect.as_deref().map(EngineUrl::parse) => &format!("--connect: {problem}"),
+            _ if let Some(Err(problem)) = url => &format!("--connect: {problem}"),
+            _ if is_own && (save.is_some() || room.is_some() || self.remove_prefix.is_some()) => {
+                "--connect kvsim:// takes neither --save, --room nor --remove-prefix"
+            }
             _ if room.is_some() && connect.is_none() => "--room requires --connect",
             _ if !set.is_empty() && !matches!(engine[..], [EngineChoice(Some(_))]) => {
                 "--set requires --engine with one real engine"
             }
+            Some(CliCommand::Benchmark { .. }) if is_own => "benchmark does not take kvsim://: use --engine kvsim",
             Some(CliCommand::Benchmark { .. }) if self.shared.is_real() => match engine[..] {
                 _ if *format == benchmark::Format::Csv => "a benchmark of a real engine has no --format csv: use json",
                 [] | [EngineChoice(Some(_))] => return Ok(()),

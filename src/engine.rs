@@ -1,7 +1,8 @@
 //! Real key-value stores behind the prompt: etcd, Valkey, Redis, and kvsim's own processes.
 //!
 //! An [`EngineCluster`] is a [`Backend`](crate::api::Backend). Either it has started its nodes on this machine, and can
-//! break them, or it is connected to nodes that somebody else runs. It records every request in a history.
+//! break them, or it is connected to nodes that somebody else runs. On those it is a guest, unless they are
+//! kvsim's own: there it is the operator. It records every request in a history, except as the operator.
 //!
 //! | module | purpose |
 //! |---|---|
@@ -69,7 +70,7 @@ impl EngineKind {
         }
     }
 
-    /// Every store that a URL can name has one.
+    /// Every store on which kvsim is a guest has one.
     fn footprint(self) -> Option<&'static Footprint> {
         match self {
             EngineKind::Etcd => Some(&etcd::FOOTPRINT),

@@ -107,8 +107,8 @@ pub mod protocol {
 }
 
 #[cfg(feature = "cli")]
-pub mod remote {
-    pub use crate::remote::{ClientFlags, LiveClient, NodeAddr};
+pub mod real {
+    pub use crate::engine::{EngineCluster, EngineSettings, EngineUrl};
 }
 
 pub mod ring {

@@ -52,8 +52,8 @@
 //! server                       HTTP, kvsim node
 //! page                         the page in the browser
 //! command                      grammar, execution, text and JSON
-//! engine                       real stores as a backend: etcd, Valkey, Redis
-//! cluster, embedded, remote    the backends: simulated, library, live nodes
+//! engine                       real stores as a backend: etcd, Valkey, Redis, kvsim's own nodes
+//! cluster, embedded, remote    the simulated backend, the library, the client of live nodes
 //! history                      what clients saw, and the verdict on it
 //! api                          requests, reports, errors, the traits of a backend
 //! node                         one node: replica, coordinator, group commit

@@ -1,8 +1,11 @@
-//! `kvsim client`: the prompt's commands on live nodes.
+//! The client of kvsim's own nodes. `kvsim client`, `--connect kvsim://` and `--engine kvsim` all use it.
 //!
 //! A request for a key goes to its primary. If that does not answer, it goes to the next node of the preference list,
 //! then to any other. A node that does not answer is reported once, and asked last for a while. A request for a key
 //! ends within twice the wait for one node, and at once on Ctrl-C.
+//!
+//! A write that a node may have received is never sent again: its result is indeterminate. A second put would get a
+//! newer version, and hide another client's write in between.
 //!
 //! Any node can report the ring's members, and the client computes the tokens with the nodes' own
 //! [`Ring`](crate::ring::Ring). It fetches the ring again every second while commands come, and at once when an answer
@@ -10,13 +13,11 @@
 //! each key, and only a key's owner is asked.
 //!
 //! # Caveats
-//! - A put that a node may have received before it fell silent is repeated at the next node, with a newer version.
-//!   That hides another client's write in between. No other write is ever repeated.
 //! - `keys`, `count`, `stats` and `removenode` list the tables of all nodes that answer. This takes memory for every
 //!   key, and others may write meanwhile.
 //! - A node counts as silent after a quarter more than `--timeout`. It is given that timeout, and answers by then.
 //!
-//! Tests: `client/tests.rs` against fake nodes, `tests/processes/client.rs` against real processes.
+//! Tests: `remote/tests.rs` against fake nodes, `tests/processes/client.rs` against real processes.
 
 mod admin;
 mod backend;
@@ -38,14 +39,13 @@ use std::sync::atomic::AtomicBool;
 
 use serde::de::DeserializeOwned;
 
-pub use self::flags::ClientFlags;
+pub use self::flags::{ClientFlags, parse_peer};
 use self::http::{HttpClient, NoResponse};
 pub use self::http::{NodeRequest, NodeResponse, peer_agent, peer_config, sender_agent, sender_name};
 pub use self::identity::{Identity, is_node_address};
-pub use self::keys::send_change;
 use self::messages::{RingPage, StatusPage};
 pub use self::routing_table::RoutingTable;
-use crate::api::{ClusterSettings, Error, OpenTransactions};
+use crate::api::Error;
 use crate::types::Time;
 
 /// A node that can be asked.
@@ -65,49 +65,94 @@ impl fmt::Display for NodeAddr {
     }
 }
 
+/// The settings of a [`LiveClient`].
+#[derive(Clone, Debug)]
+pub struct ClientSettings {
+    /// The nodes to ask for the ring.
+    pub peers: Vec<NodeAddr>,
+    /// True if the peers are the whole ring, and do not know each other.
+    pub is_static: bool,
+    /// The virtual nodes of each peer in a static ring.
+    pub vnodes: u16,
+    /// The time for which a node waits for the replicas.
+    pub timeout: Time,
+    /// The command that starts a node again, for hints.
+    pub restart_command: &'static str,
+}
+
 /// A client of live nodes.
 #[derive(Debug)]
 pub struct LiveClient {
-    flags: ClientFlags,
-    /// The consistency levels, the timeout, and the virtual nodes of a static ring.
-    config: ClusterSettings,
+    config: ClientSettings,
     http: HttpClient,
-    routing: RoutingTable,
+    routing: Arc<RoutingTable>,
     /// The time at which the ring is fetched again; zero after an answer that did not fit it.
     refresh_at: Time,
     /// The addresses that did not answer, each with the time until which it is asked last.
     silent: BTreeMap<String, Time>,
+    /// The addresses at which a request has failed, each with the time until which the others are asked first.
+    failing: BTreeMap<String, Time>,
+    /// The node that the last request for a key was sent to last.
+    last_asked: Option<String>,
     /// The nodes that did not answer the last listing of keys.
     unlisted: Vec<String>,
     notes: Vec<String>,
-    transactions: OpenTransactions,
 }
 
 impl LiveClient {
-    /// Asks the peers for the ring. Returns the client, and a line that describes the nodes it has reached.
-    ///
-    /// # Errors
-    /// E145 if no peer answers, or none knows a ring.
-    pub fn connect(flags: ClientFlags, config: ClusterSettings) -> Result<(LiveClient, String), Error> {
-        let mut client = LiveClient {
-            http: HttpClient::new(),
-            routing: RoutingTable::of_peers(&flags.peers, config.vnodes),
-            flags,
+    /// Returns a client that has asked no node yet. Until it has a ring, it takes the peers for one.
+    pub fn new(config: ClientSettings) -> LiveClient {
+        let routing = Arc::new(RoutingTable::of_peers(&config.peers, config.vnodes));
+        LiveClient::with_routing(config, routing)
+    }
+
+    /// Returns another client of the same cluster, with connections of its own.
+    pub fn fork(&self) -> LiveClient {
+        LiveClient::with_routing(self.config.clone(), Arc::clone(&self.routing))
+    }
+
+    fn with_routing(config: ClientSettings, routing: Arc<RoutingTable>) -> LiveClient {
+        LiveClient {
             config,
-            refresh_at: Time(0),
+            http: HttpClient::new(),
+            routing,
+            refresh_at: REFRESH_INTERVAL,
             silent: BTreeMap::new(),
+            failing: BTreeMap::new(),
+            last_asked: None,
             unlisted: Vec::new(),
             notes: Vec::new(),
-            transactions: OpenTransactions::default(),
-        };
-        client.fetch_first_ring()?;
-        let opening = client.opening()?;
-        Ok((client, opening))
+        }
     }
 
     /// Sets the flag that stops the running command.
     pub fn set_interrupt(&mut self, interrupt: Arc<AtomicBool>) {
         self.http.interrupt = interrupt;
+    }
+
+    /// Returns the members that have an address.
+    pub fn members(&self) -> Vec<NodeAddr> {
+        self.routing.nodes()
+    }
+
+    /// Returns the node that the last request for a key has tried last.
+    pub fn take_last_asked(&mut self) -> Option<String> {
+        self.last_asked.take()
+    }
+
+    /// Sends a request to the node at `address`. If the ring has a member there, only that member may answer.
+    pub fn ask(&self, label: &str, address: &str, request: NodeRequest) -> Result<NodeResponse, Error> {
+        let member = self.routing.nodes().into_iter().find(|member| member.address == address);
+        let node = member.unwrap_or(NodeAddr { label: label.to_owned(), address: address.to_owned(), identity: None });
+        let response = self.http.send(&node, request, self.timeout_for(&node));
+        response.map_err(|failure| unanswered(failure.describe(&node), &self.start_again("it")))
+    }
+
+    /// Takes the ring of a cluster that has settled, and forgets which nodes have failed.
+    pub fn start_over(&mut self, routing: RoutingTable) {
+        self.routing = Arc::new(routing);
+        self.silent.clear();
+        self.failing.clear();
     }
 
     /// Returns the names of the nodes.
@@ -117,7 +162,7 @@ impl LiveClient {
 
     /// Returns commands for a new user to try.
     pub fn suggestions(&self) -> String {
-        let overview = if self.flags.is_static { "nodes" } else { "members" };
+        let overview = if self.config.is_static { "nodes" } else { "members" };
         format!("Try put apple red, get apple or {overview}. help lists the commands.")
     }
 
@@ -127,12 +172,15 @@ impl LiveClient {
     }
 
     /// Asks all peers for the ring, takes the newest, and notes the peers that are of no use.
-    fn fetch_first_ring(&mut self) -> Result<(), Error> {
-        let peers = self.flags.peers.clone();
+    ///
+    /// # Errors
+    /// E145 if no peer answers, or none knows a ring.
+    pub fn connect(&mut self) -> Result<(), Error> {
+        let peers = self.config.peers.clone();
         let pages = self.pages::<RingPage>(&peers, "/ring")?;
         if pages.iter().all(|(_, page)| page.is_none()) {
             let asked = format!("{} {} not answer", addresses(&peers), if peers.len() == 1 { "does" } else { "do" });
-            return Err(unanswered(asked, "start them (kvsim node PORT), or list other nodes with --peers"));
+            return Err(unanswered(asked, "start them (kvsim node PORT), or connect to other nodes"));
         }
 
         let rings: Vec<_> = pages.iter().map(|(_, page)| RoutingTable::read(page.as_ref()?)).collect();
@@ -141,7 +189,7 @@ impl LiveClient {
         let foreign: Vec<bool> =
             rings.iter().map(|ring| ring.as_ref().is_some_and(|ring| ring.cluster != cluster)).collect();
 
-        if self.flags.is_static {
+        if self.config.is_static {
             for (peer, ring) in peers.iter().zip(&rings) {
                 if let Some(ring) = ring
                     && ring.members.len() > 1
@@ -153,8 +201,8 @@ impl LiveClient {
             let own_rings = rings.into_iter().flatten().filter(|ring| ring.cluster == cluster);
             let newest = own_rings.max_by_key(|ring| ring.epoch);
             let asked = format!("no reachable node has joined a ring (tried {})", addresses(&peers));
-            let remedy = "wait until they have joined, or list other nodes with --peers";
-            self.routing = newest.ok_or_else(|| unanswered(asked, remedy))?;
+            let remedy = "wait until they have joined, or connect to other nodes";
+            self.routing = Arc::new(newest.ok_or_else(|| unanswered(asked, remedy))?);
         }
         self.refresh_at = self.http.now().plus(REFRESH_INTERVAL);
 
@@ -173,7 +221,7 @@ impl LiveClient {
         let mut separate = Vec::new();
         for ((peer, page), &is_foreign) in pages.iter().zip(foreign) {
             // Each peer of a static ring is a cluster of its own, so none is out of place.
-            if is_foreign && !self.flags.is_static {
+            if is_foreign && !self.config.is_static {
                 separate.push(&*peer.label);
             } else if page.is_some() && member_at(peer).is_none() {
                 self.notes.push(format!("{peer} is not in the ring, so it is not used"));
@@ -194,7 +242,7 @@ impl LiveClient {
     }
 
     /// Returns a line such as `2 of 3 nodes (a, b), 3 replicas, wall clock; leader a`.
-    fn opening(&mut self) -> Result<String, Error> {
+    pub fn opening(&mut self) -> Result<String, Error> {
         let pages = self.pages::<StatusPage>(&self.routing.nodes(), "/status")?;
         let all = self.routing.members.len();
         let answered = pages.iter().filter(|(_, page)| page.is_some());
@@ -207,7 +255,7 @@ impl LiveClient {
 
         // A node in an older term may still name a leader that has been replaced.
         let newest = pages.iter().filter_map(|(_, page)| page.as_ref()).max_by_key(|status| status.term);
-        let ring = if self.flags.is_static {
+        let ring = if self.config.is_static {
             "client-side ring".to_owned()
         } else if let Some(leader) = newest.and_then(|status| status.leader.as_ref()) {
             format!("leader {leader}")
@@ -219,12 +267,13 @@ impl LiveClient {
 
     /// Fetches the ring if that is due. It waits only briefly, since the old ring still leads to nodes.
     pub fn refresh(&mut self) {
-        if self.flags.is_static || self.http.now() < self.refresh_at {
+        if self.config.is_static || self.http.now() < self.refresh_at {
             return;
         }
 
         let members = self.routing.nodes();
-        let others = self.flags.peers.iter().filter(|peer| members.iter().all(|member| member.address != peer.address));
+        let others =
+            self.config.peers.iter().filter(|peer| members.iter().all(|member| member.address != peer.address));
         let mut nodes: Vec<&NodeAddr> = members.iter().chain(others).collect();
         // Only the first few are asked, so the silent nodes go last.
         nodes.sort_by_key(|node| self.silent.contains_key(&node.address));
@@ -235,7 +284,7 @@ impl LiveClient {
         // A peer may belong to another cluster, and a node may lag behind the ring that the client has already.
         let current = rings.find(|ring| ring.cluster == self.routing.cluster && ring.epoch >= self.routing.epoch);
         if let Some(ring) = current {
-            self.routing = ring;
+            self.routing = Arc::new(ring);
         }
         self.refresh_at = self.http.now().plus(REFRESH_INTERVAL);
     }
@@ -272,12 +321,17 @@ impl LiveClient {
         if pages.iter().any(|(_, page)| page.is_some()) && !self.http.is_interrupted() {
             return Ok(pages);
         }
-        Err(unanswered(format!("no node answers ({})", addresses(&nodes)), "restart the nodes: kvsim node PORT"))
+        Err(unanswered(format!("no node answers ({})", addresses(&nodes)), &self.start_again("them")))
+    }
+
+    /// Returns the advice to start `nodes` again.
+    fn start_again(&self, nodes: &str) -> String {
+        format!("start {nodes} again ({})", self.config.restart_command)
     }
 
     /// Refuses `what` if the peers are those of `--static`, which have no leader and no gossip.
-    fn check_is_cluster(&self, what: &'static str) -> Result<(), Error> {
-        if self.flags.is_static {
+    pub fn check_is_cluster(&self, what: &'static str) -> Result<(), Error> {
+        if self.config.is_static {
             let instead = "start the nodes with --join, and the client without --static";
             return Err(Error::Unsupported { what, on: "peers that do not know each other", instead });
         }

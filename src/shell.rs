@@ -1,7 +1,7 @@
 //! The prompt, scripts and pipes: reads lines, runs their commands and prints the answers.
 //!
-//! [`run`] opens a simulated cluster, runs lines until they end, and closes it. [`run_live`] does the same on nodes
-//! that are processes, and [`run_engines`] on real stores. A terminal gets a line editor with history. Other input is read line by line as it arrives, and
+//! [`run`] opens a simulated cluster, runs lines until they end, and closes it. [`run_engines`] does the same on real
+//! stores that it starts, and [`run_connected`] on running ones. A terminal gets a line editor with history. Other input is read line by line as it arrives, and
 //! its errors have line numbers. Answers go to standard output. Errors and notes go to standard error, except at a
 //! prompt in text format. Ctrl-C stops the running command and leaves the cluster sound: the prompt returns, a script
 //! ends.
@@ -10,7 +10,7 @@
 //! themselves are in [`command`](crate::command).
 //!
 //! From top to bottom: `prompt`, `ui` and `sandbox` feed lines to a `session`, which `open` creates. The session runs
-//! them on a `simulated` or a `live` cluster, or on an `engine`. It reads through `script` and `editor`, and writes through `output` and
+//! them on a `simulated` cluster, or on an `engine`. It reads through `script` and `editor`, and writes through `output` and
 //! `save`; none of these knows the session.
 //!
 //! Tests: `tests/cli/scripts.rs` (the golden scripts in `tests/cli/scripts`), the other `tests/cli`,
@@ -23,7 +23,6 @@ pub mod demo;
 mod editor;
 mod engine;
 mod interrupt;
-mod live;
 mod open;
 mod output;
 mod prompt;
@@ -49,12 +48,11 @@ pub use self::query::{run_curve, run_query};
 pub use self::real::{remove_prefix, run_connected, run_engines};
 pub use self::sandbox::{demo, lesson, save_seed};
 use self::script::Script;
-use self::session::{Flow, LineContext, Session, Subject};
+use self::session::{Flow, LineContext, Session};
 pub use self::ui::run_ui;
 use crate::api::Error;
 use crate::cluster::ClusterConfig;
 use crate::command::CommandError;
-use crate::remote::{ClientFlags, LiveClient};
 use crate::types::{Diagnostic, ErrorCode, error_with_diagnostic};
 
 /// The settings of a session.
@@ -192,19 +190,6 @@ pub fn run_into(options: &SessionOptions, output: Printer) -> Result<SessionStat
     let mut session = open::session(options, output)?;
     let ran = run_script(&mut session, options, false);
     session.end(ran, false)
-}
-
-/// Runs a session on live nodes.
-pub fn run_live(flags: ClientFlags, options: &SessionOptions) -> Result<SessionStatus, ShellError> {
-    let (mut client, opening) = LiveClient::connect(flags, options.config.settings())?;
-    let mut output = options.printer();
-    let notes = client.take_notes();
-    let suggestions = options.is_interactive().then(|| client.suggestions());
-    output.greet(&[opening], &notes, suggestions);
-
-    let mut session = Session::new(Subject::Live(Box::new(client)), output);
-    session.trusts_scripts = options.trusts_scripts;
-    run_to_the_end(session, options)
 }
 
 fn run_to_the_end(mut session: Session, options: &SessionOptions) -> Result<SessionStatus, ShellError> {

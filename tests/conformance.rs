@@ -33,15 +33,13 @@ fn simulated_cluster_conforms() {
 #[cfg(unix)]
 #[test]
 fn live_nodes_conform() {
-    use kvsim::internals::api::ClusterSettings;
-    use kvsim::internals::remote::{ClientFlags, LiveClient, NodeAddr};
+    use kvsim::internals::real::{EngineCluster, EngineSettings, EngineUrl};
 
     let mut world = crate::processes::world::World::new();
     let address = world.cluster_of(&["node1", "node2", "node3"])[0].address();
-    let peers = vec![NodeAddr { label: "node1".to_owned(), address, identity: None }];
-    let settings = ClusterSettings { timeout: kvsim::Time(10_000_000), ..ClusterSettings::default() };
-    let (mut client, _) =
-        LiveClient::connect(ClientFlags { peers, is_static: false, commands: None }, settings).unwrap();
+    let url = EngineUrl::parse(&format!("kvsim://{address}")).unwrap();
+    let settings = EngineSettings { timeout: kvsim::Time(10_000_000), ..EngineSettings::default() };
+    let mut client = EngineCluster::connect(&url, (None, None), &settings).unwrap();
     assert_serves_keys(&mut client);
     assert_offers(&mut client, &["administration", "inspection", "node views", "changes"]);
     assert_changes_keys(&mut client);

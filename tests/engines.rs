@@ -8,6 +8,7 @@
 
 mod accounts;
 mod addresses;
+mod bank;
 mod cleanup;
 mod connect;
 mod dump;
@@ -197,8 +198,30 @@ fn impossible_commands_are_refused() {
 }
 
 #[test]
+fn own_engine_has_the_commands_of_the_client() {
+    let transaction = "begin; put a 1; put b 2; commit; get b";
+    let run =
+        Run::new("kvsim", &format!("{transaction}; ring; members; metrics; keys node1; repair; clear --data --yes"));
+    assert!(run.errors.is_empty(), "{:?}", run.errors);
+    assert_eq!([&run.last("commit")["writes"], &run.last("clear")["cleared"]], [2, 2]);
+    assert_eq!(run.last("get")["value"], "2");
+    assert_eq!(run.last("ring")["owners"].as_array().unwrap().len(), 3);
+    assert_eq!(run.last("members")["members"].as_array().unwrap().len(), 9);
+}
+
+#[test]
+#[ignore = "slow"]
+fn own_engine_removes_a_lost_majority() {
+    let lose = "put a 1 --consistency all; kill node1; kill node2; advance 5s";
+    let run = Run::new("kvsim", &format!("{lose}; removenode node1 node2 --force; nodes; get a"));
+    assert!(run.errors.is_empty(), "{:?}", run.errors);
+    assert_eq!((run.last("nodes")["nodes"].as_array().unwrap().len(), &run.last("get")["value"]), (1, &json!("1")));
+}
+
+#[test]
+#[ignore = "needs etcd: .ci/test-engines runs it"]
 fn steps_of_a_refused_transaction_do_not_run() {
-    let run = Run::new("kvsim", "put a 1; begin; del a; abort; begin; incr a; commit; commit; get a");
+    let run = Run::new("etcd", "put a 1; begin; del a; abort; begin; incr a; commit; commit; get a");
     assert_eq!(run.codes(), ["KV-E147", "KV-E141", "KV-E147", "KV-E141", "KV-E141", "KV-E147"]);
     assert_eq!(run.last("get")["value"], "1");
 }

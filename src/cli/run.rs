@@ -9,7 +9,7 @@ use crate::api::{Diagnostic, ErrorCode};
 use crate::benchmark;
 use crate::command::render::json;
 use crate::command::{CommandError, escape};
-use crate::engine::EngineUrl;
+use crate::engine::{EngineSettings, EngineUrl};
 use crate::guide;
 use crate::server::node;
 use crate::shell::{self, LineSource, OutputFormat, SessionOptions, SessionStatus, ShellError};
@@ -64,8 +64,9 @@ pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatu
         CliCommand::Check { file, .. } => shell::check_history(&file, format, shared.save.value.as_deref())?,
         CliCommand::Node { flags, .. } => node::run(&shared.node(flags, print_line)).map(done)?,
         CliCommand::Client { flags, .. } => {
-            let options = typed(flags.commands.clone());
-            shell::run_live(flags, &options)?
+            let static_vnodes = flags.is_static.then_some(shared.config().vnodes);
+            let settings = EngineSettings { static_vnodes, ..shared.engine_settings() };
+            shell::run_connected(&EngineUrl::of_peers(&flags.peers), &settings, &typed(flags.commands))?
         }
         CliCommand::Completions { shell } => {
             let mut script = Vec::new();

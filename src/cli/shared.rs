@@ -116,7 +116,7 @@ pub(super) struct EngineFlags {
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = SHARED)]
 pub(super) struct ConnectFlags {
-    /// Use a cluster that you run: etcd://HOST:PORT, valkey://HOST:PORT or redis://HOST:PORT (with TLS: etcds:// and so on)
+    /// Use a cluster that you run: etcd://HOST:PORT, valkey://HOST:PORT, redis://HOST:PORT or kvsim://HOST:PORT (with TLS: etcds:// and so on)
     #[arg(long, value_name = "URL")]
     pub(super) connect: Option<String>,
 
@@ -245,6 +245,7 @@ impl SharedFlags {
             timeout: self.config().timeout,
             options: self.started.set.clone(),
             room: self.connected.room,
+            static_vnodes: None,
         }
     }
 

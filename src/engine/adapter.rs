@@ -19,7 +19,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use crate::api::{Diagnostic, Error, ErrorCode, KeyAction, NodeState, Scanned};
+use crate::api::{Diagnostic, Error, ErrorCode, KeyAction, NodeState, OpReport, ReadReport, Scanned, WriteReport};
+use crate::remote::LiveClient;
 use crate::types::clock::time::MonotonicClock;
 use crate::types::{Key, Level, Levels, Time, Value, Version, named_enum};
 
@@ -90,7 +91,7 @@ pub trait Engine: Sync {
 /// The connections of one client. Each method blocks until it has an answer, or until a timeout.
 pub trait Client: Send {
     /// Carries out a request. It must not be sent again once it may have had an effect.
-    fn call(&mut self, request: &Request) -> Result<Answer, Error>;
+    fn call(&mut self, request: &Request) -> Result<OpReport, Error>;
 
     /// Sends puts or deletes of different keys together, as far as it can. All have the same level, and none has `via`.
     ///
@@ -110,6 +111,11 @@ pub trait Client: Send {
 
     /// Asks one node about itself and its cluster.
     fn view(&mut self, node: &Endpoint) -> Result<NodeView, Error>;
+
+    /// Returns the client of kvsim's own nodes, if this is one. Those nodes offer more than any other store.
+    fn own_nodes(&mut self) -> Option<&mut LiveClient> {
+        None
+    }
 }
 
 /// The results of [`Client::write_batch`].
@@ -156,7 +162,7 @@ impl<'a> Request<'a> {
     }
 }
 
-/// The answer to a successful [`Request`].
+/// The answer of etcd, Valkey or Redis to a successful [`Request`].
 #[derive(Clone, Debug, Default)]
 pub struct Answer {
     /// The value that a get has found, or that a change has written.
@@ -173,6 +179,20 @@ pub struct Answer {
     pub acks: Vec<String>,
     /// The number of replicas that had to answer.
     pub needed: usize,
+}
+
+impl Answer {
+    /// Returns the report of `request`, without its duration.
+    pub fn into_report(self, request: &Request) -> OpReport {
+        let Answer { value, version, ttl, existed, replicas, acks, needed } = self;
+        if request.is_write() {
+            let report = WriteReport::new(request.key, version.unwrap_or(Version::ZERO));
+            OpReport::Written(WriteReport { replicas, acks, needed, existed, value, ..report })
+        } else {
+            let key = request.key.bytes().to_vec();
+            OpReport::Read(ReadReport { key, value, version, ttl, replicas, acks, needed, ..ReadReport::default() })
+        }
+    }
 }
 
 /// A node's report on itself and its cluster. A figure is `None` if the user has no right to see it.
@@ -491,9 +511,12 @@ impl PreferredNode {
     }
 }
 
-/// Returns E147 for a transaction, which no adapter runs.
+/// Returns E147 for a transaction, which only kvsim's own nodes run.
 pub fn no_transactions() -> Error {
-    unsupported("kvsim runs no transactions on a real engine", "run kvsim in your shell for a simulated cluster")
+    unsupported(
+        "kvsim runs no transactions on this store",
+        "run kvsim --engine kvsim, or kvsim for a simulated cluster",
+    )
 }
 
 /// Returns the group in which `leader` leads the other `members`, or none without a leader.

@@ -1,7 +1,9 @@
 //! [`EngineCluster`]: a real cluster as a backend.
 
+mod backend;
 mod batch;
 mod connect;
+mod own_nodes;
 mod shards;
 
 use std::collections::BTreeSet;
@@ -16,14 +18,14 @@ use super::adapter::{
 };
 use super::local::LocalCluster;
 use super::process::KeyCleaner;
-use super::read_back::ReadBack;
+use super::read_back::{self, ReadBack};
 use super::room::{Demand, Permit, Room};
 use super::workload::{self, BackgroundClients, ClientsPlan, SharedHistory};
-use super::{EngineKind, EngineUrl};
+use super::{EngineKind, EngineUrl, kvsim};
 use crate::api::workload::{KEY_PREFIX, Workload};
 use crate::api::{
-    AdminCommand, AdminResult, Administration, Backend, ClientsOptions, ClientsReport, ClusterSettings, Error,
-    ErrorCode, FaultInjection, KeyAction, KeyRequest, Load, NodeState, OpReport, OpenTransactions, ReadReport, Scanned,
+    Backend, ClientsOptions, ClientsReport, ClusterSettings, Error, ErrorCode, KeyAction, KeyRequest, Load, NodeState,
+    OpReport, OpenTransactions,
 };
 use crate::history::{HistoryRecorder, Ownership, RecordedHistory};
 use crate::ring::{Member, Ring};
@@ -33,9 +35,13 @@ use crate::types::{Key, Level, Levels, MAX_COPIES, NodeId, Time, check_label};
 /// The settings of a cluster. Where one is `None`, the engine's own default counts.
 #[derive(Clone, Debug, Default)]
 pub struct EngineSettings {
+    /// The number of nodes to start.
     pub nodes: Option<usize>,
+    /// The number of replicas of a key.
     pub replicas: Option<usize>,
+    /// The consistency level of reads.
     pub read: Option<Level>,
+    /// The consistency level of writes.
     pub write: Option<Level>,
     /// The time for which a client waits for an answer.
     pub timeout: Time,
@@ -43,6 +49,8 @@ pub struct EngineSettings {
     pub options: Vec<(String, String)>,
     /// The bytes that kvsim may take in a cluster that somebody else runs.
     pub room: Option<u64>,
+    /// `--static`: the virtual nodes of each of kvsim's own nodes, if these do not know each other.
+    pub static_vnodes: Option<u16>,
 }
 
 /// The way in which puts treat a cluster that somebody else runs.
@@ -84,14 +92,16 @@ pub struct Movement {
 
 /// A cluster of a real store, with the history of the requests that it was sent.
 pub struct EngineCluster {
+    /// The store.
     pub kind: EngineKind,
     /// The version that its nodes report.
     pub version: String,
+    /// The mode of the running command's puts.
     pub put_mode: PutMode,
     /// The text in front of the keys that kvsim makes up. It is empty if kvsim has started the cluster.
     pub prefix: String,
     is_prefix_used: bool,
-    /// The URL of a cluster that somebody else runs.
+    /// The URL of the cluster, if kvsim is a guest there.
     url: Option<EngineUrl>,
     /// The [detour](Access::detour) that the user was told of last.
     announced_detour: Option<String>,
@@ -107,7 +117,7 @@ pub struct EngineCluster {
     levels: Levels,
     history: Arc<SharedHistory>,
     retry: Retry,
-    /// Only spoiled ones: a `begin` is refused here, and its steps must not run one by one.
+    /// On another store than kvsim only spoiled ones: a `begin` is refused there, and its steps must not run one by one.
     transactions: OpenTransactions,
     /// Dropped before `local`, so that the clients end while their nodes still answer.
     clients: Option<BackgroundClients>,
@@ -191,6 +201,9 @@ impl EngineCluster {
 
     /// Sets the flag that stops the running command.
     pub fn set_interrupt(&mut self, interrupt: Arc<AtomicBool>) {
+        if let Some(own) = self.client.own_nodes() {
+            own.set_interrupt(Arc::clone(&interrupt));
+        }
         self.retry = Retry { interrupt };
     }
 
@@ -204,6 +217,16 @@ impl EngineCluster {
         self.local.as_ref().map(LocalCluster::directory)
     }
 
+    /// Returns true on another store than kvsim that somebody else runs.
+    pub fn is_guest(&self) -> bool {
+        self.url.is_some()
+    }
+
+    /// Returns true on kvsim's own nodes, if somebody else has started them.
+    pub fn is_operator(&self) -> bool {
+        self.local.is_none() && !self.is_guest()
+    }
+
     /// Refuses consistency levels that the engine does not have.
     pub fn check_levels(&self, read: Option<Level>, write: Option<Level>) -> Result<(), Error> {
         let key = &Key::new("any")?;
@@ -215,9 +238,9 @@ impl EngineCluster {
         Ok(())
     }
 
-    /// Refuses a command that would harm a cluster which somebody else runs.
-    pub fn check_local(&mut self) -> Result<(), Error> {
-        self.local().map(drop)
+    /// Refuses a command that would harm a cluster on which kvsim is a guest.
+    pub fn check_not_guest(&mut self) -> Result<(), Error> {
+        if self.is_guest() { self.local().map(drop) } else { Ok(()) }
     }
 
     fn local(&mut self) -> Result<&mut LocalCluster, Error> {
@@ -232,6 +255,14 @@ impl EngineCluster {
             self.local.iter().flat_map(LocalCluster::sites).map(|it| it.endpoint()).collect();
     }
 
+    /// Returns another client. Clients with different numbers prefer different nodes, where the store leaves a choice.
+    fn new_client(&mut self, number: usize) -> Box<dyn Client> {
+        match self.client.own_nodes() {
+            Some(own) => Box::new(own.fork()),
+            None => self.engine.client(Arc::clone(&self.access), number),
+        }
+    }
+
     /// Asks all nodes at once, but none that is known to be down or paused.
     fn views(&mut self) -> Vec<(EngineNode, Option<NodeView>)> {
         let endpoints = self.access.endpoints();
@@ -239,10 +270,10 @@ impl EngineCluster {
             .iter()
             .map(|node| self.local.as_mut().map_or(NodeState::Up, |local| local.state(&node.name)))
             .collect();
-        let (engine, access) = (self.engine, &self.access);
-        let ask = |node: &Endpoint, state: NodeState| {
+        let clients = Vec::from_iter(endpoints.iter().map(|_| self.new_client(0)));
+        let ask = |node: &Endpoint, state: NodeState, mut client: Box<dyn Client>| {
             let can_answer = [NodeState::Up, NodeState::CutOff].contains(&state);
-            let (state, view) = match can_answer.then(|| engine.client(Arc::clone(access), 0).view(node)) {
+            let (state, view) = match can_answer.then(|| client.view(node)) {
                 None => (state, None),
                 Some(Ok(view)) => (state, Some(view)),
                 Some(Err(failure)) if failure.code() == ErrorCode::NodeState && !node.is_named => {
@@ -254,7 +285,8 @@ impl EngineCluster {
             (EngineNode { name: node.name.clone(), address: node.address.clone(), state, role, keys, bytes }, view)
         };
         thread::scope(|scope| {
-            let threads = endpoints.iter().zip(states).map(|(node, state)| scope.spawn(move || ask(node, state)));
+            let threads = endpoints.iter().zip(states).zip(clients);
+            let threads = threads.map(|((node, state), client)| scope.spawn(move || ask(node, state, client)));
             Vec::from_iter(threads).into_iter().filter_map(|thread| thread.join().ok()).collect()
         })
     }
@@ -266,6 +298,7 @@ impl EngineCluster {
         best.map(|(_, view)| view).ok_or_else(|| error(ErrorCode::NoAnswer, "no node answers", "bring the nodes back"))
     }
 
+    /// Asks all nodes for their state.
     pub fn nodes(&mut self) -> Vec<EngineNode> {
         let with_outage = |(node, view): (EngineNode, Option<NodeView>)| {
             let outage = view.and_then(|view| view.outage).filter(|_| node.state == NodeState::Up);
@@ -279,6 +312,7 @@ impl EngineCluster {
         Ok((self.best_view()?.placement)(&Key::new(key)?))
     }
 
+    /// Returns the name of the leader.
     pub fn leader(&mut self) -> Result<String, Error> {
         if matches!(self.kind, EngineKind::Valkey | EngineKind::Redis) {
             let message = format!("{} has no leader, but a primary for each key", self.kind.name());
@@ -302,7 +336,11 @@ impl EngineCluster {
         let ask = || self.settled_heads().inspect_err(|_| progress(clock.now(), MAX_WAIT));
         let heads = retry.until(ask)?;
         // The prompt's client forgets what it has learned about the nodes.
-        self.client = self.engine.client(Arc::clone(&self.access), self.first_up());
+        let first_up = self.first_up();
+        match (self.client.own_nodes(), self.access.endpoints().get(first_up)) {
+            (Some(own), Some(node)) => own.start_over(retry.until(|| kvsim::ring(own, node))?),
+            _ => self.client = self.new_client(first_up),
+        }
         Ok((heads, clock.now()))
     }
 
@@ -501,7 +539,7 @@ impl EngineCluster {
     /// Starts clients that work while the next commands run.
     pub fn start_clients(&mut self, options: ClientsOptions) -> Result<(), Error> {
         let plan = self.plan(options, Arc::clone(&self.history), "", u64::MAX)?;
-        self.clients = Some(BackgroundClients::start(plan)?);
+        self.clients = Some(BackgroundClients::start(plan, |number| self.new_client(number))?);
         Ok(())
     }
 
@@ -531,16 +569,7 @@ impl EngineCluster {
             self.use_prefix()?;
         }
         let (access, prefix) = (Arc::clone(&self.access), self.prefix.clone() + prefix);
-        Ok(ClientsPlan {
-            engine: self.engine,
-            access,
-            history,
-            options,
-            levels: self.levels,
-            prefix,
-            max_requests,
-            permit,
-        })
+        Ok(ClientsPlan { access, history, options, levels: self.levels, prefix, max_requests, permit })
     }
 
     /// Tells the history and running clients which faults are on, and whether the ring `is_changing`.
@@ -580,7 +609,7 @@ impl EngineCluster {
         let mut reports = Vec::new();
         let ran = workloads.iter().try_for_each(|options| {
             let plan = self.plan(*options, SharedHistory::new(HistoryRecorder::default()), BENCHMARK, max_requests)?;
-            self.clients = Some(BackgroundClients::start(plan)?);
+            self.clients = Some(BackgroundClients::start(plan, |number| self.new_client(number))?);
             reports.extend(self.finish_clients());
             let stopped = reports.last().and_then(|report| report.stopped_by.clone());
             stopped.map_or(Ok(()), |why| Err(Error::Relayed(why.context("the benchmark was stopped"))))
@@ -589,9 +618,10 @@ impl EngineCluster {
             return ran.map(|()| reports);
         }
         // Also after Ctrl-C.
-        let retry = std::mem::take(&mut self.retry);
+        let interrupt = Arc::clone(&self.retry.interrupt);
+        self.set_interrupt(Arc::default());
         let deleted = self.delete_all(&(self.prefix.clone() + BENCHMARK));
-        self.retry = retry;
+        self.set_interrupt(interrupt);
         ran.and(deleted).map(|_| reports)
     }
 
@@ -624,14 +654,12 @@ impl EngineCluster {
         let level = if self.kind == EngineKind::Kvsim { Level::All } else { self.engine.default_levels().read };
         let first_up = self.first_up();
         // A guest opens no more connections: they take room too.
-        let new_client = || self.local.as_ref().map(|_| self.engine.client(Arc::clone(&self.access), first_up));
-        ReadBack::new(&self.history, level, &self.retry).run(
-            &mut *self.client,
-            std::iter::from_fn(new_client),
-            progress,
-        )
+        let new_clients = if self.is_guest() { 0 } else { read_back::MAX_NEW_CLIENTS };
+        let new_clients = Vec::from_iter((0..new_clients).map(|_| self.new_client(first_up)));
+        ReadBack::new(&self.history, level, &self.retry).run(&mut *self.client, new_clients.into_iter(), progress)
     }
 
+    /// Returns the requests so far.
     pub fn history(&self) -> RecordedHistory {
         self.history.recorder().history()
     }
@@ -651,7 +679,7 @@ impl EngineCluster {
                 .cloned()
                 .ok_or_else(|| Error::UnknownNode { label, known: known() })
         };
-        if self.put_mode == PutMode::Scratch && self.local.is_none() {
+        if self.put_mode == PutMode::Scratch && self.is_guest() {
             self.use_prefix()?;
             key = Key::new([self.prefix.as_bytes(), key.bytes()].concat())?;
         }
@@ -672,79 +700,6 @@ impl EngineCluster {
         let report = self.history.call(&mut *self.client, &request)?;
         self.note_created(&key, &report);
         Ok(report)
-    }
-}
-
-/// It blocks in `start`.
-impl Backend for EngineCluster {
-    type Pending = Option<OpReport>;
-
-    fn open_transactions(&mut self) -> Result<&mut OpenTransactions, Error> {
-        Ok(&mut self.transactions)
-    }
-
-    fn start(&mut self, request: KeyRequest) -> Result<Self::Pending, Error> {
-        self.send(request, false).map(Some)
-    }
-
-    fn max_batch(&mut self) -> usize {
-        self.engine.max_batch()
-    }
-
-    fn put_batch(&mut self, puts: Vec<KeyRequest>) -> Vec<Result<OpReport, Error>> {
-        self.send_batch(&puts)
-    }
-
-    fn read_with_ttl(&mut self, get: KeyRequest) -> Result<ReadReport, Error> {
-        Ok(self.send(get, true)?.into_read())
-    }
-
-    fn poll(&mut self, pending: &mut Self::Pending) -> Option<Result<OpReport, Error>> {
-        pending.take().map(Ok)
-    }
-
-    /// Leaves out the keys with the session's prefix, and those that kvsim cannot name.
-    fn scan(&mut self) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
-        let mut scanned = self.client.scan("")?;
-        let is_scratch = |key: &[u8]| self.is_prefix_used && key.starts_with(self.prefix.as_bytes());
-        scanned.found.retain(|key| !is_scratch(key) && Key::new(key).is_ok());
-        Ok(scanned)
-    }
-
-    fn must_stop(&mut self) -> bool {
-        self.retry.is_interrupted()
-    }
-
-    fn administration(&mut self) -> Result<&mut dyn Administration, Error> {
-        Ok(self)
-    }
-
-    fn faults(&mut self) -> Result<&mut dyn FaultInjection, Error> {
-        Ok(self.local()?)
-    }
-}
-
-/// The reports of ring changes and restarts describe kvsim's own nodes. So these commands have methods of their own.
-impl Administration for EngineCluster {
-    fn administer(&mut self, command: AdminCommand, _: &mut dyn FnMut(u8)) -> Result<AdminResult, Error> {
-        let AdminCommand::ClearData = command else { return Err(crate::api::backend::unsupported("this command")) };
-        self.check_local()?;
-        let deleted = self.delete_all("");
-        // Also after an error: the history lacks the deletes that were done.
-        self.history.recorder().restart();
-        Ok(AdminResult::Cleared(deleted?))
-    }
-
-    fn base_vnodes(&mut self) -> u16 {
-        ClusterSettings::default().vnodes
-    }
-
-    fn default_levels(&mut self) -> Levels {
-        self.levels
-    }
-
-    fn set_default_levels(&mut self, levels: Levels) {
-        self.levels = levels;
     }
 }
 

@@ -25,7 +25,7 @@ use super::adapter::{
     ADMIN_TIMEOUT, Access, Answer, BatchResults, Client, Endpoint, Engine, Launch, NodeView, PreferredNode, Request,
     Retry, Role, Site, error, no_transactions, one_group, unproven, unsupported,
 };
-use crate::api::{Error, ErrorCode, KeyAction, Scanned};
+use crate::api::{Error, ErrorCode, KeyAction, OpReport, Scanned};
 use crate::types::{Entry, Found, KeyChange, Level, Levels, Time, Version};
 
 pub struct Etcd;
@@ -265,8 +265,8 @@ fn version_of(revision: &Json) -> Version {
     Version { time: Time(number(revision)), ..Version::ZERO }
 }
 
-impl Client for EtcdClient {
-    fn call(&mut self, request: &Request) -> Result<Answer, Error> {
+impl EtcdClient {
+    fn answer(&mut self, request: &Request) -> Result<Answer, Error> {
         if let Some(node) = request.via.as_ref().filter(|node| !node.is_named) {
             self.prove(node)?;
         }
@@ -286,6 +286,12 @@ impl Client for EtcdClient {
             let _ = self.send(request, "lease/revoke", &json!({ "ID": lease["ID"] }), false);
         }
         result
+    }
+}
+
+impl Client for EtcdClient {
+    fn call(&mut self, request: &Request) -> Result<OpReport, Error> {
+        Ok(self.answer(request)?.into_report(request))
     }
 
     /// Sends one transaction, without the puts that need a lease of their own.

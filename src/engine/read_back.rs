@@ -5,7 +5,7 @@ use std::thread;
 
 use super::adapter::{Client, Request, Retry};
 use super::workload::SharedHistory;
-use crate::api::{ErrorCode, KeyAction};
+use crate::api::{Error, ErrorCode, KeyAction};
 use crate::types::{Key, Level};
 
 /// The keys to read, which several clients take in turn.
@@ -34,7 +34,7 @@ impl<'a> ReadBack<'a> {
         progress: &mut dyn FnMut(u64, u64),
     ) -> usize {
         thread::scope(|scope| {
-            for mut client in new_clients.take(MAX_NEW_CLIENTS.min(self.keys.len() / KEYS_PER_CLIENT)) {
+            for mut client in new_clients.take(self.keys.len() / KEYS_PER_CLIENT) {
                 // If a thread cannot start, the others read its keys.
                 let _ = thread::Builder::new().spawn_scoped(scope, move || while self.read_next(&mut *client) {});
             }
@@ -54,6 +54,8 @@ impl<'a> ReadBack<'a> {
         let Some(key) = self.keys.get(self.next.fetch_add(1, Relaxed)) else { return false };
         match self.history.call(client, &Request::new(key, &KeyAction::Get, self.level)) {
             Ok(_) => self.read.fetch_add(1, Relaxed),
+            // It has asked all of kvsim's own nodes, and may have waited for each.
+            Err(Error::NoNodeAnswered { .. }) => self.timeouts.fetch_add(1, Relaxed),
             Err(error) => self.timeouts.fetch_add(usize::from(error.code() == ErrorCode::Timeout), Relaxed),
         };
         true
@@ -61,7 +63,7 @@ impl<'a> ReadBack<'a> {
 }
 
 /// Clients write tens of thousands of keys once. Over a slow network, one client would read them for many minutes.
-const MAX_NEW_CLIENTS: usize = 7;
+pub const MAX_NEW_CLIENTS: usize = 7;
 const KEYS_PER_CLIENT: usize = 100;
 /// The number of reads that may time out.
 const MAX_TIMEOUTS: usize = 10;

@@ -7,12 +7,13 @@ use std::fmt;
 use percent_encoding::percent_decode_str;
 
 use super::EngineKind;
+use crate::remote::{NodeAddr, parse_peer};
 
 /// A cluster that somebody else runs, such as `redis://USER:PASSWORD@HOST:PORT/0` or `etcd://HOST:PORT,HOST:PORT`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct EngineUrl {
     pub(super) kind: EngineKind,
-    /// `HOST:PORT` of one node, or of several members of etcd.
+    /// `HOST:PORT` of one node, or of several of etcd or kvsim.
     pub(super) addresses: Vec<String>,
     pub(super) uses_tls: bool,
     pub(super) database: u32,
@@ -25,6 +26,7 @@ impl EngineUrl {
     pub fn parse(text: &str) -> Result<EngineUrl, &'static str> {
         let (scheme, rest) = text.split_once("://").ok_or(FORM)?;
         let (kind, usual_port) = match scheme {
+            "kvsim" => return EngineUrl::parse_peers(rest.strip_suffix('/').unwrap_or(rest)),
             "etcd" | "etcds" | "http" | "https" => (EngineKind::Etcd, 2379),
             "valkey" | "valkeys" => (EngineKind::Valkey, 6379),
             "redis" | "rediss" => (EngineKind::Redis, 6379),
@@ -58,6 +60,22 @@ impl EngineUrl {
             number => number.parse().map_err(|_| "expected the number of a database, as in redis://HOST:PORT/0")?,
         };
         Ok(EngineUrl { kind, addresses, uses_tls, database, user: decoded(user)?, password: decoded(password)? })
+    }
+
+    /// Returns the URL of kvsim's own nodes.
+    pub fn of_peers(peers: &[NodeAddr]) -> EngineUrl {
+        let addresses = peers.iter().map(|peer| peer.address.clone()).collect();
+        EngineUrl { kind: EngineKind::Kvsim, addresses, uses_tls: false, database: 0, user: None, password: None }
+    }
+
+    fn parse_peers(list: &str) -> Result<EngineUrl, &'static str> {
+        let peers: Result<Vec<NodeAddr>, _> = list.split(',').map(parse_peer).collect();
+        Ok(EngineUrl::of_peers(&peers.map_err(|_| "expected kvsim://HOST:PORT, or kvsim://HOST:PORT,HOST:PORT")?))
+    }
+
+    /// Returns true if kvsim is a guest there. On its own nodes it is the operator.
+    pub fn is_foreign(&self) -> bool {
+        self.kind != EngineKind::Kvsim
     }
 }
 
@@ -108,7 +126,7 @@ fn decoded(text: &str) -> Result<Option<String>, &'static str> {
     Ok(Some(text.into_owned()).filter(|text| !text.is_empty()))
 }
 
-const FORM: &str = "expected etcd://HOST:PORT, valkey://HOST:PORT or redis://HOST:PORT; with TLS, etcds:// and so on";
+const FORM: &str = "expected etcd://HOST:PORT, valkey://HOST:PORT, redis://HOST:PORT or kvsim://HOST:PORT; with TLS, etcds:// and so on";
 /// Options of redis-py, go-redis and ioredis that change neither the server nor the data.
 const TUNING: [&str; 10] = [
     "client_name",
@@ -135,6 +153,7 @@ mod tests {
             ("valkey://10.0.0.1:7000/", "valkey://10.0.0.1:7000"),
             ("redis://[::1]/0", "redis://[::1]:6379"),
             ("redis://me:secret@a/3?protocol=3&socket_timeout=5", "redis://a:6379/3"),
+            ("kvsim://localhost:8081,127.0.0.1:8082/", "kvsim://127.0.0.1:8081,127.0.0.1:8082"),
             ("redis://a?db=4", "redis://a:6379/4"),
         ] {
             let url = EngineUrl::parse(text).unwrap();
@@ -155,7 +174,7 @@ mod tests {
         let hosts =
             ["", "etcd", "etcd://", "ftp://a:1", "redis://a:0", "redis://a:x", "redis://a,b", "http://a,https://b"];
         let rests = ["redis://a/x", "etcd://a/3", "etcd://a?db=1", "redis://a?ssl=true", "redis://a?password=x@y"];
-        for wrong in hosts.into_iter().chain(rests) {
+        for wrong in hosts.into_iter().chain(rests).chain(["kvsim://a", "kvsim://me@a:1", "kvsim://a:1/0"]) {
             assert!(EngineUrl::parse(wrong).is_err(), "{wrong}");
         }
         assert_eq!(EngineUrl::parse("rediss://a").is_ok(), cfg!(feature = "tls"));

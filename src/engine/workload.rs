@@ -5,16 +5,14 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use super::adapter::{Access, Answer, Client, Engine, Request, Retry, error, locked};
+use super::adapter::{Access, Client, Request, Retry, error, locked};
 use super::room::Permit;
 use crate::api::workload::{FaultLog, Workload, WorkloadRequest};
-use crate::api::{
-    ClientsOptions, ClientsReport, Diagnostic, Error, ErrorCode, KeyAction, Load, OpReport, ReadReport, WriteReport,
-};
+use crate::api::{ClientsOptions, ClientsReport, Diagnostic, Error, ErrorCode, KeyAction, Load, OpReport};
 use crate::history::{HistoryRecorder, Ticket};
 use crate::types::clock::time::MonotonicClock;
 use crate::types::rng::Rng;
-use crate::types::{Key, Levels, Time, Value, Version, escape};
+use crate::types::{Key, Levels, Time, Value, escape};
 
 /// A history that several threads add to, and the clock of its times.
 pub struct SharedHistory {
@@ -79,7 +77,7 @@ pub fn call_batch(client: &mut dyn Client, requests: &[Request]) -> Vec<Result<O
     let mut results = Vec::new();
     for (request, answer) in requests.iter().zip(answers) {
         let result = match answer {
-            Some(answer) => answer.and_then(|answer| report(client, request, answer, share)),
+            Some(answer) => answer.and_then(|answer| finish(client, request, answer.into_report(request), share)),
             None if has_failed => {
                 Err(error(ErrorCode::Unavailable, "an earlier request has failed", "repeat the command"))
             }
@@ -94,32 +92,25 @@ pub fn call_batch(client: &mut dyn Client, requests: &[Request]) -> Vec<Result<O
 /// Sends a request without recording it.
 pub fn call(client: &mut dyn Client, request: &Request) -> Result<OpReport, Error> {
     let clock = MonotonicClock::start();
-    let answer = client.call(request)?;
-    report(client, request, answer, clock.now())
+    let report = client.call(request)?;
+    finish(client, request, report, clock.now())
 }
 
-fn report(client: &mut dyn Client, request: &Request, answer: Answer, took: Time) -> Result<OpReport, Error> {
-    if let KeyAction::Put(value) = request.action
-        && answer.existed
+/// Gives a report its duration. Fails if a put has found another value that it must keep.
+fn finish(client: &mut dyn Client, request: &Request, mut report: OpReport, took: Time) -> Result<OpReport, Error> {
+    if let (KeyAction::Put(value), OpReport::Written(written)) = (request.action, &report)
+        && request.only_if_absent
+        && written.existed
     {
         check_same(client, request, value)?;
     }
 
-    let Answer { value, version, ttl, existed, replicas, acks, needed } = answer;
-    Ok(if request.is_write() {
-        OpReport::Written(WriteReport {
-            replicas,
-            acks,
-            needed,
-            existed,
-            took,
-            value,
-            ..WriteReport::new(request.key, version.unwrap_or(Version::ZERO))
-        })
-    } else {
-        let key = request.key.bytes().to_vec();
-        OpReport::Read(ReadReport { key, value, version, ttl, replicas, acks, needed, took, ..ReadReport::default() })
-    })
+    match &mut report {
+        OpReport::Written(report) => report.took = took,
+        OpReport::Read(report) => report.took = took,
+        OpReport::Committed(report) => report.took = took,
+    }
+    Ok(report)
 }
 
 /// Returns E138, unless the key that has refused a `put` has its `value` already, and a TTL exactly if the put has one.
@@ -127,7 +118,7 @@ fn report(client: &mut dyn Client, request: &Request, answer: Answer, took: Time
 /// That is no conflict, so a load that was stopped can be repeated.
 fn check_same(client: &mut dyn Client, put: &Request, value: &Value) -> Result<(), Error> {
     let read = Request { reads_ttl: true, ..Request::new(put.key, &KeyAction::Get, put.level) };
-    let same = client.call(&read).ok().filter(|found| found.value.as_ref() == Some(value));
+    let same = client.call(&read).ok().map(OpReport::into_read).filter(|found| found.value.as_ref() == Some(value));
     let conflict = match same.map(|found| found.ttl.is_some()) {
         Some(has_ttl) if has_ttl == put.ttl.is_some() => return Ok(()),
         Some(true) => "this value already, but with a TTL",
@@ -140,7 +131,6 @@ fn check_same(client: &mut dyn Client, put: &Request, value: &Value) -> Result<(
 
 /// The settings of one run of clients.
 pub struct ClientsPlan {
-    pub engine: &'static dyn Engine,
     pub access: Arc<Access>,
     pub history: Arc<SharedHistory>,
     pub options: ClientsOptions,
@@ -180,7 +170,11 @@ struct RunState {
 }
 
 impl BackgroundClients {
-    pub fn start(plan: ClientsPlan) -> Result<BackgroundClients, Error> {
+    /// `new_client` returns the client with a number.
+    pub fn start(
+        plan: ClientsPlan,
+        mut new_client: impl FnMut(usize) -> Box<dyn Client>,
+    ) -> Result<BackgroundClients, Error> {
         let started = plan.history.clock.now();
         let workload = Workload::new(plan.options, started);
         let state = Mutex::new(RunState { workload, rng: Rng::from_seed(started.0), requests: 0, ended: Time(0) });
@@ -195,7 +189,8 @@ impl BackgroundClients {
         let mut clients = BackgroundClients { shared, threads: Vec::new(), faults: FaultLog::new(Time(0)) };
         for number in 0..clients.count() {
             let shared = Arc::clone(&clients.shared);
-            let thread = thread::Builder::new().spawn(move || shared.run_client(number)).map_err(|failure| {
+            let client = new_client(number);
+            let thread = thread::Builder::new().spawn(move || shared.run_client(client)).map_err(|failure| {
                 error(ErrorCode::Unavailable, format!("cannot start a client: {failure}"), "start fewer clients")
             })?;
             clients.threads.push(thread);
@@ -250,8 +245,7 @@ impl Drop for BackgroundClients {
 }
 
 impl SharedRun {
-    fn run_client(&self, number: usize) {
-        let mut client = self.plan.engine.client(Arc::clone(&self.plan.access), number);
+    fn run_client(&self, mut client: Box<dyn Client>) {
         while let Some((request, arrived)) = self.next_request() {
             if self.clock.now().since(arrived) > self.plan.access.timeout {
                 self.with_workload(|workload, now, _| workload.on_unsent(&request, now));

@@ -7,14 +7,14 @@ use super::keys::percent_encoded;
 use super::messages::{ClearReply, RemovalReply, RepairReply, StatusPage};
 use super::{LiveClient, NodeAddr, undelivered};
 use crate::api::movement::MoveTracker;
-use crate::api::{AdminResult, Backend, Diagnostic, Error, RepairReport, RingChangeReport};
+use crate::api::{AdminResult, Diagnostic, Error, RepairReport, RingChangeReport};
 use crate::protocol::ring_change::{Change, RepairStats};
 use crate::ring::topology::{Topology, TopologyRecord};
 use crate::types::Time;
 
 impl LiveClient {
     /// Removes nodes from the ring in one change. Several can be removed only if all of them are down.
-    pub(super) fn remove(&mut self, labels: Vec<String>, force: bool) -> Result<AdminResult, Error> {
+    pub fn remove(&mut self, labels: Vec<String>, force: bool) -> Result<AdminResult, Error> {
         let started = self.http.now();
         // An unknown name fails here, before anything is sent.
         for label in &labels {
@@ -53,7 +53,7 @@ impl LiveClient {
     }
 
     /// Runs anti-entropy: the replicas of every range are compared and made equal.
-    pub(super) fn repair(&mut self) -> Result<AdminResult, Error> {
+    pub fn repair(&mut self) -> Result<AdminResult, Error> {
         let started = self.http.now();
         let response = self.post_to_any("/repair", None)?;
         // A repair that left nodes out has a report beside its error. Every prompt shows that, and names the nodes.
@@ -68,9 +68,9 @@ impl LiveClient {
     }
 
     /// Deletes every key. The peers of a static ring are cleared one by one.
-    pub(super) fn clear(&mut self) -> Result<AdminResult, Error> {
-        let cleared = AdminResult::Cleared(self.key_count()?.found);
-        if !self.flags.is_static {
+    pub fn clear(&mut self) -> Result<AdminResult, Error> {
+        let cleared = AdminResult::Cleared(self.scan()?.found.len() as u64);
+        if !self.config.is_static {
             self.post_to_any("/clear", None).and_then(confirm_cleared)?;
             return Ok(cleared);
         }
@@ -98,8 +98,7 @@ impl LiveClient {
     }
 
     fn post(&self, node: &NodeAddr, path: &str) -> Result<NodeResponse, Error> {
-        let request = NodeRequest { is_repeatable: false, ..NodeRequest::new("POST", path) };
-        match self.http.send(node, request, CHANGE_TIMEOUT) {
+        match self.http.send(node, NodeRequest::new("POST", path), CHANGE_TIMEOUT) {
             Ok(response) => Ok(response),
             Err(failure @ NoResponse::Unreached(_)) => Err(undelivered(failure.describe(node), "try again")),
             // The node may have received the command, and may still carry it out.

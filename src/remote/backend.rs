@@ -1,101 +1,32 @@
-//! Live nodes as a [`Backend`].
+//! Reports on live nodes.
 //!
-//! A request has its answer as soon as it is started, since the client blocks. For a report, all nodes are asked for
-//! their pages at once, and a node that does not answer counts as down.
+//! For a report, all nodes are asked for their pages at once, and a node that does not answer counts as down.
 
 use super::messages::{BadField, MembersPage, StatusPage};
 use super::{LiveClient, NodeAddr, NodeResponse};
-use crate::api::backend::unsupported;
 use crate::api::summary::outage_note;
 use crate::api::{
-    AdminCommand, AdminResult, Administration, Backend, Error, Inspection, KeyAction, KeyRequest, LeaderReport,
-    LeaderView, MemberViewReport, MembersReport, MetricsView, NoLeaderReason, NodeCounters, NodeReport, NodeState,
-    NodeViews, OpReport, OpenTransactions, OperationCounts, Placement, ReplicaCopy, RequestOptions, RingReport,
-    Scanned, StatsReport, StatusReport, StoredKeys, VoterReport,
+    Error, Inspection, LeaderReport, LeaderView, MemberViewReport, MembersReport, MetricsView, NoLeaderReason,
+    NodeCounters, NodeReport, NodeState, NodeViews, OperationCounts, Placement, ReplicaCopy, RequestOptions,
+    RingReport, Scanned, StatsReport, StatusReport, StoredKeys, VoterReport,
 };
 use crate::storage::directory::node_uid;
-use crate::types::{Key, Level, Levels};
+use crate::types::{Key, Level};
 
-impl Backend for LiveClient {
-    type Pending = Option<OpReport>;
-
-    fn start(&mut self, KeyRequest { key, action, options }: KeyRequest) -> Result<Self::Pending, Error> {
-        Ok(Some(match action {
-            KeyAction::Get => OpReport::Read(self.get(&key, &options)?),
-            KeyAction::Put(value) => OpReport::Written(self.write(&key, Some(&value), &options)?),
-            KeyAction::Delete => OpReport::Written(self.write(&key, None, &options)?),
-            KeyAction::Change(change) => OpReport::Written(self.change(&key, &change, &options)?),
-            KeyAction::Transaction(transaction) => OpReport::Committed(self.commit(&key, &transaction, &options)?),
-        }))
-    }
-
-    fn poll(&mut self, pending: &mut Self::Pending) -> Option<Result<OpReport, Error>> {
-        pending.take().map(Ok)
-    }
-
-    fn scan(&mut self) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
+impl LiveClient {
+    /// Returns all keys that have a value, in byte order.
+    pub fn scan(&mut self) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
         let mut merged = self.list(None)?;
         let with_intents = std::mem::take(&mut merged.with_intents);
         merged.keys.retain(|key| !with_intents.contains(key));
         for key in with_intents {
             let options = RequestOptions { level: Some(Level::Quorum), ..RequestOptions::default() };
-            if self.call(KeyRequest { key: key.clone(), action: KeyAction::Get, options })?.into_read().value.is_some()
-            {
+            if self.get(&key, &options)?.value.is_some() {
                 merged.keys.push(key);
             }
         }
         let found = merged.visible();
         Ok(Scanned { found, skipped: self.unlisted.clone() })
-    }
-
-    fn must_stop(&mut self) -> bool {
-        self.http.is_interrupted()
-    }
-
-    fn open_transactions(&mut self) -> Result<&mut OpenTransactions, Error> {
-        self.check_is_cluster("a transaction")?;
-        Ok(&mut self.transactions)
-    }
-
-    fn administration(&mut self) -> Result<&mut dyn Administration, Error> {
-        Ok(self)
-    }
-
-    fn inspection(&mut self) -> Result<&mut dyn Inspection, Error> {
-        Ok(self)
-    }
-
-    fn node_views(&mut self) -> Result<&mut dyn NodeViews, Error> {
-        Ok(self)
-    }
-}
-
-impl Administration for LiveClient {
-    fn administer(&mut self, command: AdminCommand, _: &mut dyn FnMut(u8)) -> Result<AdminResult, Error> {
-        match command {
-            AdminCommand::RemoveNodes { labels, force } => {
-                self.check_is_cluster("removenode")?;
-                self.remove(labels, force)
-            }
-            AdminCommand::Repair => {
-                self.check_is_cluster("repair")?;
-                self.repair()
-            }
-            AdminCommand::ClearData => self.clear(),
-            AdminCommand::AddNode { .. } | AdminCommand::Restart { .. } => Err(unsupported("starting a node")),
-        }
-    }
-
-    fn base_vnodes(&mut self) -> u16 {
-        self.config.vnodes
-    }
-
-    fn default_levels(&mut self) -> Levels {
-        self.config.levels
-    }
-
-    fn set_default_levels(&mut self, levels: Levels) {
-        self.config.levels = levels;
     }
 }
 

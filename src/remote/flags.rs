@@ -8,7 +8,7 @@ use super::NodeAddr;
 #[derive(clap::Args, Clone, Debug)]
 pub struct ClientFlags {
     /// Nodes to contact first; the others are discovered from them
-    #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',', value_parser = peer, default_value = DEFAULT_PEERS)]
+    #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',', value_parser = parse_peer, default_value = DEFAULT_PEERS)]
     pub peers: Vec<NodeAddr>,
 
     /// Treat the peers as the whole ring, with one replica per key; they need not form a cluster
@@ -29,7 +29,7 @@ impl ClientFlags {
 }
 
 /// Parses a host and a port. A node on this machine is named after its port, as it names itself by default.
-fn peer(text: &str) -> Result<NodeAddr, &'static str> {
+pub fn parse_peer(text: &str) -> Result<NodeAddr, &'static str> {
     // The port is behind the last colon: an IPv6 address has colons of its own.
     let parts = text.rsplit_once(':').filter(|(host, _)| is_host(host)).map(|(host, port)| (host, port.parse::<u16>()));
     let Some((host, Ok(port @ 1..))) = parts else { return Err("expected HOST:PORT, such as 127.0.0.1:8081") };
@@ -59,20 +59,20 @@ mod tests {
 
     #[test]
     fn peer_parses_as_host_and_port() {
-        let contact = |text| peer(text).map(|NodeAddr { label, address, .. }| (label, address)).unwrap();
+        let contact = |text| parse_peer(text).map(|NodeAddr { label, address, .. }| (label, address)).unwrap();
         assert_eq!(contact("127.0.0.1:8081"), ("8081".to_owned(), "127.0.0.1:8081".to_owned()));
         assert_eq!(contact("LocalHost:8081"), ("8081".to_owned(), "127.0.0.1:8081".to_owned()));
         assert_eq!(contact("Example.org:80"), ("example.org:80".to_owned(), "example.org:80".to_owned()));
         assert_eq!(contact("[::2]:80"), ("[::2]:80".to_owned(), "[::2]:80".to_owned()));
         for wrong in ["", "8081", "127.0.0.1", "127.0.0.1:0", "127.0.0.1:70000", ":80", "a b:80", "a/b:80", "[x]:80"] {
-            assert!(peer(wrong).is_err(), "{wrong}");
+            assert!(parse_peer(wrong).is_err(), "{wrong}");
         }
     }
 
     #[test]
     fn duplicate_peer_is_found_after_normalizing() {
         let flags = |peers: &[&str]| {
-            let peers = peers.iter().map(|text| peer(text).unwrap()).collect();
+            let peers = peers.iter().map(|text| parse_peer(text).unwrap()).collect();
             ClientFlags { peers, is_static: false, commands: None }
         };
         assert_eq!(flags(&["a:1", "localhost:1", "127.0.0.1:1"]).duplicate_peer(), Some("127.0.0.1:1"));

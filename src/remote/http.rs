@@ -32,14 +32,14 @@ pub struct NodeRequest {
     pub body: Vec<u8>,
     /// The name and the value of a header field with a condition.
     pub condition: Option<(&'static str, String)>,
-    /// False if sending it twice could take effect twice, or report a condition that the first has changed.
+    /// True if it changes nothing. Only such a request may be sent again after a node may have received it.
     pub is_repeatable: bool,
 }
 
 impl NodeRequest {
     /// Returns a request without a body.
     pub fn new(method: &'static str, path: &str) -> NodeRequest {
-        NodeRequest { method, path: path.to_owned(), body: Vec::new(), condition: None, is_repeatable: true }
+        NodeRequest { method, path: path.to_owned(), body: Vec::new(), condition: None, is_repeatable: method == "GET" }
     }
 
     /// Sends the request for `node` to `address`, and blocks until the response is there.
@@ -138,6 +138,8 @@ impl NoResponse {
 #[derive(Debug)]
 pub struct HttpClient {
     /// The agent that keeps connections between requests. It is replaced when they are closed.
+    ///
+    /// It checks that a kept connection is open before it uses one, and drops an idle one sooner than a node does.
     agent: RefCell<Agent>,
     clock: MonotonicClock,
     pub interrupt: Arc<AtomicBool>,
@@ -165,17 +167,17 @@ impl HttpClient {
     pub fn send_all(&self, requests: Vec<(&NodeAddr, NodeRequest, Time)>) -> Vec<Result<NodeResponse, NoResponse>> {
         let started = self.now();
         let (sender, receiver) = channel();
-        let agents = Agents { kept: self.agent.borrow().clone(), new: new_agent() };
+        let agent = self.agent.borrow().clone();
         // The deadline of each request, and its result once that has arrived.
         let mut waiting = Vec::new();
         for (index, (node, request, timeout)) in requests.into_iter().enumerate() {
             waiting.push((started.plus(timeout), None));
             let sender = sender.clone();
-            let agents = agents.clone();
+            let agent = agent.clone();
             let node = node.clone();
             if !self.is_interrupted() {
                 thread::spawn(move || {
-                    let result = send_with_retry(&agents, &node, &request);
+                    let result = send_once(&agent, &node, &request);
                     // The receiver is gone after a timeout or Ctrl-C.
                     let _ = sender.send((index, result));
                 });
@@ -197,8 +199,7 @@ impl HttpClient {
 
         // The caller must not go on while a connection is open: its request could still begin after the next ones.
         if waiting.iter().any(|(_, result)| result.is_none()) {
-            agents.kept.shutdown();
-            agents.new.shutdown();
+            agent.shutdown();
             self.agent.replace(new_agent());
         }
 
@@ -208,34 +209,9 @@ impl HttpClient {
     }
 }
 
-/// The agents of one call of [`HttpClient::send_all`].
-#[derive(Clone)]
-struct Agents {
-    /// It may have connections from earlier requests.
-    kept: Agent,
-    /// It has none.
-    new: Agent,
-}
-
-fn send_with_retry(agents: &Agents, node: &NodeAddr, request: &NodeRequest) -> Result<NodeResponse, NoResponse> {
+fn send_once(agent: &Agent, node: &NodeAddr, request: &NodeRequest) -> Result<NodeResponse, NoResponse> {
     use ureq::Error::{BadUri, ConnectionFailed, HostNotFound, Io, Timeout};
-    let send = |agent: &Agent| request.send(agent, &node.address, node.identity);
-    // A kept connection may have been closed, and its error would not tell whether the request has arrived.
-    let first = send(if request.is_repeatable { &agents.kept } else { &agents.new });
-    let response = match first {
-        // The node may have closed a kept connection, or may have restarted. Only a new connection tells.
-        Err(Io(error)) if error.kind() != ErrorKind::ConnectionRefused && request.is_repeatable => {
-            let retried = send(&agents.new);
-            // The node may have carried out the first request, and died before it answered.
-            if request.method != "GET" && !retried.as_ref().is_ok_and(|response| response.is_from(node.identity)) {
-                return Err(NoResponse::Unsure(error.to_string()));
-            }
-            retried
-        }
-        response => response,
-    };
-
-    Err(match response {
+    Err(match request.send(agent, &node.address, node.identity) {
         Ok(response) if response.is_from(node.identity) => {
             return Ok(NodeResponse { sender: node.to_string(), ..response });
         }
@@ -248,7 +224,7 @@ fn send_with_retry(agents: &Agents, node: &NodeAddr, request: &NodeRequest) -> R
 }
 
 fn new_agent() -> Agent {
-    agent_config().timeout_global(Some(MAX_DURATION)).build().into()
+    peer_agent(MAX_DURATION)
 }
 
 /// Returns an HTTP client for a node's requests to other nodes. Each step of a request may take `timeout`: connecting,
@@ -290,7 +266,7 @@ fn agent_config() -> ConfigBuilder<AgentScope> {
 const TOO_LATE: &str = "timed out";
 /// The interval at which a waiting client checks for Ctrl-C.
 const INTERRUPT_CHECK: Time = Time(20_000);
-/// The limit of any request: more than a ring change may take.
+/// The limit of each step of a request: more than a ring change may take.
 const MAX_DURATION: Duration = Duration::from_secs(130);
 /// The limit of a response: room for the largest value, or for a page of keys.
 const MAX_RESPONSE_BYTES: u64 = 64 << 20;

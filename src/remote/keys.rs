@@ -7,22 +7,17 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use super::http::{NoResponse, NodeRequest, NodeResponse};
 use super::messages::{BadField, EXPIRES, ErrorReply, Quorum, TTL, WriteReply, header};
 use super::transaction::{decode_response, encode_request};
-use super::{LiveClient, NodeAddr, not_static};
-use crate::api::{Absence, Error, ErrorCode, ReadReport, RequestOptions, TransactionReport, WriteReport};
+use super::{LiveClient, NodeAddr, SILENT_FOR, not_static};
+use crate::api::{
+    Absence, Error, ErrorCode, KeyAction, OpReport, ReadReport, RequestOptions, TransactionReport, WriteReport,
+};
 use crate::types::{
     Condition, Found, Key, KeyChange, Level, MAX_VALUE_CAP, Time, Transaction, Unchanged, Value, Version,
 };
 
 impl NodeRequest {
     /// Returns a request for a key. The node waits for the replicas up to `timeout`.
-    pub fn for_key(
-        method: &'static str,
-        key: &Key,
-        body: Vec<u8>,
-        level: Level,
-        timeout: Time,
-        ttl: Option<Time>,
-    ) -> Self {
+    fn for_key(method: &'static str, key: &Key, body: Vec<u8>, level: Level, timeout: Time, ttl: Option<Time>) -> Self {
         let ttl = ttl.map_or(String::new(), |ttl| format!("&ttl={}us", ttl.0));
         let options = format!("consistency={}&timeout={}us{ttl}", level.name(), timeout.0);
         NodeRequest { body, ..NodeRequest::new(method, &format!("/kv/{}?{options}", percent_encoded(key.bytes()))) }
@@ -32,16 +27,13 @@ impl NodeRequest {
 /// Carries out a change by HTTP. Returns the successful response, and the value that was written.
 ///
 /// A condition on a value takes two requests: a get, and a write on the condition that its version is unchanged.
-pub fn send_change(
+fn send_change(
     key: &Key,
     change: &KeyChange,
     (level, timeout, ttl): (Level, Time, Option<Time>),
     mut send: impl FnMut(&NodeRequest) -> Result<NodeResponse, Error>,
 ) -> Result<(NodeResponse, Option<Value>), Error> {
-    let once = |method, body| NodeRequest {
-        is_repeatable: false,
-        ..NodeRequest::for_key(method, key, body, level, timeout, ttl)
-    };
+    let once = |method, body| NodeRequest::for_key(method, key, body, level, timeout, ttl);
     let (value, condition) = match change {
         KeyChange::Write { value, condition } => (value, condition),
         KeyChange::Increment(by) => {
@@ -123,9 +115,24 @@ impl NodeResponse {
 }
 
 impl LiveClient {
+    /// Carries out a request for a key, or a transaction.
+    pub fn request(&mut self, key: &Key, action: &KeyAction, options: &RequestOptions) -> Result<OpReport, Error> {
+        // A client that runs no commands, or a long one, learns of a new ring only here.
+        if self.refresh_at == Time(0) {
+            self.refresh();
+        }
+        Ok(match action {
+            KeyAction::Get => OpReport::Read(self.get(key, options)?),
+            KeyAction::Put(value) => OpReport::Written(self.write(key, Some(value), options)?),
+            KeyAction::Delete => OpReport::Written(self.write(key, None, options)?),
+            KeyAction::Change(change) => OpReport::Written(self.change(key, change, options)?),
+            KeyAction::Transaction(transaction) => OpReport::Committed(self.commit(key, transaction, options)?),
+        })
+    }
+
     pub(super) fn get(&mut self, key: &Key, options: &RequestOptions) -> Result<ReadReport, Error> {
         let started = self.http.now();
-        let level = options.level.unwrap_or(self.config.levels.read);
+        let level = options.level.unwrap_or_default();
         let request = NodeRequest::for_key("GET", key, Vec::new(), level, self.config.timeout, None);
         let (node, response) = self.send(key, &request, options, self.config.timeout)?;
         let (value, version) = response.found()?.unzip();
@@ -149,10 +156,8 @@ impl LiveClient {
             None => ("DELETE", Vec::new()),
         };
         let started = self.http.now();
-        let level = options.level.unwrap_or(self.config.levels.write);
-        let mut request = NodeRequest::for_key(method, key, body, level, self.config.timeout, options.ttl);
-        // A delete takes its version only after a read. The first of two could delete a later write of this client.
-        request.is_repeatable = value.is_some();
+        let level = options.level.unwrap_or_default();
+        let request = NodeRequest::for_key(method, key, body, level, self.config.timeout, options.ttl);
         let (node, response) = self.send(key, &request, options, self.config.timeout)?;
         self.write_report(key, &node, &response.into_success()?, value.is_none(), started)
     }
@@ -165,7 +170,7 @@ impl LiveClient {
     ) -> Result<WriteReport, Error> {
         let started = self.http.now();
         let timeout = self.config.timeout;
-        let settings = (options.level.unwrap_or(self.config.levels.write), timeout, options.ttl);
+        let settings = (options.level.unwrap_or_default(), timeout, options.ttl);
         let mut last = None;
         let (response, value) = send_change(key, change, settings, |request| {
             let (node, response) = self.send(key, request, options, timeout)?;
@@ -186,7 +191,7 @@ impl LiveClient {
         self.check_is_cluster("a transaction")?;
         transaction.check_limits(MAX_VALUE_CAP)?;
         let started = self.http.now();
-        let level = options.level.unwrap_or(self.config.levels.write);
+        let level = options.level.unwrap_or_default();
         let path = format!("/txn?consistency={}&timeout={}us", level.name(), self.config.timeout.0);
         let is_repeatable = transaction.writes.is_empty();
         let request =
@@ -232,17 +237,16 @@ impl LiveClient {
         options: &RequestOptions,
         Time(timeout): Time,
     ) -> Result<(NodeAddr, NodeResponse), Error> {
-        // Of the requests that are posted, only a transaction that writes nothing is repeatable.
-        let is_write = !request.is_repeatable || request.method == "PUT";
+        let is_write = !request.is_repeatable;
         let started = self.http.now();
         // This is twice the wait for one node, so that a second node can be asked after a silent one.
         let deadline = started.plus(Time(timeout.saturating_mul(5) / 2));
         let mut failures = Vec::new();
         let mut newly_silent = Vec::new();
         let mut is_unsure = false;
-        for node in self.route(key, options.via.as_deref())? {
+        for node in self.route(key, options.via.as_deref(), is_write)? {
             let left = deadline.since(self.http.now());
-            if left == Time(0) || self.http.is_interrupted() || (is_unsure && !request.is_repeatable) {
+            if left == Time(0) || self.http.is_interrupted() || (is_unsure && is_write) {
                 break;
             }
 
@@ -252,21 +256,19 @@ impl LiveClient {
             } else {
                 Time(timeout.saturating_add(timeout / 4))
             };
+            self.last_asked = Some(node.label.clone());
             match self.http.send(&node, request.clone(), wait.min(left)) {
-                // The node is about to stop, or has yet to join. It has changed nothing, and another may do better.
-                Ok(response)
-                    if response.status >= 500
-                        && matches!(response.error().code(), ErrorCode::NoNodes | ErrorCode::Unavailable) =>
-                {
+                Ok(response) if is_declined(&response, is_write) => {
                     failures.push(NoResponse::Unreached(response.error().to_string()).describe(&node));
-                }
-                // This node has changed nothing, but an earlier one may have stored the write.
-                Ok(response) if is_write && is_unsure && !response.is_success() => {
-                    failures.push(format!("{node} refuses: {}", response.error().diagnostic().message));
-                    break;
                 }
                 Ok(response) => {
                     self.observe(&node, None);
+                    // The node may be cut off from the replicas, which another node still reaches.
+                    if response.status >= 500 {
+                        self.failing.insert(node.address.clone(), self.http.now().plus(SILENT_FOR));
+                    } else {
+                        self.failing.remove(&node.address);
+                    }
                     self.notes.extend(newly_silent.iter().map(|silent| format!("{silent}: asked {}", node.label)));
                     return Ok((node, response));
                 }
@@ -287,26 +289,30 @@ impl LiveClient {
         if is_write && is_unsure {
             return Err(Error::WriteUnanswered { asked });
         }
-        let remedy = if self.flags.is_static {
-            "start it again (keys on the other nodes are still available)"
+        let remedy = if self.config.is_static {
+            "start it again (keys on the other nodes are still available)".to_owned()
         } else {
-            "restart nodes (kvsim node PORT) until a quorum of the key's replicas is up"
+            format!("restart nodes ({}) until a quorum of the key's replicas is up", self.config.restart_command)
         };
-        Err(Error::NoNodeAnswered { asked, is_write, remedy: remedy.to_owned() })
+        Err(Error::NoNodeAnswered { asked, is_write, remedy })
     }
 
     /// Returns the nodes to ask for a key, in order.
-    fn route(&self, key: &Key, via: Option<&str>) -> Result<Vec<NodeAddr>, Error> {
+    fn route(&self, key: &Key, via: Option<&str>, is_write: bool) -> Result<Vec<NodeAddr>, Error> {
         let owners: Vec<NodeAddr> = self.routing.owners(key).filter_map(|owner| self.routing.node(owner)).collect();
         // In a static ring, a value that another node stored would not be found again.
-        if self.flags.is_static {
+        if self.config.is_static {
             return Ok(owners);
         }
 
         let mut route = self.select(via)?;
         // Any node can coordinate, so the nodes that hold no replica are asked too, after the owners.
         let rank = |node: &NodeAddr| owners.iter().position(|owner| owner == node).unwrap_or(usize::MAX);
-        route.sort_by_key(|node| (self.is_silent(node), rank(node)));
+        // A write cannot go on from a node that hangs. So only a read finds out whether a silent node is back.
+        let is_silent = |node: &NodeAddr| self.is_silent(node) || (is_write && self.silent.contains_key(&node.address));
+        let now = self.http.now();
+        let failing_until = |node: &NodeAddr| self.failing.get(&node.address).copied().filter(|until| now < *until);
+        route.sort_by_key(|node| (is_silent(node), failing_until(node), rank(node)));
         Ok(route)
     }
 
@@ -314,7 +320,7 @@ impl LiveClient {
     fn quorum_info(&mut self, key: &Key, node: &NodeAddr, response: &NodeResponse) -> Result<Quorum, Error> {
         let Quorum { replicas, acks, needed } = response.quorum()?;
 
-        if !self.flags.is_static {
+        if !self.config.is_static {
             // The node and the client disagree on the replicas, so the client's ring may be old.
             if replicas != self.routing.locate(key).replicas {
                 self.refresh_at = Time(0);
@@ -327,6 +333,15 @@ impl LiveClient {
         }
         Ok(Quorum { replicas, acks, needed })
     }
+}
+
+/// Returns true if the node is about to stop, is busy or has yet to join. It has changed nothing, and another may do better.
+fn is_declined(response: &NodeResponse, is_write: bool) -> bool {
+    if response.status < 500 {
+        return false;
+    }
+    let error = response.error();
+    matches!(error.code(), ErrorCode::NoNodes | ErrorCode::Unavailable) && !(is_write && error.is_indeterminate())
 }
 
 /// Encodes bytes for a path or a query.

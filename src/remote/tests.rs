@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::messages::tests::status;
 use super::*;
-use crate::api::{Backend, Inspection, NodeViews, RequestOptions};
+use crate::api::{Inspection, NodeViews, RequestOptions};
 use crate::types::{Condition, Key, KeyChange, KeyWrite, Level, Transaction};
 
 /// What a node says to a request: `GET /kv/a?consistency=quorum` and its body. None where it breaks off.
@@ -107,8 +107,9 @@ fn client(peers: &[&str], is_static: bool) -> LiveClient {
 
 fn connect(peers: &[&str], is_static: bool) -> Result<LiveClient, Error> {
     let peers = peers.iter().map(|address| contact(address.rsplit_once(':').unwrap().1, address)).collect();
-    let config = ClusterSettings { vnodes: 64, timeout: Time(400_000), ..ClusterSettings::default() };
-    LiveClient::connect(ClientFlags { peers, is_static, commands: None }, config).map(|(client, _)| client)
+    let config = ClientSettings { peers, is_static, vnodes: 64, timeout: Time(400_000), restart_command: "start" };
+    let mut client = LiveClient::new(config);
+    client.connect().map(|()| client)
 }
 
 fn ok(replicas: &[&str], body: &str) -> Option<(u16, String, String)> {
@@ -212,10 +213,9 @@ fn failed_node_is_reported_once_and_deprioritized() {
     let key = key_of(&client, "b");
     assert_eq!(get(&mut client, &key).unwrap(), "from a");
     assert_eq!(client.take_notes(), [format!("node b ({}) does not answer: asked a", b.address)]);
-    // Once on a kept connection, as far as the client knew, and once on a new one.
-    assert_eq!(b.asked("GET /kv").len(), 2);
+    assert_eq!(b.asked("GET /kv").len(), 1);
     get(&mut client, &key).unwrap();
-    assert_eq!((b.asked("GET /kv").len(), a.asked("GET /kv").len()), (2, 2));
+    assert_eq!((b.asked("GET /kv").len(), a.asked("GET /kv").len()), (1, 2));
     assert!(client.take_notes().is_empty());
 }
 
@@ -269,6 +269,8 @@ fn quorum_error_is_returned_without_failover() {
     let error = get(&mut client, &key).unwrap_err();
     assert_eq!((error.code().name(), error.to_string()), ("KV-E201", "KV-E201 no quorum: 2 answers needed".to_owned()));
     assert!(a.asked("GET /kv").is_empty());
+    // The node may be cut off, so the next request tries another.
+    assert_eq!(get(&mut client, &key).unwrap(), "from a");
 }
 
 #[test]
@@ -300,7 +302,7 @@ fn only_sent_writes_are_indeterminate() {
     let error = get(&mut client, b"k").unwrap_err();
     assert_eq!(error.code(), "KV-E145", "{error}");
     // Nobody listens there.
-    client.routing = RoutingTable::of_peers(&[contact("x", "127.0.0.1:1")], 8);
+    client.routing = RoutingTable::of_peers(&[contact("x", "127.0.0.1:1")], 8).into();
     let error = put(&mut client);
     assert_eq!(error.code(), "KV-E145", "{error}");
     assert!(error.to_string().contains("node x (127.0.0.1:1) does not answer"), "{error}");
@@ -380,25 +382,27 @@ fn ctrl_c_interrupts_pending_request() {
 }
 
 #[test]
-fn refusal_after_unanswered_write_is_indeterminate() {
-    let ((a, a_at), (b, b_at)) = (Fake::listen(), Fake::listen());
-    let serve = |listener, answer: Option<(u16, String, String)>| {
-        let page = ring(3, &[("a", &a_at), ("b", &b_at)]);
-        let words = move |request: &str, _: &[u8]| {
-            if request.starts_with("GET") { page_for(request, &page) } else { answer.clone() }
-        };
-        Fake::serve(listener, Box::new(words))
-    };
-    let refusal = refusal(Some("KV-E201"), "no quorum: nothing was changed");
-    let refusing = serve(a, Some((503, String::new(), refusal)));
-    let silent = serve(b, None);
-    let mut client = client(&[&refusing.address, &silent.address], false);
-    client.config.timeout = Time(10_000_000);
+fn declined_write_goes_on_only_if_it_had_no_effect() {
+    for is_indeterminate in [false, true] {
+        let busy = json!({ "code": "KV-E203", "message": "busy", "hint": null, "indeterminate": is_indeterminate })
+            .to_string();
+        let (mut client, a, _b) = pair(move |_| Some((503, String::new(), busy.clone())));
+        let written = client.write(&Key::new(key_of(&client, "b")).unwrap(), Some(b"v"), &RequestOptions::default());
+        assert_eq!((written.is_err(), a.asked("PUT").is_empty()), (is_indeterminate, is_indeterminate));
+    }
+}
 
-    let error =
-        client.write(&Key::new(key_of(&client, "b")).unwrap(), Some(b"v"), &RequestOptions::default()).unwrap_err();
-    assert_eq!(refusing.asked("PUT").len(), 1);
-    assert!(error.is_indeterminate() && !error.to_string().contains("nothing was changed"), "{error}");
+#[test]
+fn write_avoids_silent_node_until_it_answers() {
+    let (mut client, a, b) = pair(|request| if request.starts_with("GET") { ok(&["b", "a"], "from b") } else { None });
+    let key = Key::new(key_of(&client, "b")).unwrap();
+    let put = |client: &mut LiveClient| client.write(&key, Some(b"v"), &RequestOptions::default());
+    assert!(put(&mut client).unwrap_err().is_indeterminate());
+    // The time for which reads ask it last is over.
+    client.silent.insert(b.address.clone(), Time(0));
+    put(&mut client).unwrap();
+    assert_eq!((a.asked("PUT").len(), b.asked("PUT").len()), (1, 1));
+    assert_eq!(get(&mut client, key.bytes()).unwrap(), "from b");
 }
 
 #[test]
@@ -406,7 +410,6 @@ fn write_to_a_node_that_dies_is_indeterminate() {
     let (listener, address) = Fake::listen();
     let dying = thread::spawn(move || {
         let (mut stream, _) = listener.accept().unwrap();
-        // The port closes first, so the retry is refused.
         drop(listener);
         stream.read_exact(&mut [0; 3]).unwrap();
     });
@@ -428,7 +431,7 @@ fn oversized_commit_is_not_sent() {
 }
 
 #[test]
-fn only_a_put_is_sent_twice() {
+fn unanswered_write_is_not_sent_again() {
     type Request = fn(&mut LiveClient, &Key, &RequestOptions) -> Option<Error>;
     let requests: [(&str, Request); 5] = [
         ("DELETE", |client, key, options| client.write(key, None, options).err()),
@@ -450,13 +453,12 @@ fn only_a_put_is_sent_twice() {
             send(&mut client, &key, &RequestOptions::default()).map(|error| error.is_indeterminate());
         (is_indeterminate, a.asked(method).len() + b.asked(method).len())
     });
-    assert_eq!(outcomes[..4], [(Some(true), 1); 4]);
-    assert_eq!(outcomes[4], (None, 3));
+    assert_eq!(outcomes, [(Some(true), 1); 5]);
 }
 
 #[test]
 fn client_that_gives_up_closes_its_connection() {
-    for (is_repeatable, is_stopped) in [(true, false), (false, false), (true, true), (false, true)] {
+    for is_stopped in [false, true] {
         let (listener, address) = Fake::listen();
         let client = HttpClient::new();
         let interrupt = Arc::clone(&client.interrupt);
@@ -466,7 +468,7 @@ fn client_that_gives_up_closes_its_connection() {
             stream.set_read_timeout(Some(std::time::Duration::from_secs(20))).unwrap();
             (&stream).read_to_end(&mut Vec::new())
         });
-        let request = NodeRequest { is_repeatable, ..NodeRequest::new("PUT", "/kv/k") };
+        let request = NodeRequest::new("PUT", "/kv/k");
         let timeout = Time(if is_stopped { 60_000_000 } else { 100_000 });
         assert!(client.send(&contact("x", &address), request, timeout).is_err());
         node.join().unwrap().expect("the connection ends");

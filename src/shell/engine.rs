@@ -8,12 +8,15 @@ use std::collections::BTreeSet;
 pub(super) use self::reports::{comparison, opening, removed_keys};
 use super::{Printer, check_range, verdict};
 use crate::api::backend::unsupported;
+use crate::api::error::unchanged;
 use crate::api::{Backend, ClientsOptions, ClientsReport, Error, ErrorCode, Load};
 use crate::command::availability::WITHOUT_TRANSACTIONS;
+use crate::command::error::lines_are;
 use crate::command::grammar::{
     BulkCommand, FaultCommand, InspectCommand, Need, OperatorCommand, SessionCommand, Spec, TimeCommand,
     TransactionCommand,
 };
+use crate::command::numbers::counted;
 use crate::command::{self, Command, CommandError, Effect, Milestone, Response, UsageError};
 use crate::engine::{EngineCluster, EngineKind, PutMode};
 use crate::types::Time;
@@ -26,9 +29,11 @@ pub(super) fn execute(
     output: &mut Printer,
 ) -> Result<Response, CommandError> {
     let name = spec.name;
+    cluster.refresh();
     // A node may have ended by itself since the last command.
     cluster.note_faults(false);
-    let answer = answer(cluster, name, command, output);
+    let answer =
+        if cluster.is_operator() { shared(cluster, command, output) } else { answer(cluster, name, command, output) };
     cluster.note_faults(false);
     if let Some(detour) = cluster.take_detour() {
         output.note(&detour);
@@ -40,21 +45,40 @@ pub(super) fn execute(
         Err(error @ CommandError::Cluster(Error::Unsupported { .. })) => {
             // The alternatives to these would be refused on a cluster that somebody else runs.
             if spec.need == Need::Administration && spec.effect == Effect::Writes {
-                cluster.check_local()?;
+                cluster.check_not_guest()?;
             }
             Err(error)
         }
+        Err(error) if cluster.is_operator() && cluster.must_stop() => Err(stopped(spec, error)),
         // The usual advice is to begin again, but `begin` is the step that has failed.
-        Err(CommandError::Cluster(error)) if error.code() == ErrorCode::StepFailed => {
+        Err(CommandError::Cluster(error))
+            if error.code() == ErrorCode::StepFailed && cluster.kind != EngineKind::Kvsim =>
+        {
             let first = if name == "commit" { "" } else { "abort, then " };
             Err(Error::Relayed(error.diagnostic().hint(format!("{first}{WITHOUT_TRANSACTIONS}"))).into())
         }
-        // Ctrl-C does not stop a single request, so its error stays as it is.
+        // The error of a request that has no answer says more than that it was stopped.
         Err(CommandError::Cluster(error)) if cluster.must_stop() && error.code() != ErrorCode::Timeout => {
             Err(CommandError::Stopped { command: name, holds: format!(": {}", error.diagnostic().message) })
         }
         Err(error) => Err(error),
     }
+}
+
+/// Turns the error of a command that Ctrl-C has stopped into one that says how far it came.
+fn stopped(spec: &Spec, error: CommandError) -> CommandError {
+    let holds = match error {
+        CommandError::Load { line, .. } => format!(": {} acknowledged", lines_are(line.saturating_sub(1))),
+        CommandError::Fill { number, .. } => format!(" after {}", counted(number - 1, "key")),
+        CommandError::Cluster(error) if error.is_indeterminate() => {
+            // Ctrl-C leaves the same doubt as a timeout, so the same advice on repeating holds.
+            let advice = error.diagnostic().hint.map_or(String::new(), |hint| format!("; {hint}"));
+            format!(": the command may or may not take effect{advice}")
+        }
+        CommandError::Cluster(_) => unchanged(spec.effect == Effect::Writes).to_owned(),
+        error => return error,
+    };
+    CommandError::Stopped { command: spec.name, holds }
 }
 
 fn answer(
@@ -66,8 +90,9 @@ fn answer(
     Ok(match command {
         // Only the spoiled transaction that a refused `begin` has left can be ended.
         Command::Transaction(command)
-            if matches!(command, TransactionCommand::Begin { .. })
-                || cluster.open_transactions()?.names().is_empty() =>
+            if cluster.kind != EngineKind::Kvsim
+                && (matches!(command, TransactionCommand::Begin { .. })
+                    || cluster.open_transactions()?.names().is_empty()) =>
         {
             return Err(unsupported(name).into());
         }
@@ -117,13 +142,13 @@ fn answer(
 /// Executes a command as on any backend.
 fn shared(cluster: &mut EngineCluster, mut command: Command, output: &mut Printer) -> Result<Response, CommandError> {
     // In a transaction that was refused, the command is refused too.
-    if cluster.directory().is_none() && cluster.open_transactions()?.current().is_none() {
+    if cluster.is_guest() && cluster.open_transactions()?.current().is_none() {
         cluster.permit = demand::of(&command).map_or(Ok(None), |demand| cluster.admit(demand))?;
     }
     match &mut command {
         Command::Operator(OperatorCommand::Consistency { read, write }) => cluster.check_levels(*read, *write)?,
-        Command::Fault(FaultCommand::Partition { sides, .. }) if sides.len() == 1 => {
-            cluster.check_local()?;
+        Command::Fault(FaultCommand::Partition { sides, .. }) if sides.len() == 1 && !cluster.is_operator() => {
+            cluster.check_not_guest()?;
             let names = cluster.addresses().into_iter().map(|(name, _)| name);
             let others: Vec<String> = names.filter(|name| !sides[0].contains(name)).collect();
             if others.is_empty() {
@@ -131,7 +156,7 @@ fn shared(cluster: &mut EngineCluster, mut command: Command, output: &mut Printe
             }
             sides.push(others);
         }
-        Command::Bulk(BulkCommand::Dump { .. }) if cluster.directory().is_none() => {
+        Command::Bulk(BulkCommand::Dump { .. }) if cluster.is_guest() => {
             output.note("dump is no backup: it writes only plain values with keys of 1 to 1,024 bytes");
         }
         Command::Bulk(BulkCommand::Fill { .. }) => cluster.put_mode = PutMode::Scratch,
@@ -210,3 +235,24 @@ fn benchmark(cluster: &mut EngineCluster, ops: Option<u64>) -> Result<Response, 
 const WORKLOADS: [(&str, f64); 3] = [("write", 0.0), ("read", 1.0), ("mixed", 0.5)];
 const BENCHMARK_CLIENTS: usize = 8;
 const MAX_BENCHMARK_OPS: usize = 10_000_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::grammar::find;
+
+    #[test]
+    fn stopped_write_may_take_effect() {
+        let error = Error::WriteUnanswered { asked: "node a does not answer".to_owned() };
+        let text = stopped(find("put").unwrap(), error.into()).to_string();
+        assert!(text.starts_with("put stopped: the command may or may not take effect; "), "{text}");
+        assert!(text.ends_with("write it again"), "{text}");
+    }
+
+    #[test]
+    fn stopped_fill_counts_its_keys() {
+        let source = Error::WriteUnanswered { asked: "node a does not answer".to_owned() };
+        let error = stopped(find("fill").unwrap(), CommandError::Fill { number: 8, source });
+        assert_eq!(error.to_string(), "fill stopped after 7 keys");
+    }
+}

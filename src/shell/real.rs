@@ -1,4 +1,4 @@
-//! Sessions on real engines: `--connect`, and `--engine` with one engine or several.
+//! Sessions on real engines: `kvsim client`, `--connect`, and `--engine` with one engine or several.
 
 use std::env;
 
@@ -111,7 +111,6 @@ fn final_verdict(session: &mut Session) -> Result<Option<(String, Verdict)>, She
     let checked = match &mut session.subject {
         Subject::Engine(cluster) => engine::check(cluster, &mut session.output),
         Subject::Simulated(simulated) => simulated.check_history(&mut session.output),
-        Subject::Live(_) => return Ok(None),
     };
     if session.interrupt.is_set() {
         return Ok(None);
@@ -144,17 +143,24 @@ fn session(
     let mut cluster = open()?;
 
     let mut output = options.printer();
-    let commands = match cluster.directory() {
-        Some(_) => "put apple red; partition @primary:apple; put apple green --via @last; wait failover; heal; check",
-        None => "nodes; clients 4 --for 2s; check",
+    let is_operator = cluster.is_operator();
+    let (opening, notes, suggestions) = match cluster.own_nodes() {
+        Some(own) if is_operator => (vec![own.opening()?], own.take_notes(), own.suggestions()),
+        _ => (engine::opening(&mut cluster), Vec::from_iter(cluster.take_detour()), suggestions(&cluster)),
     };
-    let suggestions = format!("Try: {commands}. More: kvsim guide engines");
-    let notes = Vec::from_iter(cluster.take_detour());
-    output.greet(&engine::opening(&mut cluster), &notes, options.is_interactive().then_some(suggestions));
+    output.greet(&opening, &notes, options.is_interactive().then_some(suggestions));
     let mut session = Session::new(Subject::Engine(Box::new(cluster)), output);
     session.save_at_end = target;
     session.trusts_scripts = options.trusts_scripts;
     Ok(session)
+}
+
+fn suggestions(cluster: &EngineCluster) -> String {
+    let commands = match cluster.directory() {
+        Some(_) => "put apple red; partition @primary:apple; put apple green --via @last; wait failover; heal; check",
+        None => "nodes; clients 4 --for 2s; check",
+    };
+    format!("Try: {commands}. More: kvsim guide engines")
 }
 
 /// Enough for the most clients on the most nodes, with three descriptors for each connection through a proxy.

@@ -15,7 +15,7 @@ use super::editor::LineEditor;
 use super::save::{self, SaveTarget};
 use super::simulated::SimSession;
 use super::spinner::ReleaseNote;
-use super::{CtrlC, OutputFormat, Printer, SessionStatus, ShellError, benchmark, demo, engine, live};
+use super::{CtrlC, OutputFormat, Printer, SessionStatus, ShellError, benchmark, demo, engine};
 use crate::api::backend::unsupported;
 use crate::api::{Backend, Error, OpenTransactions};
 use crate::calculators;
@@ -29,7 +29,6 @@ use crate::command::{
 };
 use crate::engine::EngineCluster;
 use crate::history::Verdict;
-use crate::remote::LiveClient;
 use crate::types::clock::time::MonotonicClock;
 use crate::types::{ErrorCode, Key};
 
@@ -74,7 +73,6 @@ pub struct LineContext<'a> {
 /// The cluster that a session's commands run on.
 pub enum Subject {
     Simulated(Box<SimSession>),
-    Live(Box<LiveClient>),
     Engine(Box<EngineCluster>),
 }
 
@@ -92,7 +90,7 @@ impl Subject {
     fn real(&self) -> Option<RealCluster> {
         match self {
             Subject::Simulated(_) => None,
-            Subject::Live(_) => Some(RealCluster::Nodes),
+            Subject::Engine(cluster) if cluster.is_operator() => Some(RealCluster::Nodes),
             Subject::Engine(cluster) => Some(RealCluster::Engine(cluster.kind.name())),
         }
     }
@@ -106,25 +104,21 @@ impl Subject {
                 let _note = slow_name.map(|_| ReleaseNote::start());
                 output.with_spinner(slow_name, |output| simulated.execute(parsed, text, output))
             }
-            Subject::Live(client) => {
-                let answer = |loaded| Response::Live(Box::new(Response::Loaded(loaded)));
-                output.with_spinner(slow_name, |output| {
-                    live::execute(client, parsed.spec, parsed.command, &mut |at| output.progress(at, answer))
-                })
+            Subject::Engine(cluster) if cluster.is_operator() => {
+                output.with_spinner(slow_name, |output| engine::execute(cluster, parsed.spec, parsed.command, output))
             }
             Subject::Engine(cluster) => engine::execute(cluster, parsed.spec, parsed.command, output),
         }
     }
 
-    /// Returns true for a real store that somebody else runs.
+    /// Returns true for another store than kvsim that somebody else runs.
     fn is_guest(&self) -> bool {
-        matches!(self, Subject::Engine(cluster) if cluster.directory().is_none())
+        matches!(self, Subject::Engine(cluster) if cluster.is_guest())
     }
 
     fn nodes(&self) -> Vec<String> {
         match self {
             Subject::Simulated(simulated) => simulated.cluster.members(),
-            Subject::Live(client) => client.nodes(),
             Subject::Engine(cluster) => cluster.addresses().into_iter().map(|(name, _)| name).collect(),
         }
     }
@@ -133,7 +127,6 @@ impl Subject {
     pub fn transactions(&mut self) -> Option<&mut OpenTransactions> {
         match self {
             Subject::Simulated(simulated) => simulated.cluster.open_transactions().ok(),
-            Subject::Live(client) => client.open_transactions().ok(),
             Subject::Engine(cluster) => cluster.open_transactions().ok(),
         }
     }
@@ -142,7 +135,6 @@ impl Subject {
     fn keys_to_clear(&mut self) -> Result<u64, Error> {
         Ok(match self {
             Subject::Simulated(simulated) => simulated.cluster.count(),
-            Subject::Live(client) => client.key_count()?.found,
             Subject::Engine(cluster) => cluster.key_count()?.found,
         })
     }
@@ -151,7 +143,7 @@ impl Subject {
     fn save(&self, target: &SaveTarget) -> Option<Result<Response, CommandError>> {
         match self {
             Subject::Simulated(simulated) => Some(simulated.save(target)),
-            Subject::Live(_) => None,
+            Subject::Engine(cluster) if cluster.is_operator() => None,
             Subject::Engine(cluster) => {
                 let store = format!("{} {}", cluster.kind.name(), cluster.version);
                 Some(target.write_history(&cluster.history(), &store))
@@ -166,7 +158,6 @@ impl Subject {
                 let logs = plural(simulated.cluster.close()?, "log");
                 data_dir.map(|directory| format!("{logs} synced in {}", escape::path(directory)))
             }
-            Subject::Live(_) => None,
             Subject::Engine(cluster) => {
                 let prefix = cluster.prefix.clone();
                 let removed = cluster.close()?;
@@ -235,7 +226,6 @@ impl Session {
     pub fn set_interrupt(&mut self, interrupt: CtrlC) {
         match &mut self.subject {
             Subject::Simulated(simulated) => simulated.set_interrupt(&interrupt),
-            Subject::Live(client) => client.set_interrupt(interrupt.flag()),
             Subject::Engine(cluster) => cluster.set_interrupt(interrupt.flag()),
         }
         self.output.interrupt = interrupt.clone();
@@ -543,8 +533,12 @@ impl Session {
     fn report_background(&mut self, origin: LineOrigin) -> io::Result<()> {
         match &mut self.subject {
             Subject::Simulated(simulated) => simulated.report_ended_clients(&mut self.output)?,
-            Subject::Live(client) => client.take_notes().iter().for_each(|note| self.output.note(note)),
-            Subject::Engine(cluster) => engine::report_clients(cluster.take_clients(), &mut self.output)?,
+            Subject::Engine(cluster) => {
+                for note in cluster.own_nodes().map(|own| own.take_notes()).unwrap_or_default() {
+                    self.output.note(&note);
+                }
+                engine::report_clients(cluster.take_clients(), &mut self.output)?;
+            }
         }
         let failed = std::mem::take(&mut self.output.failed_clients);
         if origin != LineOrigin::Lesson {
@@ -582,7 +576,7 @@ impl Session {
         if let Command::Operator(OperatorCommand::ClearData { confirmed }) = &mut parsed.command {
             // Before the user is asked to confirm it.
             if let Subject::Engine(cluster) = &mut self.subject {
-                cluster.check_local()?;
+                cluster.check_not_guest()?;
             }
             // Without a terminal to ask on, and in a transaction, the command refuses itself.
             if !*confirmed && is_prompt && !self.is_in_transaction() {
@@ -632,7 +626,7 @@ impl Session {
             SessionCommand::Exit => Response::Exit,
             SessionCommand::Save { path, confirmed } => {
                 // Before the user is asked to overwrite a file.
-                if let Subject::Live(_) = subject {
+                if let Some(RealCluster::Nodes) = subject.real() {
                     return Err(unsupported("a recording").into());
                 }
                 let confirm = |question: &str| confirmed || editor.is_some_and(|editor| editor.confirm(question));
@@ -640,7 +634,8 @@ impl Session {
                 subject.save(&target).ok_or_else(|| unsupported("a recording"))??
             }
             SessionCommand::CheckHistory | SessionCommand::Benchmark { .. }
-                if let Subject::Engine(cluster) = subject =>
+                if let Subject::Engine(cluster) = subject
+                    && !cluster.is_operator() =>
             {
                 engine::execute(cluster, spec, Command::Session(command), output)?
             }

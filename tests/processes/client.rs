@@ -231,6 +231,27 @@ fn simulator_only_commands_suggest_alternatives() {
     assert_eq!(cli::objects(&output.stderr)[0]["code"], "KV-E401");
 }
 
+/// The rules for guests do not apply: `fill` has no prefix, `load` overwrites, and `clear` works.
+#[test]
+fn url_connects_as_the_client_does() {
+    let mut world = World::new();
+    let nodes = world.cluster(2);
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("in.tsv"), "key1\tnew\n").unwrap();
+    let url = format!("kvsim://{}", peers(&nodes));
+    let connect = |flags: &[&str]| cli::kvsim(folder.path()).args(["--connect", &url]).args(flags).output().unwrap();
+
+    let commands = "fill 2; load in.tsv; get key1; keys; clear --data --yes";
+    let output = connect(&["--timeout", "10s", "--format", "json", "-c", commands]);
+    assert!(output.status.success() && cli::text(&output.stderr).starts_with("2 nodes ("), "{output:?}");
+    let answers = cli::objects(&output.stdout);
+    assert_eq!((&answers[2]["value"], &answers[3]["keys"]), (&"new".into(), &serde_json::json!(["key1", "key2"])));
+    assert_eq!(answers[4]["cleared"], 2);
+    for flags in [&["--room", "1MB"][..], &["--save", "h.edn"], &["benchmark"]] {
+        assert_eq!(connect(flags).status.code(), Some(2), "{flags:?}");
+    }
+}
+
 #[test]
 fn wrong_arguments_are_refused() {
     let refused: &[&[&str]] = &[

@@ -47,7 +47,7 @@ impl EngineCluster {
 
     /// Returns true if a put must not replace the value of `key`.
     pub(super) fn must_keep(&self, key: &Key) -> bool {
-        self.local.is_none() && matches!(&self.put_mode, PutMode::KeepExisting { created } if !created.contains(key))
+        self.is_guest() && matches!(&self.put_mode, PutMode::KeepExisting { created } if !created.contains(key))
     }
 
     /// Lets later puts replace a key that a put has just created.

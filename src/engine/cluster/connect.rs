@@ -20,6 +20,10 @@ impl EngineCluster {
         login: (Option<String>, Option<String>),
         settings: &EngineSettings,
     ) -> Result<EngineCluster, Error> {
+        if !url.is_foreign() {
+            return EngineCluster::connect_as_operator(url, settings);
+        }
+
         let user = url.user.clone().or(login.0);
         // A user may need no password. Without a login, the requests would run as the default user.
         let password = url.password.clone().or(login.1).or(user.as_ref().map(|_| String::new()));

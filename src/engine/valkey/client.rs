@@ -11,7 +11,7 @@ use redis_protocol::redis_keyslot;
 use super::connection::{Connection, Reply, UNEXPECTED, field};
 use super::server::Server;
 use super::slots::SlotMap;
-use crate::api::{Error, ErrorCode, KeyAction, Scanned};
+use crate::api::{Error, ErrorCode, KeyAction, OpReport, Scanned};
 use crate::engine::adapter::{
     Access, Answer, BatchResults, Client, Endpoint, NodeView, Request, Role, error, no_transactions, refused,
     unconfirmed, unsupported,
@@ -132,9 +132,9 @@ impl ValkeyClient {
 }
 
 impl Client for ValkeyClient {
-    fn call(&mut self, request: &Request) -> Result<Answer, Error> {
+    fn call(&mut self, request: &Request) -> Result<OpReport, Error> {
         let had_map = self.map.is_some();
-        let result = self.send(request);
+        let result = self.send(request).map(|answer| answer.into_report(request));
         let Err(error) = &result else { return result };
         self.map = None;
         // Nothing was sent, and the slots may have changed since they were fetched.

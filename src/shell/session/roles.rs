@@ -40,7 +40,7 @@ impl Roles {
             Error::Relayed(Diagnostic::new(ErrorCode::UnknownNode, format!("no node is {role}{why}")).hint(hint))
         };
         match role.split_once(':') {
-            None if role == "@last" && (subject.is_guest() || matches!(subject, Subject::Live(_))) => {
+            None if role == "@last" && matches!(subject, Subject::Engine(cluster) if cluster.directory().is_none()) => {
                 Err(nobody(": kvsim causes no faults here", "name the node: nodes lists them"))
             }
             None if role == "@last" => {
@@ -60,7 +60,7 @@ impl Subject {
     fn leader(&mut self) -> Result<String, Error> {
         let report = match self {
             Subject::Simulated(simulated) => simulated.cluster.node_views()?.leader_report()?,
-            Subject::Live(client) => client.node_views()?.leader_report()?,
+            Subject::Engine(cluster) if cluster.is_operator() => cluster.node_views()?.leader_report()?,
             Subject::Engine(cluster) => return cluster.leader(),
         };
         let absent =
@@ -71,7 +71,7 @@ impl Subject {
     fn replicas(&mut self, key: &[u8]) -> Result<Vec<String>, Error> {
         match self {
             Subject::Simulated(simulated) => Ok(simulated.cluster.locate(key)?.replicas),
-            Subject::Live(client) => Ok(client.inspection()?.placement(key)?.replicas),
+            Subject::Engine(cluster) if cluster.is_operator() => Ok(cluster.inspection()?.placement(key)?.replicas),
             Subject::Engine(cluster) => cluster.replicas(key),
         }
     }

@@ -1,0 +1,71 @@
+//! The things that only kvsim's own nodes offer, whoever has started them.
+
+use super::{EngineCluster, EngineSettings};
+use crate::api::backend::unsupported;
+use crate::api::{AdminResult, ClusterSettings, Error};
+use crate::engine::EngineUrl;
+use crate::engine::adapter::{Access, Endpoint, locked};
+use crate::engine::workload::SharedHistory;
+use crate::history::HistoryRecorder;
+use crate::remote::{ClientSettings, LiveClient, parse_peer};
+
+impl EngineCluster {
+    /// Connects to nodes that somebody else has started.
+    pub(super) fn connect_as_operator(url: &EngineUrl, settings: &EngineSettings) -> Result<EngineCluster, Error> {
+        let mut client = LiveClient::new(ClientSettings {
+            // The URL has only valid addresses.
+            peers: url.addresses.iter().filter_map(|address| parse_peer(address).ok()).collect(),
+            is_static: settings.static_vnodes.is_some(),
+            vnodes: settings.static_vnodes.unwrap_or(ClusterSettings::default().vnodes),
+            timeout: settings.timeout,
+            restart_command: "kvsim node PORT",
+        });
+        client.connect()?;
+
+        let mut cluster = EngineCluster::new(url.kind, Access::new(settings.timeout), settings)?;
+        cluster.client = Box::new(client);
+        // No command judges it here, and a long session would fill the memory.
+        cluster.history = SharedHistory::new(HistoryRecorder::default());
+        cluster.refresh();
+        Ok(cluster)
+    }
+
+    /// Returns the client of the nodes, if they are kvsim's own.
+    pub fn own_nodes(&mut self) -> Option<&mut LiveClient> {
+        self.client.own_nodes()
+    }
+
+    /// Learns of the nodes that have joined or left. Call it before each command.
+    pub fn refresh(&mut self) {
+        let is_operator = self.is_operator();
+        let Some(own) = self.client.own_nodes() else { return };
+        own.refresh();
+        if is_operator {
+            let members = own.members().into_iter().map(|node| Endpoint::named(&node.label, &node.address));
+            *locked(&self.access.endpoints) = members.collect();
+        }
+    }
+
+    /// Returns the client for `command`, which needs kvsim's own nodes and their leader.
+    pub(super) fn own_cluster(&mut self, command: &'static str) -> Result<&mut LiveClient, Error> {
+        let own = self.client.own_nodes().ok_or_else(|| unsupported(command))?;
+        own.check_is_cluster(command)?;
+        Ok(own)
+    }
+
+    /// Removes nodes in one ring change. Those that kvsim has started lose their files too.
+    pub(super) fn remove_own_nodes(&mut self, labels: Vec<String>, force: bool) -> Result<AdminResult, Error> {
+        // A command that is refused here is no fault of the history.
+        self.own_cluster("removenode")?;
+        self.note_faults(true);
+        let removed = self.own_cluster("removenode")?.remove(labels.clone(), force)?;
+        if let Some(local) = &mut self.local {
+            for label in &labels {
+                local.discard(label);
+            }
+            self.update_endpoints();
+            self.wait_until_settled()?;
+        }
+        Ok(removed)
+    }
+}
