@@ -6,7 +6,7 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | `cluster` | the backend: requests, the history, failovers, nodes that join and leave |
+//! | `cluster` | the backend and its traits: requests, the history, failovers, nodes that join and leave |
 //! | `workload` | clients that work in the background |
 //! | `read_back` | the last read of every key, before a verdict |
 //! | `room` | the limit on the load of a guest |
@@ -38,8 +38,7 @@ mod valkey;
 mod workload;
 
 use self::adapter::Engine;
-pub use self::adapter::Role;
-pub use self::cluster::{EngineCluster, EngineNode, EngineSettings, Movement, PutMode};
+pub use self::cluster::{EngineCluster, EngineSettings, PutMode};
 pub use self::room::Demand;
 use self::room::Footprint;
 pub use self::url::EngineUrl;

@@ -9,8 +9,8 @@ pub mod api {
     pub use crate::api::recording::RecordedEvent;
     pub use crate::api::{
         AdminCommand, AdminResult, Administration, Backend, ChangeUnderWay, ClientsOptions, ClientsReport,
-        ClusterSettings, DiskCorruption, EventReport, Explanation, Fault, FaultInjection, FaultReport, HealReport,
-        Inspection, KeyAction, KeyRequest, KillStage, LeaderReport, LeaderView, Load, LoadInterval, MemberViewReport,
+        DiskCorruption, EventReport, Explanation, Fault, FaultInjection, FaultReport, HealReport, Inspection,
+        KeyAction, KeyRequest, KillStage, LeaderReport, LeaderView, Load, LoadInterval, MemberViewReport,
         MembersReport, MessageEnd, NoLeaderReason, NodeCounters, NodeReport, NodeState, NodeViews, OpenReport,
         OpenTransactions, OperationCounts, PlannedMember, Scanned, Simulator, StatsReport, StatusReport, TracedMessage,
         VoterReport, Ycsb,
@@ -108,7 +108,7 @@ pub mod protocol {
 
 #[cfg(feature = "cli")]
 pub mod real {
-    pub use crate::engine::{EngineCluster, EngineSettings, EngineUrl};
+    pub use crate::engine::{EngineCluster, EngineKind, EngineSettings, EngineUrl};
 }
 
 pub mod ring {

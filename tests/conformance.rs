@@ -1,8 +1,9 @@
-//! One suite for every backend: a map, the simulated cluster, and live nodes.
+//! One suite for every backend: a map, the simulated cluster, kvsim's processes, etcd and Valkey.
 
 #![cfg(feature = "cli")]
 #![expect(clippy::unwrap_used, reason = "a call that fails fails its test")]
 
+mod engines;
 mod map;
 mod output;
 
@@ -23,7 +24,20 @@ fn map_conforms() {
 fn simulated_cluster_conforms() {
     let (mut cluster, _) = Cluster::open(ClusterConfig { nodes: 3, ..Default::default() }, Backing::Memory).unwrap();
     assert_serves_keys(&mut cluster);
-    assert_offers(&mut cluster, &["administration", "inspection", "node views", "faults", "simulator", "changes"]);
+    let all = [
+        "consistency",
+        "repair",
+        "overview",
+        "leader",
+        "ring",
+        "node views",
+        "faults",
+        "waiting",
+        "simulator",
+        "changes",
+    ];
+    assert_offers(&mut cluster, &all);
+    assert_knows_versions(&mut cluster);
     assert_changes_keys(&mut cluster);
     assert_runs_transactions(&mut cluster);
     assert_increment_keeps_ttl(&mut cluster);
@@ -41,7 +55,9 @@ fn live_nodes_conform() {
     let settings = EngineSettings { timeout: kvsim::Time(10_000_000), ..EngineSettings::default() };
     let mut client = EngineCluster::connect(&url, (None, None), &settings).unwrap();
     assert_serves_keys(&mut client);
-    assert_offers(&mut client, &["administration", "inspection", "node views", "changes"]);
+    assert_json_names(&mut client, &["nodes", "stats", "show", "where apple", "leader"]);
+    assert_offers(&mut client, &["consistency", "repair", "overview", "leader", "ring", "node views", "changes"]);
+    assert_knows_versions(&mut client);
     assert_changes_keys(&mut client);
     assert_runs_transactions(&mut client);
     assert_increment_keeps_ttl(&mut client);
@@ -94,7 +110,7 @@ fn assert_changes_keys(backend: &mut impl Backend) {
     let script = [
         ("put lock ann --if nobody", "KV-E139 the condition does not hold: 'lock' has no value"),
         ("put lock ann --if-absent", "PUT lock = ann\n"),
-        ("put lock bob --if-absent", "KV-E139 the condition does not hold: 'lock' is 'ann' (version "),
+        ("put lock bob --if-absent", "KV-E139 the condition does not hold: 'lock' is 'ann'"),
         ("del lock --if bob", "KV-E139"),
         ("put lock \"\\xff\" --if ann", "PUT lock"),
         ("del lock --if \"\\xff\"", "DEL lock\n"),
@@ -108,14 +124,20 @@ fn assert_changes_keys(backend: &mut impl Backend) {
         let answer = answer(backend, line);
         assert!(answer.contains(expected), "{line}: {answer}");
     }
+    assert_eq!(answer(backend, "keys").lines().filter(|key| ["n", "lock"].contains(key)).collect::<Vec<_>>(), ["n"]);
+}
 
+/// Writes on the condition of a version, which a refusal has named.
+fn assert_knows_versions(backend: &mut impl Backend) {
+    let answer = |backend: &mut _, line: &str| run(backend, line).unwrap_or_else(|error| error.to_string());
+    run(backend, "put n 1").unwrap();
     // A refused condition leaves the version as it was.
     let refusal = answer(backend, "put n 0 --if-absent");
     assert_eq!(answer(backend, "put n 0 --if-absent"), refusal);
     let (version, _) = refusal.split_once("(version ").unwrap().1.split_once(')').unwrap();
     assert!(answer(backend, &format!("put n 0 --if-version {version}")).contains("PUT n = 0"));
     assert!(answer(backend, &format!("del n --if-version {version}")).contains("KV-E139"));
-    assert_eq!(answer(backend, "keys").lines().filter(|key| ["n", "lock"].contains(key)).collect::<Vec<_>>(), ["n"]);
+    run(backend, "del n").unwrap();
 }
 
 /// Interleaves two transactions, and looks for a part of each answer or error.
@@ -169,23 +191,51 @@ fn assert_dump_keeps_ttl(backend: &mut impl Backend) {
 /// Checks that a command works if the backend offers what it needs, and is refused with E147 otherwise.
 fn assert_offers(backend: &mut impl Backend, offered: &[&str]) {
     let needs = [
-        ("administration", vec!["consistency quorum", "repair"]),
-        ("inspection", vec!["where apple", "nodes", "show", "show node1", "keys node1", "stats", "ring"]),
+        ("consistency", vec!["consistency --write quorum"]),
+        ("repair", vec!["repair"]),
+        ("overview", vec!["where apple", "nodes", "show", "stats"]),
+        ("leader", vec!["leader"]),
+        ("ring", vec!["show node1", "keys node1", "ring"]),
         ("changes", vec!["incr offered", "put offered 2 --if 1"]),
-        ("node views", vec!["members", "leader", "metrics"]),
+        ("node views", vec!["members", "metrics"]),
+        ("waiting", vec!["advance 1ms", "wait failover"]),
+        ("simulator", vec!["step", "clock", "events", "check", "explain put explained yes"]),
         ("faults", vec!["pause node3", "resume node3", "partition node3", "heal", "kill node3"]),
-        ("simulator", vec!["advance 1ms", "step", "clock", "events", "check", "explain put explained yes"]),
     ];
     for (needed, lines) in needs {
+        // A command that is refused has no effect. A real store may not answer after the faults.
+        if needed == "faults" {
+            let expected = if offered.contains(&"simulator") { "yes" } else { "(nil)" };
+            assert!(run(backend, "get explained").unwrap().starts_with(expected));
+        }
         let expected = if offered.contains(&needed) { Ok(()) } else { Err(Some(ErrorCode::Unsupported)) };
         for line in lines {
             assert_eq!(run(backend, line).map(drop).map_err(|error| error.code()), expected, "{line}");
         }
     }
+}
 
-    // A command that is refused has no effect.
-    let expected = if offered.contains(&"simulator") { "yes" } else { "(nil)" };
-    assert!(run(backend, "get explained").unwrap().starts_with(expected));
+/// Checks that each answer has all the names of the simulated cluster's, also for each node.
+#[cfg(unix)]
+fn assert_json_names(backend: &mut impl Backend, lines: &[&str]) {
+    let (mut simulated, _) = Cluster::open(ClusterConfig { nodes: 3, ..Default::default() }, Backing::Memory).unwrap();
+    run(&mut simulated, "wait failover").unwrap();
+    for line in lines {
+        let (expected, found) = (json(&mut simulated, line), json(backend, line));
+        for (expected, found) in [(&expected, &found), (&expected["nodes"][0], &found["nodes"][0])] {
+            for name in expected.as_object().into_iter().flat_map(|object| object.keys()) {
+                assert!(found.get(name).is_some(), "{line} lacks {name}: {found}");
+            }
+        }
+    }
+}
+
+/// Executes one command, and returns its JSON.
+#[cfg(unix)]
+fn json(backend: &mut impl Backend, line: &str) -> serde_json::Value {
+    let parsed = parse(statements(line.as_bytes()).unwrap().next().unwrap().unwrap()).unwrap();
+    let response = execute(backend, parsed.command, &mut |_| Ok(())).unwrap();
+    serde_json::from_slice(&kvsim::internals::command::render_json(parsed.spec.name, &response)).unwrap()
 }
 
 /// Executes one command, and returns its text.

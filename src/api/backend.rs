@@ -5,9 +5,9 @@
 use super::error::Error;
 use super::open_transactions::OpenTransactions;
 use super::report::{
-    ChangeUnderWay, CheckReport, ClientsOptions, EventReport, Explanation, Fault, FaultReport, HealReport, HealScope,
-    LeaderReport, MembersReport, MetricsView, NodeReport, OpReport, Placement, PowerLossReport, ReadReport,
-    ReplicaCopy, RingPlan, RingReport, StatsReport, StatusReport,
+    ChangeUnderWay, CheckReport, ClientsOptions, EventReport, Explanation, FailoverReport, Fault, FaultReport,
+    HealReport, HealScope, LeaderReport, MembersReport, MetricsView, NodeReport, OpReport, Placement, PowerLossReport,
+    ReadReport, ReplicaCopy, RingPlan, RingReport, ServersReport, StatsReport, StatusReport,
 };
 use super::request::{AdminCommand, AdminResult, KeyRequest};
 use crate::types::{Levels, MAX_VALUE_CAP, Time};
@@ -100,6 +100,11 @@ pub trait Backend {
         Err(unsupported("a transaction"))
     }
 
+    /// Returns false if the backend can only keep transactions that are spoiled: those whose `begin` it has refused.
+    fn runs_transactions(&mut self) -> bool {
+        true
+    }
+
     /// Returns the means to change the ring and the settings.
     fn administration(&mut self) -> Result<&mut dyn Administration, Error> {
         Err(unsupported("administration"))
@@ -113,6 +118,16 @@ pub trait Backend {
     /// Returns the means to ask each node for its own view.
     fn node_views(&mut self) -> Result<&mut dyn NodeViews, Error> {
         Err(unsupported("the view of a node"))
+    }
+
+    /// Returns the means to ask the servers of a real store, which need not have a ring.
+    fn servers(&mut self) -> Result<&mut dyn Servers, Error> {
+        Err(unsupported("inspection"))
+    }
+
+    /// Returns the means to wait while clients work, on a real store.
+    fn real_time(&mut self) -> Result<&mut dyn RealTime, Error> {
+        Err(unsupported("waiting"))
     }
 
     /// Returns the means to break the cluster.
@@ -155,6 +170,11 @@ pub trait Administration {
 
     /// Returns the consistency levels of requests that name none.
     fn default_levels(&mut self) -> Levels;
+
+    /// Refuses consistency levels that the store does not have.
+    fn check_levels(&mut self, _levels: Levels) -> Result<(), Error> {
+        Ok(())
+    }
 
     /// Sets the consistency levels of requests that name none.
     fn set_default_levels(&mut self, levels: Levels);
@@ -201,6 +221,34 @@ pub trait NodeViews {
 
     /// Returns the counters of operations, messages and disks.
     fn metrics_report(&mut self) -> Result<MetricsView, Error>;
+}
+
+/// The little that every real store can tell. [`Inspection`] and [`NodeViews`] tell more of kvsim's own nodes.
+pub trait Servers {
+    /// Returns the names of the nodes. It asks none of them.
+    fn server_names(&mut self) -> Vec<String>;
+
+    /// Returns the address, the state and the load of each node.
+    fn servers_report(&mut self) -> ServersReport;
+
+    /// Returns the replicas of a key, with its primary first.
+    fn replicas(&mut self, key: &[u8]) -> Result<Vec<String>, Error>;
+
+    /// Returns the name of the leader.
+    fn leader(&mut self) -> Result<String, Error>;
+}
+
+/// Time on a real store, which passes by itself.
+pub trait RealTime {
+    /// Waits, and calls `progress` with the time so far. Returns false after an interrupt.
+    fn wait(&mut self, duration: Time, progress: &mut dyn FnMut(Time)) -> bool;
+
+    /// Waits until the nodes that are up agree on leaders or primaries which are up too. Meanwhile `progress` gets the time
+    /// so far, and its limit.
+    fn wait_for_failover(&mut self, progress: &mut dyn FnMut(Time, Time)) -> Result<FailoverReport, Error>;
+
+    /// Starts clients that work while the next commands run. Returns the options that they follow.
+    fn start_clients(&mut self, options: ClientsOptions) -> Result<ClientsOptions, Error>;
 }
 
 /// Faults of processes, the network, clocks and disks.

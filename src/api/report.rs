@@ -6,11 +6,13 @@ mod clients;
 mod faults;
 mod metrics;
 mod node_state;
+mod servers;
 
 pub use clients::*;
 pub use faults::*;
 pub use metrics::*;
 pub use node_state::NodeState;
+pub use servers::*;
 
 use serde::{Deserialize, Serialize};
 

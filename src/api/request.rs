@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::error::Error;
-use super::report::{PairReport, RepairReport, RestartReport, RingChangeReport};
+use super::report::{PairReport, RepairReport, RestartReport, RingChangeReport, ServerChangeReport};
 pub use crate::node::AdminCommand;
 use crate::node::ClientOp;
 use crate::types::{Key, KeyChange, Level, LimitError, Time, Transaction, Value};
@@ -136,6 +136,15 @@ pub enum AdminResult {
     },
     /// A node has restarted.
     Restarted(RestartReport),
+    /// A server of a real store has joined or left.
+    ServerChanged(ServerChangeReport),
+    /// A server of a real store is running again.
+    ServerStarted {
+        /// The name of the node.
+        node: String,
+        /// False if it does not answer yet.
+        answers: bool,
+    },
     /// The replicas are equal.
     Repaired(RepairReport),
     /// This many keys were deleted.

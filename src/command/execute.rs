@@ -3,12 +3,12 @@
 use super::bulk::{get, put};
 use super::grammar::{BulkCommand, DataCommand, FaultCommand, InspectCommand, OperatorCommand, TimeCommand};
 use super::numbers::{clock, counted};
-use super::response::{KeyResult, Milestone, ProgressFn, PutResponse};
+use super::response::{KeyResult, Milestone, ProgressFn, PutResponse, StoreResponse};
 use super::{Command, CommandError, Response, UsageError, bulk, latency, transaction};
 use crate::api::backend::unsupported;
 use crate::api::{
-    AdminCommand, Backend, ChangeUnderWay, Error, Explanation, Fault, Inspection, KeyAction, KeyRequest, MetricsView,
-    RequestOptions, Scanned, WriteReport,
+    AdminCommand, AdminResult, Backend, ChangeUnderWay, Error, Explanation, Fault, Inspection, KeyAction, KeyRequest,
+    MetricsView, RealTime, RequestOptions, Scanned, WriteReport,
 };
 use crate::types::{Key, KeyChange, Level, Levels, LimitError, Time};
 
@@ -52,7 +52,10 @@ fn dispatch(backend: &mut impl Backend, command: Command, progress: ProgressFn<'
         Command::Inspect(command) => Ok(inspect(backend, command)?),
         Command::Operator(command) => operate(backend, command, progress),
         Command::Fault(command) => change_fault(backend, command),
-        Command::Time(command) => simulate(backend, command, progress),
+        Command::Time(command) => match backend.real_time() {
+            Ok(store) => pass_real_time(store, command, progress),
+            Err(_) => simulate(backend, command, progress),
+        },
         Command::Session(_) => Err(unsupported("a command of the session").into()),
     }
 }
@@ -146,7 +149,20 @@ fn administer(
 }
 
 fn inspect(backend: &mut impl Backend, command: InspectCommand) -> Result<Response, Error> {
+    let has_ring = backend.inspection().is_ok();
     Ok(match command {
+        // Only the servers have addresses, which other programs need.
+        InspectCommand::Nodes if let Ok(servers) = backend.servers() => {
+            Response::Store(StoreResponse::Nodes(servers.servers_report()))
+        }
+        InspectCommand::Show | InspectCommand::Stats if !has_ring => {
+            Response::Store(StoreResponse::Stats(backend.servers()?.servers_report()))
+        }
+        InspectCommand::Where { key, .. } if !has_ring => {
+            Response::Store(StoreResponse::Where { replicas: backend.servers()?.replicas(&key)?, key })
+        }
+        InspectCommand::Leader if !has_ring => Response::Store(StoreResponse::Leader(backend.servers()?.leader()?)),
+
         InspectCommand::Where { key, verbose } => {
             Response::Where { placement: backend.inspection()?.placement(&key)?, key, verbose }
         }
@@ -173,6 +189,34 @@ fn inspect(backend: &mut impl Backend, command: InspectCommand) -> Result<Respon
             MetricsView::Cluster(report) => Response::Metrics(*report),
             MetricsView::Nodes(counters) => Response::NodeCounters(counters),
         },
+    })
+}
+
+fn pass_real_time(
+    store: &mut dyn RealTime,
+    command: TimeCommand,
+    progress: ProgressFn<'_>,
+) -> Result<Response, CommandError> {
+    // A broken output is reported when the response is written.
+    let mut show = |waited, limit| _ = progress(Milestone::Advanced(waited, limit));
+    Ok(match command {
+        TimeCommand::Advance { duration } => {
+            if !store.wait(duration, &mut |waited| show(waited, duration)) {
+                return Err(CommandError::Stopped { command: "advance", holds: String::new() });
+            }
+            Response::Store(StoreResponse::Waited(duration))
+        }
+        TimeCommand::WaitFailover => Response::Store(StoreResponse::Settled(store.wait_for_failover(&mut show)?)),
+        TimeCommand::Clients(options) => {
+            Response::ClientsStarted { options: store.start_clients(options)?, until: options.duration }
+        }
+        // A session judges the history of a real store, and sends no `check` here.
+        TimeCommand::Check { .. }
+        | TimeCommand::Step { .. }
+        | TimeCommand::GoTo { .. }
+        | TimeCommand::Clock
+        | TimeCommand::Events { .. }
+        | TimeCommand::Explain { .. } => return Err(unsupported("virtual time").into()),
     })
 }
 
@@ -224,7 +268,7 @@ fn change_fault(backend: &mut impl Backend, command: FaultCommand) -> Result<Res
     backend.faults()?;
     let fault = match command {
         FaultCommand::Heal { scope } => return Ok(Response::Healed(backend.faults()?.heal_faults(scope))),
-        FaultCommand::Resume { id } => return Ok(Response::Faulted(backend.faults()?.resume_node(&id)?)),
+        FaultCommand::Resume { id } => return Ok(resume(backend, id)?),
         FaultCommand::Kill { id, at: None, power_loss } => return Ok(kill(backend, id, power_loss)?),
         FaultCommand::Kill { id, at: Some(at), power_loss } => Fault::ScheduledKill { node: id, at, power_loss },
         FaultCommand::Pause { id } => Fault::Pause { node: id },
@@ -244,6 +288,17 @@ fn change_fault(backend: &mut impl Backend, command: FaultCommand) -> Result<Res
     Ok(Response::Faulted(backend.faults()?.inject(fault)?))
 }
 
+fn resume(backend: &mut impl Backend, node: String) -> Result<Response, Error> {
+    let report = backend.faults()?.resume_node(&node)?;
+    // A real store does not tell how many messages have waited.
+    let is_real = backend.servers().is_ok();
+    Ok(if is_real {
+        Response::Admin(AdminResult::ServerStarted { node, answers: true })
+    } else {
+        Response::Faulted(report)
+    })
+}
+
 fn kill(backend: &mut impl Backend, node: String, power_loss: bool) -> Result<Response, Error> {
     if power_loss {
         let report = backend.faults()?.cut_power(&node)?;
@@ -255,8 +310,11 @@ fn kill(backend: &mut impl Backend, node: String, power_loss: bool) -> Result<Re
 
 /// Returns the nodes that are not on `side` of a partition, or E401 if there are none.
 fn other_nodes(backend: &mut impl Backend, side: &[String]) -> Result<Vec<String>, CommandError> {
-    let nodes = backend.inspection()?.node_reports()?;
-    let others: Vec<String> = nodes.into_iter().map(|node| node.id).filter(|node| !side.contains(node)).collect();
+    let mut others = match backend.servers() {
+        Ok(servers) => servers.server_names(),
+        Err(_) => backend.inspection()?.node_reports()?.into_iter().map(|node| node.id).collect(),
+    };
+    others.retain(|node| !side.contains(node));
     if others.is_empty() { Err(UsageError::NoOtherSide.into()) } else { Ok(others) }
 }
 
@@ -265,6 +323,7 @@ fn set_consistency(backend: &mut impl Backend, read: Option<Level>, write: Optio
     let administration = backend.administration()?;
     let old = administration.default_levels();
     let levels = Levels { read: read.unwrap_or(old.read), write: write.unwrap_or(old.write) };
+    administration.check_levels(levels)?;
     administration.set_default_levels(levels);
     let notes = unreachable_level(backend, levels).into_iter().collect();
     Ok(Response::Consistency { levels, set: read.is_some() || write.is_some(), notes })

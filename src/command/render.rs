@@ -13,6 +13,7 @@ mod plot;
 mod ring;
 mod ring_change;
 mod show;
+mod store;
 pub mod text;
 mod tips;
 mod transaction;

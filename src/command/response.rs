@@ -3,8 +3,9 @@
 use super::grammar::HelpSubject;
 use crate::api::{
     AdminResult, ChangeUnderWay, CheckReport, ClientsOptions, ClientsReport, Error, EventReport, Explanation,
-    FaultReport, HealReport, LeaderReport, MembersReport, MetricsReport, NodeCounters, Placement, PowerLossReport,
-    ReadReport, ReplicaCopy, RingPlan, RingReport, StatsReport, StatusReport, WriteReport,
+    FailoverReport, FaultReport, HealReport, LeaderReport, MembersReport, MetricsReport, NodeCounters, Placement,
+    PowerLossReport, ReadReport, ReplicaCopy, RingPlan, RingReport, ServersReport, StatsReport, StatusReport,
+    WriteReport,
 };
 use crate::history::Verdict;
 use crate::types::{Key, Levels, Time, Value};
@@ -30,6 +31,8 @@ pub enum Response {
     },
     /// `begin`, `switch`, `commit`, `abort`, or a command on keys in a transaction
     Transaction(TransactionResponse),
+    /// A command on the servers of a real store
+    Store(StoreResponse),
     /// `put`
     Put(PutResponse),
     /// `get`. With `quiet` only the value is printed.
@@ -138,6 +141,23 @@ pub enum TransactionResponse {
     Committed { name: String, reads: usize, writes: usize, took: Time, current: Option<String> },
     /// `abort`
     Aborted { name: String, writes: usize, current: Option<String> },
+}
+
+/// The response of a real store, where it tells less than a simulated cluster.
+#[derive(Debug)]
+pub enum StoreResponse {
+    /// `nodes`
+    Nodes(ServersReport),
+    /// `show` and `stats`
+    Stats(ServersReport),
+    /// `where`
+    Where { key: Vec<u8>, replicas: Vec<String> },
+    /// `leader`
+    Leader(String),
+    /// `advance`
+    Waited(Time),
+    /// `wait failover`
+    Settled(FailoverReport),
 }
 
 /// A read of a transaction, or a write that waits for its commit.

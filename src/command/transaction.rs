@@ -12,6 +12,7 @@
 use super::grammar::{BulkCommand, DataCommand, OperatorCommand, TimeCommand, TransactionCommand};
 use super::response::{KeyAccess, TransactionResponse};
 use super::{Command, CommandError, Response, UsageError, escape};
+use crate::api::backend::unsupported;
 use crate::api::{
     Backend, Diagnostic, Error, ErrorCode, FailedStep, KeyAction, KeyRequest, OpenTransaction, OpenTransactions,
     RequestOptions, Spoils, TransactionReport,
@@ -20,7 +21,13 @@ use crate::types::{Key, KeyChange, KeyWrite, Transaction, TransactionDraft, Valu
 
 /// Executes `begin`, `switch`, `commit` or `abort`.
 pub(super) fn control(backend: &mut impl Backend, command: TransactionCommand) -> Result<Response, CommandError> {
+    let runs_transactions = backend.runs_transactions();
     let open = backend.open_transactions()?;
+    // Only the spoiled transaction that a refused `begin` has left can be ended.
+    if !runs_transactions && (matches!(command, TransactionCommand::Begin { .. }) || open.names().is_empty()) {
+        return Err(unsupported("a transaction").into());
+    }
+
     let response = match command {
         TransactionCommand::Begin { name } => {
             let taken = || UsageError::TransactionExists { name: name.clone().unwrap_or_default() };

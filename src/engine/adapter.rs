@@ -19,10 +19,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use crate::api::{Diagnostic, Error, ErrorCode, KeyAction, NodeState, OpReport, ReadReport, Scanned, WriteReport};
+use crate::api::{
+    Diagnostic, Error, ErrorCode, KeyAction, NodeState, OpReport, ReadReport, Role, Scanned, WriteReport,
+};
 use crate::remote::LiveClient;
 use crate::types::clock::time::MonotonicClock;
-use crate::types::{Key, Level, Levels, Time, Value, Version, named_enum};
+use crate::types::{Key, Level, Levels, Time, Value, Version};
 
 /// One kind of store.
 pub trait Engine: Sync {
@@ -216,17 +218,6 @@ pub struct NodeView {
     /// The groups of nodes in which one leads. That one comes first, and the others are sorted.
     pub groups: Vec<Vec<String>>,
     pub placement: Placement,
-}
-
-named_enum! {
-    /// The role of a node, in its store's word.
-    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-    pub enum Role {
-        Leader = "leader",
-        Follower = "follower",
-        Primary = "primary",
-        Replica = "replica",
-    }
 }
 
 /// Returns the replicas of a key, with its primary first.

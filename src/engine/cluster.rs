@@ -13,8 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use super::adapter::{
-    Access, Client, Endpoint, Engine, MAX_WAIT, NodeView, Placement, Request, Retry, Role, Site, error, locked,
-    unsupported,
+    Access, Client, Endpoint, Engine, MAX_WAIT, NodeView, Placement, Request, Retry, Site, error, locked, unsupported,
 };
 use super::local::LocalCluster;
 use super::process::KeyCleaner;
@@ -24,8 +23,8 @@ use super::workload::{self, BackgroundClients, ClientsPlan, SharedHistory};
 use super::{EngineKind, EngineUrl, kvsim};
 use crate::api::workload::{KEY_PREFIX, Workload};
 use crate::api::{
-    Backend, ClientsOptions, ClientsReport, ClusterSettings, Error, ErrorCode, KeyAction, KeyRequest, Load, NodeState,
-    OpReport, OpenTransactions,
+    Backend, ClientsOptions, ClientsReport, ClusterSettings, Error, ErrorCode, FailoverReport, KeyAction, KeyRequest,
+    Load, NodeState, OpReport, OpenTransactions, Role, ServerChangeReport, ServerReport,
 };
 use crate::history::{HistoryRecorder, Ownership, RecordedHistory};
 use crate::ring::{Member, Ring};
@@ -62,32 +61,6 @@ pub enum PutMode {
     Scratch,
     /// A key that has another value is an error, unless an earlier put in this mode has `created` it.
     KeepExisting { created: BTreeSet<Key> },
-}
-
-/// The state of a node.
-#[derive(Clone, Debug)]
-pub struct EngineNode {
-    pub name: String,
-    pub address: String,
-    pub state: NodeState,
-    /// Its role, the number of its keys and the bytes that it uses, as far as it has told them.
-    pub role: Option<Role>,
-    pub keys: Option<u64>,
-    pub bytes: Option<u64>,
-}
-
-/// The keys that were copied when a node joined or left.
-#[derive(Clone, Debug)]
-pub struct Movement {
-    /// The number of all keys.
-    pub keys: u64,
-    /// The keys that got a new replica.
-    pub moved: u64,
-    /// The keys that would get one on kvsim's ring, with the same nodes and `replicas`.
-    pub on_ring: u64,
-    pub replicas: usize,
-    /// The replicas that have joined or left with the node, if that is the primary of a shard.
-    pub followers: Vec<String>,
 }
 
 /// A cluster of a real store, with the history of the requests that it was sent.
@@ -169,7 +142,7 @@ impl EngineCluster {
             clients: None,
             local: None,
         };
-        cluster.check_levels(Some(levels.read), Some(levels.write))?;
+        cluster.check_request_levels(Some(levels.read), Some(levels.write))?;
         Ok(cluster)
     }
 
@@ -207,6 +180,11 @@ impl EngineCluster {
         self.retry = Retry { interrupt };
     }
 
+    /// Returns the name and the version of the store.
+    pub fn title(&self) -> String {
+        format!("{} {}", self.kind.name(), self.version)
+    }
+
     /// Returns the name and the address of each node.
     pub fn addresses(&self) -> Vec<(String, String)> {
         self.access.endpoints().into_iter().map(|node| (node.name, node.address)).collect()
@@ -228,7 +206,7 @@ impl EngineCluster {
     }
 
     /// Refuses consistency levels that the engine does not have.
-    pub fn check_levels(&self, read: Option<Level>, write: Option<Level>) -> Result<(), Error> {
+    fn check_request_levels(&self, read: Option<Level>, write: Option<Level>) -> Result<(), Error> {
         let key = &Key::new("any")?;
         for (action, level) in [(&KeyAction::Get, read), (&KeyAction::Delete, write)] {
             if let Some(level) = level {
@@ -264,7 +242,7 @@ impl EngineCluster {
     }
 
     /// Asks all nodes at once, but none that is known to be down or paused.
-    fn views(&mut self) -> Vec<(EngineNode, Option<NodeView>)> {
+    fn views(&mut self) -> Vec<(ServerReport, Option<NodeView>)> {
         let endpoints = self.access.endpoints();
         let states: Vec<NodeState> = endpoints
             .iter()
@@ -282,7 +260,7 @@ impl EngineCluster {
                 Some(Err(_)) => (NodeState::NoAnswer, None),
             };
             let (role, keys, bytes) = view.as_ref().map(|view| (view.role, view.keys, view.bytes)).unwrap_or_default();
-            (EngineNode { name: node.name.clone(), address: node.address.clone(), state, role, keys, bytes }, view)
+            (ServerReport { name: node.name.clone(), address: node.address.clone(), state, role, keys, bytes }, view)
         };
         thread::scope(|scope| {
             let threads = endpoints.iter().zip(states).zip(clients);
@@ -299,38 +277,20 @@ impl EngineCluster {
     }
 
     /// Asks all nodes for their state.
-    pub fn nodes(&mut self) -> Vec<EngineNode> {
-        let with_outage = |(node, view): (EngineNode, Option<NodeView>)| {
+    fn nodes(&mut self) -> Vec<ServerReport> {
+        let with_outage = |(node, view): (ServerReport, Option<NodeView>)| {
             let outage = view.and_then(|view| view.outage).filter(|_| node.state == NodeState::Up);
-            EngineNode { state: outage.unwrap_or(node.state), ..node }
+            ServerReport { state: outage.unwrap_or(node.state), ..node }
         };
         self.views().into_iter().map(with_outage).collect()
     }
 
-    /// Returns the replicas of a key, with its primary first.
-    pub fn replicas(&mut self, key: &[u8]) -> Result<Vec<String>, Error> {
-        Ok((self.best_view()?.placement)(&Key::new(key)?))
-    }
-
-    /// Returns the name of the leader.
-    pub fn leader(&mut self) -> Result<String, Error> {
-        if matches!(self.kind, EngineKind::Valkey | EngineKind::Redis) {
-            let message = format!("{} has no leader, but a primary for each key", self.kind.name());
-            return Err(unsupported(message, "where KEY shows it, and @primary:KEY names it"));
-        }
-        let view = self.best_view()?;
-        check_sees_roles(&view)?;
-        view.leader.ok_or_else(|| error(ErrorCode::NoLeader, "no leader is elected", "wait failover"))
-    }
-
     fn wait_until_settled(&mut self) -> Result<(), Error> {
-        self.wait_for_failover(&mut |_, _| ()).map(drop)
+        self.settle(&mut |_, _| ()).map(drop)
     }
 
-    /// Waits until the nodes that are up agree on leaders or primaries which are up too. Returns these, and the time.
-    ///
-    /// Meanwhile `progress` gets the time so far, and its limit.
-    pub fn wait_for_failover(&mut self, progress: &mut dyn FnMut(Time, Time)) -> Result<(Vec<String>, Time), Error> {
+    /// Carries out [`RealTime::wait_for_failover`](crate::api::RealTime::wait_for_failover).
+    fn settle(&mut self, progress: &mut dyn FnMut(Time, Time)) -> Result<FailoverReport, Error> {
         let clock = MonotonicClock::start();
         let retry = self.retry.clone();
         let ask = || self.settled_heads().inspect_err(|_| progress(clock.now(), MAX_WAIT));
@@ -341,7 +301,7 @@ impl EngineCluster {
             (Some(own), Some(node)) => own.start_over(retry.until(|| kvsim::ring(own, node))?),
             _ => self.client = self.new_client(first_up),
         }
-        Ok((heads, clock.now()))
+        Ok(FailoverReport { heads, has_primaries: self.engine.has_shards(), took: clock.now() })
     }
 
     fn first_up(&mut self) -> usize {
@@ -399,7 +359,7 @@ impl EngineCluster {
     }
 
     /// Starts a node that is down. Returns false if it runs, but does not answer yet.
-    pub fn restart(&mut self, name: &str) -> Result<bool, Error> {
+    fn restart(&mut self, name: &str) -> Result<bool, Error> {
         let local = self.local()?;
         local.restart(name)?;
         let site = local.sites().swap_remove(local.index(name)?);
@@ -417,7 +377,7 @@ impl EngineCluster {
     }
 
     /// Adds a node, and waits until it has its keys.
-    pub fn add_node(&mut self, name: &str) -> Result<Movement, Error> {
+    fn add_node(&mut self, name: &str) -> Result<ServerChangeReport, Error> {
         let members = self.local()?.sites();
         let followers = self.follower_names(name)?;
         for name in std::iter::once(name).chain(followers.iter().map(String::as_str)) {
@@ -437,7 +397,7 @@ impl EngineCluster {
         }
         let joined = self.join(&site, &followers, &members);
         joined.map_err(|failure| unfinished(&failure, format!("removenode {name} takes it out again")))?;
-        self.movement(&members, &before, followers)
+        self.movement(name, &members, &before, followers)
     }
 
     fn join(&mut self, site: &Site, followers: &[String], members: &[Site]) -> Result<(), Error> {
@@ -455,7 +415,7 @@ impl EngineCluster {
     }
 
     /// Removes a node, after it has handed its keys over. A node that is down needs `force`.
-    pub fn remove_node(&mut self, name: &str, force: bool) -> Result<Movement, Error> {
+    fn remove_node(&mut self, name: &str, force: bool) -> Result<ServerChangeReport, Error> {
         let local = self.local()?;
         let members = local.sites();
         let mut others = members.clone();
@@ -482,7 +442,7 @@ impl EngineCluster {
         // Only this command may lower a consistency level. The next look at the nodes counts the copies again.
         self.access.copies.store(0, Ordering::Relaxed);
         self.wait_until_settled()?;
-        self.movement(&members, &before, followers.into_iter().map(|site| site.name).collect())
+        self.movement(name, &members, &before, followers.into_iter().map(|site| site.name).collect())
     }
 
     /// Checks that the `needed` nodes are up and no link is cut. Returns the places of the keys before the change.
@@ -499,10 +459,11 @@ impl EngineCluster {
 
     fn movement(
         &mut self,
+        name: &str,
         members_before: &[Site],
         before: &Placement,
         followers: Vec<String>,
-    ) -> Result<Movement, Error> {
+    ) -> Result<ServerChangeReport, Error> {
         let after = self.best_view()?.placement;
         let local = self.local()?;
         let replicas = local.replicas.min(MAX_COPIES);
@@ -515,7 +476,9 @@ impl EngineCluster {
         };
         let (old_ring, new_ring) = (ring(members_before), ring(&local.sites()));
 
-        let mut movement = Movement { keys: 0, moved: 0, on_ring: 0, replicas, followers };
+        let address = local.sites().iter().find(|site| site.name == name).map(|site| site.endpoint().address);
+        let mut movement =
+            ServerChangeReport { node: name.to_owned(), address, keys: 0, moved: 0, on_ring: 0, replicas, followers };
         for key in self.client.scan("")?.found.into_iter().filter_map(|key| Key::new(key).ok()) {
             let had = BTreeSet::from_iter(before(&key));
             movement.keys += 1;
@@ -524,23 +487,6 @@ impl EngineCluster {
                 u64::from(!new_ring.owners(key.token()).without(old_ring.owners(key.token())).is_empty());
         }
         Ok(movement)
-    }
-
-    /// Lets time pass, and calls `progress` with the time so far. Returns false after Ctrl-C.
-    pub fn wait(&self, duration: Time, progress: &mut dyn FnMut(Time)) -> bool {
-        let clock = MonotonicClock::start();
-        while clock.now() < duration && !self.retry.is_interrupted() {
-            progress(clock.now());
-            self.retry.pause();
-        }
-        !self.retry.is_interrupted()
-    }
-
-    /// Starts clients that work while the next commands run.
-    pub fn start_clients(&mut self, options: ClientsOptions) -> Result<(), Error> {
-        let plan = self.plan(options, Arc::clone(&self.history), "", u64::MAX)?;
-        self.clients = Some(BackgroundClients::start(plan, |number| self.new_client(number))?);
-        Ok(())
     }
 
     fn plan(
@@ -562,7 +508,7 @@ impl EngineCluster {
             return Err(error(ErrorCode::Unavailable, message, "check waits until they have finished"));
         }
         let level_if = |is_used: bool| options.level.filter(|_| is_used);
-        self.check_levels(level_if(options.reads > 0.0), level_if(options.reads < 1.0))?;
+        self.check_request_levels(level_if(options.reads > 0.0), level_if(options.reads < 1.0))?;
 
         let permit = self.admit(Demand::of_clients(&options, workload::client_count(options.load)))?;
         if options.reads < 1.0 {

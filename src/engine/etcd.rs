@@ -23,9 +23,9 @@ use self::gateway::{Gateway, member_id};
 pub use self::room::FOOTPRINT;
 use super::adapter::{
     ADMIN_TIMEOUT, Access, Answer, BatchResults, Client, Endpoint, Engine, Launch, NodeView, PreferredNode, Request,
-    Retry, Role, Site, error, no_transactions, one_group, unproven, unsupported,
+    Retry, Site, error, no_transactions, one_group, unproven, unsupported,
 };
-use crate::api::{Error, ErrorCode, KeyAction, OpReport, Scanned};
+use crate::api::{Error, ErrorCode, KeyAction, OpReport, Role, Scanned};
 use crate::types::{Entry, Found, KeyChange, Level, Levels, Time, Version};
 
 pub struct Etcd;

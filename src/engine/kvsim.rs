@@ -7,9 +7,9 @@ use std::{env, io};
 use serde::de::DeserializeOwned;
 
 use super::adapter::{
-    Access, Client, Endpoint, Engine, Launch, MAX_WAIT, NodeView, Request, Retry, Role, Site, one_group, refused,
+    Access, Client, Endpoint, Engine, Launch, MAX_WAIT, NodeView, Request, Retry, Site, one_group, refused,
 };
-use crate::api::{ClusterSettings, Error, MemberState, NodeState, OpReport, RequestOptions, Scanned};
+use crate::api::{ClusterSettings, Error, MemberState, NodeState, OpReport, RequestOptions, Role, Scanned};
 use crate::remote::messages::{MembersPage, StatusPage};
 use crate::remote::{ClientSettings, LiveClient, NodeAddr, NodeRequest, RoutingTable, sender_name};
 use crate::types::{Key, Level, Levels, Time};

@@ -1,4 +1,7 @@
-//! Commands on a real engine. Those that every backend has go to [`command::execute()`]; the others are here.
+//! The part of a session that only a real engine needs. [`command::execute()`] runs its commands.
+//!
+//! Around that, this prints what happens in the background, and asks for a guest's room. It also runs `check` and
+//! `benchmark`, which belong to the session.
 
 mod demand;
 mod reports;
@@ -7,17 +10,13 @@ use std::collections::BTreeSet;
 
 pub(super) use self::reports::{comparison, opening, removed_keys};
 use super::{Printer, check_range, verdict};
-use crate::api::backend::unsupported;
 use crate::api::error::unchanged;
-use crate::api::{Backend, ClientsOptions, ClientsReport, Error, ErrorCode, Load};
+use crate::api::{Backend, ClientsOptions, ClientsReport, Error, ErrorCode, Load, RealTime};
 use crate::command::availability::WITHOUT_TRANSACTIONS;
 use crate::command::error::lines_are;
-use crate::command::grammar::{
-    BulkCommand, FaultCommand, InspectCommand, Need, OperatorCommand, SessionCommand, Spec, TimeCommand,
-    TransactionCommand,
-};
+use crate::command::grammar::{BulkCommand, SessionCommand, Spec, TimeCommand};
 use crate::command::numbers::counted;
-use crate::command::{self, Command, CommandError, Effect, Milestone, Response, UsageError};
+use crate::command::{self, Command, CommandError, Effect, Milestone, Response};
 use crate::engine::{EngineCluster, EngineKind, PutMode};
 use crate::types::Time;
 
@@ -32,8 +31,15 @@ pub(super) fn execute(
     cluster.refresh();
     // A node may have ended by itself since the last command.
     cluster.note_faults(false);
-    let answer =
-        if cluster.is_operator() { shared(cluster, command, output) } else { answer(cluster, name, command, output) };
+    let answer = match command {
+        // As the operator, kvsim records no history and starts no clients.
+        command if cluster.is_operator() => run(cluster, command, output),
+        Command::Time(TimeCommand::Check { .. }) | Command::Session(SessionCommand::CheckHistory) => {
+            check(cluster, output)
+        }
+        Command::Session(SessionCommand::Benchmark { ops }) => benchmark(cluster, ops),
+        command => run(cluster, command, output),
+    };
     cluster.note_faults(false);
     if let Some(detour) = cluster.take_detour() {
         output.note(&detour);
@@ -42,18 +48,10 @@ pub(super) fn execute(
         // The session acts on a verdict.
         Ok(response @ Response::Judged { .. }) => Ok(response),
         Ok(response) => Ok(Response::Live(Box::new(response))),
-        Err(error @ CommandError::Cluster(Error::Unsupported { .. })) => {
-            // The alternatives to these would be refused on a cluster that somebody else runs.
-            if spec.need == Need::Administration && spec.effect == Effect::Writes {
-                cluster.check_not_guest()?;
-            }
-            Err(error)
-        }
+        Err(error @ CommandError::Cluster(Error::Unsupported { .. })) => Err(error),
         Err(error) if cluster.is_operator() && cluster.must_stop() => Err(stopped(spec, error)),
         // The usual advice is to begin again, but `begin` is the step that has failed.
-        Err(CommandError::Cluster(error))
-            if error.code() == ErrorCode::StepFailed && cluster.kind != EngineKind::Kvsim =>
-        {
+        Err(CommandError::Cluster(error)) if error.code() == ErrorCode::StepFailed && !cluster.runs_transactions() => {
             let first = if name == "commit" { "" } else { "abort, then " };
             Err(Error::Relayed(error.diagnostic().hint(format!("{first}{WITHOUT_TRANSACTIONS}"))).into())
         }
@@ -81,81 +79,14 @@ fn stopped(spec: &Spec, error: CommandError) -> CommandError {
     CommandError::Stopped { command: spec.name, holds }
 }
 
-fn answer(
-    cluster: &mut EngineCluster,
-    name: &'static str,
-    command: Command,
-    output: &mut Printer,
-) -> Result<Response, CommandError> {
-    Ok(match command {
-        // Only the spoiled transaction that a refused `begin` has left can be ended.
-        Command::Transaction(command)
-            if cluster.kind != EngineKind::Kvsim
-                && (matches!(command, TransactionCommand::Begin { .. })
-                    || cluster.open_transactions()?.names().is_empty()) =>
-        {
-            return Err(unsupported(name).into());
-        }
-        Command::Inspect(InspectCommand::Nodes) => reports::nodes(cluster),
-        Command::Inspect(InspectCommand::Show) | Command::Inspect(InspectCommand::Stats) => reports::load(cluster),
-        Command::Inspect(InspectCommand::Where { key, .. }) => reports::placement(&key, &cluster.replicas(&key)?),
-        Command::Inspect(InspectCommand::Leader) => reports::leader(&cluster.leader()?),
-        Command::Operator(OperatorCommand::Restart { id }) => reports::running(&id, cluster.restart(&id)?),
-        Command::Fault(FaultCommand::Resume { id }) => {
-            cluster.faults()?.resume_node(&id)?;
-            reports::running(&id, true)
-        }
-        Command::Operator(OperatorCommand::AddNode { id, weight: 1.0, via: None }) => {
-            let movement = cluster.add_node(&id)?;
-            reports::moved(cluster, "added", &id, movement)
-        }
-        Command::Operator(OperatorCommand::RemoveNode { ids, force }) if ids.len() == 1 => {
-            let movement = cluster.remove_node(&ids[0], force)?;
-            reports::moved(cluster, "removed", &ids[0], movement)
-        }
-        Command::Time(TimeCommand::WaitFailover) => {
-            let (heads, took) = wait_for_failover(cluster, output)?;
-            reports::settled(cluster.kind, &heads, took)
-        }
-        Command::Time(TimeCommand::Advance { duration }) => {
-            // Drawing a bar never fails.
-            if !cluster.wait(duration, &mut |waited| _ = output.bar(Milestone::Advanced(waited, duration))) {
-                return Err(CommandError::Stopped { command: name, holds: String::new() });
-            }
-            reports::waited(duration)
-        }
-        Command::Time(TimeCommand::Clients(mut options)) => {
-            // A guest adds no keys unasked, and a workload of YCSB must stay as it is defined.
-            options.has_probes = cluster.directory().is_some() && options.ycsb.is_none() && options.reads < 1.0;
-            report_clients(cluster.take_clients(), output)?;
-            cluster.start_clients(options)?;
-            Response::ClientsStarted { options, until: options.duration }
-        }
-        Command::Time(TimeCommand::Check { .. }) | Command::Session(SessionCommand::CheckHistory) => {
-            check(cluster, output)?
-        }
-        Command::Session(SessionCommand::Benchmark { ops }) => benchmark(cluster, ops)?,
-        command => shared(cluster, command, output)?,
-    })
-}
-
-/// Executes a command as on any backend.
-fn shared(cluster: &mut EngineCluster, mut command: Command, output: &mut Printer) -> Result<Response, CommandError> {
+/// Executes a command as on any backend, within the rules for a guest.
+fn run(cluster: &mut EngineCluster, command: Command, output: &mut Printer) -> Result<Response, CommandError> {
     // In a transaction that was refused, the command is refused too.
     if cluster.is_guest() && cluster.open_transactions()?.current().is_none() {
         cluster.permit = demand::of(&command).map_or(Ok(None), |demand| cluster.admit(demand))?;
     }
-    match &mut command {
-        Command::Operator(OperatorCommand::Consistency { read, write }) => cluster.check_levels(*read, *write)?,
-        Command::Fault(FaultCommand::Partition { sides, .. }) if sides.len() == 1 && !cluster.is_operator() => {
-            cluster.check_not_guest()?;
-            let names = cluster.addresses().into_iter().map(|(name, _)| name);
-            let others: Vec<String> = names.filter(|name| !sides[0].contains(name)).collect();
-            if others.is_empty() {
-                return Err(UsageError::NoOtherSide.into());
-            }
-            sides.push(others);
-        }
+    match &command {
+        Command::Time(TimeCommand::Clients(_)) => report_clients(cluster.take_clients(), output)?,
         Command::Bulk(BulkCommand::Dump { .. }) if cluster.is_guest() => {
             output.note("dump is no backup: it writes only plain values with keys of 1 to 1,024 bytes");
         }
@@ -180,11 +111,6 @@ fn shared(cluster: &mut EngineCluster, mut command: Command, output: &mut Printe
     }
 }
 
-fn wait_for_failover(cluster: &mut EngineCluster, output: &mut Printer) -> Result<(Vec<String>, Time), Error> {
-    // Drawing a bar never fails.
-    cluster.wait_for_failover(&mut |waited, limit| _ = output.bar(Milestone::Advanced(waited, limit)))
-}
-
 /// Prints the report of clients, if there is one.
 pub(super) fn report_clients(report: Option<ClientsReport>, output: &mut Printer) -> std::io::Result<()> {
     let Some(report) = report else { return Ok(()) };
@@ -195,8 +121,9 @@ pub(super) fn report_clients(report: Option<ClientsReport>, output: &mut Printer
 pub(super) fn check(cluster: &mut EngineCluster, output: &mut Printer) -> Result<Response, CommandError> {
     report_clients(cluster.finish_clients(), output)?;
     // Just after a heal, the old primary may still serve a value that it is about to lose.
+    let mut show = |waited, limit| _ = output.bar(Milestone::Advanced(waited, limit));
     if cluster.is_healed()
-        && let Err(unsettled) = wait_for_failover(cluster, output)
+        && let Err(unsettled) = cluster.wait_for_failover(&mut show)
     {
         output.note(&unsettled.diagnostic().message);
     }

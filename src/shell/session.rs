@@ -144,10 +144,7 @@ impl Subject {
         match self {
             Subject::Simulated(simulated) => Some(simulated.save(target)),
             Subject::Engine(cluster) if cluster.is_operator() => None,
-            Subject::Engine(cluster) => {
-                let store = format!("{} {}", cluster.kind.name(), cluster.version);
-                Some(target.write_history(&cluster.history(), &store))
-            }
+            Subject::Engine(cluster) => Some(target.write_history(&cluster.history(), &cluster.title())),
         }
     }
 

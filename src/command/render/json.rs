@@ -18,7 +18,7 @@ use crate::api::{
 use crate::command::error::CommandError;
 use crate::command::escape;
 use crate::command::grammar::{HelpSubject, SPECS, Spec};
-use crate::command::response::{KeyAccess, KeyResult, LoadProgress, Response, TransactionResponse};
+use crate::command::response::{KeyAccess, KeyResult, LoadProgress, Response, StoreResponse, TransactionResponse};
 use crate::history::{Action, Omissions, Operation, Outage, Outcome, Verdict, Violation};
 use crate::protocol::hints::HintOutcome;
 use crate::types::{Level, Levels, Time, Version};
@@ -101,6 +101,11 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         }
         Response::KeyCopies { key, copies, .. } => merge([bytes("key", key), json!({ "copies": list(copies, copy) })]),
         Response::Where { key, placement, .. } => merge([bytes("key", key), location(placement)]),
+        Response::Admin(AdminResult::ServerChanged(report)) => findings::json(&super::store::changed(report)),
+        Response::Admin(AdminResult::ServerStarted { node, answers }) => {
+            findings::json(&super::store::started(node, *answers))
+        }
+        Response::Store(response) => store(response),
         Response::Keys { keys, .. } => key_lists("keys", keys),
         Response::Count { keys, .. } => json!({ "count": keys }),
         Response::ClearScreen | Response::Exit => Value::Null,
@@ -411,6 +416,11 @@ fn member_view(view: &MemberViewReport) -> Value {
         "id": view.id, "state": view.state, "phi": phi,
         "incarnation": view.incarnation, "epoch": view.epoch, "as_seen_by": view.as_seen_by,
     })
+}
+
+fn store(response: &StoreResponse) -> Value {
+    let object = findings::json(&super::store::findings(response));
+    if let StoreResponse::Where { key, .. } = response { merge([bytes("key", key), object]) } else { object }
 }
 
 fn leader(report: &LeaderReport) -> Value {

@@ -41,6 +41,13 @@ fn write_response(out: &mut TextWriter, response: &Response) {
             out.base = TimeBase::Wall;
             return write_response(out, response);
         }
+        Response::Admin(AdminResult::ServerChanged(report)) => {
+            super::findings::text(out, &super::store::changed(report))
+        }
+        Response::Admin(AdminResult::ServerStarted { node, answers }) => {
+            super::findings::text(out, &super::store::started(node, *answers))
+        }
+        Response::Store(response) => super::findings::text(out, &super::store::findings(response)),
         Response::Show(stats) => show::cluster(out, stats),
         Response::NodeKeys { node, primaries, others } => show::node(out, node, primaries, others),
         Response::KeyCopies { key, copies, verbose } => show::key(out, key, copies, *verbose),

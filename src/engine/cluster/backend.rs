@@ -1,12 +1,19 @@
 //! The traits of a backend, as far as the store and kvsim's rights on it allow.
 
-use super::EngineCluster;
+use std::sync::Arc;
+
+use super::{EngineCluster, check_sees_roles};
 use crate::api::backend::unsupported;
 use crate::api::{
-    AdminCommand, AdminResult, Administration, Backend, ClusterSettings, Error, FaultInjection, Inspection, KeyRequest,
-    NodeViews, OpReport, OpenTransactions, ReadReport, Scanned,
+    AdminCommand, AdminResult, Administration, Backend, ClientsOptions, ClusterSettings, Error, ErrorCode,
+    FailoverReport, FaultInjection, Inspection, KeyRequest, NodeViews, OpReport, OpenTransactions, ReadReport,
+    RealTime, Scanned, Servers, ServersReport,
 };
-use crate::types::{Key, Levels};
+use crate::engine::EngineKind;
+use crate::engine::adapter::{self, error};
+use crate::engine::workload::BackgroundClients;
+use crate::types::clock::time::MonotonicClock;
+use crate::types::{Key, Levels, Time};
 
 /// It blocks in `start`.
 impl Backend for EngineCluster {
@@ -17,6 +24,10 @@ impl Backend for EngineCluster {
             own.check_is_cluster("a transaction")?;
         }
         Ok(&mut self.transactions)
+    }
+
+    fn runs_transactions(&mut self) -> bool {
+        self.client.own_nodes().is_some()
     }
 
     fn start(&mut self, request: KeyRequest) -> Result<Self::Pending, Error> {
@@ -63,6 +74,14 @@ impl Backend for EngineCluster {
         Ok(self.client.own_nodes().ok_or_else(|| unsupported("the view of a node"))?)
     }
 
+    fn servers(&mut self) -> Result<&mut dyn Servers, Error> {
+        if self.is_operator() { Err(unsupported("a report of the servers")) } else { Ok(self) }
+    }
+
+    fn real_time(&mut self) -> Result<&mut dyn RealTime, Error> {
+        if self.is_operator() { Err(unsupported("waiting")) } else { Ok(self) }
+    }
+
     fn faults(&mut self) -> Result<&mut dyn FaultInjection, Error> {
         if self.is_operator() {
             return Err(unsupported("fault injection"));
@@ -71,11 +90,20 @@ impl Backend for EngineCluster {
     }
 }
 
-/// The reports of ring changes and restarts describe kvsim's own nodes. So these commands have methods of their own.
 impl Administration for EngineCluster {
     fn administer(&mut self, command: AdminCommand, _: &mut dyn FnMut(u8)) -> Result<AdminResult, Error> {
         self.check_not_guest()?;
+        let has_started = self.local.is_some();
         match command {
+            AdminCommand::AddNode { label, weight: 1.0, via: None } if has_started => {
+                self.add_node(&label).map(AdminResult::ServerChanged)
+            }
+            AdminCommand::RemoveNodes { labels, force } if has_started && labels.len() == 1 => {
+                self.remove_node(&labels[0], force).map(AdminResult::ServerChanged)
+            }
+            AdminCommand::Restart { label } if has_started => {
+                Ok(AdminResult::ServerStarted { answers: self.restart(&label)?, node: label })
+            }
             AdminCommand::RemoveNodes { labels, force } => self.remove_own_nodes(labels, force),
             AdminCommand::Repair => self.own_cluster("repair")?.repair(),
             AdminCommand::ClearData => {
@@ -99,7 +127,63 @@ impl Administration for EngineCluster {
         self.levels
     }
 
+    fn check_levels(&mut self, levels: Levels) -> Result<(), Error> {
+        self.check_request_levels(Some(levels.read), Some(levels.write))
+    }
+
     fn set_default_levels(&mut self, levels: Levels) {
         self.levels = levels;
+    }
+}
+
+impl Servers for EngineCluster {
+    fn server_names(&mut self) -> Vec<String> {
+        self.access.endpoints().into_iter().map(|node| node.name).collect()
+    }
+
+    fn servers_report(&mut self) -> ServersReport {
+        let size_name = match self.kind {
+            EngineKind::Etcd => "database size",
+            EngineKind::Valkey | EngineKind::Redis => "memory",
+            EngineKind::Kvsim => "log size",
+        };
+        ServersReport { store: self.title(), size_name, nodes: self.nodes() }
+    }
+
+    fn replicas(&mut self, key: &[u8]) -> Result<Vec<String>, Error> {
+        Ok((self.best_view()?.placement)(&Key::new(key)?))
+    }
+
+    fn leader(&mut self) -> Result<String, Error> {
+        if self.engine.has_shards() {
+            let message = format!("{} has no leader, but a primary for each key", self.kind.name());
+            return Err(adapter::unsupported(message, "where KEY shows it, and @primary:KEY names it"));
+        }
+        let view = self.best_view()?;
+        check_sees_roles(&view)?;
+        view.leader.ok_or_else(|| error(ErrorCode::NoLeader, "no leader is elected", "wait failover"))
+    }
+}
+
+impl RealTime for EngineCluster {
+    fn wait(&mut self, duration: Time, progress: &mut dyn FnMut(Time)) -> bool {
+        let clock = MonotonicClock::start();
+        while clock.now() < duration && !self.retry.is_interrupted() {
+            progress(clock.now());
+            self.retry.pause();
+        }
+        !self.retry.is_interrupted()
+    }
+
+    fn wait_for_failover(&mut self, progress: &mut dyn FnMut(Time, Time)) -> Result<FailoverReport, Error> {
+        self.settle(progress)
+    }
+
+    fn start_clients(&mut self, mut options: ClientsOptions) -> Result<ClientsOptions, Error> {
+        // A guest adds no keys unasked, and a workload of YCSB must stay as it is defined.
+        options.has_probes = !self.is_guest() && options.ycsb.is_none() && options.reads < 1.0;
+        let plan = self.plan(options, Arc::clone(&self.history), "", u64::MAX)?;
+        self.clients = Some(BackgroundClients::start(plan, |number| self.new_client(number))?);
+        Ok(options)
     }
 }

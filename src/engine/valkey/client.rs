@@ -11,10 +11,10 @@ use redis_protocol::redis_keyslot;
 use super::connection::{Connection, Reply, UNEXPECTED, field};
 use super::server::Server;
 use super::slots::SlotMap;
-use crate::api::{Error, ErrorCode, KeyAction, OpReport, Scanned};
+use crate::api::{Error, ErrorCode, KeyAction, OpReport, Role, Scanned};
 use crate::engine::adapter::{
-    Access, Answer, BatchResults, Client, Endpoint, NodeView, Request, Role, error, no_transactions, refused,
-    unconfirmed, unsupported,
+    Access, Answer, BatchResults, Client, Endpoint, NodeView, Request, error, no_transactions, refused, unconfirmed,
+    unsupported,
 };
 use crate::types::{Condition, KeyChange, Level, Time, Unchanged, Value, Version};
 

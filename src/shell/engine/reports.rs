@@ -1,13 +1,11 @@
-//! The answers that only a real engine gives, as [`Findings`].
+//! The lines of a session on a real engine: its opening, a benchmark, and the comparison of engines.
 
-use serde_json::{Value, json};
-
-use crate::api::{Backend, ClientsReport, FrequentError, NodeState, OperationMetrics};
+use crate::api::{Backend, ClientsReport, FrequentError, OperationMetrics};
 use crate::command::findings::{Figure, FigureTable, Findings};
-use crate::command::numbers::{bytes, counted, grouped, percent, plural, timespan};
+use crate::command::numbers::{counted, plural, timespan};
 use crate::command::render::{frequent_error, json};
 use crate::command::{Response, escape};
-use crate::engine::{EngineCluster, EngineKind, EngineNode, Movement, Role};
+use crate::engine::EngineCluster;
 use crate::history::Verdict;
 use crate::types::Time;
 
@@ -19,115 +17,17 @@ pub fn opening(cluster: &mut EngineCluster) -> Vec<String> {
         None => format!("not started by kvsim; its own keys begin with {}", cluster.prefix),
     };
     let nodes = plural(addresses.len(), "node");
-    let first = format!("{}, {nodes}, consistency {}; {place}", title(cluster), levels(cluster));
+    let first = format!("{}, {nodes}, consistency {}; {place}", cluster.title(), levels(cluster));
     let line = |(name, address): (String, String)| if name == address { name } else { format!("{name} {address}") };
     vec![first, Vec::from_iter(addresses.into_iter().map(line)).join(", ")]
-}
-
-fn title(cluster: &EngineCluster) -> String {
-    format!("{} {}", cluster.kind.name(), cluster.version)
 }
 
 fn levels(cluster: &mut EngineCluster) -> String {
     cluster.administration().map(|administration| administration.default_levels().to_string()).unwrap_or_default()
 }
 
-pub fn nodes(cluster: &mut EngineCluster) -> Response {
-    let nodes = cluster.nodes();
-    let row = |node: &EngineNode| [identity(node), vec![Figure::words("address", "address", &node.address)]].concat();
-    let up = nodes.iter().filter(|node| node.state == NodeState::Up).count();
-    let headline = format!("{}: {up} of {} up", title(cluster), plural(nodes.len(), "node"));
-    let remark = "unproven: from here, the advertised address may lead to another server, so kvsim sends it no key";
-    let remarks = nodes.iter().any(|node| node.state == NodeState::Unproven).then(|| remark.to_owned());
-    table(headline, "nodes", nodes.iter().map(row).collect(), Vec::from_iter(remarks))
-}
-
-/// Answers `show` and `stats`.
-pub fn load(cluster: &mut EngineCluster) -> Response {
-    let nodes = cluster.nodes();
-    let size = match cluster.kind {
-        EngineKind::Etcd => "database size",
-        EngineKind::Valkey | EngineKind::Redis => "memory",
-        EngineKind::Kvsim => "log size",
-    };
-    let row = |node: &EngineNode| {
-        let figure = |field, heading, number: Option<u64>, text: fn(u64) -> String| {
-            Figure::new(field, heading, number, number.map_or("?".to_owned(), text))
-        };
-        let copies = figure("keys", "copies", node.keys, grouped);
-        [identity(node), vec![copies, figure("bytes", size, node.bytes, bytes)]].concat()
-    };
-
-    let reports: Vec<u64> = nodes.iter().filter_map(|node| node.keys).collect();
-    let headline = if reports.is_empty() {
-        "the number of copies is unknown: no node has told it".to_owned()
-    } else {
-        format!("{} on {}", counted(reports.iter().sum(), "copy"), plural(reports.len(), "node"))
-    };
-    table(headline, "nodes", nodes.iter().map(row).collect(), Vec::new())
-}
-
-fn identity(node: &EngineNode) -> Vec<Figure> {
-    let role = node.role.map(Role::name);
-    let role = Figure::new("role", "role", role, role.unwrap_or("?"));
-    vec![Figure::words("id", "node", &node.name), Figure::words("state", "state", node.state.name()), role]
-}
-
-pub fn placement(key: &[u8], replicas: &[String]) -> Response {
-    let nodes = if replicas.is_empty() { "no node".to_owned() } else { replicas.join(" ") };
-    line(format!("{} belongs on {nodes}", escape::word(key)), vec![("replicas", json!(replicas))])
-}
-
-pub fn leader(leader: &str) -> Response {
-    line(format!("{leader} is the leader"), vec![("leader", json!(leader))])
-}
-
-/// Answers `restart` and `resume`.
-pub fn running(node: &str, answers: bool) -> Response {
-    let state = if answers { "is up" } else { "is running, but does not answer yet: it may be waiting for a majority" };
-    line(format!("{node} {state}"), vec![("node", json!(node)), ("answers", json!(answers))])
-}
-
-pub fn waited(duration: Time) -> Response {
-    line(format!("waited {}", timespan(duration)), vec![("took_us", json!(duration))])
-}
-
-pub fn settled(kind: EngineKind, heads: &[String], took: Time) -> Response {
-    let state = match (kind, heads) {
-        (EngineKind::Etcd | EngineKind::Kvsim, _) => format!("the leader is {}", heads.join(" ")),
-        (_, [primary]) => format!("the primary is {primary}"),
-        _ => format!("the primaries are {}", heads.join(" ")),
-    };
-    line(format!("{state}, after {}", timespan(took)), vec![("nodes", json!(heads)), ("took_us", json!(took))])
-}
-
 pub fn removed_keys(count: u64, prefix: &str) -> String {
     format!("removed {} with the prefix {prefix}", counted(count, "key"))
-}
-
-/// Answers `addnode` and `removenode`.
-pub fn moved(cluster: &EngineCluster, verb: &str, node: &str, movement: Movement) -> Response {
-    let Movement { keys, moved, on_ring, replicas, followers } = movement;
-    let share = |part: u64| percent(part as f64 / keys.max(1) as f64);
-    let copied = format!("{} of {} got a new replica ({})", grouped(moved), counted(keys, "key"), share(moved));
-    let ring = format!("kvsim's ring, with the same nodes and {}", plural(replicas, "replica"));
-    let mut remarks = vec![format!("on {ring}: {} ({})", grouped(on_ring), share(on_ring))];
-    if let Some((_, address)) = cluster.addresses().into_iter().find(|(name, _)| name == node) {
-        remarks.push(format!("{node} listens on {address}"));
-    }
-    if !followers.is_empty() {
-        remarks.push(format!("{verb} with it, as the replicas of this primary: {}", followers.join(" ")));
-    }
-
-    let fields = vec![
-        ("node", json!(node)),
-        ("keys", json!(keys)),
-        ("moved", json!(moved)),
-        ("on_ring", json!(on_ring)),
-        ("replicas", json!(followers)),
-    ];
-    let headline = format!("Node {verb}: {node}; {copied}");
-    Response::Findings(Box::new(Findings { headline, fields, remarks, ..Findings::default() }))
 }
 
 pub fn benchmark(
@@ -154,13 +54,13 @@ pub fn benchmark(
         }
     }
 
-    let headline = format!("{} with {}, consistency {}", title(cluster), plural(clients, "client"), levels(cluster));
+    let headline = format!("{} with {}, consistency {}", cluster.title(), plural(clients, "client"), levels(cluster));
     let mut remarks =
         vec!["Each client waits for its answer. There are 1,000 keys, and values of about 12 bytes.".to_owned()];
     if cluster.directory().is_some() {
         remarks.push("The nodes and the clients share this machine, and all their traffic passes a proxy.".to_owned());
     }
-    let mut findings = with_table(headline, "rows", rows, remarks);
+    let mut findings = with_table(headline, rows, remarks);
     if let Some((run, frequent)) = most_frequent_error(reports) {
         findings.remarks.insert(0, format!("{}: {}", workloads[run], frequent_error(frequent)));
         findings.fields.push(("frequent_error", json::frequent_error(frequent)));
@@ -209,19 +109,11 @@ pub fn comparison(runs: &[(&str, String, Verdict)], left_out: &[(&str, String)])
     }
     remarks.extend(left_out.iter().map(|(engine, why)| format!("{engine} is left out: {why}")));
     let fields = vec![("left_out", left_out.iter().map(|(engine, _)| *engine).collect())];
-    let findings = with_table(headline, "rows", runs.iter().map(row).collect(), remarks);
+    let findings = with_table(headline, runs.iter().map(row).collect(), remarks);
     Response::Findings(Box::new(Findings { fields, ..findings }))
 }
 
-fn line(headline: String, fields: Vec<(&'static str, Value)>) -> Response {
-    Response::Findings(Box::new(Findings { headline, fields, ..Findings::default() }))
-}
-
-fn table(headline: String, field: &'static str, rows: Vec<Vec<Figure>>, remarks: Vec<String>) -> Response {
-    Response::Findings(Box::new(with_table(headline, field, rows, remarks)))
-}
-
-fn with_table(headline: String, field: &'static str, rows: Vec<Vec<Figure>>, remarks: Vec<String>) -> Findings {
-    let tables = vec![FigureTable { field, title: String::new(), key_columns: 1, rows }];
+fn with_table(headline: String, rows: Vec<Vec<Figure>>, remarks: Vec<String>) -> Findings {
+    let tables = vec![FigureTable { field: "rows", title: String::new(), key_columns: 1, rows }];
     Findings { headline, tables, remarks, ..Findings::default() }
 }

@@ -58,22 +58,33 @@ impl Roles {
 
 impl Subject {
     fn leader(&mut self) -> Result<String, Error> {
-        let report = match self {
-            Subject::Simulated(simulated) => simulated.cluster.node_views()?.leader_report()?,
-            Subject::Engine(cluster) if cluster.is_operator() => cluster.node_views()?.leader_report()?,
-            Subject::Engine(cluster) => return cluster.leader(),
-        };
-        let absent =
-            || Error::Relayed(Diagnostic::new(ErrorCode::NoLeader, "no leader is elected").hint("wait failover"));
-        report.leader.ok_or_else(absent)
+        match self {
+            Subject::Simulated(simulated) => leader(&mut simulated.cluster),
+            Subject::Engine(cluster) => leader(&mut **cluster),
+        }
     }
 
     fn replicas(&mut self, key: &[u8]) -> Result<Vec<String>, Error> {
         match self {
-            Subject::Simulated(simulated) => Ok(simulated.cluster.locate(key)?.replicas),
-            Subject::Engine(cluster) if cluster.is_operator() => Ok(cluster.inspection()?.placement(key)?.replicas),
-            Subject::Engine(cluster) => cluster.replicas(key),
+            Subject::Simulated(simulated) => replicas(&mut simulated.cluster, key),
+            Subject::Engine(cluster) => replicas(&mut **cluster, key),
         }
+    }
+}
+
+fn leader(backend: &mut impl Backend) -> Result<String, Error> {
+    // This does not wait for a node that is known to be paused.
+    if let Ok(servers) = backend.servers() {
+        return servers.leader();
+    }
+    let absent = || Error::Relayed(Diagnostic::new(ErrorCode::NoLeader, "no leader is elected").hint("wait failover"));
+    backend.node_views()?.leader_report()?.leader.ok_or_else(absent)
+}
+
+fn replicas(backend: &mut impl Backend, key: &[u8]) -> Result<Vec<String>, Error> {
+    match backend.inspection() {
+        Ok(inspection) => Ok(inspection.placement(key)?.replicas),
+        Err(_) => backend.servers()?.replicas(key),
     }
 }
 

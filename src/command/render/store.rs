@@ -1,0 +1,121 @@
+//! The responses of a real store, as [`Findings`].
+//!
+//! Their JSON has every name that a simulated cluster's has. A figure that the store does not tell is null.
+
+use serde_json::{Value, json};
+
+use crate::api::{FailoverReport, NodeState, Role, ServerChangeReport, ServerReport, ServersReport};
+use crate::command::escape;
+use crate::command::findings::{Figure, FigureTable, Findings};
+use crate::command::numbers::{bytes, counted, grouped, percent, plural, timespan};
+use crate::command::response::StoreResponse;
+
+pub(super) fn findings(response: &StoreResponse) -> Findings {
+    match response {
+        StoreResponse::Nodes(report) => nodes(report),
+        StoreResponse::Stats(report) => stats(report),
+        StoreResponse::Where { key, replicas } => {
+            let nodes = if replicas.is_empty() { "no node".to_owned() } else { replicas.join(" ") };
+            let fields = with_unknown(("replicas", json!(replicas)), &["hash", "token"]);
+            line(format!("{} belongs on {nodes}", escape::word(key)), fields)
+        }
+        StoreResponse::Leader(leader) => {
+            let fields = with_unknown(("leader", json!(leader)), &["term", "epoch", "ready", "voters", "known_to"]);
+            line(format!("{leader} is the leader"), fields)
+        }
+        StoreResponse::Waited(duration) => {
+            line(format!("waited {}", timespan(*duration)), vec![("took_us", json!(duration))])
+        }
+        StoreResponse::Settled(report) => settled(report),
+    }
+}
+
+fn nodes(ServersReport { store, nodes, .. }: &ServersReport) -> Findings {
+    let row = |node: &ServerReport| {
+        row(node, vec![Figure::words("address", "address", &node.address)], &["tokens", "faults", "owns", "host_id"])
+    };
+    let up = nodes.iter().filter(|node| node.state == NodeState::Up).count();
+    let headline = format!("{store}: {up} of {} up", plural(nodes.len(), "node"));
+    let remark = "unproven: from here, the advertised address may lead to another server, so kvsim sends it no key";
+    let remarks = nodes.iter().any(|node| node.state == NodeState::Unproven).then(|| remark.to_owned());
+    Findings { remarks: Vec::from_iter(remarks), ..table(headline, nodes.iter().map(row).collect()) }
+}
+
+fn stats(ServersReport { size_name, nodes, .. }: &ServersReport) -> Findings {
+    let row = |node: &ServerReport| {
+        let figure = |field, heading, number: Option<u64>, text: fn(u64) -> String| {
+            Figure::new(field, heading, number, number.map_or("?".to_owned(), text))
+        };
+        let known = vec![figure("keys", "copies", node.keys, grouped), figure("bytes", *size_name, node.bytes, bytes)];
+        row(node, known, &["primaries", "share", "cache_hits", "cache_misses", "log_bytes"])
+    };
+
+    let told: Vec<u64> = nodes.iter().filter_map(|node| node.keys).collect();
+    let copies = (!told.is_empty()).then(|| told.iter().sum());
+    let headline = match copies {
+        Some(copies) => format!("{} on {}", counted(copies, "copy"), plural(told.len(), "node")),
+        None => "the number of copies is unknown: no node has told it".to_owned(),
+    };
+    let fields = with_unknown(("copies", json!(copies)), &["keys", "cv", "max_over_mean", "operations"]);
+    Findings { fields, ..table(headline, nodes.iter().map(row).collect()) }
+}
+
+/// Returns the name, the state and the role of a node, then the `known` figures. Only JSON has the `unknown` ones.
+fn row(node: &ServerReport, known: Vec<Figure>, unknown: &[&'static str]) -> Vec<Figure> {
+    let role = node.role.map(Role::name);
+    let role = Figure::new("role", "role", role, role.unwrap_or("?"));
+    let identity = [Figure::words("id", "node", &node.name), Figure::words("state", "state", node.state.name()), role];
+    let unknown = unknown.iter().map(|field| Figure::new(field, "", Value::Null, ""));
+    identity.into_iter().chain(known).chain(unknown).collect()
+}
+
+fn settled(FailoverReport { heads, has_primaries, took }: &FailoverReport) -> Findings {
+    let state = match &heads[..] {
+        _ if !has_primaries => format!("the leader is {}", heads.join(" ")),
+        [primary] => format!("the primary is {primary}"),
+        _ => format!("the primaries are {}", heads.join(" ")),
+    };
+    line(format!("{state}, after {}", timespan(*took)), vec![("nodes", json!(heads)), ("took_us", json!(took))])
+}
+
+pub(super) fn started(node: &str, answers: bool) -> Findings {
+    let state = if answers { "is up" } else { "is running, but does not answer yet: it may be waiting for a majority" };
+    line(format!("{node} {state}"), vec![("node", json!(node)), ("answers", json!(answers))])
+}
+
+pub(super) fn changed(report: &ServerChangeReport) -> Findings {
+    let ServerChangeReport { ref node, ref address, keys, moved, on_ring, replicas, ref followers } = *report;
+    let verb = if address.is_some() { "added" } else { "removed" };
+    let share = |part: u64| percent(part as f64 / keys.max(1) as f64);
+    let copied = format!("{} of {} got a new replica ({})", grouped(moved), counted(keys, "key"), share(moved));
+    let ring = format!("kvsim's ring, with the same nodes and {}", plural(replicas, "replica"));
+    let mut remarks = vec![format!("on {ring}: {} ({})", grouped(on_ring), share(on_ring))];
+    if let Some(address) = address {
+        remarks.push(format!("{node} listens on {address}"));
+    }
+    if !followers.is_empty() {
+        remarks.push(format!("{verb} with it, as the replicas of this primary: {}", followers.join(" ")));
+    }
+
+    let fields = vec![
+        ("node", json!(node)),
+        ("keys", json!(keys)),
+        ("moved", json!(moved)),
+        ("on_ring", json!(on_ring)),
+        ("replicas", json!(followers)),
+    ];
+    Findings { remarks, ..line(format!("Node {verb}: {node}; {copied}"), fields) }
+}
+
+fn with_unknown(known: (&'static str, Value), unknown: &[&'static str]) -> Vec<(&'static str, Value)> {
+    [known].into_iter().chain(unknown.iter().map(|field| (*field, Value::Null))).collect()
+}
+
+fn line(headline: String, fields: Vec<(&'static str, Value)>) -> Findings {
+    Findings { headline, fields, ..Findings::default() }
+}
+
+fn table(headline: String, rows: Vec<Vec<Figure>>) -> Findings {
+    let tables = vec![FigureTable { field: "nodes", title: String::new(), key_columns: 1, rows }];
+    Findings { headline, tables, ..Findings::default() }
+}
