@@ -44,6 +44,7 @@ pub use writer::{HistoryFormat, write};
 use std::collections::BTreeSet;
 
 use crate::api::recording::Label;
+pub use crate::api::stats::OpStatus;
 use crate::api::workload::FaultPeriod;
 use crate::types::{Time, Value};
 
@@ -57,7 +58,7 @@ pub struct Operation {
     /// The key; `None` in a history of a single register.
     pub key: Option<Value>,
     pub action: Action,
-    pub outcome: Outcome,
+    pub outcome: OpStatus,
     /// The moment of the request.
     pub start: Moment,
     /// The moment of the answer, or at which the client gave up. Without either, the end of the history.
@@ -110,17 +111,6 @@ impl Action {
 
 fn number_value(number: i64) -> Option<Value> {
     Some(number.to_string().as_bytes().into())
-}
-
-/// The way in which an [`Operation`] ended.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Outcome {
-    /// It took effect before its end.
-    Done,
-    /// It had no effect, and never will.
-    Failed,
-    /// It may take effect at any time after its start, even after its end, or never.
-    Indeterminate,
 }
 
 /// A fault, with the moments at which it began and ended. No verdict depends on it.

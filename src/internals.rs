@@ -77,7 +77,7 @@ pub mod embedded {
 #[cfg(feature = "cli")]
 pub mod history {
     pub use crate::history::zones::{Anomaly, HistoryAction, HistoryEntry, check as check_zones};
-    pub use crate::history::{Action, Moment, Operation, Outcome, judge};
+    pub use crate::history::{Action, Moment, OpStatus, Operation, judge};
 }
 
 pub mod node {

@@ -6,11 +6,15 @@ use super::error::Error;
 use super::report::OperationMetrics;
 use crate::types::{ErrorCode, Time};
 
-/// The outcome of a client operation.
+/// The way in which a client's request has ended. Counters, reports and histories all take it from here.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum OpStatus {
+pub enum OpStatus {
+    /// It took effect before its end.
     Ok,
+    /// It had no effect, and never will.
     Failed,
+    /// A write may take effect at any time after its start, even after its end, or never. A read counts as this if it
+    /// ends as such a write does.
     Indeterminate,
 }
 
@@ -20,12 +24,8 @@ impl OpStatus {
     }
 
     pub(crate) fn of_error(error: &Error) -> OpStatus {
-        match error {
-            Error::ReplicaDisks { .. } => OpStatus::Indeterminate,
-            _ if error.code() == ErrorCode::Timeout => OpStatus::Indeterminate,
-            Error::Relayed(diagnostic) if diagnostic.is_indeterminate => OpStatus::Indeterminate,
-            _ => OpStatus::Failed,
-        }
+        let is_unanswered = error.code() == ErrorCode::Timeout || matches!(error, Error::ReplicaDisks { .. });
+        if is_unanswered || error.is_indeterminate() { OpStatus::Indeterminate } else { OpStatus::Failed }
     }
 
     pub(crate) fn name(self) -> &'static str {

@@ -12,7 +12,7 @@ mod nemesis;
 use std::collections::BTreeMap;
 
 use self::nemesis::NemesisEvent;
-use super::{Action, Moment, NodeNames, Operation, Outcome, RecordedHistory};
+use super::{Action, Moment, NodeNames, OpStatus, Operation, RecordedHistory};
 use crate::api::recording::Label;
 use crate::types::{Time, Value, escape, parse_integer};
 
@@ -181,7 +181,7 @@ struct Request {
     argument: Datum,
     /// The value of the completion, if it is a read or an increment.
     result: Datum,
-    outcome: Outcome,
+    outcome: OpStatus,
     start: Place,
     end: Place,
 }
@@ -260,7 +260,7 @@ impl Requests {
             key: event.key,
             argument: event.value,
             result: Datum::Missing,
-            outcome: Outcome::Indeterminate,
+            outcome: OpStatus::Indeterminate,
             start: place,
             end: place,
         });
@@ -337,7 +337,7 @@ impl Requests {
 
 impl Request {
     /// Takes the event that ends the request.
-    fn finish(&mut self, outcome: Outcome, function: Function, event: Event, place: Place) -> Result<(), String> {
+    fn finish(&mut self, outcome: OpStatus, function: Function, event: Event, place: Place) -> Result<(), String> {
         let line = self.start.line;
         let differs =
             |field| format!("the field '{field}' differs from that of line {line}, where this operation began");
@@ -351,7 +351,7 @@ impl Request {
             return Err(format!("the time is before that of line {line}, where this operation began"));
         }
 
-        if outcome == Outcome::Done {
+        if outcome == OpStatus::Ok {
             match function {
                 Function::Read | Function::Increment if event.value == Datum::Missing => return Err(missing("value")),
                 Function::Read | Function::Increment => self.result = event.value,
@@ -393,7 +393,7 @@ impl Request {
         let action = match self.function {
             Function::Read => Action::Read(result.value()),
             Function::Increment => {
-                let sum = (self.outcome == Outcome::Done).then(|| integer(result, self.end));
+                let sum = (self.outcome == OpStatus::Ok).then(|| integer(result, self.end));
                 Action::Increment { by: integer(argument, self.start)?, sum: sum.transpose()? }
             }
             Function::Initial => Action::Initial(argument.value()),
@@ -414,11 +414,11 @@ impl Request {
 }
 
 /// The values of the field `type`, each with the outcome that it reports.
-const KINDS: &[(&str, Option<Outcome>)] = &[
+const KINDS: &[(&str, Option<OpStatus>)] = &[
     ("invoke", None),
-    ("ok", Some(Outcome::Done)),
-    ("fail", Some(Outcome::Failed)),
-    ("info", Some(Outcome::Indeterminate)),
+    ("ok", Some(OpStatus::Ok)),
+    ("fail", Some(OpStatus::Failed)),
+    ("info", Some(OpStatus::Indeterminate)),
 ];
 const FUNCTIONS: &[(&str, Function)] = &[
     ("read", Function::Read),

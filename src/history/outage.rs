@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use super::{Moment, Operation, Outcome};
+use super::{Moment, OpStatus, Operation};
 use crate::types::{Time, Value};
 
 /// A time in which clients tried, and no request succeeded.
@@ -43,8 +43,7 @@ pub(super) fn longest_outage<'a>(operations: impl Iterator<Item = &'a Operation>
 
 /// Returns the start of each failing request that ends a calm time.
 fn calm_ends(by_end: &[&Operation]) -> Vec<Moment> {
-    let (successes, mut failures): (Vec<&Operation>, Vec<_>) =
-        by_end.iter().partition(|it| it.outcome == Outcome::Done);
+    let (successes, mut failures): (Vec<&Operation>, Vec<_>) = by_end.iter().partition(|it| it.outcome == OpStatus::Ok);
     failures.sort_by_key(|failure| failure.start);
 
     let mut ends = Vec::new();
@@ -71,7 +70,7 @@ fn longest_of(by_end: &[&Operation]) -> Option<Outage> {
     // A request that is answered after the outage may have been waiting during it. So the walk goes back in time.
     let mut longest: Option<Outage> = None;
     let mut first_request: Option<Moment> = None;
-    let mut periods = by_end.split_inclusive(|operation| operation.outcome == Outcome::Done).rev().peekable();
+    let mut periods = by_end.split_inclusive(|operation| operation.outcome == OpStatus::Ok).rev().peekable();
     while let Some(period) = periods.next() {
         let last_success = periods.peek().and_then(|earlier| earlier.last()).map(|operation| operation.end);
         let (last, failures) = period.split_last()?;
@@ -79,7 +78,7 @@ fn longest_of(by_end: &[&Operation]) -> Option<Outage> {
         first_request = failures.iter().map(|operation| operation.start).chain([waiting_since]).min();
 
         let spans = match failures.last() {
-            Some(failure) if last.outcome == Outcome::Done && failure.end < waiting_since => {
+            Some(failure) if last.outcome == OpStatus::Ok && failure.end < waiting_since => {
                 &[(waiting_since, last.end), (first_request?, failure.end)][..]
             }
             _ => &[(first_request?, last.end)],
@@ -103,7 +102,7 @@ mod tests {
     use crate::history::testing::{ended, value, write};
 
     fn failed(start: u64, end: u64) -> Operation {
-        ended(Outcome::Failed, write(1, start, end))
+        ended(OpStatus::Failed, write(1, start, end))
     }
 
     #[test]

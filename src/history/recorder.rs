@@ -8,8 +8,8 @@ mod origins;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 pub use self::origins::Ownership;
-use super::{Action, HistoryFault, Moment, NodeNames, Omissions, Operation, Outcome, Verdict, judge};
-use crate::api::{Error, ErrorCode, KeyAction, OpReport};
+use super::{Action, HistoryFault, Moment, NodeNames, Omissions, OpStatus, Operation, Verdict, judge};
+use crate::api::{Error, KeyAction, OpReport};
 use crate::storage::key_map::KeyMap;
 use crate::types::{Condition, Key, KeyChange, Time, Value, Version, parse_integer};
 
@@ -79,7 +79,7 @@ impl HistoryRecorder {
         let old = std::mem::replace(self, new);
         let now = old.last.and_then(|last| last.time).unwrap_or_default();
         for (index, mut operation) in old.operations.into_iter().enumerate() {
-            if operation.outcome != Outcome::Indeterminate || !operation.action.is_write() {
+            if operation.outcome != OpStatus::Indeterminate || !operation.action.is_write() {
                 continue;
             }
             // Without the successes around it, its time would pass for an outage.
@@ -138,7 +138,7 @@ impl HistoryRecorder {
         self.clients = self.clients.max(client + 1);
         let start = self.next_moment(now);
         self.open.insert(start.tick, self.operations.len());
-        let outcome = Outcome::Indeterminate;
+        let outcome = OpStatus::Indeterminate;
         self.push(Operation { client, node: None, key: Some(key), action, outcome, start, end: start, line: 0 });
         Some(Ticket(start.tick))
     }
@@ -168,7 +168,7 @@ impl HistoryRecorder {
         match answer {
             Ok(OpReport::Read(read)) => {
                 self.bytes += read.value.as_ref().map_or(0, |value| value.len());
-                operation.outcome = Outcome::Done;
+                operation.outcome = OpStatus::Ok;
                 operation.action = Action::Read(read.value.clone());
                 self.versions[index] = read.version.unwrap_or(Version::ZERO);
             }
@@ -180,21 +180,20 @@ impl HistoryRecorder {
                         return;
                     }
                 }
-                operation.outcome = Outcome::Done;
+                operation.outcome = OpStatus::Ok;
                 self.versions[index] = written.version;
             }
-            Ok(OpReport::Committed(_)) => operation.outcome = Outcome::Done,
+            Ok(OpReport::Committed(_)) => operation.outcome = OpStatus::Ok,
             // It has read the key, and no more.
             Err(Error::ConditionFailed { found, .. }) => {
                 self.bytes += found.as_ref().map_or(0, |(value, _)| value.len());
-                operation.outcome = Outcome::Done;
+                operation.outcome = OpStatus::Ok;
                 operation.action = Action::Read(found.clone().map(|(value, _)| value));
                 self.versions[index] = found.as_ref().map_or(Version::ZERO, |(_, version)| *version);
                 self.expected_versions.remove(&index);
             }
-            // A read that timed out has no effect, but the report of `clients` calls it indeterminate too.
-            Err(error) if error.is_indeterminate() || error.code() == ErrorCode::Timeout => return,
-            Err(_) => operation.outcome = Outcome::Failed,
+            Err(error) if OpStatus::of_error(error) == OpStatus::Indeterminate => return,
+            Err(_) => operation.outcome = OpStatus::Failed,
         }
         self.idle.insert(operation.client);
     }
@@ -237,7 +236,7 @@ impl HistoryRecorder {
             let operation = &mut operations[*index];
             match (values.get(&(&self.operations[*index].key, *version)), &mut operation.action) {
                 (Some(value), Action::CompareAndSet { expected, .. }) => expected.clone_from(value),
-                _ if operation.outcome == Outcome::Failed => {}
+                _ if operation.outcome == OpStatus::Failed => {}
                 _ => unknown.extend(operation.key.clone()),
             }
         }

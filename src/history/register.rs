@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use super::{Action, Operation, Outcome};
+use super::{Action, OpStatus, Operation};
 use crate::types::{Value, parse_integer};
 
 /// Stands for a value of one key.
@@ -91,9 +91,9 @@ pub fn accesses(operations: &[&Operation]) -> Vec<Access> {
     let mut accesses = Vec::with_capacity(operations.len());
     for (index, operation) in operations.iter().enumerate() {
         let end = match (operation.outcome, &operation.action) {
-            (Outcome::Done, _) => operation.end.tick,
-            (Outcome::Failed, _) | (Outcome::Indeterminate, Action::Read(_)) => continue,
-            (Outcome::Indeterminate, _) => NEVER,
+            (OpStatus::Ok, _) => operation.end.tick,
+            (OpStatus::Failed, _) | (OpStatus::Indeterminate, Action::Read(_)) => continue,
+            (OpStatus::Indeterminate, _) => NEVER,
         };
         let (reads, writes, adds) = match &operation.action {
             Action::Read(value) => (id_of(value.as_ref()), None, None),

@@ -1,11 +1,11 @@
 //! Histories for tests, and a checker that tries every order.
 
-use super::{Action, Moment, Operation, Outcome, number_value};
+use super::{Action, Moment, OpStatus, Operation, number_value};
 use crate::types::rng::Rng;
 use crate::types::{Time, Value, parse_integer};
 
 /// Returns an operation whose ticks are also its microseconds.
-pub fn operation(action: Action, outcome: Outcome, start: u64, end: u64) -> Operation {
+pub fn operation(action: Action, outcome: OpStatus, start: u64, end: u64) -> Operation {
     let moment = |tick| Moment { tick, time: Some(Time(tick)) };
     Operation { client: 0, node: None, key: None, action, outcome, start: moment(start), end: moment(end), line: 0 }
 }
@@ -16,16 +16,16 @@ pub fn value(number: u64) -> Option<Value> {
 }
 
 pub fn write(number: u64, start: u64, end: u64) -> Operation {
-    operation(Action::Write(value(number)), Outcome::Done, start, end)
+    operation(Action::Write(value(number)), OpStatus::Ok, start, end)
 }
 
 pub fn read(number: u64, start: u64, end: u64) -> Operation {
-    operation(Action::Read(value(number)), Outcome::Done, start, end)
+    operation(Action::Read(value(number)), OpStatus::Ok, start, end)
 }
 
 /// Adds 1. Without a `sum` it is indeterminate.
 pub fn increment(sum: Option<i64>, start: u64, end: u64) -> Operation {
-    let outcome = if sum.is_some() { Outcome::Done } else { Outcome::Indeterminate };
+    let outcome = if sum.is_some() { OpStatus::Ok } else { OpStatus::Indeterminate };
     operation(Action::Increment { by: 1, sum }, outcome, start, end)
 }
 
@@ -33,7 +33,7 @@ fn number(held: &Option<Value>) -> i64 {
     held.as_deref().and_then(parse_integer).unwrap_or(0)
 }
 
-pub fn ended(outcome: Outcome, operation: Operation) -> Operation {
+pub fn ended(outcome: OpStatus, operation: Operation) -> Operation {
     Operation { outcome, ..operation }
 }
 
@@ -93,9 +93,9 @@ fn played_by(
         let tick = 2 * (number + overlap);
         let start = tick - rng.below(2 * overlap);
         let (outcome, end) = match (is_unanswered, has_effect) {
-            (true, _) => (Outcome::Indeterminate, start + rng.below(3)),
-            (false, true) => (Outcome::Done, tick + rng.below(2 * overlap)),
-            (false, false) => (Outcome::Failed, tick),
+            (true, _) => (OpStatus::Indeterminate, start + rng.below(3)),
+            (false, true) => (OpStatus::Ok, tick + rng.below(2 * overlap)),
+            (false, false) => (OpStatus::Failed, tick),
         };
         history.push(Operation { line: number as usize, ..operation(action, outcome, start, end) });
     }
@@ -124,12 +124,12 @@ pub fn short(rng: &mut Rng) -> Vec<Operation> {
 
 /// Tries every order that respects time, with every subset of the indeterminate operations.
 pub fn is_linearizable(history: &[Operation]) -> bool {
-    let rest: Vec<&Operation> = history.iter().filter(|operation| operation.outcome != Outcome::Failed).collect();
+    let rest: Vec<&Operation> = history.iter().filter(|operation| operation.outcome != OpStatus::Failed).collect();
     can_finish(&rest, &None)
 }
 
 fn can_finish(rest: &[&Operation], held: &Option<Value>) -> bool {
-    let done = rest.iter().filter(|operation| operation.outcome == Outcome::Done);
+    let done = rest.iter().filter(|operation| operation.outcome == OpStatus::Ok);
     let Some(first_end) = done.map(|operation| operation.end.tick).min() else { return true };
     (0..rest.len()).filter(|index| rest[*index].start.tick <= first_end).any(|index| {
         let others = [&rest[..index], &rest[index + 1..]].concat();

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use super::anomalies::{Anomalies, Evidence};
 use super::outage::{Outage, longest_outage};
 use super::search::{Budget, Decision, decide};
-use super::{Action, Operation, Outcome, proof, register};
+use super::{Action, OpStatus, Operation, proof, register};
 use crate::types::Value;
 
 /// The verdict on a history.
@@ -75,13 +75,13 @@ pub fn judge(history: &[Operation], progress: &mut dyn FnMut(usize)) -> Verdict 
     let reads = || requests().filter(|operation| !operation.action.is_write());
     let writes = || requests().filter(|operation| operation.action.is_write());
     let has = |outcome| move |operation: &&Operation| operation.outcome == outcome;
-    let observations = requests().filter(has(Outcome::Done)).filter(|it| !matches!(it.action, Action::Write(_)));
+    let observations = requests().filter(has(OpStatus::Ok)).filter(|it| !matches!(it.action, Action::Write(_)));
     let mut verdict = Verdict {
-        done_writes: writes().filter(has(Outcome::Done)).count() as u64,
-        indeterminate_writes: writes().filter(has(Outcome::Indeterminate)).count() as u64,
-        done: requests().filter(has(Outcome::Done)).count() as u64,
-        failed: requests().filter(has(Outcome::Failed)).count() as u64,
-        indeterminate: requests().filter(has(Outcome::Indeterminate)).count() as u64,
+        done_writes: writes().filter(has(OpStatus::Ok)).count() as u64,
+        indeterminate_writes: writes().filter(has(OpStatus::Indeterminate)).count() as u64,
+        done: requests().filter(has(OpStatus::Ok)).count() as u64,
+        failed: requests().filter(has(OpStatus::Failed)).count() as u64,
+        indeterminate: requests().filter(has(OpStatus::Indeterminate)).count() as u64,
         observations: observations.count() as u64,
         read_outage: longest_outage(reads()),
         write_outage: longest_outage(writes()),
@@ -143,7 +143,7 @@ fn with_origins(mut proof: BTreeSet<usize>, operations: &[&Operation]) -> BTreeS
         let writes = (0..operations.len()).filter(|index| operations[*index].action.written().as_ref() == Some(&value));
         let distance = |index: &usize| {
             let write = operations[*index];
-            (write.start > reader.end, write.outcome == Outcome::Failed, write.start.tick.abs_diff(reader.end.tick))
+            (write.start > reader.end, write.outcome == OpStatus::Failed, write.start.tick.abs_diff(reader.end.tick))
         };
         proof.extend(writes.min_by_key(distance));
     }

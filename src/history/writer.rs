@@ -2,7 +2,7 @@
 
 use serde_json::Value as Json;
 
-use super::{Action, FULL, LEFT_OUT, Moment, Omissions, Operation, Outcome, RecordedHistory, START_FAULT, STOP_FAULT};
+use super::{Action, FULL, LEFT_OUT, Moment, Omissions, OpStatus, Operation, RecordedHistory, START_FAULT, STOP_FAULT};
 use crate::types::{Value, escape};
 
 /// The notation of a history's file.
@@ -49,11 +49,11 @@ enum Subject<'a> {
 fn event(moment: Moment, operation: &Operation, format: HistoryFormat) -> String {
     let kind = match operation.outcome {
         _ if moment == operation.start => "invoke",
-        Outcome::Done => "ok",
-        Outcome::Failed => "fail",
-        Outcome::Indeterminate => "info",
+        OpStatus::Ok => "ok",
+        OpStatus::Failed => "fail",
+        OpStatus::Indeterminate => "info",
     };
-    let has_result = moment != operation.start && operation.outcome == Outcome::Done;
+    let has_result = moment != operation.start && operation.outcome == OpStatus::Ok;
     let text = |value: &Option<Value>| literal(value.as_deref(), format);
     let (function, value) = match &operation.action {
         Action::Read(value) if has_result => ("read", text(value)),

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use kvsim::internals::api::{Backend, Condition, KeyAction, KeyChange, KeyRequest};
 use kvsim::internals::cluster::violation;
 use kvsim::internals::command::counted;
-use kvsim::internals::history::{Action, Moment, Operation, Outcome, judge};
+use kvsim::internals::history::{Action, Moment, OpStatus, Operation, judge};
 use kvsim::internals::types::{Rng, Version, parse_integer};
 use kvsim::simulator::{Error, OpReport, OperationId, RequestOptions};
 use kvsim::{Cluster, Level, Time, Value};
@@ -193,10 +193,10 @@ fn wrong_order(requests: &[(&HotRequest, &Ending)]) -> Option<(Time, String, Str
     let operation = |(client, (request, ending)): (u64, &(&HotRequest, &Ending))| {
         let (action, outcome, end) = match (request.action.clone()?, ending) {
             (Action::Read(_), Ending::Done(end, found)) | (_, Ending::Refused(end, found)) => {
-                (Action::Read(found.clone()), Outcome::Done, *end)
+                (Action::Read(found.clone()), OpStatus::Ok, *end)
             }
-            (action, Ending::Done(end, _)) => (action, Outcome::Done, *end),
-            (action, Ending::Indeterminate) => (action, Outcome::Indeterminate, request.start),
+            (action, Ending::Done(end, _)) => (action, OpStatus::Ok, *end),
+            (action, Ending::Indeterminate) => (action, OpStatus::Indeterminate, request.start),
         };
         Some(Operation {
             client,

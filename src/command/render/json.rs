@@ -19,7 +19,7 @@ use crate::command::error::CommandError;
 use crate::command::escape;
 use crate::command::grammar::{HelpSubject, SPECS, Spec};
 use crate::command::response::{KeyAccess, KeyResult, LoadProgress, Response, StoreResponse, TransactionResponse};
-use crate::history::{Action, Omissions, Operation, Outage, Outcome, Verdict, Violation};
+use crate::history::{Action, Omissions, OpStatus, Operation, Outage, Verdict, Violation};
 use crate::protocol::hints::HintOutcome;
 use crate::types::{Level, Levels, Time, Version};
 
@@ -217,9 +217,9 @@ fn history_operation(operation: &Operation) -> Value {
         Action::CompareAndSet { expected, new } => ("cas", json!([text_or_null(expected), text_or_null(new)])),
     };
     let kind = match operation.outcome {
-        Outcome::Done => "ok",
-        Outcome::Failed => "fail",
-        Outcome::Indeterminate => "info",
+        OpStatus::Ok => "ok",
+        OpStatus::Failed => "fail",
+        OpStatus::Indeterminate => "info",
     };
     json!({ "line": operation.line, "process": operation.client, "type": kind, "f": function, "value": value })
 }

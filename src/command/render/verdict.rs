@@ -8,7 +8,7 @@ use crate::api::error::first_names;
 use crate::command::escape;
 use crate::command::numbers::{clock, counted, grouped, share, timespan};
 use crate::command::wrap::widest;
-use crate::history::{Action, Anomalies, Omissions, Operation, Outage, Outcome, Verdict, Violation};
+use crate::history::{Action, Anomalies, Omissions, OpStatus, Operation, Outage, Verdict, Violation};
 use crate::types::Value;
 
 /// Writes a verdict. Hints on how to record a history are left out if it `is_own`.
@@ -136,7 +136,7 @@ impl ProofDiagram<'_> {
 
         // A long proof mostly has indeterminate writes that might have helped. They are the first to be left out.
         let mut rows: Vec<&Operation> = operations.iter().rev().collect();
-        rows.sort_by_key(|operation| operation.outcome == Outcome::Indeterminate);
+        rows.sort_by_key(|operation| operation.outcome == OpStatus::Indeterminate);
         rows.truncate(MAX_ROWS);
         rows.sort_by_key(|operation| (operation.start, operation.line));
 
@@ -166,7 +166,7 @@ fn violation(out: &mut TextWriter, violation: &Violation) {
 fn recording_hint(out: &mut TextWriter, operations: &[Operation]) {
     if operations.len() == 1 {
         out.dim("hint: if the key had a value when the test began, record it first, with the f initial");
-    } else if operations.iter().any(|operation| operation.outcome == Outcome::Failed) {
+    } else if operations.iter().any(|operation| operation.outcome == OpStatus::Failed) {
         out.dim("hint: if the failed write only timed out, record it as info, not as fail");
     }
 }
@@ -193,7 +193,7 @@ fn diagram(out: &mut TextWriter, proof: &ProofDiagram) {
         let start = place(operation.start.tick);
         let bar = match (operation.outcome, place(operation.end.tick) - start) {
             // It may take effect at any later time.
-            (Outcome::Indeterminate, _) => format!("├{}", "┄".repeat(step * ticks.len() - start - 1)),
+            (OpStatus::Indeterminate, _) => format!("├{}", "┄".repeat(step * ticks.len() - start - 1)),
             (_, 0) => "│".to_owned(),
             (_, length) => format!("├{}┤", "─".repeat(length - 1)),
         };
@@ -224,9 +224,9 @@ pub fn operation_label(operation: &Operation) -> String {
         Action::CompareAndSet { expected, new } => format!("cas {} to {}", shown(expected), shown(new)),
     };
     match operation.outcome {
-        Outcome::Done => action,
-        Outcome::Failed => action + " (failed)",
-        Outcome::Indeterminate => action + " (indeterminate)",
+        OpStatus::Ok => action,
+        OpStatus::Failed => action + " (failed)",
+        OpStatus::Indeterminate => action + " (indeterminate)",
     }
 }
 

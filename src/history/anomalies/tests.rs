@@ -1,5 +1,5 @@
 use super::*;
-use crate::history::Outcome;
+use crate::history::OpStatus;
 use crate::history::register::accesses;
 use crate::history::testing::{ended, increment, is_linearizable, read, short, write};
 use crate::types::rng::Rng;
@@ -33,7 +33,7 @@ fn last_read_shows_lost_writes() {
 
 #[test]
 fn no_loss_is_certain_without_last_read() {
-    let unread = ended(Outcome::Failed, read(0, 7, 8));
+    let unread = ended(OpStatus::Failed, read(0, 7, 8));
     let history = [write(1, 1, 2), write(2, 3, 4), read(1, 5, 6), unread];
     assert_eq!(counts(&history), [1, 0, 0]);
     assert_eq!([2, 3, 4].map(|length| anomalies(&history[..length]).unread_keys), [1, 0, 1]);
@@ -41,14 +41,14 @@ fn no_loss_is_certain_without_last_read() {
 
 #[test]
 fn unacknowledged_value_can_vanish() {
-    let unsure = ended(Outcome::Indeterminate, write(2, 3, 4));
+    let unsure = ended(OpStatus::Indeterminate, write(2, 3, 4));
     assert_eq!(counts(&[write(1, 1, 2), unsure.clone(), read(2, 5, 6), read(1, 7, 8)]), [0, 0, 1]);
     assert_eq!(counts(&[write(1, 1, 2), unsure, read(1, 7, 8)]), [0, 0, 0]);
 }
 
 #[test]
 fn read_dates_indeterminate_write() {
-    let unsure = ended(Outcome::Indeterminate, write(1, 1, 2));
+    let unsure = ended(OpStatus::Indeterminate, write(1, 1, 2));
     assert_eq!(counts(&[unsure.clone(), write(2, 5, 6), read(1, 7, 8)]), [0, 0, 0], "it may have come late");
     assert_eq!(counts(&[unsure, read(1, 3, 4), write(2, 5, 6), read(1, 7, 8)]), [1, 1, 0]);
 }

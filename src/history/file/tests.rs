@@ -42,10 +42,10 @@ fn events_become_operations() {
         Operation { client, node: None, key: value(key), action, outcome, start: moment(start), end: moment(end), line }
     };
     let expected = [
-        operation(0, "a", Action::Write(value("1")), Outcome::Indeterminate, 1, 4, 1),
-        operation(1, "a", Action::Read(value("1")), Outcome::Done, 2, 3, 2),
-        operation(1, "b", Action::CompareAndSet { expected: None, new: value("x") }, Outcome::Failed, 5, 6, 6),
-        operation(1, "b", Action::Write(None), Outcome::Indeterminate, 7, 7, 8),
+        operation(0, "a", Action::Write(value("1")), OpStatus::Indeterminate, 1, 4, 1),
+        operation(1, "a", Action::Read(value("1")), OpStatus::Ok, 2, 3, 2),
+        operation(1, "b", Action::CompareAndSet { expected: None, new: value("x") }, OpStatus::Failed, 5, 6, 6),
+        operation(1, "b", Action::Write(None), OpStatus::Indeterminate, 7, 7, 8),
     ];
     let windows = format!("\u{feff}{}\r\n", JSON.replace('\n', "\r\n"));
     for text in [EDN, &format!("[{EDN}]"), &format!("({EDN} ; a comment )\n)"), JSON, &windows, &json_array()] {

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use crate::history::{Action, Moment, Operation, Outcome};
+use crate::history::{Action, Moment, OpStatus, Operation};
 use crate::types::{Time, Value, parse_integer};
 
 /// The session's knowledge of who else changes the store's keys. Such keys are *shared*.
@@ -62,7 +62,7 @@ impl Ownership {
             node: None,
             key: Some(key),
             action: Action::Initial(value),
-            outcome: Outcome::Done,
+            outcome: OpStatus::Ok,
             start: moment(1 + nth),
             end: moment(1 + nth + count),
             line: 0,
@@ -74,7 +74,7 @@ impl Ownership {
 
     /// Returns the values that a key may have had at first: those found by an operation that may be its first.
     fn initial_values(&self, operations: &[&Operation]) -> BTreeSet<Option<Value>> {
-        let done = || operations.iter().filter(|operation| operation.outcome == Outcome::Done);
+        let done = || operations.iter().filter(|operation| operation.outcome == OpStatus::Ok);
         let first_end = done().map(|operation| operation.end).min();
         // An increment does not tell 0 from no value. On a store that the session has started, no value is likelier.
         let found = |it: &&Operation| match self {
@@ -88,7 +88,7 @@ impl Ownership {
     fn has_foreign_value(&self, operations: &[&Operation], initial: &BTreeSet<Option<Value>>) -> bool {
         let written: HashSet<Option<Value>> = operations.iter().filter_map(|it| it.action.written()).collect();
         let has_unknown_sum = operations.iter().any(|it| matches!(it.action, Action::Increment { sum: None, .. }));
-        let done = || operations.iter().filter(|operation| operation.outcome == Outcome::Done);
+        let done = || operations.iter().filter(|operation| operation.outcome == OpStatus::Ok);
         let first_written = done().filter(|it| it.action.is_write()).map(|write| write.end).min();
 
         let is_known = |operation: &Operation, value: Option<Value>| match &value {

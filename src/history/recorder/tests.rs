@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::api::{ReadReport, WriteReport};
+use crate::api::{ErrorCode, ReadReport, WriteReport};
 use crate::history::{HistoryFormat, read, write};
 
 fn unlimited() -> HistoryRecorder {
@@ -40,7 +40,7 @@ fn timeout_is_indeterminate_and_retires_client() {
         record(&mut recorder, "a", &put(b"1"), &answer);
     }
     let seen: Vec<_> = recorder.history().operations.iter().map(|it| (it.client, it.outcome)).collect();
-    assert_eq!(seen, [(0, Outcome::Done), (0, Outcome::Failed), (0, Outcome::Indeterminate), (1, Outcome::Done)]);
+    assert_eq!(seen, [(0, OpStatus::Ok), (0, OpStatus::Failed), (0, OpStatus::Indeterminate), (1, OpStatus::Ok)]);
 }
 
 #[test]
@@ -48,7 +48,7 @@ fn read_that_timed_out_is_indeterminate() {
     let mut recorder = unlimited();
     let timeout = Error::Relayed(crate::api::Diagnostic::new(ErrorCode::Timeout, "no answer in time"));
     record(&mut recorder, "a", &KeyAction::Get, &Err(timeout));
-    assert_eq!(recorder.history().operations[0].outcome, Outcome::Indeterminate);
+    assert_eq!(recorder.history().operations[0].outcome, OpStatus::Indeterminate);
 }
 
 #[test]
@@ -159,7 +159,7 @@ fn full_history_takes_no_answers() {
 
     let history = recorder.history();
     assert!(history.omissions == Omissions { is_full: true, ..Omissions::default() });
-    assert_eq!(Vec::from_iter(history.operations.iter().map(|it| it.outcome)), [Outcome::Indeterminate; 2]);
+    assert_eq!(Vec::from_iter(history.operations.iter().map(|it| it.outcome)), [OpStatus::Indeterminate; 2]);
 }
 
 #[test]

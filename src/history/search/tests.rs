@@ -1,7 +1,7 @@
 use super::*;
 use crate::history::register::accesses;
 use crate::history::testing::{ended, is_linearizable, operation, played, read, short, value, write};
-use crate::history::{Action, Operation, Outcome};
+use crate::history::{Action, OpStatus, Operation};
 use crate::types::rng::Rng;
 
 fn decide_with(history: &[Operation], mut budget: Budget) -> Decision {
@@ -28,16 +28,16 @@ fn matches_search_of_all_orders() {
 #[test]
 fn indeterminate_writes_form_chain() {
     let cas = |from, to| {
-        operation(Action::CompareAndSet { expected: value(from), new: value(to) }, Outcome::Indeterminate, 1, 2)
+        operation(Action::CompareAndSet { expected: value(from), new: value(to) }, OpStatus::Indeterminate, 1, 2)
     };
-    let first = ended(Outcome::Indeterminate, write(1, 1, 2));
+    let first = ended(OpStatus::Indeterminate, write(1, 1, 2));
     assert_eq!(decision(&[cas(2, 3), cas(1, 2), first, read(3, 8, 9)]), Decision::Linearizable);
     assert_eq!(decision(&[cas(2, 3), cas(1, 2), read(3, 8, 9)]), Decision::NotLinearizable);
 }
 
 #[test]
 fn indeterminate_write_takes_effect_once() {
-    let unsure = ended(Outcome::Indeterminate, write(1, 1, 2));
+    let unsure = ended(OpStatus::Indeterminate, write(1, 1, 2));
     let mut history = vec![unsure.clone(), read(1, 3, 4), write(0, 5, 6), read(1, 7, 8)];
     assert_eq!(decision(&history), Decision::NotLinearizable);
     history.push(unsure);

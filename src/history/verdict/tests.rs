@@ -27,7 +27,7 @@ fn keys_are_judged_apart() {
 fn proof_shows_origin_of_value() {
     let replaced = [write(1, 1, 2), write(2, 3, 4), read(1, 5, 6)];
     assert_eq!(proof(&replaced), replaced);
-    let failed = [ended(Outcome::Failed, write(1, 1, 2)), read(1, 3, 4)];
+    let failed = [ended(OpStatus::Failed, write(1, 1, 2)), read(1, 3, 4)];
     assert_eq!(proof(&failed), failed);
     let from_future = [read(1, 1, 2), write(1, 3, 4)];
     assert_eq!(proof(&from_future), from_future);
@@ -86,8 +86,8 @@ fn unwritten_value_decides_hard_history() {
 
 #[test]
 fn history_without_a_read_is_undecided() {
-    let unanswered = ended(Outcome::Indeterminate, read(0, 3, 4));
-    for history in [&[][..], &[ended(Outcome::Failed, write(1, 1, 2))], &[write(1, 1, 2), unanswered]] {
+    let unanswered = ended(OpStatus::Indeterminate, read(0, 3, 4));
+    for history in [&[][..], &[ended(OpStatus::Failed, write(1, 1, 2))], &[write(1, 1, 2), unanswered]] {
         assert_eq!(verdict(history).is_linearizable(), None, "{history:?}");
     }
     assert_eq!(verdict(&[increment(Some(1), 1, 2)]).is_linearizable(), Some(true));

@@ -4,7 +4,7 @@ use super::{COLORS, DASHED, INK, Svg, short};
 use crate::api::recording::PlotImage;
 use crate::command::numbers::precise_clock;
 use crate::command::render::{ProofDiagram, operation_label};
-use crate::history::{Action, Operation, Outcome, Violation};
+use crate::history::{Action, OpStatus, Operation, Violation};
 
 /// Draws a proof. Only the order of the moments is to scale.
 pub fn violation(violation: &Violation) -> PlotImage {
@@ -21,13 +21,13 @@ pub fn violation(violation: &Violation) -> PlotImage {
         svg.text((24.0, y + 18.0), "dim", &circumstances(operation));
 
         let color = match (operation.outcome, &operation.action) {
-            (Outcome::Failed, _) => INK,
+            (OpStatus::Failed, _) => INK,
             (_, Action::Read(_)) => COLORS[5],
             _ => COLORS[0],
         };
         let start = (x(operation.start.tick), y);
         // An indeterminate operation may take effect at any later time.
-        if operation.outcome == Outcome::Indeterminate {
+        if operation.outcome == OpStatus::Indeterminate {
             svg.line(start, (RIGHT, y), color, DASHED);
         } else {
             svg.line(start, (x(operation.end.tick), y), color, "");

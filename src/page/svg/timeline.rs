@@ -9,7 +9,7 @@ use crate::api::recording::PlotImage;
 use crate::command::findings::Scale;
 use crate::command::numbers::{counted, grouped};
 use crate::command::render::{PlotLayout, ProofDiagram};
-use crate::history::{Action, HistoryFault, Moment, Operation, Outcome, RecordedHistory, Violation};
+use crate::history::{Action, HistoryFault, Moment, OpStatus, Operation, RecordedHistory, Violation};
 use crate::types::Time;
 
 /// Draws a history, unless it is empty.
@@ -152,9 +152,9 @@ fn lanes(history: &RecordedHistory, axis: &TimeAxis) -> Vec<Lane> {
         let new = || Lane { name: short(key.1.as_bytes(), 30), done: none, failed: none, indeterminate: none };
         let lane = lanes.entry(key).or_insert_with(new);
         let counts = match operation.outcome {
-            Outcome::Done => &mut lane.done,
-            Outcome::Failed => &mut lane.failed,
-            Outcome::Indeterminate => &mut lane.indeterminate,
+            OpStatus::Ok => &mut lane.done,
+            OpStatus::Failed => &mut lane.failed,
+            OpStatus::Indeterminate => &mut lane.indeterminate,
         };
         counts[(((axis.x(operation.start) - LEFT) / COLUMN_WIDTH) as usize).min(COLUMNS - 1)] += 1;
     }

@@ -7,6 +7,7 @@ use tokio::sync::oneshot;
 
 use super::NodeLoop;
 use crate::api::error::outcome::{self, NodeFacts, ReadOrWrite};
+use crate::api::stats::OpStatus;
 use crate::api::{ClusterSettings, Error, KeyRequest, OpReport, ReadReport, TransactionReport, WriteReport};
 use crate::node::{ClientAnswer, ClientRequest, NodeOutage};
 use crate::protocol::envelope::OperationId;
@@ -81,16 +82,10 @@ impl NodeLoop {
 
     fn finish(&mut self, operation: OperationId, result: Result<OpReport, Error>) {
         let Some(reply) = self.operations.waiting.remove(&operation) else { return };
-        match result {
-            Ok(_) => self.operations.ok += 1,
-            Err(
-                Error::WriteTimeout { .. }
-                | Error::ReadTimeout { .. }
-                | Error::ReplicaDisks { .. }
-                | Error::CommitUnknown { .. }
-                | Error::Contended { may_have_written: true },
-            ) => self.operations.indeterminate += 1,
-            Err(_) => self.operations.failed += 1,
+        match OpStatus::of(&result) {
+            OpStatus::Ok => self.operations.ok += 1,
+            OpStatus::Failed => self.operations.failed += 1,
+            OpStatus::Indeterminate => self.operations.indeterminate += 1,
         }
         // The client may have gone.
         let _ = reply.send(result);
