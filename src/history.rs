@@ -32,7 +32,7 @@ mod search;
 mod testing;
 mod verdict;
 mod writer;
-pub mod zones;
+mod zones;
 
 pub use anomalies::Anomalies;
 pub use file::read;
@@ -65,6 +65,14 @@ pub struct Operation {
     pub end: Moment,
     /// The line of the request in the history's file, from 1.
     pub line: usize,
+}
+
+impl Operation {
+    /// Returns an operation between two ticks of any one clock, for a caller that knows no more. Ticks begin at 0.
+    pub fn between(start: u64, end: u64, key: &[u8], action: Action, outcome: OpStatus) -> Operation {
+        let [start, end] = [start, end].map(|tick| Moment { tick: tick + 1, time: None });
+        Operation { client: 0, node: None, key: Some(key.into()), action, outcome, start, end, line: 0 }
+    }
 }
 
 /// The action of an [`Operation`]. A value of `None` means that the key has no value.

@@ -76,8 +76,7 @@ pub mod embedded {
 
 #[cfg(feature = "cli")]
 pub mod history {
-    pub use crate::history::zones::{Anomaly, HistoryAction, HistoryEntry, check as check_zones};
-    pub use crate::history::{Action, Moment, OpStatus, Operation, judge};
+    pub use crate::history::{Action, HistoryRecorder, OpStatus, Operation, Ownership, Ticket, judge};
 }
 
 pub mod node {

@@ -3,7 +3,7 @@
 //! A seed gives a [plan](plan::SeedPlan): the requests of clients, and the faults and admin commands between them. The plan
 //! is [played](seed_run) on a [`Cluster`] whose [watcher](crate::watcher) checks every event. Then the faults end, and the
 //! cluster has to recover: all nodes answer, the replicas are equal, a node can join. The requests at quorum on keys without
-//! deletes are also checked for [linearizability](kvsim::internals::history::check_zones).
+//! deletes are also checked for [linearizability](kvsim::internals::history::judge).
 //!
 //! A seed that fails is reported with the command that replays it on any machine, and then [shrunk](shrink).
 //!
@@ -23,6 +23,7 @@ pub mod story;
 mod clients;
 mod draw;
 mod gate;
+mod history;
 mod report;
 mod runner;
 mod transactions;

@@ -13,7 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::register::{Access, NEVER, ValueId};
-use super::zones::{self, Anomaly, HistoryAction, HistoryEntry};
+use super::zones;
 
 /// The answer for one key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -42,26 +42,10 @@ impl Budget {
 
 /// Decides whether the accesses of one key are linearizable. They may be in any order.
 pub fn decide(accesses: &[Access], budget: &mut Budget) -> Decision {
-    decide_by_zones(accesses).unwrap_or_else(|| Search::new(accesses).run(budget))
-}
-
-/// Returns `None` unless each write is unconditional and has its own value.
-fn decide_by_zones(accesses: &[Access]) -> Option<Decision> {
-    let entry = |access: &Access| {
-        let action = match (access.reads, access.writes) {
-            (Some(ValueId::Nil), None) => HistoryAction::Read(None),
-            (Some(ValueId::Other(value)), None) => HistoryAction::Read(Some(value.into())),
-            (None, Some(ValueId::Other(value))) => HistoryAction::Write(value.into()),
-            _ => return None,
-        };
-        Some(HistoryEntry { key: (), start: access.start, finish: access.is_done().then_some(access.end), action })
-    };
-    let entries: Vec<_> = accesses.iter().map(entry).collect::<Option<_>>()?;
-
-    match zones::check(&entries).first() {
-        None => Some(Decision::Linearizable),
-        Some(Anomaly::WrittenTwice(..)) => None,
-        Some(_) => Some(Decision::NotLinearizable),
+    match zones::is_linearizable(accesses) {
+        Some(true) => Decision::Linearizable,
+        Some(false) => Decision::NotLinearizable,
+        None => Search::new(accesses).run(budget),
     }
 }
 

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use kvsim::internals::api::Simulator;
-use kvsim::internals::history::{HistoryAction, HistoryEntry, check_zones};
-use kvsim::internals::types::Rng;
+use kvsim::internals::api::{KeyAction, Simulator};
+use kvsim::internals::history::{HistoryRecorder, Ownership, Ticket};
+use kvsim::internals::types::{Key, Rng};
 use kvsim::simulator::{Error, OpReport, OperationId, RequestOptions};
 use kvsim::{Cluster, Level, Time};
 
@@ -16,7 +16,7 @@ pub(crate) struct Workload {
     clients: Vec<Option<Asked>>,
     next_value: u64,
     /// Of the keys that are read and written at quorum.
-    history: Vec<HistoryEntry<String>>,
+    history: HistoryRecorder,
     /// Whether clients may see this error, at this level.
     allowed: Allowed,
     /// Errors that no client should have seen.
@@ -29,10 +29,8 @@ pub(crate) type Allowed = fn(&Error, Level) -> bool;
 
 struct Asked {
     id: OperationId,
-    key: String,
     level: Level,
-    start: u64,
-    written: Option<u64>,
+    ticket: Option<Ticket>,
 }
 
 impl Workload {
@@ -44,7 +42,7 @@ impl Workload {
             levels: levels.to_vec(),
             clients: (0..clients).map(|_| None).collect(),
             next_value: 0,
-            history: Vec::new(),
+            history: HistoryRecorder::new(usize::MAX, Ownership::Exclusive),
             allowed,
             surprises: Vec::new(),
             answers: BTreeMap::new(),
@@ -103,8 +101,8 @@ impl Workload {
     /// What the history of the quorum keys says, and the surprises.
     pub(crate) fn judge(&self) {
         assert_eq!(self.surprises, Vec::<String>::new());
-        let violations: Vec<String> = check_zones(&self.history).iter().map(ToString::to_string).collect();
-        assert_eq!(violations, Vec::<String>::new());
+        let verdict = self.history.history().judge(&mut |_| ());
+        assert_eq!((verdict.violations, verdict.undecided), (vec![], vec![]));
     }
 
     pub(crate) fn total(&self) -> u64 {
@@ -116,7 +114,7 @@ impl Workload {
             let Some(asked) = &self.clients[client] else { continue };
             if let Some(answer) = cluster.take_answer(asked.id) {
                 let asked = self.clients[client].take().unwrap();
-                self.note(asked, answer, cluster.now().0);
+                self.note(asked, answer, cluster.now());
             }
         }
     }
@@ -125,7 +123,6 @@ impl Workload {
         let level = self.levels[self.rng.below(self.levels.len() as u64) as usize];
         let key = format!("{}-{}", level.name(), self.rng.below(self.keys));
         let options = RequestOptions { level: Some(level), ..RequestOptions::default() };
-        let start = cluster.now().0;
         let written = (self.rng.below(2) == 0).then(|| {
             self.next_value += 1;
             self.next_value
@@ -135,7 +132,12 @@ impl Workload {
             None => cluster.start_get(key.as_bytes(), &options),
         };
         match started {
-            Ok(id) => Some(Asked { id, key, level, start, written }),
+            Ok(id) => {
+                let action =
+                    written.map_or(KeyAction::Get, |value| KeyAction::Put(value.to_string().as_bytes().into()));
+                let begin = || self.history.begin(&Key::new(key).unwrap(), &action, None, cluster.now());
+                Some(Asked { id, level, ticket: (level == Level::Quorum).then(begin).flatten() })
+            }
             Err(error) => {
                 self.note_error(&error, level);
                 None
@@ -143,30 +145,11 @@ impl Workload {
         }
     }
 
-    fn note(&mut self, asked: Asked, answer: Result<OpReport, Error>, now: u64) {
-        let Asked { key, level, start, written, .. } = asked;
-        let (action, finish) = match (written, answer) {
-            (Some(value), Ok(OpReport::Written(_))) => (HistoryAction::Write(value), Some(now)),
-            (None, Ok(OpReport::Read(report))) => {
-                let value = report.value.map(|value| std::str::from_utf8(&value).unwrap().parse().unwrap());
-                (HistoryAction::Read(value), Some(now))
-            }
-            (written, Err(error)) => {
-                self.note_error(&error, level);
-                match (written, error) {
-                    (Some(value), Error::WriteTimeout { .. } | Error::ReplicaDisks { .. }) => {
-                        (HistoryAction::Write(value), None)
-                    }
-                    _ => return,
-                }
-            }
-            (_, Ok(_)) => panic!("an answer to another question"),
-        };
-        if finish.is_some() {
-            *self.answers.entry("ok").or_default() += 1;
-        }
-        if level == Level::Quorum {
-            self.history.push(HistoryEntry { key, start, finish, action });
+    fn note(&mut self, asked: Asked, answer: Result<OpReport, Error>, now: Time) {
+        self.history.end(asked.ticket, answer.as_ref(), now);
+        match answer {
+            Ok(_) => *self.answers.entry("ok").or_default() += 1,
+            Err(error) => self.note_error(&error, asked.level),
         }
     }
 

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
 use kvsim::KeyValueStore;
-use kvsim::internals::history::{HistoryAction, HistoryEntry, check_zones};
+use kvsim::internals::history::{Action, OpStatus, Operation, judge};
 use kvsim::internals::types::Rng;
 
 const THREADS: u64 = 16;
@@ -243,11 +243,11 @@ impl Scenario {
     /// What is there now is what was acknowledged last, on all the servers where it belongs and on no other.
     fn judge(&self, store: &KeyValueStore, ticks: &AtomicU64, history: &mut History) {
         for key in 0..CONTENDED {
-            let read = || HistoryAction::Read(store.get(contended(key)).unwrap().map(|bytes| parse(&bytes)));
+            let read = || Action::Read(store.get(contended(key)).unwrap().map(Into::into));
             history.seen.push(observe(ticks, key, read));
         }
-        let violations = check_zones(&history.seen);
-        assert!(violations.is_empty(), "{violations:#?}");
+        let verdict = judge(&history.seen, &mut |_| ());
+        assert_eq!(verdict.is_linearizable(), Some(true), "{:#?}", verdict.violations);
         println!("{} observations are linearizable", history.seen.len());
         for (name, value) in &history.own {
             assert_eq!(store.get(name).unwrap(), Some(number(*value)), "{name}");
@@ -287,16 +287,15 @@ struct Run<'a> {
 #[derive(Default)]
 struct History {
     /// Every call on the contended ones.
-    seen: Vec<HistoryEntry<u64>>,
+    seen: Vec<Operation>,
     /// What those hold that one thread had for itself.
     own: BTreeMap<String, u64>,
 }
 
-fn observe(ticks: &AtomicU64, key: u64, call: impl FnOnce() -> HistoryAction) -> HistoryEntry<u64> {
+fn observe(ticks: &AtomicU64, key: u64, call: impl FnOnce() -> Action) -> Operation {
     let start = ticks.fetch_add(1, Ordering::SeqCst);
     let action = call();
-    let finish = Some(ticks.fetch_add(1, Ordering::SeqCst));
-    HistoryEntry { key, start, finish, action }
+    Operation::between(start, ticks.fetch_add(1, Ordering::SeqCst), contended(key).as_ref(), action, OpStatus::Ok)
 }
 
 struct Worker<'a> {
@@ -306,7 +305,7 @@ struct Worker<'a> {
     written: u64,
     /// What the keys of this thread alone hold.
     own: BTreeMap<u64, u64>,
-    seen: Vec<HistoryEntry<u64>>,
+    seen: Vec<Operation>,
 }
 
 impl<'a> Worker<'a> {
@@ -343,7 +342,7 @@ impl<'a> Worker<'a> {
 
     fn read_contended(&mut self, key: u64) {
         let store = self.run.store;
-        let read = || HistoryAction::Read(store.get(contended(key)).unwrap().map(|bytes| parse(&bytes)));
+        let read = || Action::Read(store.get(contended(key)).unwrap().map(Into::into));
         self.seen.push(observe(self.run.ticks, key, read));
     }
 
@@ -351,7 +350,7 @@ impl<'a> Worker<'a> {
         let value = self.unique();
         let write = || {
             self.run.store.set(contended(key), number(value)).unwrap();
-            HistoryAction::Write(value)
+            Action::Write(Some(number(value).into()))
         };
         self.seen.push(observe(self.run.ticks, key, write));
     }

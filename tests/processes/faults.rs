@@ -8,14 +8,14 @@
 //! Caveat: only root can cut links and fill disks, and only on Linux with `nft`. Elsewhere the test says that it does not.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use kvsim::internals::history::{Anomaly, HistoryAction, HistoryEntry, check_zones};
+use kvsim::Value;
+use kvsim::internals::history::{Action, OpStatus, Operation, judge};
 use kvsim::internals::types::{Rng, RngStreams};
 
 use super::load::Over;
@@ -62,21 +62,16 @@ fn history_is_linearizable_under_random_faults() {
         }
         faults.mend();
         drop(over);
-        at_work.into_iter().flat_map(|client| client.join().unwrap()).collect::<Vec<Call>>()
+        at_work.into_iter().flat_map(|client| client.join().unwrap()).collect::<Vec<Operation>>()
     });
     let nodes = faults.settle();
     calls.extend(clients.read_all(&nodes));
-    let answered = calls.iter().filter(|call| call.ending == Ending::Answered).count();
-    println!("{} operations, {answered} of them answered; {:?}", calls.len(), faults.counts);
-    let observations: Vec<_> = calls.iter().filter_map(Call::observation).collect();
-    let violations = check_zones(&observations);
-    for violation in &violations {
-        println!("\n{violation}");
-        let mut on_key: Vec<&Call> = calls.iter().filter(|call| call.key == key_of(violation)).collect();
-        on_key.sort_by_key(|call| call.start);
-        on_key.iter().for_each(|call| println!("{call}"));
+    let verdict = judge(&calls, &mut |_| ());
+    println!("{} operations, {} of them answered; {:?}", calls.len(), verdict.done, faults.counts);
+    for call in calls.iter().filter(|call| verdict.violated.contains(&call.key)) {
+        println!("{call:?}");
     }
-    assert!(violations.is_empty(), "{violations:?}");
+    assert_eq!(verdict.is_linearizable(), Some(true), "{:#?}", verdict.violations);
     hot_keys.judge(nodes[0]);
 }
 
@@ -110,51 +105,9 @@ fn number_of(value: &str) -> u64 {
     number
 }
 
-fn key_of(violation: &Anomaly<u64>) -> u64 {
-    match violation {
-        Anomaly::Unwritten(key, ..)
-        | Anomaly::WrittenTwice(key, ..)
-        | Anomaly::FromTheFuture(key, ..)
-        | Anomaly::Contradiction(key, ..) => *key,
-    }
-}
-
-/// What a client asked of a node, and heard. Times are microseconds since the clients began.
-struct Call {
-    through: Node,
-    key: u64,
-    start: u64,
-    finish: u64,
-    action: HistoryAction,
-    ending: Ending,
-}
-
-#[derive(Clone, PartialEq, Eq, Debug)]
-enum Ending {
-    Answered,
-    /// It did nothing and never will, the node says.
-    Refused(String),
-    /// A write may or may not take effect.
-    Unknown(String),
-}
-
-impl Call {
-    fn observation(&self) -> Option<HistoryEntry<u64>> {
-        let finish = match (&self.ending, self.action) {
-            (Ending::Answered, _) => Some(self.finish),
-            (Ending::Unknown(_), HistoryAction::Write(_)) => None,
-            _ => return None,
-        };
-        Some(HistoryEntry { key: self.key, start: self.start, finish, action: self.action })
-    }
-}
-
-impl fmt::Display for Call {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Call { through, start, finish, action, ending, .. } = self;
-        let seconds = |time: u64| Duration::from_micros(time).as_secs_f64();
-        write!(f, "{:.6} to {:.6} s, {}: {action:?}, {ending:?}", seconds(*start), seconds(*finish), through.port)
-    }
+/// Returns what a history keeps of a value: its number.
+fn short(number: u64) -> Value {
+    number.to_string().as_bytes().into()
 }
 
 /// The clients, and what they share.
@@ -179,7 +132,7 @@ impl Clients {
     }
 
     /// Reads and writes until it is over: a few new keys, and old ones now and then.
-    fn work(&self, mut rng: Rng) -> Vec<Call> {
+    fn work(&self, mut rng: Rng) -> Vec<Operation> {
         let (client, mut calls) = (Client::of(CLIENT_PATIENCE), Vec::new());
         while !self.is_over.load(Relaxed) {
             let Some(node) = pick(&self.nodes.lock().unwrap(), &mut rng) else {
@@ -193,7 +146,7 @@ impl Clients {
                 1..6 => self.read(&client, node, newest + rng.below(KEYS)),
                 _ => self.write(&client, node, newest + rng.below(KEYS), number),
             };
-            let is_answered = call.ending == Ending::Answered;
+            let is_answered = call.outcome == OpStatus::Ok;
             calls.push(call);
             if !is_answered {
                 // Who is refused by a node that starts would be a thousand times before it serves.
@@ -203,12 +156,12 @@ impl Clients {
         calls
     }
 
-    fn write(&self, client: &Client, through: Node, key: u64, value: u64) -> Call {
-        self.call(client, through, key, "PUT", &value_of(value), |_| HistoryAction::Write(value))
+    fn write(&self, client: &Client, through: Node, key: u64, value: u64) -> Operation {
+        self.call(client, through, key, "PUT", &value_of(value), |_| Action::Write(Some(short(value))))
     }
 
-    fn read(&self, client: &Client, through: Node, key: u64) -> Call {
-        self.call(client, through, key, "GET", "", |value| HistoryAction::Read(value.map(number_of)))
+    fn read(&self, client: &Client, through: Node, key: u64) -> Operation {
+        self.call(client, through, key, "GET", "", |value| Action::Read(value.map(number_of).map(short)))
     }
 
     fn call(
@@ -218,30 +171,28 @@ impl Clients {
         key: u64,
         method: &str,
         body: &str,
-        action: impl Fn(Option<&str>) -> HistoryAction,
-    ) -> Call {
+        action: impl Fn(Option<&str>) -> Action,
+    ) -> Operation {
         let now = || self.started.elapsed().as_micros() as u64;
         let start = now();
         let answer = client.ask(through, method, &format!("/kv/{key}?timeout=1s"), body.as_bytes());
-        let (action, ending) = match &answer {
-            Some((200, value)) => (action(Some(value)), Ending::Answered),
-            Some((404, _)) => (action(None), Ending::Answered),
-            Some((_, error)) if !error.contains("KV-E202") && !error.contains("may or may not take effect") => {
-                (action(None), Ending::Refused(error.clone()))
-            }
-            Some((_, error)) => (action(None), Ending::Unknown(error.clone())),
-            None => (action(None), Ending::Unknown("no answer".to_owned())),
+        let (action, outcome) = match &answer {
+            Some((200, value)) => (action(Some(value)), OpStatus::Ok),
+            Some((404, _)) => (action(None), OpStatus::Ok),
+            Some((_, error)) if crate::cli::parsed(error)["indeterminate"] == false => (action(None), OpStatus::Failed),
+            _ => (action(None), OpStatus::Indeterminate),
         };
-        Call { through, key, start, finish: now(), action, ending }
+        let operation = Operation::between(start, now(), key.to_string().as_bytes(), action, outcome);
+        Operation { node: Some(through.port.to_string().into()), ..operation }
     }
 
     /// Reads every key through every node.
-    fn read_all(&self, nodes: &[Node]) -> Vec<Call> {
+    fn read_all(&self, nodes: &[Node]) -> Vec<Operation> {
         let client = Client::new();
         let keys = 0..self.begun.load(Relaxed) / CALLS_OF_A_KEY + KEYS;
         let read = |key, node| {
             world::patiently("it is read", || {
-                Some(self.read(&client, node, key)).filter(|call| call.ending == Ending::Answered)
+                Some(self.read(&client, node, key)).filter(|call| call.outcome == OpStatus::Ok)
             })
         };
         keys.flat_map(|key| nodes.iter().map(move |node| (key, *node))).map(|(key, node)| read(key, node)).collect()

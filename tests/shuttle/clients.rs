@@ -4,10 +4,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use kvsim::KeyValueStore;
+use kvsim::internals::history::{Action, OpStatus, Operation, judge};
 use shuttle::rand::{Rng, thread_rng};
 use shuttle::thread;
 
-use crate::history::{Call, What, is_linearizable};
 use crate::runner::{play, play_twice};
 
 const KEYS: usize = 2;
@@ -132,7 +132,7 @@ struct Run {
     /// A clock that all threads agree on.
     ticks: AtomicU64,
     values: AtomicU64,
-    calls: Mutex<Vec<Call>>,
+    calls: Mutex<Vec<Operation>>,
 }
 
 impl Run {
@@ -161,20 +161,20 @@ impl Run {
                 let value = self.value();
                 self.observe(&[key], || {
                     self.store.set(name(key), value.to_le_bytes()).unwrap();
-                    vec![What::Set(value)]
+                    vec![write(value)]
                 });
             }
             4 => {
                 let values = [self.value(), self.value()];
                 self.observe(&[0, 1], || {
                     self.store.set_many([0, 1].map(|key| (name(key), values[key].to_le_bytes()))).unwrap();
-                    values.map(What::Set).to_vec()
+                    values.map(write).to_vec()
                 });
             }
             5..8 => self.read(key),
             _ => self.observe(&[key], || {
                 let was_there = self.store.remove(name(key)).unwrap();
-                vec![if was_there { What::Remove } else { What::Get(None) }]
+                vec![if was_there { Action::Write(None) } else { Action::Read(None) }]
             }),
         }
     }
@@ -182,15 +182,17 @@ impl Run {
     fn read(&self, key: usize) {
         self.observe(&[key], || {
             let found = self.store.get(name(key)).unwrap();
-            vec![What::Get(found.map(|bytes| u64::from_le_bytes(bytes.try_into().unwrap())))]
+            vec![Action::Read(found.map(Into::into))]
         });
     }
 
-    fn observe(&self, keys: &[usize], call: impl FnOnce() -> Vec<What>) {
+    fn observe(&self, keys: &[usize], call: impl FnOnce() -> Vec<Action>) {
         let start = self.ticks.fetch_add(1, Ordering::SeqCst);
-        let whats = call();
+        let actions = call();
         let finish = self.ticks.fetch_add(1, Ordering::SeqCst);
-        let calls = keys.iter().zip(whats).map(|(key, what)| Call { key: *key, start, finish, what });
+        let operation =
+            |(key, action): (&usize, _)| Operation::between(start, finish, name(*key).as_ref(), action, OpStatus::Ok);
+        let calls = keys.iter().zip(actions).map(operation);
         self.calls.lock().unwrap().extend(calls);
     }
 
@@ -202,13 +204,14 @@ impl Run {
     /// When all threads are done: what they saw, and what is there now, must be explained by one order of the calls.
     fn judge(&self) {
         (0..KEYS).for_each(|key| self.read(key));
-        let calls = self.calls.lock().unwrap();
-        for key in 0..KEYS {
-            let of_key: Vec<Call> = calls.iter().filter(|call| call.key == key).copied().collect();
-            assert!(is_linearizable(&of_key), "{of_key:#?}");
-        }
+        let verdict = judge(&self.calls.lock().unwrap(), &mut |_| ());
+        assert_eq!(verdict.is_linearizable(), Some(true), "{:#?}", verdict.violations);
         assert_copies(&self.store);
     }
+}
+
+fn write(value: u64) -> Action {
+    Action::Write(Some(value.to_le_bytes().into()))
 }
 
 /// Every key is on each of its servers and on no other (MOVE-6).

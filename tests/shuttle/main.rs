@@ -10,6 +10,5 @@
 #![expect(clippy::unwrap_used, reason = "a call that fails fails its test")]
 
 mod clients;
-mod history;
 mod node;
 mod runner;

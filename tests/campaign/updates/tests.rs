@@ -1,40 +1,42 @@
+use kvsim::simulator::WriteReport;
+
 use super::*;
 
-fn value(text: &str) -> Option<Value> {
-    (!text.is_empty()).then(|| text.as_bytes().into())
+fn swap(condition: Condition, new: &str) -> KeyAction {
+    KeyAction::Change(KeyChange::Write { value: Some(new.as_bytes().into()), condition })
 }
 
-fn swap(expected: &str, new: &str) -> Option<Action> {
-    Some(Action::CompareAndSet { expected: value(expected), new: value(new) })
+fn written(value: &str) -> Result<OpReport, Error> {
+    Ok(OpReport::Written(WriteReport { value: Some(value.as_bytes().into()), ..WriteReport::default() }))
 }
 
-fn done(end: u64, found: &str) -> Ending {
-    Ending::Done(Time(end), value(found))
+fn refused(found: &str) -> Result<OpReport, Error> {
+    Err(Error::ConditionFailed { key: "hot".to_owned(), found: Some((found.as_bytes().into(), Version::ZERO)) })
 }
 
-/// Checks requests for one key, each with its start.
-fn is_accepted(requests: &[(u64, Option<Action>, Ending)]) -> bool {
-    let ended = requests.iter().cloned().map(|(start, action, ending)| {
-        (HotRequest { key: "hot".to_owned(), action, start: Time(start), period: Time(0) }, ending)
-    });
-    HotClients { ended: ended.collect(), ..HotClients::default() }.check().is_none()
+/// Checks requests for one key, one after the other. They begin in the first period, and are answered in `period`.
+fn is_accepted(period: u64, requests: &[(KeyAction, Result<OpReport, Error>)]) -> bool {
+    let mut clients = HotClients::default();
+    for (number, (action, answer)) in (1..).zip(requests) {
+        clients.on_start(OperationId(number), "hot".to_owned(), action, (Time(number), Time(0))).unwrap();
+        clients.end(OperationId(number), answer, (Time(number), Time(period)));
+    }
+    clients.check().is_none()
 }
 
 #[test]
-fn sums_are_unique_rising_and_attempted() {
-    assert!(is_accepted(&[(0, None, done(9, "2")), (1, None, done(5, "1"))]));
-    assert!(is_accepted(&[(0, None, Ending::Indeterminate), (1, None, done(5, "2"))]));
-    assert!(!is_accepted(&[(0, None, done(9, "1")), (1, None, done(5, "1"))]));
-    assert!(!is_accepted(&[(0, None, done(9, "2"))]));
-    assert!(!is_accepted(&[(0, None, Ending::Indeterminate), (1, None, done(2, "2")), (3, None, done(4, "1"))]));
+fn sums_are_unique_and_attempted() {
+    let increment = |sum| (KeyAction::Change(KeyChange::Increment(1)), written(sum));
+    assert!(is_accepted(0, &[increment("1"), increment("2")]));
+    assert!(!is_accepted(0, &[increment("1"), increment("1")]));
+    assert!(!is_accepted(0, &[increment("2")]));
+    assert!(is_accepted(1, &[increment("1"), increment("1")]), "the promise was suspended");
 }
 
 #[test]
 fn one_condition_wins_per_value() {
-    let first = (0, swap("", "a"), done(5, "a"));
-    assert!(is_accepted(&[first.clone(), (1, swap("", "b"), Ending::Refused(Time(6), value("a")))]));
-    assert!(is_accepted(&[first.clone(), (1, swap("", "b"), Ending::Indeterminate)]));
-    assert!(!is_accepted(&[first.clone(), (1, swap("", "b"), done(6, "b"))]));
-    assert!(!is_accepted(&[first.clone(), (7, swap("a", "b"), Ending::Refused(Time(8), value("")))]));
-    assert!(!is_accepted(&[first, (7, swap("a", "b"), Ending::Refused(Time(8), value("a")))]));
+    let first = || (swap(Condition::Absent, "a"), written("a"));
+    assert!(is_accepted(0, &[first(), (swap(Condition::Absent, "b"), refused("a"))]));
+    assert!(!is_accepted(0, &[first(), (swap(Condition::Absent, "b"), written("b"))]));
+    assert!(!is_accepted(0, &[first(), (swap(Condition::Value(b"a"[..].into()), "b"), refused("a"))]));
 }

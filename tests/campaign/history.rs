@@ -1,0 +1,127 @@
+//! Judges the history of a run's plain reads and writes (KV-5).
+//!
+//! Wrong clocks, a clear and lost data suspend that promise. So the history is checked in periods, each from the end of
+//! one such fault to the next. Within a period, all that was acknowledged before counts as the initial value.
+
+use std::collections::BTreeMap;
+
+use kvsim::Time;
+use kvsim::internals::api::KeyAction;
+use kvsim::internals::cluster::violation;
+use kvsim::internals::command::counted;
+use kvsim::internals::history::{Action, HistoryRecorder, OpStatus, Operation, Ownership, Ticket, judge};
+use kvsim::internals::types::Key;
+use kvsim::simulator::{Error, OpReport, OperationId};
+
+/// The puts and gets so far. Each put has its own value.
+#[derive(Debug)]
+pub(super) struct PeriodHistory {
+    recorder: HistoryRecorder,
+    /// The requests without an answer, each with its index in the history and its start.
+    open: BTreeMap<OperationId, (Option<Ticket>, usize, Time)>,
+    requests: usize,
+    /// The indices of the reads that lie in one period, by its start.
+    reads: BTreeMap<Time, Vec<usize>>,
+}
+
+impl Default for PeriodHistory {
+    fn default() -> PeriodHistory {
+        let recorder = HistoryRecorder::new(usize::MAX, Ownership::Exclusive);
+        PeriodHistory { recorder, open: BTreeMap::new(), requests: 0, reads: BTreeMap::new() }
+    }
+}
+
+impl PeriodHistory {
+    pub fn begin(&mut self, id: OperationId, key: &Key, action: &KeyAction, now: Time) {
+        self.open.insert(id, (self.recorder.begin(key, action, None, now), self.requests, now));
+        self.requests += 1;
+    }
+
+    /// Notes the answer to a request, if it has begun here. `period` is the start of the present one.
+    pub fn end(&mut self, id: OperationId, answer: &Result<OpReport, Error>, (now, period): (Time, Time)) {
+        let Some((ticket, index, start)) = self.open.remove(&id) else { return };
+        self.recorder.end(ticket, answer.as_ref(), now);
+        if matches!(answer, Ok(OpReport::Read(_))) && period <= start {
+            self.reads.entry(period).or_default().push(index);
+        }
+    }
+
+    /// Returns the time of the first violation, and its text.
+    pub fn check(&self) -> Option<(Time, String)> {
+        let all = self.recorder.history().operations;
+        self.reads.iter().find_map(|(start, reads)| {
+            first_anomaly("KV-5", &period_from(*start, &all, reads.iter().map(|index| &all[*index])))
+        })
+    }
+}
+
+/// Returns the history of the period that begins at `start`, given its reads.
+fn period_from<'a>(start: Time, all: &[Operation], reads: impl Iterator<Item = &'a Operation>) -> Vec<Operation> {
+    let mut history = Vec::new();
+    // True for each earlier value that was acknowledged before the period.
+    let mut earlier = BTreeMap::new();
+    for write in all.iter().filter(|operation| operation.outcome != OpStatus::Failed) {
+        let Action::Write(value) = &write.action else { continue };
+        if write.start.time >= Some(start) {
+            history.push(write.clone());
+        } else {
+            earlier.insert(value, write.outcome == OpStatus::Ok && write.end.time <= Some(start));
+        }
+    }
+
+    for read in reads {
+        let Action::Read(value) = &read.action else { continue };
+        match earlier.get(value) {
+            None => history.push(read.clone()),
+            Some(true) => history.push(Operation { action: Action::Read(None), ..read.clone() }),
+            // That write may have taken effect at any time, and may be lost.
+            Some(false) => {}
+        }
+    }
+    history
+}
+
+/// Returns the time by which a history is known not to be linearizable, and the violation of `invariant`.
+pub(super) fn first_anomaly(invariant: &'static str, history: &[Operation]) -> Option<(Time, String)> {
+    let known_by = |operations: &[Operation]| {
+        operations.iter().filter(|it| it.outcome == OpStatus::Ok).filter_map(|it| it.end.time).max().unwrap_or_default()
+    };
+    let proof = judge(history, &mut |_| ()).violations.into_iter().min_by_key(|proof| known_by(&proof.operations))?;
+    let subject = format!("the history of {}", String::from_utf8_lossy(proof.key.as_deref().unwrap_or_default()));
+    let found = format!("no order for {}", counted(proof.operations.len() as u64, "operation"));
+    Some((known_by(&proof.operations), violation(invariant, subject, found, "a linearizable one")))
+}
+
+#[cfg(test)]
+mod tests {
+    use kvsim::simulator::{ReadReport, WriteReport};
+
+    use super::*;
+
+    /// Checks the period from time 100. Value 1 was written before it, 2 across its start, and 3 within it.
+    fn is_linearizable(read_values: &[Option<u8>]) -> bool {
+        let key = &Key::new("a").unwrap();
+        let written = Ok(OpReport::Written(WriteReport::default()));
+        let mut history = PeriodHistory::default();
+        for (value, start, end) in [(1, 10, Some(20)), (2, 90, Some(110)), (3, 120, None)] {
+            history.begin(OperationId(start), key, &KeyAction::Put([value].into()), Time(start));
+            if let Some(end) = end {
+                history.end(OperationId(start), &written, (Time(end), Time(0)));
+            }
+        }
+        for (start, value) in (200..).zip(read_values) {
+            history.begin(OperationId(start), key, &KeyAction::Get, Time(start));
+            let read = ReadReport { value: value.map(|value| [value].into()), ..ReadReport::default() };
+            history.end(OperationId(start), &Ok(OpReport::Read(read)), (Time(start), Time(100)));
+        }
+        history.check().is_none()
+    }
+
+    #[test]
+    fn period_excuses_only_earlier_writes() {
+        assert!(is_linearizable(&[Some(1), None, Some(2), Some(1), Some(3), Some(2)]));
+        assert!(!is_linearizable(&[Some(3), Some(1)]));
+        assert!(!is_linearizable(&[Some(3), None]));
+        assert!(!is_linearizable(&[Some(4)]));
+    }
+}
