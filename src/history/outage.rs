@@ -3,12 +3,13 @@
 //! A store with shards can serve most keys while some are unavailable. A history does not know the shards, so each key
 //! is measured alone too.
 //!
-//! A key is tried only now and then, and two of its failures may belong to different faults. So the outage of a key never
-//! spans a *calm* time: a second or more in which requests succeed, and none fails.
+//! A key may be tried only now and then, and two of its failures may belong to different faults. So an outage never
+//! spans a *calm* time: a second or more in which some request succeeds, and none of the measured kind fails.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 
-use super::{Moment, OpStatus, Operation};
+use super::{Action, Moment, OpStatus, Operation};
 use crate::types::{Time, Value};
 
 /// A time in which clients tried, and no request succeeded.
@@ -21,29 +22,31 @@ pub struct Outage {
     pub key: Option<Value>,
 }
 
-/// Returns the longest outage of `operations`, or `None` if there are none or they have no times.
-pub(super) fn longest_outage<'a>(operations: impl Iterator<Item = &'a Operation>) -> Option<Outage> {
-    let mut by_end: Vec<&Operation> = operations.collect();
+/// Returns the longest outage of the requests of one kind, or `None` if there are none or they have no times.
+pub(super) fn longest_outage(history: &[Operation], is_of_kind: fn(&Action) -> bool) -> Option<Outage> {
+    let mut by_end = Vec::from_iter(history.iter().filter(|it| it.end.time.is_some() && is_of_kind(&it.action)));
     by_end.sort_by_key(|operation| operation.end);
-    let mut longest = longest_of(&by_end)?;
+    let calm_ends = calm_ends(history, &by_end);
 
-    let calm_ends = calm_ends(&by_end);
-    let mut parts: HashMap<(&Option<Value>, usize), Vec<&Operation>> = HashMap::new();
+    // `None` stands for all keys. It sorts first, and so wins a tie.
+    let mut parts: HashMap<(Option<&Value>, usize), Vec<&Operation>> = HashMap::new();
     for operation in by_end {
         let calm_times = calm_ends.partition_point(|end| *end <= operation.start);
-        parts.entry((&operation.key, calm_times)).or_default().push(operation);
-    }
-    for ((key, _), part) in BTreeMap::from_iter(parts) {
-        if let Some(outage) = longest_of(&part).filter(|outage| outage.length > longest.length) {
-            longest = Outage { key: key.clone(), ..outage };
+        for key in [None].into_iter().chain(operation.key.as_ref().map(Some)) {
+            parts.entry((key, calm_times)).or_default().push(operation);
         }
     }
-    Some(longest)
+    let outage = |((key, _), part): ((Option<&Value>, usize), Vec<&Operation>)| {
+        Some(Outage { key: key.cloned(), ..longest_of(&part)? })
+    };
+    BTreeMap::from_iter(parts).into_iter().filter_map(outage).min_by_key(|outage| Reverse(outage.length))
 }
 
-/// Returns the start of each failing request that ends a calm time.
-fn calm_ends(by_end: &[&Operation]) -> Vec<Moment> {
-    let (successes, mut failures): (Vec<&Operation>, Vec<_>) = by_end.iter().partition(|it| it.outcome == OpStatus::Ok);
+/// Returns the start of each failure among the `measured` requests that ends a calm time.
+fn calm_ends(history: &[Operation], measured: &[&Operation]) -> Vec<Moment> {
+    let mut successes = Vec::from_iter(history.iter().filter(|it| it.outcome == OpStatus::Ok).map(|it| it.end));
+    successes.sort_unstable();
+    let mut failures = Vec::from_iter(measured.iter().filter(|it| it.outcome != OpStatus::Ok));
     failures.sort_by_key(|failure| failure.start);
 
     let mut ends = Vec::new();
@@ -52,8 +55,8 @@ fn calm_ends(by_end: &[&Operation]) -> Vec<Moment> {
         if let Some(from) = failing_until
             && failure.start.since(from) >= Some(MIN_CALM)
         {
-            let next_success = successes.get(successes.partition_point(|success| success.end <= from));
-            if next_success.is_some_and(|success| success.end < failure.start) {
+            let next_success = successes.get(successes.partition_point(|success| *success <= from));
+            if next_success.is_some_and(|success| *success < failure.start) {
                 ends.push(failure.start);
             }
         }
@@ -99,7 +102,7 @@ const MIN_CALM: Time = Time::SECOND;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::testing::{ended, value, write};
+    use crate::history::testing::{ended, read, value, write};
 
     fn failed(start: u64, end: u64) -> Operation {
         ended(OpStatus::Failed, write(1, start, end))
@@ -107,8 +110,9 @@ mod tests {
 
     #[test]
     fn outage_lasts_until_next_success() {
-        let outage =
-            |history: &[Operation]| longest_outage(history.iter()).map(|outage| (outage.from.0, outage.length.0));
+        let outage = |history: &[Operation]| {
+            longest_outage(history, Action::is_write).map(|outage| (outage.from.0, outage.length.0))
+        };
         assert_eq!(outage(&[]), None);
         assert_eq!(outage(&[write(1, 1, 2), failed(10, 11), failed(20, 21), write(1, 20, 30)]), Some((10, 20)));
         let idle = [write(1, 1, 2), failed(10, 11), failed(20, 21), write(1, 99, 100)];
@@ -129,13 +133,19 @@ mod tests {
             let failure = fails(nth).then(|| Operation { key: value(1), ..failed(start, start + 1) });
             failure.into_iter().chain([Operation { key: value(2), ..write(1, start + 2, start + 3) }])
         };
-        longest_outage(Vec::from_iter((1..100).flat_map(tenth)).iter()).unwrap()
+        longest_outage(&Vec::from_iter((1..100).flat_map(tenth)), Action::is_write).unwrap()
     }
 
     #[test]
     fn other_keys_do_not_hide_an_outage() {
         let outage = outage_of_key(|nth| (10..=90).contains(&nth));
         assert_eq!(outage, Outage { from: Time::SECOND, length: Time(8_000_001), key: value(1) });
+    }
+
+    #[test]
+    fn rare_failures_are_not_one_outage() {
+        let history = [failed(1, 2), read(0, 5_000_000, 5_000_001), failed(9_000_000, 9_000_001)];
+        assert_eq!(longest_outage(&history, Action::is_write).unwrap().length, Time(1));
     }
 
     #[test]

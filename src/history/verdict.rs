@@ -72,7 +72,6 @@ impl Verdict {
 /// A key takes O(n log n) if each of its writes has its own value. Any other key may take some seconds.
 pub fn judge(history: &[Operation], progress: &mut dyn FnMut(usize)) -> Verdict {
     let requests = || history.iter().filter(|operation| !matches!(operation.action, Action::Initial(_)));
-    let reads = || requests().filter(|operation| !operation.action.is_write());
     let writes = || requests().filter(|operation| operation.action.is_write());
     let has = |outcome| move |operation: &&Operation| operation.outcome == outcome;
     let observations = requests().filter(has(OpStatus::Ok)).filter(|it| !matches!(it.action, Action::Write(_)));
@@ -83,8 +82,8 @@ pub fn judge(history: &[Operation], progress: &mut dyn FnMut(usize)) -> Verdict 
         failed: requests().filter(has(OpStatus::Failed)).count() as u64,
         indeterminate: requests().filter(has(OpStatus::Indeterminate)).count() as u64,
         observations: observations.count() as u64,
-        read_outage: longest_outage(reads()),
-        write_outage: longest_outage(writes()),
+        read_outage: longest_outage(history, |action| matches!(action, Action::Read(_))),
+        write_outage: longest_outage(history, Action::is_write),
         ..Verdict::default()
     };
 
