@@ -1,6 +1,6 @@
 //! `kvsim benchmark`: throughput and latency on this machine, by the wall clock.
 //!
-//! Each [`Workload`] gives one row of the table. Most run real threads on a new [`KeyValueStore`](crate::KeyValueStore)
+//! Each [`BenchWorkload`] gives one row of the table. Most run real threads on a new [`KeyValueStore`](crate::KeyValueStore)
 //! with real log files in a scratch directory. `simulated` runs the prompt's [`Cluster`](crate::cluster::Cluster), in
 //! memory. A workload first writes the keys, and then warms up caches and allocators. Neither is measured.
 //!
@@ -34,7 +34,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
-pub use flags::{Curve, Flags, Format, Settings, Workload};
+pub use flags::{BenchWorkload, Curve, Flags, Format, Settings};
 use indicatif::{ProgressBar, ProgressStyle};
 use tempfile::TempDir;
 
@@ -159,7 +159,7 @@ fn print(out: &mut dyn Write, text: &[u8]) -> io::Result<()> {
 
 /// The run of one workload.
 struct WorkloadRun<'a> {
-    workload: Workload,
+    workload: BenchWorkload,
     settings: &'a Settings,
     stop: &'a AtomicBool,
     data: Dataset,
@@ -171,7 +171,7 @@ struct WorkloadRun<'a> {
 }
 
 impl<'a> WorkloadRun<'a> {
-    fn new(workload: Workload, settings: &'a Settings, stop: &'a AtomicBool, directory: PathBuf) -> Self {
+    fn new(workload: BenchWorkload, settings: &'a Settings, stop: &'a AtomicBool, directory: PathBuf) -> Self {
         let style = ProgressStyle::with_template("{prefix} {msg:27} {wide_bar}");
         let progress = ProgressBar::new(BAR_STEPS).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()));
         WorkloadRun {
@@ -187,8 +187,8 @@ impl<'a> WorkloadRun<'a> {
 
     fn measure(&mut self) -> Result<Measurement, Error> {
         let measured = match self.workload {
-            Workload::Simulated | Workload::SimulatedCas => return simulated::measure(self),
-            Workload::Recovery => embedded::measure_recovery(self),
+            BenchWorkload::Simulated | BenchWorkload::SimulatedCas => return simulated::measure(self),
+            BenchWorkload::Recovery => embedded::measure_recovery(self),
             _ => embedded::measure(self),
         };
         // The next workload needs the space. If this fails, the files go with the scratch directory.

@@ -1,6 +1,6 @@
 //! Histories: the record of what clients saw, whatever store they used, and the verdict on it.
 //!
-//! A history is a list of [`Operation`]s. Each key is a register that has no value at first. A key is *linearizable* if
+//! A history is a list of [`RecordedOp`]s. Each key is a register that has no value at first. A key is *linearizable* if
 //! its operations can be put in one order, so that each takes effect between its start and its end, and each read
 //! returns the value of the write before it (Herlihy and Wing, 1990).
 //!
@@ -50,7 +50,7 @@ use crate::types::{Time, Value};
 
 /// One request of a client, and its outcome.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Operation {
+pub struct RecordedOp {
     /// The number of the client.
     pub client: u64,
     /// The node that the request was sent to, if that is known. No verdict depends on it.
@@ -67,15 +67,15 @@ pub struct Operation {
     pub line: usize,
 }
 
-impl Operation {
+impl RecordedOp {
     /// Returns an operation between two ticks of any one clock, for a caller that knows no more. Ticks begin at 0.
-    pub fn between(start: u64, end: u64, key: &[u8], action: Action, outcome: OpStatus) -> Operation {
+    pub fn between(start: u64, end: u64, key: &[u8], action: Action, outcome: OpStatus) -> RecordedOp {
         let [start, end] = [start, end].map(|tick| Moment { tick: tick + 1, time: None });
-        Operation { client: 0, node: None, key: Some(key.into()), action, outcome, start, end, line: 0 }
+        RecordedOp { client: 0, node: None, key: Some(key.into()), action, outcome, start, end, line: 0 }
     }
 }
 
-/// The action of an [`Operation`]. A value of `None` means that the key has no value.
+/// The action of a [`RecordedOp`]. A value of `None` means that the key has no value.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Action {
     /// A read, with the value that it returned if it is done.

@@ -76,7 +76,7 @@ pub mod embedded {
 
 #[cfg(feature = "cli")]
 pub mod history {
-    pub use crate::history::{Action, HistoryRecorder, OpStatus, Operation, Ownership, Ticket, judge};
+    pub use crate::history::{Action, HistoryRecorder, OpStatus, Ownership, RecordedOp, Ticket, judge};
 }
 
 pub mod node {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::WorkloadRun;
 use super::dataset::Dataset;
-use super::flags::Workload;
+use super::flags::BenchWorkload;
 use super::workers::{self, Failures, Measurement, RunLength, Worker};
 use crate::api::Error;
 use crate::embedded::{KeyValueStore, Txn};
@@ -19,8 +19,8 @@ pub fn measure(run: &mut WorkloadRun<'_>) -> Result<Measurement, Error> {
     let WorkloadRun { workload, settings, .. } = *run;
     let cache_entries = match workload {
         // Every node has room for every key, however the ring shares them out.
-        Workload::Read => Some(settings.keys as usize),
-        Workload::ReadCold => Some(0),
+        BenchWorkload::Read => Some(settings.keys as usize),
+        BenchWorkload::ReadCold => Some(0),
         _ => None,
     };
 
@@ -30,7 +30,7 @@ pub fn measure(run: &mut WorkloadRun<'_>) -> Result<Measurement, Error> {
     run.load(LOADED_AT_ONCE, |data, puts| write_batch(&store, data, puts))?;
     // Otherwise the measured work would pay for this sync.
     store.sync()?;
-    if workload == Workload::Read {
+    if workload == BenchWorkload::Read {
         // A write may not leave its value in the caches that reads use.
         read_all(&store, run, |_, _| true)?;
     }
@@ -40,7 +40,7 @@ pub fn measure(run: &mut WorkloadRun<'_>) -> Result<Measurement, Error> {
     let mut workers: Vec<_> = (0..settings.threads).map(|thread| worker(data.order(thread))).collect();
     let mut measured = workers::measure(&mut workers, run);
 
-    if !matches!(workload, Workload::Read | Workload::ReadCold) {
+    if !matches!(workload, BenchWorkload::Read | BenchWorkload::ReadCold) {
         // The threads write the same keys in no fixed order, so any round may be the last.
         measured.failures.merge(read_all(&store, run, |_, _| true)?);
     }
@@ -164,7 +164,7 @@ fn read_all(store: &KeyValueStore, run: &WorkloadRun, right: impl Fn(u32, u32) -
 
 /// Makes the calls of one thread.
 struct StoreWorker<'a> {
-    workload: Workload,
+    workload: BenchWorkload,
     store: &'a KeyValueStore,
     data: &'a Dataset,
     rng: Rng,
@@ -206,7 +206,9 @@ impl StoreWorker<'_> {
         self.choose_writes(ops);
         let pairs = self.batch.iter().map(|(key, value)| (self.data.key(*key), value));
         let written = match &self.batch[..] {
-            [(key, value)] if self.workload != Workload::WriteBatched => self.store.set(self.data.key(*key), value),
+            [(key, value)] if self.workload != BenchWorkload::WriteBatched => {
+                self.store.set(self.data.key(*key), value)
+            }
             _ => self.store.set_many(pairs),
         };
         written.map_err(|error| error.to_string())
@@ -216,14 +218,14 @@ impl StoreWorker<'_> {
 impl Worker for StoreWorker<'_> {
     fn call(&mut self, ops: u64) -> Result<(), String> {
         match self.workload {
-            Workload::Read | Workload::ReadCold => match self.read()? {
+            BenchWorkload::Read | BenchWorkload::ReadCold => match self.read()? {
                 // Only the loading has written, and it writes round 0.
                 0 => Ok(()),
                 round => Err(format!("read a value of round {round}, which was never written")),
             },
             // Other threads write too, so any round will do.
-            Workload::Mixed if self.rng.next_u64() >> 63 == 1 => self.read().map(drop),
-            Workload::Transaction => self.transact(),
+            BenchWorkload::Mixed if self.rng.next_u64() >> 63 == 1 => self.read().map(drop),
+            BenchWorkload::Transaction => self.transact(),
             _ => self.write(ops),
         }
     }

@@ -14,7 +14,7 @@ use crate::types::{DEFAULT_MAX_VALUE, Level, MAX_COPIES, named_enum};
 pub struct Flags {
     /// Workloads to run [default: write read mixed simulated]
     #[arg(value_enum, value_name = "WORKLOAD")]
-    pub workloads: Vec<Workload>,
+    pub workloads: Vec<BenchWorkload>,
 
     /// Run all workloads
     #[arg(long, conflicts_with = "workloads")]
@@ -63,7 +63,7 @@ named_enum! {
     /// A load that is measured.
     #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
     #[value(rename_all = "snake_case")]
-    pub enum Workload {
+    pub enum BenchWorkload {
         /// Puts, one at a time
         Write = "write",
         /// Puts, --in-flight at a time
@@ -96,10 +96,10 @@ named_enum! {
     }
 }
 
-impl Workload {
+impl BenchWorkload {
     /// Returns true if it runs on the simulated cluster, and false if on the embedded store.
     pub fn is_simulated(self) -> bool {
-        matches!(self, Workload::Simulated | Workload::SimulatedCas)
+        matches!(self, BenchWorkload::Simulated | BenchWorkload::SimulatedCas)
     }
 }
 
@@ -107,7 +107,7 @@ impl Workload {
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// The workloads, in the order in which they run.
-    pub workloads: Vec<Workload>,
+    pub workloads: Vec<BenchWorkload>,
     /// Operations per workload, at least 1. With `None`, each workload runs for `duration`.
     pub ops: Option<u64>,
     /// The wall-clock time per workload, including its setup.
@@ -142,7 +142,7 @@ impl Settings {
     /// Returns the settings of the flags, and defaults for the rest.
     pub fn new(flags: Flags) -> Settings {
         let workloads = if flags.all {
-            Workload::ALL.into()
+            BenchWorkload::ALL.into()
         } else if flags.workloads.is_empty() {
             DEFAULT_WORKLOADS.into()
         } else {
@@ -188,13 +188,13 @@ impl Settings {
     }
 
     /// Returns the operations in one call of a workload.
-    pub fn in_flight_of(&self, workload: Workload) -> usize {
-        if workload == Workload::WriteBatched { self.in_flight } else { 1 }
+    pub fn in_flight_of(&self, workload: BenchWorkload) -> usize {
+        if workload == BenchWorkload::WriteBatched { self.in_flight } else { 1 }
     }
 
     /// Returns the number of threads that a workload runs on.
-    pub fn threads_of(&self, workload: Workload) -> usize {
-        if workload.is_simulated() || workload == Workload::Recovery { 1 } else { self.threads }
+    pub fn threads_of(&self, workload: BenchWorkload) -> usize {
+        if workload.is_simulated() || workload == BenchWorkload::Recovery { 1 } else { self.threads }
     }
 
     /// Returns the number of replicas that must answer.
@@ -208,7 +208,8 @@ fn value_size(text: &str) -> Result<usize, String> {
     size.map(|size| size as usize).ok_or_else(|| format!("expected {}, at most 1MiB", units::SIZE_FORM))
 }
 
-const DEFAULT_WORKLOADS: [Workload; 4] = [Workload::Write, Workload::Read, Workload::Mixed, Workload::Simulated];
+const DEFAULT_WORKLOADS: [BenchWorkload; 4] =
+    [BenchWorkload::Write, BenchWorkload::Read, BenchWorkload::Mixed, BenchWorkload::Simulated];
 /// The default workloads take ten seconds together.
 const DEFAULT_DURATION: Duration = Duration::from_millis(2_500);
 /// More than the replicas of a key, so that not every node has every key.

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::flags::{Settings, Workload};
+use super::flags::{BenchWorkload, Settings};
 use super::workers::Measurement;
 use crate::command::escape;
 use crate::command::numbers::{counted, grouped, significant};
@@ -13,7 +13,7 @@ use crate::storage::log::SyncPolicy;
 /// The result of one workload.
 pub struct Row<'a> {
     pub settings: &'a Settings,
-    pub workload: Workload,
+    pub workload: BenchWorkload,
     /// The keys that the workload used; fewer than in the settings if it had no time for all.
     pub keys: u32,
     pub measured: Measurement,
@@ -23,7 +23,7 @@ impl Row<'_> {
     /// Returns the cells under [`HEADER`].
     fn cells(&self) -> [String; 4] {
         // Recovery is a single call, which has no percentiles.
-        let has_latency = self.workload != Workload::Recovery && self.measured.ops > 0;
+        let has_latency = self.workload != BenchWorkload::Recovery && self.measured.ops > 0;
         let latency = |quantile| if has_latency { significant(self.microseconds(quantile)) } else { "-".to_owned() };
         [self.workload.name().to_owned(), grouped(self.ops_per_second().round() as u64), latency(0.50), latency(0.99)]
     }
@@ -32,7 +32,7 @@ impl Row<'_> {
     fn heading(&self) -> String {
         let threads = counted(self.settings.threads_of(self.workload) as u64, "thread");
         match self.workload {
-            Workload::Simulated | Workload::SimulatedCas => {
+            BenchWorkload::Simulated | BenchWorkload::SimulatedCas => {
                 format!("simulated cluster (the prompt): in memory, {threads}")
             }
             _ => {
@@ -44,14 +44,14 @@ impl Row<'_> {
     /// Describes the operations of the workload.
     fn description(&self) -> String {
         let operations = match self.workload {
-            Workload::Write => "puts".to_owned(),
-            Workload::WriteBatched => format!("puts; latency of a batch of {}", self.settings.in_flight),
-            Workload::Read => "gets from the cache".to_owned(),
-            Workload::ReadCold => "gets from the log files".to_owned(),
-            Workload::Mixed | Workload::Simulated => "half puts, half gets".to_owned(),
-            Workload::Transaction => "reads and writes of two keys".to_owned(),
-            Workload::SimulatedCas => "conditional writes".to_owned(),
-            Workload::Recovery => "log records read at startup".to_owned(),
+            BenchWorkload::Write => "puts".to_owned(),
+            BenchWorkload::WriteBatched => format!("puts; latency of a batch of {}", self.settings.in_flight),
+            BenchWorkload::Read => "gets from the cache".to_owned(),
+            BenchWorkload::ReadCold => "gets from the log files".to_owned(),
+            BenchWorkload::Mixed | BenchWorkload::Simulated => "half puts, half gets".to_owned(),
+            BenchWorkload::Transaction => "reads and writes of two keys".to_owned(),
+            BenchWorkload::SimulatedCas => "conditional writes".to_owned(),
+            BenchWorkload::Recovery => "log records read at startup".to_owned(),
         };
         if self.keys < self.settings.keys {
             format!("{operations}; only {}", counted(self.keys.into(), "key"))
@@ -127,7 +127,7 @@ pub fn text(settings: &Settings, rows: &[Row<'_>], style: TextStyle) -> Vec<u8> 
     if cfg!(debug_assertions) {
         out.line("this is a debug build; for real figures use cargo run --release");
     }
-    if settings.workloads.len() < Workload::ALL.len() {
+    if settings.workloads.len() < BenchWorkload::ALL.len() {
         out.dim("more workloads: kvsim benchmark --all");
     }
     out.into_bytes()
@@ -170,7 +170,7 @@ pub fn csv(settings: &Settings, rows: &[Row<'_>]) -> Vec<u8> {
     };
 
     // The names come from an empty row, so that there is a header even if no workload has finished.
-    let empty = Row { settings, workload: Workload::Write, keys: 0, measured: Measurement::default() };
+    let empty = Row { settings, workload: BenchWorkload::Write, keys: 0, measured: Measurement::default() };
     let mut text = line(&empty, |(name, _)| name.clone());
     for row in rows {
         text.push_str(&line(row, |(_, value)| csv_cell(value)));

@@ -2,7 +2,7 @@
 
 use super::dataset::Dataset;
 use super::workers::{self, Measurement, Worker};
-use super::{Settings, Workload, WorkloadRun};
+use super::{BenchWorkload, Settings, WorkloadRun};
 use crate::api::{Backend, Condition, Error, KeyAction, KeyChange, KeyRequest, RequestOptions};
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::types::Levels;
@@ -41,7 +41,7 @@ pub fn measure(run: &mut WorkloadRun<'_>) -> Result<Measurement, Error> {
 
 /// The only client of its cluster, so it knows the value of each key.
 struct Client<'a> {
-    workload: Workload,
+    workload: BenchWorkload,
     cluster: Cluster,
     data: &'a Dataset,
     order: Rng,
@@ -82,7 +82,7 @@ impl Client<'_> {
 impl Worker for Client<'_> {
     fn call(&mut self, _: u64) -> Result<(), String> {
         let key = self.data.choose(&mut self.order);
-        if self.workload == Workload::SimulatedCas {
+        if self.workload == BenchWorkload::SimulatedCas {
             return self.compare_and_set(key).map_err(|error| error.to_string());
         }
         let is_put = self.order.next_u64() >> 63 == 0;

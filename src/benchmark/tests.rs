@@ -19,7 +19,7 @@ pub fn settings() -> Settings {
     Settings::new(flags)
 }
 
-fn in_folder(folder: &Path, workloads: &[Workload]) -> Settings {
+fn in_folder(folder: &Path, workloads: &[BenchWorkload]) -> Settings {
     Settings { temporary: folder.to_owned(), workloads: workloads.to_vec(), format: Format::Json, ..settings() }
 }
 
@@ -47,18 +47,18 @@ fn defaults_take_ten_seconds() {
 #[test]
 fn every_workload_runs_for_a_duration() {
     let folder = tempfile::tempdir().unwrap();
-    let all = in_folder(folder.path(), &Workload::ALL);
+    let all = in_folder(folder.path(), &BenchWorkload::ALL);
     let settings = Settings { ops: None, duration: Duration::from_millis(1), ..all };
     let (ok, object, notes) = run_quietly(&settings, &AtomicBool::new(false));
     assert!(ok, "{notes}");
     let rows = object["results"].as_array().unwrap();
-    assert_eq!(rows.iter().filter(|row| row["ops"].as_u64() > Some(0)).count(), Workload::ALL.len(), "{object}");
+    assert_eq!(rows.iter().filter(|row| row["ops"].as_u64() > Some(0)).count(), BenchWorkload::ALL.len(), "{object}");
 }
 
 #[test]
 fn slow_loading_reports_fewer_keys() {
     let folder = tempfile::tempdir().unwrap();
-    let both = in_folder(folder.path(), &[Workload::Read, Workload::Simulated]);
+    let both = in_folder(folder.path(), &[BenchWorkload::Read, BenchWorkload::Simulated]);
     let settings = Settings { ops: None, duration: Duration::ZERO, keys: 1_000, ..both };
     let rows = measure_all(&settings, &AtomicBool::new(false), folder.path()).unwrap();
     let object: serde_json::Value = serde_json::from_slice(&report::json(&rows, true)).unwrap();
@@ -89,7 +89,7 @@ fn contradictory_settings_are_rejected() {
 fn stopped_run_removes_its_directory() {
     let folder = tempfile::tempdir().unwrap();
     let settings =
-        Settings { ops: Some(1_000_000_000), ..in_folder(folder.path(), &[Workload::Write, Workload::Read]) };
+        Settings { ops: Some(1_000_000_000), ..in_folder(folder.path(), &[BenchWorkload::Write, BenchWorkload::Read]) };
     let stop = AtomicBool::new(false);
     let (ok, object, notes) = thread::scope(|scope| {
         let run = scope.spawn(|| run_quietly(&settings, &stop));
@@ -120,11 +120,11 @@ fn every_workload_honors_stop_flag() {
 #[test]
 fn in_memory_run_needs_no_directory() {
     let missing = Path::new("/there/is/no/such/place");
-    let (ok, object, _) = run_quietly(&in_folder(missing, &[Workload::Simulated]), &AtomicBool::new(false));
+    let (ok, object, _) = run_quietly(&in_folder(missing, &[BenchWorkload::Simulated]), &AtomicBool::new(false));
     assert_eq!((ok, &object["results"][0]["engine"]), (true, &serde_json::json!("sim")));
     let (mut results, mut notes) = (Vec::new(), Vec::new());
     let refused = run(
-        &in_folder(missing, &[Workload::Write]),
+        &in_folder(missing, &[BenchWorkload::Write]),
         TextStyle::default(),
         &AtomicBool::new(false),
         &mut results,

@@ -9,7 +9,7 @@ mod counter;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::register::{Access, DoneWrites, ValueId, WritesByValue, running_max};
-use super::{Action, Operation};
+use super::{Action, RecordedOp};
 use crate::types::Time;
 
 /// The anomalies of a history.
@@ -45,7 +45,7 @@ impl Anomalies {
     /// Adds the anomalies of one key, in O(n log n). `accesses` are those of its `operations`.
     ///
     /// Returns `None` if it has none.
-    pub(super) fn add_key(&mut self, operations: &[&Operation], accesses: &[Access]) -> Option<Evidence> {
+    pub(super) fn add_key(&mut self, operations: &[&RecordedOp], accesses: &[Access]) -> Option<Evidence> {
         // If the last read has no answer, the one before it may only have been stale.
         let tries = operations.iter().enumerate().filter(|(_, it)| matches!(it.action, Action::Read(_)));
         let last_try = tries.max_by_key(|(_, read)| read.start).map(|(index, _)| index);

@@ -12,7 +12,7 @@ mod nemesis;
 use std::collections::BTreeMap;
 
 use self::nemesis::NemesisEvent;
-use super::{Action, Moment, NodeNames, OpStatus, Operation, RecordedHistory};
+use super::{Action, Moment, NodeNames, OpStatus, RecordedHistory, RecordedOp};
 use crate::api::recording::Label;
 use crate::types::{Time, Value, escape, parse_integer};
 
@@ -293,7 +293,7 @@ impl Requests {
         Ok(place)
     }
 
-    fn into_operations(mut self) -> Result<Vec<Operation>, MalformedHistory> {
+    fn into_operations(mut self) -> Result<Vec<RecordedOp>, MalformedHistory> {
         // A client without an answer waits until the history ends.
         if let Some(latest) = self.latest {
             for index in self.open.values() {
@@ -320,7 +320,7 @@ impl Requests {
             }
             let (key, action) = request.key_and_action()?;
             let Request { client, node, outcome, start, end, .. } = request;
-            operations.push(Operation {
+            operations.push(RecordedOp {
                 client,
                 node,
                 key,

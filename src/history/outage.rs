@@ -9,7 +9,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 
-use super::{Action, Moment, OpStatus, Operation};
+use super::{Action, Moment, OpStatus, RecordedOp};
 use crate::types::{Time, Value};
 
 /// A time in which clients tried, and no request succeeded.
@@ -23,27 +23,27 @@ pub struct Outage {
 }
 
 /// Returns the longest outage of the requests of one kind, or `None` if there are none or they have no times.
-pub(super) fn longest_outage(history: &[Operation], is_of_kind: fn(&Action) -> bool) -> Option<Outage> {
+pub(super) fn longest_outage(history: &[RecordedOp], is_of_kind: fn(&Action) -> bool) -> Option<Outage> {
     let mut by_end = Vec::from_iter(history.iter().filter(|it| it.end.time.is_some() && is_of_kind(&it.action)));
     by_end.sort_by_key(|operation| operation.end);
     let calm_ends = calm_ends(history, &by_end);
 
     // `None` stands for all keys. It sorts first, and so wins a tie.
-    let mut parts: HashMap<(Option<&Value>, usize), Vec<&Operation>> = HashMap::new();
+    let mut parts: HashMap<(Option<&Value>, usize), Vec<&RecordedOp>> = HashMap::new();
     for operation in by_end {
         let calm_times = calm_ends.partition_point(|end| *end <= operation.start);
         for key in [None].into_iter().chain(operation.key.as_ref().map(Some)) {
             parts.entry((key, calm_times)).or_default().push(operation);
         }
     }
-    let outage = |((key, _), part): ((Option<&Value>, usize), Vec<&Operation>)| {
+    let outage = |((key, _), part): ((Option<&Value>, usize), Vec<&RecordedOp>)| {
         Some(Outage { key: key.cloned(), ..longest_of(&part)? })
     };
     BTreeMap::from_iter(parts).into_iter().filter_map(outage).min_by_key(|outage| Reverse(outage.length))
 }
 
 /// Returns the start of each failure among the `measured` requests that ends a calm time.
-fn calm_ends(history: &[Operation], measured: &[&Operation]) -> Vec<Moment> {
+fn calm_ends(history: &[RecordedOp], measured: &[&RecordedOp]) -> Vec<Moment> {
     let mut successes = Vec::from_iter(history.iter().filter(|it| it.outcome == OpStatus::Ok).map(|it| it.end));
     successes.sort_unstable();
     let mut failures = Vec::from_iter(measured.iter().filter(|it| it.outcome != OpStatus::Ok));
@@ -69,7 +69,7 @@ fn calm_ends(history: &[Operation], measured: &[&Operation]) -> Vec<Moment> {
 ///
 /// An outage lies between two successes. It lacks the time before the first request, and if no client is waiting at the
 /// last failure, the time after that: nobody has seen the store then.
-fn longest_of(by_end: &[&Operation]) -> Option<Outage> {
+fn longest_of(by_end: &[&RecordedOp]) -> Option<Outage> {
     // A request that is answered after the outage may have been waiting during it. So the walk goes back in time.
     let mut longest: Option<Outage> = None;
     let mut first_request: Option<Moment> = None;
@@ -104,13 +104,13 @@ mod tests {
     use super::*;
     use crate::history::testing::{ended, read, value, write};
 
-    fn failed(start: u64, end: u64) -> Operation {
+    fn failed(start: u64, end: u64) -> RecordedOp {
         ended(OpStatus::Failed, write(1, start, end))
     }
 
     #[test]
     fn outage_lasts_until_next_success() {
-        let outage = |history: &[Operation]| {
+        let outage = |history: &[RecordedOp]| {
             longest_outage(history, Action::is_write).map(|outage| (outage.from.0, outage.length.0))
         };
         assert_eq!(outage(&[]), None);
@@ -130,8 +130,8 @@ mod tests {
     fn outage_of_key(fails: fn(u64) -> bool) -> Outage {
         let tenth = |nth: u64| {
             let start = nth * 100_000;
-            let failure = fails(nth).then(|| Operation { key: value(1), ..failed(start, start + 1) });
-            failure.into_iter().chain([Operation { key: value(2), ..write(1, start + 2, start + 3) }])
+            let failure = fails(nth).then(|| RecordedOp { key: value(1), ..failed(start, start + 1) });
+            failure.into_iter().chain([RecordedOp { key: value(2), ..write(1, start + 2, start + 3) }])
         };
         longest_outage(&Vec::from_iter((1..100).flat_map(tenth)), Action::is_write).unwrap()
     }

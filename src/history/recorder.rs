@@ -8,7 +8,7 @@ mod origins;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 pub use self::origins::Ownership;
-use super::{Action, HistoryFault, Moment, NodeNames, Omissions, OpStatus, Operation, Verdict, judge};
+use super::{Action, HistoryFault, Moment, NodeNames, Omissions, OpStatus, RecordedOp, Verdict, judge};
 use crate::api::{Error, KeyAction, OpReport};
 use crate::storage::key_map::KeyMap;
 use crate::types::{Condition, Key, KeyChange, Time, Value, Version, parse_integer};
@@ -16,7 +16,7 @@ use crate::types::{Condition, Key, KeyChange, Time, Value, Version, parse_intege
 /// A history that grows. The default has no room, and records nothing.
 #[derive(Debug, Default)]
 pub struct HistoryRecorder {
-    operations: Vec<Operation>,
+    operations: Vec<RecordedOp>,
     faults: Vec<HistoryFault>,
     nodes: NodeNames,
     /// The index of each operation that has no answer yet, by the tick of its start.
@@ -49,7 +49,7 @@ pub struct Ticket(u64);
 #[derive(Debug, Default)]
 pub struct RecordedHistory {
     /// The operations, with the lines that they have in a [saved file](super::write).
-    pub operations: Vec<Operation>,
+    pub operations: Vec<RecordedOp>,
     /// The faults, in the order of their starts.
     pub faults: Vec<HistoryFault>,
     pub omissions: Omissions,
@@ -139,11 +139,11 @@ impl HistoryRecorder {
         let start = self.next_moment(now);
         self.open.insert(start.tick, self.operations.len());
         let outcome = OpStatus::Indeterminate;
-        self.push(Operation { client, node: None, key: Some(key), action, outcome, start, end: start, line: 0 });
+        self.push(RecordedOp { client, node: None, key: Some(key), action, outcome, start, end: start, line: 0 });
         Some(Ticket(start.tick))
     }
 
-    fn push(&mut self, operation: Operation) {
+    fn push(&mut self, operation: RecordedOp) {
         let length = |value: &Option<Value>| value.as_ref().map_or(0, |value| value.len());
         self.bytes += OPERATION_BYTES;
         self.bytes += match &operation.action {
@@ -222,7 +222,7 @@ impl HistoryRecorder {
     }
 
     /// Lets each condition on a version expect the value of that version. Returns the keys on which no answer has named it.
-    fn replace_versions(&self, operations: &mut [Operation]) -> Vec<Value> {
+    fn replace_versions(&self, operations: &mut [RecordedOp]) -> Vec<Value> {
         if self.expected_versions.is_empty() {
             return Vec::new();
         }
@@ -244,7 +244,7 @@ impl HistoryRecorder {
     }
 
     /// Lets the operations without an answer end last, and gives each the line of its request.
-    fn number_lines(&self, operations: &mut [Operation]) {
+    fn number_lines(&self, operations: &mut [RecordedOp]) {
         let Some(last) = self.last else { return };
         for operation in operations.iter_mut().filter(|operation| operation.end == operation.start) {
             operation.end = Moment { tick: last.tick + operation.start.tick, ..last };

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use super::{Action, OpStatus, Operation};
+use super::{Action, OpStatus, RecordedOp};
 use crate::types::{Value, parse_integer};
 
 /// Stands for a value of one key.
@@ -76,7 +76,7 @@ impl Access {
 }
 
 /// Returns the accesses of a key's operations. Failed operations and unanswered reads say nothing, and are left out.
-pub fn accesses(operations: &[&Operation]) -> Vec<Access> {
+pub fn accesses(operations: &[&RecordedOp]) -> Vec<Access> {
     let has_increments = operations.iter().any(|operation| matches!(operation.action, Action::Increment { .. }));
     let mut ids: HashMap<&Value, u32> = HashMap::new();
     let mut id_of = |value| {

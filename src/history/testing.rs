@@ -1,13 +1,13 @@
 //! Histories for tests, and a checker that tries every order.
 
-use super::{Action, Moment, OpStatus, Operation, number_value};
+use super::{Action, Moment, OpStatus, RecordedOp, number_value};
 use crate::types::rng::Rng;
 use crate::types::{Time, Value, parse_integer};
 
 /// Returns an operation whose ticks are also its microseconds.
-pub fn operation(action: Action, outcome: OpStatus, start: u64, end: u64) -> Operation {
+pub fn operation(action: Action, outcome: OpStatus, start: u64, end: u64) -> RecordedOp {
     let moment = |tick| Moment { tick, time: Some(Time(tick)) };
-    Operation { client: 0, node: None, key: None, action, outcome, start: moment(start), end: moment(end), line: 0 }
+    RecordedOp { client: 0, node: None, key: None, action, outcome, start: moment(start), end: moment(end), line: 0 }
 }
 
 /// The value 0 stands for none.
@@ -15,16 +15,16 @@ pub fn value(number: u64) -> Option<Value> {
     (number > 0).then(|| number.to_string().into_bytes().into())
 }
 
-pub fn write(number: u64, start: u64, end: u64) -> Operation {
+pub fn write(number: u64, start: u64, end: u64) -> RecordedOp {
     operation(Action::Write(value(number)), OpStatus::Ok, start, end)
 }
 
-pub fn read(number: u64, start: u64, end: u64) -> Operation {
+pub fn read(number: u64, start: u64, end: u64) -> RecordedOp {
     operation(Action::Read(value(number)), OpStatus::Ok, start, end)
 }
 
 /// Adds 1. Without a `sum` it is indeterminate.
-pub fn increment(sum: Option<i64>, start: u64, end: u64) -> Operation {
+pub fn increment(sum: Option<i64>, start: u64, end: u64) -> RecordedOp {
     let outcome = if sum.is_some() { OpStatus::Ok } else { OpStatus::Indeterminate };
     operation(Action::Increment { by: 1, sum }, outcome, start, end)
 }
@@ -33,14 +33,14 @@ fn number(held: &Option<Value>) -> i64 {
     held.as_deref().and_then(parse_integer).unwrap_or(0)
 }
 
-pub fn ended(outcome: OpStatus, operation: Operation) -> Operation {
-    Operation { outcome, ..operation }
+pub fn ended(outcome: OpStatus, operation: RecordedOp) -> RecordedOp {
+    RecordedOp { outcome, ..operation }
 }
 
 /// Returns a history that a correct register could produce. An operation overlaps about `overlap` others.
 ///
 /// The values are below `values`. Without a limit, each write has its own, and there is no compare-and-set.
-pub fn played(rng: &mut Rng, length: u64, overlap: u64, values: Option<u64>) -> Vec<Operation> {
+pub fn played(rng: &mut Rng, length: u64, overlap: u64, values: Option<u64>) -> Vec<RecordedOp> {
     played_by(rng, length, overlap, |rng, number, held| {
         let mut draw = || value(values.map_or(number, |values| rng.below(values)));
         let (expected, new) = (draw(), draw());
@@ -54,7 +54,7 @@ pub fn played(rng: &mut Rng, length: u64, overlap: u64, values: Option<u64>) -> 
 }
 
 /// Returns a history that a correct counter could produce. Unless it `only_rises`, it has other writes too.
-pub fn counted(rng: &mut Rng, length: u64, overlap: u64, only_rises: bool) -> Vec<Operation> {
+pub fn counted(rng: &mut Rng, length: u64, overlap: u64, only_rises: bool) -> Vec<RecordedOp> {
     played_by(rng, length, overlap, |rng, _, held| {
         let add = |by| Action::Increment { by, sum: Some(number(held) + by) };
         match rng.below(if only_rises { 5 } else { 9 }) {
@@ -74,7 +74,7 @@ fn played_by(
     length: u64,
     overlap: u64,
     draw: impl Fn(&mut Rng, u64, &Option<Value>) -> Action,
-) -> Vec<Operation> {
+) -> Vec<RecordedOp> {
     let mut held = None;
     let mut history = Vec::new();
     for number in 1..=length {
@@ -97,13 +97,13 @@ fn played_by(
             (false, true) => (OpStatus::Ok, tick + rng.below(2 * overlap)),
             (false, false) => (OpStatus::Failed, tick),
         };
-        history.push(Operation { line: number as usize, ..operation(action, outcome, start, end) });
+        history.push(RecordedOp { line: number as usize, ..operation(action, outcome, start, end) });
     }
     history
 }
 
 /// Returns a short history in which a few operations have read another value than a register would give.
-pub fn short(rng: &mut Rng) -> Vec<Operation> {
+pub fn short(rng: &mut Rng) -> Vec<RecordedOp> {
     let length = 2 + rng.below(9);
     let values = (rng.below(4) > 0).then(|| 2 + rng.below(4));
     let overlap = 1 + rng.below(3);
@@ -123,12 +123,12 @@ pub fn short(rng: &mut Rng) -> Vec<Operation> {
 }
 
 /// Tries every order that respects time, with every subset of the indeterminate operations.
-pub fn is_linearizable(history: &[Operation]) -> bool {
-    let rest: Vec<&Operation> = history.iter().filter(|operation| operation.outcome != OpStatus::Failed).collect();
+pub fn is_linearizable(history: &[RecordedOp]) -> bool {
+    let rest: Vec<&RecordedOp> = history.iter().filter(|operation| operation.outcome != OpStatus::Failed).collect();
     can_finish(&rest, &None)
 }
 
-fn can_finish(rest: &[&Operation], held: &Option<Value>) -> bool {
+fn can_finish(rest: &[&RecordedOp], held: &Option<Value>) -> bool {
     let done = rest.iter().filter(|operation| operation.outcome == OpStatus::Ok);
     let Some(first_end) = done.map(|operation| operation.end.tick).min() else { return true };
     (0..rest.len()).filter(|index| rest[*index].start.tick <= first_end).any(|index| {

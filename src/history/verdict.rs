@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use super::anomalies::{Anomalies, Evidence};
 use super::outage::{Outage, longest_outage};
 use super::search::{Budget, Decision, decide};
-use super::{Action, OpStatus, Operation, proof, register};
+use super::{Action, OpStatus, RecordedOp, proof, register};
 use crate::types::Value;
 
 /// The verdict on a history.
@@ -54,7 +54,7 @@ pub struct Violation {
     pub key: Option<Value>,
     /// Operations of the key, in the order of their starts. No order of them explains the values that they read, and
     /// the other operations of the history cannot help.
-    pub operations: Vec<Operation>,
+    pub operations: Vec<RecordedOp>,
 }
 
 impl Verdict {
@@ -70,10 +70,10 @@ impl Verdict {
 /// Judges a history. After each key, `progress` gets the number of operations that are judged so far.
 ///
 /// A key takes O(n log n) if each of its writes has its own value. Any other key may take some seconds.
-pub fn judge(history: &[Operation], progress: &mut dyn FnMut(usize)) -> Verdict {
+pub fn judge(history: &[RecordedOp], progress: &mut dyn FnMut(usize)) -> Verdict {
     let requests = || history.iter().filter(|operation| !matches!(operation.action, Action::Initial(_)));
     let writes = || requests().filter(|operation| operation.action.is_write());
-    let has = |outcome| move |operation: &&Operation| operation.outcome == outcome;
+    let has = |outcome| move |operation: &&RecordedOp| operation.outcome == outcome;
     let observations = requests().filter(has(OpStatus::Ok)).filter(|it| !matches!(it.action, Action::Write(_)));
     let mut verdict = Verdict {
         done_writes: writes().filter(has(OpStatus::Ok)).count() as u64,
@@ -87,7 +87,7 @@ pub fn judge(history: &[Operation], progress: &mut dyn FnMut(usize)) -> Verdict 
         ..Verdict::default()
     };
 
-    let mut by_key: HashMap<&Option<Value>, Vec<&Operation>> = HashMap::new();
+    let mut by_key: HashMap<&Option<Value>, Vec<&RecordedOp>> = HashMap::new();
     for operation in history {
         by_key.entry(&operation.key).or_default().push(operation);
     }
@@ -101,7 +101,7 @@ pub fn judge(history: &[Operation], progress: &mut dyn FnMut(usize)) -> Verdict 
     verdict
 }
 
-fn judge_key(key: &Option<Value>, operations: &[&Operation], verdict: &mut Verdict) {
+fn judge_key(key: &Option<Value>, operations: &[&RecordedOp], verdict: &mut Verdict) {
     let accesses = register::accesses(operations);
     let evidence = verdict.anomalies.add_key(operations, &accesses);
     verdict.keys += 1;
@@ -132,7 +132,7 @@ fn judge_key(key: &Option<Value>, operations: &[&Operation], verdict: &mut Verdi
 
 /// Completes a `proof`. If it lacks any write of a value that it reads, the nearest such write is added, even a failed
 /// one: a reader wants to see where the value came from.
-fn with_origins(mut proof: BTreeSet<usize>, operations: &[&Operation]) -> BTreeSet<usize> {
+fn with_origins(mut proof: BTreeSet<usize>, operations: &[&RecordedOp]) -> BTreeSet<usize> {
     let mut shown: BTreeSet<_> = proof.iter().filter_map(|index| operations[*index].action.written()).collect();
     for reader in proof.clone().into_iter().map(|index| operations[index]).take(MAX_ORIGINS) {
         let Some(value) = reader.action.found() else { continue };

@@ -2,7 +2,9 @@
 
 use serde_json::Value as Json;
 
-use super::{Action, FULL, LEFT_OUT, Moment, Omissions, OpStatus, Operation, RecordedHistory, START_FAULT, STOP_FAULT};
+use super::{
+    Action, FULL, LEFT_OUT, Moment, Omissions, OpStatus, RecordedHistory, RecordedOp, START_FAULT, STOP_FAULT,
+};
 use crate::types::{Value, escape};
 
 /// The notation of a history's file.
@@ -16,7 +18,7 @@ pub enum HistoryFormat {
 pub fn write(history: &RecordedHistory, format: HistoryFormat) -> String {
     let mut events = Vec::new();
     for operation in &history.operations {
-        events.extend([operation.start, operation.end].map(|moment| (moment, Subject::Operation(operation))));
+        events.extend([operation.start, operation.end].map(|moment| (moment, Subject::RecordedOp(operation))));
     }
     for fault in &history.faults {
         events.push((fault.from, Subject::Nemesis(START_FAULT, &fault.fault)));
@@ -33,7 +35,7 @@ pub fn write(history: &RecordedHistory, format: HistoryFormat) -> String {
     events.sort_by_key(|(moment, _)| *moment);
 
     let line = |(moment, subject)| match subject {
-        Subject::Operation(operation) => event(moment, operation, format),
+        Subject::RecordedOp(operation) => event(moment, operation, format),
         Subject::Nemesis(function, name) => nemesis_event(moment, function, name, format),
     };
     events.into_iter().map(line).collect()
@@ -41,12 +43,12 @@ pub fn write(history: &RecordedHistory, format: HistoryFormat) -> String {
 
 /// The thing that begins or ends on a line.
 enum Subject<'a> {
-    Operation(&'a Operation),
+    RecordedOp(&'a RecordedOp),
     /// The fields `f` and `value` of an event that no client has made.
     Nemesis(&'static str, &'a str),
 }
 
-fn event(moment: Moment, operation: &Operation, format: HistoryFormat) -> String {
+fn event(moment: Moment, operation: &RecordedOp, format: HistoryFormat) -> String {
     let kind = match operation.outcome {
         _ if moment == operation.start => "invoke",
         OpStatus::Ok => "ok",

@@ -16,7 +16,7 @@ mod tests;
 
 /// The result of the votes so far.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Verdict {
+pub enum VoteResult {
     /// Not decided.
     Pending,
     /// Every set has the acknowledgements it needs.
@@ -58,20 +58,20 @@ impl Tally {
 
     /// Returns the result so far. If one set is lost, the whole is lost.
     #[inline]
-    pub fn verdict(&self) -> Verdict {
+    pub fn verdict(&self) -> VoteResult {
         // Without a second set, the first one decides alone.
-        let next = self.next.as_ref().map_or(Verdict::Won, Votes::verdict);
+        let next = self.next.as_ref().map_or(VoteResult::Won, Votes::verdict);
         match (self.current.verdict(), next) {
-            (Verdict::Lost, _) | (_, Verdict::Lost) => Verdict::Lost,
-            (Verdict::Won, Verdict::Won) => Verdict::Won,
-            _ => Verdict::Pending,
+            (VoteResult::Lost, _) | (_, VoteResult::Lost) => VoteResult::Lost,
+            (VoteResult::Won, VoteResult::Won) => VoteResult::Won,
+            _ => VoteResult::Pending,
         }
     }
 
     /// Returns the quorum size of the first set that is not won, or `None` if all are.
     pub fn lacking(&self) -> Option<u8> {
         let sets = [Some(&self.current), self.next.as_ref()];
-        sets.into_iter().flatten().find(|votes| votes.verdict() != Verdict::Won).map(|votes| votes.set.need)
+        sets.into_iter().flatten().find(|votes| votes.verdict() != VoteResult::Won).map(|votes| votes.set.need)
     }
 
     #[inline]
@@ -105,15 +105,15 @@ impl Votes {
     }
 
     #[inline]
-    fn verdict(&self) -> Verdict {
+    fn verdict(&self) -> VoteResult {
         let need = u32::from(self.set.need);
         if self.acked.count_ones() >= need {
-            Verdict::Won
+            VoteResult::Won
         } else if (self.set.replicas.len() as u32) < need + self.failed.count_ones() {
             // Too few would be left, even if every replica that has not failed acknowledged.
-            Verdict::Lost
+            VoteResult::Lost
         } else {
-            Verdict::Pending
+            VoteResult::Pending
         }
     }
 }

@@ -8,7 +8,7 @@ use kvsim::internals::types::{Limits, Rng, RngStreams};
 use kvsim::simulator::{DiskFault, HealScope};
 use kvsim::{Level, SyncPolicy, Time};
 
-use super::plan::{NemesisOp, Outage, PlanOp, PlanRequest, PlanStep, SeedPlan};
+use super::plan::{LastingFault, NemesisOp, PlanOp, PlanRequest, PlanStep, SeedPlan};
 use super::profile::{NemesisKind, Profile};
 
 impl SeedPlan {
@@ -83,8 +83,9 @@ fn skew(node: String, small: i64, rng: Option<&mut Rng>) -> NemesisOp {
     if rng.below(2) == 0 { NemesisOp::SkewAll(us) } else { NemesisOp::Fault(Fault::Skew { node, us }) }
 }
 
-fn outage(rng: &mut Rng) -> Option<Outage> {
-    (rng.below(4) == 0).then(|| pick(rng, &[Outage::Dead, Outage::Dead, Outage::Deaf, Outage::Mute]))
+fn outage(rng: &mut Rng) -> Option<LastingFault> {
+    (rng.below(4) == 0)
+        .then(|| pick(rng, &[LastingFault::Dead, LastingFault::Dead, LastingFault::Deaf, LastingFault::Mute]))
 }
 
 /// Draws a size from 1 to 4.

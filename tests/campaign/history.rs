@@ -9,7 +9,7 @@ use kvsim::Time;
 use kvsim::internals::api::KeyAction;
 use kvsim::internals::cluster::violation;
 use kvsim::internals::command::counted;
-use kvsim::internals::history::{Action, HistoryRecorder, OpStatus, Operation, Ownership, Ticket, judge};
+use kvsim::internals::history::{Action, HistoryRecorder, OpStatus, Ownership, RecordedOp, Ticket, judge};
 use kvsim::internals::types::Key;
 use kvsim::simulator::{Error, OpReport, OperationId};
 
@@ -56,7 +56,7 @@ impl PeriodHistory {
 }
 
 /// Returns the history of the period that begins at `start`, given its reads.
-fn period_from<'a>(start: Time, all: &[Operation], reads: impl Iterator<Item = &'a Operation>) -> Vec<Operation> {
+fn period_from<'a>(start: Time, all: &[RecordedOp], reads: impl Iterator<Item = &'a RecordedOp>) -> Vec<RecordedOp> {
     let mut history = Vec::new();
     // True for each earlier value that was acknowledged before the period.
     let mut earlier = BTreeMap::new();
@@ -73,7 +73,7 @@ fn period_from<'a>(start: Time, all: &[Operation], reads: impl Iterator<Item = &
         let Action::Read(value) = &read.action else { continue };
         match earlier.get(value) {
             None => history.push(read.clone()),
-            Some(true) => history.push(Operation { action: Action::Read(None), ..read.clone() }),
+            Some(true) => history.push(RecordedOp { action: Action::Read(None), ..read.clone() }),
             // That write may have taken effect at any time, and may be lost.
             Some(false) => {}
         }
@@ -82,8 +82,8 @@ fn period_from<'a>(start: Time, all: &[Operation], reads: impl Iterator<Item = &
 }
 
 /// Returns the time by which a history is known not to be linearizable, and the violation of `invariant`.
-pub(super) fn first_anomaly(invariant: &'static str, history: &[Operation]) -> Option<(Time, String)> {
-    let known_by = |operations: &[Operation]| {
+pub(super) fn first_anomaly(invariant: &'static str, history: &[RecordedOp]) -> Option<(Time, String)> {
+    let known_by = |operations: &[RecordedOp]| {
         operations.iter().filter(|it| it.outcome == OpStatus::Ok).filter_map(|it| it.end.time).max().unwrap_or_default()
     };
     let proof = judge(history, &mut |_| ()).violations.into_iter().min_by_key(|proof| known_by(&proof.operations))?;

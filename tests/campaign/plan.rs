@@ -22,7 +22,7 @@ pub struct SeedPlan {
     /// The steps, in order.
     pub steps: Vec<PlanStep>,
     /// If set, only a quorum is healed after the steps, and the other nodes suffer this fault.
-    pub outage: Option<Outage>,
+    pub outage: Option<LastingFault>,
     /// True if the logs of all nodes are damaged at the very end.
     pub damages_all: bool,
     /// If set, this alone brings stale replicas up to date, and has to do all of that.
@@ -49,7 +49,7 @@ impl SeedPlan {
 
 /// The lasting fault of the nodes outside a healed quorum.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Outage {
+pub enum LastingFault {
     /// They are dead.
     Dead,
     /// They send, and receive nothing.

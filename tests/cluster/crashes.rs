@@ -8,7 +8,7 @@ use kvsim::internals::storage::{CrashEffect, Disk, FaultyDisk, LockedDir, Memory
 use kvsim::simulator::RequestOptions;
 use kvsim::{Cluster, Level, SyncPolicy, Time};
 
-use super::workload::{Workload, assert_sound, none};
+use super::workload::{TestClients, assert_sound, none};
 use super::{assert_filled, at, cluster_on, fill, small};
 use crate::watcher::Watch;
 
@@ -81,7 +81,7 @@ fn acknowledged_writes_survive_crash() {
     let config = small(2);
     let disk = MemoryDisk::new();
     let mut cluster = cluster_on(3, config.clone(), on(&disk));
-    let mut clients = Workload::new(2, 5, 30, &[Level::Quorum], none);
+    let mut clients = TestClients::new(2, 5, 30, &[Level::Quorum], none);
     clients.run_answers(&mut cluster, 300);
     clients.finish(&mut cluster);
     let keys: Vec<_> = cluster.keys(None).unwrap();

@@ -6,13 +6,13 @@ use kvsim::internals::storage::LockedDir;
 use kvsim::simulator::Error;
 use kvsim::{Cluster, Level, Time};
 
-use super::workload::{Workload, assert_sound};
+use super::workload::{TestClients, assert_sound};
 use super::{cluster_on, small};
 
 /// A bit of everything. Returns the hash, the time, and what is held at the end.
 fn story(seed: u64, backing: Backing, look: bool) -> (u64, Time, Vec<Vec<u8>>) {
     let mut cluster = cluster_on(3, small(seed), backing);
-    let mut clients = Workload::new(7, 5, 20, &[Level::Quorum, Level::One], |error, _| {
+    let mut clients = TestClients::new(7, 5, 20, &[Level::Quorum, Level::One], |error, _| {
         matches!(error, Error::WriteTimeout { .. } | Error::ReadTimeout { .. })
     });
     let looking = |cluster: &mut Cluster| {

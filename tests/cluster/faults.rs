@@ -8,7 +8,7 @@ use kvsim::internals::types::Rng;
 use kvsim::simulator::{DiskFault, Error, HealScope, RequestOptions};
 use kvsim::{Cluster, Level, SyncPolicy, Time};
 
-use super::workload::{Workload, assert_sound};
+use super::workload::{TestClients, assert_sound};
 use super::{at, cluster_of, fill, small};
 use crate::watcher::Watch;
 
@@ -416,7 +416,7 @@ fn break_something(cluster: &mut Cluster, rng: &mut Rng, with_skew: bool) {
 fn campaign(seed: u64, with_skew: bool) -> u64 {
     let mut cluster = cluster_of(5, small(seed));
     let mut rng = Rng::from_seed(seed);
-    let mut workload = Workload::new(seed, 8, 10, &[Level::Quorum, Level::One, Level::All], |error, _| {
+    let mut workload = TestClients::new(seed, 8, 10, &[Level::Quorum, Level::One, Level::All], |error, _| {
         matches!(error.code().name(), "KV-E201" | "KV-E202")
             || matches!(error, kvsim::simulator::Error::ReplicaDisks { .. })
     });

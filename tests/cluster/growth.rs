@@ -4,7 +4,7 @@ use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
 use kvsim::simulator::Error;
 use kvsim::{Cluster, Level};
 
-use super::workload::{Workload, assert_sound};
+use super::workload::{TestClients, assert_sound};
 
 const ALL: [Level; 5] = [Level::One, Level::Two, Level::Three, Level::Quorum, Level::All];
 
@@ -17,7 +17,7 @@ fn too_few(error: &Error, level: Level) -> bool {
     }
 }
 
-fn change(cluster: &mut Cluster, clients: &mut Workload) {
+fn change(cluster: &mut Cluster, clients: &mut TestClients) {
     let done = clients.run(cluster, 1_000_000, |cluster| cluster.ring_change().is_none());
     assert!(done, "the change makes no end: {:?}", cluster.ring_change());
     let report = cluster.take_ring_change().unwrap().unwrap();
@@ -31,7 +31,7 @@ fn scaling_up_and_down_stays_available() {
     for seed in 0..10 {
         let config = ClusterConfig { seed, vnodes: 16, ..ClusterConfig::default() };
         let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
-        let mut clients = Workload::new(seed, 8, 40, &ALL, too_few);
+        let mut clients = TestClients::new(seed, 8, 40, &ALL, too_few);
         clients.run_answers(&mut cluster, 20);
         for label in ["a", "b", "c", "d"] {
             cluster.start_add_node(label, 1.0).unwrap();

@@ -7,7 +7,7 @@ use kvsim::internals::protocol::ELECTION_BOUND;
 use kvsim::simulator::{Error, HealScope};
 use kvsim::{Cluster, Level, Time};
 
-use super::workload::{Workload, assert_sound, none};
+use super::workload::{TestClients, assert_sound, none};
 use super::{assert_filled, cluster_of, fill, kill_at, small};
 
 const KEYS: u64 = 30;
@@ -35,7 +35,7 @@ enum Work {
 /// A cluster, two clients who ask something now and then, and the newest leader.
 struct Scene {
     cluster: Cluster,
-    clients: Workload,
+    clients: TestClients,
     leader: String,
     term: u64,
     blown: Vec<String>,
@@ -45,7 +45,7 @@ impl Scene {
     fn new(nodes: u32, seed: u64) -> Scene {
         let mut cluster = cluster_of(nodes, small(seed));
         fill(&mut cluster, KEYS);
-        let clients = Workload::new(seed, 2, 8, &[Level::Quorum], none);
+        let clients = TestClients::new(seed, 2, 8, &[Level::Quorum], none);
         let mut scene = Scene { cluster, clients, leader: String::new(), term: 0, blown: Vec::new() };
         scene.look();
         assert_ne!(scene.term, 0, "there is a leader");

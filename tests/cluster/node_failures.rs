@@ -6,7 +6,7 @@ use kvsim::internals::types::Rng;
 use kvsim::simulator::{Absence, Error, HealScope, OpReport, RequestOptions};
 use kvsim::{Cluster, Level, Time};
 
-use super::workload::{Workload, assert_sound};
+use super::workload::{TestClients, assert_sound};
 use super::{assert_filled, at, cluster_of, fill, small};
 
 const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None };
@@ -140,7 +140,7 @@ fn random_kills_lose_no_acknowledged_write() {
     for seed in 0..30 {
         let mut rng = Rng::from_seed(seed);
         let mut cluster = cluster_of(4, small(seed));
-        let mut clients = Workload::new(seed, 6, 12, &[Level::Quorum], timeouts);
+        let mut clients = TestClients::new(seed, 6, 12, &[Level::Quorum], timeouts);
         for _ in 0..6 {
             let victim = format!("node{}", 1 + rng.below(4));
             clients.run_answers(&mut cluster, 1 + rng.below(40));
@@ -357,7 +357,7 @@ fn kills_during_ring_change_lose_nothing() {
         let mut rng = Rng::from_seed(seed);
         let mut cluster = cluster_of(4, small(seed));
         fill(&mut cluster, 30);
-        let mut clients = Workload::new(seed, 4, 10, &[Level::Quorum], timeouts);
+        let mut clients = TestClients::new(seed, 4, 10, &[Level::Quorum], timeouts);
         if rng.below(2) == 0 {
             cluster.start_add_node("node5", 1.0).unwrap();
         } else {

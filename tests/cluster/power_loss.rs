@@ -9,7 +9,7 @@ use kvsim::internals::types::Rng;
 use kvsim::simulator::{Error, OpReport, OperationId, RequestOptions};
 use kvsim::{Cluster, Level, SyncPolicy, Time};
 
-use super::workload::{Workload, assert_sound};
+use super::workload::{TestClients, assert_sound};
 use super::{assert_filled, at, cluster_of, cluster_on, fill, small};
 
 const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None };
@@ -80,7 +80,7 @@ fn single_power_loss_loses_no_write() {
         let mut random = Rng::from_seed(seed);
         let nodes = 3 + (seed % 3) as u32;
         let mut cluster = cluster_of(nodes, small(seed));
-        let mut clients = Workload::new(seed, 8, 6, &[Level::Quorum], may_time_out);
+        let mut clients = TestClients::new(seed, 8, 6, &[Level::Quorum], may_time_out);
         for _ in 0..3 {
             clients.run_answers(&mut cluster, 20 + random.below(60));
             for _ in 0..random.below(40) {
@@ -367,7 +367,7 @@ fn power_loss_during_join_loses_nothing() {
     for seed in 0..40 {
         let mut random = Rng::from_seed(seed);
         let mut cluster = cluster_of(4, small(seed));
-        let mut clients = Workload::new(seed, 8, 10, &[Level::Quorum], |error, _| {
+        let mut clients = TestClients::new(seed, 8, 10, &[Level::Quorum], |error, _| {
             matches!(error.code().name(), "KV-E202" | "KV-E201")
         });
         clients.run_answers(&mut cluster, 60);

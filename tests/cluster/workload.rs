@@ -9,7 +9,7 @@ use kvsim::simulator::{Error, OpReport, OperationId, RequestOptions};
 use kvsim::{Cluster, Level, Time};
 
 /// Clients at work on one cluster.
-pub(crate) struct Workload {
+pub(crate) struct TestClients {
     rng: Rng,
     keys: u64,
     levels: Vec<Level>,
@@ -33,10 +33,10 @@ struct Asked {
     ticket: Option<Ticket>,
 }
 
-impl Workload {
+impl TestClients {
     /// `clients` clients on `keys` keys of each level.
-    pub(crate) fn new(seed: u64, clients: usize, keys: u64, levels: &[Level], allowed: Allowed) -> Workload {
-        Workload {
+    pub(crate) fn new(seed: u64, clients: usize, keys: u64, levels: &[Level], allowed: Allowed) -> TestClients {
+        TestClients {
             rng: Rng::from_seed(seed),
             keys,
             levels: levels.to_vec(),

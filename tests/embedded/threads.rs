@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
 use kvsim::KeyValueStore;
-use kvsim::internals::history::{Action, OpStatus, Operation, judge};
+use kvsim::internals::history::{Action, OpStatus, RecordedOp, judge};
 use kvsim::internals::types::Rng;
 
 const THREADS: u64 = 16;
@@ -287,15 +287,15 @@ struct Run<'a> {
 #[derive(Default)]
 struct History {
     /// Every call on the contended ones.
-    seen: Vec<Operation>,
+    seen: Vec<RecordedOp>,
     /// What those hold that one thread had for itself.
     own: BTreeMap<String, u64>,
 }
 
-fn observe(ticks: &AtomicU64, key: u64, call: impl FnOnce() -> Action) -> Operation {
+fn observe(ticks: &AtomicU64, key: u64, call: impl FnOnce() -> Action) -> RecordedOp {
     let start = ticks.fetch_add(1, Ordering::SeqCst);
     let action = call();
-    Operation::between(start, ticks.fetch_add(1, Ordering::SeqCst), contended(key).as_ref(), action, OpStatus::Ok)
+    RecordedOp::between(start, ticks.fetch_add(1, Ordering::SeqCst), contended(key).as_ref(), action, OpStatus::Ok)
 }
 
 struct Worker<'a> {
@@ -305,7 +305,7 @@ struct Worker<'a> {
     written: u64,
     /// What the keys of this thread alone hold.
     own: BTreeMap<u64, u64>,
-    seen: Vec<Operation>,
+    seen: Vec<RecordedOp>,
 }
 
 impl<'a> Worker<'a> {

@@ -15,7 +15,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use kvsim::Value;
-use kvsim::internals::history::{Action, OpStatus, Operation, judge};
+use kvsim::internals::history::{Action, OpStatus, RecordedOp, judge};
 use kvsim::internals::types::{Rng, RngStreams};
 
 use super::load::Over;
@@ -62,7 +62,7 @@ fn history_is_linearizable_under_random_faults() {
         }
         faults.mend();
         drop(over);
-        at_work.into_iter().flat_map(|client| client.join().unwrap()).collect::<Vec<Operation>>()
+        at_work.into_iter().flat_map(|client| client.join().unwrap()).collect::<Vec<RecordedOp>>()
     });
     let nodes = faults.settle();
     calls.extend(clients.read_all(&nodes));
@@ -132,7 +132,7 @@ impl Clients {
     }
 
     /// Reads and writes until it is over: a few new keys, and old ones now and then.
-    fn work(&self, mut rng: Rng) -> Vec<Operation> {
+    fn work(&self, mut rng: Rng) -> Vec<RecordedOp> {
         let (client, mut calls) = (Client::of(CLIENT_PATIENCE), Vec::new());
         while !self.is_over.load(Relaxed) {
             let Some(node) = pick(&self.nodes.lock().unwrap(), &mut rng) else {
@@ -156,11 +156,11 @@ impl Clients {
         calls
     }
 
-    fn write(&self, client: &Client, through: Node, key: u64, value: u64) -> Operation {
+    fn write(&self, client: &Client, through: Node, key: u64, value: u64) -> RecordedOp {
         self.call(client, through, key, "PUT", &value_of(value), |_| Action::Write(Some(short(value))))
     }
 
-    fn read(&self, client: &Client, through: Node, key: u64) -> Operation {
+    fn read(&self, client: &Client, through: Node, key: u64) -> RecordedOp {
         self.call(client, through, key, "GET", "", |value| Action::Read(value.map(number_of).map(short)))
     }
 
@@ -172,7 +172,7 @@ impl Clients {
         method: &str,
         body: &str,
         action: impl Fn(Option<&str>) -> Action,
-    ) -> Operation {
+    ) -> RecordedOp {
         let now = || self.started.elapsed().as_micros() as u64;
         let start = now();
         let answer = client.ask(through, method, &format!("/kv/{key}?timeout=1s"), body.as_bytes());
@@ -182,12 +182,12 @@ impl Clients {
             Some((_, error)) if crate::cli::parsed(error)["indeterminate"] == false => (action(None), OpStatus::Failed),
             _ => (action(None), OpStatus::Indeterminate),
         };
-        let operation = Operation::between(start, now(), key.to_string().as_bytes(), action, outcome);
-        Operation { node: Some(through.port.to_string().into()), ..operation }
+        let operation = RecordedOp::between(start, now(), key.to_string().as_bytes(), action, outcome);
+        RecordedOp { node: Some(through.port.to_string().into()), ..operation }
     }
 
     /// Reads every key through every node.
-    fn read_all(&self, nodes: &[Node]) -> Vec<Operation> {
+    fn read_all(&self, nodes: &[Node]) -> Vec<RecordedOp> {
         let client = Client::new();
         let keys = 0..self.begun.load(Relaxed) / CALLS_OF_A_KEY + KEYS;
         let read = |key, node| {

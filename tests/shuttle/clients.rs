@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use kvsim::KeyValueStore;
-use kvsim::internals::history::{Action, OpStatus, Operation, judge};
+use kvsim::internals::history::{Action, OpStatus, RecordedOp, judge};
 use shuttle::rand::{Rng, thread_rng};
 use shuttle::thread;
 
@@ -132,7 +132,7 @@ struct Run {
     /// A clock that all threads agree on.
     ticks: AtomicU64,
     values: AtomicU64,
-    calls: Mutex<Vec<Operation>>,
+    calls: Mutex<Vec<RecordedOp>>,
 }
 
 impl Run {
@@ -191,7 +191,7 @@ impl Run {
         let actions = call();
         let finish = self.ticks.fetch_add(1, Ordering::SeqCst);
         let operation =
-            |(key, action): (&usize, _)| Operation::between(start, finish, name(*key).as_ref(), action, OpStatus::Ok);
+            |(key, action): (&usize, _)| RecordedOp::between(start, finish, name(*key).as_ref(), action, OpStatus::Ok);
         let calls = keys.iter().zip(actions).map(operation);
         self.calls.lock().unwrap().extend(calls);
     }

@@ -2,7 +2,7 @@ use std::sync::atomic::AtomicBool;
 
 use super::*;
 use crate::benchmark::tests::settings;
-use crate::benchmark::{Settings, Workload};
+use crate::benchmark::{BenchWorkload, Settings};
 
 /// Counts, and fails every `nth` call.
 struct Counter {
@@ -26,7 +26,7 @@ fn counters(fails_every: u64) -> Vec<Counter> {
 fn measured(counters: &mut [Counter], ops: u64, in_flight: usize, stop: bool) -> Measurement {
     let settings = Settings { ops: Some(ops), in_flight, ..settings() };
     let stop = AtomicBool::new(stop);
-    measure(counters, &WorkloadRun::new(Workload::WriteBatched, &settings, &stop, Default::default()))
+    measure(counters, &WorkloadRun::new(BenchWorkload::WriteBatched, &settings, &stop, Default::default()))
 }
 
 #[test]

@@ -19,7 +19,7 @@ use crate::command::error::CommandError;
 use crate::command::escape;
 use crate::command::grammar::{HelpSubject, SPECS, Spec};
 use crate::command::response::{KeyAccess, KeyResult, LoadProgress, Response, StoreResponse, TransactionResponse};
-use crate::history::{Action, Omissions, OpStatus, Operation, Outage, Verdict, Violation};
+use crate::history::{Action, Omissions, OpStatus, Outage, RecordedOp, Verdict, Violation};
 use crate::protocol::hints::HintOutcome;
 use crate::types::{Level, Levels, Time, Version};
 
@@ -207,7 +207,7 @@ fn verdict(verdict: &Verdict) -> Value {
 }
 
 /// Describes an operation with the field names and words of a history's file.
-fn history_operation(operation: &Operation) -> Value {
+fn history_operation(operation: &RecordedOp) -> Value {
     let (function, value) = match &operation.action {
         Action::Read(value) => ("read", text_or_null(value)),
         Action::Write(None) => ("delete", Value::Null),

@@ -8,7 +8,7 @@ use crate::api::error::first_names;
 use crate::command::escape;
 use crate::command::numbers::{clock, counted, grouped, share, timespan};
 use crate::command::wrap::widest;
-use crate::history::{Action, Anomalies, Omissions, OpStatus, Operation, Outage, Verdict, Violation};
+use crate::history::{Action, Anomalies, Omissions, OpStatus, Outage, RecordedOp, Verdict, Violation};
 use crate::types::Value;
 
 /// Writes a verdict. Hints on how to record a history are left out if it `is_own`.
@@ -119,7 +119,7 @@ pub struct ProofDiagram<'a> {
     /// The sentence that the diagram proves.
     pub claim: String,
     /// The operations to draw, in the order of their starts.
-    pub rows: Vec<&'a Operation>,
+    pub rows: Vec<&'a RecordedOp>,
     /// Their moments, in order.
     pub ticks: Vec<u64>,
 }
@@ -135,7 +135,7 @@ impl ProofDiagram<'_> {
         };
 
         // A long proof mostly has indeterminate writes that might have helped. They are the first to be left out.
-        let mut rows: Vec<&Operation> = operations.iter().rev().collect();
+        let mut rows: Vec<&RecordedOp> = operations.iter().rev().collect();
         rows.sort_by_key(|operation| operation.outcome == OpStatus::Indeterminate);
         rows.truncate(MAX_ROWS);
         rows.sort_by_key(|operation| (operation.start, operation.line));
@@ -163,7 +163,7 @@ fn violation(out: &mut TextWriter, violation: &Violation) {
 }
 
 /// Two violations are more often mistakes in the recording than in the store.
-fn recording_hint(out: &mut TextWriter, operations: &[Operation]) {
+fn recording_hint(out: &mut TextWriter, operations: &[RecordedOp]) {
     if operations.len() == 1 {
         out.dim("hint: if the key had a value when the test began, record it first, with the f initial");
     } else if operations.iter().any(|operation| operation.outcome == OpStatus::Failed) {
@@ -174,7 +174,7 @@ fn recording_hint(out: &mut TextWriter, operations: &[Operation]) {
 /// Draws a row for each operation, with a bar from its start to its end. Only the order of the moments is to scale.
 fn diagram(out: &mut TextWriter, proof: &ProofDiagram) {
     let ProofDiagram { rows: operations, ticks, .. } = proof;
-    let column = |title: &str, cell: fn(&Operation) -> String| -> Vec<String> {
+    let column = |title: &str, cell: fn(&RecordedOp) -> String| -> Vec<String> {
         std::iter::once(title.to_owned()).chain(operations.iter().copied().map(cell)).collect()
     };
     let lines = column("line", |operation| operation.line.to_string());
@@ -189,7 +189,7 @@ fn diagram(out: &mut TextWriter, proof: &ProofDiagram) {
     let step = (if fits_beside { beside } else { width } / ticks.len()).clamp(1, MAX_STEP);
     let place = |tick: u64| step * proof.column(tick);
 
-    let bar = |operation: &Operation| {
+    let bar = |operation: &RecordedOp| {
         let start = place(operation.start.tick);
         let bar = match (operation.outcome, place(operation.end.tick) - start) {
             // It may take effect at any later time.
@@ -213,7 +213,7 @@ fn diagram(out: &mut TextWriter, proof: &ProofDiagram) {
 }
 
 /// Returns a label such as `write red (failed)`.
-pub fn operation_label(operation: &Operation) -> String {
+pub fn operation_label(operation: &RecordedOp) -> String {
     let action = match &operation.action {
         Action::Read(value) => format!("read {}", shown(value)),
         Action::Write(None) => "delete".to_owned(),

@@ -4,7 +4,7 @@ use crate::history::register::accesses;
 use crate::history::testing::{ended, increment, is_linearizable, read, short, write};
 use crate::types::rng::Rng;
 
-fn anomalies(history: &[Operation]) -> Anomalies {
+fn anomalies(history: &[RecordedOp]) -> Anomalies {
     let operations = Vec::from_iter(history);
     let mut anomalies = Anomalies::default();
     anomalies.add_key(&operations, &accesses(&operations));
@@ -12,7 +12,7 @@ fn anomalies(history: &[Operation]) -> Anomalies {
 }
 
 /// Returns the numbers of stale reads, lost writes and vanished values.
-fn counts(history: &[Operation]) -> [u64; 3] {
+fn counts(history: &[RecordedOp]) -> [u64; 3] {
     let found = anomalies(history);
     [found.stale_reads, found.lost_writes, found.vanished_values]
 }
@@ -55,7 +55,7 @@ fn read_dates_indeterminate_write() {
 
 #[test]
 fn only_the_last_write_is_checked() {
-    let checked = |history: &[Operation]| {
+    let checked = |history: &[RecordedOp]| {
         let found = anomalies(history);
         [found.unchecked_writes, found.sole_writes, found.lost_sole_writes]
     };
@@ -71,7 +71,7 @@ fn counter_shows_lost_increments() {
     let to =
         |sums: &[i64]| Vec::from_iter((1..).zip(sums).map(|(nth, sum)| increment(Some(*sum), 2 * nth, 2 * nth + 1)));
     let with_read =
-        |history: Vec<Operation>, number| [history, vec![increment(None, 1, 1), read(number, 50, 51)]].concat();
+        |history: Vec<RecordedOp>, number| [history, vec![increment(None, 1, 1), read(number, 50, 51)]].concat();
     assert_eq!(counts(&with_read(to(&[1, 2, 3, 4]), 1)), [1, 3, 0]);
     assert_eq!(counts(&with_read(to(&[1, 2, 3, 2, 3, 4]), 4)), [0, 2, 0], "later increments do not hide them");
     assert_eq!(counts(&with_read(to(&[1, 3]), 3)), [0, 0, 0]);

@@ -3,7 +3,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::history::judge;
 
-fn operations(text: &str) -> Vec<Operation> {
+fn operations(text: &str) -> Vec<RecordedOp> {
     read(text, &mut |_| ()).unwrap().operations
 }
 
@@ -39,7 +39,16 @@ fn json_array() -> String {
 fn events_become_operations() {
     let operation = |client, key, action, outcome, start, end, line| {
         let moment = |tick| Moment { tick, time: Some(Time(tick)) };
-        Operation { client, node: None, key: value(key), action, outcome, start: moment(start), end: moment(end), line }
+        RecordedOp {
+            client,
+            node: None,
+            key: value(key),
+            action,
+            outcome,
+            start: moment(start),
+            end: moment(end),
+            line,
+        }
     };
     let expected = [
         operation(0, "a", Action::Write(value("1")), OpStatus::Indeterminate, 1, 4, 1),

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use crate::history::{Action, Moment, OpStatus, Operation};
+use crate::history::{Action, Moment, OpStatus, RecordedOp};
 use crate::types::{Time, Value, parse_integer};
 
 /// The session's knowledge of who else changes the store's keys. Such keys are *shared*.
@@ -34,8 +34,8 @@ impl Ownership {
 
     /// Puts initial values before the `operations`: those of shared keys, and of all if the history `begins_late`.
     /// Removes the shared keys that somebody else has changed, and returns these in byte order.
-    pub(super) fn explain_values(&self, operations: &mut Vec<Operation>, begins_late: bool) -> Vec<Value> {
-        let mut by_key: HashMap<&Value, Vec<&Operation>> = HashMap::new();
+    pub(super) fn explain_values(&self, operations: &mut Vec<RecordedOp>, begins_late: bool) -> Vec<Value> {
+        let mut by_key: HashMap<&Value, Vec<&RecordedOp>> = HashMap::new();
         for operation in operations.iter() {
             if let Some(key) = operation.key.as_ref().filter(|key| begins_late || self.is_shared(key)) {
                 by_key.entry(key).or_default().push(operation);
@@ -57,7 +57,7 @@ impl Ownership {
         let count = initial.len() as u64;
         let first_client = operations.iter().map(|operation| operation.client + 1).max().unwrap_or(0);
         let moment = |tick| Moment { tick, time: Some(Time(0)) };
-        let initial = (0..).zip(initial).map(|(nth, (key, value))| Operation {
+        let initial = (0..).zip(initial).map(|(nth, (key, value))| RecordedOp {
             client: first_client + nth,
             node: None,
             key: Some(key),
@@ -73,11 +73,11 @@ impl Ownership {
     }
 
     /// Returns the values that a key may have had at first: those found by an operation that may be its first.
-    fn initial_values(&self, operations: &[&Operation]) -> BTreeSet<Option<Value>> {
+    fn initial_values(&self, operations: &[&RecordedOp]) -> BTreeSet<Option<Value>> {
         let done = || operations.iter().filter(|operation| operation.outcome == OpStatus::Ok);
         let first_end = done().map(|operation| operation.end).min();
         // An increment does not tell 0 from no value. On a store that the session has started, no value is likelier.
-        let found = |it: &&Operation| match self {
+        let found = |it: &&RecordedOp| match self {
             Ownership::Host(_) if is_increment_from_zero(it) => Some(None),
             _ => it.action.found(),
         };
@@ -85,13 +85,13 @@ impl Ownership {
     }
 
     /// Returns true if an operation has found a value that is not an `initial` one, and that no other has tried to write.
-    fn has_foreign_value(&self, operations: &[&Operation], initial: &BTreeSet<Option<Value>>) -> bool {
+    fn has_foreign_value(&self, operations: &[&RecordedOp], initial: &BTreeSet<Option<Value>>) -> bool {
         let written: HashSet<Option<Value>> = operations.iter().filter_map(|it| it.action.written()).collect();
         let has_unknown_sum = operations.iter().any(|it| matches!(it.action, Action::Increment { sum: None, .. }));
         let done = || operations.iter().filter(|operation| operation.outcome == OpStatus::Ok);
         let first_written = done().filter(|it| it.action.is_write()).map(|write| write.end).min();
 
-        let is_known = |operation: &Operation, value: Option<Value>| match &value {
+        let is_known = |operation: &RecordedOp, value: Option<Value>| match &value {
             _ if written.contains(&value) => true,
             Some(bytes) => initial.contains(&value) || (has_unknown_sum && parse_integer(bytes).is_some()),
             None if matches!(self, Ownership::Guest(_)) => {
@@ -100,7 +100,7 @@ impl Ownership {
             // If the first operation is a write, to find no value means that the store has lost it.
             None => initial.is_empty() || initial.contains(&None),
         };
-        let is_explained = |it: &Operation| {
+        let is_explained = |it: &RecordedOp| {
             it.action.found().is_none_or(|value| is_known(it, value))
                 || (is_increment_from_zero(it) && is_known(it, None))
         };
@@ -108,6 +108,6 @@ impl Ownership {
     }
 }
 
-fn is_increment_from_zero(operation: &Operation) -> bool {
+fn is_increment_from_zero(operation: &RecordedOp) -> bool {
     matches!(operation.action, Action::Increment { by, sum } if sum == Some(by))
 }

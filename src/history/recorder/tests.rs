@@ -220,7 +220,7 @@ proptest! {
         let history = recorder.history();
         let recorded = &history.operations;
         let facts =
-            |it: &Operation| (it.client, it.node.clone(), it.key.clone(), it.outcome, it.line, it.start.time, it.end.time);
+            |it: &RecordedOp| (it.client, it.node.clone(), it.key.clone(), it.outcome, it.line, it.start.time, it.end.time);
         let period = |it: &HistoryFault| (it.fault.clone(), it.from.time, it.to.map(|to| to.time));
         for format in [HistoryFormat::Edn, HistoryFormat::JsonLines] {
             let RecordedHistory { operations: back, faults, .. } = read(&write(&history, format), &mut |_| ()).unwrap();

@@ -1,14 +1,14 @@
 use super::*;
 use crate::history::register::accesses;
 use crate::history::testing::{ended, is_linearizable, operation, played, read, short, value, write};
-use crate::history::{Action, OpStatus, Operation};
+use crate::history::{Action, OpStatus, RecordedOp};
 use crate::types::rng::Rng;
 
-fn decide_with(history: &[Operation], mut budget: Budget) -> Decision {
+fn decide_with(history: &[RecordedOp], mut budget: Budget) -> Decision {
     decide(&accesses(&Vec::from_iter(history)), &mut budget)
 }
 
-fn decision(history: &[Operation]) -> Decision {
+fn decision(history: &[RecordedOp]) -> Decision {
     decide_with(history, Budget::for_accesses(history.len()))
 }
 

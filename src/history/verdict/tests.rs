@@ -2,17 +2,17 @@ use super::*;
 use crate::history::testing::{counted, ended, increment, is_linearizable, played, read, short, value, write};
 use crate::types::rng::Rng;
 
-fn verdict(history: &[Operation]) -> Verdict {
+fn verdict(history: &[RecordedOp]) -> Verdict {
     judge(history, &mut |_| ())
 }
 
-fn proof(history: &[Operation]) -> Vec<Operation> {
+fn proof(history: &[RecordedOp]) -> Vec<RecordedOp> {
     verdict(history).violations.remove(0).operations
 }
 
 #[test]
 fn keys_are_judged_apart() {
-    let at = |key, operation| Operation { key: value(key), ..operation };
+    let at = |key, operation| RecordedOp { key: value(key), ..operation };
     let mut history = vec![at(9, write(1, 1, 2)), at(8, read(0, 3, 4))];
     assert_eq!(verdict(&history).is_linearizable(), Some(true));
 
@@ -48,10 +48,10 @@ fn other_writes_cannot_refute_proof() {
         );
         let Some(Violation { operations, .. }) = verdict.violations.first() else { continue };
 
-        let unconditional = |operation: &Operation| match operation.action {
+        let unconditional = |operation: &RecordedOp| match operation.action {
             // The proof for a counter relies on all its increments adding to it.
             Action::Increment { .. } => Some(operation.clone()),
-            _ => Some(Operation { action: Action::Write(operation.action.written()?), ..operation.clone() }),
+            _ => Some(RecordedOp { action: Action::Write(operation.action.written()?), ..operation.clone() }),
         };
         let others = history.iter().filter(|operation| !operations.contains(operation)).filter_map(unconditional);
         assert!(!is_linearizable(&Vec::from_iter(others.chain(operations.clone()))), "{operations:#?} of {history:#?}");

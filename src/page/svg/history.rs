@@ -4,7 +4,7 @@ use super::{COLORS, DASHED, INK, Svg, short};
 use crate::api::recording::PlotImage;
 use crate::command::numbers::precise_clock;
 use crate::command::render::{ProofDiagram, operation_label};
-use crate::history::{Action, OpStatus, Operation, Violation};
+use crate::history::{Action, OpStatus, RecordedOp, Violation};
 
 /// Draws a proof. Only the order of the moments is to scale.
 pub fn violation(violation: &Violation) -> PlotImage {
@@ -40,7 +40,7 @@ pub fn violation(violation: &Violation) -> PlotImage {
 }
 
 /// Returns a line such as `client 0 to node1 at 0.412999 s`.
-fn circumstances(operation: &Operation) -> String {
+fn circumstances(operation: &RecordedOp) -> String {
     if matches!(operation.action, Action::Initial(_)) {
         return "before the first request".to_owned();
     }

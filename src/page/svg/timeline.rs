@@ -9,7 +9,7 @@ use crate::api::recording::PlotImage;
 use crate::command::findings::Scale;
 use crate::command::numbers::{counted, grouped};
 use crate::command::render::{PlotLayout, ProofDiagram};
-use crate::history::{Action, HistoryFault, Moment, OpStatus, Operation, RecordedHistory, Violation};
+use crate::history::{Action, HistoryFault, Moment, OpStatus, RecordedHistory, RecordedOp, Violation};
 use crate::types::Time;
 
 /// Draws a history, unless it is empty.
@@ -104,7 +104,7 @@ impl TimeAxis {
     }
 }
 
-fn requests(history: &RecordedHistory) -> impl Iterator<Item = &Operation> + Clone {
+fn requests(history: &RecordedHistory) -> impl Iterator<Item = &RecordedOp> + Clone {
     history.operations.iter().filter(|operation| !matches!(operation.action, Action::Initial(_)))
 }
 

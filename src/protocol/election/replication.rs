@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::ElectionMessage::{Heartbeat, Progress, Propose};
 use super::{AcceptedTopology, Election, ElectionEvent, ElectionOutbox, Leadership, Role, TopologyOrder};
-use crate::protocol::quorum::Verdict;
+use crate::protocol::quorum::VoteResult;
 use crate::ring::topology::Topology;
 use crate::types::{Epoch, NodeId, Time};
 
@@ -54,7 +54,7 @@ impl Election {
         }
         alive.ack(self.me);
 
-        if alive.verdict() == Verdict::Won {
+        if alive.verdict() == VoteResult::Won {
             self.send_heartbeats(self.peers(), out);
         } else {
             self.step_down(out);
@@ -76,7 +76,7 @@ impl Election {
     pub(super) fn on_accepted(&mut self, voter: NodeId, out: &mut ElectionOutbox) {
         let Role::Leader(leadership) = &mut self.role else { return };
         leadership.acks.ack(voter);
-        if !leadership.is_committed && leadership.acks.verdict() == Verdict::Won {
+        if !leadership.is_committed && leadership.acks.verdict() == VoteResult::Won {
             leadership.is_committed = true;
             // The voters that this topology dismisses must hear of the commit too.
             let peers = self.peers();

@@ -2,7 +2,7 @@
 
 use super::ElectionMessage::{PreVoteRequest, VoteAnswer, VoteRequest};
 use super::{Election, ElectionOutbox, Role, TopologyOrder};
-use crate::protocol::quorum::Verdict;
+use crate::protocol::quorum::VoteResult;
 use crate::types::{NodeId, Time};
 
 impl Election {
@@ -31,7 +31,7 @@ impl Election {
     ) {
         let Role::PreCandidate(votes) = &mut self.role else { return };
         votes.ack(by);
-        if votes.verdict() == Verdict::Won {
+        if votes.verdict() == VoteResult::Won {
             self.campaign(now, rng, out);
         }
     }
@@ -81,9 +81,9 @@ impl Election {
 
         match votes.verdict() {
             // If its own vote is not synced yet, it takes office when it is.
-            Verdict::Won if self.sync.is_idle() => self.lead(now, out),
-            Verdict::Lost => self.role = Role::Follower,
-            Verdict::Won | Verdict::Pending => {}
+            VoteResult::Won if self.sync.is_idle() => self.lead(now, out),
+            VoteResult::Lost => self.role = Role::Follower,
+            VoteResult::Won | VoteResult::Pending => {}
         }
     }
 }

@@ -26,7 +26,7 @@ use super::read::QuorumRead;
 use super::write::{QuorumWrite, is_done};
 use super::{Goal, MissingReplicas, NodeList, Operation, Outcome, RETRY_EVERY, Step, WIDEN_AFTER};
 use crate::protocol::message::{Origin, Refusal, Reply};
-use crate::protocol::quorum::Verdict;
+use crate::protocol::quorum::VoteResult;
 use crate::ring::topology::{ReadPlan, WritePlan};
 use crate::types::{Entry, Key, NodeId, Time, Version};
 
@@ -162,13 +162,13 @@ impl Get {
     pub(super) fn poll(&mut self) -> Step<'_> {
         if self.state == GetState::Open {
             match self.advance() {
-                Verdict::Won => return self.answer(),
-                Verdict::Lost if self.repair.as_ref().is_some_and(|repair| repair.is_outvoted()) => {
+                VoteResult::Won => return self.answer(),
+                VoteResult::Lost if self.repair.as_ref().is_some_and(|repair| repair.is_outvoted()) => {
                     self.state = GetState::Outvoted
                 }
                 // Under a newer topology the get may still succeed.
-                Verdict::Lost if self.replan.topology.is_none() => return self.give_up(Outcome::Failed),
-                Verdict::Lost | Verdict::Pending => {}
+                VoteResult::Lost if self.replan.topology.is_none() => return self.give_up(Outcome::Failed),
+                VoteResult::Lost | VoteResult::Pending => {}
             }
             if self.timed_out {
                 return self.give_up(Outcome::Indeterminate);
@@ -208,44 +208,44 @@ impl Get {
 
     /// Moves an unanswered get forward. Returns `Won` when the client may have its answer.
     #[inline]
-    fn advance(&mut self) -> Verdict {
+    fn advance(&mut self) -> VoteResult {
         if let Some(repair) = &self.repair {
             return repair.progress.tally.verdict();
         }
 
         match self.read.progress.tally.verdict() {
-            Verdict::Won if self.read.ensure_value() => return self.pick_winner(),
+            VoteResult::Won if self.read.ensure_value() => return self.pick_winner(),
             // A quorum has answered, but the value of the newest version has not arrived yet.
-            Verdict::Won => {}
-            Verdict::Pending => self.read.ask_quorum(),
-            Verdict::Lost => return Verdict::Lost,
+            VoteResult::Won => {}
+            VoteResult::Pending => self.read.ask_quorum(),
+            VoteResult::Lost => return VoteResult::Lost,
         }
-        Verdict::Pending
+        VoteResult::Pending
     }
 
     /// Ends the read, and starts a repair if one is needed. Returns `Pending` if the answer must wait for it.
     #[inline]
-    fn pick_winner(&mut self) -> Verdict {
+    fn pick_winner(&mut self) -> VoteResult {
         self.winner = self.read.finish();
         let newest = self.winner.as_ref().map(|winner| winner.version);
         // A ballot at or below a floor can no longer be accepted.
         if self.ballot > self.read.floor && Some(self.ballot) > newest && self.heeds_ballots && self.is_blocking {
             self.state = GetState::Outvoted;
-            return Verdict::Pending;
+            return VoteResult::Pending;
         }
 
         // While the key moves, the replicas that were read may agree on an entry that the new owners lack.
         let is_moving = self.is_blocking && self.repair_plan.next.is_some();
         let needs_repair = is_moving || self.read.versions().any(|(_, version)| version != newest);
-        if needs_repair && !self.compares_later() { self.read_repair() } else { Verdict::Won }
+        if needs_repair && !self.compares_later() { self.read_repair() } else { VoteResult::Won }
     }
 
     /// Sends the winner to stale replicas.
     ///
     /// If the level is a majority and no write quorum is known to have the winner, it goes to all replicas that may
     /// lack it, and the answer must wait: returns `Pending`. Otherwise it goes only to those known to lack it.
-    fn read_repair(&mut self) -> Verdict {
-        let Some(winner) = &self.winner else { return Verdict::Won };
+    fn read_repair(&mut self) -> VoteResult {
+        let Some(winner) = &self.winner else { return VoteResult::Won };
         let mut repair = self.new_repair(winner);
         for (node, version) in self.read.versions() {
             if version >= Some(winner.version) {
@@ -254,14 +254,14 @@ impl Get {
         }
 
         let repair = self.repair.insert(repair);
-        if self.is_blocking && repair.progress.tally.verdict() != Verdict::Won {
+        if self.is_blocking && repair.progress.tally.verdict() != VoteResult::Won {
             repair.send_to_alive();
-            return Verdict::Pending;
+            return VoteResult::Pending;
         }
 
         // The replicas that are up to date were counted above. So of those that answered, only the stale ones are idle.
         repair.send_to(|node| self.read.progress.acks.contains(node));
-        Verdict::Won
+        VoteResult::Won
     }
 
     fn new_repair(&self, winner: &Entry) -> Box<QuorumWrite> {

@@ -10,7 +10,7 @@ use super::write::QuorumWrite;
 use super::{Goal, NodeList, Operation, Outcome, RETRY_EVERY, Step};
 use crate::protocol::hlc::is_from_future;
 use crate::protocol::message::{Origin, Refusal, Reply, Request};
-use crate::protocol::quorum::Verdict;
+use crate::protocol::quorum::VoteResult;
 use crate::ring::topology::WritePlan;
 use crate::types::{Entry, Key, NodeId, Time, Version};
 
@@ -137,7 +137,7 @@ impl Put {
 
         let verdict = self.write.progress.tally.verdict();
         // A quorum is not enough for a hidden put: reads would return the version from the future instead (KV-10).
-        let won = verdict == Verdict::Won && !self.is_hidden;
+        let won = verdict == VoteResult::Won && !self.is_hidden;
         if !won
             && !self.timed_out
             && let Some(topology) = self.replan.topology.take()
@@ -146,7 +146,7 @@ impl Put {
         }
 
         // Without the replicas that know a higher ballot, the put needs all others. It does not wait long for them.
-        if (verdict == Verdict::Lost || self.has_waited && !won)
+        if (verdict == VoteResult::Lost || self.has_waited && !won)
             && self.state == PutState::Open
             && !self.timed_out
             && self.write.is_outvoted()
@@ -168,14 +168,14 @@ impl Put {
             return Step::NewVersion { above };
         }
 
-        let is_lost = self.state == PutState::Open && (verdict == Verdict::Lost || (self.timed_out && !won));
+        let is_lost = self.state == PutState::Open && (verdict == VoteResult::Lost || (self.timed_out && !won));
         if is_lost && let Some(step) = self.give_up() {
             return step;
         }
 
         // A lost put goes to no further replica: that one might apply it, and the put could no longer fail cleanly.
         // A hidden put does, because it needs the answers of a quorum.
-        let first_sends = verdict != Verdict::Lost || self.is_hidden;
+        let first_sends = verdict != VoteResult::Lost || self.is_hidden;
         if !self.timed_out
             && let Some(replica) = self.write.progress.next_send(first_sends)
         {

@@ -7,7 +7,7 @@ use super::progress::ProgressState::{Done, Due, Failed, Idle, Outdated, Sent};
 use super::progress::{PendingReplan, ProgressTracker, ReplicaProgress};
 use super::{MissingReplicas, NodeList, Step};
 use crate::protocol::message::{Refusal, Request};
-use crate::protocol::quorum::Verdict;
+use crate::protocol::quorum::VoteResult;
 use crate::ring::topology::{ReadPlan, WritePlan};
 use crate::types::{Entry, Key, NodeId, Version};
 
@@ -135,7 +135,7 @@ impl QuorumRead {
         self.progress.retry();
 
         // If a quorum has answered, only the value is missing. More versions would not help.
-        if self.progress.tally.verdict() == Verdict::Won && (self.fetch_newest() || self.give_up_newest()) {
+        if self.progress.tally.verdict() == VoteResult::Won && (self.fetch_newest() || self.give_up_newest()) {
             return true;
         }
 
@@ -192,7 +192,7 @@ impl QuorumRead {
     fn give_up_newest(&mut self) -> bool {
         let newest = self.newest();
         let others = self.versions().filter(|(_, version)| *version < newest).map(|(node, _)| node).collect();
-        if self.progress.tally_of(others).verdict() != Verdict::Won {
+        if self.progress.tally_of(others).verdict() != VoteResult::Won {
             return false;
         }
 

@@ -26,7 +26,7 @@ use super::progress::ProgressState::{Done, Due, Failed, Idle, Outdated, Outvoted
 use super::progress::{PendingReplan, ProgressTracker};
 use super::{NodeList, Operation, Outcome, RETRY_EVERY, Step};
 use crate::protocol::message::{Origin, Refusal, Reply, Request};
-use crate::protocol::quorum::Verdict;
+use crate::protocol::quorum::VoteResult;
 use crate::ring::topology::WritePlan;
 use crate::types::{Entry, IntentChange, Key, KeyChange, Lineage, NodeId, Time, Unchanged, Value, Version};
 
@@ -181,7 +181,7 @@ impl Update {
             Round::Closed => return Step::Drained,
             Round::Answered(_) if is_late || self.progress.is_quiet() => return Step::Drained,
             Round::Answered(_) => return self.next_send(),
-            Round::Accept { effect, .. } if verdict == Verdict::Won => {
+            Round::Accept { effect, .. } if verdict == VoteResult::Won => {
                 self.round = Round::Answered(effect.clone());
                 return Step::Answer(Outcome::Stored { version: self.ballot, acks: self.progress.acks, newer: None });
             }
@@ -193,7 +193,7 @@ impl Update {
         }
 
         match (&self.round, verdict) {
-            (Round::Prepare { newest, floor }, Verdict::Won) => {
+            (Round::Prepare { newest, floor }, VoteResult::Won) => {
                 let newest = newest.clone().filter(|entry| entry.version > *floor);
                 let Some((entry, effect)) = self.decide(newest, *floor) else {
                     self.round = Round::Closed;
@@ -205,9 +205,9 @@ impl Update {
                 self.send(plan, Request::Put { epoch: plan.epoch, key, entry, origin: Origin::Accept });
                 self.round = Round::Accept { effect, is_announced: false };
             }
-            (Round::Prepare { .. } | Round::Accept { .. }, Verdict::Lost) => {
+            (Round::Prepare { .. } | Round::Accept { .. }, VoteResult::Lost) => {
                 // A higher ballot helps only if the replicas that have not refused for good are a majority.
-                if self.progress.tally_of(NodeList::NONE).verdict() == Verdict::Lost {
+                if self.progress.tally_of(NodeList::NONE).verdict() == VoteResult::Lost {
                     return self.give_up();
                 }
                 self.back_off();
@@ -308,7 +308,7 @@ impl Update {
     fn give_up(&mut self) -> Step<'static> {
         let may_have_written = !self.sent.is_empty();
         let is_asking = matches!(self.round, Round::Prepare { .. } | Round::Accept { .. });
-        let is_refused = self.progress.tally_of(NodeList::NONE).verdict() == Verdict::Lost;
+        let is_refused = self.progress.tally_of(NodeList::NONE).verdict() == VoteResult::Lost;
         let is_waiting_for_others = matches!(self.round, Round::Queued | Round::BackingOff) || self.is_outvoted();
         self.round = Round::Closed;
         if is_waiting_for_others && !is_refused || !is_asking && self.request.is_none() {

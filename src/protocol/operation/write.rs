@@ -8,7 +8,7 @@ use super::progress::ProgressState::{Done, Due, Failed, Floored, Idle, Outdated,
 use super::progress::{PendingReplan, ProgressTracker, ReplicaProgress};
 use super::{MissingReplicas, NodeList};
 use crate::protocol::message::{Origin, Refusal, Reply, Request};
-use crate::protocol::quorum::Verdict;
+use crate::protocol::quorum::VoteResult;
 use crate::ring::topology::WritePlan;
 use crate::types::{Entry, Key, NodeId, Version};
 
@@ -263,12 +263,12 @@ impl QuorumWrite {
     /// Returns `true` if a quorum has stored the entry, or has named a version that it must be above.
     pub fn has_heard_quorum(&self) -> bool {
         let heard = self.progress.nodes(|replica| matches!(replica.state, Done | Floored));
-        self.progress.tally_of(heard).verdict() == Verdict::Won
+        self.progress.tally_of(heard).verdict() == VoteResult::Won
     }
 
     /// Returns `true` if a floor has refused this version, and a higher version could still reach a quorum.
     pub fn wins_above_floor(&self) -> bool {
-        self.floor.is_some() && self.progress.tally_of(NodeList::NONE).verdict() != Verdict::Lost
+        self.floor.is_some() && self.progress.tally_of(NodeList::NONE).verdict() != VoteResult::Lost
     }
 
     /// Describes the missing quorum. Without `is_over`, a replica that still has time to answer is not blamed.

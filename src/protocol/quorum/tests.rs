@@ -14,7 +14,7 @@ enum Vote {
 
 /// The definition, executed literally over the list of all votes: who ever acknowledged has, who failed and never
 /// acknowledged has not.
-fn naive(sets: &[Need], votes: &[Vote]) -> Verdict {
+fn naive(sets: &[Need], votes: &[Vote]) -> VoteResult {
     let acked: BTreeSet<u32> =
         votes.iter().filter_map(|vote| if let Vote::Ack(n) = vote { Some(*n) } else { None }).collect();
     let failed: BTreeSet<u32> =
@@ -24,20 +24,20 @@ fn naive(sets: &[Need], votes: &[Vote]) -> Verdict {
         let have = members.intersection(&acked).count();
         let gone = members.iter().filter(|node| failed.contains(node) && !acked.contains(node)).count();
         if have >= usize::from(set.need) {
-            Verdict::Won
+            VoteResult::Won
         } else if members.len() - gone < usize::from(set.need) {
-            Verdict::Lost
+            VoteResult::Lost
         } else {
-            Verdict::Pending
+            VoteResult::Pending
         }
     };
-    let each: Vec<Verdict> = sets.iter().map(one).collect();
-    if each.contains(&Verdict::Lost) {
-        Verdict::Lost
-    } else if each.iter().all(|verdict| *verdict == Verdict::Won) {
-        Verdict::Won
+    let each: Vec<VoteResult> = sets.iter().map(one).collect();
+    if each.contains(&VoteResult::Lost) {
+        VoteResult::Lost
+    } else if each.iter().all(|verdict| *verdict == VoteResult::Won) {
+        VoteResult::Won
     } else {
-        Verdict::Pending
+        VoteResult::Pending
     }
 }
 
@@ -129,9 +129,9 @@ fn pending_replica_does_not_count_for_old_set() {
     let mut tally = Tally::joint(&need([1, 2, 3], 2), Some(&need([2, 3, 4], 2)));
     tally.ack(NodeId(3));
     tally.ack(NodeId(4));
-    assert_eq!((tally.verdict(), tally.lacking()), (Verdict::Pending, Some(2)));
+    assert_eq!((tally.verdict(), tally.lacking()), (VoteResult::Pending, Some(2)));
     tally.ack(NodeId(1));
-    assert_eq!((tally.verdict(), tally.lacking()), (Verdict::Won, None));
+    assert_eq!((tally.verdict(), tally.lacking()), (VoteResult::Won, None));
 }
 
 #[test]

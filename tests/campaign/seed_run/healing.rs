@@ -13,7 +13,7 @@ use kvsim::simulator::{Error, HealScope, OpReport, OperationId, RequestOptions};
 use kvsim::{Cluster, Level, Time};
 
 use super::{EarlyEnd, RunResult, SeedRun, an_error, ensure_none, violation};
-use crate::campaign::plan::{NemesisOp, Outage, PlanOp, PlanRequest, PlanStep, TransactionOp};
+use crate::campaign::plan::{LastingFault, NemesisOp, PlanOp, PlanRequest, PlanStep, TransactionOp};
 use crate::campaign::transactions::{is_of_transactions, plan_request};
 use crate::campaign::updates::is_hot;
 use crate::watcher::convergence;
@@ -152,7 +152,7 @@ impl SeedRun<'_> {
         let Some(outage) = self.plan.outage else { return Vec::new() };
         let mut nodes = self.cluster.nodes();
         let leader = self.cluster.leader().leader;
-        let is_dead = |node: &NodeReport| outage == Outage::Dead && node.state == NodeState::Down;
+        let is_dead = |node: &NodeReport| outage == LastingFault::Dead && node.state == NodeState::Down;
         // `false` sorts first.
         nodes.sort_by_key(|node| !is_dead(node) && Some(&node.id) != leader.as_ref());
 
@@ -178,14 +178,14 @@ impl SeedRun<'_> {
     }
 
     /// The quorum has to recover and serve while the `absent` nodes stay out. Then it has to remove them.
-    fn go_on_without(&mut self, absent: &[String], outage: Outage) -> RunResult {
+    fn go_on_without(&mut self, absent: &[String], outage: LastingFault) -> RunResult {
         let others: Vec<String> = self.labels().filter(|label| !absent.contains(label)).collect();
         self.say(format!("the other nodes must now continue without {}", absent.join(" and ")));
         let one_way = |from, to| NemesisOp::Fault(Fault::Partition { sides: vec![from, to], is_one_way: true });
         match outage {
-            Outage::Dead => self.kill_all(absent),
-            Outage::Deaf => _ = self.operate(one_way(others, absent.to_vec())),
-            Outage::Mute => _ = self.operate(one_way(absent.to_vec(), others)),
+            LastingFault::Dead => self.kill_all(absent),
+            LastingFault::Deaf => _ = self.operate(one_way(others, absent.to_vec())),
+            LastingFault::Mute => _ = self.operate(one_way(absent.to_vec(), others)),
         }
         self.await_background_work(absent)?;
 
