@@ -41,25 +41,14 @@ fn write_response(out: &mut TextWriter, response: &Response) {
             out.base = TimeBase::Wall;
             return write_response(out, response);
         }
-        Response::Admin(AdminResult::ServerChanged(report)) => {
-            super::findings::text(out, &super::store::changed(report))
-        }
-        Response::Admin(AdminResult::ServerStarted { node, answers }) => {
-            super::findings::text(out, &super::store::started(node, *answers))
-        }
+        Response::Admin(result) => administered(out, result),
         Response::Store(response) => super::findings::text(out, &super::store::findings(response)),
         Response::Show(stats) => show::cluster(out, stats),
         Response::NodeKeys { node, primaries, others } => show::node(out, node, primaries, others),
         Response::KeyCopies { key, copies, verbose } => show::key(out, key, copies, *verbose),
         Response::Stats(stats) => nodes::stats(out, stats),
         Response::Members(report) => membership::members(out, report),
-        Response::Admin(AdminResult::Added(report)) => ring_change::added(out, report),
-        Response::Admin(AdminResult::Removed(report)) => ring_change::removed(out, report),
         Response::Planned(plan) => ring_change::planned(out, plan),
-        Response::Admin(AdminResult::HandedOver { nodes, pairs, took, .. }) => {
-            ring_change::handed_over(out, nodes, pairs, *took)
-        }
-        Response::Admin(AdminResult::Repaired(report)) => ring_change::repaired(out, report),
         Response::Explained { operation, key, put, explanation, verbose } => {
             explain::explained(out, operation, key, put.as_deref(), explanation, *verbose)
         }
@@ -76,7 +65,6 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::Keys { keys, .. } => list(out, keys, "key", |key| escape::word(key)),
         Response::Count { keys, .. } => out.line(&counted(*keys, "key")),
         Response::ClearScreen if out.style.terminal => out.clear_screen(),
-        Response::Admin(AdminResult::Cleared(count)) => out.line(&format!("cleared {}", counted(*count, "key"))),
         Response::Nodes { nodes, change } => nodes::nodes(out, nodes, change.as_ref()),
         Response::Leader(report) => membership::leader(out, report),
         Response::Ring { ring, key, tokens, verbose } => ring::ring(out, ring, key.as_ref(), *tokens, *verbose),
@@ -84,7 +72,6 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::NodeCounters(nodes) => metrics::node_counters(out, nodes),
         Response::Killed { node, .. } => killed(out, node, None),
         Response::PowerLost { report, .. } => killed(out, &report.node, Some(report)),
-        Response::Admin(AdminResult::Restarted(report)) => restarted(out, &report.node, report.records),
         Response::Faulted(report) => faults::faulted(out, report),
         Response::Healed(report) => faults::healed(out, report),
         Response::Advanced { now, change } => {
@@ -120,6 +107,21 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::ClearScreen | Response::Benchmarked { .. } | Response::Exit => {}
     }
     out.notes(response.notes());
+}
+
+fn administered(out: &mut TextWriter, result: &AdminResult) {
+    match result {
+        AdminResult::ServerChanged(report) => super::findings::text(out, &super::store::changed(report)),
+        AdminResult::ServerStarted { node, answers } => {
+            super::findings::text(out, &super::store::started(node, *answers))
+        }
+        AdminResult::Added(report) => ring_change::added(out, report),
+        AdminResult::Removed(report) => ring_change::removed(out, report),
+        AdminResult::HandedOver { nodes, pairs, took, .. } => ring_change::handed_over(out, nodes, pairs, *took),
+        AdminResult::Repaired(report) => ring_change::repaired(out, report),
+        AdminResult::Cleared(count) => out.line(&format!("cleared {}", counted(*count, "key"))),
+        AdminResult::Restarted(report) => restarted(out, &report.node, report.records),
+    }
 }
 
 fn no_nodes(out: &mut TextWriter) {
