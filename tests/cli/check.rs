@@ -115,16 +115,20 @@ fn recorded_histories_get_known_verdicts() {
         eprintln!("skipped: KVSIM_TEST_DATA names no directory with recorded histories");
         return;
     };
-    let mut judged = 0;
+    let (mut judged, mut undecided) = (0, 0);
     for (directory, code) in [("good", 0), ("bad", 1)] {
         for entry in fs::read_dir(Path::new(&data).join("histories").join(directory)).unwrap() {
             let path = entry.unwrap().path();
             let output = kvsim(&std::env::temp_dir()).arg("check").arg(&path).output().unwrap();
+            // Knossos passes a history in which nothing has succeeded. That proves nothing.
+            let has_success = fs::read_to_string(&path).unwrap().contains(":type :ok");
+            let code = if has_success { code } else { 3 };
             assert_eq!(output.status.code(), Some(code), "{}: {}", path.display(), text(&output.stderr));
+            undecided += u32::from(!has_success);
             judged += 1;
         }
     }
-    assert_eq!(judged, 120);
+    assert_eq!((judged, undecided), (120, 4));
 }
 
 #[test]
