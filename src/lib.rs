@@ -24,7 +24,8 @@
 //! `addnode node4` changes the ring while clients go on. It takes these steps:
 //!
 //! 1. `command/execute.rs` hands an `AdminCommand` to the backend, here the simulated cluster.
-//! 2. `cluster/admin/job.rs` waits for an idle leader, and starts node4 with an empty log.
+//! 2. `cluster/admin/job.rs` is the operator. It waits for an idle leader, starts node4 with an empty log, and
+//!    gives the command to `Node::administer`.
 //! 3. `node/admin.rs`, on the leader, checks the name and the weight, and makes a `Change` of the command.
 //! 4. `protocol/agent/leader.rs` runs the change. Each of its four stages is a topology with the next epoch.
 //! 5. `protocol/election.rs` has a majority of the voters commit that topology. So a new leader can resume the change.

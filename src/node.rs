@@ -20,6 +20,7 @@
 //! `tests/cluster/` and the campaigns run nodes in the simulator, `tests/shuttle/` a replica under threads.
 
 mod admin;
+mod alone;
 mod closing;
 mod commit;
 mod control_plane;
@@ -27,6 +28,7 @@ mod coordinator;
 mod hinted_handoff;
 mod merged_scan;
 mod outage;
+mod removed;
 mod replica;
 mod rollback;
 #[cfg(test)]
@@ -44,6 +46,7 @@ pub use commit::CommitResult;
 pub use coordinator::{ClientAnswer, ClientOp, ClientRequest, Task};
 pub use merged_scan::{MergedScan, hide_cleared, list_page};
 pub use outage::{NodeOutage, RestoreWait};
+pub use removed::MAX_LINGER;
 pub use replica::{Durability, Replica, Staged};
 pub use transactions::SWEEP_EVERY;
 
@@ -146,9 +149,12 @@ pub struct NodeConfig {
     pub agent: AgentOptions,
     pub hints: HintOptions,
     pub resends: ResendOptions,
-    /// The newest term, if no vote of this node can be in flight: all nodes start together, or the operator knows that
-    /// it is alone. A node that has lost its vote then votes again after that term. Its own log cannot tell it that.
+    /// The newest term in any log, if all nodes start together. No vote can be in flight then, so a node that has lost
+    /// its vote votes again after that term.
     pub newest_term: Option<u64>,
+    /// Set if the operator says that the cluster has no other node (`--recover alone`). A log that has lost records
+    /// cannot tell that. The node takes back its vote, and its place in the ring.
+    pub is_alone: bool,
     /// The saved marks of this node's log and of the others: see [`Node::witness`].
     pub witness: Witness,
     /// The machine's boot id: see [`Replica::begin_boot`].
@@ -178,6 +184,8 @@ pub struct Node {
     replica: Replica,
     agent: Agent,
     witness: Witness,
+    /// The nodes that have just left the ring, each with the monotonic time until which its messages still count.
+    lingering: BTreeMap<NodeId, Time>,
     /// The state of the log that the node's messages name.
     claim: Option<LogClaim>,
     clock: HybridClock,
@@ -227,7 +235,6 @@ impl Node {
             Some(opened) => Replica::start(id, opened, topology, cache)?,
             None => Replica::open_with(disk, id, &label, uid, store, topology, cache)?,
         };
-        let adopted = replica.topology();
 
         // Each check runs even if another fails: the node must know what it may have lost, also if the disk cannot
         // record that.
@@ -238,7 +245,12 @@ impl Node {
             // Only a restore gives the vote back, and a crash at the end of the last one may have come between the two.
             logged = logged.and(replica.mark_recovering());
         }
-        if let Some(term) = config.newest_term {
+        if config.is_alone {
+            logged = logged.and_then(|()| alone::reclaim_ring(&replica, &label));
+        }
+        // No term is as high as the wall clock in microseconds.
+        let newest_term = if config.is_alone { Some(now.wall.0) } else { config.newest_term };
+        if let Some(term) = newest_term {
             logged = logged.and_then(|()| replica.replace_lost_vote(&mut recovered, term));
         }
         // A full log takes nothing more, so no vote and no acknowledgement can depend on the missing records.
@@ -246,6 +258,7 @@ impl Node {
             logged?;
         }
 
+        let adopted = replica.topology();
         let run = RunId(rng.next_u64());
         let mut clock = HybridClock::new(id);
         // New versions must be above the last clear and above the log's versions, or those would hide new writes.
@@ -268,6 +281,7 @@ impl Node {
             agent_at: agent.wake_at(),
             agent,
             witness,
+            lingering: BTreeMap::new(),
             claim: None,
             clock,
             clock_watch: ClockWatch::new(now),
@@ -364,19 +378,15 @@ impl Node {
         self.late_answers
     }
 
-    /// Issues the version of a clear: above `newest`, and above all that the node has issued or heard of, also those from
-    /// the future.
-    pub fn version(&mut self, now: &Now, newest: Version) -> Version {
+    /// Issues the version of a clear: above all that the node has issued or heard of, also those from the future.
+    fn clear_version(&mut self, now: &Now) -> Version {
         self.watch_clock(now);
 
         // After a step back, this is where the clock notices that its last version is from the future.
         self.clock.observe(now.wall, Version::ZERO);
-        let mut above = newest;
-        if let Some(time) = self.clock.future() {
-            // The margin is for other coordinators, which may just have gone above the latest version from the future.
-            above = above.max(Version { time: time.plus(MAX_AHEAD), ..Version::ZERO });
-        }
-        self.clock.next_above(now.wall, above)
+        // The margin is for other coordinators, which may just have gone above the latest version from the future.
+        let above = self.clock.future().map(|time| Version { time: time.plus(MAX_AHEAD), ..Version::ZERO });
+        self.clock.next_above(now.wall, above.unwrap_or(Version::ZERO))
     }
 
     /// Exchanges the node's pending outputs for `outputs`, which should be empty.
@@ -430,6 +440,10 @@ impl Node {
             return;
         }
 
+        if self.shuns(now, envelope.from) {
+            return self.turn_away(now, envelope);
+        }
+
         let Envelope { from, run, log, future, request_id, body, .. } = envelope;
         if !is_distrusted && let Some(claim) = log {
             self.witness.observe(from, run, claim.synced);
@@ -472,7 +486,10 @@ impl Node {
             return self.answer(from, id, Err(Refusal::Restarted));
         }
 
-        let staged = self.replica.stage(now.wall, request);
+        let mut staged = self.replica.stage(now.wall, request);
+        if let Ok(Staged { reply: Reply::Fenced { newest, .. }, .. }) = &mut staged {
+            *newest = self.clock.newest();
+        }
         let is_done = staged.is_ok();
         match staged {
             Ok(Staged { reply, durability: Durability::None }) => self.answer(from, id, Ok(reply)),

@@ -54,6 +54,11 @@ pub enum Error {
     LeavingNodeSuspect { label: String },
     /// E136: one of several nodes to remove by force is up.
     LeavingNodeUp { label: String },
+    /// E136: the node to remove runs, but the leader does not hear it.
+    LeavingNodeUnheard { label: String },
+    /// E136: the node to restart has left the ring, or the other nodes have appointed voters in its place. `leavers` are the
+    /// nodes that have yet to be removed then.
+    NodeGivenUp { label: String, leavers: Vec<String> },
     /// E136: the node to restart is already up.
     NodeUp { label: String },
     /// E136: the node is paused, and the command needs it running or down.
@@ -123,6 +128,9 @@ pub enum Error {
     Unsupported { what: &'static str, on: &'static str, instead: &'static str },
     /// E204: a ring change needs a leader, and none is elected.
     NoLeader { why: String, remedy: String },
+    /// E204: no node that would remain knows the last join, removal or clear. Only the nodes that are `gone` do; there are
+    /// none if the log of the only node has lost it.
+    ChangeForgotten { gone: Vec<String> },
     /// E204: the leader has stepped down during a ring change. **The change may still take effect.**
     LeaderSteppedDown,
     /// E203: a live node accepts no operations at the moment.
@@ -196,6 +204,8 @@ impl Error {
             | Error::LeavingNodeDown { .. }
             | Error::LeavingNodeSuspect { .. }
             | Error::LeavingNodeUp { .. }
+            | Error::LeavingNodeUnheard { .. }
+            | Error::NodeGivenUp { .. }
             | Error::NodeUp { .. }
             | Error::NodePaused { .. }
             | Error::NotPaused { .. }
@@ -219,7 +229,7 @@ impl Error {
             }
             Error::NoNodeAnswered { .. } => ErrorCode::NoAnswer,
             Error::Busy { .. } | Error::NotServing { .. } | Error::ClientsRunning { .. } => ErrorCode::Unavailable,
-            Error::NoLeader { .. } | Error::LeaderSteppedDown => ErrorCode::NoLeader,
+            Error::NoLeader { .. } | Error::ChangeForgotten { .. } | Error::LeaderSteppedDown => ErrorCode::NoLeader,
             Error::ChangeInProgress { .. }
             | Error::ChangeUnfinished { .. }
             | Error::ChangeBlocked { .. }
@@ -290,6 +300,18 @@ impl Error {
             Self::LeavingNodeUp { label } => error(format!("node '{label}' is up")).hint(format!(
                 "remove it separately (removenode {label}): only nodes that are down can be removed together"
             )),
+            Self::LeavingNodeUnheard { label } => {
+                error(format!("node '{label}' does not answer the leader, so it cannot hand over its data")).unchanged().hint(
+                    format!("bring it back first (at the prompt: heal), or kill {label}; removenode {label} --force"),
+                )
+            }
+            Self::NodeGivenUp { label, leavers } if leavers.is_empty() => error(format!("node '{label}' has left the ring"))
+                .hint(format!("let it join anew (at the prompt: advance 20s; addnode {label})")),
+            Self::NodeGivenUp { label, leavers } => error(format!(
+                "node '{label}' must not run again: removenode --force has appointed other voters, and it could elect a \
+                 second leader"
+            ))
+            .hint(format!("finish its removal: removenode {} --force", leavers.join(" "))),
             Self::NodeUp { label } => error(format!("node '{label}' is already up"))
                 .hint(format!("kill it first (at the prompt: kill {label})")),
             Self::NodePaused { label } => error(format!("node '{label}' is paused"))
@@ -378,6 +400,13 @@ impl Error {
                 error(format!("{asked}: the write may or may not take effect")).hint(format!("{READ_PROVES_NOTHING}: write it again"))
             }
             Self::NoLeader { why, remedy } => error(format!("no leader: {why}")).unchanged().hint(remedy.to_owned()),
+            Self::ChangeForgotten { gone } => match gone.first() {
+                Some(first) => error("no remaining node has heard of the last addnode, removenode or clear".to_owned())
+                    .unchanged()
+                    .hint(format!("start a node that has, so that they learn it (at the prompt: restart {first}; advance 5s)")),
+                None => error("the log of the only node has lost the last addnode, removenode or clear".to_owned())
+                    .hint("exit, and reopen the directory with --recover prefix"),
+            },
             Self::LeaderSteppedDown => {
                 error("the leader has stepped down: the next one resumes the change, or rolls it back".to_owned())
                     .hint("check /ring")

@@ -19,7 +19,7 @@ use super::world::World;
 use super::world::observation::{ChangeOrigin, Observation, Sink};
 use crate::api::movement::MoveTracker;
 use crate::api::{AdminCommand, AdminResult, ChangeUnderWay, Error, PairReport, RepairReport, RingChangeReport};
-use crate::node::Node;
+use crate::node::{Node, Rejection};
 use crate::protocol::agent::{ChangeId, LeaderTask};
 use crate::protocol::envelope::{Body, Envelope, RequestId};
 use crate::protocol::ring_change::{Change, ChangeOutcome, RingChange, TransferStats};
@@ -32,7 +32,9 @@ pub(super) struct ChangeLog {
     /// A completed removal whose nodes still have clients, with its report.
     retiring: Option<(ObservedChange, RingChangeReport)>,
     /// A repair or clearing that was lost with its leader. The next idle leader starts it again.
-    retry: Option<(Change, ChangeWaiter)>,
+    retry: Option<ChangeWaiter>,
+    /// True while nodes that are out of the ring have to go on running: see [`Cluster::stop_former_members`].
+    has_former_members: bool,
     /// The result of the last join or removal that no job waited for.
     unclaimed: Option<Result<RingChangeReport, Error>>,
     /// The last outcome of each of the leader's own tasks, with the number of tasks that had ended before it.
@@ -98,10 +100,14 @@ impl ChangeLog {
 
     /// Gives the result of a change to its job.
     fn deliver(&mut self, change: ObservedChange, result: Result<AdminResult, Error>) {
+        if let Some(waiter) = change.waiter {
+            self.answer(waiter, result);
+        }
+    }
+
+    fn answer(&mut self, waiter: ChangeWaiter, result: Result<AdminResult, Error>) {
         // Sending fails if the job has been dropped, as after a timeout or an interrupt.
-        if let Some(waiter) = change.waiter
-            && let Err(SendError(result)) = waiter.reply.send(result)
-        {
+        if let Err(SendError(result)) = waiter.reply.send(result) {
             self.leave_unclaimed(&waiter.command, result);
         }
     }
@@ -168,29 +174,28 @@ impl Cluster {
             && self.world.missing_voters().iter().any(|voter| labels.contains(&self.world.label(*voter)))
     }
 
-    /// Gives a job's command to an idle leader. `change` is what the rules make of it, by the true state of the cluster.
-    pub(super) fn begin_change(&mut self, leader: NodeId, change: Change, waiter: ChangeWaiter) {
-        let Some(agent) = self.world.agent(leader) else { return };
-        let id = agent.next_change();
-        // The leader would judge a removal by its gossip, and take the version of a clearing from its own clock. There, and
-        // if it has missed a topology, the simulated operator overrules it.
-        let is_current = agent.election().committed().epoch() == self.world.topology.epoch();
-        let leader_decides = is_current && matches!(change, Change::Add(_) | Change::Repair);
-        let command = waiter.command.clone();
-
-        // The change is noted first, because `with_node` already handles the leader's first requests and events.
-        let observed = ObservedChange::new(id, leader, ChangeOrigin::Operator(change.clone()), self.world.now);
-        let tracker = track(&self.world, &change);
-        self.changes.running = Some(ObservedChange { tracker, waiter: Some(waiter), ..observed });
-
-        let begun = self.with_node(leader, |node, now| {
-            if leader_decides {
-                node.administer(now, &command).map(|(id, _)| id)
-            } else {
-                node.change_ring(now, change)
+    /// Gives a job's command to an idle leader, which decides what change to make of it.
+    pub(super) fn begin_change(&mut self, leader: NodeId, waiter: ChangeWaiter) {
+        let answer = self.world.step_node(leader, |node, now| node.administer(now, &waiter.command));
+        let (id, change) = match answer.unwrap_or(Err(Rejection::NotLeader(None))) {
+            Ok(begun) => begun,
+            Err(rejection) => {
+                self.changes.answer(waiter, Err(self.world.rejected(rejection)));
+                self.stop_former_members();
+                return self.handle_outputs(leader);
             }
-        });
-        debug_assert_eq!(begun, Some(Ok(id)), "the leader is ready and idle");
+        };
+
+        // The change is noted before the leader's first requests and events are handled.
+        let tracker = track(&self.world, &change);
+        let joins = matches!(change, Change::Add(_));
+        let observed = ObservedChange::new(id, leader, ChangeOrigin::Operator(change), self.world.now);
+        let observed = ObservedChange { tracker, waiter: Some(waiter), ..observed };
+        for node in observed.nodes().into_iter().filter(|_| !joins) {
+            self.observers.observe(&self.world, Observation::Leaving(node));
+        }
+        self.changes.running = Some(observed);
+        self.handle_outputs(leader);
     }
 
     /// Starts the repair or clearing that was lost with its leader, if the present leader is idle.
@@ -198,10 +203,10 @@ impl Cluster {
         let is_free = self.changes.running.is_none() && self.world.topology.stage().is_none();
         if is_free
             && let Some(leader) = self.world.ready_leader()
-            && self.world.is_idle(leader)
-            && let Some((change, waiter)) = self.changes.retry.take()
+            && self.world.takes_commands(leader)
+            && let Some(waiter) = self.changes.retry.take()
         {
-            self.begin_change(leader, change, waiter);
+            self.begin_change(leader, waiter);
         }
     }
 
@@ -224,7 +229,7 @@ impl Cluster {
 
         if self.changes.current().is_none() {
             // The old leader's last proposal may have ended a change.
-            self.world.remove_former_members(&mut self.observers);
+            self.stop_former_members();
         }
         self.retry_change();
     }
@@ -242,9 +247,7 @@ impl Cluster {
         let is_done = |node: &NodeId| self.world.ring_members().iter().any(|member| member.id == *node) == joins;
         match (&change.origin, resumed) {
             // The topology names no stage for a clearing or a repair, so these begin again.
-            (ChangeOrigin::Operator(again @ (Change::Clear(_) | Change::Repair)), _) => {
-                self.changes.retry = change.waiter.map(|waiter| (again.clone(), waiter));
-            }
+            (ChangeOrigin::Operator(Change::Clear(_) | Change::Repair), _) => self.changes.retry = change.waiter,
             (_, Some(id)) => self.changes.running = Some(ObservedChange { id, ..change }),
             // The leader has found nothing to resume, so the members of the ring tell how the change has ended.
             _ if change.nodes().iter().all(is_done) => {
@@ -295,7 +298,7 @@ impl Cluster {
             }
         }
 
-        self.world.remove_former_members(&mut self.observers);
+        self.stop_former_members();
         self.retry_change();
     }
 
@@ -341,6 +344,28 @@ impl Cluster {
         lost
     }
 
+    /// Stops the nodes that are out of the ring, and returns notes for the operator. Returns `None` if it is too early.
+    ///
+    /// A leader that has finished another's change may hold the new ring only in memory. After a power loss it would need
+    /// the former voters once more.
+    fn stop_former_members(&mut self) -> Option<Vec<String>> {
+        let topology = &self.world.topology;
+        self.changes.has_former_members = self.world.nodes.keys().any(|id| topology.has_removed(*id))
+            && !topology.nodes().is_empty()
+            && !self.world.is_topology_durable();
+        (!self.changes.has_former_members).then(|| self.world.remove_former_members(&mut self.observers))
+    }
+
+    /// Handles the end of a commit at some node. The nodes that are out of the ring may have waited for it.
+    pub(super) fn on_commit(&mut self) {
+        if self.changes.has_former_members {
+            if self.changes.current().is_none() {
+                self.stop_former_members();
+            }
+            self.finish_retirement();
+        }
+    }
+
     /// Stops the nodes that have left the ring, once no client waits for them. That ends their removal.
     pub(super) fn finish_retirement(&mut self) {
         let Some((change, _)) = &self.changes.retiring else { return };
@@ -348,7 +373,7 @@ impl Cluster {
             return;
         }
 
-        let notes = self.world.remove_former_members(&mut self.observers);
+        let Some(notes) = self.stop_former_members() else { return };
         if let Some((change, mut report)) = self.changes.retiring.take() {
             report.notes.extend(notes);
             report.took = self.world.now.since(change.started);

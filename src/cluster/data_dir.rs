@@ -14,9 +14,8 @@ use rayon::prelude::*;
 
 use super::Cluster;
 use super::admin::settle::poll_settled;
-use super::admin::voters::{appoint_voters, hurry_election};
 use super::admin::wait::{WaitTimer, await_leader, poll_change};
-use super::lifecycle::create_founders;
+use super::lifecycle::{create_founders, hurry_election};
 use super::world::World;
 use super::world::disks::{ClusterDir, files_remain};
 use super::world::observation::{Observation, Sink};
@@ -25,7 +24,7 @@ use crate::node::{Durability, NodeConfig, vnodes_of_weight};
 use crate::protocol::election::HardState;
 use crate::protocol::witness::Witness;
 use crate::ring::Member;
-use crate::ring::topology::{Stage, Topology, TopologyCache};
+use crate::ring::topology::{Stage, Topology, TopologyCache, TopologyRecord, founding_voters};
 use crate::storage::StorageError;
 use crate::storage::directory::{self, ClosedLogs, IncompleteLogs, LogState, Note};
 use crate::storage::disk::FaultyDisk;
@@ -38,6 +37,8 @@ use crate::types::{MAX_NODES, NodeId, Time};
 struct ClusterScan {
     /// The newest topology in any log.
     newest: Option<Arc<Topology>>,
+    /// The newest appointment of voters that a node has accepted, and does not know to be committed.
+    appointment: Option<Arc<Topology>>,
     /// The newest term in any log.
     term: u64,
     /// The newest time in any log.
@@ -81,6 +82,7 @@ impl ClusterDir {
             }
         }
 
+        scan.choose_voters();
         let members = scan.newest.as_ref().map(|newest| newest.nodes()).unwrap_or_default();
         let members: Vec<&str> = members.iter().map(|member| &*member.label).collect();
         incomplete.refuse_needed(&members)?;
@@ -103,12 +105,14 @@ impl ClusterScan {
     fn add(&mut self, label: &str, store: Store, state: RecoveredState) -> Result<(), StorageError> {
         self.time = self.time.max(state.time);
         let vote = state.ballot.as_deref().and_then(HardState::decode);
-        self.term = self.term.max(vote.map_or(0, |vote| vote.term));
+        self.term = self.term.max(vote.as_ref().map_or(0, |vote| vote.term));
 
         let topology = state.topology.as_deref().and_then(|encoded| self.cache.decode(encoded));
         if let Some(topology) = &topology {
             let end = LogState::new(topology.epoch(), &topology.encode(), state.log.last_sequence);
             self.closed.check(label, end, state.recovering)?;
+            let appointment = vote.as_ref().and_then(|vote| vote.appointment_after(topology.epoch())).cloned();
+            self.appointment = self.appointment.take().into_iter().chain(appointment).max_by_key(|it| it.epoch());
         } else if state.recovering {
             self.emptied = Some(label.to_owned());
         }
@@ -123,6 +127,20 @@ impl ClusterScan {
             self.stores.insert(label.to_owned(), (store, state));
         }
         Ok(())
+    }
+
+    /// Gives the newest topology the voters that are to elect the first leader, if it names others or none.
+    fn choose_voters(&mut self) {
+        let Some(newest) = &self.newest else { return };
+        let record = newest.record();
+        // The former voters start too. They must know of the appointment, or they would elect a leader of their own.
+        if let Some(appointment) = self.appointment.take().filter(|it| it.epoch() > record.epoch.next()) {
+            self.newest = Some(appointment);
+        } else if record.voters.is_empty() && !record.members.is_empty() {
+            // The embedded store has no elections.
+            let voters = founding_voters(&record.members);
+            self.newest = Some(Arc::new(Topology::new(TopologyRecord { voters, ..newest.next_record() })));
+        }
     }
 }
 
@@ -173,10 +191,6 @@ pub(super) fn recover(cluster: &mut Cluster, labels: &[String], report: &mut Ope
     }
 
     let Some(newest) = scan.newest else { return Ok(()) };
-    if newest.record().voters.is_empty() {
-        appoint_voters(cluster)?;
-        await_leader(cluster)?;
-    }
     hurry_election(cluster);
     // All nodes have the newest topology now, which completes a clearing that only some logs had.
     cluster.observers.checkers.acks.on_cleared(newest.record().cleared_before);

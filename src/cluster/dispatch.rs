@@ -30,6 +30,7 @@ impl Cluster {
             SimEvent::Committed { node, generation } => {
                 if self.world.finish_commit(node, generation, &mut self.observers) {
                     self.handle_outputs(node);
+                    self.on_commit();
                 }
             }
             SimEvent::Timer { node, generation } => {
@@ -120,7 +121,7 @@ impl Cluster {
 
     fn on_agent_event(&mut self, node: NodeId, event: AgentEvent) {
         match event {
-            AgentEvent::Elected { term } => self.world.elected_term = term.max(self.world.elected_term),
+            AgentEvent::Elected { .. } => self.world.terms_led += 1,
             AgentEvent::Leads { term, resumed } => self.on_leads(node, term, resumed),
             AgentEvent::Committed(topology) => self.world.commit_topology(node, topology, &mut self.observers),
             AgentEvent::ChangeBegun { change, task } => self.changes.on_task_begun(&self.world, node, change, task),

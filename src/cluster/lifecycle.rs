@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::Cluster;
 use super::world::observation::{Observation, Sink};
 use crate::api::{Error, RestartReport};
-use crate::node::NodeConfig;
+use crate::node::{Node, NodeConfig};
 use crate::ring::Member;
 use crate::ring::topology::{Topology, TopologyCache, founding_voters};
 use crate::storage::store::RecoveredState;
@@ -55,6 +55,8 @@ impl Cluster {
 
         let started = self.world.replace_log_if_missing(label).and_then(|missing| {
             let mut config = self.world.node_config(id, label);
+            // The operator sees that there is no other node, and says so.
+            config.is_alone = self.world.nodes.len() == 1;
             // An interrupted restart must have changed nothing, so one that has killed a process goes on.
             if was_down {
                 config.store.log.interrupt = Arc::clone(&self.world.interrupt);
@@ -119,6 +121,13 @@ impl Cluster {
         self.world.save_marks();
         self.world.note_closed();
         Ok(closed)
+    }
+}
+
+/// Makes the first running voter campaign at once. Nodes that start together have no leader to wait for.
+pub(super) fn hurry_election(cluster: &mut Cluster) {
+    if let Some(&first) = cluster.world.topology.record().voters.iter().find(|voter| !cluster.world.is_down(**voter)) {
+        cluster.with_node(first, Node::hurry);
     }
 }
 

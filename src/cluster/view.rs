@@ -205,9 +205,9 @@ impl<'a> WorldView<'a> {
         self.world.term_of(node)
     }
 
-    /// Returns the last term in which a leader was elected.
-    pub fn elected_term(&self) -> u64 {
-        self.world.elected_term
+    /// Returns the number of terms in which a leader was elected.
+    pub fn terms_led(&self) -> u64 {
+        self.world.terms_led
     }
 
     /// Returns true if a node is up but neither votes nor serves, because it has lost synced records.

@@ -53,8 +53,8 @@ pub(crate) const BOOTED_BEFORE: Time = Time(1_000 * Time::SECOND.0);
 /// - `now` never decreases. Only a played event, an advance and the opening of a directory move it.
 /// - Events are played in the order of their times, and in the order of scheduling if the times are equal.
 /// - Every host in `nodes` has an entry in `labels`, and that entry stays when the host is removed.
-/// - `newest`, `elected_term` and `last_message` never decrease. `ready_term` does: it starts over at 0 when later
-///   leaders may have earlier terms, as after an appointment of voters.
+/// - `newest`, `terms_led` and `last_message` never decrease. `ready_term` does: it starts over at 0 when later
+///   leaders may have earlier terms, as when the only node has lost its log.
 /// - A client gets at most one answer: the answer takes it out of `clients`, and a later one is dropped.
 /// - All randomness comes from `streams`, one stream for each purpose, so a draw for one purpose shifts no other.
 #[derive(Debug)]
@@ -73,8 +73,8 @@ pub(crate) struct World {
     pub(crate) newest: Version,
     /// The newest term in which a leader was ready to propose.
     pub(crate) ready_term: u64,
-    /// The newest term in which a leader was elected.
-    pub(crate) elected_term: u64,
+    /// The number of terms in which a leader was elected.
+    pub(crate) terms_led: u64,
     pub(crate) clients: PendingClients,
     pub(crate) queue: EventQueue<SimEvent>,
     pub(crate) streams: RngStreams,
@@ -111,7 +111,7 @@ impl World {
             faults: Faults::default(),
             newest: Version::ZERO,
             ready_term: 0,
-            elected_term: 0,
+            terms_led: 0,
             clients: PendingClients::default(),
             queue: EventQueue::new(),
             streams,

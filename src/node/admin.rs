@@ -1,20 +1,21 @@
 //! Administration: [`Node::administer`] turns an operator's command into a [`Change`], which the leader then runs.
 //!
-//! The rules for joining and leaving are free functions because they have three callers. A node knows the members from
-//! gossip; the operator of a simulated cluster looks at them directly; and in the embedded store all are up.
+//! The rules for joining and leaving are free functions because they have three callers. The leader decides by what it
+//! knows from gossip. The operator of a simulated cluster tries them first on what it sees, as `plan` does. In the
+//! embedded store all members are up.
 
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Node, Now};
+use super::{Node, Now, list_page};
 use crate::protocol::agent::ChangeId;
 use crate::protocol::membership::MemberState;
 use crate::protocol::ring_change::{Change, RingChange};
 use crate::ring::Member;
-use crate::ring::topology::{Topology, TopologyRecord, founding_voters};
+use crate::ring::topology::{Topology, founding_voters};
 use crate::types::sync::Arc;
-use crate::types::{LimitError, MAX_NODES, MAX_VNODES, NodeId, Version, check_label};
+use crate::types::{LimitError, MAX_NODES, MAX_VNODES, NodeId, TokenRange, check_label};
 
 /// A command of the operator. It has this shape from the prompt or from HTTP down to the leader.
 // Nodes forward it to the leader as JSON. The commands that need a new process are not accepted that way.
@@ -55,7 +56,7 @@ pub enum AdminCommand {
 /// The reason why a ring change was not started.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Rejection {
-    /// Another node leads, or none can be elected.
+    /// This other node must be asked, or no leader can be elected.
     NotLeader(Option<NodeId>),
     /// No leader is known, but one may soon be.
     Electing,
@@ -186,10 +187,10 @@ pub fn missing_voters(voters: &[NodeId], can_vote: impl Fn(NodeId) -> bool) -> B
     if missing.len() * 2 >= voters.len() { missing } else { BTreeSet::new() }
 }
 
-/// Returns the successor of `topology` in which the members outside `gone` vote, unless they have lost their vote.
+/// Returns the voters that take the place of a majority that is gone for good: the first members outside `gone` that
+/// have not lost their vote.
 ///
-/// This is the operator's override for a majority that is gone for good. It counts as committed without an election,
-/// which is safe only because the nodes in `gone` never return. So every dead member must be among them.
+/// The former voters have no say in this, which is safe only if they never return. So every dead member must be in `gone`.
 ///
 /// # Errors
 /// [`Rejection::SurvivorDown`] or [`Rejection::NoVoterStays`].
@@ -197,7 +198,7 @@ pub fn appointment(
     topology: &Topology,
     gone: &BTreeSet<NodeId>,
     health: &dyn Fn(NodeId) -> MemberHealth,
-) -> Result<TopologyRecord, Rejection> {
+) -> Result<Vec<NodeId>, Rejection> {
     let record = topology.record();
     let survivors = || record.members.iter().filter(|member| !gone.contains(&member.id));
     if let Some(node) = survivors().map(|member| member.id).find(|node| !health(*node).is_up) {
@@ -208,7 +209,7 @@ pub fn appointment(
     if candidates.is_empty() && survivors().next().is_some() {
         return Err(Rejection::NoVoterStays(survivors().map(|member| member.id).collect()));
     }
-    Ok(TopologyRecord { epoch: record.epoch.next(), voters: founding_voters(&candidates), ..record.clone() })
+    Ok(founding_voters(&candidates))
 }
 
 impl Node {
@@ -227,7 +228,7 @@ impl Node {
             AdminCommand::AddNode { label, weight, .. } => Change::Add(joiner(committed, label, *weight)?),
             AdminCommand::RemoveNodes { labels, force } => self.removal(now, &self.members_named(labels)?, *force)?,
             AdminCommand::Repair => Change::Repair,
-            AdminCommand::ClearData => Change::Clear(self.version(now, Version::ZERO)),
+            AdminCommand::ClearData => Change::Clear(self.clear_version(now)),
             AdminCommand::Restart { .. } => return Err(Rejection::NeedsHost),
         };
         Ok((self.change_ring(now, change.clone())?, change))
@@ -282,48 +283,60 @@ impl Node {
     fn removal(&self, now: &Now, leavers: &BTreeSet<NodeId>, forced: bool) -> Result<Change, Rejection> {
         let committed = self.agent.election().committed();
         let health = |node| self.health_of(now, node);
-        removal(committed, leavers, forced, &health, || self.replica.store().stats().keys)
+        // The store's own count includes values that have expired.
+        let keys = || {
+            let (keys, _) = list_page(self.replica.store(), committed, TokenRange::ALL, None, usize::MAX, now.wall);
+            keys.iter().filter(|key| key.visible).count() as u64
+        };
+        removal(committed, leavers, forced, &health, keys)
     }
 
     /// Like [`missing_voters`], as far as this node knows from gossip.
     pub fn missing_voters(&self) -> BTreeSet<NodeId> {
         let can_vote = |node| self.agent.membership().is_up(node) && !self.agent.has_lost_vote(node);
-        missing_voters(&self.agent.election().committed().record().voters, can_vote)
+        let election = self.agent.election();
+        let missing = missing_voters(&election.committed().record().voters, can_vote);
+        // The voters of an open proposal are needed too.
+        match election.uncommitted() {
+            Some(open) if missing.is_empty() => missing_voters(&open.topology.record().voters, can_vote),
+            _ => missing,
+        }
     }
 
-    /// Prepares the forced removal of `leavers`. If most voters are missing, the node adopts the [`appointment`] of the
-    /// survivors. They hear of it by gossip and elect a leader, which can then remove the nodes.
+    /// Prepares the forced removal of `leavers`. If most voters are missing, the first voter of the [`appointment`]
+    /// proposes it. The survivors then elect a leader, which can remove the nodes.
     ///
     /// It does nothing during a ring change, or while a survivor is suspected or at another epoch: that survivor may be
     /// dead, or know a newer topology. The caller tries again until there is a leader.
     ///
     /// # Errors
-    /// Those of [`removal`] and [`appointment`]. The voters are unchanged then.
+    /// Those of [`removal`] and [`appointment`], and [`Rejection::NotLeader`] with the node to ask. The voters are
+    /// unchanged then.
     pub(super) fn appoint_voters(&mut self, now: &Now, leavers: &BTreeSet<NodeId>) -> Result<(), Rejection> {
-        let election = self.agent.election();
-        let committed = election.committed();
+        let committed = self.agent.election().committed();
         let is_forced = matches!(self.removal(now, leavers, true)?, Change::ForceRemove(_));
         if !is_forced || committed.stage().is_some() || self.missing_voters().is_empty() {
             return Ok(());
         }
 
         let health = |node| self.health_of(now, node);
-        let mut record = appointment(committed, leavers, &health)?;
+        let voters = appointment(committed, leavers, &health)?;
         let is_in_step =
             |node| !health(node).is_suspect && self.agent.membership().self_report(node).epoch == committed.epoch();
-        if !record.members.iter().all(|member| leavers.contains(&member.id) || is_in_step(member.id)) {
+        if !committed.record().members.iter().all(|member| leavers.contains(&member.id) || is_in_step(member.id)) {
             return Ok(());
         }
 
-        // The voters of a newer proposal would count instead of the appointed ones.
-        if let Some(accepted) = &election.hard_state().accepted {
-            record.epoch = record.epoch.max(accepted.topology.epoch().next());
+        // Only one survivor appoints, whichever is asked. Two could each commit a topology of their own.
+        if voters.first() != Some(&self.id()) {
+            return Err(Rejection::NotLeader(voters.first().copied()));
         }
-        self.adopt(now, &Arc::new(Topology::new(record)));
+        self.with_agent(now, |agent, now, random, out| agent.appoint(now, voters, random, out));
         Ok(())
     }
 
-    fn health_of(&self, now: &Now, node: NodeId) -> MemberHealth {
+    /// Returns the health of a member, as far as this node knows from gossip.
+    pub fn health_of(&self, now: &Now, node: NodeId) -> MemberHealth {
         let membership = self.agent.membership();
         MemberHealth {
             is_up: membership.is_up(node),
@@ -338,7 +351,7 @@ impl Node {
     ///
     /// # Errors
     /// [`Rejection::ChangeInProgress`] if another change is running, or the node is not ready to propose.
-    pub fn change_ring(&mut self, now: &Now, change: Change) -> Result<ChangeId, Rejection> {
+    pub(super) fn change_ring(&mut self, now: &Now, change: Change) -> Result<ChangeId, Rejection> {
         let committed = Arc::clone(self.agent.election().committed());
         let percent = self.agent.change().map(|(_, running)| running.percent());
         if percent.is_some() || !self.agent.election().is_ready_to_propose() || committed.stage().is_some() {

@@ -3,7 +3,7 @@
 use super::commit::Deferred;
 use super::{Durability, Node, NodeEvent, Now};
 use crate::protocol::agent::{Agent, AgentEvent, AgentOutbox, ChangeRequest, DurableWrite};
-use crate::protocol::envelope::{Body, Envelope, RequestId};
+use crate::protocol::envelope::{Body, RequestId};
 use crate::protocol::membership::MembershipEvent::{Refuted, Returned};
 use crate::protocol::message::Request;
 use crate::ring::topology::Topology;
@@ -19,13 +19,6 @@ impl Node {
     /// Tells the other nodes that this one is leaving.
     pub fn leave(&mut self, now: &Now) {
         self.with_agent(now, |agent, now, random, out| agent.leave(now, random, out));
-    }
-
-    /// Like [`Node::receive`], for a sender that was removed. It learns of its removal, and changes nothing here.
-    pub fn turn_away(&mut self, now: &Now, envelope: Envelope) {
-        if let Body::Agent(message) = envelope.body {
-            self.with_agent(now, |agent, now, _, out| agent.turn_away(now, envelope.from, message, out));
-        }
     }
 
     /// Calls the agent, and carries out its effects.
@@ -87,6 +80,7 @@ impl Node {
     pub(super) fn on_adopted(&mut self, now: &Now) {
         self.emit(NodeEvent::Adopted);
         let topology = self.replica.topology();
+        self.note_leavers(now, &topology);
         self.with_agent(now, |agent, now, random, out| agent.on_adopted(now, &topology, random, out));
         self.witness.retain(|node| !self.agent.membership().is_removed(node));
         self.redirect_hints();

@@ -25,7 +25,7 @@ use crate::storage::store::{Lookup, PutResult, RecoveredState, Store, StoreOptio
 use crate::types::ErrorCode;
 use crate::types::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use crate::types::sync::{Arc, ArcSwap, Mutex, PoisonError};
-use crate::types::{Entry, Epoch, Key, Limits, NodeId, Time};
+use crate::types::{Entry, Epoch, Key, Limits, NodeId, Time, Version};
 
 /// A reply that may leave once its durability is reached.
 #[derive(Debug)]
@@ -120,10 +120,15 @@ impl Replica {
         replica.look_for_foreign_data();
 
         if topology.epoch() > replica.store.epoch() {
-            replica.adopt(&topology).map_err(storage_error)?;
-            replica.sync_log()?;
+            replica.adopt_durably(&topology)?;
         }
         Ok((replica, recovered))
+    }
+
+    /// Adopts a topology and waits for the disk. It is for a node that is starting.
+    pub(super) fn adopt_durably(&self, topology: &Arc<Topology>) -> Result<(), StorageError> {
+        self.adopt(topology).map_err(storage_error)?;
+        self.sync_log()
     }
 
     /// Lets a node that has lost its vote take part in elections again, after `term`. Safe only if none of its votes
@@ -322,7 +327,9 @@ impl Replica {
             }
             Request::Fence { topology } => {
                 self.adopt(topology)?;
-                Ok(Staged::after(None, Reply::Fenced { epoch: self.store.epoch(), condition: self.condition() }))
+                // A replica has no clock. Its node fills in the newest version.
+                let (epoch, newest) = (self.store.epoch(), Version::ZERO);
+                Ok(Staged::after(None, Reply::Fenced { epoch, condition: self.condition(), newest }))
             }
             Request::Absorb { epoch, floors, entries } => self.absorb(*epoch, floors, entries),
             Request::Confirm { epoch, versions } => self.confirm(*epoch, versions),

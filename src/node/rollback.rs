@@ -16,7 +16,7 @@ impl Node {
     }
 
     /// Returns `true` if the sender has lost synced records and does not know it. Its messages are ignored.
-    pub fn distrusts(&self, envelope: &Envelope) -> bool {
+    pub(super) fn distrusts(&self, envelope: &Envelope) -> bool {
         let is_disproved = |claim| self.witness.disproves(envelope.from, envelope.run, claim);
         envelope.from != self.id() && envelope.log.as_ref().is_some_and(is_disproved)
     }

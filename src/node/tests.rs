@@ -125,6 +125,7 @@ impl Net {
             hints: HintOptions::default(),
             resends: ResendOptions::default(),
             newest_term: None,
+            is_alone: false,
             witness: Witness::default(),
             boot: self.boot,
             is_first: true,
@@ -586,14 +587,6 @@ fn answer_lists_hinted_replicas() {
 }
 
 #[test]
-fn version_exceeds_runtime_bound() {
-    let mut net = Net::of(1, 1);
-    let newest = Version { time: net.now().wall.plus(Time::SECOND), ..Version::ZERO };
-    let now = net.now();
-    assert!(net.node(1).version(&now, newest) > newest);
-}
-
-#[test]
 fn restart_resumes_after_noted_time() {
     let mut net = Net::of(1, 1);
     let (now, noted) = (net.now(), net.now().wall.plus(Time::SECOND));
@@ -601,7 +594,7 @@ fn restart_resumes_after_noted_time() {
     net.collect();
     net.kill(1);
     net.start(1, Arc::new(Topology::empty(3, 16)), None);
-    assert!(net.node(1).version(&now, Version::ZERO).time >= noted);
+    assert!(net.node(1).clear_version(&now).time >= noted);
 }
 
 /// Recording the boot is the last step of a start.

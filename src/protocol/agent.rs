@@ -267,7 +267,7 @@ impl Agent {
         for member in topology.nodes() {
             self.membership.meet(member.id, Some(member.label), now);
         }
-        for member in self.view(now).into_iter().filter(|member| is_removed(topology, member.node)) {
+        for member in self.view(now).into_iter().filter(|member| topology.has_removed(member.node)) {
             self.gossip(out, |membership, gossip| membership.remove(member.node, now, gossip));
         }
 
@@ -292,6 +292,11 @@ impl Agent {
     /// Announces an orderly shutdown. See [`Membership::leave`].
     pub fn leave(&mut self, now: Time, rng: RandomBits, out: &mut AgentOutbox) {
         self.gossip(out, |membership, gossip| membership.leave(now, rng, gossip));
+    }
+
+    /// Appoints other voters. See [`Election::appoint`].
+    pub fn appoint(&mut self, now: Time, voters: Vec<NodeId>, rng: RandomBits, out: &mut AgentOutbox) {
+        self.elect(now, out, |election, votes| election.appoint(now, voters, rng, votes));
     }
 
     /// Makes the node campaign at the next chance, without waiting for the election timeout.
@@ -334,7 +339,7 @@ impl Agent {
         let mut removed = Vec::new();
         out.events.retain(|event| match *event {
             AgentEvent::Membership(Joined { node } | Died { node } | Left { node })
-                if is_removed(&self.adopted, node) =>
+                if self.adopted.has_removed(node) =>
             {
                 removed.push(node);
                 false
@@ -403,11 +408,6 @@ impl AgentOutbox {
             ElectionEvent::Committed(topology) => AgentEvent::Committed(topology),
         }));
     }
-}
-
-/// Returns true if `node` was once a member, and is none in `topology`.
-fn is_removed(topology: &Topology, node: NodeId) -> bool {
-    node < topology.record().next_node && topology.label(node).is_none()
 }
 
 /// The time between two requests for a topology: one round of gossip.

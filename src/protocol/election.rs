@@ -38,10 +38,18 @@
 //! lost votes can elect nobody. If the others are no majority, nobody is elected until an operator appoints other
 //! voters, or says that no vote is in flight.
 //!
+//! # An appointment
+//! If most voters are gone for good, the operator has one survivor [appoint](Election::appoint) others. That is a
+//! proposal which the former voters need not accept. It is durable before any other node hears of it, and counts only
+//! once a majority of the new voters has committed it.
+//!
+//! The former voters may have reached terms and epochs that no survivor has heard of, and their last messages may still
+//! be under way. So an appointment leaves out [many](APPOINTMENT_GAP) of both, as MongoDB's forced reconfiguration
+//! does. Nothing can keep the former voters from electing a leader among themselves: they must never run again.
+//!
 //! # Caveats
 //! `now` must not run backwards on a node; skew between nodes does no harm. Nodes are trusted. Non-voters learn
-//! topologies and the leader from gossip, through [`Election::learn`] and [`Election::learn_leader`]. An operator's
-//! `--force` also enters through `learn`, and counts as committed.
+//! topologies and the leader from gossip, through [`Election::learn`] and [`Election::learn_leader`].
 
 mod hard_state;
 mod message;
@@ -54,8 +62,8 @@ use std::sync::Arc;
 
 use self::ElectionMessage::{Heartbeat, PreVoteAnswer, PreVoteRequest, Progress, Propose, VoteAnswer, VoteRequest};
 use super::quorum::Tally;
-use crate::ring::topology::Topology;
-use crate::types::{NodeId, Time};
+use crate::ring::topology::{Topology, TopologyRecord};
+use crate::types::{Epoch, NodeId, Time};
 use hard_state::JointVoters;
 use pending_sync::PendingSync;
 
@@ -88,6 +96,10 @@ impl Default for ElectionOptions {
 /// within the longest. A split vote, a lost request, or the campaign of a lagging node each cost another longest
 /// timeout. The bound allows for three of these. More are rare, but possible.
 pub const ELECTION_BOUND: Time = Time(5_000_000);
+
+/// The least number of terms and of epochs that [an appointment](self#an-appointment) leaves out. It is far more than a
+/// cluster uses up while some of its nodes are away.
+pub const APPOINTMENT_GAP: u64 = 10_000;
 
 /// The reason why a proposal was rejected. Nothing was changed or sent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -287,11 +299,35 @@ impl Election {
         Ok(())
     }
 
+    /// Makes [an appointment](self#an-appointment): the committed topology with these `voters`, this node among them.
+    /// The node then campaigns as usual. Repeating the call changes nothing.
+    pub fn appoint(&mut self, now: Time, voters: Vec<NodeId>, rng: &mut dyn FnMut() -> u64, out: &mut ElectionOutbox) {
+        if self.has_lost_vote || self.appointment().is_some_and(|open| open.record().voters == voters) {
+            return;
+        }
+
+        // The node that appoints may be lost too, and another take its place. Their appointments must not meet.
+        let gap = APPOINTMENT_GAP * u64::from(self.me.0);
+        let term = self.term() + gap;
+        let epoch = Epoch(self.newest().epoch.max(self.committed.epoch()).0 + gap);
+        let topology = Arc::new(Topology::new(TopologyRecord { epoch, voters, ..self.committed.record().clone() }));
+
+        self.step_down(out);
+        self.state.accepted = Some(AcceptedTopology { term, topology, former: Vec::new() });
+        self.enter_term(term, None, out);
+        self.reset_timer(now, rng);
+    }
+
+    /// Returns the appointment that this node has accepted, until it knows that it is committed.
+    pub fn appointment(&self) -> Option<&Arc<Topology>> {
+        self.state.appointment_after(self.committed.epoch())
+    }
+
     /// Records a committed topology that was learned outside elections. Ignores older ones.
     pub fn learn(&mut self, now: Time, known: Arc<Topology>, rng: &mut dyn FnMut() -> u64, out: &mut ElectionOutbox) {
         if known.epoch() > self.committed.epoch() {
             self.committed = known;
-            // A leader knows its own commits first, so this one is from another leader or from the operator.
+            // A leader knows its own commits first, so this one is from another leader.
             self.step_down(out);
             self.await_leader(now, rng);
         }
@@ -299,8 +335,8 @@ impl Election {
 
     /// Records a leader that is known from gossip.
     ///
-    /// A non-voter enters its term durably: if an operator later appoints it as a voter, it must not campaign in a term
-    /// that had a leader. For a voter only [`Election::leader`] and [`Election::term`] change. It learns terms from the
+    /// A non-voter enters its term durably: if it later becomes a voter, it must not campaign in a term that had a
+    /// leader. For a voter only [`Election::leader`] and [`Election::term`] change. It learns terms from the
     /// other voters, and forgets the gossip when its own election timer fires.
     pub fn learn_leader(&mut self, term: u64, leader: NodeId, out: &mut ElectionOutbox) {
         self.gossiped_leader = self.gossiped_leader.max(Some((term, leader)));
@@ -311,8 +347,8 @@ impl Election {
 
     /// Tells `leader`, which says in its own gossip that it leads `term`, if that term is over.
     ///
-    /// A voter does so when it answers a heartbeat, but a non-voter gets none. A leader that an operator has appointed
-    /// may never have heard of the last terms, and the nodes that have would never follow it.
+    /// A voter does so when it answers a heartbeat, but a non-voter gets none. A sole voter whose disk has gone back
+    /// in time does not know its last terms, and the nodes that do would never follow it.
     pub fn correct_leader(&self, term: u64, leader: NodeId, out: &mut ElectionOutbox) {
         if term < self.state.term && !self.has_lost_vote && !self.voters().contains(self.me) {
             self.report_progress(leader, out);
@@ -437,7 +473,7 @@ impl Election {
     }
 
     /// Returns the accepted topology, if it is newer than the committed one.
-    fn uncommitted(&self) -> Option<&AcceptedTopology> {
+    pub fn uncommitted(&self) -> Option<&AcceptedTopology> {
         self.state.accepted.as_ref().filter(|accepted| accepted.topology.epoch() > self.committed.epoch())
     }
 

@@ -128,6 +128,12 @@ impl HybridClock {
         self.future
     }
 
+    /// Returns a version at or above all that the clock has issued or seen, also those from the future.
+    pub fn newest(&self) -> Version {
+        let future = self.future.map(|time| Version { time: time.plus(Time(1)), ..Version::ZERO });
+        self.last.max(future.unwrap_or(Version::ZERO))
+    }
+
     /// Returns the time after which a version must not hide a write.
     ///
     /// Clocks may differ by [`MAX_AHEAD`]. That allowance is off while a version from the future is known, or this one

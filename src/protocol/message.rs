@@ -128,7 +128,9 @@ pub enum Reply {
     /// To `Version`: like `Value`, but with only the entry's version.
     Version { token: Token, version: Option<Version>, floor: Version, ballot: Version },
     /// To `Fence`: the replica is durably at `epoch`, which may be newer than the request's.
-    Fenced { epoch: Epoch, condition: DataHealth },
+    ///
+    /// `newest` is the [newest version](super::hlc::HybridClock::newest) that its node knows, which a clear must cover.
+    Fenced { epoch: Epoch, condition: DataHealth, newest: Version },
     /// To `Page` with values, and to `Entries`: entries in (token, key) order, and whether `more` follow. A first page
     /// carries the `floors` of its ranges: no replica may get a range without its floor. To `Floors`: only those.
     Page { entries: Vec<(Key, Entry)>, more: bool, floors: Vec<RangeFloor> },

@@ -47,7 +47,7 @@ pub enum Change {
     Remove(NodeId),
     /// Nodes that are down for good leave the ring together. The survivors copy among themselves.
     ForceRemove(BTreeSet<NodeId>),
-    /// All replicas drop every entry at or below this version (`clear --data`).
+    /// All replicas drop every entry at or below this version (`clear --data`), or a newer one that a node knows.
     Clear(Version),
     /// A node that lost ranges while it was down hands over what it still holds of them, and discards it.
     HandOff(NodeId),
@@ -170,7 +170,7 @@ impl RingChange {
                 record.change = Some((Stage::Fencing, staying(&|node| dead.contains(&node))));
                 record.dead = dead.into_iter().collect();
             }
-            Change::Clear(before) => record.cleared_before = record.cleared_before.max(before),
+            Change::Clear(before) => return Rebalance::clearing(before).start_at_fence(topology, now),
             Change::HandOff(node) => return Rejoin::new(node, RejoinKind::HandOff).start(topology, now),
             Change::Restore(node) => return Rejoin::new(node, RejoinKind::OfflineRestore).start(topology, now),
             Change::Repair => return RingChange::repair_before(topology, Time::NEVER, now),
@@ -186,9 +186,7 @@ impl RingChange {
 
     /// Starts a change that keeps the ring and only gives it the voters that it should have.
     pub fn replace_voters(topology: Arc<Topology>, now: Time) -> RingChange {
-        let mut change = Rebalance::default().start(topology, now);
-        change.run.fence_all();
-        change
+        Rebalance::default().start_at_fence(topology, now)
     }
 
     /// Starts a [`Change::Restore`] in a cluster that serves clients. It publishes the same ring under the next epoch.
@@ -374,7 +372,7 @@ impl RingChange {
 
     /// Returns true if the ring is final: once its topology is committed, the change only has to announce it.
     pub fn only_announces(&self) -> bool {
-        self.stage().is_none() && matches!(self.machine, ChangeMachine::Rebalance(_))
+        self.stage().is_none() && matches!(&self.machine, ChangeMachine::Rebalance(machine) if !machine.has_to_clear())
     }
 
     /// Returns true if this is a [`Change::Repair`].

@@ -300,6 +300,13 @@ impl Topology {
         self.record.everyone().find(|member| member.id == node).map(|member| &member.label)
     }
 
+    /// Returns true if `node` was a member or a joiner once, and is neither now. It never will be again.
+    pub fn has_removed(&self, node: NodeId) -> bool {
+        // This is asked for every message. Members are in the order of their numbers, so most are found at once.
+        let is_member = self.record.members.binary_search_by_key(&node, |member| member.id).is_ok();
+        !is_member && node < self.record.next_node && self.label(node).is_none()
+    }
+
     /// Returns the replicas that serve reads of `token` (the new ones from Retiring on), in preference order.
     pub fn replicas(&self, token: Token) -> &Replicas {
         let (current, _) = self.sets(token);

@@ -258,9 +258,7 @@ impl NemesisOp {
     pub(super) fn command(&self) -> Option<AdminCommand> {
         Some(match self {
             NemesisOp::Join(node, weight) => AdminCommand::AddNode { label: node.clone(), weight: *weight, via: None },
-            NemesisOp::Leave { nodes, force: false } => {
-                AdminCommand::RemoveNodes { labels: nodes.clone(), force: false }
-            }
+            NemesisOp::Leave { nodes, force } => AdminCommand::RemoveNodes { labels: nodes.clone(), force: *force },
             NemesisOp::Repair => AdminCommand::Repair,
             NemesisOp::Clear => AdminCommand::ClearData,
             _ => return None,

@@ -39,7 +39,7 @@ pub struct SeedOutcome {
     pub checks: u64,
     /// The sum of the latencies of the operations that succeeded.
     pub latency: Time,
-    /// The last term in which a leader was elected.
+    /// The number of terms in which a leader was elected.
     pub terms: u64,
     /// The virtual time at the end.
     pub took: Time,
@@ -232,6 +232,11 @@ impl<'a> SeedRun<'a> {
         if let NemesisOp::Together(ops) = op {
             return self.start_jobs(ops);
         }
+        if let NemesisOp::Leave { nodes, force: true } = op {
+            // The operator may have to ask more than once, so this is a job too.
+            self.await_detection(nodes);
+            return self.start_jobs(std::slice::from_ref(op));
+        }
 
         // A command that waited for its end would keep the next requests and faults from overlapping with it.
         self.cluster.without_waiting(|cluster| op.apply(cluster))
@@ -270,7 +275,7 @@ impl<'a> SeedRun<'a> {
             answers: clients.answers,
             messages: cluster.world_view().messages_sent(),
             latency: clients.latency,
-            terms: cluster.world_view().elected_term(),
+            terms: cluster.world_view().terms_led(),
             took: cluster.now(),
             hash: cluster.trace_hash(),
             messages_about,

@@ -353,7 +353,7 @@ const PINNED: [&str; 10] = [
     "7574221b8d45fc24",
     "3a4fc95d47f4b1f9",
     "6166ec338bd0f497",
-    "afa39d032a0af96e",
+    "cdae31859fc03e09",
     "200330d868f93b3e",
     "8227f6a3b2d70786",
     "42acfe4304643ff0",

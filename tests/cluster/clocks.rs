@@ -198,3 +198,20 @@ fn clock_far_behind_loses_no_write() {
         assert_eq!(value(&mut cluster, &key).as_deref(), Some("later"));
     }
 }
+
+/// The leader holds no copy of the key, and its own clock is behind the version.
+#[test]
+fn clear_covers_versions_that_the_leader_has_not_seen() {
+    for ahead in [300_000, HOUR_US] {
+        let mut cluster = cluster_of(5, small(1));
+        cluster.advance(Time::SECOND);
+        let leader = cluster.leader().leader.unwrap();
+        let mut keys = (0..100_u8).map(|key| ([key], cluster.locate(&[key]).unwrap().replicas));
+        let (key, replicas) = keys.find(|(_, replicas)| !replicas.contains(&leader)).unwrap();
+
+        cluster.skew(&replicas[0], ahead).unwrap();
+        cluster.put(&key, b"old", &via(&replicas[0], Level::All)).unwrap();
+        cluster.clear_data().unwrap();
+        assert_eq!(cluster.get(&key, &at(Level::All)).unwrap().value, None, "{ahead} us ahead");
+    }
+}

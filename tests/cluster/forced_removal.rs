@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use kvsim::internals::api::NodeState;
-use kvsim::internals::cluster::{Rig, Trap, TrapEffect};
-use kvsim::internals::types::Rng;
+use kvsim::internals::api::{AdminCommand, NodeState};
+use kvsim::internals::cluster::{Backing, Rig};
+use kvsim::internals::storage::{Disk, MemoryDisk};
+use kvsim::internals::types::{NodeId, Rng};
 use kvsim::simulator::{DiskFault, Error, HealScope, RequestOptions, RingChangeReport};
 use kvsim::{Level, Time};
 
@@ -41,85 +42,144 @@ fn forced_removal_completes_despite_restart() {
     assert_sound(&mut cluster);
 }
 
-/// The forced removal of the only voter is interrupted after the appointment of its successor.
-#[test]
-fn dismissed_voter_cannot_elect_itself() {
-    let mut cluster = cluster_of(2, copies(3, 5));
-    fill(&mut cluster, 10);
-    cluster.kill("node1").unwrap();
-    cluster.set_interrupt(Arc::new(AtomicBool::new(true)));
-    cluster.remove_node("node1", true).unwrap_err();
-    cluster.set_interrupt(Arc::default());
-    assert_eq!(cluster.members().len(), 2, "the removal has not begun");
-
-    cluster.kill("node2").unwrap();
-    cluster.restart("node1").unwrap();
-    cluster.advance(Time(20_000_000));
-    assert_eq!(cluster.leader().leader, None, "node1 was the only voter, but is none now");
-
-    cluster.restart("node2").unwrap();
-    cluster.advance(Time(20_000_000));
-    assert_filled(&mut cluster, 10);
-    assert_sound(&mut cluster);
-}
-
-#[test]
-fn unsynced_appointment_survives_power_loss() {
-    let mut cluster = cluster_of(2, copies(3, 5));
-    fill(&mut cluster, 10);
-    cluster.advance(Time::SECOND);
-    cluster.kill("node1").unwrap();
-    let effect = TrapEffect::Kill { power_loss: true, down_for: Time(20_000) };
-    cluster.set_trap(Trap { node: "node2".to_owned(), message: Trap::DISK_SYNC, nth: 1, effect }).unwrap();
-    cluster.set_interrupt(Arc::new(AtomicBool::new(true)));
-    cluster.remove_node("node1", true).unwrap_err();
-    cluster.set_interrupt(Arc::default());
-    cluster.advance(Time(20_000_000));
-    assert_eq!(cluster.leader().leader.as_deref(), Some("node2"));
-    cluster.remove_node("node1", true).unwrap();
-    // After its power loss it answers no reads until it is restored.
-    cluster.advance(Time::SECOND);
-    assert_filled(&mut cluster, 10);
-    assert_sound(&mut cluster);
-}
-
-/// Returns two nodes of which only node2 is up. It has missed the terms that node1, the only voter, has led.
-fn survivor_that_missed_terms() -> Cluster {
-    let mut cluster = cluster_of(2, copies(3, 5));
-    fill(&mut cluster, 10);
-    cluster.advance(Time::SECOND);
-    killed(&mut cluster, &[1, 2]);
-    for _ in 0..6 {
-        cluster.restart("node1").unwrap();
-        cluster.advance(Time::SECOND);
-        cluster.kill("node1").unwrap();
+/// Runs the forced removal of `node` until a survivor has appointed voters, and no further.
+fn appoint_without(cluster: &mut Cluster, node: &str) {
+    let mut job =
+        cluster.start_admin(AdminCommand::RemoveNodes { labels: vec![node.to_owned()], force: true }).unwrap();
+    while cluster.world_view().agents().all(|(_, agent)| agent.election().appointment().is_none()) {
+        assert!(cluster.step() && cluster.poll_admin(&mut job).is_none());
     }
-    cluster.restart("node2").unwrap();
+}
+
+/// Returns two nodes with ten keys. node1, the only voter, is down.
+fn without_its_voter() -> Cluster {
+    let mut cluster = cluster_of(2, copies(3, 5));
+    fill(&mut cluster, 10);
+    cluster.advance(Time::SECOND);
+    cluster.kill("node1").unwrap();
     cluster
 }
 
+/// It knows nothing of the appointment, and would elect itself.
 #[test]
-fn higher_term_voter_follows_appointed_leader() {
-    let mut cluster = survivor_that_missed_terms();
-    cluster.set_interrupt(Arc::new(AtomicBool::new(true)));
-    cluster.remove_node("node1", true).unwrap_err();
-    cluster.set_interrupt(Arc::default());
-    cluster.restart("node1").unwrap();
-    cluster.advance(Time(20_000_000));
-    assert_eq!(cluster.leader().known_to, ["node1", "node2"]);
+fn replaced_voter_is_not_started_again() {
+    let mut cluster = without_its_voter();
+    appoint_without(&mut cluster, "node1");
+    let error = cluster.restart("node1").unwrap_err();
+    assert!(error.to_string().ends_with("finish its removal: removenode node1 --force"), "{error}");
+    let error = cluster.repair().unwrap_err();
+    assert!(
+        error.to_string().ends_with("removenode node1 --force)") && !error.to_string().contains("restart"),
+        "{error}"
+    );
+
+    cluster.remove_node("node1", true).unwrap();
+    assert_filled(&mut cluster, 10);
     assert_sound(&mut cluster);
 }
 
 #[test]
-fn join_ends_under_lower_term_appointee() {
-    let mut cluster = survivor_that_missed_terms();
-    cluster.remove_node("node1", true).unwrap();
-    cluster.start_add_node("node3", 1.0).unwrap();
-    cluster.kill("node2").unwrap();
-    cluster.restart("node2").unwrap();
-    cluster.advance(Time(20_000_000));
-    assert_eq!(cluster.ring_change(), None);
+fn interrupted_removal_without_appointment_changes_nothing() {
+    let mut cluster = without_its_voter();
+    cluster.set_interrupt(Arc::new(AtomicBool::new(true)));
+    cluster.remove_node("node1", true).unwrap_err();
+    cluster.set_interrupt(Arc::default());
+    cluster.restart("node1").unwrap();
+    cluster.advance(Time(5_000_000));
+    assert_eq!(cluster.leader().leader.as_deref(), Some("node1"));
     assert_sound(&mut cluster);
+}
+
+#[test]
+fn appointment_counts_only_once_it_is_durable() {
+    for is_synced in [false, true] {
+        let mut cluster = without_its_voter();
+        appoint_without(&mut cluster, "node1");
+        if is_synced {
+            cluster.advance(Time(100_000));
+        }
+        cluster.power_loss("node2").unwrap();
+        cluster.restart("node2").unwrap();
+        cluster.advance(Time(5_000_000));
+        assert_eq!(cluster.leader().leader.is_some(), is_synced);
+
+        cluster.remove_node("node1", true).unwrap();
+        // After its power loss it answers no reads until it is restored.
+        cluster.advance(Time::SECOND);
+        assert_filled(&mut cluster, 10);
+        assert_sound(&mut cluster);
+    }
+}
+
+/// Opening a directory starts every node, also the voter that was replaced.
+#[test]
+fn reopened_directory_keeps_an_open_appointment() {
+    let disk: Arc<dyn Disk> = Arc::new(MemoryDisk::new());
+    let open = || Cluster::open(ClusterConfig { nodes: 2, ..small(5) }, Backing::Disk(Arc::clone(&disk))).unwrap().0;
+    let mut cluster = open();
+    cluster.advance(Time::SECOND);
+    cluster.kill("node1").unwrap();
+    appoint_without(&mut cluster, "node1");
+    cluster.advance(Time(100_000));
+    drop(cluster);
+
+    let mut cluster = open();
+    assert_eq!(cluster.world_view().topology.record().voters, [NodeId(2)]);
+    assert_eq!(cluster.world_view().leaders().count(), 1);
+    assert_sound(&mut cluster);
+}
+
+/// node1 has led terms and committed epochs of which node2 has never heard.
+#[test]
+fn appointment_is_above_all_that_the_dead_have_done() {
+    let mut cluster = without_its_voter();
+    cluster.kill("node2").unwrap();
+    for _ in 0..3 {
+        cluster.restart("node1").unwrap();
+        cluster.advance(Time::SECOND);
+        cluster.add_node("aborted", 1.0).unwrap_err();
+        cluster.kill("node1").unwrap();
+    }
+    cluster.restart("node2").unwrap();
+    let (newest, own) = (cluster.world_view().topology.epoch(), cluster.world_view().topology_at(NodeId(2)).unwrap());
+    assert!(own.epoch().next() < newest, "node2 has missed topologies");
+
+    cluster.remove_node("node1", true).unwrap();
+    cluster.add_node("node3", 1.0).unwrap();
+    assert_filled(&mut cluster, 10);
+    assert_sound(&mut cluster);
+}
+
+/// The keys would come back. The operator's rule forbids that, and the hint is the way out.
+#[test]
+fn survivors_must_know_the_last_clear() {
+    let mut cluster = cluster_of(2, copies(3, 5));
+    fill(&mut cluster, 10);
+    cluster.kill("node2").unwrap();
+    cluster.clear_data().unwrap();
+    cluster.kill("node1").unwrap();
+    cluster.restart("node2").unwrap();
+    let error = cluster.remove_node("node1", true).unwrap_err();
+    assert!(error.to_string().ends_with("restart node1; advance 5s)"), "{error}");
+
+    cluster.restart("node1").unwrap();
+    cluster.advance(Time(5_000_000));
+    cluster.kill("node1").unwrap();
+    cluster.remove_node("node1", true).unwrap();
+    assert_eq!(cluster.count(), 0);
+    assert_sound(&mut cluster);
+}
+
+/// The leader takes it for dead, and would remove it with all the writes that only it has.
+#[test]
+fn running_node_is_not_removed_by_force() {
+    let mut cluster = cluster_of(4, copies(3, 5));
+    let sides = [vec!["node4".to_owned()], ["node1", "node2", "node3"].map(str::to_owned).into()];
+    cluster.partition(&sides, false).unwrap();
+    cluster.advance(Time(10_000_000));
+    let error = cluster.remove_node("node4", true).unwrap_err();
+    assert!(matches!(error, Error::LeavingNodeUnheard { .. }), "{error}");
+    assert_eq!(cluster.members().len(), 4);
 }
 
 #[test]

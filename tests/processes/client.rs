@@ -536,16 +536,10 @@ fn forced_removal_replaces_lost_majority() {
     assert!(String::from_utf8_lossy(&removed.stdout).contains("never start a removed node again"), "{removed:?}");
     assert_eq!(world::get(nodes[2], "apple").as_deref(), Some("red"));
 
-    // The removed nodes run as a second cluster, but only until the survivor is back. Their newer topology,
-    // which has cleared all keys, must not reach it.
-    let epoch = |node| world::page(node, "ring").and_then(|ring| ring["epoch"].as_u64());
-    let survivors_epoch = epoch(nodes[2]).unwrap();
+    // The removed nodes run as a second cluster, but only until the survivor is back. Their clear must not reach it.
     world.kill(nodes[2]);
     nodes[..2].iter().for_each(|node| world.restart(*node));
-    world.until("the second cluster is ahead", || {
-        world::Client::new().ask(nodes[0], "POST", "/clear", b"")?;
-        (epoch(nodes[0])? > survivors_epoch + 2).then_some(())
-    });
+    world.until("the second cluster has cleared its keys", || world::done(nodes[0], "/clear"));
     world.restart(nodes[2]);
     for node in &nodes[..2] {
         world.says(*node, "the node has left its cluster and is exiting");
@@ -555,7 +549,7 @@ fn forced_removal_replaces_lost_majority() {
     assert_eq!(world::get(joiner, "apple").as_deref(), Some("red"));
 }
 
-/// The survivor that is asked need not become a voter, and the other learns of the appointment by gossip.
+/// The survivor that is asked does not become a voter. It passes the command on to the one that does.
 #[test]
 #[ignore = "slow"]
 fn forced_removal_reaches_every_survivor() {

@@ -29,9 +29,22 @@ impl Watcher {
     pub fn on_elected(&mut self, world: &WorldView, node: NodeId, term: u64) {
         let committed = &world.topology.record().voters[..];
         let own = world.agent(node).into_iter().flat_map(|agent| voter_sets(agent.election()));
-        for voters in [committed].into_iter().chain(own.filter(|voters| *voters != committed)) {
+        // The voters that an appointment replaces have no say in it.
+        let newest = Epoch(world.topology.epoch().0 + 1);
+        let is_appointed =
+            world.agent(node).and_then(|agent| agent.election().appointment()).is_some_and(|it| it.epoch() > newest);
+        let former = (!is_appointed).then_some(committed);
+        for voters in former.into_iter().chain(own.filter(|voters| Some(*voters) != former)) {
             self.findings.extend(self.elections.on_elected(node, term, voters));
         }
+    }
+
+    /// Notes that the cluster begins anew with one node. It may use terms and epochs again.
+    pub fn on_founded(&mut self, world: &WorldView) {
+        self.moves.begin_at(world.topology.record());
+        self.elections.on_founded();
+        self.election_history.on_founded();
+        self.epochs.clear();
     }
 
     /// Checks a topology that `node` knows to be committed.
@@ -42,24 +55,13 @@ impl Watcher {
 
         // This has to be asked before `on_agreed` adds the topology to the chain.
         let is_new = self.moves.record(record.epoch) != Some(record);
-        if is_new && node != OPERATOR {
+        if is_new {
             let found = self.check_commit(world, node, world.term_of(node), record);
             self.findings.extend(found);
         }
         self.findings.extend(self.moves.on_agreed(node, record));
-
-        // A topology from the operator appoints voters, and declares the former ones dead.
-        if node == OPERATOR {
-            let before = self.moves.record(Epoch(record.epoch.0.saturating_sub(1)));
-            let former = before.into_iter().flat_map(|before| &before.voters);
-            self.elections.on_appointed(former.filter(|voter| !record.voters.contains(voter)).copied());
-            self.election_history.on_appointed();
-        }
-        if is_new && node != OPERATOR {
-            self.elections.on_voters_committed(&record.voters);
-            self.findings.extend(self.check_fence(world, node));
-        }
         if is_new {
+            self.findings.extend(self.check_fence(world, node));
             let found = self.on_stage(world, topology);
             self.findings.extend(found);
         }
@@ -206,7 +208,5 @@ fn gossip_state(world: &WorldView, agent: &Agent) -> GossipState {
     (beliefs, agent.membership().dropped())
 }
 
-/// Stands for the operator where a node id is needed. No node has this id.
-pub const OPERATOR: NodeId = NodeId(u32::MAX);
 /// The time after which an unchanged view is checked again. It is short beside [`WorldView::belief_bound`].
 const RECHECK_INTERVAL: Time = Time(50_000);

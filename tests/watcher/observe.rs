@@ -10,7 +10,7 @@ use kvsim::internals::types::{Key, NodeId, Version};
 use kvsim::simulator::{Error, ErrorCode};
 
 use super::Watcher;
-use super::control_plane::{OPERATOR, StateBefore};
+use super::control_plane::StateBefore;
 use super::probes::Probe;
 use super::values::IncomingVersion;
 
@@ -101,7 +101,7 @@ impl Watcher {
             }
             Observation::TrapKilled => self.hit(Probe::CrashAtMessage, 1),
 
-            Observation::Founded | Observation::VotersAppointed => self.on_committed(world, OPERATOR, world.topology),
+            Observation::Founded => self.on_founded(world),
             Observation::TopologyChanged { before, .. } => {
                 self.probe_copying(world);
                 self.on_topology_changed(world, before);

@@ -63,8 +63,8 @@ impl ElectionHistory {
         history
     }
 
-    /// Notes that an operator has replaced voters. The new ones may use the old terms again.
-    pub fn on_appointed(&mut self) {
+    /// Notes that the cluster begins anew, and may use the old terms again.
+    pub fn on_founded(&mut self) {
         self.proposals.clear();
         self.commits.clear();
     }
@@ -164,7 +164,7 @@ impl Watcher {
                 None
             }
             ElectionMessage::Propose { term, topology, former } => {
-                self.wrong_proposal(from, *term, topology.record(), former).map(|mismatch| wrong("ELECT-1", mismatch))
+                self.wrong_proposal(*term, topology.record(), former).map(|mismatch| wrong("ELECT-1", mismatch))
             }
             ElectionMessage::Heartbeat { term, committed: Some(epoch) } => {
                 let record = election.committed().record();
@@ -182,14 +182,8 @@ impl Watcher {
         }
     }
 
-    fn wrong_proposal(
-        &mut self,
-        leader: NodeId,
-        term: u64,
-        record: &TopologyRecord,
-        former: &[NodeId],
-    ) -> Option<Mismatch> {
-        if !self.elections.is_accountable(leader, term) {
+    fn wrong_proposal(&mut self, term: u64, record: &TopologyRecord, former: &[NodeId]) -> Option<Mismatch> {
+        if !self.elections.is_accountable(term) {
             return None;
         }
         let history = &mut self.election_history;
@@ -225,9 +219,7 @@ impl Watcher {
         record: &TopologyRecord,
     ) -> Option<Finding> {
         let epoch = record.epoch;
-        if !self.elections.is_accountable(leader, term)
-            || self.election_history.commits.insert(term, epoch) == Some(epoch)
-        {
+        if !self.elections.is_accountable(term) || self.election_history.commits.insert(term, epoch) == Some(epoch) {
             return None;
         }
 

@@ -1,16 +1,19 @@
-//! An admin command in progress: it waits for an idle leader, submits a change to it, and waits for the change to end.
+//! An admin command in progress: it waits for an idle leader, gives the command to it, and waits for the change to end.
+//!
+//! This is the simulated operator. It sees the true state of every node, but acts only as a real one can: it starts and
+//! stops processes, and calls [`Node::administer`](crate::node::Node::administer).
 
 use std::sync::mpsc::{Receiver, channel};
 use std::task::{Poll, ready};
 
 use super::settle::poll_settled;
-use super::validate::{check_ready, check_survivors, joiner, removal};
-use super::voters::{appoint_voters, hurry_election, is_stranded, tell_of_appointment, tell_of_removal};
-use super::wait::{WaitTimer, poll_change, poll_idle_leader, poll_leader};
+use super::validate::{check_ready, check_restart, joiner, removal};
+use super::voters::{check_survivors, follow_only_node, poll_appointment};
+use super::wait::{WaitTimer, poll_change, poll_gossip, poll_idle_leader};
 use crate::api::{AdminCommand, AdminResult, Error, RestartReport, RingChangeReport};
 use crate::cluster::Cluster;
 use crate::cluster::change::{ChangeWaiter, move_report, track};
-use crate::cluster::lifecycle::create_founders;
+use crate::cluster::lifecycle::{create_founders, hurry_election};
 use crate::cluster::world::World;
 use crate::cluster::world::observation::{ChangeOrigin, Observation, Sink};
 use crate::protocol::ring_change::{Change, TransferStats};
@@ -45,8 +48,8 @@ struct RestartedNode {
 /// The states of a job, in order. A job may skip the first ones.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum AdminState {
-    /// The operator has appointed new voters, and they are electing a leader.
-    Electing,
+    /// Most voters are gone, and the job waits for the survivors to appoint others.
+    Appointing,
     /// The job waits for a leader that runs no other change.
     Queued,
     /// The cluster carries on by itself, and the job waits for the end.
@@ -87,19 +90,14 @@ impl AdminJob {
                 // Without a majority of the voters, no leader can be elected to run the removal.
                 if matches!(change, Change::ForceRemove(_)) && !cluster.world.missing_voters().is_empty() {
                     check_survivors(&cluster.world, &nodes)?;
-                    appoint_voters(cluster)?;
-                    job.state = AdminState::Electing;
+                    job.state = AdminState::Appointing;
                 }
             }
             AdminCommand::Restart { label } => {
+                check_restart(&cluster.world, &label)?;
                 let (id, report) = cluster.restart_process(&label)?;
-                tell_of_appointment(cluster, id);
-                tell_of_removal(cluster, id);
-
-                if is_stranded(&cluster.world, id) {
-                    // No other node is left to tell it the topology or to make it a voter.
-                    appoint_voters(cluster)?;
-                    job.state = AdminState::Electing;
+                if cluster.world.nodes.len() == 1 {
+                    follow_only_node(cluster, id)?;
                 }
                 job.restarted = Some(RestartedNode { id, report, tasks_before: 0 });
             }
@@ -161,8 +159,8 @@ impl AdminJob {
 
     /// Advances a job until it is [running](AdminState::Running).
     fn poll_running(&mut self, cluster: &mut Cluster) -> Poll<Result<(), Error>> {
-        if self.state == AdminState::Electing {
-            ready!(poll_leader(cluster, self.timer.since))?;
+        if let (AdminState::Appointing, AdminCommand::RemoveNodes { labels, .. }) = (self.state, &self.command) {
+            ready!(poll_appointment(cluster, labels, &mut self.timer))?;
             self.state = AdminState::Queued;
             self.timer = WaitTimer::new(cluster.world.now);
         }
@@ -173,7 +171,7 @@ impl AdminJob {
                 restarted.tasks_before = cluster.changes.tasks_ended;
             } else {
                 let leader = ready!(poll_idle_leader(cluster, &mut self.timer))?;
-                self.submit(cluster, leader)?;
+                ready!(self.submit(cluster, leader))?;
             }
             self.state = AdminState::Running;
             self.timer = WaitTimer::new(cluster.world.now);
@@ -182,37 +180,28 @@ impl AdminJob {
     }
 
     /// Gives the command to an idle leader. Another job may have changed the ring meanwhile, so it is validated again.
-    fn submit(&mut self, cluster: &mut Cluster, leader: NodeId) -> Result<(), Error> {
-        let mut cleared_keys = 0;
-        let change = match &self.command {
+    fn submit(&mut self, cluster: &mut Cluster, leader: NodeId) -> Poll<Result<(), Error>> {
+        let mut command = self.command.clone();
+        match &mut command {
             AdminCommand::AddNode { label, weight, .. } => {
                 let member = joiner(&cluster.world, &cluster.changes, label, *weight)?;
                 let contact = choose_contact(&cluster.world, self.contact);
                 cluster.create_node(&member, cluster.world.empty_topology(), contact)?;
-                Change::Add(member)
             }
             AdminCommand::RemoveNodes { labels, force } => {
                 let (nodes, change) = removal(&cluster.world, &cluster.changes, labels, *force)?;
-                for node in nodes {
-                    cluster.observers.observe(&cluster.world, Observation::Leaving(node));
-                }
-                change
+                ready!(poll_gossip(cluster, leader, &nodes, self.timer.since))?;
+                // The leader would take a node that it does not hear for dead. Only a stopped one may be removed by force.
+                *force = matches!(change, Change::ForceRemove(_));
             }
-            AdminCommand::ClearData => {
-                cleared_keys = cluster.world.count();
-                // The version of the clearing must be above every version issued so far.
-                let newest = cluster.world.newest;
-                let before = cluster.with_node(leader, |node, now| node.version(now, newest));
-                Change::Clear(before.ok_or_else(|| cluster.changes.no_leader(&cluster.world))?)
-            }
-            AdminCommand::Repair => Change::Repair,
-            AdminCommand::Restart { .. } => unreachable!("a restart needs no change"),
-        };
+            AdminCommand::ClearData | AdminCommand::Repair | AdminCommand::Restart { .. } => {}
+        }
 
         let (reply, submitted) = channel();
         self.submitted = Some(submitted);
-        cluster.begin_change(leader, change, ChangeWaiter { command: self.command.clone(), cleared_keys, reply });
-        Ok(())
+        let cleared_keys = if matches!(command, AdminCommand::ClearData) { cluster.world.count() } else { 0 };
+        cluster.begin_change(leader, ChangeWaiter { command, cleared_keys, reply });
+        Poll::Ready(Ok(()))
     }
 
     /// Returns true if the job's own change has ended.

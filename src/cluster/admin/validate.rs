@@ -51,22 +51,13 @@ pub(super) fn check_ready(world: &World, changes: &ChangeLog) -> Result<(), Erro
     Ok(())
 }
 
-/// Checks that it is safe to appoint the members outside `gone` as voters.
-///
-/// Beyond the [rule](node::appointment), the survivors must work and reach each other, so that the removal cannot
-/// abort.
-pub(super) fn check_survivors(world: &World, gone: &BTreeSet<NodeId>) -> Result<(), Error> {
-    node::appointment(&world.topology, gone, &|id| world.health_of(id)).map_err(|why| world.rejected(why))?;
-
-    let survivors = || world.ring_members().iter().map(|member| member.id).filter(|id| !gone.contains(id));
-    for id in survivors() {
-        let label = world.label(id);
-        if world.faults.is_paused(id) {
-            return Err(Error::NodePaused { label });
-        }
-        if world.log_error(id).is_some() || survivors().any(|other| world.network.is_cut(other, id)) {
-            return Err(Error::ChangeAborted { label });
-        }
-    }
-    Ok(())
+/// Checks that a node may be started again. One that has been removed or replaced could elect itself with an old log.
+pub(super) fn check_restart(world: &World, label: &str) -> Result<(), Error> {
+    let host = world.nodes.get(&world.find(label)?);
+    let leavers = match host {
+        Some(host) if host.is_retiring => Vec::new(),
+        Some(host) if host.is_given_up => world.given_up(),
+        _ => return Ok(()),
+    };
+    Err(Error::NodeGivenUp { label: label.to_owned(), leavers })
 }

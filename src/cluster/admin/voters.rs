@@ -1,75 +1,143 @@
-//! The operator's part in elections: starting the first one, and appointing voters when no majority is left.
+//! The operator's part when no leader can be elected: most voters are gone for good, or the only node has lost its vote.
+//!
+//! The nodes do the work. No protocol can make it safe by itself, so `guide membership` gives the operator rules, and the
+//! simulated operator follows them here:
+//! 1. The nodes to remove are stopped, and never start again.
+//! 2. All other nodes run, and reach each other.
+//! 3. One of these knows the last join, removal and clear. Otherwise that command would be undone.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::task::Poll;
 
-use crate::api::Error;
+use super::validate::removal;
+use super::wait::{WaitTimer, may_wait};
+use crate::api::{AdminCommand, Error};
 use crate::cluster::Cluster;
 use crate::cluster::world::World;
 use crate::cluster::world::observation::{Observation, Sink};
-use crate::node::{self, Node};
-use crate::ring::topology::Topology;
+use crate::node;
+use crate::protocol::ring_change::Change;
 use crate::types::NodeId;
 
-/// Makes the first running voter campaign at once. Nodes that start together have no leader to wait for.
-pub(in crate::cluster) fn hurry_election(cluster: &mut Cluster) {
-    if let Some(&first) = cluster.world.topology.record().voters.iter().find(|voter| !cluster.world.is_down(**voter)) {
-        cluster.with_node(first, Node::hurry);
+/// Gives the forced removal of the nodes `labels` to a survivor, again and again, until a majority of the voters is up.
+pub(super) fn poll_appointment(
+    cluster: &mut Cluster,
+    labels: &[String],
+    timer: &mut WaitTimer,
+) -> Poll<Result<(), Error>> {
+    if cluster.world.missing_voters().is_empty() {
+        return Poll::Ready(Ok(()));
     }
-}
 
-/// Makes the responsive members adopt their [appointment](node::appointment) as voters.
-pub(in crate::cluster) fn appoint_voters(cluster: &mut Cluster) -> Result<(), Error> {
-    let members = cluster.world.ring_members().iter().map(|member| member.id);
-    let (survivors, gone): (BTreeSet<NodeId>, _) = members.partition(|id| cluster.world.is_responsive(*id));
-    let record = node::appointment(&cluster.world.topology, &gone, &|id| cluster.world.health_of(id))
-        .map_err(|_| cluster.changes.no_leader(&cluster.world))?;
-    let topology = Arc::new(Topology::new(record));
-
-    for &id in &survivors {
-        cluster.with_node(id, |node, now| node.adopt(now, &topology));
-    }
-    // All hosts keep the appointment, for `tell_of_appointment` at their next restart.
-    for id in survivors.union(&gone) {
-        if let Some(host) = cluster.world.nodes.get_mut(id) {
-            host.appointment = Some(Arc::clone(&topology));
+    if timer.is_retry_due(cluster.world.now) {
+        let (gone, change) = removal(&cluster.world, &cluster.changes, labels, true)?;
+        if !matches!(change, Change::ForceRemove(_)) {
+            return Poll::Ready(Err(cluster.changes.no_leader(&cluster.world)));
+        }
+        let survivor = check_survivors(&cluster.world, &gone)?;
+        if ask_to_appoint(cluster, survivor, &gone) {
+            // The wait for gossip is over, and the wait for the election begins.
+            timer.since = cluster.world.now;
         }
     }
 
-    cluster.world.topology = topology;
+    if may_wait(cluster, timer.since) {
+        Poll::Pending
+    } else {
+        Poll::Ready(Err(cluster.changes.no_leader(&cluster.world)))
+    }
+}
+
+/// Asks `survivor` to remove the nodes that are `gone`, once it knows that they are. Returns true if it has just appointed
+/// voters.
+fn ask_to_appoint(cluster: &mut Cluster, survivor: NodeId, gone: &BTreeSet<NodeId>) -> bool {
+    let appointment = |world: &World| Some(world.agent(survivor)?.election().appointment()?.epoch());
+    let world = &cluster.world;
+    // A leader without a majority is about to step down. It would begin a change that cannot end.
+    let leads = world.agent(survivor).is_some_and(|agent| agent.election().is_leader());
+    if leads || gone.iter().any(|id| world.is_believed_alive(survivor, *id)) || !knows_last_change(world, survivor) {
+        return false;
+    }
+
+    let before = appointment(world);
+    let command = AdminCommand::RemoveNodes { labels: world.labels_of(gone), force: true };
+    // It rejects the command in any case. The true reasons were checked before, so only its gossip can be late.
+    cluster.with_node(survivor, |node, now| drop(node.administer(now, &command)));
+    if appointment(&cluster.world) == before {
+        return false;
+    }
+
+    for id in gone {
+        if let Some(host) = cluster.world.nodes.get_mut(id) {
+            host.is_given_up = true;
+        }
+    }
     cluster.world.faults.last_disruption = cluster.world.now;
-    // The new voters may have missed the last terms, so they may lead an earlier one next.
+    cluster.observers.observe(&cluster.world, Observation::VotersAppointed(survivor));
+    true
+}
+
+/// Checks the operator's rules for the members outside `gone`. Returns the one that will appoint voters.
+pub(super) fn check_survivors(world: &World, gone: &BTreeSet<NodeId>) -> Result<NodeId, Error> {
+    let voters =
+        node::appointment(&world.topology, gone, &|id| world.health_of(id)).map_err(|why| world.rejected(why))?;
+
+    let survivors = || world.ring_members().iter().map(|member| member.id).filter(|id| !gone.contains(id));
+    for id in survivors() {
+        let label = world.label(id);
+        if world.faults.is_paused(id) {
+            return Err(Error::NodePaused { label });
+        }
+        if world.log_error(id).is_some() || survivors().any(|other| world.network.is_cut(other, id)) {
+            return Err(Error::ChangeAborted { label });
+        }
+    }
+
+    if !survivors().any(|id| knows_last_change(world, id)) {
+        // The voters are the likeliest to know it.
+        let mut gone = Vec::from_iter(gone.iter().copied());
+        gone.sort_by_key(|id| !world.topology.record().voters.contains(id));
+        return Err(Error::ChangeForgotten { gone: world.labels_of(&gone) });
+    }
+    voters.first().copied().ok_or(Error::NoNodes)
+}
+
+/// Takes note of the topology with which the only node has started. If its log has lost the newest one, the history of
+/// the cluster goes on from an earlier point, as if it had been founded there.
+///
+/// # Errors
+/// [`Error::ChangeForgotten`] if that would undo a command. The node is stopped again then.
+pub(super) fn follow_only_node(cluster: &mut Cluster, id: NodeId) -> Result<(), Error> {
+    let world = &cluster.world;
+    let Some(election) = world.agent(id).map(|agent| agent.election()) else { return Ok(()) };
+    let own = election.committed().clone();
+
+    // A topology that it has accepted is not lost: it commits that again.
+    let accepted = election.uncommitted().map(|open| &open.topology);
+    let has_newest = accepted.into_iter().chain([&own]).any(|known| known.record() == world.topology.record());
+    if has_newest && world.term_of(id) >= world.ready_term {
+        return Ok(());
+    }
+    if !has_newest && !knows_last_change(world, id) {
+        cluster.kill(&world.label(id))?;
+        return Err(Error::ChangeForgotten { gone: Vec::new() });
+    }
+
+    if !has_newest {
+        cluster.world.topology = own;
+    }
+    // Its leaders would pass for deposed ones, and their changes would be ignored.
     cluster.world.ready_term = 0;
-    cluster.observers.observe(&cluster.world, Observation::VotersAppointed);
-    hurry_election(cluster);
+    cluster.observers.observe(&cluster.world, Observation::Founded);
     Ok(())
 }
 
-/// Tells a restarted node of the last appointment, which it may have missed.
-///
-/// The removal that follows an appointment can be interrupted, so the former voters can be started again. They may
-/// be a majority of the old voters, and would then agree on a second line of topologies. And a new voter may
-/// have lost the appointment with its power, before it was synced.
-pub(in crate::cluster) fn tell_of_appointment(cluster: &mut Cluster, id: NodeId) {
-    if let Some(topology) = cluster.world.nodes.get(&id).and_then(|host| host.appointment.clone()) {
-        cluster.with_node(id, |node, now| node.adopt(now, &topology));
-    }
-}
-
-/// Tells a restarted node that it has left the ring, if it has. Its host stays until its clients have their answers.
-///
-/// Its log may have lost the removal. If it was the last node, it would then elect itself, and agree on a second line of
-/// topologies.
-pub(super) fn tell_of_removal(cluster: &mut Cluster, id: NodeId) {
-    if cluster.world.nodes.get(&id).is_some_and(|host| host.is_retiring) {
-        let topology = Arc::clone(&cluster.world.topology);
-        cluster.with_node(id, |node, now| node.adopt(now, &topology));
-    }
-}
-
-/// Returns true if `id` is the only node and a member, and lacks the newest topology or a vote in it.
-pub(super) fn is_stranded(world: &World, id: NodeId) -> bool {
-    let is_current = world.topology_at(id).is_some_and(|own| own.epoch() >= world.topology.epoch());
-    let is_voter = world.topology.record().voters.contains(&id);
-    world.nodes.len() == 1 && world.topology.label(id).is_some() && !(is_current && is_voter)
+/// Returns true if a node's topology has the true members and the last clear. Its epoch and its voters may be older.
+fn knows_last_change(world: &World, id: NodeId) -> bool {
+    let Some(own) = world.agent(id).map(|agent| agent.election().committed().record()) else { return false };
+    let newest = world.topology.record();
+    own.members.iter().map(|member| member.id).eq(newest.members.iter().map(|member| member.id))
+        && own.change.is_none()
+        && newest.change.is_none()
+        && own.cleared_before == newest.cleared_before
 }

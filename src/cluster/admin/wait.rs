@@ -1,5 +1,6 @@
 //! The operator's waits: for a leader, and for the end of a change. Each is polled between events, and has a timeout.
 
+use std::collections::BTreeSet;
 use std::task::{Poll, ready};
 
 use crate::api::Error;
@@ -14,6 +15,9 @@ const CHANGE_TIMEOUT: Time = Time(600_000_000);
 /// The longest wait for a leader: twice the time that a connected majority needs to elect one.
 pub(in crate::cluster) const LEADER_TIMEOUT: Time = Time(2 * ELECTION_BOUND.0);
 
+/// The time between two tries of a command that a node has put off: one round of gossip.
+const RETRY_EVERY: Time = Time(100_000);
+
 /// The times from which the timeouts of a wait count.
 #[derive(Debug)]
 pub(in crate::cluster) struct WaitTimer {
@@ -22,11 +26,21 @@ pub(in crate::cluster) struct WaitTimer {
     last_led: Time,
     /// The start of the current wait for a leader, while a job is queued.
     leaderless_since: Option<Time>,
+    retry_at: Time,
 }
 
 impl WaitTimer {
     pub(in crate::cluster) fn new(now: Time) -> WaitTimer {
-        WaitTimer { since: now, last_led: now, leaderless_since: None }
+        WaitTimer { since: now, last_led: now, leaderless_since: None, retry_at: now }
+    }
+
+    /// Returns true if it is time to ask a node again.
+    pub(super) fn is_retry_due(&mut self, now: Time) -> bool {
+        let is_due = now >= self.retry_at;
+        if is_due {
+            self.retry_at = now.plus(RETRY_EVERY);
+        }
+        is_due
     }
 }
 
@@ -40,7 +54,7 @@ pub(in crate::cluster) fn await_leader(cluster: &mut Cluster) -> Result<NodeId, 
 }
 
 /// Waits for a leader that can propose. Returns E204 if none can be elected, or none is in time.
-pub(in crate::cluster) fn poll_leader(cluster: &Cluster, since: Time) -> Poll<Result<NodeId, Error>> {
+fn poll_leader(cluster: &Cluster, since: Time) -> Poll<Result<NodeId, Error>> {
     let world = &cluster.world;
     match world.ready_leader() {
         Some(leader) => Poll::Ready(Ok(leader)),
@@ -61,7 +75,7 @@ pub(super) fn poll_idle_leader(cluster: &mut Cluster, timer: &mut WaitTimer) -> 
 
     // The change of an earlier job goes first.
     cluster.retry_change();
-    if cluster.changes.is_idle() && cluster.world.is_idle(leader) {
+    if cluster.changes.is_idle() && cluster.world.takes_commands(leader) {
         return Poll::Ready(Ok(leader));
     }
 
@@ -72,7 +86,29 @@ pub(super) fn poll_idle_leader(cluster: &mut Cluster, timer: &mut WaitTimer) -> 
     }
 }
 
-fn may_wait(cluster: &Cluster, since: Time) -> bool {
+/// Waits until `leader` has heard which of the `leavers` are up, because it judges their removal by its gossip.
+pub(super) fn poll_gossip(
+    cluster: &Cluster,
+    leader: NodeId,
+    leavers: &BTreeSet<NodeId>,
+    since: Time,
+) -> Poll<Result<(), Error>> {
+    let world = &cluster.world;
+    let Some(process) = world.process(leader) else { return Poll::Pending };
+    let is_misjudged = |id: &NodeId| {
+        let believed = process.node.health_of(&world.time_at(leader), *id);
+        believed.is_suspect || believed.is_up == world.is_down(*id)
+    };
+
+    match leavers.iter().copied().find(is_misjudged) {
+        None => Poll::Ready(Ok(())),
+        Some(_) if may_wait(cluster, since) => Poll::Pending,
+        Some(id) if world.is_down(id) => Poll::Ready(Err(Error::LeavingNodeSuspect { label: world.label(id) })),
+        Some(id) => Poll::Ready(Err(Error::LeavingNodeUnheard { label: world.label(id) })),
+    }
+}
+
+pub(super) fn may_wait(cluster: &Cluster, since: Time) -> bool {
     // With an empty event queue nothing can change any more, and `run_until` would panic.
     cluster.world.now.since(since) <= LEADER_TIMEOUT
         && !cluster.is_interrupted()

@@ -53,7 +53,9 @@ impl ChangeLog {
 
     /// Returns E301 while a change is in progress. A leader's own task is no error: it ends soon, and commands wait.
     pub fn check_no_change(&self, world: &World) -> Result<(), Error> {
-        let is_task = self.running_origin().is_some_and(ChangeOrigin::is_task) && self.blocked(world).is_none();
+        // Without a majority of the voters, a task has ended with its leader.
+        let may_end = self.blocked(world).is_none() || !world.missing_voters().is_empty();
+        let is_task = self.running_origin().is_some_and(ChangeOrigin::is_task) && may_end;
         if is_task || self.current().is_none() { Ok(()) } else { Err(self.busy(world)) }
     }
 
@@ -155,6 +157,7 @@ impl ChangeLog {
         let members = world.ring_members();
         let nobody_votes = !members.is_empty() && members.iter().all(|member| world.has_lost_vote(member.id));
         let down = world.labels_of(missing.iter().filter(|id| world.is_down(**id)));
+        let given_up = world.given_up();
         let stopped = world.topology.record().voters.iter().find(|id| world.log_error(**id).is_some());
 
         if nobody_votes && let [alone] = &world.members()[..] {
@@ -162,6 +165,8 @@ impl ChangeLog {
         } else if nobody_votes {
             "exit and reopen the directory: all members have lost their votes, and must start together to vote again"
                 .to_owned()
+        } else if down.iter().any(|label| given_up.contains(label)) {
+            advice("finish the forced removal", &format!("removenode {} --force", given_up.join(" ")))
         } else if let Some(first) = down.first() {
             let restart = advice("restart voters until a majority is up", &format!("restart {first}"));
             // A removal cannot begin while another change is in progress.

@@ -180,7 +180,7 @@ impl Recorder {
             | Observation::Partitioned(_)
             | Observation::FaultChanged { .. }
             | Observation::TrapSprung { .. }
-            | Observation::VotersAppointed
+            | Observation::Founded
             | Observation::TopologyChanged { .. }
             | Observation::ChangeTakenOver { .. }
             | Observation::ChangeEnded { .. } => self.is_state_stale = true,

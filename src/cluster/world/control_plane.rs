@@ -68,9 +68,10 @@ impl World {
         self.agent(node).is_some_and(|agent| agent.election().is_ready_to_propose())
     }
 
-    /// Returns true if a node is up and runs no change.
-    pub(crate) fn is_idle(&self, node: NodeId) -> bool {
-        self.agent(node).is_some_and(|agent| agent.change().is_none())
+    /// Returns true if a leader runs no change, and has the newest topology. Without that it has been deposed.
+    pub(crate) fn takes_commands(&self, leader: NodeId) -> bool {
+        let is_current = |agent: &Agent| agent.election().committed().epoch() == self.topology.epoch();
+        self.agent(leader).is_some_and(|agent| agent.change().is_none() && is_current(agent))
     }
 
     /// Returns the leader with the newest term among those that can propose and are not paused.
@@ -96,6 +97,17 @@ impl World {
     /// Like [`World::missing_voters`], for any set of voters.
     pub(crate) fn missing_of(&self, voters: &[NodeId]) -> BTreeSet<NodeId> {
         node::missing_voters(voters, |voter| self.is_responsive(voter) && !self.has_lost_vote(voter))
+    }
+
+    /// Returns the labels of the nodes for whose removal voters were appointed.
+    pub(crate) fn given_up(&self) -> Vec<String> {
+        self.labels_of(&self.ids_where(|_, host| host.is_given_up))
+    }
+
+    /// Returns true if the log of a member that is up has the current topology on its disk.
+    pub(crate) fn is_topology_durable(&self) -> bool {
+        let mut members = self.ring_members().iter().filter_map(|member| Some(self.process(member.id)?.replica()));
+        members.any(|replica| replica.topology_epoch() >= self.topology.epoch() && replica.has_synced_epoch())
     }
 
     /// Returns the health of a member. The operator sees its true state, so it is never only suspected.

@@ -8,7 +8,6 @@ use super::queue::EventId;
 use crate::node::{Node, Replica};
 use crate::protocol::agent::Agent;
 use crate::protocol::envelope::RequestId;
-use crate::ring::topology::Topology;
 use crate::storage::StorageError;
 use crate::types::{Epoch, NodeId, Time};
 
@@ -28,8 +27,8 @@ pub(crate) struct Host {
     pub(crate) generation: u64,
     /// The last backup of its files, and the epoch of its topology then.
     pub(crate) backup: Option<(Epoch, BTreeMap<String, Vec<u8>>)>,
-    /// The topology in which an operator last appointed voters. Each new process of the node must adopt it.
-    pub(crate) appointment: Option<Arc<Topology>>,
+    /// True if the other nodes have appointed voters in order to remove it. The operator never starts it again.
+    pub(crate) is_given_up: bool,
     /// True if its disk was corrupted since its last start.
     pub(crate) was_disk_damaged: bool,
     /// True if it once lost data without knowing it: it mistook a corrupt log for a torn tail, or started from a

@@ -16,7 +16,7 @@ use super::disks::files_remain;
 use super::host::Host;
 use super::observation::{Crash, Observation, Sink};
 use crate::api::{DiskCorruption, Error};
-use crate::node::{Durability, Node, NodeConfig};
+use crate::node::{Node, NodeConfig};
 use crate::protocol::election::HardState;
 use crate::protocol::witness::Witness;
 use crate::ring::Member;
@@ -204,8 +204,8 @@ impl World {
             agent: self.config.agents.clone(),
             hints: self.config.hints,
             resends: self.config.resends,
-            // The operator sees that the node is alone, and says so: no other node could have counted its lost vote.
-            newest_term: (self.nodes.len() == 1).then_some(self.elected_term),
+            newest_term: None,
+            is_alone: false,
             witness: Witness::default(),
             boot: self.dir.boot_id(label),
             is_first: generation == 0 && session.is_none(),
@@ -262,7 +262,7 @@ impl World {
 
         let is_noted = self.dir.directory.set_has_nodes(has_nodes).is_ok();
         // The files stay until the next opening if that opening might still ask for them.
-        let may_delete = if has_nodes { former.is_empty() || self.is_topology_durable() } else { is_noted };
+        let may_delete = has_nodes || is_noted;
 
         for id in former {
             self.orphan_clients_of(id);
@@ -279,15 +279,6 @@ impl World {
             sink.observe(self, Observation::HostRemoved(id));
         }
         notes
-    }
-
-    /// Makes the current topology durable in the log of some member. Returns false if no member can do that.
-    ///
-    /// A leader that has finished another leader's change may hold the topology only in memory.
-    fn is_topology_durable(&self) -> bool {
-        let members = self.topology.nodes().into_iter().filter_map(|member| Some(self.process(member.id)?.replica()));
-        let mut adopters = members.filter(|replica| replica.topology().epoch() >= self.topology.epoch());
-        adopters.any(|replica| replica.has_synced_epoch() || replica.commit(Durability::Synced).is_ok())
     }
 
     /// Implements [`Cluster::sync_host`](crate::cluster::Cluster::sync_host).

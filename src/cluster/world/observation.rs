@@ -103,10 +103,10 @@ pub enum Observation<'a> {
     /// A trap has killed its node.
     TrapKilled,
 
-    /// The operator has given an empty cluster its first node.
+    /// The operator has given an empty cluster its first node, or started the only node on a log that has lost records.
     Founded,
-    /// The operator has appointed new voters.
-    VotersAppointed,
+    /// This node has appointed new voters, as the operator asked it to.
+    VotersAppointed(NodeId),
     /// The operator has asked the leader to remove this node.
     Leaving(NodeId),
     /// `node` is the first to learn that the successor of the topology `before` is committed.

@@ -179,7 +179,7 @@ impl World {
     pub(super) fn receive(&mut self, envelope: Envelope, is_damaged: bool, number: u64, sink: &mut impl Sink) {
         let id = envelope.to;
         let Some(process) = self.process(id) else { return };
-        let is_trusted = !process.node.distrusts(&envelope);
+        let is_trusted = !process.node.ignores(&self.time_at(id), &envelope);
         if let Some(version) = envelope.body.version() {
             self.newest = self.newest.max(version);
         }

@@ -93,7 +93,7 @@ fn clear_after_small_step_is_above_earlier_versions() {
     net.node(1).clock.observe(now.wall, ahead);
     net.beginning = net.beginning.since(Time(400_000));
     let now = net.now();
-    assert!(net.node(1).version(&now, Version::ZERO) > ahead);
+    assert!(net.node(1).clear_version(&now) > ahead);
 }
 
 #[test]
@@ -185,6 +185,6 @@ fn clear_covers_remote_future_versions() {
     net.advance(Time(5_000_000));
     let now = net.now();
     for node in net.nodes.values_mut() {
-        assert!(node.version(&now, Version::ZERO).time > written, "{:?}", node.id());
+        assert!(node.clear_version(&now).time > written, "{:?}", node.id());
     }
 }

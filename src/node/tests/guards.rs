@@ -70,12 +70,51 @@ fn voters_are_appointed_only_without_majority() {
         net.advance(DETECTION);
         let now = net.now();
         let result = net.node(1).appoint_voters(&now, &leavers.iter().copied().map(NodeId).collect());
+        net.advance(DETECTION);
         result.map(|()| net.node(1).replica().topology().record().voters.len())
     };
     assert_eq!(appoint(&[3], &[3]), Ok(3));
     assert_eq!(appoint(&[2], &[1]), Ok(3), "a live node leaves without force");
     assert!(matches!(appoint(&[], &[3]), Err(Rejection::SurvivorDown { node: NodeId(2), .. })));
     assert_eq!(appoint(&[], &[2, 3]), Ok(1));
+}
+
+#[test]
+fn only_the_first_survivor_appoints() {
+    let mut net = Net::of(4, 1);
+    net.kill(1);
+    net.kill(2);
+    net.advance(DETECTION);
+    let (now, command) = (net.now(), remove(&["node1", "node2"], true));
+    assert_eq!(net.node(4).administer(&now, &command).err(), Some(Rejection::NotLeader(Some(NodeId(3)))));
+    assert!(net.node(4).agent().election().appointment().is_none());
+
+    let mut appoint = || {
+        assert_eq!(net.node(3).administer(&now, &command).err(), Some(Rejection::Electing));
+        net.node(3).agent().election().appointment().unwrap().epoch()
+    };
+    assert_eq!(appoint(), appoint(), "a second call changes nothing");
+}
+
+/// It was started again after a forced removal, and belongs to a second cluster.
+#[test]
+fn removed_node_cannot_replace_the_topology() {
+    let mut net = Net::of(3, 1);
+    let leader = net.leader();
+    let removed = leader % 3 + 1;
+    net.kill(removed);
+    net.advance(DETECTION);
+    let now = net.now();
+    net.node(leader).administer(&now, &remove(&[&format!("node{removed}")], true)).unwrap();
+    net.advance(Time::SECOND);
+
+    let (now, own) = (net.now(), net.node(leader).replica().topology());
+    let topology = Arc::new(Topology::new(own.next_record()));
+    let fence = Body::Request(Request::Fence { topology: Arc::clone(&topology) });
+    for body in [fence, Body::Agent(AgentMessage::Topology(topology))] {
+        net.node(leader).receive(&now, message(removed, leader, RequestId::Agent, body));
+        assert_eq!(net.node(leader).replica().topology_epoch(), own.epoch());
+    }
 }
 
 #[test]

@@ -11,7 +11,7 @@ use crate::protocol::ring_change::{Change, RingChange, SILENCE_TIMEOUT};
 use crate::ring::Member;
 use crate::ring::topology::Stage;
 use crate::types::rng::Rng;
-use crate::types::{Epoch, RangeDigest, RunId};
+use crate::types::{Epoch, RangeDigest, RunId, Version};
 
 /// Agents, what is on its way to them, and what happened, in order.
 struct World {
@@ -166,7 +166,9 @@ fn founded(nodes: u32) -> Topology {
 /// What a replica answers that holds nothing.
 fn empty_replica(request: Request) -> Reply {
     match request {
-        Request::Fence { topology } => Reply::Fenced { epoch: topology.epoch(), condition: DataHealth::default() },
+        Request::Fence { topology } => {
+            Reply::Fenced { epoch: topology.epoch(), condition: DataHealth::default(), newest: Version::ZERO }
+        }
         Request::Page { values: true, .. } | Request::Floors { .. } => {
             Reply::Page { entries: Vec::new(), more: false, floors: Vec::new() }
         }
@@ -265,7 +267,8 @@ fn replies_to_other_changes_are_ignored() {
     let events = world.events.len();
     for other in late {
         for (id, node) in [(0, 1), (1, 2), (2, 3)] {
-            let fenced = Ok(Reply::Fenced { epoch: Epoch(u64::MAX), condition: DataHealth::default() });
+            let fenced =
+                Ok(Reply::Fenced { epoch: Epoch(u64::MAX), condition: DataHealth::default(), newest: Version::ZERO });
             world.with(leader, |agent, now, _, out| {
                 agent.on_answer(now, (NodeId(node), RunId(0)), (other, id), fenced, out)
             });

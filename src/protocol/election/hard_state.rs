@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::APPOINTMENT_GAP;
 use crate::protocol::quorum::Tally;
 use crate::ring::topology::{MAX_VOTERS, Need, Topology, TopologyRecord};
 use crate::types::{Epoch, Level, NodeId};
@@ -91,6 +92,12 @@ impl HardState {
             Some(bytes) => HardState::decode(bytes),
             None => Some(HardState::default()),
         }
+    }
+
+    /// Returns the accepted topology, if an [appointment](super#an-appointment) lies between it and the epoch `committed`.
+    pub fn appointment_after(&self, committed: Epoch) -> Option<&Arc<Topology>> {
+        let accepted = &self.accepted.as_ref()?.topology;
+        (accepted.epoch().0.saturating_sub(committed.0) >= APPOINTMENT_GAP).then_some(accepted)
     }
 
     /// Returns the position of the accepted topology, or that of `committed` if none was accepted.

@@ -116,7 +116,7 @@ impl Election {
     }
 
     pub(super) fn on_propose(&mut self, from: NodeId, proposal: AcceptedTopology, out: &mut ElectionOutbox) {
-        // A committed topology is never abandoned. Only an operator's `--force` can be ahead of the leader.
+        // A committed topology is never abandoned. Only an appointment can be ahead of the leader.
         if proposal.topology.epoch() >= self.committed.epoch() && proposal.position() > self.newest() {
             self.state.accepted = Some(proposal);
             self.sync.persist(&self.state, out);

@@ -36,8 +36,7 @@ impl Election {
         }
     }
 
-    /// Returns a term above all that this node knows of. A voter appointed by `--force` knows the terms of the dead
-    /// voters only from gossip.
+    /// Returns a term above all that this node knows of, also from gossip.
     pub(super) fn next_term(&self) -> u64 {
         self.term() + 1
     }

@@ -30,7 +30,7 @@ fn read_plan(epoch: u64, current: Need, next: Option<Need>, blocking_repair: boo
 }
 
 fn fenced(epoch: u64) -> Result<Reply, Refusal> {
-    Ok(Reply::Fenced { epoch: Epoch(epoch), condition: DataHealth::default() })
+    Ok(Reply::Fenced { epoch: Epoch(epoch), condition: DataHealth::default(), newest: Version::ZERO })
 }
 
 fn stale(epoch: u64) -> Result<Reply, Refusal> {

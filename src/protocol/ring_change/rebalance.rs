@@ -9,7 +9,8 @@
 //!
 //! Each stage is a topology with the next epoch. It is published, then sent to every node as a fence, and only then acted
 //! on. The last topology has no stage, and only needs to be announced. Clearing the data and replacing voters consist of
-//! that last step alone.
+//! that last step alone, after a fence of the present topology. A clear learns there which versions it must cover: the
+//! clock of another node may be ahead of the leader's.
 //!
 //! A confirmation names every key, so for small values it takes more bytes than the copy did. If more than a page has
 //! moved, Retiring therefore compares digests first, and an old owner pushes only the ranges that differ. Those include the
@@ -34,7 +35,7 @@ use super::stream::{StreamKind, StreamPlan};
 use super::{ChangeMachine, RingChange};
 use crate::protocol::message::Request;
 use crate::ring::topology::{Stage, Topology, TopologyRecord};
-use crate::types::{Level, NodeId, RangeDigest, Replicas, Time, TokenRange};
+use crate::types::{Level, NodeId, RangeDigest, Replicas, Time, TokenRange, Version};
 
 /// The machine that publishes topologies.
 #[derive(Debug, Default)]
@@ -43,6 +44,8 @@ pub struct Rebalance {
     has_copied: bool,
     /// The silent node because of which the old ring was published again.
     aborted_by: Option<NodeId>,
+    /// The least version of a clear, until its topology is published.
+    clears: Option<Version>,
     /// The digests that old and new owners have sent since the fence of [`Stage::Retiring`].
     digests: BTreeMap<NodeId, BTreeMap<TokenRange, RangeDigest>>,
 }
@@ -51,6 +54,23 @@ impl Rebalance {
     /// Returns the machine for a change that an earlier leader has begun.
     pub fn resumed() -> Rebalance {
         Rebalance { has_copied: true, ..Rebalance::default() }
+    }
+
+    /// Returns the machine that clears all entries up to `before` at least.
+    pub fn clearing(before: Version) -> Rebalance {
+        Rebalance { clears: Some(before), ..Rebalance::default() }
+    }
+
+    /// Returns true for a clear that has not published its topology yet.
+    pub fn has_to_clear(&self) -> bool {
+        self.clears.is_some()
+    }
+
+    /// Starts by fencing all nodes with `topology`, which is committed.
+    pub fn start_at_fence(self, topology: Arc<Topology>, now: Time) -> RingChange {
+        let mut change = self.start(topology, now);
+        change.run.fence_all();
+        change
     }
 
     /// Starts by publishing `topology`.
@@ -87,7 +107,10 @@ impl Rebalance {
             (Some(Stage::Retiring), ChangePhase::Stream) => self.sync_new_owners(run),
             (Some(Stage::Retiring), ChangePhase::Sync) => discard_lost_ranges(run),
             (Some(Stage::Retiring), ChangePhase::Finish) => publish_new_ring(run),
-            (None, ChangePhase::Fence) => self.finish(run),
+            (None, ChangePhase::Fence) => match self.clears.take() {
+                Some(before) => publish_clear(run, before),
+                None => self.finish(run),
+            },
             _ => return false,
         }
         true
@@ -329,6 +352,11 @@ fn discard_lost_ranges(run: &mut ChangeRun) {
 fn publish_stage(run: &mut ChangeRun, stage: Stage) {
     let record = run.topology.next_record();
     run.publish(TopologyRecord { change: Some((stage, record.next_members().to_vec())), ..record });
+}
+
+fn publish_clear(run: &mut ChangeRun, before: Version) {
+    let record = run.topology.next_record();
+    run.publish(TopologyRecord { cleared_before: record.cleared_before.max(before).max(run.newest), ..record });
 }
 
 fn publish_new_ring(run: &mut ChangeRun) {

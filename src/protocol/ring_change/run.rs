@@ -10,7 +10,7 @@ use super::stream::{Stream, StreamPlan};
 use super::{ChangeOutcome, ChangeStep, SILENCE_TIMEOUT, TransferStats};
 use crate::protocol::message::{Reply, Request};
 use crate::ring::topology::{Topology, TopologyRecord};
-use crate::types::{Level, Limits, NodeId, Replicas, Time, TokenRange};
+use crate::types::{Level, Limits, NodeId, Replicas, Time, TokenRange, Version};
 
 /// An unanswered request is sent again after this time.
 pub const RESEND_AFTER: Time = Time(100_000);
@@ -79,6 +79,8 @@ pub struct ChangeRun {
     pub lost_vote: BTreeSet<NodeId>,
     /// True if a node reported at a fence that it holds data outside its ranges.
     pub has_foreign_data: bool,
+    /// The newest version that a node reported at a fence.
+    pub newest: Version,
     /// The streams of the last `Stream` phase. The first `started` have begun, and `finished` have ended.
     pub streams: Vec<Stream>,
     started: usize,
@@ -104,6 +106,7 @@ impl ChangeRun {
             recovering: BTreeSet::new(),
             lost_vote: BTreeSet::new(),
             has_foreign_data: false,
+            newest: Version::ZERO,
             streams: Vec::new(),
             started: 0,
             finished: 0,
@@ -278,10 +281,11 @@ impl ChangeRun {
 
     /// Records an answer to a fence. Ignores other replies.
     pub fn on_fenced(&mut self, from: NodeId, reply: Reply) {
-        if let Reply::Fenced { epoch, condition } = reply
+        if let Reply::Fenced { epoch, condition, newest } = reply
             && epoch >= self.topology.epoch()
         {
             self.fenced.insert(from);
+            self.newest = self.newest.max(newest);
             if condition.recovering {
                 self.recovering.insert(from);
             }

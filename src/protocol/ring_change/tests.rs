@@ -26,7 +26,7 @@ impl FakeReplica {
                 self.entries.retain(|_, entry| entry.version > topology.record().cleared_before);
                 let has_foreign_data = self.entries.keys().any(|key| !topology.is_replica(node, key.token()));
                 let condition = DataHealth { has_foreign_data, recovering: self.is_recovering, lost_vote: false };
-                Reply::Fenced { epoch: topology.epoch(), condition }
+                Reply::Fenced { epoch: topology.epoch(), condition, newest: Version::ZERO }
             }
             Request::Page { ranges, values: true, .. } => page(self.within(ranges)),
             Request::Page { ranges, .. } => {
@@ -132,7 +132,7 @@ fn removal_aborts_if_no_voter_would_stay() {
             ChangeStep::Publish(_) => change.on_published(),
             ChangeStep::Send { to, id, request } => {
                 let condition = DataHealth { has_foreign_data: false, recovering: false, lost_vote: to == NodeId(2) };
-                change.on_reply(to, id, Ok(Reply::Fenced { epoch: request.epoch(), condition }));
+                change.on_reply(to, id, Ok(Reply::Fenced { epoch: request.epoch(), condition, newest: Version::ZERO }));
             }
             ChangeStep::Wait => panic!("every request has its answer"),
             ChangeStep::Done(outcome) => break outcome,

@@ -92,8 +92,8 @@ fn wire_encoding_is_pinned() {
         body: fetch,
     });
     let shown: Vec<String> = short.iter().map(|byte| format!("{byte:02x}")).collect();
-    insta::assert_snapshot!(shown.concat(), @"4b565708010900000001010000ac02030202a5f41477fbe6f100");
-    insta::assert_snapshot!(format!("{:016x}", xxh3_64(&frames().concat())), @"21fa2834f589e469");
+    insta::assert_snapshot!(shown.concat(), @"4b565709010900000001010000ac0203020289cd09fc88e1089c");
+    insta::assert_snapshot!(format!("{:016x}", xxh3_64(&frames().concat())), @"2f6f6bcabeec6772");
 }
 
 #[test]

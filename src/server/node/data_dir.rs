@@ -43,8 +43,6 @@ pub struct NodeDir {
     pub has_log: bool,
     /// The last topology in its log; an empty one if there is none.
     topology: Topology,
-    /// True if the node is a member, and its log has lost every topology that says so.
-    has_lost_ring: bool,
     /// A sentence about damage that the recovery of the log has found.
     pub recovery_note: Option<String>,
 }
@@ -79,7 +77,6 @@ impl NodeDir {
             number: None,
             has_log,
             topology: Topology::empty(copies, vnodes),
-            has_lost_ring: false,
             recovery_note: None,
         };
 
@@ -96,7 +93,6 @@ impl NodeDir {
         dir.number = dir.topology.find(&dir.label).map(|member| member.id);
         if dir.number.is_none() && was_member {
             dir.number = Some(dir.number_from_addresses(is_rolled_back)?);
-            dir.has_lost_ring = true;
         }
         Ok(dir)
     }
@@ -183,8 +179,8 @@ impl NodeDir {
             agent: AgentOptions { change_timeout: CHANGE_TIMEOUT, ..AgentOptions::default() },
             hints: self.settings.config.hints,
             resends: self.settings.config.resends,
-            // No term is as high as the wall clock in microseconds.
-            newest_term: self.settings.is_alone.then_some(now.wall.0),
+            newest_term: None,
+            is_alone: self.settings.is_alone,
             witness: Witness::from_text(&self.directory.read_note(Note::Marks)?),
             boot: boot_id::id(),
             is_first: self.directory.is_new,
@@ -210,19 +206,11 @@ impl NodeDir {
     fn first_topology(&self, id: NodeId, is_founder: bool) -> TopologyRecord {
         let Manifest { copies, vnodes, .. } = self.directory.format;
         let empty = Topology::empty(copies, vnodes).record().clone();
-        let next = self.topology.next_record();
-        let members = vec![Member { id, label: Arc::clone(&self.label), vnodes }];
-        let voters = vec![id];
-
-        if is_founder || (self.has_lost_ring && self.settings.is_alone) {
-            // No other node is left to tell it the ring.
-            TopologyRecord { epoch: Epoch(1), next_node: NodeId(id.0 + 1), members, voters, ..empty }
-        } else if self.settings.is_alone && next.next_members() == members && next.voters != voters {
-            // The only voter was leaving when this node lost its vote, so it could not hand its own over.
-            TopologyRecord { members, voters, change: None, dead: Vec::new(), ..next }
-        } else {
-            empty
+        if !is_founder {
+            return empty;
         }
+        let members = vec![Member { id, label: Arc::clone(&self.label), vnodes }];
+        TopologyRecord { epoch: Epoch(1), next_node: NodeId(id.0 + 1), members, voters: vec![id], ..empty }
     }
 }
 

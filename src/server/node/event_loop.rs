@@ -25,7 +25,7 @@ use super::data_dir::NodeDir;
 use super::peers::{BATCH_BYTES, Peers};
 use crate::api::Error;
 use crate::api::error::outcome::NodeFacts;
-use crate::node::{Node, NodeEvent, NodeOutage, NodeOutput, Now};
+use crate::node::{MAX_LINGER, Node, NodeEvent, NodeOutage, NodeOutput, Now};
 use crate::protocol::agent::AgentMessage;
 use crate::protocol::envelope::OperationId;
 use crate::protocol::envelope::{Body, RequestId};
@@ -76,8 +76,6 @@ pub struct NodeLoop {
     announce_at: Time,
     /// The nodes that were out of the ring at the last announcement.
     removed: BTreeSet<NodeId>,
-    /// The time of each node's last message from within the ring. It is forgotten after [`MAX_LINGER`].
-    heard_at: BTreeMap<NodeId, Time>,
     /// The time at which this node saw that it is out of the ring.
     left_at: Option<Time>,
     printed_outage: Option<NodeOutage>,
@@ -129,7 +127,6 @@ impl NodeLoop {
             inputs,
             announce_at: Time(0),
             removed: BTreeSet::new(),
-            heard_at: BTreeMap::new(),
             left_at: None,
             printed_outage: None,
         };
@@ -245,8 +242,7 @@ impl NodeLoop {
 
     /// Returns true if `node` was in the ring, and is no longer.
     fn is_removed(&self, node: NodeId) -> bool {
-        let topology = self.topology();
-        node < topology.record().next_node && topology.label(node).is_none()
+        self.topology().has_removed(node)
     }
 
     /// Records durably that the node is a member, once its join can no longer be aborted.
@@ -280,7 +276,7 @@ impl NodeLoop {
             NodeInput::Frames(frames, _permit) => {
                 for frame in frames {
                     match frame {
-                        Frame::Envelope(envelope) => self.on_envelope(envelope),
+                        Frame::Envelope(envelope) => self.node.receive(&self.now(), envelope),
                         Frame::Peers(PeerList(heard)) => self.merge_addresses(&heard),
                     }
                 }
@@ -288,22 +284,6 @@ impl NodeLoop {
             NodeInput::Request(request, _permit) => self.on_request(request),
             NodeInput::Run(task) => task(self),
         }
-    }
-
-    /// Passes on a message of another node, unless that node was removed and has had its time to finish.
-    ///
-    /// Nodes that were removed by force and started again may have formed a second cluster. Its epoch can be the
-    /// higher one, so its topology would replace the true one, and could clear all keys.
-    fn on_envelope(&mut self, envelope: Envelope) {
-        let now = self.now();
-        let from = envelope.from;
-        if !self.is_removed(from) {
-            self.heard_at.insert(from, now.monotonic);
-        } else if !self.heard_at.contains_key(&from) {
-            self.node.turn_away(&now, envelope);
-            return;
-        }
-        self.node.receive(&now, envelope);
     }
 
     pub fn merge_addresses(&mut self, heard: &[PeerAddr]) {
@@ -335,7 +315,6 @@ impl NodeLoop {
     fn announce(&mut self, now: Time) {
         self.announce_at = now.plus(ANNOUNCE_INTERVAL);
         self.dir.save_marks(&self.node);
-        self.heard_at.retain(|_, heard_at| now.since(*heard_at) < MAX_LINGER);
 
         // A removed node is forgotten one announcement later: it has to hear of its removal first.
         for node in mem::take(&mut self.removed) {
@@ -447,10 +426,8 @@ impl NodeFacts for NodeLoop {
 const MAX_INPUTS: usize = 65_536;
 const MAX_INPUTS_PER_COMMIT: usize = 1_024;
 const ANNOUNCE_INTERVAL: Time = Time(5_000_000);
-/// The time for which a removed node still listens.
+/// The time for which a removed node still listens, unless it leads the change that removes it.
 const LINGER: Time = Time(2_000_000);
-/// The same, while it leads the change that removes it.
-const MAX_LINGER: Time = Time(15_000_000);
 /// The interval at which queued RPCs are tried again.
 const RPC_RETRY: Time = Time(20_000);
 /// The longest sleep of the loop.

@@ -160,7 +160,8 @@ impl SeedRun<'_> {
         nodes.into_iter().take(minority).map(|node| node.id).collect()
     }
 
-    /// Restarts the nodes that are down or whose logs have failed. Returns those that refuse a damaged log.
+    /// Restarts the nodes that are down or whose logs have failed. Returns those that may not start: their logs are damaged,
+    /// or their removal has appointed other voters.
     fn restart_all_but(&mut self, absent: &[String]) -> Vec<String> {
         let mut damaged = Vec::new();
         for node in self.cluster.nodes() {
@@ -168,9 +169,12 @@ impl SeedRun<'_> {
             if !is_stopped || absent.contains(&node.id) {
                 continue;
             }
-            if let Some(Error::Storage(error)) = self.operate(NemesisOp::Restart(node.id.clone()))
-                && error.is_damage()
-            {
+            let stays_down = match self.operate(NemesisOp::Restart(node.id.clone())) {
+                Some(Error::Storage(error)) => error.is_damage(),
+                Some(Error::NodeGivenUp { leavers, .. }) => !leavers.is_empty(),
+                error => matches!(error, Some(Error::ChangeForgotten { .. })),
+            };
+            if stays_down {
                 damaged.push(node.id);
             }
         }
@@ -245,9 +249,10 @@ impl SeedRun<'_> {
     fn remove_or_fail(&mut self, dead: &[String]) -> RunResult {
         let Some(error) = self.remove_by_force(dead)? else { return Ok(()) };
         // An earlier change has a leader, but without these nodes some of its keys have no quorum.
-        if matches!(&error, Error::ChangeBlocked { label, .. } if dead.contains(label))
-            && !convergence::has_quorum_without(&self.cluster.world_view(), dead)
-        {
+        let lacks_quorum = matches!(&error, Error::ChangeBlocked { label, .. } if dead.contains(label))
+            && !convergence::has_quorum_without(&self.cluster.world_view(), dead);
+        // Or only these nodes know how the last change has ended.
+        if lacks_quorum || matches!(error, Error::ChangeForgotten { .. }) {
             self.outcome.is_stranded = true;
             return Ok(());
         }

@@ -1,10 +1,13 @@
 //! Admin commands that overlap, as those of several operators do. Each must get its own result (MOVE-5).
 
+use std::collections::BTreeSet;
+
 use kvsim::internals::api::AdminResult;
-use kvsim::internals::cluster::{Rig, violation};
+use kvsim::internals::cluster::{Rig, WorldView, violation};
 use kvsim::simulator::Error;
 
 use super::SeedRun;
+use super::healing::POLL_INTERVAL;
 use crate::campaign::plan::NemesisOp;
 
 impl SeedRun<'_> {
@@ -20,6 +23,19 @@ impl SeedRun<'_> {
             }
         }
         if self.jobs.len() > before { Ok(()) } else { refused }
+    }
+
+    /// Waits until the other nodes have declared these dead, if they are. A forced removal waits for that, and would often
+    /// begin only after the plan has ended.
+    pub(super) fn await_detection(&mut self, labels: &[String]) {
+        let deadline = self.cluster.now().plus(self.cluster.world_view().belief_bound());
+        let is_unnoticed = |world: &WorldView| {
+            let mut dead = world.nodes().iter().filter(|id| world.is_down(**id) && labels.contains(&world.label(**id)));
+            dead.any(|id| world.agents().any(|(observer, _)| world.is_believed_alive(observer, *id)))
+        };
+        while self.cluster.now() < deadline && is_unnoticed(&self.cluster.world_view()) {
+            self.cluster.advance(POLL_INTERVAL);
+        }
     }
 
     /// Advances the jobs. Returns a violation if one ends with the result of another command.
@@ -39,7 +55,9 @@ impl SeedRun<'_> {
 fn is_result_of(op: &NemesisOp, result: &AdminResult) -> bool {
     match (op, result) {
         (NemesisOp::Join(node, _), AdminResult::Added(report)) => report.nodes == [node.as_str()],
-        (NemesisOp::Leave { nodes, .. }, AdminResult::Removed(report)) => report.nodes == *nodes,
+        (NemesisOp::Leave { nodes, .. }, AdminResult::Removed(report)) => {
+            BTreeSet::from_iter(&report.nodes) == BTreeSet::from_iter(nodes)
+        }
         (NemesisOp::Repair, AdminResult::Repaired(_)) | (NemesisOp::Clear, AdminResult::Cleared(_)) => true,
         _ => false,
     }

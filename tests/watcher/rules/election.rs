@@ -3,8 +3,6 @@
 //!
 //! The checker remembers every vote and every leader that it sees in a message. It compares them with what a power loss
 //! would leave on the disk, not with the node's memory.
-//!
-//! Caveat: an operator who appoints voters declares the former ones dead. Those are not checked if they return.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -42,8 +40,6 @@ pub struct ElectionChecker {
     split_terms: BTreeSet<u64>,
     /// The votes, by term and voter, that damage has taken from a voter who knows of the damage.
     forgotten: BTreeSet<(u64, NodeId)>,
-    /// The voters that an operator has declared dead.
-    dismissed: BTreeSet<NodeId>,
     /// The newest term when checking began. Votes up to this term may have gone unseen.
     pub first_term: u64,
     /// The number of promises, votes and leaders checked (ELECT-1).
@@ -101,19 +97,12 @@ impl ElectionChecker {
         })
     }
 
-    /// Notes that an operator has replaced the `dismissed` voters. The new voters may not know the old terms, and may
-    /// use them again.
-    pub fn on_appointed(&mut self, dismissed: impl IntoIterator<Item = NodeId>) {
+    /// Notes that the cluster begins anew, and may use the old terms again.
+    pub fn on_founded(&mut self) {
         self.leaders.clear();
         self.votes.clear();
         self.lost.clear();
         self.forgotten.clear();
-        self.dismissed.extend(dismissed);
-    }
-
-    /// Notes that a leader has committed these voters. One that was dismissed before is accountable again.
-    pub fn on_voters_committed(&mut self, voters: &[NodeId]) {
-        self.dismissed.retain(|node| !voters.contains(node));
     }
 
     /// Notes that `voter` has lost its promises unnoticed, so it may vote again in the terms in which it has voted.
@@ -136,7 +125,7 @@ impl ElectionChecker {
             |voter| self.lost.contains(&(term, voter)) || self.votes.get(&(term, voter)) == Some(&leader);
         // The leader may never have sent its own vote.
         let votes = voters.iter().filter(|voter| **voter == leader || may_have_voted(**voter)).count();
-        if term > self.first_term && votes * 2 <= voters.len() && !self.dismissed.contains(&leader) {
+        if term > self.first_term && votes * 2 <= voters.len() {
             let found = format!("{votes} of {} votes", voters.len());
             findings.push(Finding::new(
                 "ELECT-1",
@@ -149,15 +138,15 @@ impl ElectionChecker {
         findings
     }
 
-    /// Returns false if an operator has dismissed `leader`, or if `term` may have two leaders through no fault of theirs.
-    pub fn is_accountable(&self, leader: NodeId, term: u64) -> bool {
-        !self.dismissed.contains(&leader) && !self.split_terms.contains(&term)
+    /// Returns false if `term` may have two leaders through no fault of theirs.
+    pub fn is_accountable(&self, term: u64) -> bool {
+        !self.split_terms.contains(&term)
     }
 
     /// Checks that `leader` is the only node that acts as the leader of `term`.
     pub fn on_leader(&mut self, leader: NodeId, term: u64) -> Option<Finding> {
         self.promises += 1;
-        if !self.is_accountable(leader, term) {
+        if !self.is_accountable(term) {
             return None;
         }
         let first = *self.leaders.entry(term).or_insert(leader);

@@ -39,6 +39,12 @@ impl RebalanceChecker {
         self.chain.insert(record.epoch, (record.clone(), ring, next));
     }
 
+    /// Adds a topology without checking it, and forgets those that it takes the place of.
+    pub fn begin_at(&mut self, record: &TopologyRecord) {
+        self.chain.retain(|epoch, _| *epoch < record.epoch);
+        self.insert(record);
+    }
+
     /// Returns the ring of these members. Mostly it is shared with the epoch before.
     fn ring_of(&self, members: &[Member], copies: u8) -> Arc<NaiveRing> {
         let newest = self.chain.values().next_back().filter(|(record, ..)| record.copies == copies);

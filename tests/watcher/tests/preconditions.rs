@@ -266,7 +266,11 @@ fn reply_needs_the_epoch_the_run_and_the_data() {
     scene.finds("KV-1", "an earlier run");
 
     let condition = scene.cluster.world_view().process(owner).unwrap().replica().condition();
-    scene.send(owner, leader, Body::Answer(Ok(Reply::Fenced { epoch: epoch.next(), condition })));
+    scene.send(
+        owner,
+        leader,
+        Body::Answer(Ok(Reply::Fenced { epoch: epoch.next(), condition, newest: Version::ZERO })),
+    );
     scene.finds("KV-2", "on its disk");
 
     scene.cluster.world_view().process(owner).unwrap().replica().mark_recovering().unwrap();

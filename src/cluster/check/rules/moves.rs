@@ -1,6 +1,7 @@
 //! MOVE-4 and MOVE-5: each committed topology follows from the one before.
 
 use super::Finding;
+use crate::protocol::election::APPOINTMENT_GAP;
 use crate::ring::topology::{Stage, TopologyRecord};
 
 /// Checks that `next` may be committed right after `last`. The finding names no node.
@@ -8,10 +9,12 @@ pub fn wrong_step(last: &TopologyRecord, next: &TopologyRecord) -> Option<Findin
     let wrong = |invariant: &'static str, found: &str, expected: &str| {
         Some(Finding::new(invariant, &[], format!("the topology after epoch {}", last.epoch.0), found, expected))
     };
-    if next.epoch.0 != last.epoch.0 + 1 {
+    // An appointment of voters leaves out epochs. It is made from an earlier topology, perhaps from before an aborted join.
+    let is_appointment = next.epoch.0 > last.epoch.0 + APPOINTMENT_GAP / 2 && next.change.is_none();
+    if next.epoch.0 != last.epoch.0 + 1 && !is_appointment {
         return wrong("ELECT-1", &format!("epoch {}", next.epoch.0), &(last.epoch.0 + 1).to_string());
     }
-    if next.next_node < last.next_node {
+    if next.next_node < last.next_node && !is_appointment {
         return wrong(
             "ELECT-1",
             &format!("the next node id {}", next.next_node.0),

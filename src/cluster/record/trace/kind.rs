@@ -58,7 +58,7 @@ impl EventKind {
             Self::Elect => "is elected leader for a term",
             Self::Depose => "steps down: there is a new leader, or no majority answers",
             Self::Stage => "is the first to learn that a stage of a ring change is committed",
-            Self::Change => "finishes or takes over a ring change or a background task, or is appointed as a voter",
+            Self::Change => "finishes or takes over a ring change or a background task, or appoints voters",
             Self::Open => "recovers from its log when the cluster is opened",
             Self::Add => "is created, with the given number of tokens",
             Self::Remove => "begins to leave the ring",

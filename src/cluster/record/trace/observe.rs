@@ -144,8 +144,8 @@ fn event_of(world: &World, observation: Observation) -> Option<TraceEvent> {
             TraceEvent { node, what: name, number: amount, unit, ..TraceEvent::new(now, kind) }
         }
 
-        Observation::VotersAppointed => {
-            TraceEvent { what: "voters appointed", number: epoch, ..TraceEvent::new(now, EventKind::Change) }
+        Observation::VotersAppointed(node) => {
+            TraceEvent { what: "voters appointed", number: epoch, ..at(node, EventKind::Change) }
         }
         Observation::TopologyChanged { node, .. } => {
             TraceEvent { what: stage_name(world.topology.stage()), number: epoch, ..at(node, EventKind::Stage) }

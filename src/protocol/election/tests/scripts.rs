@@ -54,7 +54,7 @@ enum Command {
         #[arg(key)]
         voters: Option<String>,
     },
-    /// Tells the node that a topology with the next epoch is committed, as `--force` does.
+    /// Has the node appoint these voters, as `--force` does.
     Force {
         node: u32,
         #[arg(key)]
@@ -112,8 +112,8 @@ impl Scripted for Cluster {
                 self.output.extend(result.err().map(|reason| format!("rejected: {reason}")));
             }
             Command::Force { node, voters } => {
-                let topology = self.next_topology(node, None, Some(voters));
-                self.act(node, |node, now, out| node.learn(now, topology, &mut || 0, out));
+                let voters = self.next_topology(node, None, Some(voters)).record().voters.clone();
+                self.act(node, |node, now, out| node.appoint(now, voters, &mut || 0, out))
             }
             Command::Gossip(from, to) => {
                 let (term, leader) = (self.nodes[&from].term(), self.nodes[&from].leader().unwrap());

@@ -151,6 +151,7 @@ fn replies() -> Vec<Reply> {
         Reply::Fenced {
             epoch: EPOCH,
             condition: DataHealth { has_foreign_data: true, recovering: false, lost_vote: true },
+            newest: VERSION,
         },
         Reply::Page { entries: vec![(key(22), entry(1)), (key(23), entry(0))], more: true, floors: floors() },
         Reply::Versions { versions: vec![(key(1), VERSION)], more: false },

@@ -129,6 +129,10 @@ impl NodeLoop {
         let may_remove = topology.stage().is_none();
         let start = format!("start {} again", down.join(", "));
         let remedy = match missing.first() {
+            // The former voters must not run beside the appointed ones.
+            Some(_) if self.node.agent().election().appointment().is_some() => {
+                "start the nodes that are to stay, and repeat removenode --force for the others".to_owned()
+            }
             Some(_) if !down.is_empty() && may_remove => {
                 let all_down = down.join(" ");
                 format!("{start}, or remove nodes that are permanently lost: removenode {all_down} --force")

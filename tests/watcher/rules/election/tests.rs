@@ -43,12 +43,9 @@ fn leader_needs_majority_and_unique_term() {
     assert!(checker.on_leader(A, 5).is_none());
     assert_eq!(invariants(checker.on_leader(B, 5)), ["ELECT-1"], "two leaders");
     assert_eq!(invariants(checker.on_elected(C, 6, &[A, B, C])), ["ELECT-1"], "by a minority");
-    checker.on_appointed([A]);
-    assert!(checker.on_leader(B, 5).is_none() && checker.on_leader(A, 5).is_none(), "A was said to be gone for good");
+    checker.on_founded();
+    assert!(checker.on_leader(B, 5).is_none(), "a new cluster uses the terms again");
     assert_eq!(invariants(checker.on_leader(C, 5)), ["ELECT-1"]);
-    assert!(checker.on_elected(A, 6, &[B]).is_empty());
-    checker.on_voters_committed(&[A, B]);
-    assert_eq!(invariants(checker.on_leader(A, 5)), ["ELECT-1"], "A is a voter again");
     checker.first_term = 7;
     assert!(checker.on_elected(C, 7, &[A, B, C]).is_empty(), "its votes were told before the checker listened");
 }
