@@ -1,13 +1,15 @@
 //! HTTP requests to nodes, from a client or from another node. All go through [`NodeRequest::send`], and so through ureq.
 //!
-//! [`HttpClient`] gives each request its own thread, so that Ctrl-C or a timeout ends the wait, whatever the node does.
+//! [`HttpClient`] sends each request on another thread, so that Ctrl-C or a timeout ends the wait, whatever the node does.
 //! It then closes the connection. That ends the thread, and tells a node that is late not to begin the request.
+//!
+//! Otherwise the thread stays for the next request. Starting one for each would cost a fifth of a cluster's throughput.
 
 use std::cell::RefCell;
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::channel;
+use std::sync::mpsc::{Sender, channel};
 use std::thread;
 use std::time::Duration;
 
@@ -137,17 +139,15 @@ impl NoResponse {
 /// Sends requests, and waits for them until a timeout or Ctrl-C.
 #[derive(Debug)]
 pub struct HttpClient {
-    /// The agent that keeps connections between requests. It is replaced when they are closed.
-    ///
-    /// It checks that a kept connection is open before it uses one, and drops an idle one sooner than a node does.
-    agent: RefCell<Agent>,
+    /// They are replaced when the client gives up on a request.
+    workers: RefCell<Workers>,
     clock: MonotonicClock,
     pub interrupt: Arc<AtomicBool>,
 }
 
 impl HttpClient {
     pub fn new() -> HttpClient {
-        HttpClient { agent: RefCell::new(new_agent()), clock: MonotonicClock::start(), interrupt: Arc::default() }
+        HttpClient { workers: RefCell::new(Workers::new()), clock: MonotonicClock::start(), interrupt: Arc::default() }
     }
 
     pub fn is_interrupted(&self) -> bool {
@@ -167,17 +167,16 @@ impl HttpClient {
     pub fn send_all(&self, requests: Vec<(&NodeAddr, NodeRequest, Time)>) -> Vec<Result<NodeResponse, NoResponse>> {
         let started = self.now();
         let (sender, receiver) = channel();
-        let agent = self.agent.borrow().clone();
+        let mut workers = self.workers.borrow_mut();
         // The deadline of each request, and its result once that has arrived.
         let mut waiting = Vec::new();
         for (index, (node, request, timeout)) in requests.into_iter().enumerate() {
             waiting.push((started.plus(timeout), None));
             let sender = sender.clone();
-            let agent = agent.clone();
             let node = node.clone();
             if !self.is_interrupted() {
-                thread::spawn(move || {
-                    let result = send_once(&agent, &node, &request);
+                workers.run(index, move |agent| {
+                    let result = send_once(agent, &node, &request);
                     // The receiver is gone after a timeout or Ctrl-C.
                     let _ = sender.send((index, result));
                 });
@@ -199,13 +198,42 @@ impl HttpClient {
 
         // The caller must not go on while a connection is open: its request could still begin after the next ones.
         if waiting.iter().any(|(_, result)| result.is_none()) {
-            agent.shutdown();
-            self.agent.replace(new_agent());
+            std::mem::replace(&mut *workers, Workers::new()).agent.shutdown();
         }
+        workers.threads.truncate(MAX_IDLE_THREADS);
 
         let late =
             || Err(if self.is_interrupted() { NoResponse::Stopped } else { NoResponse::Unsure(TOO_LATE.into()) });
         waiting.into_iter().map(|(_, result)| result.unwrap_or_else(late)).collect()
+    }
+}
+
+/// The threads that send a client's requests, and their connections.
+#[derive(Debug)]
+struct Workers {
+    /// It checks that a kept connection is open before it uses one, and drops an idle one sooner than a node does.
+    agent: Agent,
+    /// The queue of each thread, with one job at most. The thread ends when it is dropped.
+    threads: Vec<Sender<Job>>,
+}
+
+type Job = Box<dyn FnOnce(&Agent) + Send>;
+
+impl Workers {
+    fn new() -> Workers {
+        Workers { agent: peer_agent(MAX_DURATION), threads: Vec::new() }
+    }
+
+    /// Hands a job to the thread with this index, and starts that thread if need be.
+    fn run(&mut self, index: usize, job: impl FnOnce(&Agent) + Send + 'static) {
+        while self.threads.len() <= index {
+            let (queue, jobs) = channel::<Job>();
+            let agent = self.agent.clone();
+            thread::spawn(move || jobs.iter().for_each(|job| job(&agent)));
+            self.threads.push(queue);
+        }
+        // Only a thread that has panicked takes no job. The request then times out, and the threads are replaced.
+        let _ = self.threads[index].send(Box::new(job));
     }
 }
 
@@ -221,10 +249,6 @@ fn send_once(agent: &Agent, node: &NodeAddr, request: &NodeRequest) -> Result<No
         Err(Timeout(_)) => NoResponse::Unsure(TOO_LATE.into()),
         Err(error) => NoResponse::Unsure(error.to_string()),
     })
-}
-
-fn new_agent() -> Agent {
-    peer_agent(MAX_DURATION)
 }
 
 /// Returns an HTTP client for a node's requests to other nodes. Each step of a request may take `timeout`: connecting,
@@ -266,7 +290,66 @@ fn agent_config() -> ConfigBuilder<AgentScope> {
 const TOO_LATE: &str = "timed out";
 /// The interval at which a waiting client checks for Ctrl-C.
 const INTERRUPT_CHECK: Time = Time(20_000);
+/// The threads that a client keeps between requests. Only reports ask several nodes at once, and they are rare.
+const MAX_IDLE_THREADS: usize = 1;
 /// The limit of each step of a request: more than a ring change may take.
 const MAX_DURATION: Duration = Duration::from_secs(130);
 /// The limit of a response: room for the largest value, or for a page of keys.
 const MAX_RESPONSE_BYTES: u64 = 64 << 20;
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+    use std::thread::ThreadId;
+
+    use super::*;
+
+    #[test]
+    fn requests_share_one_thread() {
+        let client = HttpClient::new();
+        let first = sending_thread(&client);
+        for count in [1, 3, 1] {
+            assert!(are_refused(&client, count));
+            assert_eq!(client.workers.borrow().threads.len(), 1);
+            assert_eq!(sending_thread(&client), first);
+        }
+    }
+
+    /// Closing the connections does not free a thread that is still connecting.
+    #[test]
+    fn stuck_thread_is_left_behind() {
+        for is_stopped in [false, true] {
+            let client = HttpClient::new();
+            let (_never, blocked) = channel::<()>();
+            client.workers.borrow_mut().run(0, move |_| _ = blocked.recv());
+            client.interrupt.store(is_stopped, Ordering::Relaxed);
+            let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+            let node = node_at(&listener.local_addr().unwrap().to_string());
+            match client.send(&node, NodeRequest::new("PUT", "/kv/k"), Time(1_000)) {
+                Err(NoResponse::Stopped) => assert!(is_stopped),
+                Err(NoResponse::Unsure(_)) => assert!(!is_stopped),
+                other => panic!("{:?}", other.err()),
+            }
+
+            client.interrupt.store(false, Ordering::Relaxed);
+            assert!(are_refused(&client, 1));
+        }
+    }
+
+    /// Sends `count` requests at once to a port at which nobody listens.
+    fn are_refused(client: &HttpClient, count: usize) -> bool {
+        let node = node_at("127.0.0.1:1");
+        let results = client.send_all(vec![(&node, NodeRequest::new("GET", "/ring"), Time(20_000_000)); count]);
+        results.iter().all(|result| matches!(result, Err(NoResponse::Unreached(_))))
+    }
+
+    fn sending_thread(client: &HttpClient) -> ThreadId {
+        let (sender, receiver) = channel();
+        client.workers.borrow_mut().run(0, move |_| sender.send(thread::current().id()).unwrap());
+        receiver.recv().unwrap()
+    }
+
+    fn node_at(address: &str) -> NodeAddr {
+        NodeAddr { label: "x".to_owned(), address: address.to_owned(), identity: None }
+    }
+}
