@@ -137,23 +137,24 @@ fn recovering_kvsim_process_is_not_up() {
 #[ignore = "slow"]
 fn kvsim_processes_move_as_the_ring_does() {
     let (added, removed) = grow_and_shrink("kvsim");
-    assert_eq!((&added["moved"], &removed["moved"]), (&added["on_ring"], &removed["on_ring"]));
-    assert_eq!(added["moved"], 161);
+    assert_eq!((&added["moved_keys"], &removed["moved_keys"]), (&added["on_ring"], &removed["on_ring"]));
+    assert_eq!(added["moved_keys"], 161);
 }
 
 #[test]
 #[ignore = "needs etcd: .ci/test-engines runs it"]
 fn etcd_copies_all_keys_to_a_new_node() {
     let (added, removed) = grow_and_shrink("etcd");
-    assert_eq!([&added["moved"], &added["on_ring"], &removed["moved"]], [200, 161, 0]);
+    assert_eq!([&added["moved_keys"], &added["on_ring"], &removed["moved_keys"]], [200, 161, 200]);
+    assert_eq!([&added["minimum"], &removed["minimum"]], [200, 0]);
 }
 
 #[test]
 #[ignore = "needs Valkey: .ci/test-engines runs it"]
 fn valkey_moves_a_quarter_to_a_fourth_primary() {
     let (added, removed) = grow_and_shrink("valkey");
-    assert!((40..=60).contains(&added["moved"].as_u64().unwrap()), "{added}");
-    assert_eq!(removed["moved"], added["moved"]);
+    assert!((40..=60).contains(&added["moved_keys"].as_u64().unwrap()), "{added}");
+    assert_eq!(removed["moved_keys"], added["moved_keys"]);
     assert_eq!([&added["replicas"], &removed["replicas"]], [&json!(["n9-r1"]); 2]);
 }
 

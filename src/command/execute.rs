@@ -7,8 +7,8 @@ use super::response::{KeyResult, Milestone, ProgressFn, PutResponse, StoreRespon
 use super::{Command, CommandError, Response, UsageError, bulk, latency, transaction};
 use crate::api::backend::unsupported;
 use crate::api::{
-    AdminCommand, AdminResult, Backend, ChangeUnderWay, Error, Explanation, Fault, Inspection, KeyAction, KeyRequest,
-    MetricsView, RealTime, RequestOptions, Scanned, WriteReport,
+    AdminCommand, Backend, ChangeUnderWay, Error, Explanation, Fault, Inspection, KeyAction, KeyRequest, MetricsView,
+    RealTime, RequestOptions, Scanned, WriteReport,
 };
 use crate::types::{Key, KeyChange, Level, Levels, LimitError, Time};
 
@@ -292,11 +292,7 @@ fn resume(backend: &mut impl Backend, node: String) -> Result<Response, Error> {
     let report = backend.faults()?.resume_node(&node)?;
     // A real store does not tell how many messages have waited.
     let is_real = backend.servers().is_ok();
-    Ok(if is_real {
-        Response::Admin(AdminResult::ServerStarted { node, answers: true })
-    } else {
-        Response::Faulted(report)
-    })
+    Ok(if is_real { Response::Store(StoreResponse::Resumed(node)) } else { Response::Faulted(report) })
 }
 
 fn kill(backend: &mut impl Backend, node: String, power_loss: bool) -> Result<Response, Error> {

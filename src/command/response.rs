@@ -154,6 +154,8 @@ pub enum StoreResponse {
     Where { key: Vec<u8>, replicas: Vec<String> },
     /// `leader`
     Leader(String),
+    /// `resume`
+    Resumed(String),
     /// `advance`
     Waited(Time),
     /// `wait failover`

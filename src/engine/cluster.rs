@@ -390,6 +390,7 @@ impl EngineCluster {
         let before = self.prepare_change(&members)?;
         self.note_faults(true);
 
+        let clock = MonotonicClock::start();
         let site = self.local()?.new_site(name)?;
         if let Err(failure) = self.engine.before_join(&site, &members, &self.retry) {
             self.local()?.discard(name);
@@ -397,7 +398,7 @@ impl EngineCluster {
         }
         let joined = self.join(&site, &followers, &members);
         joined.map_err(|failure| unfinished(&failure, format!("removenode {name} takes it out again")))?;
-        self.movement(name, &members, &before, followers)
+        self.movement(name, &members, &before, followers, clock.now())
     }
 
     fn join(&mut self, site: &Site, followers: &[String], members: &[Site]) -> Result<(), Error> {
@@ -432,6 +433,7 @@ impl EngineCluster {
         let followers = self.take_followers(&site, &mut others)?;
         self.note_faults(true);
 
+        let clock = MonotonicClock::start();
         self.engine.remove(&site, is_down, &others, &self.retry).map_err(|failure| match failure.code() {
             ErrorCode::Unsupported | ErrorCode::NodeState => failure,
             _ => unfinished(&failure, format!("repeat removenode {name}")),
@@ -442,7 +444,7 @@ impl EngineCluster {
         // Only this command may lower a consistency level. The next look at the nodes counts the copies again.
         self.access.copies.store(0, Ordering::Relaxed);
         self.wait_until_settled()?;
-        self.movement(name, &members, &before, followers.into_iter().map(|site| site.name).collect())
+        self.movement(name, &members, &before, followers.into_iter().map(|site| site.name).collect(), clock.now())
     }
 
     /// Checks that the `needed` nodes are up and no link is cut. Returns the places of the keys before the change.
@@ -463,6 +465,7 @@ impl EngineCluster {
         members_before: &[Site],
         before: &Placement,
         followers: Vec<String>,
+        took: Time,
     ) -> Result<ServerChangeReport, Error> {
         let after = self.best_view()?.placement;
         let local = self.local()?;
@@ -478,11 +481,15 @@ impl EngineCluster {
 
         let address = local.sites().iter().find(|site| site.name == name).map(|site| site.endpoint().address);
         let mut movement =
-            ServerChangeReport { node: name.to_owned(), address, keys: 0, moved: 0, on_ring: 0, replicas, followers };
+            ServerChangeReport { node: name.to_owned(), address, replicas, followers, took, ..Default::default() };
         for key in self.client.scan("")?.found.into_iter().filter_map(|key| Key::new(key).ok()) {
             let had = BTreeSet::from_iter(before(&key));
+            let has = BTreeSet::from_iter(after(&key));
+            let gained = has.difference(&had).count() as u64;
             movement.keys += 1;
-            movement.moved += u64::from(after(&key).iter().any(|node| !had.contains(node)));
+            movement.changed += u64::from(has != had);
+            movement.minimum += gained;
+            movement.moved += u64::from(gained > 0);
             movement.on_ring +=
                 u64::from(!new_ring.owners(key.token()).without(old_ring.owners(key.token())).is_empty());
         }

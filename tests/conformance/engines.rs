@@ -1,10 +1,15 @@
-//! The suite on etcd and Valkey.
+//! The suite on the engines that kvsim starts.
 
 #![cfg(unix)]
 
+use std::collections::BTreeSet;
+
 use kvsim::internals::real::{EngineCluster, EngineKind, EngineSettings};
 
+use serde_json::Value;
+
 use super::*;
+use crate::cli::{kvsim, objects};
 
 #[test]
 #[ignore = "needs etcd: .ci/test-engines runs it"]
@@ -27,6 +32,62 @@ fn valkey_conforms() {
     assert_dump_keeps_ttl(&mut cluster);
     assert_json_names(&mut cluster, &["nodes", "stats", "show", "where apple"]);
     assert_offers(&mut cluster, &["consistency", "overview", "faults", "waiting", "changes"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn kvsim_is_administered_as_the_simulator() {
+    for (simulated, real) in assert_administration_names("kvsim") {
+        // The ring is the same, so the same name must have the same value.
+        for name in ["moved_keys", "minimum"] {
+            assert_eq!(real[name], simulated[name], "{name}: {real}");
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs etcd: .ci/test-engines runs it"]
+fn etcd_is_administered_as_the_simulator() {
+    assert_administration_names("etcd");
+}
+
+#[test]
+#[ignore = "needs Valkey: .ci/test-engines runs it"]
+fn valkey_is_administered_as_the_simulator() {
+    assert_administration_names("valkey");
+}
+
+/// Checks that changes and faults have the simulated cluster's JSON names, and no others for the same facts. Returns each
+/// answer of the simulated cluster with the engine's.
+fn assert_administration_names(engine: &str) -> Vec<(Value, Value)> {
+    let commands =
+        "fill 20; addnode n9; removenode n9; pause node3; resume node3; advance 1ms; kill node3; restart node3";
+    let answers = |engine| {
+        let flags = ["--engine", engine, "--timeout", "20s", "--format", "json", "-c", commands];
+        let output = kvsim(&std::env::temp_dir()).args(flags).output().unwrap();
+        let answers = objects(&output.stdout);
+        assert!(output.status.success() && answers.len() == commands.split(';').count(), "{output:?}");
+        answers
+    };
+    let pairs = Vec::from_iter(answers("sim").into_iter().zip(answers(engine)));
+
+    for (simulated, real) in &pairs {
+        let own_facts: &[&str] = match real["command"].as_str().unwrap() {
+            "addnode" | "removenode" => &["keys", "on_ring", "replicas"],
+            "restart" => &["answers"],
+            _ => &[],
+        };
+        // Each has its own clock, and `answer` is the first line of the text.
+        let names = |answer: &Value| {
+            let names = answer.as_object().unwrap().keys().cloned();
+            BTreeSet::from_iter(names.filter(|name| !["virtual_us", "took_us", "answer"].contains(&&**name)))
+        };
+        let mut expected = names(simulated);
+        expected.extend(own_facts.iter().map(|name| name.to_string()));
+        assert_eq!(names(real), expected, "{real}");
+        assert!(real.get("virtual_us").is_none(), "{real}");
+    }
+    pairs
 }
 
 /// Starts another store than kvsim. Its own nodes would be processes of this test's program.

@@ -58,7 +58,7 @@ pub struct FailoverReport {
 }
 
 /// The keys that were copied when a server joined or left.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct ServerChangeReport {
     /// The name of the node.
     pub node: String,
@@ -66,6 +66,10 @@ pub struct ServerChangeReport {
     pub address: Option<String>,
     /// The number of all keys.
     pub keys: u64,
+    /// The keys whose replica set changed, also by losing a replica.
+    pub changed: u64,
+    /// The copies that had to be transferred.
+    pub minimum: u64,
     /// The keys that got a new replica.
     pub moved: u64,
     /// The keys that would get one on kvsim's ring, with the same nodes and `replicas`.
@@ -74,4 +78,6 @@ pub struct ServerChangeReport {
     pub replicas: usize,
     /// The replicas that have joined or left with the node, if that is the primary of a shard.
     pub followers: Vec<String>,
+    /// The duration of the change.
+    pub took: Time,
 }

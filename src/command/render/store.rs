@@ -23,6 +23,7 @@ pub(super) fn findings(response: &StoreResponse) -> Findings {
             let fields = with_unknown(("leader", json!(leader)), &["term", "epoch", "ready", "voters", "known_to"]);
             line(format!("{leader} is the leader"), fields)
         }
+        StoreResponse::Resumed(node) => line(format!("{node} is up"), with_unknown(("node", json!(node)), &["waited"])),
         StoreResponse::Waited(duration) => {
             line(format!("waited {}", timespan(*duration)), vec![("took_us", json!(duration))])
         }
@@ -80,11 +81,11 @@ fn settled(FailoverReport { heads, has_primaries, took }: &FailoverReport) -> Fi
 
 pub(super) fn started(node: &str, answers: bool) -> Findings {
     let state = if answers { "is up" } else { "is running, but does not answer yet: it may be waiting for a majority" };
-    line(format!("{node} {state}"), vec![("node", json!(node)), ("answers", json!(answers))])
+    line(format!("{node} {state}"), vec![("node", json!(node)), ("records", Value::Null), ("answers", json!(answers))])
 }
 
 pub(super) fn changed(report: &ServerChangeReport) -> Findings {
-    let ServerChangeReport { ref node, ref address, keys, moved, on_ring, replicas, ref followers } = *report;
+    let ServerChangeReport { ref node, ref address, keys, moved, on_ring, replicas, ref followers, .. } = *report;
     let verb = if address.is_some() { "added" } else { "removed" };
     let share = |part: u64| percent(part as f64 / keys.max(1) as f64);
     let copied = format!("{} of {} got a new replica ({})", grouped(moved), counted(keys, "key"), share(moved));
@@ -97,13 +98,29 @@ pub(super) fn changed(report: &ServerChangeReport) -> Findings {
         remarks.push(format!("{verb} with it, as the replicas of this primary: {}", followers.join(" ")));
     }
 
-    let fields = vec![
-        ("node", json!(node)),
+    let unknown = [
+        "tokens",
+        "copied",
+        "copies",
+        "fair_share",
+        "modulo_moved",
+        "between_others",
+        "pairs",
+        "epoch",
+        "new_primaries",
+    ];
+    let mut fields = with_unknown(("node", json!(node)), &unknown);
+    fields.extend([
+        ("moved_keys", json!(report.changed)),
+        ("minimum", json!(report.minimum)),
+        ("took_us", json!(report.took)),
         ("keys", json!(keys)),
-        ("moved", json!(moved)),
         ("on_ring", json!(on_ring)),
         ("replicas", json!(followers)),
-    ];
+    ]);
+    if address.is_none() {
+        fields.extend(with_unknown(("nodes", json!([node])), &["lost_keys", "lost"]));
+    }
     Findings { remarks, ..line(format!("Node {verb}: {node}; {copied}"), fields) }
 }
 
