@@ -224,6 +224,8 @@ fn own_engine_removes_a_lost_majority() {
 fn steps_of_a_refused_transaction_do_not_run() {
     let run = Run::new("etcd", "put a 1; begin; del a; abort; begin; incr a; commit; commit; get a");
     assert_eq!(run.codes(), ["KV-E147", "KV-E141", "KV-E147", "KV-E141", "KV-E141", "KV-E147"]);
+    let hint = |error: usize| run.errors[error]["message"].as_str().unwrap().rsplit_once("; ").unwrap().1;
+    assert!(hint(3).starts_with("abort, then use put --if") && hint(4).starts_with("use put --if"), "{:?}", run.errors);
     assert_eq!(run.last("get")["value"], "1");
 }
 

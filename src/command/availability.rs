@@ -51,4 +51,4 @@ impl RealCluster {
 }
 
 /// The hint for a transaction on an engine that has none.
-pub const WITHOUT_TRANSACTIONS: &str = "use put --if for one key, or run kvsim for a simulated cluster";
+pub(super) const WITHOUT_TRANSACTIONS: &str = "use put --if for one key, or run kvsim for a simulated cluster";

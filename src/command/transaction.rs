@@ -9,6 +9,7 @@
 //! After an indeterminate commit, `commit NAME` sends the same conditions and writes again. A new transaction would not be
 //! safe: it may read the writes of the first, and with other clients about no read can show whether that has committed.
 
+use super::availability::WITHOUT_TRANSACTIONS;
 use super::grammar::{BulkCommand, DataCommand, OperatorCommand, TimeCommand, TransactionCommand};
 use super::response::{KeyAccess, TransactionResponse};
 use super::{Command, CommandError, Response, UsageError, escape};
@@ -45,19 +46,19 @@ pub(super) fn control(backend: &mut impl Backend, command: TransactionCommand) -
             TransactionResponse::Aborted { name, writes: draft.into_transaction().writes.len(), current }
         }
         TransactionCommand::Commit { name, options } => {
-            let sent = end_for_commit(open, name)?;
+            let sent = end_for_commit(backend, name)?;
             return commit(backend, sent, &options);
         }
         TransactionCommand::Explain { name, options, verbose } => {
             // Otherwise the commit would take effect, and only its explanation would be refused.
             backend.simulator()?;
-            let sent = end_for_commit(backend.open_transactions()?, name)?;
+            let sent = end_for_commit(backend, name)?;
             return explain(backend, sent, &options, verbose);
         }
         TransactionCommand::Fail(which, step) => {
             open.spoil(which, &step);
-            check_not_spoiled(open)?;
-            return Err(no_transaction(open, None).into());
+            check_not_spoiled(backend)?;
+            return Err(no_transaction(backend.open_transactions()?, None).into());
         }
     };
     Ok(Response::Transaction(response))
@@ -77,7 +78,8 @@ fn no_transaction(open: &OpenTransactions, name: Option<String>) -> UsageError {
 }
 
 /// Closes a transaction, or takes up its indeterminate commit. Fails with E141 if it is spoiled.
-fn end_for_commit(open: &mut OpenTransactions, name: Option<String>) -> Result<Commit, CommandError> {
+fn end_for_commit(backend: &mut impl Backend, name: Option<String>) -> Result<Commit, CommandError> {
+    let open = backend.open_transactions()?;
     if let Some(name) = &name
         && let Some(transaction) = open.take_indeterminate(name)
     {
@@ -89,16 +91,23 @@ fn end_for_commit(open: &mut OpenTransactions, name: Option<String>) -> Result<C
         None => Ok(Commit { name, transaction: draft.into_transaction(), is_repeat: false }),
         Some(step) => {
             let aborted = Diagnostic::new(ErrorCode::StepFailed, format!("{name} is aborted: {}", failure_of(&step)));
-            Err(Error::Relayed(aborted.unchanged().hint("begin again, and repeat all its steps")).into())
+            Err(Error::Relayed(aborted.unchanged().hint(advice(backend, "begin again, and repeat all its steps")))
+                .into())
         }
     }
 }
 
 /// Fails with E141 if the current transaction is spoiled.
-fn check_not_spoiled(open: &OpenTransactions) -> Result<(), Error> {
+fn check_not_spoiled(backend: &mut impl Backend) -> Result<(), Error> {
+    let open = backend.open_transactions()?;
     let Some((name, step)) = open.current().zip(open.failed_step()) else { return Ok(()) };
     let refused = Diagnostic::new(ErrorCode::StepFailed, format!("{name} takes no more steps: {}", failure_of(step)));
-    Err(Error::Relayed(refused.hint("abort, then begin again")))
+    Err(Error::Relayed(refused.hint(format!("abort, then {}", advice(backend, "begin again")))))
+}
+
+/// Returns the `usual` advice to begin again, unless `begin` is the step that has failed, and always will.
+fn advice(backend: &mut impl Backend, usual: &'static str) -> &'static str {
+    if backend.runs_transactions() { usual } else { WITHOUT_TRANSACTIONS }
 }
 
 fn failure_of(FailedStep { text, code }: &FailedStep) -> String {
@@ -288,7 +297,7 @@ fn run_step<B: Backend>(
     text: String,
     step: impl FnOnce(&mut B) -> Result<Response, CommandError>,
 ) -> Result<Response, CommandError> {
-    check_not_spoiled(backend.open_transactions()?)?;
+    check_not_spoiled(backend)?;
     let answer = step(backend);
     if let Err(error) = &answer {
         backend.open_transactions()?.spoil(Spoils::Current, &FailedStep { text, code: error.code() });

@@ -164,18 +164,18 @@ pub fn decode_request(body: &[u8]) -> Result<Transaction, Error> {
         item.finish("get")?;
     }
 
-    let puts = body.put.into_iter().map(|item| ("put", item));
-    for (list, mut item) in puts.chain(body.del.into_iter().map(|item| ("del", item))) {
+    let puts = body.put.into_iter().map(|item| (true, item));
+    for (is_put, mut item) in puts.chain(body.del.into_iter().map(|item| (false, item))) {
         let key = item.take_key()?;
         let mut write = KeyWrite::DELETE;
-        if list == "put" {
+        if is_put {
             let value = item.take_value()?.ok_or_else(|| invalid("an element of put has no value"))?;
             write = KeyWrite { value: Some(value), expiry: item.take_expiry()? };
         }
         if transaction.writes.insert(key.clone(), write).is_some() {
             return Err(twice("writes", &key));
         }
-        item.finish(list)?;
+        item.finish(if is_put { "put" } else { "del" })?;
     }
     Ok(transaction)
 }

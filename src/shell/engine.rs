@@ -12,7 +12,6 @@ pub(super) use self::reports::{comparison, opening, removed_keys};
 use super::{Printer, check_range, verdict};
 use crate::api::error::unchanged;
 use crate::api::{Backend, ClientsOptions, ClientsReport, Error, ErrorCode, Load, RealTime};
-use crate::command::availability::WITHOUT_TRANSACTIONS;
 use crate::command::error::lines_are;
 use crate::command::grammar::{BulkCommand, SessionCommand, Spec, TimeCommand};
 use crate::command::numbers::counted;
@@ -27,7 +26,6 @@ pub(super) fn execute(
     command: Command,
     output: &mut Printer,
 ) -> Result<Response, CommandError> {
-    let name = spec.name;
     cluster.refresh();
     // A node may have ended by itself since the last command.
     cluster.note_faults(false);
@@ -50,14 +48,9 @@ pub(super) fn execute(
         Ok(response) => Ok(Response::Live(Box::new(response))),
         Err(error @ CommandError::Cluster(Error::Unsupported { .. })) => Err(error),
         Err(error) if cluster.is_operator() && cluster.must_stop() => Err(stopped(spec, error)),
-        // The usual advice is to begin again, but `begin` is the step that has failed.
-        Err(CommandError::Cluster(error)) if error.code() == ErrorCode::StepFailed && !cluster.runs_transactions() => {
-            let first = if name == "commit" { "" } else { "abort, then " };
-            Err(Error::Relayed(error.diagnostic().hint(format!("{first}{WITHOUT_TRANSACTIONS}"))).into())
-        }
         // The error of a request that has no answer says more than that it was stopped.
         Err(CommandError::Cluster(error)) if cluster.must_stop() && error.code() != ErrorCode::Timeout => {
-            Err(CommandError::Stopped { command: name, holds: format!(": {}", error.diagnostic().message) })
+            Err(CommandError::Stopped { command: spec.name, holds: format!(": {}", error.diagnostic().message) })
         }
         Err(error) => Err(error),
     }

@@ -129,9 +129,14 @@ impl Printer {
 
     /// Prints the name of the part of the output that follows, among the answers.
     pub(super) fn heading(&mut self, engine: &str) -> io::Result<()> {
+        #[derive(serde::Serialize)]
+        struct Heading<'a> {
+            engine: &'a str,
+        }
+
         match self.format {
             OutputFormat::Text => writeln!(self.answers, "== {engine}"),
-            OutputFormat::Json => self.answers.write_all(&json::line(&serde_json::json!({ "engine": engine }))),
+            OutputFormat::Json => self.answers.write_all(&json::line(&Heading { engine })),
         }
     }
 

@@ -344,9 +344,11 @@ impl Session {
             _ => {}
         }
 
-        let asks_for_help =
-            matches!(context.origin, LineOrigin::User | LineOrigin::Page) && text.eq_ignore_ascii_case("help");
-        let flow = match parse(statement) {
+        let parsed = parse(statement);
+        let command = parsed.as_ref().map(|parsed| &parsed.command);
+        let asks_for_help = matches!(context.origin, LineOrigin::User | LineOrigin::Page)
+            && matches!(command, Ok(Command::Session(SessionCommand::Help { about: HelpSubject::Basics })));
+        let flow = match parsed {
             Err(error) => self.refuse_step(&text, error.command().map(str::to_owned).as_deref(), error.into(), context),
             Ok(parsed) if let Err(error) = self.check_allowed(&parsed, &text, context) => {
                 let refuse =

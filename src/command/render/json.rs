@@ -46,8 +46,8 @@ pub fn error_fields(error: &Diagnostic) -> Value {
 }
 
 /// Serializes `value` as one line that is safe for terminals, with its line end.
-pub fn line(value: &Value) -> Vec<u8> {
-    // Serializing a `Value` to memory cannot fail.
+pub fn line(value: &impl Serialize) -> Vec<u8> {
+    // Serializing to memory fails only for a map whose keys are not text.
     (escape::json(&serde_json::to_string(value).unwrap_or_default()) + "\n").into_bytes()
 }
 

@@ -9,7 +9,8 @@ use std::io;
 use super::{Flow, LineContext, Session};
 use crate::api::{FailedStep, Spoils};
 use crate::command::grammar::{self, SessionCommand, TransactionCommand};
-use crate::command::{Command, CommandError, escape, step_text};
+use crate::command::split::statements;
+use crate::command::{Command, CommandError, escape, parse, step_text};
 use crate::types::ErrorCode;
 
 impl Session {
@@ -109,15 +110,27 @@ fn entered_by(line: &str) -> Option<Spoils> {
     for statement in line.rsplit([';', '\n']) {
         let mut words = statement.split_whitespace();
         let Some(typed) = words.next() else { continue };
-        match grammar::find(typed).map(|spec| spec.name) {
-            Some("begin") => return Some(Spoils::New),
-            None if grammar::nearest(typed) == Some("begin") => return Some(Spoils::New),
-            Some("switch") => return words.next().map(|_| Spoils::All),
-            Some("commit" | "abort") => return None,
-            _ => {}
+        let Some(spec) = grammar::find(typed) else {
+            let meant = grammar::nearest(typed).and_then(transaction_command);
+            if matches!(meant, Some(TransactionCommand::Begin { .. })) {
+                return Some(Spoils::New);
+            }
+            continue;
+        };
+        match transaction_command(spec.name) {
+            Some(TransactionCommand::Begin { .. }) => return Some(Spoils::New),
+            Some(TransactionCommand::Switch { .. }) => return words.next().map(|_| Spoils::All),
+            Some(TransactionCommand::Commit { .. } | TransactionCommand::Abort { .. }) => return None,
+            Some(TransactionCommand::Explain { .. } | TransactionCommand::Fail(..)) | None => {}
         }
     }
     None
+}
+
+/// Returns the command that `name` is by itself, if that controls a transaction.
+fn transaction_command(name: &str) -> Option<TransactionCommand> {
+    let statement = statements(name.as_bytes()).ok()?.next()?.ok()?;
+    if let Command::Transaction(command) = parse(statement).ok()?.command { Some(command) } else { None }
 }
 
 fn shown(line: &str) -> String {
