@@ -28,9 +28,9 @@ use crate::benchmark;
 use crate::command::capacity_flags::{CapacityFlags, ResendFlags};
 use crate::command::cluster_flags::{ClusterFlags, NodesFlag, ReplicasFlag, SeedFlag, VnodesFlag};
 use crate::command::{FileAccess, escape, grammar, script_header, topics};
+use crate::engine::live;
 use crate::engine::{EngineUrl, parse_prefix};
 use crate::guide;
-use crate::remote;
 use crate::server::node;
 use crate::shell::{self, OutputFormat, SessionStatus};
 
@@ -299,7 +299,7 @@ enum CliCommand {
     /// Connect the prompt to running nodes
     Client {
         #[command(flatten)]
-        flags: remote::ClientFlags,
+        flags: live::ClientFlags,
         #[command(flatten)]
         vnodes: VnodesFlag,
         #[command(flatten)]

@@ -15,6 +15,7 @@
 //! | `etcd`, `valkey`, `kvsim` | the adapters |
 //! | `url`, `tls` | the URL of `--connect`; encrypted connections |
 //! | `adapter` | the traits that an adapter implements |
+//! | `live` | the client of kvsim's own nodes, and the messages that `server` shares with it |
 //!
 //! Nothing is retried unseen. An adapter sends a request again only if it knows that the first had no effect.
 //!
@@ -26,6 +27,7 @@ mod adapter;
 mod cluster;
 mod etcd;
 mod kvsim;
+pub mod live;
 mod local;
 mod process;
 mod proxy;

@@ -53,8 +53,7 @@
 //! server                       HTTP, kvsim node
 //! page                         the page in the browser
 //! command                      grammar, execution, text and JSON
-//! engine                       real stores as a backend: etcd, Valkey, Redis, kvsim's own nodes
-//! cluster, embedded, remote    the simulated backend, the library, the client of live nodes
+//! cluster, engine, embedded    the simulated backend; the real one (kvsim's nodes, etcd, Valkey, Redis); the library
 //! history                      what clients saw, and the verdict on it
 //! api                          requests, reports, errors, the traits of a backend
 //! node                         one node: replica, coordinator, group commit
@@ -140,7 +139,7 @@ mod page;
 #[allow(missing_docs, rustdoc::private_intra_doc_links, reason = "only `internals` exports it")]
 mod protocol;
 #[cfg(feature = "cli")]
-mod remote;
+use engine::live as remote; // the name by which `server/node` imports it
 mod ring;
 #[cfg(feature = "cli")]
 mod server;

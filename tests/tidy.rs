@@ -18,8 +18,7 @@ const LAYERS: &[&[&str]] = &[
     &["server"],
     &["page"],
     &["command"],
-    &["engine"],
-    &["cluster", "embedded", "remote"],
+    &["cluster", "engine", "embedded", "remote"],
     &["history"],
     &["api"],
     &["node"],
@@ -56,8 +55,8 @@ fn wrong_imports_are_found() {
     let count = |path, text| wrong_imports(path, text).len();
     assert_eq!(count("src/node/commit.rs", "use crate::storage::Log;\n// See crate::shell."), 0);
     assert_eq!(count("src/node/commit.rs", "let cluster = crate::cluster::open();"), 1);
-    assert_eq!(count("src/remote.rs", "use crate::cluster::Cluster;"), 1);
-    assert_eq!(count("src/remote.rs", "use crate::{api, cluster};"), 1);
+    assert_eq!(count("src/engine.rs", "use crate::cluster::Cluster;"), 1);
+    assert_eq!(count("src/engine.rs", "use crate::{api, cluster};"), 1);
     assert_eq!(count("src/node.rs", "use std::sync::Mutex;"), 1);
     assert_eq!(count("src/node/tests.rs", "use std::sync::Mutex;"), 0);
 }

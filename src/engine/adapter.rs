@@ -22,7 +22,7 @@ use std::time::Duration;
 use crate::api::{
     Diagnostic, Error, ErrorCode, KeyAction, NodeState, OpReport, ReadReport, Role, Scanned, WriteReport,
 };
-use crate::remote::LiveClient;
+use crate::engine::live::LiveClient;
 use crate::types::clock::time::MonotonicClock;
 use crate::types::{Key, Level, Levels, Time, Value, Version};
 

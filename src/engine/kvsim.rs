@@ -10,8 +10,8 @@ use super::adapter::{
     Access, Client, Endpoint, Engine, Launch, MAX_WAIT, NodeView, Request, Retry, Site, one_group, refused,
 };
 use crate::api::{ClusterSettings, Error, MemberState, NodeState, OpReport, RequestOptions, Role, Scanned};
-use crate::remote::messages::{MembersPage, StatusPage};
-use crate::remote::{ClientSettings, LiveClient, NodeAddr, NodeRequest, RoutingTable, sender_name};
+use crate::engine::live::messages::{MembersPage, StatusPage};
+use crate::engine::live::{ClientSettings, LiveClient, NodeAddr, NodeRequest, RoutingTable, sender_name};
 use crate::types::{Key, Level, Levels, Time};
 
 pub struct Kvsim;

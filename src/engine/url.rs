@@ -7,7 +7,7 @@ use std::fmt;
 use percent_encoding::percent_decode_str;
 
 use super::EngineKind;
-use crate::remote::{NodeAddr, parse_peer};
+use crate::engine::live::{NodeAddr, parse_peer};
 
 /// A cluster that somebody else runs, such as `redis://USER:PASSWORD@HOST:PORT/0` or `etcd://HOST:PORT,HOST:PORT`.
 #[derive(Clone, PartialEq, Eq)]

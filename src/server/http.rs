@@ -70,8 +70,8 @@ use tokio::task::{AbortHandle, JoinSet};
 use self::counters::HttpCounters;
 use super::limits::{ByteBudget, descriptors_for_connections};
 use super::service::Service;
+use crate::engine::live::Identity;
 use crate::protocol::wire::MAX_CONTENT_BYTES;
-use crate::remote::Identity;
 use crate::types::DEFAULT_MAX_VALUE;
 
 /// The limits on what clients may take of the server.

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use crate::api::recording::Recording;
 use crate::api::{AdminCommand, Diagnostic, Error, ErrorCode, KeyRequest, OpReport};
-use crate::remote::Identity;
-use crate::remote::messages::{MembersPage, RingPage, RpcResponse, StatusPage};
+use crate::engine::live::Identity;
+use crate::engine::live::messages::{MembersPage, RingPage, RpcResponse, StatusPage};
 pub use crate::storage::store::KeyListing;
 use crate::types::{Key, Time};
 

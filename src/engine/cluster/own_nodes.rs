@@ -5,9 +5,9 @@ use crate::api::backend::unsupported;
 use crate::api::{AdminResult, ClusterSettings, Error};
 use crate::engine::EngineUrl;
 use crate::engine::adapter::{Access, Endpoint, locked};
+use crate::engine::live::{ClientSettings, LiveClient, parse_peer};
 use crate::engine::workload::SharedHistory;
 use crate::history::HistoryRecorder;
-use crate::remote::{ClientSettings, LiveClient, parse_peer};
 
 impl EngineCluster {
     /// Connects to nodes that somebody else has started.

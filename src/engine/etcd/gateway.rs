@@ -13,7 +13,7 @@ use crate::api::{Error, ErrorCode};
 use crate::engine::adapter::{
     Access, Endpoint, PreferredNode, denied, full, no_response, refused, unconfirmed, unproven,
 };
-use crate::remote::peer_config;
+use crate::engine::live::peer_config;
 
 pub struct Gateway {
     pub access: Arc<Access>,

@@ -25,7 +25,7 @@ use super::stream::{self, Phase, SharedPhase, TimedStream};
 use super::{
     HttpLimits, HttpServer, ISOLATION_HEADERS, MAX_HEAD_BYTES, MAX_PEER_BODY, head, identity, request, routes,
 };
-use crate::remote::transaction::MAX_TRANSACTION_BODY;
+use crate::engine::live::transaction::MAX_TRANSACTION_BODY;
 use crate::server::service::ClientConnection;
 
 /// Serves a client. Once `stopping` is true, no further request is begun.

@@ -9,7 +9,7 @@ use super::counters::HostileKind;
 use super::{ISOLATION_HEADERS, JSON};
 use crate::api::{Diagnostic, Error, ErrorCode};
 use crate::command::render::json;
-use crate::remote::messages::{ErrorReply, encode};
+use crate::engine::live::messages::{ErrorReply, encode};
 
 /// The response to a request that has failed.
 #[derive(Debug)]

@@ -3,7 +3,7 @@
 use axum::http::{HeaderMap, StatusCode};
 
 use super::error::HttpError;
-use crate::remote::identity::{CLUSTER, Identity, NODE};
+use crate::engine::live::identity::{CLUSTER, Identity, NODE};
 
 /// Rejects a request that is for another node.
 pub(super) fn check(own: Identity, headers: &HeaderMap) -> Result<(), HttpError> {

@@ -14,7 +14,7 @@ use super::error::HttpError;
 use crate::api::{Error, RequestOptions};
 use crate::command::grammar::{self, ArgKind};
 use crate::command::{escape, units};
-use crate::remote::transaction::{MAX_TRANSACTION_BODY, body_too_large};
+use crate::engine::live::transaction::{MAX_TRANSACTION_BODY, body_too_large};
 use crate::types::{Condition, Key, LimitError, Time, Version};
 
 /// Rejects a request that a page of another origin makes.

@@ -18,10 +18,10 @@ use super::{HttpLimits, HttpServer, JSON, MAX_PEER_BODY, ui};
 use crate::api::{AdminCommand, Diagnostic, Error, ErrorCode, KeyAction, KeyChange, KeyRequest, OpReport, WriteReport};
 use crate::command::escape;
 use crate::command::render::json;
+use crate::engine::live::Identity;
+use crate::engine::live::messages::{EXPIRES, ErrorReply, KeysPage, Quorum, RpcResponse, TTL, WriteReply, encode};
+use crate::engine::live::transaction::{decode_request, encode_response};
 use crate::page::{LiveState, PageData, html};
-use crate::remote::Identity;
-use crate::remote::messages::{EXPIRES, ErrorReply, KeysPage, Quorum, RpcResponse, TTL, WriteReply, encode};
-use crate::remote::transaction::{decode_request, encode_response};
 use crate::server::service::{ClientConnection, Service};
 use crate::types::{Time, Value, Version};
 

@@ -4,7 +4,7 @@ mod fake;
 mod hostile;
 
 use crate::api::Error;
-use crate::remote::messages::tests as samples;
+use crate::engine::live::messages::tests as samples;
 use crate::storage::StorageError;
 use crate::types::LimitError;
 use crate::types::testing::wait_until;
@@ -592,7 +592,7 @@ proptest! {
 #[test]
 fn oversized_transaction_gets_e131() {
     let server = Server::start(HttpLimits::default());
-    let length = crate::remote::transaction::MAX_TRANSACTION_BODY + 1;
+    let length = crate::engine::live::transaction::MAX_TRANSACTION_BODY + 1;
     let chunked = format!("Transfer-Encoding: chunked\r\n\r\n{length:x}\r\n{}", " ".repeat(length));
     for rest in [format!("Content-Length: {length}\r\n\r\n"), chunked] {
         let mut client = server.connect();

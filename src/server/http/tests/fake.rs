@@ -13,7 +13,7 @@ use super::super::counters::HostileKind;
 use super::super::*;
 use crate::api::recording::Recording;
 use crate::api::{AdminCommand, Error, KeyAction, KeyRequest, OpReport, ReadReport, WriteReport};
-use crate::remote::messages::{
+use crate::engine::live::messages::{
     ClearReply, MembersPage, RemovalReply, RingPage, RpcResponse, StatusPage, tests as samples,
 };
 use crate::server::service::{ClientConnection, KeyListing};

@@ -22,7 +22,7 @@ use ureq::typestate::AgentScope;
 use super::NodeAddr;
 use super::messages::{BadField, ErrorReply, decode};
 use crate::api::{Diagnostic, Error, ErrorCode};
-use crate::remote::Identity;
+use crate::engine::live::Identity;
 use crate::types::Time;
 use crate::types::clock::time::MonotonicClock;
 

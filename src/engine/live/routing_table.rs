@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use super::NodeAddr;
 use super::messages::RingPage;
 use crate::api::Placement;
-use crate::remote::{Identity, is_node_address};
+use crate::engine::live::{Identity, is_node_address};
 use crate::ring::topology::Stage;
 use crate::ring::{Member, Ring};
 use crate::types::{Epoch, Key, MAX_COPIES, MAX_NODES, MAX_VNODES, NodeId};
@@ -128,7 +128,7 @@ mod tests {
     #[test]
     fn ring_page_is_validated() {
         let read = |change: fn(&mut RingPage)| {
-            let mut page = serde_json::from_value(crate::remote::messages::tests::ring()).unwrap();
+            let mut page = serde_json::from_value(crate::engine::live::messages::tests::ring()).unwrap();
             change(&mut page);
             RoutingTable::read(&page)
         };
