@@ -38,7 +38,7 @@ pub use anomalies::Anomalies;
 pub use file::read;
 pub use outage::Outage;
 pub use recorder::{HistoryRecorder, Ownership, RecordedHistory, Ticket};
-pub use verdict::{Omissions, Verdict, Violation, judge};
+pub use verdict::{Omissions, Proof, Verdict, judge};
 pub use writer::{HistoryFormat, write};
 
 use std::collections::BTreeSet;

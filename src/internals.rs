@@ -33,9 +33,7 @@ pub mod cluster {
     pub use crate::cluster::check::rules::membership::{GroundTruth, MemberBelief, MembershipChecker};
     pub use crate::cluster::check::rules::moves::wrong_step;
     pub use crate::cluster::check::rules::values::{UNWRITTEN_ENTRY, WRITTEN_ENTRY};
-    pub use crate::cluster::check::rules::{
-        Finding, Holds, asked, is_majority, needed, sentence, shortfall, shown, shown_version, violation,
-    };
+    pub use crate::cluster::check::rules::{Holds, asked, is_majority, needed, shortfall, shown, shown_version};
     pub use crate::cluster::check::truth::{believed, is_removed, promises_in_memory};
     pub use crate::cluster::observers::Observer;
     pub use crate::cluster::record::trace::EventKind;

@@ -184,7 +184,7 @@ pub mod simulator {
         node::{NodeOutage, RestoreWait},
         protocol::{envelope::OperationId, ring_change::RepairStats},
         storage::StorageError,
-        types::{Diagnostic, Epoch, ErrorCode, Found, LimitError, NodeId, Version},
+        types::{Diagnostic, Epoch, ErrorCode, Found, Invariant, LimitError, NodeId, Version, Violation},
     };
 }
 

@@ -3,7 +3,7 @@
 //! A type belongs here if several layers need it and it does no I/O, reads no clock and holds no lock. All are cheap
 //! to clone: a [`Value`] and a long [`Key`] are reference-counted, so the replicas in one process share their bytes.
 //!
-//! Tests: at the end of this file; the `tests.rs` in `key`, `escape`, `rng`, `transaction` and `update`.
+//! Tests: at the end of this file and of `violation`; the `tests.rs` in `key`, `escape`, `rng`, `transaction` and `update`.
 
 pub(crate) mod clock;
 mod diagnostic;
@@ -18,6 +18,7 @@ pub(crate) mod sync;
 pub(crate) mod testing;
 mod transaction;
 mod update;
+mod violation;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -37,6 +38,7 @@ pub use limits::{
 pub(crate) use named_enum::{named_enum, serde_by_name};
 pub use transaction::{Expiry, Found, IntentChange, KeyWrite, Transaction, TransactionDraft};
 pub use update::{Condition, KeyChange, Lineage, Unchanged};
+pub use violation::{Invariant, Violation};
 
 /// The number of a node. The topology assigns it once and never reuses it. Users see the node's label instead.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]

@@ -39,7 +39,13 @@ use indicatif::{ProgressBar, ProgressStyle};
 use kvsim::Cluster;
 use kvsim::internals::command::{ArgKind, TextStyle, TextWriter, counted, grouped, parse_duration};
 
-use self::{gate::CoverageGate, plan::SeedPlan, profile::Profile, runner::Campaign, seed_run::Violation, story::Story};
+use self::{
+    gate::CoverageGate,
+    plan::SeedPlan,
+    profile::Profile,
+    runner::{Campaign, FailedSeed},
+    story::Story,
+};
 
 /// The flags that choose the seeds and their faults.
 #[derive(clap::Args, Clone, Debug)]
@@ -201,8 +207,8 @@ fn report_campaign(
     out: &mut dyn Write,
     err: &mut dyn Write,
 ) -> io::Result<()> {
-    if let Some((seed, violation)) = &campaign.failed {
-        report_failure(config, style, *seed, violation, stop, if config.json { err } else { &mut *out })?;
+    if let Some(failed) = &campaign.failed {
+        report_failure(config, style, failed, stop, if config.json { err } else { &mut *out })?;
     }
     if config.json {
         out.write_all(&report::json(config, campaign))?;
@@ -218,8 +224,7 @@ fn report_campaign(
 fn report_failure(
     config: &CampaignConfig,
     style: TextStyle,
-    seed: u64,
-    violation: &Violation,
+    &FailedSeed { seed, ref violation, steps }: &FailedSeed,
     stop: &AtomicBool,
     out: &mut dyn Write,
 ) -> io::Result<()> {
@@ -234,7 +239,7 @@ fn report_failure(
         bar.tick();
         seed_run::play(plan)
     };
-    let shrink = || shrink::shrink(&plan, violation, &play, &|| stop.load(Ordering::Relaxed));
+    let shrink = || shrink::shrink(&plan, violation.invariant, steps, &play, &|| stop.load(Ordering::Relaxed));
     let story = config.story.clone().unwrap_or_else(shrink);
     let small = story.part_of(&plan);
     bar.finish_and_clear();

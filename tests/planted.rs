@@ -18,6 +18,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use kvsim::planted::{Bug, choose};
+use kvsim::simulator::{Invariant, Violation};
 
 use crate::campaign::plan::SeedPlan;
 use crate::campaign::profile::Profile;
@@ -54,7 +55,7 @@ enum Kind {
     /// The same twice, which has to come to one hash.
     Twice(Profile, u64),
     /// A run in which all that it takes comes together.
-    Scene(fn(u64) -> Vec<String>),
+    Scene(fn(u64) -> Vec<Violation>),
 }
 
 fn search(bug: Bug) -> Search {
@@ -211,7 +212,7 @@ fn from_start(bug: Bug, runs: Runs, start: usize) -> Searched {
     for seed in seeds_of(start).take(runs.most as usize) {
         searched.seeds += 1;
         let violations = runs.play(seed);
-        let mut invariants = violations.iter().filter_map(|violation| violation.split_whitespace().next());
+        let mut invariants = violations.iter().map(|violation| violation.invariant.name());
         if invariants.clone().any(|invariant| invariant == bug.check()) {
             searched.is_caught = true;
             break;
@@ -222,17 +223,17 @@ fn from_start(bug: Bug, runs: Runs, start: usize) -> Searched {
 }
 
 impl Runs {
-    /// The violations of a seed, sentences that begin with the invariant. A campaign ends a seed at the first.
-    fn play(&self, seed: u64) -> Vec<String> {
+    /// The violations of a seed. A campaign ends a seed at the first.
+    fn play(&self, seed: u64) -> Vec<Violation> {
         let run = |profile, ops| play(&SeedPlan::draw(seed, profile, None, ops));
-        let what = |outcome: SeedOutcome| outcome.violation.into_iter().map(|violation| violation.what).collect();
+        let what = |outcome: SeedOutcome| Vec::from_iter(outcome.violation);
         match self.kind {
             Kind::Campaign(profile, ops) => what(run(profile, ops)),
             Kind::Twice(profile, ops) => {
                 let (one, other) = (run(profile, ops), run(profile, ops));
                 match one.hash == other.hash {
                     true => what(one),
-                    false => vec!["DET-1 played twice, it had two hashes".to_owned()],
+                    false => vec![Violation::described(Invariant::Det1, "played twice, it had two hashes")],
                 }
             }
             Kind::Scene(scene) => scene(seed),
@@ -250,7 +251,7 @@ impl Runs {
 
 /// Seeds that were played without any bug, with what was wrong with them.
 #[derive(Default)]
-struct Green(BTreeMap<((&'static str, u64), u64), Vec<String>>);
+struct Green(BTreeMap<((&'static str, u64), u64), Vec<Violation>>);
 
 impl Green {
     /// What is wrong with these seeds where no bug is planted: nothing.

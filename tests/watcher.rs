@@ -43,10 +43,10 @@ mod votes;
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 
-use kvsim::internals::cluster::{Finding, MemberBelief, MembershipChecker, Observation, Observer, Rig, WorldView};
+use kvsim::internals::cluster::{MemberBelief, MembershipChecker, Observation, Observer, Rig, WorldView};
 use kvsim::internals::protocol::is_from_future;
 use kvsim::internals::types::{Epoch, Key, NodeId, Version};
-use kvsim::simulator::{CheckReport, OperationId};
+use kvsim::simulator::{CheckReport, OperationId, Violation};
 use kvsim::{Cluster, Time};
 
 use self::availability::Impairments;
@@ -73,7 +73,7 @@ pub trait Watch {
     fn watch(&mut self, on: bool);
 
     /// Returns the first violation that the watcher or the cluster has found as it happened, with its time.
-    fn first_violation(&self) -> Option<&(Time, String)>;
+    fn first_violation(&self) -> Option<&Violation>;
 
     /// Returns the number of hits of each probe. Probes without a hit are left out, and all are without the watcher.
     fn probes(&self) -> BTreeMap<Probe, u64>;
@@ -89,7 +89,7 @@ impl Watch for Cluster {
         self.replace_observer(watcher);
     }
 
-    fn first_violation(&self) -> Option<&(Time, String)> {
+    fn first_violation(&self) -> Option<&Violation> {
         self.world_view().violations().first()
     }
 
@@ -111,7 +111,7 @@ fn watcher_of(cluster: &Cluster) -> Option<&Watcher> {
 #[derive(Debug, Default)]
 struct Watcher {
     /// The violations that the cluster has yet to take.
-    findings: Vec<Finding>,
+    findings: Vec<Violation>,
     elections: ElectionChecker,
     memberships: MembershipChecker,
     gossip: GossipChecker,
@@ -190,14 +190,14 @@ impl Watcher {
 }
 
 impl Observer for Watcher {
-    fn observe(&mut self, world: &WorldView, observation: Observation) -> Vec<Finding> {
+    fn observe(&mut self, world: &WorldView, observation: Observation) -> Vec<Violation> {
         self.on_observation(world, observation);
         std::mem::take(&mut self.findings)
     }
 
     fn check(&self, world: &WorldView, report: &mut CheckReport) {
         let losses = world.nodes().iter().flat_map(|node| self.losses_of(world, *node));
-        report.violations.extend(losses.map(|finding| finding.describe(|node| world.label(node))));
+        report.violations.extend(losses.map(|finding| finding.with_labels(|node| world.label(node))));
         report.checked.extend([
             ("watched", self.memberships.beliefs),
             ("watched ELECT-1", self.elections.promises),

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use crate::api::{Absence, Error, MemberState};
 use crate::protocol::operation::Effect;
 use crate::protocol::ring_change::RepairStats;
-use crate::types::{Epoch, Found, Key, Time, Value, Version, named_enum, serde_by_name};
+use crate::types::{Epoch, Found, Key, Time, Value, Version, Violation, named_enum, serde_by_name};
 
 /// The result of opening a cluster.
 #[derive(Clone, Debug, Default)]
@@ -632,8 +632,8 @@ pub struct CheckReport {
     pub checked: Vec<(&'static str, u64)>,
     /// The invariants that only campaigns check, each with a short description.
     pub unchecked: Vec<(&'static str, &'static str)>,
-    /// One sentence per violation, beginning with the invariant's name.
-    pub violations: Vec<String>,
+    /// The violations. Those that were found as they happened come first.
+    pub violations: Vec<Violation>,
     /// Limits of the check, such as nodes that are down or writes in flight.
     pub notes: Vec<String>,
 }

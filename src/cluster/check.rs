@@ -27,12 +27,11 @@ use std::sync::Arc;
 
 use self::ack_history::{AckHistory, MAX_FINDINGS};
 use self::observe::ProcessNotes;
-use self::rules::Finding;
 use self::rules::values::ValueChecker;
 use super::world::World;
 use crate::api::CheckReport;
 use crate::ring::topology::Topology;
-use crate::types::{Epoch, Key, NodeId, Time, Version};
+use crate::types::{Epoch, Key, NodeId, Time, Version, Violation};
 
 /// The memory of all checkers.
 #[derive(Debug, Default)]
@@ -48,12 +47,23 @@ pub(in crate::cluster) struct Checkers {
     /// The last topology whose ring was checked, and the result.
     checked_ring: Option<(Arc<Topology>, CheckReport)>,
     pub values: ValueChecker,
-    pub violations: ViolationLog,
+    /// The first [`MAX_FINDINGS`] violations that were found as they happened.
+    pub violations: Vec<Violation>,
     /// The highest incarnation on each disk that was later corrupted or removed. The id of a failed joiner is reused.
     had_incarnations: BTreeMap<NodeId, u64>,
     processes: BTreeMap<NodeId, ProcessNotes>,
     /// The node that has received a get in the event that is being played, unless it has refused it.
     reader: Option<NodeId>,
+}
+
+impl Checkers {
+    /// Keeps violations that have happened just now.
+    pub fn report(&mut self, world: &World, violations: impl IntoIterator<Item = Violation>) {
+        let room = MAX_FINDINGS - self.violations.len();
+        for violation in violations.into_iter().take(room) {
+            self.violations.push(violation.with_labels(|node| world.label(node)).happened_at(world.now));
+        }
+    }
 }
 
 /// Tells whether a node is known to have held a version of a key, or a newer one. The checkers do not remember that.
@@ -85,18 +95,5 @@ impl LastPuts {
     fn of(&self, key: &Key) -> Time {
         let own = self.by_key.as_ref().and_then(|by_key| by_key.get(key).copied());
         self.of_any_key.max(own.unwrap_or_default())
-    }
-}
-
-/// The first [`MAX_FINDINGS`] violations that were found as they happened, each with its time.
-#[derive(Debug, Default)]
-pub(in crate::cluster) struct ViolationLog(pub Vec<(Time, String)>);
-
-impl ViolationLog {
-    pub fn report(&mut self, world: &World, findings: impl IntoIterator<Item = Finding>) {
-        let room = MAX_FINDINGS - self.0.len();
-        for finding in findings.into_iter().take(room) {
-            self.0.push((world.now, finding.describe(|node| world.label(node))));
-        }
     }
 }

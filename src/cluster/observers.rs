@@ -4,7 +4,6 @@ use std::any::Any;
 use std::fmt::Debug;
 
 use super::check::Checkers;
-use super::check::rules::Finding;
 use super::history::SimHistory;
 use super::record::metrics::Metrics;
 use super::record::recorder::Recorder;
@@ -14,7 +13,7 @@ use super::world::World;
 use super::world::observation::{Observation, Sink};
 use crate::api::CheckReport;
 use crate::api::workload::FaultLog;
-use crate::types::{Key, NodeId, Version};
+use crate::types::{Key, NodeId, Version, Violation};
 
 /// Passes each observation to all readers.
 #[derive(Debug, Default)]
@@ -69,7 +68,7 @@ impl Observers {
     fn tell_outside(&mut self, world: &World, observation: Observation) {
         let Some(outside) = &mut self.outside else { return };
         let findings = outside.observe(&WorldView::new(world, &self.checkers, &self.metrics), observation);
-        self.checkers.violations.report(world, findings);
+        self.checkers.report(world, findings);
     }
 }
 
@@ -78,7 +77,7 @@ pub trait Observer: Any + Debug + Send {
     /// Takes an observation that the cluster's own checkers have just seen. Returns the violations that it shows.
     ///
     /// The cluster keeps them with its own, so [`check`](super::Cluster::check) reports them even after the observer is gone.
-    fn observe(&mut self, world: &WorldView, observation: Observation) -> Vec<Finding>;
+    fn observe(&mut self, world: &WorldView, observation: Observation) -> Vec<Violation>;
 
     /// Adds its checks of the present state to the report of [`check`](super::Cluster::check).
     fn check(&self, world: &WorldView, report: &mut CheckReport);

@@ -24,7 +24,7 @@ use crate::protocol::hints::HintCounts;
 use crate::ring::topology::Topology;
 use crate::storage::StorageError;
 use crate::storage::store::{KeyListing, Store};
-use crate::types::{Entry, Key, NodeId, Time, Version};
+use crate::types::{Entry, Key, NodeId, Time, Version, Violation};
 
 /// A read-only view of the world, and of what the cluster's own checkers know. It shows more than any node sees.
 ///
@@ -388,8 +388,8 @@ impl<'a> WorldView<'a> {
 /// Results so far.
 impl<'a> WorldView<'a> {
     /// Returns the first violations that were found as they happened, each with its time.
-    pub fn violations(&self) -> &'a [(Time, String)] {
-        &self.checkers.violations.0
+    pub fn violations(&self) -> &'a [Violation] {
+        &self.checkers.violations
     }
 
     /// Returns the number of messages between nodes.

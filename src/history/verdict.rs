@@ -27,7 +27,7 @@ pub struct Verdict {
     /// The keys on which the search gave up, in byte order.
     pub undecided: Vec<Option<Value>>,
     /// The proofs for the first three violated keys.
-    pub violations: Vec<Violation>,
+    pub violations: Vec<Proof>,
     pub anomalies: Anomalies,
     /// The longest outage of reads, if the history has times.
     pub read_outage: Option<Outage>,
@@ -50,7 +50,7 @@ pub struct Omissions {
 
 /// The proof that a key is not linearizable.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Violation {
+pub struct Proof {
     pub key: Option<Value>,
     /// Operations of the key, in the order of their starts. No order of them explains the values that they read, and
     /// the other operations of the history cannot help.
@@ -124,7 +124,7 @@ fn judge_key(key: &Option<Value>, operations: &[&RecordedOp], verdict: &mut Verd
                 };
                 let mut operations = Vec::from_iter(proof.into_iter().map(|index| operations[index].clone()));
                 operations.sort_by_key(|operation| operation.start);
-                verdict.violations.push(Violation { key: key.clone(), operations });
+                verdict.violations.push(Proof { key: key.clone(), operations });
             }
         }
     }

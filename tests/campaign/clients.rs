@@ -3,9 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kvsim::internals::api::KeyAction;
-use kvsim::internals::cluster::{Rig, violation};
+use kvsim::internals::cluster::Rig;
 use kvsim::internals::types::Key;
-use kvsim::simulator::{OpReport, OperationId, ReadReport, RequestOptions, TransactionReport, WriteReport};
+use kvsim::simulator::{
+    Invariant, OpReport, OperationId, ReadReport, RequestOptions, TransactionReport, Violation, WriteReport,
+};
 use kvsim::{Cluster, Time};
 
 use super::history::PeriodHistory;
@@ -74,7 +76,7 @@ impl PlanClients {
     }
 
     /// Takes the answers that have arrived. Returns a violation if one of them is wrong or overdue.
-    pub fn collect(&mut self, cluster: &mut Cluster) -> Option<String> {
+    pub fn collect(&mut self, cluster: &mut Cluster) -> Option<Violation> {
         let now = cluster.now();
         let period = cluster.linearizable_since();
         for (id, answer) in cluster.take_answers() {
@@ -88,7 +90,7 @@ impl PlanClients {
                         Some(_) => ("an expired value", "none"),
                         None => ("no value", "one that has not expired yet"),
                     };
-                    return Some(violation("KV-4", format!("a read of {}", request.key), found, expected));
+                    return Some(Violation::new(Invariant::Kv4, format!("a read of {}", request.key), found, expected));
                 }
                 Ok(
                     OpReport::Read(ReadReport { took, .. })
@@ -106,12 +108,13 @@ impl PlanClients {
         // The oldest request is the first to be overdue.
         let (oldest, start) = self.open.values().next()?;
         let is_overdue = start.plus(cluster.config().timeout).plus(GRACE) < now;
-        is_overdue
-            .then(|| violation("KV-11", format!("a client of {}", oldest.key), "no answer", "one by its deadline"))
+        is_overdue.then(|| {
+            Violation::new(Invariant::Kv11, format!("a client of {}", oldest.key), "no answer", "one by its deadline")
+        })
     }
 
-    /// KV-5, KV-14 and KV-15: checks that the history is linearizable. Returns the time of the first read that is not, and the violation.
-    pub fn check_history(&self) -> Option<(Time, String)> {
+    /// KV-5, KV-14 and KV-15: checks that the history is linearizable. A violation has the time of the first read that is not.
+    pub fn check_history(&self) -> Option<Violation> {
         self.history.check().or_else(|| self.hot.check()).or_else(|| self.transactions.check())
     }
 }

@@ -7,11 +7,10 @@ use std::collections::BTreeMap;
 
 use kvsim::Time;
 use kvsim::internals::api::KeyAction;
-use kvsim::internals::cluster::violation;
 use kvsim::internals::command::counted;
 use kvsim::internals::history::{Action, HistoryRecorder, OpStatus, Ownership, RecordedOp, Ticket, judge};
 use kvsim::internals::types::Key;
-use kvsim::simulator::{Error, OpReport, OperationId};
+use kvsim::simulator::{Error, Invariant, OpReport, OperationId, Violation};
 
 /// The puts and gets so far. Each put has its own value.
 #[derive(Debug)]
@@ -46,11 +45,11 @@ impl PeriodHistory {
         }
     }
 
-    /// Returns the time of the first violation, and its text.
-    pub fn check(&self) -> Option<(Time, String)> {
+    /// Returns the first violation, with its time.
+    pub fn check(&self) -> Option<Violation> {
         let all = self.recorder.history().operations;
         self.reads.iter().find_map(|(start, reads)| {
-            first_anomaly("KV-5", &period_from(*start, &all, reads.iter().map(|index| &all[*index])))
+            first_anomaly(Invariant::Kv5, &period_from(*start, &all, reads.iter().map(|index| &all[*index])))
         })
     }
 }
@@ -81,15 +80,15 @@ fn period_from<'a>(start: Time, all: &[RecordedOp], reads: impl Iterator<Item = 
     history
 }
 
-/// Returns the time by which a history is known not to be linearizable, and the violation of `invariant`.
-pub(super) fn first_anomaly(invariant: &'static str, history: &[RecordedOp]) -> Option<(Time, String)> {
+/// Returns a violation of `invariant`, with the time by which the history is known not to be linearizable.
+pub(super) fn first_anomaly(invariant: Invariant, history: &[RecordedOp]) -> Option<Violation> {
     let known_by = |operations: &[RecordedOp]| {
         operations.iter().filter(|it| it.outcome == OpStatus::Ok).filter_map(|it| it.end.time).max().unwrap_or_default()
     };
     let proof = judge(history, &mut |_| ()).violations.into_iter().min_by_key(|proof| known_by(&proof.operations))?;
     let subject = format!("the history of {}", String::from_utf8_lossy(proof.key.as_deref().unwrap_or_default()));
     let found = format!("no order for {}", counted(proof.operations.len() as u64, "operation"));
-    Some((known_by(&proof.operations), violation(invariant, subject, found, "a linearizable one")))
+    Some(Violation::new(invariant, subject, found, "a linearizable one").happened_at(known_by(&proof.operations)))
 }
 
 #[cfg(test)]

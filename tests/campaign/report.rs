@@ -6,12 +6,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use kvsim::Time;
 use kvsim::internals::cluster::ClusterConfig;
 use kvsim::internals::command::{CapacityFlags, TextWriter, counted, diagram, fold, grouped, json_line, timespan};
+use kvsim::simulator::Violation;
 use serde_json::{Value, json};
 
 use super::plan::{Mechanism, PlanStep, SeedPlan};
-use super::seed_run::{SeedOutcome, Violation};
+use super::seed_run::SeedOutcome;
 use super::story::Story;
-use super::{CampaignConfig, CampaignStatus, runner::Campaign};
+use super::{
+    CampaignConfig, CampaignStatus,
+    runner::{Campaign, FailedSeed},
+};
 use crate::watcher::probes::Probe;
 
 /// Writes the summary as text.
@@ -56,7 +60,7 @@ pub(super) fn text(page: &mut TextWriter, config: &CampaignConfig, campaign: &Ca
     match &campaign.failed {
         None if campaign.is_stopped => page.lead("stopped: no violation so far"),
         None => page.lead("no violation"),
-        Some((seed, _)) => page.error(&format!("seed {seed} violates an invariant")),
+        Some(FailedSeed { seed, .. }) => page.error(&format!("seed {seed} violates an invariant")),
     }
     for lack in &campaign.lacks {
         page.error(&format!("below the minimum for --gate: {lack}"));
@@ -78,7 +82,9 @@ pub(super) fn json(config: &CampaignConfig, campaign: &Campaign) -> Vec<u8> {
     let probes: Value = totals.probes.iter().map(|(probe, count)| (probe.name(), *count)).collect();
     let failed = campaign.failed.as_ref();
     let violation =
-        failed.map(|(seed, found)| json!({ "seed": seed, "invariant": found.invariant(), "what": found.what }));
+        failed.map(|FailedSeed { seed, violation, .. }| {
+json!({ "seed": seed, "invariant": violation.invariant.name(), "what": violation })
+});
     json_line(&json!({
         "command": "simulate", "ok": campaign.status() == CampaignStatus::Clean, "stopped": campaign.is_stopped,
         "profile": config.profile.name(), "first_seed": config.seeds.start(), "seeds": totals.seeds,
@@ -95,7 +101,7 @@ pub(super) fn json(config: &CampaignConfig, campaign: &Campaign) -> Vec<u8> {
 
 /// Writes the violation of a failing seed, and the command that plays the seed again.
 pub(super) fn violation(page: &mut TextWriter, config: &CampaignConfig, seed: u64, violation: &Violation) {
-    page.error(&violation.what);
+    page.error(&violation.to_string());
     page.line(&format!("to reproduce: {}", command(config, seed, config.story.as_ref())));
 }
 
@@ -117,6 +123,7 @@ fn command(config: &CampaignConfig, seed: u64, story: Option<&Story>) -> String 
 /// and the shrunk one, and `run` is the outcome of the latter.
 pub(super) fn story(page: &mut TextWriter, width: usize, plans: [&SeedPlan; 2], run: &SeedOutcome) {
     let Some(violation) = &run.violation else { return };
+    let happened = violation.at.unwrap_or(run.took);
     let [_, small] = plans;
     let [before, after] = plans.map(|plan| {
         let others = plan.steps.iter().filter(|step| matches!(step, PlanStep::Nemesis(_))).count();
@@ -139,8 +146,8 @@ pub(super) fn story(page: &mut TextWriter, width: usize, plans: [&SeedPlan; 2], 
     let turn = run.healing.first().map(|(at, _)| (*at, "(the steps have ended; the cluster must recover)".to_owned()));
     let steps = planned.map(|(at, step)| (*at, step.to_string())).chain(turn).chain(run.healing.iter().cloned());
     // A violation may be found long after it happened. The steps in between did not lead to it.
-    let leading = steps.filter(|(at, _)| *at <= violation.at);
-    for (at, text) in leading.chain([(violation.at, violation.what.clone())]) {
+    let leading = steps.filter(|(at, _)| *at <= happened);
+    for (at, text) in leading.chain([(happened, violation.to_string())]) {
         // Only the first line of a folded step shows the time.
         let mut time = timespan(at);
         for line in fold(&text, width.saturating_sub(TIME_WIDTH + 2).max(TIME_WIDTH), 0) {
@@ -149,7 +156,7 @@ pub(super) fn story(page: &mut TextWriter, width: usize, plans: [&SeedPlan; 2], 
     }
 
     let Some((key, messages)) = &run.messages_about else { return };
-    let before = Vec::from_iter(messages.iter().filter(|message| message.sent <= violation.at).cloned());
+    let before = Vec::from_iter(messages.iter().filter(|message| message.sent <= happened).cloned());
     if !before.is_empty() {
         page.line("");
         page.line(&format!("the last messages about {key}:"));

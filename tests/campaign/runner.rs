@@ -9,9 +9,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use std::{sync::mpsc, thread};
 
-use kvsim::internals::cluster::violation;
+use kvsim::simulator::{Invariant, Violation};
 
-use super::seed_run::{SeedOutcome, Violation, play};
+use super::seed_run::{SeedOutcome, play};
 use super::{CampaignConfig, CampaignStatus, gate::Totals};
 
 /// A campaign that has ended.
@@ -20,13 +20,22 @@ pub(super) struct Campaign {
     /// The sums over all seeds, up to the first that failed or was not played.
     pub totals: Totals,
     /// The first seed that failed.
-    pub failed: Option<(u64, Violation)>,
+    pub failed: Option<FailedSeed>,
     /// The time that it took, by the wall clock.
     pub elapsed: Duration,
     /// True if it was interrupted.
     pub is_stopped: bool,
     /// The requirements of the gate that it has missed. An interrupted campaign is not measured against its gate.
     pub lacks: Vec<String>,
+}
+
+/// A seed that has violated an invariant.
+#[derive(Debug)]
+pub(super) struct FailedSeed {
+    pub seed: u64,
+    pub violation: Violation,
+    /// The number of steps of its plan that may have led to the violation.
+    pub steps: usize,
 }
 
 impl Campaign {
@@ -83,7 +92,8 @@ pub(super) fn play_all(config: &CampaignConfig, stop: &AtomicBool, progress: imp
                 && campaign.failed.is_none()
             {
                 campaign.totals.add(&outcome);
-                campaign.failed = outcome.violation.map(|violation| (next, violation));
+                campaign.failed =
+                    outcome.violation.map(|violation| FailedSeed { seed: next, violation, steps: outcome.steps });
                 next = next.saturating_add(1);
             }
             progress(&campaign.totals);
@@ -105,8 +115,13 @@ fn play_seed(config: &CampaignConfig, seed: u64) -> SeedOutcome {
         let one = outcome.hash;
         let other = play(&plan).hash;
         if one != other {
-            let what = violation("DET-1", "the hash of a second run", format!("{other:016x}"), format!("{one:016x}"));
-            outcome.violation = Some(Violation { what, at: outcome.took, steps: plan.steps.len() });
+            let differs = Violation::new(
+                Invariant::Det1,
+                "the hash of a second run",
+                format!("{other:016x}"),
+                format!("{one:016x}"),
+            );
+            outcome.violation = Some(differs);
         }
     }
     outcome

@@ -12,9 +12,9 @@ use std::panic::{self, AssertUnwindSafe};
 use std::sync::Arc;
 
 use kvsim::internals::api::{RecordedEvent, Simulator, TracedMessage};
-use kvsim::internals::cluster::{self, AdminJob, Backing, Rig};
+use kvsim::internals::cluster::{AdminJob, Backing, Rig};
 use kvsim::internals::storage::{Disk, MemoryDisk};
-use kvsim::simulator::{Error, ErrorCode};
+use kvsim::simulator::{Error, ErrorCode, Invariant, Violation};
 use kvsim::{Cluster, Time};
 
 use super::clients::PlanClients;
@@ -51,33 +51,17 @@ pub struct SeedOutcome {
     pub step_times: Vec<Time>,
     /// The steps of the healing, each with its time.
     pub healing: Vec<(Time, String)>,
-    /// The violation that ended the run.
+    /// The number of steps of the plan that may have led to the violation.
+    pub steps: usize,
+    /// The violation that ended the run. If it has no time, it was found at the end.
     pub violation: Option<Violation>,
     /// The key that the violation names, and the messages about it that are still in the [trace](play_with_trace).
     pub messages_about: Option<(String, Vec<TracedMessage>)>,
 }
 
-/// A violation of an invariant.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Violation {
-    /// A sentence that begins with the invariant's name.
-    pub what: String,
-    /// The virtual time.
-    pub at: Time,
-    /// The number of steps of the plan that were taken before it was found.
-    pub steps: usize,
-}
-
-impl Violation {
-    /// Returns the invariant's name.
-    pub fn invariant(&self) -> &str {
-        self.what.split_whitespace().next().unwrap_or_default()
-    }
-
-    /// Returns the first of `keys` that the sentence names.
-    pub(super) fn key<'a>(&self, keys: impl IntoIterator<Item = &'a String>) -> Option<&'a String> {
-        keys.into_iter().find(|key| self.what.split(|c: char| !c.is_alphanumeric()).any(|word| word == *key))
-    }
+/// Returns the first of `keys` that a violation names.
+pub(super) fn key_of<'a>(violation: &Violation, keys: impl IntoIterator<Item = &'a String>) -> Option<&'a String> {
+    keys.into_iter().find(|key| violation.what.split(|c: char| !c.is_alphanumeric()).any(|word| word == *key))
 }
 
 /// Plays a plan to its end, or to the first violation. A panic counts as a violation.
@@ -99,12 +83,12 @@ fn play_prepared(plan: &SeedPlan, prepare: fn(&mut Cluster)) -> SeedOutcome {
         Ok::<_, Error>(run.into_outcome())
     });
 
-    let (what, steps) = match played {
+    let (violation, steps) = match played {
         Ok(Ok(outcome)) => return outcome,
-        Ok(Err(error)) => (cluster::violation("MOVE-4", "the start", an_error(error), "a cluster"), 0),
-        Err(panic) => (panic_text(&*panic), plan.steps.len()),
+        Ok(Err(error)) => (Violation::new(Invariant::Move4, "the start", an_error(error), "a cluster"), 0),
+        Err(panic) => (violation_of(&*panic), plan.steps.len()),
     };
-    SeedOutcome { violation: Some(Violation { what, at: Time(0), steps }), ..SeedOutcome::default() }
+    SeedOutcome { violation: Some(violation), steps, ..SeedOutcome::default() }
 }
 
 /// Plays a plan with a recorder, and returns its cluster; `None` if that does not start.
@@ -112,17 +96,17 @@ pub(super) fn record(plan: &SeedPlan) -> Option<Cluster> {
     let mut run = SeedRun::new(plan).ok()?;
     run.cluster.start_recording();
     let (text, ok) = match run.play() {
-        Some(violation) => (violation.what, false),
+        Some(violation) => (violation.to_string(), false),
         None => ("every invariant holds".to_owned(), true),
     };
     run.cluster.narrate(|| RecordedEvent::Answer { text, ok, plots: Vec::new() });
     Some(run.cluster)
 }
 
-fn panic_text(panic: &dyn Any) -> String {
+fn violation_of(panic: &dyn Any) -> Violation {
     // A formatted message is a `String`, and a literal one is a `&str`.
     let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
-    format!("PANIC {}", text.unwrap_or("(no message)"))
+    Violation::described(Invariant::Panic, text.unwrap_or("(no message)"))
 }
 
 struct SeedRun<'a> {
@@ -137,23 +121,12 @@ struct SeedRun<'a> {
     outcome: SeedOutcome,
 }
 
-/// A violation that ends a run early.
-enum EarlyEnd {
-    /// It was found just now.
-    Violation(String),
-    /// It happened at this earlier time.
-    ViolationAt(Time, String),
-}
-
-type RunResult<T = ()> = Result<T, EarlyEnd>;
-
-fn violation<T>(invariant: &str, subject: impl Display, found: impl Display, expected: impl Display) -> RunResult<T> {
-    Err(EarlyEnd::Violation(cluster::violation(invariant, subject, found, expected)))
-}
+/// A violation ends a run early.
+type RunResult<T = ()> = Result<T, Violation>;
 
 /// Ends the run if there is a violation.
-fn ensure_none(violation: Option<String>) -> RunResult {
-    violation.map_or(Ok(()), |what| Err(EarlyEnd::Violation(what)))
+fn ensure_none(violation: Option<Violation>) -> RunResult {
+    violation.map_or(Ok(()), Err)
 }
 
 /// Describes an error as what a check has found.
@@ -179,12 +152,7 @@ impl<'a> SeedRun<'a> {
     /// Plays the steps and the healing. Returns the first violation.
     fn play(&mut self) -> Option<Violation> {
         let played = panic::catch_unwind(AssertUnwindSafe(|| self.take_steps().and_then(|()| self.heal())));
-        let result = played.unwrap_or_else(|panic| Err(EarlyEnd::Violation(panic_text(&*panic))));
-        let (at, what) = match result.err()? {
-            EarlyEnd::Violation(what) => (self.cluster.now(), what),
-            EarlyEnd::ViolationAt(at, what) => (at, what),
-        };
-        Some(Violation { what, at, steps: self.outcome.step_times.len() })
+        played.unwrap_or_else(|panic| Err(violation_of(&*panic))).err()
     }
 
     fn take_steps(&mut self) -> RunResult {
@@ -249,10 +217,7 @@ impl<'a> SeedRun<'a> {
         let wrong_answer = self.clients.collect(&mut self.cluster);
 
         // The cluster's own violation comes first: it has the time at which it happened.
-        if let Some((at, what)) = self.cluster.first_violation() {
-            return Err(EarlyEnd::ViolationAt(*at, what.clone()));
-        }
-        ensure_none(wrong_result.or(wrong_answer))
+        ensure_none(self.cluster.first_violation().cloned().or(wrong_result).or(wrong_answer))
     }
 
     fn check(&mut self) -> RunResult {
@@ -264,7 +229,7 @@ impl<'a> SeedRun<'a> {
 
     fn into_outcome(self) -> SeedOutcome {
         let SeedRun { cluster, clients, mut outcome, .. } = self;
-        let key = outcome.violation.as_ref().and_then(|violation| violation.key(&clients.keys));
+        let key = outcome.violation.as_ref().and_then(|violation| key_of(violation, &clients.keys));
         let messages_about = key.map(|key| (key.clone(), cluster.messages_about(key.as_bytes())));
 
         let hits = cluster.world_view().message_faults();
@@ -278,6 +243,7 @@ impl<'a> SeedRun<'a> {
             terms: cluster.world_view().terms_led(),
             took: cluster.now(),
             hash: cluster.trace_hash(),
+            steps: outcome.step_times.len(),
             messages_about,
             ..outcome
         }

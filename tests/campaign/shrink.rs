@@ -5,25 +5,27 @@
 
 use std::collections::BTreeSet;
 
+use kvsim::simulator::Invariant;
+
 use super::plan::{PlanStep, SeedPlan};
-use super::seed_run::{SeedOutcome, Violation};
+use super::seed_run::SeedOutcome;
 use super::story::Story;
 
 /// The work after which the search ends: that of about a hundred seeds. A limit by the clock would give each machine
 /// another report.
 pub const MAX_MESSAGES: u64 = 1_000_000;
 
-/// Returns a part of `plan` in which `play` finds a violation of the same invariant. No single action of it can be left
-/// out, unless `stop` or the limit of [`MAX_MESSAGES`] has ended the search early.
+/// Returns a part of the first `steps` of `plan` in which `play` finds a violation of `invariant` too. No single action
+/// of it can be left out, unless `stop` or the limit of [`MAX_MESSAGES`] has ended the search early.
 pub fn shrink(
     plan: &SeedPlan,
-    violation: &Violation,
+    invariant: Invariant,
+    steps: usize,
     play: &dyn Fn(&SeedPlan) -> SeedOutcome,
     stop: &dyn Fn() -> bool,
 ) -> Story {
-    let invariant = violation.invariant();
     let mut shrinker = Shrinker { plan, best: Story::of(plan), invariant, play, stop, messages: 0 };
-    shrinker.best.cut(violation.steps);
+    shrinker.best.cut(steps);
     shrinker.try_change(|story| story.has_rare_branches = false);
     shrinker.try_change(|story| story.has_outage = false);
 
@@ -43,7 +45,7 @@ pub fn shrink(
 struct Shrinker<'a> {
     plan: &'a SeedPlan,
     best: Story,
-    invariant: &'a str,
+    invariant: Invariant,
     play: &'a dyn Fn(&SeedPlan) -> SeedOutcome,
     stop: &'a dyn Fn() -> bool,
     /// The messages of all tries so far.
@@ -66,10 +68,12 @@ impl Shrinker<'_> {
         let outcome = (self.play)(&story.part_of(self.plan));
         self.messages += outcome.messages;
         // A violation of another invariant may be another bug.
-        let Some(violation) = outcome.violation.filter(|it| it.invariant() == self.invariant) else { return false };
+        if outcome.violation.is_none_or(|it| it.invariant != self.invariant) {
+            return false;
+        }
 
         // Steps after the violation have nothing to do with it.
-        let not_played = story.steps(self.plan).nth(violation.steps);
+        let not_played = story.steps(self.plan).nth(outcome.steps);
         story.cut(not_played.unwrap_or(story.end));
         self.best = story;
         true

@@ -1,5 +1,6 @@
 use kvsim::internals::api::{DiskCorruption, MessageEnd, TracedMessage};
 use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
+use kvsim::simulator::{Invariant, Violation};
 use kvsim::{Cluster, Level, SyncPolicy, Time};
 
 use super::plan::{Mechanism, NemesisOp, PlanOp, PlanStep, SeedPlan};
@@ -239,7 +240,7 @@ fn healing_waits_for_purged_values() {
 fn empty_cluster_needs_no_leader() {
     let mut plan = SeedPlan::draw_plain(9_033_917, Profile::Default, None, 1_000);
     plan.steps = vec![PlanStep::Nemesis(NemesisOp::Leave { nodes: vec!["node1".to_owned()], force: false })];
-    assert_eq!(seed_run::play(&plan).violation.map(|violation| violation.what), None);
+    assert_eq!(seed_run::play(&plan).violation, None);
 }
 
 /// Damage brings an expired value back to a former owner, after the owners have purged the key.
@@ -543,8 +544,8 @@ fn failure_report_matches_snapshot() {
     let small = SeedPlan { config, steps, ..plan.clone() };
     let mut outcome = seed_run::play(&small);
     assert_eq!(outcome.violation, None);
-    let what = "KV-1 quorum1: acknowledged version 5.1.0 is gone".to_owned();
-    outcome.violation = Some(seed_run::Violation { what, at: outcome.healing[3].0, steps: 4 });
+    let violation = Violation::described(Invariant::Kv1, "quorum1: acknowledged version 5.1.0 is gone");
+    outcome.violation = Some(violation.happened_at(outcome.healing[3].0));
     let message = TracedMessage {
         sent: Time(10),
         end: MessageEnd::Arrived(Time(900)),
@@ -589,13 +590,10 @@ fn failure_report_matches_snapshot() {
 #[test]
 fn violation_names_its_key() {
     let keys = ["one1", "one11", "quorum1"].map(str::to_owned);
-    let key = |what: &str| {
-        let violation = seed_run::Violation { what: what.to_owned(), at: Time(0), steps: 0 };
-        violation.key(&keys).cloned()
-    };
-    assert_eq!(key("KV-1 one11: acknowledged version 5.1.0 is gone"), Some("one11".to_owned()));
-    assert_eq!(key("KV-5 \"quorum1\": read 3, which nobody wrote"), Some("quorum1".to_owned()));
-    assert_eq!(key("MOVE-4 no node can join"), None);
+    let key = |what: &str| seed_run::key_of(&Violation::described(Invariant::Kv1, what), &keys).cloned();
+    assert_eq!(key("one11: acknowledged version 5.1.0 is gone"), Some("one11".to_owned()));
+    assert_eq!(key("\"quorum1\": read 3, which nobody wrote"), Some("quorum1".to_owned()));
+    assert_eq!(key("no node can join"), None);
 }
 
 /// An interrupt would end the replay of so many records, and leave the node down.

@@ -10,9 +10,8 @@
 use std::collections::BTreeMap;
 
 use kvsim::internals::api::{Backend, Condition, KeyAction, KeyChange, KeyRequest, KeyWrite, Transaction};
-use kvsim::internals::cluster::violation;
 use kvsim::internals::types::{Key, Rng, parse_integer};
-use kvsim::simulator::{Error, OpReport, OperationId, RequestOptions};
+use kvsim::simulator::{Error, Invariant, OpReport, OperationId, RequestOptions, Violation};
 use kvsim::{Cluster, Level, Time, Value};
 
 use super::dependencies::{ObservedTransaction, find_isolation_anomaly};
@@ -184,10 +183,12 @@ impl TransactionClients {
         }
     }
 
-    /// Returns the time of a violation, and its text.
-    pub fn check(&self) -> Option<(Time, String)> {
+    /// Returns a violation, with its time.
+    pub fn check(&self) -> Option<Violation> {
         if let Some((at, sum)) = self.wrong_sum {
-            return Some((at, violation("KV-15", "a read of all accounts", format!("the sum {sum}"), 0)));
+            return Some(
+                Violation::new(Invariant::Kv15, "a read of all accounts", format!("the sum {sum}"), 0).happened_at(at),
+            );
         }
         self.histories.iter().find_map(|(period, ended)| {
             let open = self.open.values().filter(|request| request.period == *period && !request.kind.is_on_accounts());
@@ -195,7 +196,8 @@ impl TransactionClients {
             let anomaly = find_isolation_anomaly(&history)?;
             let times =
                 anomaly.transactions().into_iter().map(|index| history[index].end.unwrap_or(history[index].start));
-            Some((Time(times.max()?), violation("KV-15", "the history of the registers", anomaly, "a serial order")))
+            let violation = Violation::new(Invariant::Kv15, "the history of the registers", anomaly, "a serial order");
+            Some(violation.happened_at(Time(times.max()?)))
         })
     }
 }

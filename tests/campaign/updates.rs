@@ -9,10 +9,9 @@
 use std::collections::BTreeMap;
 
 use kvsim::internals::api::{Backend, Condition, KeyAction, KeyChange, KeyRequest};
-use kvsim::internals::cluster::violation;
 use kvsim::internals::history::{HistoryRecorder, Ownership, Ticket};
 use kvsim::internals::types::{Key, Rng, Version};
-use kvsim::simulator::{Error, OpReport, OperationId, RequestOptions};
+use kvsim::simulator::{Error, Invariant, OpReport, OperationId, RequestOptions, Violation};
 use kvsim::{Cluster, Level, Time, Value};
 
 use super::history::first_anomaly;
@@ -173,12 +172,18 @@ impl HotClients {
         }
     }
 
-    /// Returns the time of a violation, and its text.
-    pub fn check(&self) -> Option<(Time, String)> {
+    /// Returns a violation, with its time.
+    pub fn check(&self) -> Option<Violation> {
         let refusal = self.wrong_refusal.as_ref().map(|(at, key)| {
-            (*at, violation("KV-14", format!("the history of {key}"), "a refused condition that holds", "a write"))
+            Violation::new(
+                Invariant::Kv14,
+                format!("the history of {key}"),
+                "a refused condition that holds",
+                "a write",
+            )
+            .happened_at(*at)
         });
-        refusal.or_else(|| first_anomaly("KV-14", &self.history.history().operations))
+        refusal.or_else(|| first_anomaly(Invariant::Kv14, &self.history.history().operations))
     }
 }
 

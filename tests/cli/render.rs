@@ -11,8 +11,8 @@ use kvsim::internals::command::{
 use kvsim::internals::protocol::MemberState;
 use kvsim::internals::types::{Epoch, Levels, NodeId, Version, is_unsafe};
 use kvsim::simulator::{
-    Absence, CheckReport, DiskFault, Error, NewPrimaries, PairReport, Placement, ReadReport, RepairReport, RepairStats,
-    RestartReport, RingChangeReport, WriteReport,
+    Absence, CheckReport, DiskFault, Error, Invariant, NewPrimaries, PairReport, Placement, ReadReport, RepairReport,
+    RepairStats, RestartReport, RingChangeReport, Violation, WriteReport,
 };
 use kvsim::{Level, Time};
 
@@ -136,7 +136,7 @@ fn check(violations: &[&str]) -> CheckReport {
     CheckReport {
         unchecked: vec![("AV-2", "a healed cluster recovers by itself")],
         checked: vec![("RING", 1_152), ("WAL-3", 3_000), ("KV-1", 3_000)],
-        violations: violations.iter().map(|text| (*text).to_owned()).collect(),
+        violations: violations.iter().map(|what| Violation::described(Invariant::Kv1, *what)).collect(),
         notes: vec!["node2 is down: its copies were not checked".to_owned()],
     }
 }
@@ -360,7 +360,7 @@ fn answers() -> Vec<(&'static str, Response)> {
         ("check", Response::Checked { report: check(&[]), lists: true }),
         (
             "check",
-            Response::Checked { report: check(&["KV-1 apple was acknowledged at 0.412 s and is gone"]), lists: false },
+            Response::Checked { report: check(&["apple was acknowledged at 0.412 s and is gone"]), lists: false },
         ),
         ("help", Response::Help(HelpSubject::find("put").unwrap_or(HelpSubject::Everything))),
         ("exit", Response::Exit),

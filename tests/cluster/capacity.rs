@@ -257,7 +257,7 @@ fn every_request_has_one_fate() {
     let queues = cluster.metrics().queues.unwrap();
     assert!([queues.copies, queues.overflowed, queues.shed].iter().all(|count| *count > 0), "{queues:?}");
     assert!((1..=51).contains(&queues.lost_by_kill) && (1..=102).contains(&queues.queued), "{queues:?}");
-    assert_eq!(cluster.check().violations, [""; 0]);
+    assert_eq!(cluster.check().violations, []);
 
     cluster.restart("node2").unwrap();
     cluster.advance(seconds(10));

@@ -156,7 +156,7 @@ fn restart_recovers_failed_log() {
     cluster.advance(Time::SECOND);
     cluster.put(b"key", b"value", &at(Level::All)).unwrap();
     assert!(matches!(cluster.restart("node2"), Err(Error::NodeUp { .. })));
-    assert_eq!(cluster.check().violations, Vec::<String>::new());
+    assert_eq!(cluster.check().violations, []);
 }
 
 /// A node with a failed log routes by the newest topology. Its views and hints must follow that topology too.
@@ -171,7 +171,7 @@ fn node_with_failed_log_tracks_topology() {
         (0..steps).for_each(|_| assert!(cluster.step()));
         cluster.set_disk("node1", Some(DiskFault::Failing)).unwrap();
         cluster.advance(Time(5 * Time::SECOND.0));
-        assert_eq!(cluster.check().violations, Vec::<String>::new(), "after {steps} steps");
+        assert_eq!(cluster.check().violations, [], "after {steps} steps");
     }
 }
 

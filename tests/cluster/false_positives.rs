@@ -70,7 +70,7 @@ fn new_owner_may_drop_overwritten_put() {
         cluster.set_trap(at_first_ack(3, TrapEffect::Delay(Time(1_500)))).unwrap();
         cluster.advance(Time::SECOND);
         assert!(matches!(cluster.take_answer(late), Some(Ok(_))));
-        assert_eq!(cluster.check().violations, [""; 0]);
+        assert_eq!(cluster.check().violations, []);
         let joiner_alone = RequestOptions { level: Some(Level::One), via: Some(node(3)), ..all };
         [1, 2].into_iter().for_each(|other| cluster.kill(&node(other)).unwrap());
         assert_eq!(cluster.get(b"dall0", &joiner_alone).unwrap().value.as_deref(), Some(&b"new"[..]));
@@ -180,10 +180,10 @@ fn rolled_back_former_owner_revives_no_deleted_key() {
 
         cluster.damage_disk("node1", DiskCorruption::Rot).unwrap();
         cluster.restart("node1").unwrap();
-        assert_eq!(cluster.check().violations, [""; 0], "seed {seed}");
+        assert_eq!(cluster.check().violations, [], "seed {seed}");
         cluster.advance(Time(10_000_000));
         assert_eq!(cluster.count(), 0, "seed {seed}");
-        assert_eq!(cluster.check().violations, [""; 0], "seed {seed}");
+        assert_eq!(cluster.check().violations, [], "seed {seed}");
     }
 }
 
@@ -209,7 +209,7 @@ fn owner_may_have_purged_unacknowledged_put() {
         cluster.advance(Time(wait_ms * 1_000));
         cluster.repair().unwrap();
         cluster.add_node("last", 1.0).unwrap();
-        assert_eq!(cluster.check().violations, [""; 0], "after {wait_ms} ms");
+        assert_eq!(cluster.check().violations, [], "after {wait_ms} ms");
     }
 }
 

@@ -32,7 +32,7 @@ fn missed(config: ClusterConfig) -> Cluster {
 
 #[track_caller]
 fn assert_holds(cluster: &mut Cluster) {
-    assert_eq!(cluster.check().violations, Vec::<String>::new());
+    assert_eq!(cluster.check().violations, []);
 }
 
 #[test]

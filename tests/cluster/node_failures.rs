@@ -463,7 +463,7 @@ fn partitioned_restart_hands_off_after_heal() {
     assert_eq!(report.notes, ["node4 is serving, but no leader has heard from it yet"]);
     let via = RequestOptions { via: Some("node4".to_owned()), ..PLAIN };
     assert_eq!(cluster.get(b"key1", &via).unwrap_err().code(), "KV-E201");
-    assert_eq!(cluster.check().violations, Vec::<String>::new());
+    assert_eq!(cluster.check().violations, []);
     cluster.heal(kvsim::simulator::HealScope::All);
     cluster.advance(Time(6_000_000));
     assert!(cluster.get(b"key1", &via).is_ok());

@@ -171,7 +171,7 @@ fn total_power_loss_reports_exact_losses() {
         }
         (gone, kept) = (gone + missing, kept + written.acknowledged.len() as u64 - missing);
         let report = cluster.check();
-        assert_eq!(report.violations, Vec::<String>::new(), "seed {seed}");
+        assert_eq!(report.violations, [], "seed {seed}");
         let note = report.notes.into_iter().find(|note| is_gone_note(note));
         let told = note.map_or(0, |note| note.split(' ').next().unwrap().parse().unwrap());
         assert_eq!(told, missing, "seed {seed}: every loss is accounted for, and nothing else");

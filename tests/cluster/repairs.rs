@@ -3,7 +3,7 @@
 use kvsim::internals::api::HintOptions;
 use kvsim::internals::cluster::{ClusterConfig, Rig};
 use kvsim::internals::types::{Limits, Rng};
-use kvsim::simulator::{DiskFault, Error, HealScope, RequestOptions};
+use kvsim::simulator::{DiskFault, Error, HealScope, Invariant, RequestOptions};
 use kvsim::{Level, Time};
 
 use super::workload::assert_sound;
@@ -267,7 +267,10 @@ fn oversized_message_is_lost_and_reported() {
     assert!(!cluster.repair().unwrap().left_out.is_empty());
     assert_eq!(cluster.keys(Some("node3")).unwrap().len(), 0);
     let violations = cluster.check().violations;
-    assert!(violations[0].starts_with("AV-2") && violations[0].contains("the frame limit of 2500"), "{violations:?}");
+    assert!(
+        violations[0].invariant == Invariant::Av2 && violations[0].what.contains("the frame limit of 2500"),
+        "{violations:?}"
+    );
 }
 
 /// Writes 20 values of 1,000 bytes that node3 misses. Their hints are lost.

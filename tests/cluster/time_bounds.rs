@@ -141,7 +141,7 @@ fn flapping_node_is_detected_in_time() {
         }
         cluster.kill("node4").unwrap();
         cluster.advance(Time(20 * Time::SECOND.0));
-        assert_eq!(cluster.check().violations, Vec::<String>::new(), "seed {seed}");
+        assert_eq!(cluster.check().violations, [], "seed {seed}");
     }
 }
 

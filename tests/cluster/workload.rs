@@ -171,6 +171,6 @@ pub(crate) fn none(_: &Error, _: Level) -> bool {
 pub(crate) fn assert_sound(cluster: &mut Cluster) {
     let hash = cluster.trace_hash();
     let report = cluster.check();
-    assert_eq!(report.violations, Vec::<String>::new(), "notes: {:?}", report.notes);
+    assert_eq!(report.violations, [], "notes: {:?}", report.notes);
     assert_eq!(cluster.trace_hash(), hash, "looking changes nothing");
 }

@@ -128,7 +128,7 @@ fn damage(supply: &mut Supply<'_>) {
         assert_eq!(kept, written[..kept.len()], "not what was written");
         assert!(kept.len() as u64 >= last.previous_last, "a closed segment has lost records");
         let differences = store(&disk.after_kill()).verify().expect("a readable log");
-        assert_eq!(differences, Vec::<String>::new());
+        assert_eq!(differences, []);
     }
     settles(&disk, false);
 }

@@ -4,7 +4,7 @@
 //! Caveat: what is refused in a scene is part of it; only the checks judge.
 
 use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
-use kvsim::simulator::{DiskFault, HealScope, RequestOptions};
+use kvsim::simulator::{DiskFault, HealScope, RequestOptions, Violation};
 use kvsim::{Cluster, Level, SyncPolicy, Time};
 
 use crate::watcher::Watch;
@@ -22,12 +22,12 @@ fn via(label: &str) -> RequestOptions {
     RequestOptions { via: Some(label.to_owned()), ..RequestOptions::default() }
 }
 
-fn verdict(mut cluster: Cluster) -> Vec<String> {
+fn verdict(mut cluster: Cluster) -> Vec<Violation> {
     cluster.check().violations
 }
 
 /// B14: a node is away while a value is deleted and the tombstone collected; the hint for it dies with who kept it.
-pub(crate) fn long_dead(seed: u64) -> Vec<String> {
+pub(crate) fn long_dead(seed: u64) -> Vec<Violation> {
     let mut cluster = three(seed, SyncPolicy::Interval);
     drop(cluster.put(b"key", b"old", &via("node1")));
     drop(cluster.kill("node3"));
@@ -41,7 +41,7 @@ pub(crate) fn long_dead(seed: u64) -> Vec<String> {
 }
 
 /// B15: a hint does not come through until its key was deleted and the tombstone collected.
-pub(crate) fn late_hint(seed: u64) -> Vec<String> {
+pub(crate) fn late_hint(seed: u64) -> Vec<Violation> {
     let mut cluster = three(seed, SyncPolicy::Interval);
     let leader = cluster.leader().leader.expect("a cluster at peace has a leader");
     let others: Vec<String> =
@@ -57,7 +57,7 @@ pub(crate) fn late_hint(seed: u64) -> Vec<String> {
 }
 
 /// B23: of two that acknowledged a write one loses it, and the other is down.
-pub(crate) fn lost_tail(seed: u64) -> Vec<String> {
+pub(crate) fn lost_tail(seed: u64) -> Vec<Violation> {
     let mut cluster = three(seed, SyncPolicy::Never);
     drop(cluster.kill("node2"));
     drop(cluster.put(b"key", b"value", &via("node1")));
@@ -70,7 +70,7 @@ pub(crate) fn lost_tail(seed: u64) -> Vec<String> {
 }
 
 /// B25: a client reads through a node that has missed a write. In a campaign, KV-13 ends the seed before any read is stale.
-pub(crate) fn stale_minority(seed: u64) -> Vec<String> {
+pub(crate) fn stale_minority(seed: u64) -> Vec<Violation> {
     let mut cluster = three(seed, SyncPolicy::Interval);
     let sides = [vec!["node1".to_owned(), "node2".to_owned()], vec!["node3".to_owned()]];
     drop(cluster.put(b"key", b"old", &RequestOptions { level: Some(Level::All), ..via("node1") }));
@@ -81,7 +81,7 @@ pub(crate) fn stale_minority(seed: u64) -> Vec<String> {
 }
 
 /// L14: a node is killed and started again while its slow disk still works on a commit.
-pub(crate) fn late_commit(seed: u64) -> Vec<String> {
+pub(crate) fn late_commit(seed: u64) -> Vec<Violation> {
     let mut cluster = three(seed, SyncPolicy::Always);
     drop(cluster.set_disk("node2", Some(DiskFault::Slow)));
     drop(cluster.put(b"first", b"value", &via("node1")));
@@ -94,7 +94,7 @@ pub(crate) fn late_commit(seed: u64) -> Vec<String> {
 }
 
 /// B34: one gossip message in five has a wrong bit.
-pub(crate) fn noise(seed: u64) -> Vec<String> {
+pub(crate) fn noise(seed: u64) -> Vec<Violation> {
     let mut cluster = three(seed, SyncPolicy::Interval);
     cluster.corrupt_gossip(20.0);
     cluster.advance(LONGER_THAN_A_DEATH);

@@ -210,7 +210,7 @@ impl Node {
     }
 
     fn judge(&self) {
-        assert_eq!(self.store.verify().unwrap(), [""; 0]);
+        assert_eq!(self.store.verify().unwrap(), []);
         for (number, version, image) in self.acknowledged.lock().unwrap().iter() {
             let held = open_store(image).peek(&key(*number)).unwrap().map(|entry| entry.version);
             assert!(held >= Some(*version), "{held:?} after a power loss, {version} was acknowledged");

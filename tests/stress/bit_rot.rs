@@ -119,7 +119,7 @@ fn rots_running(context: &str, disk: &MemoryDisk, name: &str, rot: impl Fn(&mut 
     }
     let found = cluster.check().violations;
     assert!(
-        found.iter().any(|found| found.starts_with("WAL-3 node2: rereads its log: found an error")),
+        found.iter().any(|found| found.to_string().starts_with("WAL-3 node2: rereads its log: found an error")),
         "{context}: {found:?}"
     );
 }
@@ -131,7 +131,7 @@ fn is_whole(context: &str, mut cluster: Cluster) {
         assert_eq!(read.value, Some(value(key).into()), "{context}: key{key}");
     }
     assert_eq!(cluster.keys(Some("node2")).unwrap().len() as u64, KEYS, "{context}: it has everything again");
-    assert_eq!(cluster.check().violations, Vec::<String>::new(), "{context}");
+    assert_eq!(cluster.check().violations, [], "{context}");
 }
 
 fn value(key: u64) -> Vec<u8> {

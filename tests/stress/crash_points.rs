@@ -272,7 +272,7 @@ impl Expected {
         assert!(range.contains(&last), "{story}: {last} records, should be {range:?}");
         let expected = &self.states[last as usize];
         assert_eq!(State::of(&store, restored), *expected, "{story}: {last} records");
-        assert_eq!(store.verify().unwrap(), Vec::<String>::new(), "{story}");
+        assert_eq!(store.verify().unwrap(), [], "{story}");
         // What was found can be served: nothing takes it away any more. And the store goes on.
         let later = disk.after_power_loss();
         let (store, restored) = open(Arc::new(later), options.clone()).unwrap();

@@ -65,7 +65,7 @@ fn dies(before: usize, after: usize, change: fn(&mut Cluster)) -> Points {
             let read = cluster.get(key.as_bytes(), &USUAL).unwrap_or_else(|error| panic!("{story}, {key}: {error}"));
             assert_eq!(read.value.as_deref(), Some(value.as_bytes()), "{story}, {key}");
         }
-        assert_eq!(cluster.check().violations, Vec::<String>::new(), "{story}");
+        assert_eq!(cluster.check().violations, [], "{story}");
         assert_eq!(cluster.ring_change(), None, "{story}");
     };
     let points = everywhere(&start, scenario, again, judge, is_hour());

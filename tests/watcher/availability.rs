@@ -16,11 +16,11 @@ use std::collections::BTreeMap;
 
 use kvsim::Time;
 use kvsim::internals::api::{Fault, Latency};
-use kvsim::internals::cluster::{Finding, WorldView, asked, shown};
+use kvsim::internals::cluster::{WorldView, asked, shown};
 use kvsim::internals::node::ClientAnswer;
 use kvsim::internals::protocol::{MAX_NEW_VERSIONS, Outcome};
 use kvsim::internals::types::{Epoch, NodeId, Replicas};
-use kvsim::simulator::DiskFault;
+use kvsim::simulator::{DiskFault, Invariant, Violation};
 
 use super::Watcher;
 use super::probes::Probe;
@@ -85,7 +85,7 @@ impl Watcher {
             let operation = format!("the {kind} of {} at {}", shown(&answer.key), answer.level.name());
             let subject = format!("{how} {operation} that began at {} us", started.0);
             let expected = "success, since it could reach enough replicas";
-            self.findings.push(Finding::new("AV-1", &[coordinator], subject, "an error", expected));
+            self.findings.push(Violation::new(Invariant::Av1, subject, "an error", expected).by(&[coordinator]));
         }
     }
 
@@ -99,13 +99,14 @@ impl Watcher {
     }
 
     /// AV-2: checks that a node does not spin: its timer must do the work for which it woke up.
-    pub fn check_timer(&mut self, world: &WorldView, node: NodeId) -> Option<Finding> {
+    pub fn check_timer(&mut self, world: &WorldView, node: NodeId) -> Option<Violation> {
         let (last, count) = self.timer_bursts.entry(node).or_default();
         // A timer that is still due fires again in the next microsecond.
         *count = if world.now.since(*last) <= Time(1) { count.saturating_add(1) } else { 0 };
         *last = world.now;
         let found = || format!("{MAX_TIMER_BURST} timers in as many microseconds");
-        (*count == MAX_TIMER_BURST).then(|| Finding::new("AV-2", &[node], "never rests", found(), "a pause"))
+        (*count == MAX_TIMER_BURST)
+            .then(|| Violation::new(Invariant::Av2, "never rests", found(), "a pause").by(&[node]))
     }
 }
 

@@ -10,9 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kvsim::Time;
 use kvsim::internals::api::Latency;
-use kvsim::internals::cluster::{Finding, WorldView};
+use kvsim::internals::cluster::WorldView;
 use kvsim::internals::protocol::{ChangeId, ChangeOutcome, Envelope, RESEND_AFTER, Refusal, Reply, RequestId};
 use kvsim::internals::types::{Epoch, NodeId};
+use kvsim::simulator::{Invariant, Violation};
 
 use super::Watcher;
 use super::availability::Impairment;
@@ -33,7 +34,7 @@ pub(super) struct ChangeTraffic {
 
 impl ChangeTraffic {
     /// Checks a request that leaves its sender.
-    pub fn on_sent(&mut self, world: &WorldView, sent: &Envelope) -> Option<Finding> {
+    pub fn on_sent(&mut self, world: &WorldView, sent: &Envelope) -> Option<Violation> {
         let RequestId::Change { change, id, .. } = sent.request_id else { return None };
         if self.change != Some(change) {
             *self = ChangeTraffic { change: Some(change), ..ChangeTraffic::default() };
@@ -45,7 +46,8 @@ impl ChangeTraffic {
         let waited = world.now.since(std::mem::replace(last, world.now));
         (waited < RESEND_AFTER).then(|| {
             let [found, expected] = [waited, RESEND_AFTER].map(|time| format!("a wait of {} us", time.0));
-            Finding::new("AV-3", &[sent.from, sent.to], format!("sends '{}' again", sent.name()), found, expected)
+            Violation::new(Invariant::Av3, format!("sends '{}' again", sent.name()), found, expected)
+                .by(&[sent.from, sent.to])
         })
     }
 
@@ -64,7 +66,7 @@ impl ChangeTraffic {
     }
 
     /// Checks the nodes that `leader` calls silent at the end of its change.
-    pub fn on_ended(&self, world: &WorldView, leader: NodeId, outcome: &ChangeOutcome) -> Option<Finding> {
+    pub fn on_ended(&self, world: &WorldView, leader: NodeId, outcome: &ChangeOutcome) -> Option<Violation> {
         let has_failed = |node: &NodeId| {
             self.failed.contains(node)
                 || self.open.values().any(|(to, first, _)| to == node && is_overdue(world, *first))
@@ -76,13 +78,10 @@ impl ChangeTraffic {
             ChangeOutcome::Complete(moved) => *moved.left_out.iter().find(|node| !has_failed(node))?,
         };
         let expected = "a refusal, or no answer within the timeout";
-        Some(Finding::new(
-            "AV-2",
-            &[leader, node],
-            "the first node calls the second silent",
-            "only answers in time",
-            expected,
-        ))
+        Some(
+            Violation::new(Invariant::Av2, "the first node calls the second silent", "only answers in time", expected)
+                .by(&[leader, node]),
+        )
     }
 }
 
@@ -92,7 +91,7 @@ fn is_overdue(world: &WorldView, sent: Time) -> bool {
 
 impl Watcher {
     /// Checks the fence of the newest topology, whose successor `leader` has just committed.
-    pub(super) fn check_fence(&self, world: &WorldView, leader: NodeId) -> Option<Finding> {
+    pub(super) fn check_fence(&self, world: &WorldView, leader: NodeId) -> Option<Violation> {
         let (topology, epoch) = (world.topology, world.topology.epoch());
         // The answers may have come before the watcher was turned on.
         self.moves.record(Epoch(epoch.0.checked_sub(1)?))?;
@@ -106,7 +105,10 @@ impl Watcher {
         let has_confirmed = |node| self.fenced.get(&node).is_some_and(|fenced| *fenced >= epoch);
         let mut sets = sets.flatten().filter(|owners| !owners.is_empty());
         let (found, expected) = sets.find_map(|owners| minority(owners.as_slice(), "owners fenced", has_confirmed))?;
-        Some(Finding::new("MOVE-4", &[leader], format!("ends the stage of epoch {}", epoch.0), found, expected))
+        Some(
+            Violation::new(Invariant::Move4, format!("ends the stage of epoch {}", epoch.0), found, expected)
+                .by(&[leader]),
+        )
     }
 
     /// Checks the nodes that `leader` has called silent in a change that began at the time `started`.
@@ -128,13 +130,13 @@ impl Watcher {
         let has_peers = world.topology.nodes().len() > 1;
         let is_calm = is_calm && !world.was_overloaded(silent, started);
         if is_calm && has_peers && was_sound(silent) && was_sound(leader) && world.config.latency == Latency::NETWORK {
-            let finding = Finding::new(
-                "AV-2",
-                &[leader, silent],
+            let finding = Violation::new(
+                Invariant::Av2,
                 "the first node calls the second silent",
                 "no fault",
                 "one during the change",
-            );
+            )
+            .by(&[leader, silent]);
             self.findings.push(finding);
         }
     }

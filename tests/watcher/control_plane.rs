@@ -2,11 +2,12 @@
 
 use kvsim::Time;
 use kvsim::internals::cluster::{
-    Finding, GroundTruth, MemberBelief, WorldView, believed, check_elected, is_removed, promises_in_memory,
+    GroundTruth, MemberBelief, WorldView, believed, check_elected, is_removed, promises_in_memory,
 };
 use kvsim::internals::protocol::{Agent, AgentMessage, ElectionMessage, Envelope, MemberView};
 use kvsim::internals::ring::Topology;
 use kvsim::internals::types::{Epoch, NodeId};
+use kvsim::simulator::{Invariant, Violation};
 
 use super::Watcher;
 use super::disks::promises_on_disk;
@@ -127,7 +128,7 @@ impl Watcher {
         world: &WorldView,
         sent: &Envelope,
         message: &ElectionMessage,
-    ) -> Option<Vec<Finding>> {
+    ) -> Option<Vec<Violation>> {
         let from = sent.from;
         let on_disk = || promises_on_disk(world, from);
         Some(match *message {
@@ -153,7 +154,7 @@ impl Watcher {
     }
 
     /// MEM-3: checks the incarnation that a node gossips. Returns `None` if it was checked before.
-    pub fn check_incarnation(&mut self, world: &WorldView, node: NodeId) -> Option<Vec<Finding>> {
+    pub fn check_incarnation(&mut self, world: &WorldView, node: NodeId) -> Option<Vec<Violation>> {
         let process = world.process(node)?;
         let incarnation = process.agent().membership().incarnation();
         if self.gossip.has_announced(node, process.started, incarnation) {
@@ -168,7 +169,7 @@ impl Watcher {
     }
 
     /// MEM-1 to MEM-4: checks beliefs of `owner`. A disk is read only for an incarnation not yet seen on it.
-    pub fn check_beliefs(&mut self, world: &WorldView, owner: NodeId, view: &[MemberBelief]) -> Vec<Finding> {
+    pub fn check_beliefs(&mut self, world: &WorldView, owner: NodeId, view: &[MemberBelief]) -> Vec<Violation> {
         for &MemberBelief { node, incarnation, .. } in view {
             if incarnation > self.memberships.durable(node) {
                 self.memberships.on_disk(node, world.incarnation_on_disk(node).unwrap_or_default());
@@ -186,14 +187,16 @@ impl Watcher {
     }
 
     /// RING-7: checks that a node adopts only committed topologies.
-    pub fn check_epoch(&mut self, world: &WorldView, node: NodeId) -> Option<Finding> {
+    pub fn check_epoch(&mut self, world: &WorldView, node: NodeId) -> Option<Violation> {
         let replica = world.process(node)?.replica();
         let epoch = replica.topology_epoch();
         // An epoch from before the watcher was turned on has no record to compare with.
         let is_new = self.epochs.insert(node, epoch) != Some(epoch) && !self.moves.precedes_chain(epoch);
         let is_wrong = is_new && self.moves.record(epoch) != Some(replica.topology().record());
         let subject = || format!("has adopted epoch {}", epoch.0);
-        is_wrong.then(|| Finding::new("RING-7", &[node], subject(), "an uncommitted topology", "a committed one"))
+        is_wrong.then(|| {
+            Violation::new(Invariant::Ring7, subject(), "an uncommitted topology", "a committed one").by(&[node])
+        })
     }
 }
 

@@ -1,22 +1,22 @@
 //! AV-2: the state that a cluster must reach by itself once its faults have ended, or have left it a quorum.
 
 use kvsim::Cluster;
-use kvsim::internals::cluster::{Rig, WorldView, believed, sentence, shown, shown_version};
+use kvsim::internals::cluster::{Rig, WorldView, believed, shown, shown_version};
 use kvsim::internals::ring::TopologyRecord;
 use kvsim::internals::storage::Store;
 use kvsim::internals::types::{Entry, Key, NodeId, TokenRange, Version};
-use kvsim::simulator::OperationId;
+use kvsim::simulator::{Invariant, OperationId, Violation};
 
 /// Describes the first thing that background work has yet to do: elect a leader, end a ring change, restore a node,
 /// deliver hints, make replicas equal, merge logs. It ignores the `absent` nodes, and work that needs them.
-pub fn unfinished_work(cluster: &Cluster, absent: &[String]) -> Option<String> {
+pub fn unfinished_work(cluster: &Cluster, absent: &[String]) -> Option<Violation> {
     let world = &cluster.world_view();
     let present = present(world, absent);
     unfinished_tasks(cluster, absent).or_else(|| present.iter().find_map(|node| difference(world, *node, &present)))
 }
 
 /// Like [`unfinished_work`], but the replicas may differ.
-pub fn unfinished_tasks(cluster: &Cluster, absent: &[String]) -> Option<String> {
+pub fn unfinished_tasks(cluster: &Cluster, absent: &[String]) -> Option<Violation> {
     let world = &cluster.world_view();
     let present = present(world, absent);
     if world.ring_members().is_empty() {
@@ -24,14 +24,15 @@ pub fn unfinished_tasks(cluster: &Cluster, absent: &[String]) -> Option<String> 
         return None;
     }
     if !world.ready_leader().is_some_and(|leader| present.contains(&leader)) {
-        return Some(sentence("the cluster", "no leader", "one"));
+        return Some(Violation::new(Invariant::Av2, "the cluster", "no leader", "one"));
     }
     if world.topology.stage().is_some() || (absent.is_empty() && cluster.is_changing()) {
-        return Some(sentence("the cluster", "an unfinished ring change", "none"));
+        return Some(Violation::new(Invariant::Av2, "the cluster", "an unfinished ring change", "none"));
     }
 
     let work = |node: NodeId| {
-        work_of(world, node, &present, absent).map(|(found, expected)| sentence(world.label(node), found, expected))
+        work_of(world, node, &present, absent)
+            .map(|(found, expected)| Violation::new(Invariant::Av2, world.label(node), found, expected))
     };
     present.iter().copied().find_map(work)
 }
@@ -42,7 +43,7 @@ fn present(world: &WorldView, absent: &[String]) -> Vec<NodeId> {
 }
 
 /// Describes a running replica that lacks the newest version of a key, if that version `is_due`. O(keys).
-pub fn stale_replica(world: &WorldView, is_due: impl Fn(Version) -> bool) -> Option<String> {
+pub fn stale_replica(world: &WorldView, is_due: impl Fn(Version) -> bool) -> Option<Violation> {
     world.newest_versions(&[]).into_iter().filter(|(_, newest)| is_due(*newest)).find_map(|(key, newest)| {
         let is_stale = |node: &&NodeId| {
             let Some(replica) = world.sound_replica(**node) else { return false };
@@ -53,7 +54,7 @@ pub fn stale_replica(world: &WorldView, is_due: impl Fn(Version) -> bool) -> Opt
         };
         let node = *world.topology.replicas(key.token()).as_slice().iter().find(is_stale)?;
         let subject = format!("{}: its copy of {}", world.label(node), shown(&key));
-        Some(sentence(subject, shown_version(world.version_at(node, &key)), newest))
+        Some(Violation::new(Invariant::Av2, subject, shown_version(world.version_at(node, &key)), newest))
     })
 }
 
@@ -97,14 +98,11 @@ pub fn has_quorum_without(world: &WorldView, absent: &[String]) -> bool {
 }
 
 /// Describes a running node that has an intent or a record of a transaction.
-pub fn unfinished_transaction(world: &WorldView) -> Option<String> {
+pub fn unfinished_transaction(world: &WorldView) -> Option<Violation> {
     world.processes().find_map(|(node, process)| {
         let (key, _) = process.replica().store().unfinished().pop_first()?;
-        Some(format!(
-            "{}: found an intent or a record under {}, expected none",
-            world.label(node),
-            key.bytes().escape_ascii()
-        ))
+        let found = format!("an intent or a record under {}", key.bytes().escape_ascii());
+        Some(Violation::new(Invariant::Av2, world.label(node), found, "none"))
     })
 }
 
@@ -161,7 +159,7 @@ fn has_future_floor(world: &WorldView, node: NodeId, key: &Key, version: Version
 }
 
 /// Describes an entry of `node` that differs on another replica: in version, value or expiry.
-fn difference(world: &WorldView, node: NodeId, present: &[NodeId]) -> Option<String> {
+fn difference(world: &WorldView, node: NodeId, present: &[NodeId]) -> Option<Violation> {
     all_entries(world.store(node)?).find_map(|(key, entry)| {
         let held_by = |other: NodeId| world.store(other).and_then(|store| store.peek(&key).ok()?);
         let differs = |other: &&NodeId| match held_by(**other) {
@@ -184,7 +182,12 @@ fn difference(world: &WorldView, node: NodeId, present: &[NodeId]) -> Option<Str
             version => shown_version(version),
         };
         let subject = format!("{}: its copy of {}", world.label(*other), shown(&key));
-        Some(sentence(subject, found, format!("version {} as on {}", entry.version, world.label(node))))
+        Some(Violation::new(
+            Invariant::Av2,
+            subject,
+            found,
+            format!("version {} as on {}", entry.version, world.label(node)),
+        ))
     })
 }
 

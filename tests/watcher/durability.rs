@@ -10,9 +10,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use kvsim::internals::cluster::{Finding, Observer, WorldView, shown, shown_version};
+use kvsim::internals::cluster::{Observer, WorldView, shown, shown_version};
 use kvsim::internals::protocol::{Body, Envelope, Refusal, Reply, RequestId};
 use kvsim::internals::types::{Epoch, Key, NodeId, Version};
+use kvsim::simulator::{Invariant, Violation};
 use kvsim::{Level, SyncPolicy, Time};
 
 use super::Watcher;
@@ -121,7 +122,7 @@ impl Watcher {
                 confirmations.confirm(&key, confirmation, world);
                 if self.lacks(world, node, &key, confirmation) {
                     let subject = format!("confirms a write of {}", shown(&key));
-                    self.findings.push(missing_version("KV-2", world, node, subject, &key, version));
+                    self.findings.push(missing_version(Invariant::Kv2, world, node, subject, &key, version));
                 }
             } else if matches!(reply, Err(Refusal::BelowFloor { .. })) && Some(version) <= self.floor {
                 // A clear or a repair has overtaken the write. AV-1 needs to know that.
@@ -179,7 +180,7 @@ impl Watcher {
         let has_lost_data = world.has_lost_vote(node) || (world.is_recovering(node) && !may_have_lost);
         if !confirmations.was_damaged && (found_damage || has_lost_data) {
             let found = if found_damage { "a damaged log" } else { "that it has lost records" };
-            self.findings.push(Finding::new("WAL-4", &[node], "restarts", found, INTACT_LOG));
+            self.findings.push(Violation::new(Invariant::Wal4, "restarts", found, INTACT_LOG).by(&[node]));
         }
         self.findings.extend(self.losses_of(world, node));
     }
@@ -192,17 +193,20 @@ impl Watcher {
         confirmations.has_noticed_damage = true;
         if !confirmations.was_damaged {
             let finding =
-                Finding::new("WAL-4", &[node], "hears from another node", "that its log was rolled back", INTACT_LOG);
+                Violation::new(Invariant::Wal4, "hears from another node", "that its log was rolled back", INTACT_LOG)
+                    .by(&[node]);
             self.findings.push(finding);
         }
     }
 
     /// Returns the losses of a running node that no injected fault explains.
-    pub fn losses_of(&self, world: &WorldView, node: NodeId) -> Vec<Finding> {
+    pub fn losses_of(&self, world: &WorldView, node: NodeId) -> Vec<Violation> {
         let Some(store) = world.store(node) else { return Vec::new() };
         let mut findings = Vec::new();
         if store.failure().is_some() && self.impairments.ended(&[Impairment::Disk(node)]) < Time::NEVER {
-            findings.push(Finding::new("WAL-6", &[node], "had no disk fault", "a stopped log", "a working one"));
+            findings.push(
+                Violation::new(Invariant::Wal6, "had no disk fault", "a stopped log", "a working one").by(&[node]),
+            );
         }
 
         let Some(confirmations) = self.confirmed.get(&node) else { return findings };
@@ -212,7 +216,7 @@ impl Watcher {
             {
                 let (version, _) = due;
                 let subject = format!("confirmed a write of {} that no fault may take", shown(key));
-                findings.push(missing_version("KV-2", world, node, subject, key, version));
+                findings.push(missing_version(Invariant::Kv2, world, node, subject, key, version));
             }
         }
         findings
@@ -237,7 +241,7 @@ impl Watcher {
         });
         let finding = missing.map(|(key, write)| {
             let subject = format!("counts as restored with the last acknowledged write of {}", shown(key));
-            missing_version("KV-1", world, node, subject, key, write.version)
+            missing_version(Invariant::Kv1, world, node, subject, key, write.version)
         });
         self.findings.extend(finding);
     }
@@ -259,7 +263,7 @@ impl Watcher {
         let finding = missing.map(|(key, write)| {
             let subject = format!("is removed by force and never had the last write of {}", shown(key));
             let found = format!("{} on the other nodes", shown_version(held.get(key).copied()));
-            Finding::new("KV-1", dead, subject, found, format!("version {} or newer", write.version))
+            Violation::new(Invariant::Kv1, subject, found, format!("version {} or newer", write.version)).by(dead)
         });
         self.findings.extend(finding);
     }
@@ -271,22 +275,23 @@ impl Watcher {
         if !self.has_held(target, &key, version) {
             let subject = format!("counts a hint for {} as delivered", shown(&key));
             let found = format!("a replica that never had version {version}");
-            self.findings.push(Finding::new("HINT-1", &[keeper, target], subject, found, "one that had it"));
+            self.findings
+                .push(Violation::new(Invariant::Hint1, subject, found, "one that had it").by(&[keeper, target]));
         }
     }
 }
 
 /// Describes a node that does not hold `version` of `key`.
 fn missing_version(
-    invariant: &'static str,
+    invariant: Invariant,
     world: &WorldView,
     node: NodeId,
     subject: String,
     key: &Key,
     version: Version,
-) -> Finding {
+) -> Violation {
     let found = shown_version(world.version_at(node, key));
-    Finding::new(invariant, &[node], subject, found, format!("version {version} or newer"))
+    Violation::new(invariant, subject, found, format!("version {version} or newer")).by(&[node])
 }
 
 /// The log that WAL-4 expects.

@@ -12,9 +12,10 @@
 use std::collections::BTreeMap;
 
 use kvsim::Time;
-use kvsim::internals::cluster::{Finding, WorldView};
+use kvsim::internals::cluster::WorldView;
 use kvsim::internals::protocol::{Envelope, Hints, Refusal, Reply, Request, RequestId};
 use kvsim::internals::types::{Epoch, NodeId};
+use kvsim::simulator::{Invariant, Violation};
 
 /// The hints that one process has sent.
 #[derive(Debug, Default)]
@@ -27,13 +28,15 @@ pub(super) struct HintTraffic {
 
 impl HintTraffic {
     /// Checks a request, if it is a hint.
-    pub fn on_sent(&mut self, world: &WorldView, sent: &Envelope, request: &Request) -> Option<Finding> {
+    pub fn on_sent(&mut self, world: &WorldView, sent: &Envelope, request: &Request) -> Option<Violation> {
         let (RequestId::Hint { id, .. }, Request::Put { .. }) = (sent.request_id, request) else { return None };
         let hints = world.process(sent.from)?.node.hints();
         self.in_flight.insert(id, world.now);
         self.in_flight.retain(|id, _| hints.kept(*id).is_some());
 
-        let finding = |found, expected| Finding::new("HINT-3", &[sent.from, sent.to], "sends a hint", found, expected);
+        let finding = |found, expected| {
+            Violation::new(Invariant::Hint3, "sends a hint", found, expected).by(&[sent.from, sent.to])
+        };
         // A hint that has waited for a second counts as lost.
         let count = self.sent_to(hints, sent.to).filter(|at| !world.has_passed(*at, Hints::CHECK_EVERY)).count();
         let window = world.config.limits.hint_window;
@@ -68,20 +71,24 @@ impl HintTraffic {
     }
 
     /// Checks that `keeper` has sent the hints that this event has made due.
-    pub fn after_event(&mut self, world: &WorldView, keeper: NodeId) -> Option<Finding> {
+    pub fn after_event(&mut self, world: &WorldView, keeper: NodeId) -> Option<Violation> {
         std::mem::take(&mut self.due).into_iter().find_map(|(target, named)| {
             let process = world.process(keeper)?;
             let (hints, topology) = (process.node.hints(), process.replica().topology());
             if topology.epoch() < named {
                 let found = format!("epoch {}", topology.epoch().0);
-                return Some(Finding::new("HINT-3", &[keeper, target], "is told of a newer ring", found, named.0));
+                return Some(
+                    Violation::new(Invariant::Hint3, "is told of a newer ring", found, named.0).by(&[keeper, target]),
+                );
             }
 
             // During a ring change, hints for former owners may fill the window.
             let may_send = topology.stage().is_none() && world.is_believed_alive(keeper, target);
             let has_hint = hints.iter().any(|(to, key)| to == target && topology.is_replica(to, key.token()));
             let is_idle = may_send && has_hint && self.sent_to(hints, target).next().is_none();
-            is_idle.then(|| Finding::new("HINT-3", &[keeper, target], "keeps hints", "none in flight", "the next one"))
+            is_idle.then(|| {
+                Violation::new(Invariant::Hint3, "keeps hints", "none in flight", "the next one").by(&[keeper, target])
+            })
         })
     }
 
@@ -93,8 +100,8 @@ impl HintTraffic {
 }
 
 /// Checks the number of hints that `keeper` has.
-pub(super) fn check_capacity(world: &WorldView, keeper: NodeId) -> Option<Finding> {
+pub(super) fn check_capacity(world: &WorldView, keeper: NodeId) -> Option<Violation> {
     let (kept, capacity) = (world.process(keeper)?.node.hints().counts().pending, world.config.hints.capacity);
     (kept > capacity as u64)
-        .then(|| Finding::new("HINT-3", &[keeper], "keeps hints", kept, format!("at most {capacity}")))
+        .then(|| Violation::new(Invariant::Hint3, "keeps hints", kept, format!("at most {capacity}")).by(&[keeper]))
 }

@@ -1,10 +1,11 @@
 //! Gives each message, and each event that a node reports, to the checks of its preconditions.
 
-use kvsim::internals::cluster::{Finding, WorldView};
+use kvsim::internals::cluster::WorldView;
 use kvsim::internals::node::NodeEvent;
 use kvsim::internals::protocol::MembershipEvent::{Refuted, Returned};
 use kvsim::internals::protocol::{AgentEvent, AgentMessage, Body, Envelope, Request, RequestId};
 use kvsim::internals::types::NodeId;
+use kvsim::simulator::{Invariant, Violation};
 
 use super::Watcher;
 use super::hints::check_capacity;
@@ -97,8 +98,8 @@ impl Watcher {
 }
 
 /// AV-2: checks that a socket would carry a message of a change. Its ranges must be in order, and its floors valid.
-fn check_frame(envelope: &Envelope) -> Option<Finding> {
+fn check_frame(envelope: &Envelope) -> Option<Violation> {
     let error = envelope.encode(&mut Vec::new()).err()?;
     let subject = format!("sends '{}'", envelope.name());
-    Some(Finding::new("AV-2", &[envelope.from], subject, format!("an error ({error})"), "a valid frame"))
+    Some(Violation::new(Invariant::Av2, subject, format!("an error ({error})"), "a valid frame").by(&[envelope.from]))
 }

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use kvsim::Level;
-use kvsim::internals::cluster::{Finding, WorldView};
+use kvsim::internals::cluster::WorldView;
 use kvsim::internals::node::{ClientAnswer, Replica};
 use kvsim::internals::protocol::Request;
 use kvsim::internals::ring::{Stage, Topology};
 use kvsim::internals::types::{Epoch, Key, NodeId, TokenRange, Version};
+use kvsim::simulator::Violation;
 
 use super::Watcher;
 use super::disks::durable_versions;
@@ -65,7 +66,7 @@ impl Watcher {
     }
 
     /// MOVE-2: notes the versions to copy when copying begins, and checks them when it is over.
-    pub(super) fn on_stage(&mut self, world: &WorldView, topology: &Topology) -> Vec<Finding> {
+    pub(super) fn on_stage(&mut self, world: &WorldView, topology: &Topology) -> Vec<Violation> {
         let epoch = topology.epoch();
         // The list lasts for one epoch, so an aborted change leaves nothing for the next one.
         let to_copy = std::mem::take(&mut self.to_copy);
@@ -94,7 +95,7 @@ impl Watcher {
     }
 
     /// MOVE-2: checks that a quorum of the new owners holds each version that was to be copied.
-    fn check_copied(&mut self, world: &WorldView, epoch: Epoch, to_copy: Vec<VersionToCopy>) -> Vec<Finding> {
+    fn check_copied(&mut self, world: &WorldView, epoch: Epoch, to_copy: Vec<VersionToCopy>) -> Vec<Violation> {
         let on_disk = durable_versions(world);
         let mut findings = Vec::new();
         for (key, version, holders) in to_copy {
@@ -125,7 +126,7 @@ impl Watcher {
         world: &WorldView,
         copy: QuorumClaim,
         on_disk: impl Fn(NodeId) -> Option<Version>,
-    ) -> Option<Finding> {
+    ) -> Option<Violation> {
         // A node that was paused may drop its copies only after a clear has deleted those of the owners.
         if copy.version <= world.topology.record().cleared_before {
             return None;

@@ -17,16 +17,14 @@
 use std::collections::BTreeSet;
 
 use kvsim::internals::api::Latency;
-use kvsim::internals::cluster::{
-    Finding, PendingClient, WorldView, is_majority, needed, shortfall, shown, shown_version,
-};
+use kvsim::internals::cluster::{PendingClient, WorldView, is_majority, needed, shortfall, shown, shown_version};
 use kvsim::internals::node::{ClientAnswer, ClientOp};
 use kvsim::internals::protocol::{
     Envelope, FailureReason, MissingReplicas, NodeList, Origin, Outcome, Refusal, Reply, Request, RequestId, TaskId,
     Unavailable, WIDEN_AFTER,
 };
 use kvsim::internals::types::{Entry, Epoch, NodeId, Replicas, Version};
-use kvsim::simulator::OperationId;
+use kvsim::simulator::{Invariant, OperationId, Violation};
 use kvsim::{Level, Time};
 
 use super::Watcher;
@@ -107,8 +105,9 @@ impl Watcher {
         if answer.is_update {
             let subject = format!("ends an update of {}", shown(&client.request.key));
             let wrong = self.wrong_update(exchange, answer);
-            let finding =
-                wrong.map(|(found, wanted)| Finding::new("KV-14", &[client.coordinator], subject, found, wanted));
+            let finding = wrong.map(|(found, wanted)| {
+                Violation::new(Invariant::Kv14, subject, found, wanted).by(&[client.coordinator])
+            });
             return self.findings.extend(finding);
         }
 
@@ -125,13 +124,13 @@ impl Watcher {
         };
         let wrong =
             self.wrong_plan(answer, client).or_else(wrong_field).or_else(|| exchange.wrong_existed(answer, client));
-        let found = (wrong.map(|wrong| ("KV-13", wrong)))
-            .or_else(|| Some(("KV-14", exchange.wrong_votes(answer)?)))
-            .or_else(|| Some(("KV-6", wrong_refusal(world, answer, client)?)))
-            .or_else(|| Some(("AV-3", exchange.wrong_cost(world, answer, client)?)));
+        let found = (wrong.map(|wrong| (Invariant::Kv13, wrong)))
+            .or_else(|| Some((Invariant::Kv14, exchange.wrong_votes(answer)?)))
+            .or_else(|| Some((Invariant::Kv6, wrong_refusal(world, answer, client)?)))
+            .or_else(|| Some((Invariant::Av3, exchange.wrong_cost(world, answer, client)?)));
         if let Some((invariant, (found, expected))) = found {
             let subject = format!("answers a client about {}", shown(&client.request.key));
-            self.findings.push(Finding::new(invariant, &[client.coordinator], subject, found, expected));
+            self.findings.push(Violation::new(invariant, subject, found, expected).by(&[client.coordinator]));
         }
     }
 
@@ -141,7 +140,7 @@ impl Watcher {
         world: &WorldView,
         sent: &Envelope,
         request: &Request,
-    ) -> Option<Finding> {
+    ) -> Option<Violation> {
         let RequestId::Task { operation, task, attempt, .. } = sent.request_id else { return None };
         let (exchange, client) =
             (self.exchanges.get_mut(&operation).filter(|it| !it.has_steps)?, world.client(operation)?);
@@ -162,7 +161,7 @@ impl Watcher {
                 let sets = self.moves.write_sets(*epoch, key.token());
                 let (found, expected) = exchange.wrong_accept((task, attempt), entry, sets)?;
                 let subject = format!("sends an accept of {}", shown(key));
-                return Some(Finding::new("KV-14", &[sent.from], subject, found, expected));
+                return Some(Violation::new(Invariant::Kv14, subject, found, expected).by(&[sent.from]));
             }
             _ => {}
         }
@@ -177,7 +176,7 @@ impl Watcher {
             && let Some(owners) = self.moves.stable_owners(request.epoch(), client.request.key.token())
             && let Some((found, expected)) = wrong_first_request(world, sent, client, owners)
         {
-            return Some(Finding::new("KV-6", &[sent.from], subject(), found, expected));
+            return Some(Violation::new(Invariant::Kv6, subject(), found, expected).by(&[sent.from]));
         }
 
         let is_by_timer = world.now != client.started && world.now != exchange.answered_at;
@@ -191,7 +190,7 @@ impl Watcher {
             _ if was_idle => ("a wait for a timer".to_owned(), "none, since every request was answered".to_owned()),
             _ => return None,
         };
-        Some(Finding::new("AV-3", &[sent.from], subject(), found, expected))
+        Some(Violation::new(Invariant::Av3, subject(), found, expected).by(&[sent.from]))
     }
 
     /// Returns true if an update did not begin at once, or has needed a second ballot, or if a request has met an intent.

@@ -12,11 +12,12 @@
 use std::collections::BTreeMap;
 
 use kvsim::Time;
-use kvsim::internals::cluster::{Finding, WorldView};
+use kvsim::internals::cluster::WorldView;
 use kvsim::internals::protocol::{
     AgentEvent, AgentMessage, Body, ElectionMessage, Envelope, LeaderTask, LogMark, MemberState, MembershipEvent,
 };
 use kvsim::internals::types::{Epoch, NodeId, RunId};
+use kvsim::simulator::{Invariant, Violation};
 
 use super::votes::{minority, voter_sets};
 
@@ -35,7 +36,7 @@ pub(super) struct PeerKnowledge {
 
 impl PeerKnowledge {
     /// Checks a message that the node is about to trust.
-    pub fn on_receiving(&mut self, world: &WorldView, envelope: &Envelope) -> Option<Finding> {
+    pub fn on_receiving(&mut self, world: &WorldView, envelope: &Envelope) -> Option<Violation> {
         let Envelope { from, to, run, log, .. } = *envelope;
         if matches!(envelope.body, Body::Agent(AgentMessage::Election(ElectionMessage::Progress { .. }))) {
             self.progress_at.insert(from, world.now);
@@ -55,7 +56,8 @@ impl PeerKnowledge {
         is_wrong.then(|| {
             let [found, seen] = [claim.first, seen].map(|it| format!("record {} of epoch {}", it.sequence, it.epoch.0));
             let expected = format!("at least {seen}, as in an earlier run");
-            Finding::new("KV-3", &[to, from], "trusts a node", format!("a log that ends at {found}"), expected)
+            Violation::new(Invariant::Kv3, "trusts a node", format!("a log that ends at {found}"), expected)
+                .by(&[to, from])
         })
     }
 
@@ -66,7 +68,7 @@ impl PeerKnowledge {
         node: NodeId,
         message: &AgentMessage,
         by_timer: bool,
-    ) -> Option<Finding> {
+    ) -> Option<Violation> {
         match message {
             AgentMessage::Gossip { .. } => check_self_report(world, node),
             AgentMessage::Election(ElectionMessage::Propose { term, topology, .. }) => {
@@ -86,7 +88,10 @@ impl PeerKnowledge {
                     |voter| voter == node || self.progress_at.get(&voter).copied().is_some_and(is_recent);
                 let mut sets = voter_sets(election);
                 let (found, expected) = sets.find_map(|voters| minority(voters, "recent answers", has_answered))?;
-                Some(Finding::new("ELECT-3", &[node], format!("goes on leading term {term}"), found, expected))
+                Some(
+                    Violation::new(Invariant::Elect3, format!("goes on leading term {term}"), found, expected)
+                        .by(&[node]),
+                )
             }
             _ => None,
         }
@@ -99,7 +104,7 @@ impl PeerKnowledge {
         observer: NodeId,
         event: &AgentEvent,
         by_timer: bool,
-    ) -> Option<Finding> {
+    ) -> Option<Violation> {
         use MemberState::{Down, Left, Suspect, Up};
         let event = match event {
             AgentEvent::Membership(event) => *event,
@@ -122,22 +127,19 @@ impl PeerKnowledge {
         let suspicion = world.config.agents.membership.suspicion;
         if state == Down && by_timer && (before != Suspect || !world.has_passed(since, suspicion)) {
             let found = format!("it {} for {} us", before.name(), world.now.since(since).0);
-            return Some(Finding::new(
-                "MEM-2",
-                &[observer, node],
-                subject(),
-                found,
-                format!("a suspect for {}", suspicion.0),
-            ));
+            return Some(
+                Violation::new(Invariant::Mem2, subject(), found, format!("a suspect for {}", suspicion.0))
+                    .by(&[observer, node]),
+            );
         }
         let expected = || allowed_before.iter().map(|state| state.name()).collect::<Vec<_>>().join(" or ");
         let found = || format!("it {} before", before.name());
         (!allowed_before.contains(&before))
-            .then(|| Finding::new("MEM-6", &[observer, node], subject(), found(), expected()))
+            .then(|| Violation::new(Invariant::Mem6, subject(), found(), expected()).by(&[observer, node]))
     }
 }
 
-fn check_self_report(world: &WorldView, node: NodeId) -> Option<Finding> {
+fn check_self_report(world: &WorldView, node: NodeId) -> Option<Violation> {
     let process = world.process(node)?;
     let report = process.agent().membership().self_report(node);
     let (told, own) =
@@ -145,11 +147,11 @@ fn check_self_report(world: &WorldView, node: NodeId) -> Option<Finding> {
     // A failed log may have recorded only a part of a change.
     (told != own && world.is_readable(node)).then(|| {
         let [found, expected] = [told, own].map(|(epoch, health)| format!("epoch {} and {health:?}", epoch.0));
-        Finding::new("MEM-6", &[node], "gossips about itself", found, expected)
+        Violation::new(Invariant::Mem6, "gossips about itself", found, expected).by(&[node])
     })
 }
 
-fn check_task(world: &WorldView, leader: NodeId, task: LeaderTask) -> Option<Finding> {
+fn check_task(world: &WorldView, leader: NodeId, task: LeaderTask) -> Option<Violation> {
     let health = |node| Some(world.agent(leader)?.membership().self_report(node).condition);
     let (node, name, has_cause) = match task {
         LeaderTask::HandOff(node) => (node, "hand-off", health(node)?.has_foreign_data),
@@ -157,6 +159,7 @@ fn check_task(world: &WorldView, leader: NodeId, task: LeaderTask) -> Option<Fin
         LeaderTask::Repair | LeaderTask::ReplaceVoters => return None,
     };
     (!has_cause).then(|| {
-        Finding::new("MEM-6", &[leader, node], format!("begins a {name}"), "a sound node", "one that needs it")
+        Violation::new(Invariant::Mem6, format!("begins a {name}"), "a sound node", "one that needs it")
+            .by(&[leader, node])
     })
 }

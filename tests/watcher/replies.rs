@@ -14,10 +14,10 @@
 //! [`durability`](super::durability) checks the versions that `Stored`, `Absorbed` and `Done` confirm,
 //! and [`transfers`](super::transfers) the content of the replies to a leader.
 
-use kvsim::internals::cluster::{Finding, WorldView, shown, shown_version};
+use kvsim::internals::cluster::{WorldView, shown, shown_version};
 use kvsim::internals::protocol::{Envelope, Refusal, Reply, Request, RequestId};
 use kvsim::internals::types::{Epoch, Key, NodeId, TokenRange, Version};
-use kvsim::simulator::ErrorCode;
+use kvsim::simulator::{ErrorCode, Invariant, Violation};
 
 use super::Watcher;
 use super::disks::epoch_on_disk;
@@ -36,7 +36,7 @@ pub(super) struct Serving {
     /// The key and the version of a put, or of a ballot.
     put: Option<(Key, Version)>,
     /// The invariant that any reply would violate, with the found and the expected value.
-    objection: Option<(&'static str, String, String)>,
+    objection: Option<(Invariant, String, String)>,
 }
 
 impl Serving {
@@ -60,11 +60,11 @@ impl Serving {
         };
 
         let objection = if is_for_other_run {
-            Some(("KV-1", "a request for an earlier run".to_owned(), "one for this run".to_owned()))
+            Some((Invariant::Kv1, "a request for an earlier run".to_owned(), "one for this run".to_owned()))
         } else if asked != own && !matches!(request, Request::Fence { .. }) {
-            Some(("RING-6", format!("epoch {}", asked.0), own.0.to_string()))
+            Some((Invariant::Ring6, format!("epoch {}", asked.0), own.0.to_string()))
         } else if needs_all_data && replica.is_recovering() {
-            Some(("KV-3", "a replica that has lost data".to_owned(), "a sound one".to_owned()))
+            Some((Invariant::Kv3, "a replica that has lost data".to_owned(), "a sound one".to_owned()))
         } else {
             None
         };
@@ -91,12 +91,12 @@ impl Serving {
     }
 
     /// Checks a request that was not refused. Its reply may still wait for a commit.
-    pub fn check_served(self) -> Option<Finding> {
+    pub fn check_served(self) -> Option<Violation> {
         let (invariant, found, expected) = self.objection?;
-        Some(Finding::new(invariant, &[self.node], format!("serves '{}'", self.name), found, expected))
+        Some(Violation::new(invariant, format!("serves '{}'", self.name), found, expected).by(&[self.node]))
     }
 
-    fn check_refusal(&self, world: &WorldView, refusal: &Refusal) -> Option<Finding> {
+    fn check_refusal(&self, world: &WorldView, refusal: &Refusal) -> Option<Violation> {
         let (asked, own) = self.epochs;
         let (is_true, reason) = match refusal {
             Refusal::Stale { topology } => (asked < topology.epoch(), "an older epoch"),
@@ -115,7 +115,7 @@ impl Serving {
             Refusal::ReadOnly | Refusal::Stopped => return None,
         };
         let subject = || format!("refuses '{}' of epoch {} at epoch {}", self.name, asked.0, own.0);
-        (!is_true).then(|| Finding::new("AV-1", &[self.node], subject(), "no cause", reason))
+        (!is_true).then(|| Violation::new(Invariant::Av1, subject(), "no cause", reason).by(&[self.node]))
     }
 
     /// Returns true if this is a put at or below both the `named` floor and one that the replica has.
@@ -127,15 +127,16 @@ impl Serving {
         *version <= own.min(named)
     }
 
-    fn check_stored(&self, world: &WorldView, reply: &Reply) -> Option<Finding> {
+    fn check_stored(&self, world: &WorldView, reply: &Reply) -> Option<Violation> {
         let ((key, version), Reply::Stored { newer, .. }) = (self.put.as_ref()?, reply) else { return None };
         let held = world.version_at(self.node, key).filter(|held| held > version);
         let subject = || format!("names the version that hides {version} of {}", shown(key));
-        (*newer != held)
-            .then(|| Finding::new("KV-10", &[self.node], subject(), shown_version(*newer), shown_version(held)))
+        (*newer != held).then(|| {
+            Violation::new(Invariant::Kv10, subject(), shown_version(*newer), shown_version(held)).by(&[self.node])
+        })
     }
 
-    fn check_read(&self, world: &WorldView, reply: &Reply) -> Option<Finding> {
+    fn check_read(&self, world: &WorldView, reply: &Reply) -> Option<Violation> {
         let key = self.read.as_ref()?;
         let sent = match reply {
             Reply::Value { entry, .. } => entry.as_ref().map(|entry| entry.version),
@@ -150,7 +151,10 @@ impl Serving {
                 .map(|version| version.map_or_else(|| "no version".to_owned(), |version| version.to_string()))
                 .into(),
         };
-        Some(Finding::new("KV-3", &[self.node], format!("answers a read of {}", shown(key)), found, expected))
+        Some(
+            Violation::new(Invariant::Kv3, format!("answers a read of {}", shown(key)), found, expected)
+                .by(&[self.node]),
+        )
     }
 }
 
@@ -161,7 +165,7 @@ impl Watcher {
         world: &WorldView,
         sent: &Envelope,
         answer: &Result<Reply, Refusal>,
-    ) -> Option<Finding> {
+    ) -> Option<Violation> {
         let serving = self.serving.take_if(|it| it.node == sent.from && it.request == (sent.to, sent.request_id));
         let wrong = serving.and_then(|serving| match answer {
             Ok(reply) => {
@@ -177,7 +181,7 @@ impl Watcher {
         })
     }
 
-    fn check_fenced(&mut self, world: &WorldView, node: NodeId, epoch: Epoch) -> Option<Finding> {
+    fn check_fenced(&mut self, world: &WorldView, node: NodeId, epoch: Epoch) -> Option<Violation> {
         // Reading a disk is slow, so each epoch is checked only once.
         if self.fenced.get(&node) >= Some(&epoch) {
             return None;
@@ -185,14 +189,14 @@ impl Watcher {
         self.fenced.insert(node, epoch);
         let on_disk = epoch_on_disk(world, node)?;
         let found = || format!("epoch {} on its disk", on_disk.0);
-        (on_disk < epoch).then(|| Finding::new("KV-2", &[node], "confirms a topology", found(), epoch.0))
+        (on_disk < epoch).then(|| Violation::new(Invariant::Kv2, "confirms a topology", found(), epoch.0).by(&[node]))
     }
 }
 
-fn check_log_refusal(world: &WorldView, node: NodeId, refusal: &Refusal) -> Option<Finding> {
+fn check_log_refusal(world: &WorldView, node: NodeId, refusal: &Refusal) -> Option<Violation> {
     let describe = |is_full| if is_full { "a full disk" } else { "a stopped log" };
     let failure = world.log_error(node).map(|error| error.code() == ErrorCode::DiskFull);
     let found = failure.map_or("a sound log", describe);
     let named = describe(matches!(refusal, Refusal::ReadOnly));
-    (found != named).then(|| Finding::new("AV-1", &[node], "refuses a request", found, named))
+    (found != named).then(|| Violation::new(Invariant::Av1, "refuses a request", found, named).by(&[node]))
 }

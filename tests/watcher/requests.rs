@@ -19,15 +19,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kvsim::Time;
-use kvsim::internals::cluster::{Finding, WorldView, shown, shown_version};
+use kvsim::internals::cluster::{WorldView, shown, shown_version};
 use kvsim::internals::protocol::{Envelope, Request, RequestId};
 use kvsim::internals::types::{Epoch, Key, NodeId, Token, TokenRange, Version};
+use kvsim::simulator::{Invariant, Violation};
 
 use super::Watcher;
 use super::values::replica_at_epoch;
 
 /// The invariant that a request violates, the found value and the expected one.
-type Objection = (&'static str, String, String);
+type Objection = (Invariant, String, String);
 
 /// The promises and floors so far.
 #[derive(Debug, Default)]
@@ -60,7 +61,7 @@ impl FloorHistory {
     }
 
     /// Describes the reason why `time` may not have come, if fewer than `needed` nodes or not `node` have reported it.
-    fn unreported(&self, invariant: &'static str, node: NodeId, time: Time, needed: usize) -> Option<Objection> {
+    fn unreported(&self, invariant: Invariant, node: NodeId, time: Time, needed: usize) -> Option<Objection> {
         let reporters: Vec<NodeId> = self.clocks.iter().filter(|(_, now)| **now >= time).map(|(id, _)| *id).collect();
         (reporters.len() < needed || !reporters.contains(&node)).then(|| {
             let found = format!("{} clocks that have reached {} us", reporters.len(), time.0);
@@ -75,14 +76,14 @@ impl FloorHistory {
 
 impl Watcher {
     /// Checks a request that leaves its sender.
-    pub(super) fn check_request(&mut self, world: &WorldView, sent: &Envelope, request: &Request) -> Option<Finding> {
+    pub(super) fn check_request(&mut self, world: &WorldView, sent: &Envelope, request: &Request) -> Option<Violation> {
         let (invariant, found, expected) = self
             .wrong_epoch(world, sent.from, request)
             .or_else(|| self.wrong_leader(world, sent, request))
             .or_else(|| too_many_keys(world, request))
             .or_else(|| self.wrong_receiver(sent.to, request))
             .or_else(|| self.wrong_content(world, sent.to, request))?;
-        Some(Finding::new(invariant, &[sent.from, sent.to], format!("sends '{}'", sent.name()), found, expected))
+        Some(Violation::new(invariant, format!("sends '{}'", sent.name()), found, expected).by(&[sent.from, sent.to]))
     }
 
     fn wrong_epoch(&self, world: &WorldView, sender: NodeId, request: &Request) -> Option<Objection> {
@@ -95,7 +96,7 @@ impl Watcher {
             (None, _) => self.moves.precedes_chain(epoch),
         };
         let found = || format!("an uncommitted topology of epoch {}", epoch.0);
-        (!is_committed).then(|| ("RING-7", found(), "a committed one".to_owned()))
+        (!is_committed).then(|| (Invariant::Ring7, found(), "a committed one".to_owned()))
     }
 
     fn wrong_leader(&mut self, world: &WorldView, sent: &Envelope, request: &Request) -> Option<Objection> {
@@ -107,10 +108,10 @@ impl Watcher {
             let is_final = self.moves.record(request.epoch()).is_some_and(|record| record.change.is_none());
             let announces = is_final && matches!(request, Request::Fence { .. });
             return (!announces)
-                .then(|| ("ELECT-2", format!("a change of term {}", change.term), format!("term {term}")));
+                .then(|| (Invariant::Elect2, format!("a change of term {}", change.term), format!("term {term}")));
         }
         let second = self.elections.on_leader(sent.from, term);
-        second.map(|_| ("ELECT-1", format!("two leaders of term {term}"), "one".to_owned()))
+        second.map(|_| (Invariant::Elect1, format!("two leaders of term {term}"), "one".to_owned()))
     }
 
     fn wrong_receiver(&self, to: NodeId, request: &Request) -> Option<Objection> {
@@ -119,7 +120,7 @@ impl Watcher {
             let mut ends = ranges.iter().flat_map(|range| [range.first, range.last]);
             let found = || format!("a range that it does not own at epoch {}", epoch.0);
             ends.any(|token| self.owns(to, epoch, token) == Some(false))
-                .then(|| ("RING-6", found(), "only its own".to_owned()))
+                .then(|| (Invariant::Ring6, found(), "only its own".to_owned()))
         };
         match request {
             Request::Put { key, .. }
@@ -149,14 +150,14 @@ impl Watcher {
             Request::Absorb { floors, .. } | Request::Sync { floors, .. } => {
                 self.never_raised(floors.iter().map(|piece| piece.floor))
             }
-            Request::Promise { version, .. } => self.floor_history.unreported("KV-7", to, version.time, 1),
-            Request::Expire { by, .. } => self.floor_history.unreported("KV-4", to, *by, 2),
+            Request::Promise { version, .. } => self.floor_history.unreported(Invariant::Kv7, to, version.time, 1),
+            Request::Expire { by, .. } => self.floor_history.unreported(Invariant::Kv4, to, *by, 2),
             Request::Drop { deleted, .. } => self.never_raised(deleted.iter().map(|(_, floor)| *floor)),
             Request::Discard { ranges, .. } => {
                 let mut ends = ranges.iter().flat_map(|range| [range.first, range.last]);
                 let found = || format!("a range that it owns at epoch {}", epoch.0);
                 ends.any(|token| self.owns(to, epoch, token) == Some(true))
-                    .then(|| ("MOVE-3", found(), "only others".to_owned()))
+                    .then(|| (Invariant::Move3, found(), "only others".to_owned()))
             }
             Request::RaiseFloor { ranges, version, .. } => {
                 let is_first = self.floor_history.raised.entry(*version).or_default().insert(to);
@@ -186,12 +187,12 @@ impl Watcher {
 
     fn not_owned(&self, node: NodeId, epoch: Epoch, key: &Key) -> Option<Objection> {
         let found = || format!("{} for a node that is no replica at epoch {}", shown(key), epoch.0);
-        (!self.owns(node, epoch, key.token())?).then(|| ("RING-6", found(), "one".to_owned()))
+        (!self.owns(node, epoch, key.token())?).then(|| (Invariant::Ring6, found(), "one".to_owned()))
     }
 
     fn never_raised(&self, mut floors: impl Iterator<Item = Version>) -> Option<Objection> {
         let floor = floors.find(|floor| *floor > Version::ZERO && !self.floor_history.raised.contains_key(floor))?;
-        Some(("KV-7", format!("the floor {floor}"), "one that a repair or a clear has raised".to_owned()))
+        Some((Invariant::Kv7, format!("the floor {floor}"), "one that a repair or a clear has raised".to_owned()))
     }
 
     /// Describes the reason why `node` may not take every key that it lacks at or below `floor` for deleted.
@@ -210,7 +211,11 @@ impl Watcher {
         };
         let bound = owners.as_slice().iter().filter(has_promised).count();
         if bound < owners.len() {
-            return Some(("KV-7", format!("the promises of {bound} owners for {floor}"), owners.len().to_string()));
+            return Some((
+                Invariant::Kv7,
+                format!("the promises of {bound} owners for {floor}"),
+                owners.len().to_string(),
+            ));
         }
 
         // An owner may have lost data since the leader has compared it.
@@ -225,7 +230,7 @@ impl Watcher {
             covered.into_iter().find_map(|(key, version)| {
                 if self.owns(other.id(), epoch, key.token()) == Some(false) {
                     let found = format!("a copy of {} on {}, a former owner", shown(&key), world.label(other.id()));
-                    return Some(("KV-7", found, "it handed over first".to_owned()));
+                    return Some((Invariant::Kv7, found, "it handed over first".to_owned()));
                 }
                 let held = world.version_at(node, &key);
                 // Without a tombstone, or a value that may have expired, the key is just as absent.
@@ -239,7 +244,7 @@ impl Watcher {
                 };
                 lacks.then(|| {
                     let found = format!("{} of {} below the floor {floor}", shown_version(held), shown(&key));
-                    ("KV-7", found, version.to_string())
+                    (Invariant::Kv7, found, version.to_string())
                 })
             })
         })
@@ -254,5 +259,5 @@ fn too_many_keys(world: &WorldView, request: &Request) -> Option<Objection> {
         _ => 0,
     };
     let limit = world.config.limits.page_keys;
-    (keys > limit).then(|| ("AV-2", format!("{keys} keys"), format!("at most {limit}")))
+    (keys > limit).then(|| (Invariant::Av2, format!("{keys} keys"), format!("at most {limit}")))
 }

@@ -15,7 +15,7 @@ use kvsim::internals::protocol::{
 use kvsim::internals::ring::{Stage, Topology};
 use kvsim::internals::storage::{Disk, MemoryDisk};
 use kvsim::internals::types::{Entry, RunId, TokenRange};
-use kvsim::simulator::RequestOptions;
+use kvsim::simulator::{Invariant, RequestOptions};
 use kvsim::{Level, SyncPolicy};
 
 use super::rules::QuorumClaim;
@@ -41,7 +41,7 @@ fn cluster_on(backing: Backing) -> Cluster {
     // It takes copies that the others drop.
     cluster.add_node("c", 1.0).unwrap();
     cluster.advance(Time(30_000_000));
-    assert_eq!(cluster.check().violations, Vec::<String>::new());
+    assert_eq!(cluster.check().violations, []);
     cluster
 }
 
@@ -60,13 +60,13 @@ fn with_watcher<T>(cluster: &mut Cluster, act: impl FnOnce(&mut Watcher, &WorldV
 
 /// The invariants that were found violated as it happened.
 fn caught(cluster: &Cluster) -> Vec<&str> {
-    let taken = cluster.world_view().violations().iter().filter_map(|(_, violation)| violation.split(' ').next());
-    taken.chain(watcher_of(cluster).unwrap().findings.iter().map(|finding| finding.invariant)).collect()
+    let taken = cluster.world_view().violations().iter();
+    taken.chain(&watcher_of(cluster).unwrap().findings).map(|violation| violation.invariant.name()).collect()
 }
 
 /// Removes the findings of the watcher, and returns them as sentences.
 fn take_findings(watcher: &mut Watcher, world: &WorldView) -> Vec<String> {
-    watcher.findings.drain(..).map(|finding| finding.describe(|node| world.label(node))).collect()
+    watcher.findings.drain(..).map(|finding| finding.with_labels(|node| world.label(node)).to_string()).collect()
 }
 
 fn envelope(from: NodeId, to: NodeId, body: Body) -> Envelope {
@@ -123,9 +123,12 @@ fn check_reports_what_only_the_watcher_finds() {
         assert_eq!(cluster.check().violations, found, "the findings outlast the watcher");
         found
     };
-    assert_eq!(violations(false), [""; 0]);
+    assert_eq!(violations(false), []);
     let found = violations(true);
-    assert!(found.first().is_some_and(|it| it.starts_with("KV-2 node1: confirmed a write of a")), "{found:?}");
+    assert!(
+        found.first().is_some_and(|it| it.to_string().starts_with("KV-2 node1: confirmed a write of a")),
+        "{found:?}"
+    );
 }
 
 #[test]
@@ -240,7 +243,7 @@ fn drop_requires_confirmed_or_lost_copies() {
     let check = |world: &WorldView| {
         let mut watcher = Watcher::default();
         watcher.moves.insert(world.topology.record());
-        watcher.check_dropped(world, copy, |_| None).map(|finding| finding.invariant)
+        watcher.check_dropped(world, copy, |_| None).map(|finding| finding.invariant.name())
     };
     assert_eq!(check(&world), None, "confirmed, though on no disk yet");
     discard_all(&cluster, B);
@@ -438,7 +441,8 @@ fn restart_check_skips_purged_keys() {
 fn detects_log_stop_without_fault() {
     let mut cluster = cluster();
     cluster.world_view().process(A).unwrap().replica().store().stop("a", &std::io::Error::other("for no reason"));
-    assert_eq!(cluster.check().violations, ["WAL-6 a: had no disk fault: found a stopped log, expected a working one"]);
+    let found = Vec::from_iter(cluster.check().violations.iter().map(Violation::to_string));
+    assert_eq!(found, ["WAL-6 a: had no disk fault: found a stopped log, expected a working one"]);
 }
 
 #[test]
@@ -496,7 +500,7 @@ fn write_excuses_divergence_of_its_own_key_only() {
         let version = Version { time: world.now.plus(Time(1)), coordinator: A, counter: 0 };
         store.absorb(store.epoch(), &key, &Entry::new(None, version, None)).unwrap();
     };
-    let is_found = |cluster: &mut Cluster| cluster.check().violations.iter().any(|it| it.starts_with("REP-2"));
+    let is_found = |cluster: &mut Cluster| cluster.check().violations.iter().any(|it| it.invariant == Invariant::Rep2);
 
     cluster.repair().unwrap();
     diverge(&cluster);

@@ -12,9 +12,10 @@
 //! Caveat: the floors of a recovering replica prove less, and an `Absorb` with floors may drop entries. So `Missing` and
 //! `Absorbed` are not checked then.
 
-use kvsim::internals::cluster::{Finding, WorldView, shown};
+use kvsim::internals::cluster::{WorldView, shown};
 use kvsim::internals::protocol::{Envelope, Refusal, Reply, Request, RequestId};
 use kvsim::internals::types::{Entry, Key, NodeId, Version};
+use kvsim::simulator::{Invariant, Violation};
 
 use super::Watcher;
 
@@ -31,7 +32,7 @@ enum Expected {
     /// The entries with which a page begins. If there are more than a page holds, more must follow.
     Page(Vec<(Key, Version)>),
     /// An invariant, and the reply as [`describe`] gives it.
-    Reply(&'static str, String),
+    Reply(Invariant, String),
     /// The reply has no content. It is the promise of this version.
     Promise(Version),
 }
@@ -51,7 +52,7 @@ impl Watcher {
         world: &WorldView,
         sent: &Envelope,
         answer: &Result<Reply, Refusal>,
-    ) -> Option<Finding> {
+    ) -> Option<Violation> {
         if let Ok(Reply::Digests { now, .. }) = answer {
             self.floor_history.on_clock(sent.from, *now);
         }
@@ -72,13 +73,13 @@ impl Watcher {
             self.floor_history.on_promise(sent.from, sent.request_id, version);
         }
         let (invariant, found, expected) = expected.objection(reply, page_keys)?;
-        Some(Finding::new(invariant, &[sent.from], format!("answers '{}'", sent.name()), found, expected))
+        Some(Violation::new(invariant, format!("answers '{}'", sent.name()), found, expected).by(&[sent.from]))
     }
 }
 
 impl Expected {
     /// Returns the invariant that `reply` violates, the found value and the expected one.
-    fn objection(&self, reply: &Reply, page_keys: usize) -> Option<(&'static str, String, String)> {
+    fn objection(&self, reply: &Reply, page_keys: usize) -> Option<(Invariant, String, String)> {
         match self {
             Expected::Page(next) => {
                 let (listed, more) = match reply {
@@ -91,7 +92,7 @@ impl Expected {
                 let is_complete = listed.len() == next.len() || (more && !listed.is_empty());
                 let is_right = next.starts_with(&listed) && listed.len() <= page_keys && is_complete;
                 let keys = |page: &[(Key, Version)]| list(page.iter().map(|(key, _)| key));
-                (!is_right).then(|| ("MOVE-2", keys(&listed), format!("a page of {}", keys(next))))
+                (!is_right).then(|| (Invariant::Move2, keys(&listed), format!("a page of {}", keys(next))))
             }
             Expected::Reply(invariant, expected) => {
                 let found = describe(reply);
@@ -114,20 +115,22 @@ fn expected(world: &WorldView, node: NodeId, request: &Request) -> Option<Expect
         Request::Entries { keys, .. } => {
             return Some(Expected::Page(keys.iter().filter_map(|key| Some((key.clone(), held(key)?))).collect()));
         }
-        Request::Confirm { versions, .. } => ("MOVE-3", missing(world, node, versions)?),
-        Request::Absorb { floors, entries, .. } if floors.is_empty() => ("STAT-1", absorbed(world, node, entries)?),
+        Request::Confirm { versions, .. } => (Invariant::Move3, missing(world, node, versions)?),
+        Request::Absorb { floors, entries, .. } if floors.is_empty() => {
+            (Invariant::Stat1, absorbed(world, node, entries)?)
+        }
         Request::Drop { deleted, .. } => {
             let mut dropped = 0;
             for (key, floor) in deleted {
                 let entry = world.entry_at(node, key)?;
                 dropped += u64::from(entry.is_some_and(|entry| entry.value.is_some() && entry.version <= *floor));
             }
-            ("STAT-1", Reply::Dropped { dropped })
+            (Invariant::Stat1, Reply::Dropped { dropped })
         }
         Request::Digest { groups, .. } => {
             let store = world.store(node)?;
             let counts = groups.iter().map(|ranges| store.versions(ranges, None, usize::MAX).0.len() as u64);
-            return Some(Expected::Reply("REP-2", describe_groups(counts)));
+            return Some(Expected::Reply(Invariant::Rep2, describe_groups(counts)));
         }
         _ => return None,
     };

@@ -1,10 +1,11 @@
 //! Feeds the [`VersionChecker`] with the answers to clients and the versions on replicas, and checks each entry that a
 //! node sends (KV-4).
 
-use kvsim::internals::cluster::{Finding, Observer, UNWRITTEN_ENTRY, WRITTEN_ENTRY, WorldView, asked, shown};
+use kvsim::internals::cluster::{Observer, UNWRITTEN_ENTRY, WRITTEN_ENTRY, WorldView, asked, shown};
 use kvsim::internals::node::{ClientAnswer, Replica};
 use kvsim::internals::protocol::{Body, Envelope, Reply, Request, RequestId, is_from_future};
 use kvsim::internals::types::{Entry, Epoch, Key, NodeId, RangeFloor, Replicas, Version};
+use kvsim::simulator::{Invariant, Violation};
 
 use super::Watcher;
 use super::rules::QuorumClaim;
@@ -78,7 +79,7 @@ impl Watcher {
     fn check_entry(&mut self, world: &WorldView, node: NodeId, key: &Key, entry: &Entry) {
         if !world.acks.is_written(key, entry, world.latest_clock()) {
             let subject = format!("sends version {} of {}", entry.version, shown(key));
-            self.findings.push(Finding::new("KV-4", &[node], subject, UNWRITTEN_ENTRY, WRITTEN_ENTRY));
+            self.findings.push(Violation::new(Invariant::Kv4, subject, UNWRITTEN_ENTRY, WRITTEN_ENTRY).by(&[node]));
         }
     }
 
@@ -132,7 +133,7 @@ impl Watcher {
     pub fn check_new_version(&mut self, world: &WorldView, node: NodeId, key: &Key, version: Version) {
         if !self.issued.insert((version, key.clone())) {
             let subject = format!("assigns version {version} of {}", shown(key));
-            self.findings.push(Finding::new("KV-10", &[node], subject, "two writes", "one"));
+            self.findings.push(Violation::new(Invariant::Kv10, subject, "two writes", "one").by(&[node]));
         }
         let held = world.version_at(node, key).filter(|held| !is_from_future(*held, world.now_at(node)));
         self.findings.extend(self.versions.on_new_version(node, version, held));

@@ -22,10 +22,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kvsim::Time;
-use kvsim::internals::cluster::{Finding, WorldView};
+use kvsim::internals::cluster::WorldView;
 use kvsim::internals::protocol::{Election, ElectionMessage, Envelope, TopologyOrder};
 use kvsim::internals::ring::TopologyRecord;
 use kvsim::internals::types::{Epoch, NodeId};
+use kvsim::simulator::{Invariant, Violation};
 
 use super::Watcher;
 use super::disks::promises_on_disk;
@@ -123,32 +124,35 @@ impl Watcher {
         world: &WorldView,
         sent: &Envelope,
         message: &ElectionMessage,
-    ) -> Option<Finding> {
+    ) -> Option<Violation> {
         let Envelope { from, to, .. } = *sent;
         let election = world.agent(from)?.election();
         let history = &mut self.election_history;
-        let wrong = |invariant: &'static str, (found, expected): Mismatch| {
-            Finding::new(invariant, &[from], format!("sends '{}'", sent.name()), found, expected)
+        let wrong = |invariant: Invariant, (found, expected): Mismatch| {
+            Violation::new(invariant, format!("sends '{}'", sent.name()), found, expected).by(&[from])
         };
         if election.has_lost_vote() {
-            return Some(wrong("ELECT-1", ("a lost vote".to_owned(), "a voter that knows its promises".to_owned())));
+            return Some(wrong(
+                Invariant::Elect1,
+                ("a lost vote".to_owned(), "a voter that knows its promises".to_owned()),
+            ));
         }
 
         match message {
             ElectionMessage::PreVoteRequest { .. } => {
                 history.forget_leader(from);
                 let is_voter = voter_sets(election).any(|voters| voters.contains(&from));
-                (!is_voter).then(|| wrong("ELECT-3", ("a non-voter".to_owned(), "a voter".to_owned())))
+                (!is_voter).then(|| wrong(Invariant::Elect3, ("a non-voter".to_owned(), "a voter".to_owned())))
             }
             ElectionMessage::PreVoteAnswer { prospective, granted: true, .. } => {
                 history.pre_votes.entry((*prospective, to)).or_default().insert(from);
-                history.objection.take().map(|mismatch| wrong("ELECT-3", mismatch))
+                history.objection.take().map(|mismatch| wrong(Invariant::Elect3, mismatch))
             }
             ElectionMessage::VoteRequest { term, newest } => {
                 history.candidates.insert((*term, from), *newest);
                 // `check_campaign` counts the pre-votes, but sees only the campaigns that a message starts.
                 if *term > self.elections.first_term + 1 && !history.pre_votes.contains_key(&(*term, from)) {
-                    return Some(wrong("ELECT-3", ("no pre-vote".to_owned(), "a majority".to_owned())));
+                    return Some(wrong(Invariant::Elect3, ("no pre-vote".to_owned(), "a majority".to_owned())));
                 }
                 self.elections.on_acceptance(from, (newest.term, newest.epoch), promises_on_disk(world, from)?)
             }
@@ -157,20 +161,20 @@ impl Watcher {
                 let (accepted_in, epoch) = promises_on_disk(world, from)?.accepted?;
                 let accepted = TopologyOrder { term: accepted_in, epoch };
                 // The winner's first proposal may arrive while the vote is being synced.
-                (accepted_in < *term && accepted > named).then(|| wrong("ELECT-1", behind(named, accepted)))
+                (accepted_in < *term && accepted > named).then(|| wrong(Invariant::Elect1, behind(named, accepted)))
             }
             ElectionMessage::Progress { newest, .. } => {
                 history.acceptances.entry(*newest).or_default().insert(from);
                 None
             }
             ElectionMessage::Propose { term, topology, former } => {
-                self.wrong_proposal(*term, topology.record(), former).map(|mismatch| wrong("ELECT-1", mismatch))
+                self.wrong_proposal(*term, topology.record(), former).map(|mismatch| wrong(Invariant::Elect1, mismatch))
             }
             ElectionMessage::Heartbeat { term, committed: Some(epoch) } => {
                 let record = election.committed().record();
                 if record.epoch != *epoch {
                     return Some(wrong(
-                        "ELECT-1",
+                        Invariant::Elect1,
                         (format!("epoch {} announced", epoch.0), record.epoch.0.to_string()),
                     ));
                 }
@@ -217,7 +221,7 @@ impl Watcher {
         leader: NodeId,
         term: u64,
         record: &TopologyRecord,
-    ) -> Option<Finding> {
+    ) -> Option<Violation> {
         let epoch = record.epoch;
         if !self.elections.is_accountable(term) || self.election_history.commits.insert(term, epoch) == Some(epoch) {
             return None;
@@ -230,11 +234,14 @@ impl Watcher {
             |voter| if voter == leader { has_own } else { reported.is_some_and(|voters| voters.contains(&voter)) };
         let mut sets = [Some(&record.voters[..]), self.former_voters(record)].into_iter().flatten();
         let (found, expected) = sets.find_map(|voters| minority(voters, "acceptances", has_accepted))?;
-        Some(Finding::new("ELECT-1", &[leader], format!("commits epoch {} in term {term}", epoch.0), found, expected))
+        Some(
+            Violation::new(Invariant::Elect1, format!("commits epoch {} in term {term}", epoch.0), found, expected)
+                .by(&[leader]),
+        )
     }
 
     /// Checks a node that a pre-vote has made a candidate.
-    pub(super) fn check_campaign(&self, candidate: NodeId, election: &Election) -> Option<Finding> {
+    pub(super) fn check_campaign(&self, candidate: NodeId, election: &Election) -> Option<Violation> {
         let term = election.hard_state().term;
         // Pre-votes for the next term may have been in flight when the watcher was turned on.
         if term <= self.elections.first_term + 1 {
@@ -244,7 +251,7 @@ impl Watcher {
         let granted = self.election_history.pre_votes.get(&(term, candidate));
         let has_granted = |voter| voter == candidate || granted.is_some_and(|voters| voters.contains(&voter));
         let (found, expected) = voter_sets(election).find_map(|voters| minority(voters, "pre-votes", has_granted))?;
-        Some(Finding::new("ELECT-3", &[candidate], format!("campaigns in term {term}"), found, expected))
+        Some(Violation::new(Invariant::Elect3, format!("campaigns in term {term}"), found, expected).by(&[candidate]))
     }
 }
 

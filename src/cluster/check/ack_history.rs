@@ -18,12 +18,14 @@ use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::rules::values::{UNWRITTEN_ENTRY, WRITTEN_ENTRY};
-use super::rules::{Holds, shown, violation};
+use super::rules::{Holds, shown};
 use crate::cluster::world::World;
 use crate::protocol::operation::NodeList;
 use crate::ring::topology::Topology;
 use crate::storage::key_map::KeyMap;
-use crate::types::{ByToken, Entry, Epoch, Key, Level, NodeId, Replicas, Time, Value, Version, scatter};
+use crate::types::{
+    ByToken, Entry, Epoch, Invariant, Key, Level, NodeId, Replicas, Time, Value, Version, Violation, scatter,
+};
 
 pub(in crate::cluster) use lost_writes::{HiddenWrites, TimedWrite, WriteStart, loss_reports, write_summary};
 
@@ -39,7 +41,7 @@ pub struct AckHistory {
     /// The number of reads checked.
     pub(in crate::cluster) reads: u64,
     /// The violations of KV-4 among them.
-    pub(in crate::cluster) unwritten_reads: Vec<String>,
+    pub(in crate::cluster) unwritten_reads: Vec<Violation>,
     /// An operator has deleted all versions up to this one.
     cleared_before: Option<Version>,
     /// The number of acknowledged writes.
@@ -332,7 +334,7 @@ impl AckHistory {
         self.reads += 1;
         if !self.is_written(key, entry, now) && self.unwritten_reads.len() < MAX_FINDINGS {
             let subject = format!("a read of {} returned version {}", shown(key), entry.version);
-            self.unwritten_reads.push(violation("KV-4", subject, UNWRITTEN_ENTRY, WRITTEN_ENTRY));
+            self.unwritten_reads.push(Violation::new(Invariant::Kv4, subject, UNWRITTEN_ENTRY, WRITTEN_ENTRY));
         }
     }
 

@@ -1,7 +1,7 @@
 //! Follows each operation from its version to its outcome, and enters it in the [ack history](super::ack_history).
 
 use super::ack_history::AckedWrite;
-use super::rules::{Finding, shown};
+use super::rules::shown;
 use super::{Checkers, HasHeld};
 use crate::api::Error;
 use crate::cluster::world::World;
@@ -10,7 +10,7 @@ use crate::protocol::envelope::{Body, Envelope, OperationId, RequestId};
 use crate::protocol::hlc::MAX_AHEAD;
 use crate::protocol::message::Reply;
 use crate::protocol::operation::{Effect, NodeList, Outcome};
-use crate::types::{Entry, Key, NodeId, Time};
+use crate::types::{Entry, Invariant, Key, NodeId, Time, Violation};
 
 impl Checkers {
     /// Enters the recovered entries in the ack history. The newest version of each key counts as acknowledged.
@@ -169,8 +169,9 @@ impl Checkers {
                 if has_right_clocks && self.acks.lost_to_skew.count > lost_before {
                     let subject = format!("acknowledges version {} of {}", entry.version, shown(key));
                     let expected = "none, since the clocks are right";
-                    let finding = Finding::new("KV-10", &[node], subject, "an earlier write that hides it", expected);
-                    self.violations.report(world, [finding]);
+                    let finding = Violation::new(Invariant::Kv10, subject, "an earlier write that hides it", expected)
+                        .by(&[node]);
+                    self.report(world, [finding]);
                 }
             }
             Ok(Outcome::Indeterminate(_) | Outcome::Contended { .. }) => {

@@ -1,14 +1,14 @@
 //! Checks what each answer promises its client: a read is not stale (KV-3), a write is not hidden (KV-10), and neither
 //! is late (KV-11).
 
-use super::rules::{Finding, asked, shown};
+use super::rules::{asked, shown};
 use super::{Checkers, HasHeld};
 use crate::cluster::world::World;
 use crate::node::ClientAnswer;
 use crate::protocol::envelope::OperationId;
 use crate::protocol::hlc::is_from_future;
 use crate::protocol::operation::Outcome;
-use crate::types::{Key, Level, NodeId, Time, Version};
+use crate::types::{Invariant, Key, Level, NodeId, Time, Version, Violation};
 
 impl Checkers {
     /// Notes the request of a client.
@@ -38,7 +38,8 @@ impl Checkers {
                 || (found.is_none() && (history.may_be_gone(now) || history.may_be_deleted_since(bound, now)))
                 || self.acks.has_lost_majority(key, write, bound)
         };
-        self.violations.report(world, self.values.on_found(id.0, key, node, found, is_excused));
+        let stale = self.values.on_found(id.0, key, node, found, is_excused);
+        self.report(world, stale);
     }
 
     /// Returns true if a forced removal is taking a quorum of the copies that a read must find. The history learns of
@@ -72,8 +73,10 @@ impl Checkers {
         if is_future && is_kept && !world.labels.keys().any(may_have_lost) {
             let subject = format!("acknowledges a write of {}", shown(&answer.key));
             let expected = format!("one above the future-dated {earlier}, which hides it");
-            self.violations
-                .report(world, [Finding::new("KV-10", &[node], subject, format!("version {version}"), expected)]);
+            self.report(
+                world,
+                [Violation::new(Invariant::Kv10, subject, format!("version {version}"), expected).by(&[node])],
+            );
         }
     }
 
@@ -81,7 +84,8 @@ impl Checkers {
     pub(super) fn on_answered(&mut self, world: &World, id: OperationId, coordinator: NodeId, took: Time) {
         // A timer that is already due fires in the next microsecond.
         let timeout = world.config.timeout.plus(Time(1));
-        self.violations.report(world, self.values.on_answered(id.0, coordinator, took, timeout));
+        let late = self.values.on_answered(id.0, coordinator, took, timeout);
+        self.report(world, late);
     }
 }
 

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use super::ack_history::WriteStart;
-use super::rules::Finding;
 use super::{Checkers, HasHeld};
 use crate::cluster::world::World;
 use crate::cluster::world::clients::PendingClient;
@@ -12,6 +11,7 @@ use crate::node::{ClientOp, NodeEvent};
 use crate::protocol::envelope::{Body, Envelope, OperationId};
 use crate::protocol::message::{Origin, Request};
 use crate::protocol::ring_change::ChangeOutcome;
+use crate::types::{Invariant, Violation};
 
 /// The checkers' notes about a running node. They end with its process.
 #[derive(Debug, Default)]
@@ -108,7 +108,9 @@ impl Checkers {
         let limit = world.config.limits.frame_bytes;
         let found = format!("{bytes} bytes of keys and values");
         let expected = format!("a message within the frame limit of {limit} bytes");
-        self.violations
-            .report(world, [Finding::new("AV-2", &[envelope.from], format!("sends '{name}'"), found, expected)]);
+        self.report(
+            world,
+            [Violation::new(Invariant::Av2, format!("sends '{name}'"), found, expected).by(&[envelope.from])],
+        );
     }
 }

@@ -1,7 +1,7 @@
 //! The rules that a run must obey. They share no code with the nodes that they check.
 //!
-//! The checkers give them plain facts: answers, the contents of disks, the views of nodes. They return a [`Finding`] for
-//! each violated invariant. The [guide](mod@crate::guide::testing) lists the invariants by name.
+//! The checkers give them plain facts: answers, the contents of disks, the views of nodes. They return a
+//! [`Violation`](crate::types::Violation) for each violated invariant.
 
 pub mod election;
 pub mod membership;
@@ -11,49 +11,6 @@ pub mod values;
 use std::fmt::Display;
 
 use crate::types::{Key, Level, NodeId, Replicas, Version};
-
-/// A violation of an invariant.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Finding {
-    /// The invariant's name, such as `ELECT-1`.
-    pub invariant: &'static str,
-    /// The nodes involved, the one at fault first.
-    pub nodes: Vec<NodeId>,
-    /// The rest of the sentence: `{subject}: found {found}, expected {expected}`.
-    pub what: String,
-}
-
-impl Finding {
-    /// Returns a violation by `nodes`, from the parts of its sentence.
-    pub fn new(
-        invariant: &'static str,
-        nodes: &[NodeId],
-        subject: impl Display,
-        found: impl Display,
-        expected: impl Display,
-    ) -> Finding {
-        Finding { invariant, nodes: nodes.to_vec(), what: sentence(subject, found, expected) }
-    }
-
-    /// Returns the whole sentence, with the `label` of each node.
-    pub fn describe(&self, label: impl Fn(NodeId) -> String) -> String {
-        if self.nodes.is_empty() {
-            return format!("{} {}", self.invariant, self.what);
-        }
-        let nodes: Vec<String> = self.nodes.iter().copied().map(label).collect();
-        format!("{} {}: {}", self.invariant, nodes.join(", "), self.what)
-    }
-}
-
-/// Returns the whole sentence of a violation that is reported as text, not as a [`Finding`].
-pub fn violation(invariant: &str, subject: impl Display, found: impl Display, expected: impl Display) -> String {
-    format!("{invariant} {}", sentence(subject, found, expected))
-}
-
-/// Returns the part of a violation that follows the invariant's name.
-pub fn sentence(subject: impl Display, found: impl Display, expected: impl Display) -> String {
-    format!("{subject}: found {found}, expected {expected}")
-}
 
 /// A function that tells whether a node holds the version in question.
 pub trait Holds: Fn(NodeId) -> bool {}

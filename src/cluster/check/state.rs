@@ -12,33 +12,33 @@ use std::fmt::Display;
 
 use super::Checkers;
 use super::ack_history::MAX_FINDINGS;
-use super::rules::{shown, violation};
+use super::rules::shown;
 use crate::api::summary::down_note;
 use crate::api::{CheckReport, MessageCounts, QueueCounts};
 use crate::cluster::world::World;
 use crate::protocol::hints::HintCounts;
+use crate::types::{Invariant, Violation};
 
 impl CheckReport {
-    /// Records that an invariant was checked on a number of things, with these violations.
-    fn add(&mut self, invariant: &'static str, things: u64, violations: impl IntoIterator<Item = String>) {
-        self.checked.push((invariant, things));
+    /// Records that a `check`, named after its invariants, has covered a number of things and found these violations.
+    fn add(&mut self, check: &'static str, things: u64, violations: impl IntoIterator<Item = Violation>) {
+        self.checked.push((check, things));
         let mut violations = violations.into_iter();
         self.violations.extend(violations.by_ref().take(MAX_FINDINGS));
-        let more = violations.count();
-        if more > 0 {
-            self.violations.push(format!("{invariant} and {more} more like this"));
+        if let Some(next) = violations.next() {
+            self.violations.push(next.with_others(check, violations.count()));
         }
     }
 
     /// Records one result for each thing checked: its violation, or `None`.
-    fn add_each(&mut self, invariant: &'static str, results: impl IntoIterator<Item = Option<String>>) {
+    fn add_each(&mut self, check: &'static str, results: impl IntoIterator<Item = Option<Violation>>) {
         let mut things = 0;
-        let mut violations: Vec<String> = Vec::new();
+        let mut violations = Vec::new();
         for result in results {
             things += 1;
             violations.extend(result);
         }
-        self.add(invariant, things, violations);
+        self.add(check, things, violations);
     }
 }
 
@@ -68,15 +68,13 @@ impl StateCheck<'_> {
         let next_step = &mut || goes_on((100 * done.next()? / steps) as u8).then_some(());
 
         // Violations that were found as they happened come first, since they are nearer to the cause.
-        let violations = self.checkers.violations.0.iter().map(|(at, what)| format!("{what} (at {} us)", at.0));
+        let mut violations = self.checkers.violations.clone();
+        for violation in &mut violations {
+            violation.what.extend(violation.at.map(|at| format!(" (at {} us)", at.0)));
+        }
         let mut unchecked = if self.is_observed { Vec::new() } else { NEED_EVERY_EVENT.to_vec() };
         unchecked.extend(NEED_A_CAMPAIGN);
-        let mut report = CheckReport {
-            checked: Vec::new(),
-            unchecked,
-            violations: violations.collect(),
-            notes: self.check_limits(),
-        };
+        let mut report = CheckReport { checked: Vec::new(), unchecked, violations, notes: self.check_limits() };
 
         self.check_rings(&mut report);
         check_stores(self.world, &mut report, next_step)?;
@@ -128,19 +126,19 @@ impl StateCheck<'_> {
     }
 
     /// STAT-1 and HINT-1: checks that counters which are kept in different places agree. Returns a result for each pair.
-    fn check_counters(&self) -> Vec<Option<String>> {
+    fn check_counters(&self) -> Vec<Option<Violation>> {
         let world = self.world;
         let hints = &self.hints;
         let accounted = hints.ended.values().sum::<u64>() + hints.pending;
         let mut results = vec![unequal(
-            "HINT-1",
+            Invariant::Hint1,
             &"hints created",
             hints.created,
             accounted,
             "delivered + expired + dropped + pending",
         )];
         let mut equal = |counter: &dyn Display, found: u64, expected: u64, source: &str| {
-            results.push(unequal("STAT-1", counter, found, expected, source));
+            results.push(unequal(Invariant::Stat1, counter, found, expected, source));
         };
 
         let MessageCounts { sent, duplicated, delivered, dropped, in_flight } = world.network.counts();
@@ -193,8 +191,8 @@ impl StateCheck<'_> {
 /// its whole log again, and compare it with its table and cache.
 fn check_stores(world: &World, report: &mut CheckReport, next_step: NextStep<'_>) -> Option<()> {
     let refusal = |error| {
-        violation(
-            "FILE-1",
+        Violation::new(
+            Invariant::File1,
             "the data directory",
             format!("an error ({error})"),
             "a directory that the next start accepts",
@@ -204,18 +202,21 @@ fn check_stores(world: &World, report: &mut CheckReport, next_step: NextStep<'_>
 
     let mut stores = 0;
     let mut violations = Vec::new();
-    for (_, label, process) in world.running().filter(|(id, ..)| world.is_readable(*id)) {
+    for (id, label, process) in world.running().filter(|(id, ..)| world.is_readable(*id)) {
         next_step()?;
         stores += 1;
         match process.replica().store().verify() {
             Ok(found) => {
-                // Each violation begins with the name of its invariant, which has to stay in front of the label.
-                let found = found.iter().filter_map(|violation| violation.split_once(' '));
-                violations.extend(found.map(|(invariant, how)| format!("{invariant} {label}: {how}")));
+                violations.extend(found.into_iter().map(|it| it.by(&[id]).with_labels(|_| label.to_owned())));
             }
             Err(error) => {
                 let subject = format!("{label}: rereads its log");
-                violations.push(violation("WAL-3", subject, format!("an error ({error})"), "an intact log"));
+                violations.push(Violation::new(
+                    Invariant::Wal3,
+                    subject,
+                    format!("an error ({error})"),
+                    "an intact log",
+                ));
             }
         }
     }
@@ -236,7 +237,12 @@ fn check_hints(world: &World, report: &mut CheckReport) {
             let is_misplaced = !topology.is_replica(target, key.token());
             results.push(is_misplaced.then(|| {
                 let subject = format!("{keeper}: keeps a hint for {}", shown(key));
-                violation("HINT-2", subject, format!("the target {}", world.label(target)), "a replica of the key")
+                Violation::new(
+                    Invariant::Hint2,
+                    subject,
+                    format!("the target {}", world.label(target)),
+                    "a replica of the key",
+                )
             }));
         }
     }
@@ -244,8 +250,8 @@ fn check_hints(world: &World, report: &mut CheckReport) {
 }
 
 /// Compares a counter with the value that is `expected` from another `source`.
-fn unequal(invariant: &str, counter: &dyn Display, found: u64, expected: u64, source: &str) -> Option<String> {
-    (found != expected).then(|| violation(invariant, counter, found, format!("{expected} ({source})")))
+fn unequal(invariant: Invariant, counter: &dyn Display, found: u64, expected: u64, source: &str) -> Option<Violation> {
+    (found != expected).then(|| Violation::new(invariant, counter, found, format!("{expected} ({source})")))
 }
 
 fn failed_log(label: &str) -> String {

@@ -15,7 +15,7 @@ fn open(disk: Arc<dyn Disk>) -> Result<Cluster, Error> {
 
 /// FORMAT says what there is.
 fn assert_noted(cluster: &mut Cluster, when: &str) {
-    assert_eq!(cluster.check().violations, Vec::<String>::new(), "{when}");
+    assert_eq!(cluster.check().violations, [], "{when}");
     let noted = cluster.world.dir.directory.expect_no_nodes().is_err();
     assert_eq!(noted, !cluster.world.nodes.is_empty(), "{when}");
 }

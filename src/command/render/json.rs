@@ -19,7 +19,7 @@ use crate::command::error::CommandError;
 use crate::command::escape;
 use crate::command::grammar::{HelpSubject, SPECS, Spec};
 use crate::command::response::{KeyAccess, KeyResult, LoadProgress, Response, StoreResponse, TransactionResponse};
-use crate::history::{Action, Omissions, OpStatus, Outage, RecordedOp, Verdict, Violation};
+use crate::history::{Action, Omissions, OpStatus, Outage, Proof, RecordedOp, Verdict};
 use crate::protocol::hints::HintOutcome;
 use crate::types::{Level, Levels, Time, Version};
 
@@ -190,7 +190,7 @@ fn verdict(verdict: &Verdict) -> Value {
     let outage = |it: &Outage| json!({ "from_us": it.from, "length_us": it.length, "key": text_or_null(&it.key) });
     let Omissions { inexpressible_keys, shared_keys, is_full } = &verdict.omissions;
     let left_out = Vec::from_iter(inexpressible_keys.iter().chain(shared_keys).map(|key| String::from_utf8_lossy(key)));
-    let violation = |Violation { key, operations }: &Violation| json!({ "key": text_or_null(key), "operations": list(operations, history_operation) });
+    let violation = |Proof { key, operations }: &Proof| json!({ "key": text_or_null(key), "operations": list(operations, history_operation) });
     let anomalies = verdict.anomalies;
     json!({
         "linearizable": verdict.is_linearizable(),

@@ -347,7 +347,7 @@ fn checked(out: &mut TextWriter, report: &CheckReport, lists_all: bool) {
         out.lead(&format!("every checked invariant holds{more}"));
     }
     for violation in &report.violations {
-        out.error(violation);
+        out.error(&violation.to_string());
     }
 
     if lists_all {

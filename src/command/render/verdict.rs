@@ -8,7 +8,7 @@ use crate::api::error::first_names;
 use crate::command::escape;
 use crate::command::numbers::{clock, counted, grouped, share, timespan};
 use crate::command::wrap::widest;
-use crate::history::{Action, Anomalies, Omissions, OpStatus, Outage, RecordedOp, Verdict, Violation};
+use crate::history::{Action, Anomalies, Omissions, OpStatus, Outage, Proof, RecordedOp, Verdict};
 use crate::types::Value;
 
 /// Writes a verdict. Hints on how to record a history are left out if it `is_own`.
@@ -125,7 +125,7 @@ pub struct ProofDiagram<'a> {
 }
 
 impl ProofDiagram<'_> {
-    pub fn of(Violation { key, operations }: &Violation) -> ProofDiagram<'_> {
+    pub fn of(Proof { key, operations }: &Proof) -> ProofDiagram<'_> {
         let key = if key.is_some() { format!("key {}: ", shown(key)) } else { String::new() };
         let claim = match operations.len() as u64 {
             1 => format!("{key}an operation found a value that nobody wrote"),
@@ -152,7 +152,7 @@ impl ProofDiagram<'_> {
     }
 }
 
-fn violation(out: &mut TextWriter, violation: &Violation) {
+fn violation(out: &mut TextWriter, violation: &Proof) {
     let proof = ProofDiagram::of(violation);
     out.row("");
     out.lead(&proof.claim);

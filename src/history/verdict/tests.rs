@@ -46,7 +46,7 @@ fn other_writes_cannot_refute_proof() {
             (is_linearizable(&history), 0),
             "{history:#?}"
         );
-        let Some(Violation { operations, .. }) = verdict.violations.first() else { continue };
+        let Some(Proof { operations, .. }) = verdict.violations.first() else { continue };
 
         let unconditional = |operation: &RecordedOp| match operation.action {
             // The proof for a counter relies on all its increments adding to it.

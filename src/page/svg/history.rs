@@ -4,10 +4,10 @@ use super::{COLORS, DASHED, INK, Svg, short};
 use crate::api::recording::PlotImage;
 use crate::command::numbers::precise_clock;
 use crate::command::render::{ProofDiagram, operation_label};
-use crate::history::{Action, OpStatus, RecordedOp, Violation};
+use crate::history::{Action, OpStatus, Proof, RecordedOp};
 
 /// Draws a proof. Only the order of the moments is to scale.
-pub fn violation(violation: &Violation) -> PlotImage {
+pub fn violation(violation: &Proof) -> PlotImage {
     let diagram = ProofDiagram::of(violation);
     let x = |tick: u64| LEFT + (RIGHT - LEFT) * diagram.column(tick) as f64 / diagram.ticks.len() as f64;
     let bottom = TOP + ROW * diagram.rows.len() as f64;

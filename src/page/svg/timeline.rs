@@ -9,11 +9,11 @@ use crate::api::recording::PlotImage;
 use crate::command::findings::Scale;
 use crate::command::numbers::{counted, grouped};
 use crate::command::render::{PlotLayout, ProofDiagram};
-use crate::history::{Action, HistoryFault, Moment, OpStatus, RecordedHistory, RecordedOp, Violation};
+use crate::history::{Action, HistoryFault, Moment, OpStatus, Proof, RecordedHistory, RecordedOp};
 use crate::types::Time;
 
 /// Draws a history, unless it is empty.
-pub fn timeline(history: &RecordedHistory, violations: &[Violation]) -> Option<PlotImage> {
+pub fn timeline(history: &RecordedHistory, violations: &[Proof]) -> Option<PlotImage> {
     let axis = TimeAxis::of(history)?;
     let mut sheet = Sheet { body: Svg(String::new()), y: TOP };
     for (name, faults) in fault_rows(&history.faults) {
@@ -176,7 +176,7 @@ impl Sheet {
         self.y += 10.0;
     }
 
-    fn proof(&mut self, violation: &Violation, axis: &TimeAxis) {
+    fn proof(&mut self, violation: &Proof, axis: &TimeAxis) {
         let places: Vec<f64> = ProofDiagram::of(violation).rows.iter().map(|it| axis.x(it.start)).collect();
         let key = violation.key.as_ref().map_or(String::new(), |key| format!(" for key {}", short(key, 40)));
         self.caption(places.first().copied().unwrap_or(LEFT), &format!("operations of the proof{key}"));

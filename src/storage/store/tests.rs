@@ -75,7 +75,7 @@ fn contents(store: &Store) -> Vec<(Key, Entry)> {
 }
 
 fn assert_sound(store: &Store) {
-    assert_eq!(store.verify().unwrap(), Vec::<String>::new());
+    assert_eq!(store.verify().unwrap(), []);
 }
 
 /// Runs merges until there is none to run. Time stands still, so that no interval's sync is due. How many ended.

@@ -4,23 +4,24 @@
 //! compared with the table, its counts and the cache. This blocks the store, and needs about as much memory as its table.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 
 use super::control::{add_bytes, of_segment};
 use super::*;
 use crate::storage::cache::CacheStats;
 use crate::storage::key_map::KeyMap;
 use crate::storage::table::{Usage, digest_of, total_usage};
-use crate::types::Token;
+use crate::types::{Invariant, Token, Violation};
 
 impl Store {
     /// Reads the whole log again and compares it with the state in memory. It takes all locks, and changes nothing.
     /// Nothing may be committed meanwhile. For checkers.
     ///
-    /// Returns a sentence for each of the first 100 differences, which begins with the name of the invariant.
+    /// Returns the first 100 differences.
     ///
     /// # Errors
     /// The log has failed or cannot be read.
-    pub fn verify(&self) -> Result<Vec<String>, StorageError> {
+    pub fn verify(&self) -> Result<Vec<Violation>, StorageError> {
         let _merging = lock(&self.merging);
         let control = self.control();
         let shards: Vec<_> = self.table.lock_each().collect();
@@ -36,9 +37,9 @@ impl Store {
         })?;
 
         let mut differences = Vec::new();
-        let report = &mut |sentence: String| {
+        let report = &mut |violation: Violation| {
             if differences.len() < MAX_DIFFERENCES {
-                differences.push(sentence);
+                differences.push(violation);
             }
         };
         let check = StoreCheck { store: self, shards: &shards, log, has_staged };
@@ -173,25 +174,29 @@ impl StoreCheck<'_> {
         self.log.entries[self.store.table.index(key.token())].get(key)
     }
 
-    fn entries(&self, report: &mut dyn FnMut(String)) {
+    fn entries(&self, report: &mut dyn FnMut(Violation)) {
         let mut found = 0;
         for (key, logged) in self.log.entries.iter().flat_map(KeyMap::iter) {
             let name = key.bytes().escape_ascii();
             let held = self.shards[self.store.table.index(key.token())].get(key);
             found += usize::from(held.is_some());
             match held {
-                None => report(format!(
-                    "WAL-3 {name} in the table: found no version, expected {} as in the log",
-                    logged.version
+                None => report(Violation::new(
+                    Invariant::Wal3,
+                    format!("{name} in the table"),
+                    "no version",
+                    as_logged(logged.version),
                 )),
                 // The log knows nothing of the cache, so the index is left out of the comparison.
                 Some(slot) if (Slot { cached: CacheIndex::NONE, ..slot }) == *logged => {}
                 Some(slot) => {
                     let how =
                         if slot.version == logged.version { "another location or expiry" } else { "another version" };
-                    report(format!(
-                        "WAL-3 {name} in the table: found {how}, expected {} as in the log",
-                        logged.version
+                    report(Violation::new(
+                        Invariant::Wal3,
+                        format!("{name} in the table"),
+                        how,
+                        as_logged(logged.version),
                     ));
                 }
             }
@@ -202,30 +207,34 @@ impl StoreCheck<'_> {
         }
         let keys = self.slots().map(|(key, _)| key);
         for key in BTreeSet::from_iter(keys.filter(|key| self.logged(key).is_none())) {
-            report(format!(
-                "WAL-3 {} in the table: found an entry, expected none as in the log",
-                key.bytes().escape_ascii()
+            report(Violation::new(
+                Invariant::Wal3,
+                format!("{} in the table", key.bytes().escape_ascii()),
+                "an entry",
+                as_logged("none"),
             ));
         }
     }
 
-    fn floors(&self, report: &mut dyn FnMut(String)) {
+    fn floors(&self, report: &mut dyn FnMut(Violation)) {
         for token in self.log.edges() {
             let shard = &self.shards[self.store.table.index(token)];
             let floor = self.log.floor(token);
             let bound = floor.max(highest(&self.log.promises, token));
             for (what, held, logged) in [("floor", shard.floor(token), floor), ("promise", shard.bound(token), bound)] {
                 if held != logged {
-                    report(format!(
-                        "WAL-3 the {what} at token {}: found {held}, expected {logged} as in the log",
-                        token.0
+                    report(Violation::new(
+                        Invariant::Wal3,
+                        format!("the {what} at token {}", token.0),
+                        held,
+                        as_logged(logged),
                     ));
                 }
             }
         }
     }
 
-    fn counts(&self, report: &mut dyn FnMut(String)) {
+    fn counts(&self, report: &mut dyn FnMut(Violation)) {
         for (index, entries) in self.log.entries.iter().enumerate() {
             let mut keys = 0;
             let mut expiring = 0;
@@ -250,15 +259,20 @@ impl StoreCheck<'_> {
             let shard = &self.shards[index];
             let held = (shard.keys(), shard.expiring, shard.tombstones, shard.digest(Time(0)), shard.usage.0.clone());
             if held != (keys, expiring, tombstones, digest, Vec::from_iter(usage)) {
-                report(format!("WAL-3 shard {index}: found other counts of keys or bytes, expected those of the log"));
+                report(Violation::new(
+                    Invariant::Wal3,
+                    format!("shard {index}"),
+                    "other counts of keys or bytes",
+                    "those of the log",
+                ));
             }
         }
     }
 
-    fn control(&self, control: &ControlRecords, report: &mut dyn FnMut(String)) {
+    fn control(&self, control: &ControlRecords, report: &mut dyn FnMut(Violation)) {
         if (self.store.epoch(), &control.latest) != (self.log.epoch, &self.log.latest) {
             let what = "epoch, topology, clock, recovering, boot, ballot and incarnation";
-            report(format!("WAL-3 {what}: found a difference, expected those of the log"));
+            report(Violation::new(Invariant::Wal3, what, "a difference", "those of the log"));
         }
 
         let mut recounted = ControlRecords::default();
@@ -270,7 +284,7 @@ impl StoreCheck<'_> {
             usage.entry(at.segment).or_default().kept += u64::from(at.length);
         }
         if control.usage() != usage {
-            report("WAL-3 the control records: found another size, expected that in the log".to_owned());
+            report(Violation::new(Invariant::Wal3, "the control records", "another size", "that in the log"));
         }
 
         // If a merge got the hidden bytes wrong, it could drop a tombstone before the value that it deletes.
@@ -281,13 +295,18 @@ impl StoreCheck<'_> {
             let held = control.hidden_bytes(&info, &entries);
             let logged = of_segment(&self.log.hidden, &info);
             if held != logged {
-                report(format!("WAL-3 segment {segment}: found {held} bytes of hidden versions, expected {logged}"));
+                report(Violation::new(
+                    Invariant::Wal3,
+                    format!("segment {segment}"),
+                    format!("{held} bytes of hidden versions"),
+                    logged,
+                ));
             }
         }
     }
 
     /// Checks what every replay assumes: of two records with the same key and version, the later one wins.
-    fn ties(&self, report: &mut dyn FnMut(String)) -> Result<(), StorageError> {
+    fn ties(&self, report: &mut dyn FnMut(Violation)) -> Result<(), StorageError> {
         for (old, new) in &self.log.ties {
             let old = self.store.log.peek(*old)?.body;
             let new = self.store.log.peek(*new)?.body;
@@ -296,17 +315,27 @@ impl StoreCheck<'_> {
             {
                 let name = key.bytes().escape_ascii();
                 let version = new.version;
-                report(format!("WAL-3 {name} at {version}: found a later record that loses the tie, expected none"));
+                report(Violation::new(
+                    Invariant::Wal3,
+                    format!("{name} at {version}"),
+                    "a later record that loses the tie",
+                    "none",
+                ));
             }
         }
         Ok(())
     }
 
-    fn cache(&self, report: &mut dyn FnMut(String)) -> Result<(), StorageError> {
+    fn cache(&self, report: &mut dyn FnMut(Violation)) -> Result<(), StorageError> {
         let CacheStats { hits, misses, entries } = self.store.cache.stats();
         let reads: u64 = self.shards.iter().map(|shard| shard.reads).sum();
         if reads != hits + misses {
-            report(format!("STAT-1 the cache: found {hits} hits and {misses} misses, expected {reads} in all"));
+            report(Violation::new(
+                Invariant::Stat1,
+                "the cache",
+                format!("{hits} hits and {misses} misses"),
+                format!("{reads} in all"),
+            ));
         }
 
         let limit = self.store.cache.limit();
@@ -321,26 +350,39 @@ impl StoreCheck<'_> {
                 _ => None,
             };
             if logged != Some(cached) {
-                report(format!(
-                    "CACHE-1 {} in the cache: found another value, expected that in the log",
-                    key.bytes().escape_ascii()
+                report(Violation::new(
+                    Invariant::Cache1,
+                    format!("{} in the cache", key.bytes().escape_ascii()),
+                    "another value",
+                    "that in the log",
                 ));
             }
         }
         let capacity = limit.capacity();
         if weight > capacity {
             let unit = if let CacheLimit::Bytes(_) = limit { "bytes" } else { "values" };
-            report(format!("CACHE-1 the cache: found {weight} {unit}, expected at most {capacity}"));
+            report(Violation::new(
+                Invariant::Cache1,
+                "the cache",
+                format!("{weight} {unit}"),
+                format!("at most {capacity}"),
+            ));
         }
         if reached != entries {
-            report(format!(
-                "CACHE-1 the cache: found {} values that the table does not refer to, expected none",
-                entries.abs_diff(reached)
+            report(Violation::new(
+                Invariant::Cache1,
+                "the cache",
+                format!("{} values that the table does not refer to", entries.abs_diff(reached)),
+                "none",
             ));
         }
         Ok(())
     }
 }
 
-/// Without a limit, a store that differs everywhere would fill the memory with sentences.
+fn as_logged(expected: impl Display) -> String {
+    format!("{expected} as in the log")
+}
+
+/// Without a limit, a store that differs everywhere would fill the memory with violations.
 const MAX_DIFFERENCES: usize = 100;

@@ -8,13 +8,13 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
-use kvsim::internals::cluster::{self, Backing, ClusterConfig, Rig};
+use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
 use kvsim::internals::storage::Disk;
-use kvsim::simulator::{Error, RequestOptions};
+use kvsim::simulator::{Error, Invariant, RequestOptions, Violation};
 use kvsim::{Cluster, Level};
 
 use super::healing::{POLL_INTERVAL, TIMEOUT, shown_value};
-use super::{RunResult, SeedRun, an_error, ensure_none, violation};
+use super::{RunResult, SeedRun, an_error, ensure_none};
 use crate::watcher::convergence;
 use crate::watcher::probes::Probe;
 
@@ -33,7 +33,14 @@ impl SeedRun<'_> {
         let reopened = damaged.and_then(|()| self.reopen(&keys).map_err(io::Error::other));
         match reopened {
             Ok(found) => ensure_none(found)?,
-            Err(error) => return violation("WAL-4", "the start with damaged logs", an_error(error), "a recovery"),
+            Err(error) => {
+                return Err(Violation::new(
+                    Invariant::Wal4,
+                    "the start with damaged logs",
+                    an_error(error),
+                    "a recovery",
+                ));
+            }
         }
 
         self.outcome.probes.insert(Probe::AllLogsDamaged, 1);
@@ -41,14 +48,14 @@ impl SeedRun<'_> {
     }
 
     /// Starts another cluster on the same files. Returns its first violation.
-    fn reopen(&self, keys: &BTreeSet<String>) -> Result<Option<String>, Error> {
+    fn reopen(&self, keys: &BTreeSet<String>) -> Result<Option<Violation>, Error> {
         let config = ClusterConfig { recover_prefix: true, ..self.cluster.config().clone() };
         let (mut cluster, _) = Cluster::open(config, Backing::Disk(Arc::clone(&self.disk)))?;
 
         let deadline = cluster.now().plus(TIMEOUT);
         while let Some(work) = convergence::unfinished_work(&cluster, &[]) {
             if cluster.now() > deadline {
-                return Ok(Some(format!("AV-2 long after the start with damaged logs, {work}")));
+                return Ok(Some(work.in_context("long after the start with damaged logs")));
             }
             cluster.advance_part(cluster.now().plus(POLL_INTERVAL));
         }
@@ -57,10 +64,15 @@ impl SeedRun<'_> {
             let found = cluster.get(key.as_bytes(), &RequestOptions::default())?.value;
             if found.as_deref() != Some(&last_value(key.as_bytes())) {
                 let expected = "its last one, which one damaged log still had";
-                return Ok(Some(cluster::violation("KV-1", key, shown_value(found.as_deref()), expected)));
+                return Ok(Some(Violation::new(Invariant::Kv1, key, shown_value(found.as_deref()), expected)));
             }
         }
-        Ok(cluster.check().violations.into_iter().next())
+        let mut violation = cluster.check().violations.into_iter().next();
+        if let Some(violation) = &mut violation {
+            // That time is by the clock of the second cluster, and the run's steps are by that of the first.
+            violation.at = None;
+        }
+        Ok(violation)
     }
 }
 

@@ -9,10 +9,10 @@ use kvsim::internals::api::{DiskCorruption, Fault, LeaderReport, NodeReport, Nod
 use kvsim::internals::cluster::Rig;
 use kvsim::internals::command::counted;
 use kvsim::internals::node::SWEEP_EVERY;
-use kvsim::simulator::{Error, HealScope, OpReport, OperationId, RequestOptions};
+use kvsim::simulator::{Error, HealScope, Invariant, OpReport, OperationId, RequestOptions, Violation};
 use kvsim::{Cluster, Level, Time};
 
-use super::{EarlyEnd, RunResult, SeedRun, an_error, ensure_none, violation};
+use super::{RunResult, SeedRun, an_error, ensure_none};
 use crate::campaign::plan::{LastingFault, NemesisOp, PlanOp, PlanRequest, PlanStep, TransactionOp};
 use crate::campaign::transactions::{is_of_transactions, plan_request};
 use crate::campaign::updates::is_hot;
@@ -31,7 +31,7 @@ impl SeedRun<'_> {
         self.wait_until(TIMEOUT, |run| !run.cluster.world_view().is_trap_pending())?;
         self.wait_until(TIMEOUT, |run| run.jobs.is_empty())?;
         if let Some((op, _)) = self.jobs.first() {
-            return violation("MOVE-5", format!("'{op}'"), "no answer", "a result or an error");
+            return Err(Violation::new(Invariant::Move5, format!("'{op}'"), "no answer", "a result or an error"));
         }
 
         let mut absent = self.choose_absent();
@@ -77,10 +77,15 @@ impl SeedRun<'_> {
 
         self.say("addnode last".to_owned());
         if let Err(error) = self.cluster.add_node("last", 1.0) {
-            return violation("MOVE-4", "a join after healing", an_error(error), "success");
+            return Err(Violation::new(Invariant::Move4, "a join after healing", an_error(error), "success"));
         }
         if !self.cluster.world_view().ring_members().contains(&"last") {
-            return violation("MOVE-4", "a join that has succeeded", "a ring without that node", "it a member");
+            return Err(Violation::new(
+                Invariant::Move4,
+                "a join that has succeeded",
+                "a ring without that node",
+                "it a member",
+            ));
         }
         self.wait_until(TIMEOUT, |run| {
             convergence::is_at_rest(&run.cluster) && convergence::is_agreed(&run.cluster.world_view())
@@ -133,10 +138,7 @@ impl SeedRun<'_> {
     }
 
     fn check_history(&self) -> RunResult {
-        match self.clients.check_history() {
-            Some((at, what)) => Err(EarlyEnd::ViolationAt(at, what)),
-            None => Ok(()),
-        }
+        ensure_none(self.clients.check_history())
     }
 
     pub(super) fn labels(&self) -> impl Iterator<Item = String> + use<> {
@@ -256,7 +258,12 @@ impl SeedRun<'_> {
             self.outcome.is_stranded = true;
             return Ok(());
         }
-        violation("MOVE-4", format!("the forced removal of {}", dead.join(" ")), an_error(error), "success")
+        Err(Violation::new(
+            Invariant::Move4,
+            format!("the forced removal of {}", dead.join(" ")),
+            an_error(error),
+            "success",
+        ))
     }
 
     /// Tries for a while to remove the `dead` nodes. Returns the last error if that fails.
@@ -285,10 +292,10 @@ impl SeedRun<'_> {
     }
 
     /// AV-2: checks that all clients have their answers, and `work` finds nothing, before the `timeout`.
-    pub(super) fn await_end_of(&mut self, timeout: Time, work: impl Fn(&Cluster) -> Option<String>) -> RunResult {
+    pub(super) fn await_end_of(&mut self, timeout: Time, work: impl Fn(&Cluster) -> Option<Violation>) -> RunResult {
         self.wait_until(timeout, |run| run.clients.open.is_empty() && work(&run.cluster).is_none())?;
         let seconds = timeout.0 / Time::SECOND.0;
-        ensure_none(work(&self.cluster).map(|work| format!("AV-2 {seconds} s after healing, {work}")))
+        ensure_none(work(&self.cluster).map(|work| work.in_context(format!("{seconds} s after healing"))))
     }
 
     /// REP-2: checks that a repair of equal replicas finds nothing.
@@ -300,7 +307,7 @@ impl SeedRun<'_> {
             Ok(_) => "differences".to_owned(),
             Err(error) => an_error(error),
         };
-        violation("REP-2", "a repair of equal replicas", wrong, "nothing to do")
+        Err(Violation::new(Invariant::Rep2, "a repair of equal replicas", wrong, "nothing to do"))
     }
 
     /// AV-1: writes, reads and deletes each key at each of the levels. It only writes unless the cluster `can_read`.
@@ -348,7 +355,11 @@ impl SeedRun<'_> {
         }
         listed.sort_unstable();
         let expected = Vec::from_iter(keys.iter().cloned());
-        if listed == expected { Ok(()) } else { violation("KV-3", "a listing", listed.join(" "), expected.join(" ")) }
+        if listed == expected {
+            Ok(())
+        } else {
+            Err(Violation::new(Invariant::Kv3, "a listing", listed.join(" "), expected.join(" ")))
+        }
     }
 
     /// KV-3: reads each key. If the level `is_majority`, it checks that the value is the `expected` one.
@@ -367,7 +378,12 @@ impl SeedRun<'_> {
             let OpReport::Read(read) = answer else { unreachable!("a get ends with a read report") };
             if read.value.as_deref() != expected {
                 let subject = format!("a read of {key} just after a write");
-                return violation("KV-3", subject, shown_value(read.value.as_deref()), shown_value(expected));
+                return Err(Violation::new(
+                    Invariant::Kv3,
+                    subject,
+                    shown_value(read.value.as_deref()),
+                    shown_value(expected),
+                ));
             }
         }
         Ok(())
@@ -382,12 +398,12 @@ impl SeedRun<'_> {
             match operation.and_then(|operation| self.cluster.wait(operation)) {
                 Ok(answer) => answers.push(answer),
                 Err(error) => {
-                    return violation(
-                        "AV-1",
+                    return Err(Violation::new(
+                        Invariant::Av1,
                         format!("an operation on {key} after healing"),
                         an_error(error),
                         "success",
-                    );
+                    ));
                 }
             }
         }

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use kvsim::Level;
 use kvsim::internals::cluster::Rig;
 use kvsim::internals::types::Version;
-use kvsim::simulator::RequestOptions;
+use kvsim::simulator::{Invariant, RequestOptions, Violation};
 
 use super::healing::TIMEOUT;
-use super::{RunResult, SeedRun, an_error, ensure_none, violation};
+use super::{RunResult, SeedRun, an_error};
 use crate::campaign::plan::{Mechanism, NemesisOp};
 use crate::watcher::Watch;
 use crate::watcher::convergence;
@@ -28,17 +28,17 @@ impl SeedRun<'_> {
             _ => convergence::stale_replica(&self.cluster.world_view(), |_| true).is_some(),
         };
         let (invariant, work, probe) = match only {
-            Mechanism::Hints => ("HINT-2", "all hints", Probe::HintsAlone),
+            Mechanism::Hints => (Invariant::Hint2, "all hints", Probe::HintsAlone),
             Mechanism::ReadRepair => {
                 self.read_every_key()?;
-                ("REP-3", "a read", Probe::ReadRepairAlone)
+                (Invariant::Rep3, "a read", Probe::ReadRepairAlone)
             }
             Mechanism::Repair => {
                 self.say(NemesisOp::Repair.to_string());
                 if let Err(error) = self.cluster.repair() {
-                    return violation("REP-2", "a repair after healing", an_error(error), "success");
+                    return Err(Violation::new(Invariant::Rep2, "a repair after healing", an_error(error), "success"));
                 }
-                ("REP-2", "a repair", Probe::RepairAlone)
+                (Invariant::Rep2, "a repair", Probe::RepairAlone)
             }
         };
 
@@ -47,7 +47,10 @@ impl SeedRun<'_> {
         let has_kept_hints =
             |version: Version| world.process(version.coordinator).is_some_and(|it| it.started < version.time);
         let stale = convergence::stale_replica(&world, |version| only != Mechanism::Hints || has_kept_hints(version));
-        ensure_none(stale.map(|what| format!("{invariant} after {work}, {what}")))?;
+        if let Some(mut stale) = stale {
+            stale.invariant = invariant;
+            return Err(stale.in_context(format!("after {work}")));
+        }
 
         if had_work {
             self.outcome.probes.insert(probe, 1);

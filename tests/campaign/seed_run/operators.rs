@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use kvsim::internals::api::AdminResult;
-use kvsim::internals::cluster::{Rig, WorldView, violation};
-use kvsim::simulator::Error;
+use kvsim::internals::cluster::{Rig, WorldView};
+use kvsim::simulator::{Error, Invariant, Violation};
 
 use super::SeedRun;
 use super::healing::POLL_INTERVAL;
@@ -39,12 +39,17 @@ impl SeedRun<'_> {
     }
 
     /// Advances the jobs. Returns a violation if one ends with the result of another command.
-    pub(super) fn poll_jobs(&mut self) -> Option<String> {
+    pub(super) fn poll_jobs(&mut self) -> Option<Violation> {
         let mut wrong = None;
         self.jobs.retain_mut(|(op, job)| {
             let Some(result) = self.cluster.poll_admin(job) else { return true };
             if result.is_ok_and(|result| !is_result_of(op, &result)) {
-                wrong = Some(violation("MOVE-5", format!("'{op}'"), "the result of another command", "its own"));
+                wrong = Some(Violation::new(
+                    Invariant::Move5,
+                    format!("'{op}'"),
+                    "the result of another command",
+                    "its own",
+                ));
             }
             false
         });

@@ -1,4 +1,4 @@
-use kvsim::Time;
+use kvsim::simulator::Violation;
 
 use super::*;
 use crate::campaign::plan::{NemesisOp, PlanOp, PlanRequest};
@@ -7,8 +7,12 @@ use crate::campaign::profile::Profile;
 /// Fails where `is_it` holds of the plan.
 fn fails(is_it: impl Fn(&SeedPlan) -> bool) -> impl Fn(&SeedPlan) -> SeedOutcome {
     move |plan| {
-        let violation = Violation { what: "KV-1 it is gone".to_owned(), at: Time(0), steps: plan.steps.len() };
-        SeedOutcome { violation: Some(violation).filter(|_| is_it(plan)), ..SeedOutcome::default() }
+        let violation = Violation::described(Invariant::Kv1, "it is gone");
+        SeedOutcome {
+            violation: Some(violation).filter(|_| is_it(plan)),
+            steps: plan.steps.len(),
+            ..SeedOutcome::default()
+        }
     }
 }
 
@@ -27,7 +31,7 @@ fn plan() -> SeedPlan {
 }
 
 fn shrunk(plan: &SeedPlan, play: &dyn Fn(&SeedPlan) -> SeedOutcome) -> Story {
-    shrink(plan, &play(plan).violation.unwrap(), play, &|| false)
+    shrink(plan, Invariant::Kv1, plan.steps.len(), play, &|| false)
 }
 
 #[test]
@@ -37,7 +41,7 @@ fn shrink_removes_irrelevant_steps() {
     let story = shrunk(&plan, &play);
     let small = story.part_of(&plan);
     assert_eq!((story.actions.len(), writes(&small), small.config.nodes), (3, 2, 3));
-    assert_eq!(play(&small).violation.unwrap().invariant(), "KV-1");
+    assert_eq!(play(&small).violation.unwrap().invariant, Invariant::Kv1);
     assert_eq!(story, shrunk(&plan, &play), "the same anywhere");
 }
 
@@ -55,20 +59,20 @@ fn story_is_read_as_it_is_written() {
 #[test]
 fn shrink_keeps_same_invariant() {
     let play = |plan: &SeedPlan| {
-        let what = if writes(plan) > 10 { "KV-1 it is gone" } else { "KV-2 it is not durable" };
-        let violation = Violation { what: what.to_owned(), at: Time(0), steps: plan.steps.len() };
-        SeedOutcome { violation: Some(violation), ..SeedOutcome::default() }
+        let invariant = if writes(plan) > 10 { Invariant::Kv1 } else { Invariant::Kv2 };
+        let violation = Violation::described(invariant, "it is gone");
+        SeedOutcome { violation: Some(violation), steps: plan.steps.len(), ..SeedOutcome::default() }
     };
     let plan = plan();
     let small = shrunk(&plan, &play).part_of(&plan);
-    assert_eq!((writes(&small), play(&small).violation.unwrap().invariant()), (11, "KV-1"));
+    assert_eq!((writes(&small), play(&small).violation.unwrap().invariant), (11, Invariant::Kv1));
 }
 
 #[test]
 fn shrink_stops_when_cancelled() {
     let play = fails(|_| true);
     let plan = plan();
-    let story = shrink(&plan, &play(&plan).violation.unwrap(), &play, &|| true);
+    let story = shrink(&plan, Invariant::Kv1, plan.steps.len(), &play, &|| true);
     assert_eq!(story.part_of(&plan).steps, plan.steps);
 }
 
@@ -80,7 +84,7 @@ fn shrink_stops_at_its_limit() {
         SeedOutcome { messages: MAX_MESSAGES / 4, ..fails(has_kill)(plan) }
     };
     let plan = plan();
-    shrink(&plan, &fails(has_kill)(&plan).violation.unwrap(), &play, &|| false);
+    shrink(&plan, Invariant::Kv1, plan.steps.len(), &play, &|| false);
     assert_eq!(tries.get(), 4);
 }
 

@@ -7,8 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use kvsim::internals::cluster::{Finding, VoterPromises};
+use kvsim::internals::cluster::VoterPromises;
 use kvsim::internals::types::{Epoch, NodeId};
+use kvsim::simulator::{Invariant, Violation};
 
 /// All the state in a voter's memory that an election message can change.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -50,14 +51,14 @@ pub struct ElectionChecker {
 
 impl ElectionChecker {
     /// Checks a vote that `voter` sends to `candidate`, or gives itself, while its disk holds `on_disk`.
-    pub fn on_vote(&mut self, voter: NodeId, candidate: NodeId, term: u64, on_disk: VoterPromises) -> Vec<Finding> {
+    pub fn on_vote(&mut self, voter: NodeId, candidate: NodeId, term: u64, on_disk: VoterPromises) -> Vec<Violation> {
         self.promises += 1;
         let mut findings = Vec::new();
         if (on_disk.term, on_disk.vote) != (term, Some(candidate)) {
             let subject = format!("sends its vote in term {term}");
             let expected = VoterPromises { term, vote: Some(candidate), accepted: None };
             let found = format!("{on_disk} on its disk");
-            findings.push(Finding::new("ELECT-1", &[voter, candidate], subject, found, expected));
+            findings.push(Violation::new(Invariant::Elect1, subject, found, expected).by(&[voter, candidate]));
         }
 
         if self.forgotten.remove(&(term, voter)) && !self.leaders.contains_key(&term) {
@@ -74,26 +75,28 @@ impl ElectionChecker {
             self.split_terms.insert(term);
         } else {
             let subject = format!("votes in term {term}");
-            findings.push(Finding::new(
-                "ELECT-1",
-                &[voter, first, candidate],
-                subject,
-                "votes for two candidates",
-                "one",
-            ));
+            findings.push(
+                Violation::new(Invariant::Elect1, subject, "votes for two candidates", "one")
+                    .by(&[voter, first, candidate]),
+            );
         }
         findings
     }
 
     /// Checks that the disk of `voter` holds the term and epoch of a topology that it says it has accepted.
-    pub fn on_acceptance(&mut self, voter: NodeId, accepted: (u64, Epoch), on_disk: VoterPromises) -> Option<Finding> {
+    pub fn on_acceptance(
+        &mut self,
+        voter: NodeId,
+        accepted: (u64, Epoch),
+        on_disk: VoterPromises,
+    ) -> Option<Violation> {
         self.promises += 1;
         let (term, Epoch(epoch)) = accepted;
         // Term 0 stands for a topology that no leader proposed to this node: it has only learned of the commit.
         (term > 0 && on_disk.accepted < Some(accepted)).then(|| {
             let subject = "reports that it accepted a topology";
             let expected = format!("epoch {epoch} of term {term} or newer");
-            Finding::new("ELECT-1", &[voter], subject, format!("{on_disk} on its disk"), expected)
+            Violation::new(Invariant::Elect1, subject, format!("{on_disk} on its disk"), expected).by(&[voter])
         })
     }
 
@@ -119,7 +122,7 @@ impl ElectionChecker {
     }
 
     /// Checks that a majority of `voters` has elected `leader`.
-    pub fn on_elected(&mut self, leader: NodeId, term: u64, voters: &[NodeId]) -> Vec<Finding> {
+    pub fn on_elected(&mut self, leader: NodeId, term: u64, voters: &[NodeId]) -> Vec<Violation> {
         let mut findings = Vec::from_iter(self.on_leader(leader, term));
         let may_have_voted =
             |voter| self.lost.contains(&(term, voter)) || self.votes.get(&(term, voter)) == Some(&leader);
@@ -127,13 +130,10 @@ impl ElectionChecker {
         let votes = voters.iter().filter(|voter| **voter == leader || may_have_voted(**voter)).count();
         if term > self.first_term && votes * 2 <= voters.len() {
             let found = format!("{votes} of {} votes", voters.len());
-            findings.push(Finding::new(
-                "ELECT-1",
-                &[leader],
-                format!("leads term {term}"),
-                found,
-                voters.len() / 2 + 1,
-            ));
+            findings.push(
+                Violation::new(Invariant::Elect1, format!("leads term {term}"), found, voters.len() / 2 + 1)
+                    .by(&[leader]),
+            );
         }
         findings
     }
@@ -144,25 +144,32 @@ impl ElectionChecker {
     }
 
     /// Checks that `leader` is the only node that acts as the leader of `term`.
-    pub fn on_leader(&mut self, leader: NodeId, term: u64) -> Option<Finding> {
+    pub fn on_leader(&mut self, leader: NodeId, term: u64) -> Option<Violation> {
         self.promises += 1;
         if !self.is_accountable(term) {
             return None;
         }
         let first = *self.leaders.entry(term).or_insert(leader);
-        (first != leader)
-            .then(|| Finding::new("ELECT-1", &[first, leader], format!("lead term {term}"), "two leaders", "one"))
+        (first != leader).then(|| {
+            Violation::new(Invariant::Elect1, format!("lead term {term}"), "two leaders", "one").by(&[first, leader])
+        })
     }
 
     /// Checks that a message has not lowered the term of `node`, and has changed nothing if its `term` is over.
-    pub fn on_message(&mut self, node: NodeId, term: u64, before: &VoterState, after: &VoterState) -> Option<Finding> {
+    pub fn on_message(
+        &mut self,
+        node: NodeId,
+        term: u64,
+        before: &VoterState,
+        after: &VoterState,
+    ) -> Option<Violation> {
         let has_fallen = after.promised.term < before.promised.term;
         let is_stale = term < before.promised.term;
         self.stale += u64::from(is_stale);
         (has_fallen || (is_stale && before != after)).then(|| {
             let expected =
                 if is_stale { before.to_string() } else { format!("term {} or later", before.promised.term) };
-            Finding::new("ELECT-2", &[node], format!("handles a message of term {term}"), after, expected)
+            Violation::new(Invariant::Elect2, format!("handles a message of term {term}"), after, expected).by(&[node])
         })
     }
 }

@@ -8,9 +8,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kvsim::Level;
-use kvsim::internals::cluster::{Finding, Holds, shortfall, shown, wrong_step};
+use kvsim::internals::cluster::{Holds, shortfall, shown, wrong_step};
 use kvsim::internals::ring::{Member, NaiveRing, Stage, TopologyRecord};
 use kvsim::internals::types::{Epoch, NodeId, Replicas, Token, Version};
+use kvsim::simulator::{Invariant, Violation};
 
 use super::QuorumClaim;
 
@@ -78,12 +79,12 @@ impl RebalanceChecker {
     }
 
     /// Checks a topology that `node` knows to be committed: it is the only one of its epoch, and follows from the newest.
-    pub fn on_agreed(&mut self, node: NodeId, record: &TopologyRecord) -> Option<Finding> {
+    pub fn on_agreed(&mut self, node: NodeId, record: &TopologyRecord) -> Option<Violation> {
         self.agreed += 1;
         if let Some(known) = self.record(record.epoch) {
             let subject = || format!("commits epoch {}", record.epoch.0);
             return (known != record)
-                .then(|| Finding::new("ELECT-1", &[node], subject(), "two different topologies", "one"));
+                .then(|| Violation::new(Invariant::Elect1, subject(), "two different topologies", "one").by(&[node]));
         }
         if self.precedes_chain(record.epoch) {
             return None;
@@ -91,7 +92,7 @@ impl RebalanceChecker {
 
         let wrong = self.chain.values().next_back().and_then(|(newest, ..)| wrong_step(newest, record));
         self.insert(record);
-        wrong.map(|finding| Finding { nodes: vec![node], ..finding })
+        wrong.map(|finding| finding.by(&[node]))
     }
 
     /// Returns the owners of a token; `None` if the ring changes at this epoch.
@@ -117,17 +118,18 @@ impl RebalanceChecker {
     }
 
     /// RING-6: checks that a node which has stored a version is in a write set of its token.
-    pub fn on_taken(&self, node: NodeId, epoch: Epoch, token: Token) -> Option<Finding> {
+    pub fn on_taken(&self, node: NodeId, epoch: Epoch, token: Token) -> Option<Violation> {
         // An unknown epoch has no write sets, so every node would seem to be at fault.
         self.record(epoch)?;
         let is_owner = self.write_sets(epoch, token).any(|owners| owners.contains(node));
         let subject = || format!("stores a version at epoch {}", epoch.0);
-        (!is_owner)
-            .then(|| Finding::new("RING-6", &[node], subject(), "a key that it does not own", "only its own keys"))
+        (!is_owner).then(|| {
+            Violation::new(Invariant::Ring6, subject(), "a key that it does not own", "only its own keys").by(&[node])
+        })
     }
 
     /// MOVE-1: checks that enough old and enough new owners hold a write that is acknowledged while its range moves.
-    pub fn on_acknowledged(&mut self, write: &QuorumClaim, holds: impl Holds) -> Vec<Finding> {
+    pub fn on_acknowledged(&mut self, write: &QuorumClaim, holds: impl Holds) -> Vec<Violation> {
         let QuorumClaim { node, key, version, epoch: Epoch(epoch), level } = *write;
         let Some((record, old, Some(new))) = self.chain.get(&write.epoch) else { return Vec::new() };
         // In the last stage the old owners take no more writes.
@@ -139,7 +141,10 @@ impl RebalanceChecker {
         let check = |(which, ring): (&str, &Arc<NaiveRing>)| {
             let (having, needed) = shortfall(level, &ring.owners(key.token()), &holds)?;
             let subject = format!("acknowledges version {version} of {} at epoch {epoch}", shown(key));
-            Some(Finding::new("MOVE-1", &[node], subject, format!("it on {having} of the {which} replicas"), needed))
+            Some(
+                Violation::new(Invariant::Move1, subject, format!("it on {having} of the {which} replicas"), needed)
+                    .by(&[node]),
+            )
         };
         [("old", old), ("new", new)].into_iter().filter_map(check).collect()
     }
@@ -151,24 +156,24 @@ impl RebalanceChecker {
     }
 
     /// MOVE-2: checks that a quorum of the new owners holds a version that was to be copied. Reads ask them from `epoch` on.
-    pub fn on_copied(&mut self, epoch: Epoch, token: Token, version: Version, holds: impl Holds) -> Option<Finding> {
+    pub fn on_copied(&mut self, epoch: Epoch, token: Token, version: Version, holds: impl Holds) -> Option<Violation> {
         let (_, _, next) = self.chain.get(&epoch)?;
         let owners = next.as_ref()?.owners(token);
         self.copied += 1;
         let (having, needed) = shortfall(Level::Quorum, &owners, holds)?;
         let subject = format!("serve reads from epoch {} on", epoch.0);
         let found = format!("version {version} on {having} of them");
-        Some(Finding::new("MOVE-2", owners.as_slice(), subject, found, needed))
+        Some(Violation::new(Invariant::Move2, subject, found, needed).by(owners.as_slice()))
     }
 
     /// MOVE-3: checks that no read needs a copy that is dropped, and that enough of the remaining owners hold it durably.
-    pub fn on_dropped(&mut self, copy: &QuorumClaim, holds: impl Holds) -> Option<Finding> {
+    pub fn on_dropped(&mut self, copy: &QuorumClaim, holds: impl Holds) -> Option<Violation> {
         self.dropped += 1;
         let epoch = copy.epoch.0;
         let mut sets = self.write_sets(copy.epoch, copy.key.token());
         let wrong = |found: &str, expected: &str| {
             let subject = format!("drops version {} of {} at epoch {epoch}", copy.version, shown(copy.key));
-            Some(Finding::new("MOVE-3", &[copy.node], subject, found, expected))
+            Some(Violation::new(Invariant::Move3, subject, found, expected).by(&[copy.node]))
         };
         match (sets.next(), sets.next()) {
             (None, _) => wrong("an uncommitted epoch", "a committed one"),

@@ -5,8 +5,9 @@
 use std::collections::BTreeMap;
 
 use kvsim::Level;
-use kvsim::internals::cluster::{Finding, Holds, needed, shortfall, shown, shown_version};
+use kvsim::internals::cluster::{Holds, needed, shortfall, shown, shown_version};
 use kvsim::internals::types::{NodeId, Replicas, Version};
+use kvsim::simulator::{Invariant, Violation};
 
 use super::QuorumClaim;
 
@@ -34,23 +35,23 @@ impl VersionChecker {
 
     /// KV-10, the part that holds despite wrong clocks: checks that a new version is above the one that the coordinator
     /// has `held` of the key, and above all that its log had when it started.
-    pub fn on_new_version(&self, coordinator: NodeId, version: Version, held: Option<Version>) -> Option<Finding> {
+    pub fn on_new_version(&self, coordinator: NodeId, version: Version, held: Option<Version>) -> Option<Violation> {
         let held = held.max(self.logged.get(&coordinator).copied()).filter(|held| *held >= version)?;
         let expected = format!("one above {held}, which it already holds");
-        Some(Finding::new("KV-10", &[coordinator], "assigns a version", version, expected))
+        Some(Violation::new(Invariant::Kv10, "assigns a version", version, expected).by(&[coordinator]))
     }
 
     /// KV-2: checks that enough `owners` hold an acknowledged write durably.
-    pub fn on_stored(&mut self, write: &QuorumClaim, owners: &Replicas, holds: impl Holds) -> Option<Finding> {
+    pub fn on_stored(&mut self, write: &QuorumClaim, owners: &Replicas, holds: impl Holds) -> Option<Violation> {
         self.writes += 1;
         let (having, needed) = shortfall(write.level, owners, holds)?;
         let subject = format!("acknowledges version {} of {}", write.version, shown(write.key));
         let found = format!("it durable on {having} of {} replicas", owners.len());
-        Some(Finding::new("KV-2", &[write.node], subject, found, needed))
+        Some(Violation::new(Invariant::Kv2, subject, found, needed).by(&[write.node]))
     }
 
     /// KV-5: checks that a majority holds the version that a read at a majority returns. Then no later read misses it.
-    pub fn on_returned(read: &QuorumClaim, owners: &Replicas, holds: impl Holds) -> Option<Finding> {
+    pub fn on_returned(read: &QuorumClaim, owners: &Replicas, holds: impl Holds) -> Option<Violation> {
         // The number of owners decides, not the name of the level: TWO is a majority of three.
         let is_majority = 2 * needed(read.level, owners) > owners.len();
         if !is_majority {
@@ -59,21 +60,18 @@ impl VersionChecker {
 
         let (having, needed) = shortfall(Level::Quorum, owners, holds)?;
         let subject = format!("returns version {} of {}", read.version, shown(read.key));
-        Some(Finding::new(
-            "KV-5",
-            &[read.node],
-            subject,
-            format!("it on {having} of {} replicas", owners.len()),
-            needed,
-        ))
+        Some(
+            Violation::new(Invariant::Kv5, subject, format!("it on {having} of {} replicas", owners.len()), needed)
+                .by(&[read.node]),
+        )
     }
 
     /// KV-6: checks that the version of a failed put has no `holders`.
-    pub fn on_failed(coordinator: NodeId, version: Version, holders: &[NodeId]) -> Option<Finding> {
+    pub fn on_failed(coordinator: NodeId, version: Version, holders: &[NodeId]) -> Option<Violation> {
         (!holders.is_empty()).then(|| {
             let subject = format!("reports the put of version {version} as failed");
             let found = format!("it on {} of the replicas", holders.len());
-            Finding::new("KV-6", &[&[coordinator], holders].concat(), subject, found, "none")
+            Violation::new(Invariant::Kv6, subject, found, "none").by(&[&[coordinator], holders].concat())
         })
     }
 
@@ -84,14 +82,19 @@ impl VersionChecker {
         before: Option<Version>,
         after: Option<Version>,
         has_failed: impl Fn(Version) -> bool,
-    ) -> Option<Finding> {
+    ) -> Option<Violation> {
         self.merges += 1;
         if after < before {
             let expected = format!("{} or newer, as before the merge", shown_version(before));
-            return Some(Finding::new("KV-9", &[node], "has merged an entry", shown_version(after), expected));
+            return Some(
+                Violation::new(Invariant::Kv9, "has merged an entry", shown_version(after), expected).by(&[node]),
+            );
         }
         let failed = after.filter(|after| has_failed(*after))?;
-        Some(Finding::new("KV-6", &[node], format!("stores version {failed}"), "a copy of a failed put", "none"))
+        Some(
+            Violation::new(Invariant::Kv6, format!("stores version {failed}"), "a copy of a failed put", "none")
+                .by(&[node]),
+        )
     }
 }
 

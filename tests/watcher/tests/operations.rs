@@ -7,7 +7,7 @@ use kvsim::internals::cluster::Rig;
 use kvsim::internals::node::{ClientAnswer, ClientOp};
 use kvsim::internals::protocol::{FailureReason, MissingReplicas, NodeList, Outcome, TaskId, Unavailable};
 use kvsim::internals::ring::Need;
-use kvsim::simulator::HealScope;
+use kvsim::simulator::{HealScope, Violation};
 
 use super::*;
 
@@ -45,7 +45,7 @@ struct Interceptor {
 type Act = Box<dyn FnOnce(&mut Watcher, &WorldView, &ClientAnswer) + Send>;
 
 impl Observer for Interceptor {
-    fn observe(&mut self, world: &WorldView, observation: Observation) -> Vec<Finding> {
+    fn observe(&mut self, world: &WorldView, observation: Observation) -> Vec<Violation> {
         if let Observation::Decided { answer, .. } = observation
             && let Some(act) = self.act.take()
         {

@@ -12,7 +12,7 @@ fn cluster() -> Cluster {
 
 /// The invariants that were found violated as it happened.
 fn caught(cluster: &Cluster) -> Vec<&str> {
-    cluster.observers.checkers.violations.0.iter().filter_map(|(_, violation)| violation.split(' ').next()).collect()
+    cluster.observers.checkers.violations.iter().map(|violation| violation.invariant.name()).collect()
 }
 
 #[test]

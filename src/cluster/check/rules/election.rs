@@ -4,8 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::Finding;
-use crate::types::{Epoch, NodeId};
+use crate::types::{Epoch, Invariant, NodeId, Violation};
 
 /// The state that a voter must keep durably.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -30,13 +29,16 @@ impl fmt::Display for VoterPromises {
 }
 
 /// ELECT-1: checks the present `leaders`, each with its term, against the readable `disks` of the voters.
-pub fn check_leaders(leaders: &[(NodeId, u64)], voters: usize, disks: &[(NodeId, VoterPromises)]) -> Vec<Finding> {
+pub fn check_leaders(leaders: &[(NodeId, u64)], voters: usize, disks: &[(NodeId, VoterPromises)]) -> Vec<Violation> {
     let mut first_of_term = BTreeMap::new();
     let mut findings = Vec::new();
     for &(leader, term) in leaders {
         let first = *first_of_term.entry(term).or_insert(leader);
         if first != leader {
-            findings.push(Finding::new("ELECT-1", &[first, leader], format!("lead term {term}"), "two leaders", "one"));
+            findings.push(
+                Violation::new(Invariant::Elect1, format!("lead term {term}"), "two leaders", "one")
+                    .by(&[first, leader]),
+            );
         }
 
         // A voter that has accepted a proposal of this term follows the leader, even if it voted for another node.
@@ -49,24 +51,28 @@ pub fn check_leaders(leaders: &[(NodeId, u64)], voters: usize, disks: &[(NodeId,
         // A disk that cannot be read may hold a vote for the leader, so only those against it are counted.
         if voters > 0 && against * 2 >= voters && disks.iter().any(|(node, _)| *node == leader) {
             let found = format!("{against} of {voters} voters with no record of that on disk");
-            findings.push(Finding::new("ELECT-1", &[leader], format!("leads term {term}"), found, "fewer than half"));
+            findings.push(
+                Violation::new(Invariant::Elect1, format!("leads term {term}"), found, "fewer than half").by(&[leader]),
+            );
         }
     }
     findings
 }
 
 /// ELECT-2: checks that the memory of a node is not behind its disk. It would break its promises.
-pub fn check_memory(node: NodeId, memory: VoterPromises, disk: VoterPromises) -> Option<Finding> {
+pub fn check_memory(node: NodeId, memory: VoterPromises, disk: VoterPromises) -> Option<Violation> {
     let is_behind = memory.term < disk.term || memory.accepted < disk.accepted;
     is_behind.then(|| {
-        Finding::new("ELECT-2", &[node], "keeps its promises in memory", memory, format!("{disk}, as on its disk"))
+        Violation::new(Invariant::Elect2, "keeps its promises in memory", memory, format!("{disk}, as on its disk"))
+            .by(&[node])
     })
 }
 
 /// ELECT-3: checks that there is a leader. `voters` is empty unless they have had the time and the majority to elect one.
-pub fn check_elected(voters: &[NodeId], leaders: usize) -> Option<Finding> {
+pub fn check_elected(voters: &[NodeId], leaders: usize) -> Option<Violation> {
     let subject = "have been connected for longer than an election takes";
-    (leaders == 0 && !voters.is_empty()).then(|| Finding::new("ELECT-3", voters, subject, "no leader", "one"))
+    (leaders == 0 && !voters.is_empty())
+        .then(|| Violation::new(Invariant::Elect3, subject, "no leader", "one").by(voters))
 }
 
 #[cfg(test)]

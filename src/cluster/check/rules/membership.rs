@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::Finding;
-use crate::types::NodeId;
+use crate::types::{Invariant, NodeId, Violation};
 
 /// One member in the view of a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -66,40 +65,37 @@ impl MembershipChecker {
         observer: NodeId,
         view: &[MemberBelief],
         truth: &GroundTruth<impl Fn(NodeId) -> bool, impl Fn(NodeId) -> bool, impl Fn(NodeId) -> bool>,
-    ) -> Vec<Finding> {
+    ) -> Vec<Violation> {
         self.beliefs += view.len() as u64;
         let mut findings = Vec::new();
         for &MemberBelief { node, incarnation, is_dead, is_up } in view {
-            let mut report = |invariant: &'static str, found: &str, expected: &str| {
-                findings.push(Finding::new(
-                    invariant,
-                    &[observer, node],
-                    "the first node's view of the second",
-                    found,
-                    expected,
-                ));
+            let mut report = |invariant: Invariant, found: &str, expected: &str| {
+                findings.push(
+                    Violation::new(invariant, "the first node's view of the second", found, expected)
+                        .by(&[observer, node]),
+                );
             };
             let durable = self.durable(node);
             if incarnation > durable {
                 let expected = format!("at most {durable}, the highest that it has stored");
-                report("MEM-3", &format!("incarnation {incarnation}"), &expected);
+                report(Invariant::Mem3, &format!("incarnation {incarnation}"), &expected);
             }
             // A node that leaves stays in its own view until it is gone.
             if (truth.is_removed)(node) && node != observer {
-                report("MEM-4", "a member", "none, since it was removed");
+                report(Invariant::Mem4, "a member", "none, since it was removed");
             }
             if is_up && (truth.is_gone)(node) {
-                report("MEM-1", "it alive", "dead, since it has been down for longer than detection takes");
+                report(Invariant::Mem1, "it alive", "dead, since it has been down for longer than detection takes");
             }
             if is_dead && (truth.is_well)(node) {
-                report("MEM-2", "it dead", "alive, since it is healthy");
+                report(Invariant::Mem2, "it dead", "alive, since it is healthy");
             }
         }
         findings
     }
 
     /// MEM-4: checks that these views are equal. Their nodes have had enough time to agree.
-    pub(crate) fn on_calm(&mut self, views: &[(NodeId, Vec<MemberBelief>)]) -> Vec<Finding> {
+    pub(crate) fn on_calm(&mut self, views: &[(NodeId, Vec<MemberBelief>)]) -> Vec<Violation> {
         let Some(((one, expected), others)) = views.split_first() else { return Vec::new() };
         self.beliefs += views.len() as u64;
         let differing = others.iter().filter(|(_, view)| view != expected);
@@ -108,13 +104,13 @@ impl MembershipChecker {
 }
 
 /// MEM-4: describes the first member on which the views of two `nodes` differ.
-fn first_difference(nodes: [NodeId; 2], first: &[MemberBelief], second: &[MemberBelief]) -> Finding {
+fn first_difference(nodes: [NodeId; 2], first: &[MemberBelief], second: &[MemberBelief]) -> Violation {
     let index = first.iter().zip(second).take_while(|(one, other)| one == other).count();
     let belief =
         |view: &[MemberBelief]| view.get(index).map_or_else(|| "no further member".to_owned(), MemberBelief::to_string);
     let found = format!("{} in the second view", belief(second));
     let expected = format!("{}, as in the first", belief(first));
-    Finding::new("MEM-4", &nodes, "have had time to agree on the members", found, expected)
+    Violation::new(Invariant::Mem4, "have had time to agree on the members", found, expected).by(&nodes)
 }
 
 #[cfg(test)]

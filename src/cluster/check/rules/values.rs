@@ -4,9 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Finding, is_majority, shown, shown_version};
+use super::{is_majority, shown, shown_version};
 use crate::storage::key_map::KeyMap;
-use crate::types::{Key, Level, NodeId, Time, Version};
+use crate::types::{Invariant, Key, Level, NodeId, Time, Version, Violation};
 
 /// Checks the answers to clients.
 #[derive(Debug, Default)]
@@ -67,7 +67,7 @@ impl ValueChecker {
         coordinator: NodeId,
         found: Option<Version>,
         is_excused: impl FnOnce(Version) -> bool,
-    ) -> Option<Finding> {
+    ) -> Option<Violation> {
         let (bound, is_promised) = self.bounds.remove(&operation)?;
         let is_stale = found.unwrap_or(Version::ZERO) < bound && !is_excused(bound);
         if !is_promised {
@@ -78,7 +78,8 @@ impl ValueChecker {
         self.reads += 1;
         is_stale.then(|| {
             let expected = format!("at least {bound}, which was acknowledged before the read began");
-            Finding::new("KV-3", &[coordinator], format!("reads {}", shown(key)), shown_version(found), expected)
+            Violation::new(Invariant::Kv3, format!("reads {}", shown(key)), shown_version(found), expected)
+                .by(&[coordinator])
         })
     }
 
@@ -91,14 +92,14 @@ impl ValueChecker {
     }
 
     /// KV-11: checks that a client has its answer within the timeout.
-    pub fn on_answered(&mut self, operation: u64, coordinator: NodeId, took: Time, timeout: Time) -> Option<Finding> {
+    pub fn on_answered(&mut self, operation: u64, coordinator: NodeId, took: Time, timeout: Time) -> Option<Violation> {
         self.answers += 1;
         // Writes and failed reads do not reach `on_found`, so their bounds would stay for ever.
         self.bounds.remove(&operation);
         (took > timeout).then(|| {
             let found = format!("a latency of {} us", took.0);
             let expected = format!("at most the timeout of {} us", timeout.0);
-            Finding::new("KV-11", &[coordinator], "answers a client", found, expected)
+            Violation::new(Invariant::Kv11, "answers a client", found, expected).by(&[coordinator])
         })
     }
 }

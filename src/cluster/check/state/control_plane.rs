@@ -6,14 +6,15 @@ use std::collections::BTreeMap;
 use super::StateCheck;
 use crate::api::CheckReport;
 use crate::cluster::check::disks::{incarnation_on_disk, written_promises};
+use crate::cluster::check::rules::election;
 use crate::cluster::check::rules::membership::{GroundTruth, MembershipChecker};
 use crate::cluster::check::rules::moves::wrong_step;
-use crate::cluster::check::rules::{Finding, election, violation};
 use crate::cluster::check::truth::{
     belief_bound, believed, electing, is_gone, is_removed, is_well, leaders, promises_in_memory,
 };
 use crate::cluster::world::World;
 use crate::storage::store::Store;
+use crate::types::{Invariant, Violation};
 
 impl StateCheck<'_> {
     pub(super) fn check_control_plane(&self, report: &mut CheckReport) {
@@ -58,16 +59,17 @@ impl StateCheck<'_> {
         }
         findings.extend(checker.on_calm(&calm_views));
         // The disk of a removed node is gone, and with it the proof of its incarnation.
-        findings
-            .retain(|found| found.invariant != "MEM-3" || found.nodes.iter().all(|id| world.nodes.contains_key(id)));
-        report.add("MEM-1 to MEM-4", checker.beliefs, sentences(world, findings));
+        findings.retain(|found| {
+            found.invariant != Invariant::Mem3 || found.nodes.iter().all(|id| world.nodes.contains_key(id))
+        });
+        report.add("MEM-1 to MEM-4", checker.beliefs, labelled(world, findings));
 
         let results = world.running().map(|(id, label, process)| {
             let heard = self.checkers.processes.get(&id).map_or(0, |notes| notes.damaged_heard);
             let dropped = process.agent().membership().dropped();
             (heard != dropped).then(|| {
-                violation(
-                    "MEM-5",
+                Violation::new(
+                    Invariant::Mem5,
                     format!("{label}: has received damaged gossip"),
                     format!("{dropped} messages dropped"),
                     heard,
@@ -98,12 +100,12 @@ fn check_elections(world: &World, report: &mut CheckReport) {
     }
 
     let findings = election::check_leaders(&leaders, voters.len(), &disks);
-    report.add("ELECT-1", (leaders.len() + disks.len()) as u64, sentences(world, findings));
-    report.add("ELECT-2", logs, sentences(world, behind));
+    report.add("ELECT-1", (leaders.len() + disks.len()) as u64, labelled(world, findings));
+    report.add("ELECT-2", logs, labelled(world, behind));
 
     let electing = electing(world);
     let leaderless = election::check_elected(electing, leaders.len());
-    report.add("ELECT-3", u64::from(!electing.is_empty()), sentences(world, leaderless));
+    report.add("ELECT-3", u64::from(!electing.is_empty()), labelled(world, leaderless));
 }
 
 /// MOVE-4 and MOVE-5: checks that the topologies of the nodes, and the newest one, follow from each other.
@@ -115,9 +117,9 @@ fn check_chain(world: &World, report: &mut CheckReport) {
 
     // The nodes may be several epochs apart. Only steps between consecutive epochs can be checked.
     let wrong = chain.values().filter_map(|record| wrong_step(record, chain.get(&record.epoch.next())?));
-    report.add("MOVE-4, MOVE-5", chain.len() as u64, sentences(world, wrong));
+    report.add("MOVE-4, MOVE-5", chain.len() as u64, labelled(world, wrong));
 }
 
-fn sentences(world: &World, findings: impl IntoIterator<Item = Finding>) -> Vec<String> {
-    findings.into_iter().map(|finding| finding.describe(|node| world.label(node))).collect()
+fn labelled(world: &World, findings: impl IntoIterator<Item = Violation>) -> Vec<Violation> {
+    findings.into_iter().map(|finding| finding.with_labels(|node| world.label(node))).collect()
 }

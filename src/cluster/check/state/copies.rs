@@ -7,12 +7,12 @@ use super::{NextStep, StateCheck};
 use crate::api::CheckReport;
 use crate::cluster::check::ack_history::{AckHistory, AckedWrite};
 use crate::cluster::check::rules::values::{UNWRITTEN_ENTRY, WRITTEN_ENTRY};
-use crate::cluster::check::rules::{asked, is_majority, needed, shortfall, shown, shown_version, violation};
+use crate::cluster::check::rules::{asked, is_majority, needed, shortfall, shown, shown_version};
 use crate::cluster::world::World;
 use crate::node::Replica;
 use crate::ring::Ring;
 use crate::ring::topology::Stage;
-use crate::types::{Key, Level, NodeId, Version};
+use crate::types::{Invariant, Key, Level, NodeId, Version, Violation};
 
 /// The copies of every key on the readable nodes.
 struct CopyCensus<'a> {
@@ -47,14 +47,19 @@ impl StateCheck<'_> {
                 census.total += 1;
                 let copy = || format!("{label}: holds version {} of {}", entry.version, shown(&key));
                 if failed_puts.contains(&entry.version) {
-                    failed.push(violation("KV-6", copy(), "a copy of a failed put", "none"));
+                    failed.push(Violation::new(Invariant::Kv6, copy(), "a copy of a failed put", "none"));
                 }
                 if entry.version <= cleared_before {
                     let expected = format!("only versions above {cleared_before}");
-                    report.violations.push(violation("KV-7", copy(), "a copy from before a clear", expected));
+                    report.violations.push(Violation::new(
+                        Invariant::Kv7,
+                        copy(),
+                        "a copy from before a clear",
+                        expected,
+                    ));
                 }
                 if !acks.is_written(&key, &entry, world.latest_clock()) {
-                    unwritten.push(violation("KV-4", copy(), UNWRITTEN_ENTRY, WRITTEN_ENTRY));
+                    unwritten.push(Violation::new(Invariant::Kv4, copy(), UNWRITTEN_ENTRY, WRITTEN_ENTRY));
                 }
                 if self.must_be_equal(&key) {
                     repaired.insert(key.clone());
@@ -70,7 +75,7 @@ impl StateCheck<'_> {
                 report.add(
                     "MOVE-6",
                     0,
-                    [violation("MOVE-6", subject, format!("an error ({error})"), "a readable store")],
+                    [Violation::new(Invariant::Move6, subject, format!("an error ({error})"), "a readable store")],
                 );
             }
         }
@@ -154,7 +159,12 @@ impl CopyCensus<'_> {
             } else {
                 let subject = format!("{}: holds {}", world.label(id), shown(key));
                 let replicas = world.labels_of(world.topology.replicas(key.token()).as_slice()).join(" ");
-                Some(violation("MOVE-6", subject, "a copy that it does not own", format!("copies only on {replicas}")))
+                Some(Violation::new(
+                    Invariant::Move6,
+                    subject,
+                    "a copy that it does not own",
+                    format!("copies only on {replicas}"),
+                ))
             }
         });
         report.add("MOVE-6 (no orphans)", self.total, violations);
@@ -166,7 +176,7 @@ impl CopyCensus<'_> {
     }
 
     /// MOVE-6: checks that a write is on as many replicas as confirmed it, or on all. It is on `copies` of them.
-    fn check_count(&self, key: &Key, write: &AckedWrite, copies: usize) -> Option<String> {
+    fn check_count(&self, key: &Key, write: &AckedWrite, copies: usize) -> Option<Violation> {
         let replicas = self.world.topology.replicas(key.token());
         let due = write.copies_due(replicas, |node| !self.acks.has_lost(node, key, write.version));
         // A replica that cannot be read may hold one of the copies.
@@ -175,7 +185,7 @@ impl CopyCensus<'_> {
         let is_short = copies < due && !self.acks.is_destroyed(key, write);
         is_short.then(|| {
             let subject = format!("version {} of {}", write.version, shown(key));
-            violation("MOVE-6", subject, format!("it on {copies} of {} replicas", replicas.len()), due)
+            Violation::new(Invariant::Move6, subject, format!("it on {copies} of {} replicas", replicas.len()), due)
         })
     }
 
@@ -187,7 +197,7 @@ impl CopyCensus<'_> {
     }
 
     /// KV-7: checks that no quorum could return a value from before a delete.
-    fn check_deleted(&self, key: &Key, deleted: Version) -> Option<String> {
+    fn check_deleted(&self, key: &Key, deleted: Version) -> Option<Violation> {
         let world = self.world;
         let is_stale = |id: &NodeId| !world.is_recovering(*id) && self.version(*id, key) < Some(deleted);
         let stale: Vec<NodeId> = self.readable(key).filter(is_stale).collect();
@@ -200,7 +210,12 @@ impl CopyCensus<'_> {
         let shows = |id| stale.contains(&id) && entry(id).is_some_and(|entry| entry.visible(world.now).is_some());
         let (id, version) = self.copies(key).find(|(id, _)| shows(*id) && !self.is_overruled(*id, key, deleted))?;
         let subject = format!("{}: shows a value of {}", world.label(id), shown(key));
-        Some(violation("KV-7", subject, format!("version {version}"), format!("the delete of version {deleted}")))
+        Some(Violation::new(
+            Invariant::Kv7,
+            subject,
+            format!("version {version}"),
+            format!("the delete of version {deleted}"),
+        ))
     }
 
     /// Returns true if `node` cannot have the delete `version`, and the floor of a replica stands for it. That floor hides
@@ -218,7 +233,7 @@ impl CopyCensus<'_> {
     }
 
     /// REP-2: checks that the replicas of a key are equal.
-    fn check_equal(&self, key: &Key) -> Option<String> {
+    fn check_equal(&self, key: &Key) -> Option<Violation> {
         // Each replica purges a tombstone or an expired value in its own time, once a floor covers it.
         let newest = self.copies(key).map(|(_, version)| version).max()?;
         let is_gone = self.acks.may_be_deleted_since(key, newest, self.world.latest_clock());
@@ -232,12 +247,12 @@ impl CopyCensus<'_> {
                 |node: NodeId| format!("{} on {}", shown_version(self.version(node, key)), self.world.label(node));
             let copies: Vec<String> = self.readable(key).map(copy).collect();
             let subject = format!("the replicas of {} after a repair", shown(key));
-            violation("REP-2", subject, copies.join(" and "), "the same version on all")
+            Violation::new(Invariant::Rep2, subject, copies.join(" and "), "the same version on all")
         })
     }
 
     /// MOVE-1 to MOVE-3, as far as one moment of a ring change shows them.
-    fn check_move(&self, key: &Key, write: &AckedWrite, stage: Stage, next: &Ring) -> Option<String> {
+    fn check_move(&self, key: &Key, write: &AckedWrite, stage: Stage, next: &Ring) -> Option<Violation> {
         let (epoch, level) = write.guarantee?;
         let version = write.version;
         let name = shown(key);
@@ -252,7 +267,7 @@ impl CopyCensus<'_> {
                 if let Some((having, wanted)) = shortfall(level, owners, |node| write.confirmed().contains(node)) {
                     let subject = format!("version {version} of {name} was acknowledged");
                     let found = format!("it confirmed by {having} of the {which} replicas");
-                    return Some(violation("MOVE-1", subject, found, wanted));
+                    return Some(Violation::new(Invariant::Move1, subject, found, wanted));
                 }
             }
         }
@@ -271,7 +286,12 @@ impl CopyCensus<'_> {
             && let Some((having, wanted)) = short(due, new)
         {
             let subject = format!("the new replicas of {name} serve reads");
-            return Some(violation("MOVE-2", subject, format!("version {version} on {having} of them"), wanted));
+            return Some(Violation::new(
+                Invariant::Move2,
+                subject,
+                format!("version {version} on {having} of them"),
+                wanted,
+            ));
         }
 
         // Reads no longer ask the old owners, so those may drop their copies.
@@ -280,7 +300,7 @@ impl CopyCensus<'_> {
         }
         let (having, wanted) = short(Level::Quorum, old)?;
         let subject = format!("the old replicas of {name} still serve reads");
-        Some(violation("MOVE-3", subject, format!("version {version} on {having} of them"), wanted))
+        Some(Violation::new(Invariant::Move3, subject, format!("version {version} on {having} of them"), wanted))
     }
 
     /// KV-1: checks that some node holds each acknowledged version, or a newer one. Each write comes with the number of
@@ -314,7 +334,7 @@ impl CopyCensus<'_> {
                 let holders = world.labels_of(write.confirmed().as_slice()).join(" ");
                 let subject = format!("the newest copy of {}", shown(key));
                 let expected = format!("the acknowledged version {version} (it was on {holders})");
-                return Some(violation("KV-1", subject, shown_version(newest), expected));
+                return Some(Violation::new(Invariant::Kv1, subject, shown_version(newest), expected));
             }
             None
         });

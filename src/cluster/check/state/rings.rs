@@ -5,11 +5,10 @@ use std::sync::Arc;
 
 use super::StateCheck;
 use crate::api::CheckReport;
-use crate::cluster::check::rules::violation;
 use crate::cluster::world::World;
 use crate::ring::naive::NaiveRing;
 use crate::ring::{Member, Ring};
-use crate::types::{Replicas, Token, TokenRange};
+use crate::types::{Invariant, Replicas, Token, TokenRange, Violation};
 
 impl StateCheck<'_> {
     /// Checks the ring and the epochs. A topology never changes, so the result for its ring is cached.
@@ -39,8 +38,8 @@ impl StateCheck<'_> {
             // Most nodes share the topology itself, which spares the comparison of all tokens.
             let is_same = Arc::ptr_eq(&topology, &world.topology) || topology.ring() == world.topology.ring();
             results.push(if own == newest && !is_same {
-                Some(violation(
-                    "RING-7",
+                Some(Violation::new(
+                    Invariant::Ring7,
                     format!("{label}: is at epoch {own}"),
                     "a different ring",
                     "the ring of that epoch",
@@ -48,7 +47,12 @@ impl StateCheck<'_> {
             } else {
                 (own > newest).then(|| {
                     let subject = format!("{label}: has adopted a topology");
-                    violation("RING-7", subject, format!("epoch {own}"), format!("at most {newest}, the newest"))
+                    Violation::new(
+                        Invariant::Ring7,
+                        subject,
+                        format!("epoch {own}"),
+                        format!("at most {newest}, the newest"),
+                    )
                 })
             });
         }
@@ -76,7 +80,7 @@ fn check_ring(world: &World) -> CheckReport {
 }
 
 /// RING-6: checks that exactly the owners on the naive ring count as replicas.
-fn check_replica_status(world: &World, naive: &NaiveRing, probes: &[Token]) -> Vec<String> {
+fn check_replica_status(world: &World, naive: &NaiveRing, probes: &[Token]) -> Vec<Violation> {
     // A ring change adds the owners on the next ring.
     if world.topology.stage().is_some() {
         return Vec::new();
@@ -90,7 +94,7 @@ fn check_replica_status(world: &World, naive: &NaiveRing, probes: &[Token]) -> V
                 let (found, expected) =
                     if owners.contains(id) { ("no replica", "a replica") } else { ("a replica", "no replica") };
                 let subject = format!("{label}: its role for token {:016x}", token.0);
-                violations.push(violation("RING-6", subject, found, expected));
+                violations.push(Violation::new(Invariant::Ring6, subject, found, expected));
             }
         }
     }
@@ -107,7 +111,7 @@ fn probes(ring: &Ring) -> Vec<Token> {
 }
 
 /// RING-1: checks that tokens ascend, and that the order of joining makes no difference.
-fn join_order(ring: &Ring, members: &[Member], copies: u8) -> Vec<String> {
+fn join_order(ring: &Ring, members: &[Member], copies: u8) -> Vec<Violation> {
     let is_sorted = ring.tokens().is_sorted_by(|(one, _), (other, _)| one < other);
     let reversed: Vec<Member> = members.iter().rev().cloned().collect();
     let is_same = Ring::of_members(&reversed, copies) == *ring;
@@ -116,29 +120,29 @@ fn join_order(ring: &Ring, members: &[Member], copies: u8) -> Vec<String> {
         (is_same, "the members join in reverse order", "a different ring", "the same ring"),
     ];
     let broken = rules.into_iter().filter(|(holds, ..)| !holds);
-    broken.map(|(_, subject, found, expected)| violation("RING-1", subject, found, expected)).collect()
+    broken.map(|(_, subject, found, expected)| Violation::new(Invariant::Ring1, subject, found, expected)).collect()
 }
 
 /// RING-2 and RING-3: checks that every probe has the `wanted` number of owners: those of the naive ring, in its order.
-fn owners(ring: &Ring, naive: &NaiveRing, probes: &[Token], wanted: usize) -> Vec<String> {
+fn owners(ring: &Ring, naive: &NaiveRing, probes: &[Token], wanted: usize) -> Vec<Violation> {
     let mut violations = Vec::new();
     for &token in probes {
         let owners = ring.owners(token);
         let subject = || format!("the replicas of token {:016x}", token.0);
         if owners.len() != wanted {
-            violations.push(violation("RING-2", subject(), owners.len(), wanted));
+            violations.push(Violation::new(Invariant::Ring2, subject(), owners.len(), wanted));
         }
         let reference = naive.owners(token);
         if *owners != reference {
             let expected = format!("{}, as in the reference implementation", shown_ids(&reference));
-            violations.push(violation("RING-3", subject(), shown_ids(owners), expected));
+            violations.push(Violation::new(Invariant::Ring3, subject(), shown_ids(owners), expected));
         }
     }
     violations
 }
 
 /// RING-4: checks that the last member to join is the only new owner of any token, and displaces at most one node.
-fn removal(naive: &NaiveRing, probes: &[Token], members: &[Member], copies: u8) -> Vec<String> {
+fn removal(naive: &NaiveRing, probes: &[Token], members: &[Member], copies: u8) -> Vec<Violation> {
     let Some((last, others)) = members.split_last() else { return Vec::new() };
     let earlier = NaiveRing::new(others, copies);
     let wrong = probes.iter().filter(|token| {
@@ -152,13 +156,13 @@ fn removal(naive: &NaiveRing, probes: &[Token], members: &[Member], copies: u8) 
         let subject = format!("{}: joins and changes the replicas of token {:016x}", last.label, token.0);
         let expected =
             format!("{} with at most one replaced by node {}", shown_ids(&earlier.owners(*token)), last.id.0);
-        violation("RING-4", subject, shown_ids(&naive.owners(*token)), expected)
+        Violation::new(Invariant::Ring4, subject, shown_ids(&naive.owners(*token)), expected)
     };
     wrong.map(describe).collect()
 }
 
 /// RING-5: checks that each node's share of the ring, which is Beta distributed, is within six standard deviations.
-fn shares(ring: &Ring, members: &[Member]) -> Vec<String> {
+fn shares(ring: &Ring, members: &[Member]) -> Vec<Violation> {
     let total: f64 = members.iter().map(|member| f64::from(member.vnodes)).sum();
     // Only the first owner of a range counts: the distribution is that of the arcs before a node's own tokens.
     let mut shares = BTreeMap::new();
@@ -176,7 +180,12 @@ fn shares(ring: &Ring, members: &[Member]) -> Vec<String> {
         // A single node has no deviation, so rounding errors need a margin of their own.
         if f64::abs(share - mean) > 6.0 * deviation + 1e-9 {
             let subject = format!("{}: its share of the ring", member.label);
-            violations.push(violation("RING-5", subject, format!("{share:.3}"), format!("about {mean:.3}")));
+            violations.push(Violation::new(
+                Invariant::Ring5,
+                subject,
+                format!("{share:.3}"),
+                format!("about {mean:.3}"),
+            ));
         }
     }
     violations
@@ -210,14 +219,14 @@ mod tests {
         let (naive, other) = (NaiveRing::new(&right, 2), NaiveRing::new(&wrong, 2));
         let probes = probes(&ring);
         assert_eq!(probes.len(), 2 + 3 * 128);
-        assert_eq!(owners(&ring, &naive, &probes, 2), Vec::<String>::new());
+        assert_eq!(owners(&ring, &naive, &probes, 2), []);
         assert!(!owners(&ring, &other, &probes, 2).is_empty());
         assert!(!owners(&ring, &naive, &probes, 3).is_empty());
-        assert_eq!(join_order(&ring, &right, 2), Vec::<String>::new());
+        assert_eq!(join_order(&ring, &right, 2), []);
         assert!(!join_order(&ring, &wrong, 2).is_empty());
-        assert_eq!(removal(&naive, &probes, &right, 2), Vec::<String>::new());
+        assert_eq!(removal(&naive, &probes, &right, 2), []);
         assert!(!removal(&other, &probes, &right, 2).is_empty());
-        assert_eq!(shares(&ring, &right), Vec::<String>::new());
+        assert_eq!(shares(&ring, &right), []);
         assert!(!shares(&Ring::of_members(&right[..1], 2), &right).is_empty());
     }
 }

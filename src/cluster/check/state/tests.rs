@@ -40,7 +40,7 @@ fn cluster_with(config: ClusterConfig, backing: Backing) -> Cluster {
     for key in 0..20 {
         cluster.put(key.to_string().as_bytes(), b"value", &all).unwrap();
     }
-    assert_eq!(cluster.check().violations, Vec::<String>::new());
+    assert_eq!(cluster.check().violations, []);
     cluster
 }
 
@@ -73,12 +73,8 @@ fn forget(cluster: &Cluster, id: NodeId) {
 
 /// The invariants that are violated.
 fn found(cluster: &mut Cluster) -> Vec<String> {
-    let mut names: Vec<String> = cluster
-        .check()
-        .violations
-        .iter()
-        .map(|violation| violation.split(' ').find(|word| word.contains('-')).unwrap_or_default().to_owned())
-        .collect();
+    let mut names: Vec<String> =
+        cluster.check().violations.iter().map(|violation| violation.invariant.name().to_owned()).collect();
     names.sort_unstable();
     names.dedup();
     names
@@ -186,7 +182,7 @@ fn detects_unreadable_log() {
     let disk = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
     let mut cluster = cluster_on(Backing::Disk(Arc::clone(&disk) as Arc<dyn crate::storage::disk::Disk>));
     disk.fail_reads(ReadFault::Error);
-    let violations = cluster.check().violations;
+    let violations = Vec::from_iter(cluster.check().violations.iter().map(ToString::to_string));
     assert!(violations.iter().any(|violation| violation.starts_with("WAL-3 a")), "{violations:?}");
     assert!(
         violations.iter().any(|violation| violation.starts_with("MOVE-6 a: reads its keys: found an error")),
@@ -242,7 +238,7 @@ fn detects_externally_modified_files() {
         let root = tempfile::tempdir().unwrap();
         let mut cluster = on_files(root.path(), 1);
         damage(root.path());
-        let violations = cluster.check().violations;
+        let violations = Vec::from_iter(cluster.check().violations.iter().map(ToString::to_string));
         let named = |found: &String| words.iter().all(|word| found.contains(word));
         assert!(!violations.is_empty() && violations.iter().all(named), "{case}: {violations:?}");
     }
@@ -258,7 +254,7 @@ fn staged_writes_are_not_reported_missing() {
         cluster.start_put(key.to_string().as_bytes(), b"another", &options).unwrap();
         cluster.step();
     }
-    assert_eq!(cluster.check().violations, Vec::<String>::new());
+    assert_eq!(cluster.check().violations, []);
 }
 
 /// Three nodes with data in `path`.
@@ -531,8 +527,8 @@ fn check_waits_for_slow_write_after_heal() {
     cluster.heal(HealScope::All);
     cluster.advance(Time(5 * Time::SECOND.0));
     assert!(cluster.leader().leader.is_none(), "a disk that is slow enough to have none");
-    assert_eq!(cluster.check().violations, Vec::<String>::new());
+    assert_eq!(cluster.check().violations, []);
     cluster.advance(Time(60 * Time::SECOND.0));
     assert!(cluster.leader().leader.is_some());
-    assert_eq!(cluster.check().violations, Vec::<String>::new());
+    assert_eq!(cluster.check().violations, []);
 }

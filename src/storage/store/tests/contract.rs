@@ -254,7 +254,7 @@ fn looking_leaves_records_staged() {
     let mut entries = Vec::new();
     store.each_entry(&mut |key, entry| entries.push((key, entry))).unwrap();
     assert_eq!(entries[1..], staged);
-    assert_eq!(store.verify().unwrap(), [""; 0]);
+    assert_eq!(store.verify().unwrap(), []);
     assert_eq!(contents(&open(&disk.after_kill(), 300).0), [(key(0), entry(1))]);
 }
 
@@ -475,7 +475,10 @@ fn verify_reports_each_inconsistency() {
         assert_sound(&store);
         damage(&store);
         let differences = store.verify().unwrap();
-        assert!(differences.iter().any(|difference| difference.contains(expected)), "{expected}: {differences:?}");
+        assert!(
+            differences.iter().any(|difference| difference.to_string().contains(expected)),
+            "{expected}: {differences:?}"
+        );
     }
 }
 

@@ -10,8 +10,8 @@ fn promised(term: u64, vote: Option<NodeId>) -> VoterPromises {
     VoterPromises { term, vote, accepted: None }
 }
 
-fn invariants(findings: impl IntoIterator<Item = Finding>) -> Vec<&'static str> {
-    findings.into_iter().map(|finding| finding.invariant).collect()
+fn invariants(findings: impl IntoIterator<Item = Violation>) -> Vec<&'static str> {
+    findings.into_iter().map(|finding| finding.invariant.name()).collect()
 }
 
 #[test]

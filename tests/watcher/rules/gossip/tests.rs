@@ -4,8 +4,8 @@ use super::*;
 
 const A: NodeId = NodeId(1);
 
-fn invariants(findings: Vec<Finding>) -> Vec<&'static str> {
-    findings.into_iter().map(|finding| finding.invariant).collect()
+fn invariants(findings: Vec<Violation>) -> Vec<&'static str> {
+    findings.into_iter().map(|finding| finding.invariant.name()).collect()
 }
 
 #[test]
@@ -20,7 +20,7 @@ fn corrupt_gossip_must_be_counted_and_ignored() {
 fn restart_must_raise_incarnation() {
     let mut checker = GossipChecker::default();
     let tell = |checker: &mut GossipChecker, began, incarnation| {
-        checker.on_announced(A, Time(began), incarnation).map(|finding| finding.invariant)
+        checker.on_announced(A, Time(began), incarnation).map(|finding| finding.invariant.name())
     };
     for (began, incarnation) in [(1, 1), (1, 1), (1, 3), (9, 4)] {
         assert_eq!(tell(&mut checker, began, incarnation), None);

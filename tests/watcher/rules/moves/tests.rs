@@ -18,8 +18,8 @@ fn record(epoch: u64, now: &[u32], change: Option<(Stage, &[u32])>) -> TopologyR
     record
 }
 
-fn invariants(findings: impl IntoIterator<Item = Finding>) -> Vec<&'static str> {
-    findings.into_iter().map(|finding| finding.invariant).collect()
+fn invariants(findings: impl IntoIterator<Item = Violation>) -> Vec<&'static str> {
+    findings.into_iter().map(|finding| finding.invariant.name()).collect()
 }
 
 const VERSION: Version = Version { time: Time(5), coordinator: NodeId(1), counter: 0 };

@@ -5,8 +5,8 @@ use super::*;
 const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);
 
-fn invariants(findings: Vec<Finding>) -> Vec<&'static str> {
-    findings.into_iter().map(|finding| finding.invariant).collect()
+fn invariants(findings: Vec<Violation>) -> Vec<&'static str> {
+    findings.into_iter().map(|finding| finding.invariant.name()).collect()
 }
 
 fn believed(incarnation: u64, is_dead: bool) -> [MemberBelief; 1] {

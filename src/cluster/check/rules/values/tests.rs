@@ -13,7 +13,7 @@ fn key() -> Key {
 }
 
 fn found(checker: &mut ValueChecker, operation: u64, time: u64) -> Option<&'static str> {
-    checker.on_found(operation, &key(), A, Some(at(time)), |_| false).map(|finding| finding.invariant)
+    checker.on_found(operation, &key(), A, Some(at(time)), |_| false).map(|finding| finding.invariant.name())
 }
 
 #[test]
@@ -48,7 +48,7 @@ fn read_may_miss_concurrent_write() {
 fn answer_must_meet_deadline() {
     let mut checker = ValueChecker::default();
     assert_eq!(checker.on_answered(1, A, Time(10), Time(10)), None);
-    assert_eq!(checker.on_answered(2, A, Time(11), Time(10)).unwrap().invariant, "KV-11");
+    assert_eq!(checker.on_answered(2, A, Time(11), Time(10)).unwrap().invariant.name(), "KV-11");
 }
 
 #[test]
