@@ -1,9 +1,12 @@
 //! The results of cluster operations as plain data. The `command` module renders them as text or JSON.
 //!
 //! Nodes appear by their labels. Times are virtual, unless the report comes from live nodes.
+//!
+//! A type that derives `Serialize` is the JSON that users see: the names and the order of its fields must stay.
 
 mod clients;
 mod faults;
+pub(crate) mod fields;
 mod metrics;
 mod node_state;
 mod servers;
@@ -352,7 +355,7 @@ pub struct RingPlan {
 }
 
 /// The data that one node would send or receive in a planned change.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct PlannedTraffic {
     /// The label of the node.
     pub id: String,
@@ -404,16 +407,18 @@ pub struct StatusReport {
 }
 
 /// The ring in force.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize)]
 pub struct RingReport {
-    /// The members, sorted by label.
-    pub owners: Vec<OwnerReport>,
-    /// Every token, ascending.
-    pub tokens: Vec<TokenReport>,
     /// The epoch of the ring.
     pub epoch: Epoch,
     /// A hash of tokens and owners, equal on all nodes of this epoch.
+    #[serde(rename = "ring_hash", serialize_with = "fields::hex")]
     pub hash: u64,
+    /// The members, sorted by label.
+    pub owners: Vec<OwnerReport>,
+    /// Every token, ascending.
+    #[serde(skip)]
+    pub tokens: Vec<TokenReport>,
 }
 
 impl RingReport {
@@ -429,17 +434,20 @@ impl RingReport {
 }
 
 /// One replica's copy of a key.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize)]
 pub struct ReplicaCopy {
     /// The label of the replica.
     pub node: String,
     /// The state of the copy.
     pub state: CopyState,
     /// The value, if the state is [`CopyState::Stored`].
+    #[serde(flatten, serialize_with = "fields::value")]
     pub value: Option<Value>,
     /// The version of the value or the tombstone.
+    #[serde(serialize_with = "fields::text_or_null")]
     pub version: Option<Version>,
     /// The value that an unfinished transaction wants to write; `Some(None)` for a delete.
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "fields::intent")]
     pub intent: Option<Option<Value>>,
 }
 
@@ -462,6 +470,8 @@ named_enum! {
     }
 }
 
+serde_by_name!(CopyState);
+
 /// A member's share of the ring.
 #[derive(Clone, Debug, Serialize)]
 pub struct OwnerReport {
@@ -476,9 +486,10 @@ pub struct OwnerReport {
 }
 
 /// A token of the ring.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize)]
 pub struct TokenReport {
     /// The position on the ring. It owns the hashes after the previous token, up to and including this one.
+    #[serde(serialize_with = "fields::hex")]
     pub token: u64,
     /// The preference list of these hashes. The token belongs to the first node.
     pub replicas: Vec<String>,
@@ -498,9 +509,10 @@ pub struct RepairReport {
 }
 
 /// The totals of all repairs, including those that a leader started by itself.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
 pub struct RepairCounts {
     /// Completed repairs.
+    #[serde(rename = "repair_passes")]
     pub passes: u64,
     /// Digests requested from replicas.
     pub digests: u64,
@@ -524,13 +536,14 @@ pub struct PowerLossReport {
 }
 
 /// The result of restarting a node.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize)]
 pub struct RestartReport {
     /// The label of the node.
     pub node: String,
     /// The number of records recovered from its log.
     pub records: u64,
     /// Remarks for the user, such as a torn log tail, as complete sentences.
+    #[serde(skip)]
     pub notes: Vec<String>,
 }
 
@@ -549,11 +562,13 @@ pub struct EventReport {
 }
 
 /// The place of a key on the ring.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize)]
 pub struct Placement {
     /// xxh3-64 of the key.
+    #[serde(serialize_with = "fields::hex")]
     pub hash: u64,
     /// The token that owns it: the first at or after the hash.
+    #[serde(serialize_with = "fields::hex")]
     pub token: u64,
     /// The key's preference list.
     pub replicas: Vec<String>,
@@ -639,26 +654,30 @@ pub struct CheckReport {
 }
 
 /// The state of leader election.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize)]
 pub struct LeaderReport {
     /// The leader, if there is one.
     pub leader: Option<String>,
-    /// True if the leader accepts ring changes: a majority has accepted its newest topology.
-    pub is_ready: bool,
     /// The leader's term. Without a leader, the newest term that any node knows.
     pub term: u64,
     /// The epoch in force.
     pub epoch: Epoch,
+    /// True if the leader accepts ring changes: a majority has accepted its newest topology.
+    #[serde(rename = "ready")]
+    pub is_ready: bool,
     /// The voters, sorted by node id.
     pub voters: Vec<VoterReport>,
-    /// The members that do not vote until they are restored, because they have lost synced records.
-    pub lost_votes: Vec<String>,
     /// The nodes that know the leader, including itself.
     pub known_to: Vec<String>,
     /// The responsive nodes that believe in another leader, or in none.
+    #[serde(skip)]
     pub others: Vec<LeaderView>,
     /// The reason why there is no leader.
+    #[serde(flatten)]
     pub absence: Option<NoLeaderReason>,
+    /// The members that do not vote until they are restored, because they have lost synced records.
+    #[serde(rename = "forgetful", skip_serializing_if = "Vec::is_empty")]
+    pub lost_votes: Vec<String>,
 }
 
 /// A node that votes.
@@ -682,11 +701,12 @@ pub struct LeaderView {
 }
 
 /// The reason why a cluster has no leader.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize)]
 pub struct NoLeaderReason {
     /// The cause, such as voters that are down.
     pub why: String,
     /// The steps that would bring a leader back.
+    #[serde(skip)]
     pub remedy: String,
 }
 
@@ -704,13 +724,14 @@ pub struct MembersReport {
 }
 
 /// One node's belief about one member.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, Serialize)]
 pub struct MemberViewReport {
     /// The member's label.
     pub id: String,
     /// The state that the observer believes it to be in.
     pub state: MemberState,
     /// The suspicion level of the failure detector. At 8 the member is suspected. It is 0 for the observer itself.
+    #[serde(serialize_with = "fields::one_decimal")]
     pub phi: f64,
     /// The member's incarnation; 0 if the observer has not heard from it yet.
     pub incarnation: u64,

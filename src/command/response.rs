@@ -1,11 +1,13 @@
 //! The responses of commands, as data. [`render`](super::render) turns them into text or JSON.
 
+use serde::Serialize;
+
 use super::grammar::HelpSubject;
 use crate::api::{
     AdminResult, ChangeUnderWay, CheckReport, ClientsOptions, ClientsReport, Error, EventReport, Explanation,
     FailoverReport, FaultReport, HealReport, LeaderReport, MembersReport, MetricsReport, NodeCounters, Placement,
     PowerLossReport, ReadReport, ReplicaCopy, RingPlan, RingReport, ServersReport, StatsReport, StatusReport,
-    WriteReport,
+    WriteReport, fields,
 };
 use crate::history::Verdict;
 use crate::types::{Key, Levels, Time, Value};
@@ -129,18 +131,46 @@ pub enum Response {
 }
 
 /// The response of a command about the transaction `name`. `current` is the one that later commands belong to.
-#[derive(Debug)]
+#[derive(Debug, Serialize)]
+#[serde(untagged)]
 pub enum TransactionResponse {
     /// `begin`
-    Begun { name: String },
+    Begun {
+        #[serde(rename = "transaction")]
+        name: String,
+    },
     /// `switch`, with the names of all open transactions
-    Switched { name: Option<String>, open: Vec<String> },
+    Switched {
+        #[serde(rename = "transaction")]
+        name: Option<String>,
+        open: Vec<String>,
+    },
     /// A command on keys. If it `is_quiet`, only the values are printed.
-    Accessed { name: String, accesses: Vec<KeyAccess>, is_quiet: bool },
+    Accessed {
+        #[serde(rename = "transaction")]
+        name: String,
+        #[serde(rename = "keys")]
+        accesses: Vec<KeyAccess>,
+        #[serde(skip)]
+        is_quiet: bool,
+    },
     /// `commit`, with the numbers of keys that it has read and written
-    Committed { name: String, reads: usize, writes: usize, took: Time, current: Option<String> },
+    Committed {
+        #[serde(rename = "transaction")]
+        name: String,
+        reads: usize,
+        writes: usize,
+        current: Option<String>,
+        #[serde(rename = "virtual_us")]
+        took: Time,
+    },
     /// `abort`
-    Aborted { name: String, writes: usize, current: Option<String> },
+    Aborted {
+        #[serde(rename = "transaction")]
+        name: String,
+        writes: usize,
+        current: Option<String>,
+    },
 }
 
 /// The response of a real store, where it tells less than a simulated cluster.
@@ -163,10 +193,13 @@ pub enum StoreResponse {
 }
 
 /// A read of a transaction, or a write that waits for its commit.
-#[derive(Debug)]
+#[derive(Debug, Serialize)]
 pub struct KeyAccess {
+    #[serde(flatten, serialize_with = "fields::key")]
     pub key: Vec<u8>,
+    #[serde(flatten, serialize_with = "fields::value")]
     pub value: Option<Value>,
+    #[serde(rename = "write")]
     pub is_write: bool,
 }
 
@@ -187,35 +220,40 @@ pub struct KeyResult<T> {
 }
 
 /// The size of a dump.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, Serialize)]
 pub struct DumpSize {
     /// The number of keys.
     pub keys: u64,
     /// The number of keys that have a TTL.
     pub ttls: u64,
     /// The bytes of all lines.
+    #[serde(skip)]
     pub bytes: u64,
 }
 
 /// The progress of a `load`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 pub struct LoadProgress {
-    /// The number of lines that are acknowledged, from the start of the file.
-    pub lines: u64,
     /// The number of different keys in those lines.
     pub keys: u64,
+    /// The number of lines that are acknowledged, from the start of the file.
+    pub lines: u64,
     /// The number of those lines that have a TTL.
     pub ttls: u64,
     /// The bytes read so far, and the size of the file (0 if unknown).
+    #[serde(skip)]
     pub bytes: (u64, u64),
     /// True if the file was written on Windows, and its byte order mark and carriage returns were left out.
+    #[serde(skip)]
     pub is_cleaned: bool,
-    /// The number of values that end in a carriage return, because the file mixes its line ends.
-    pub kept_returns: u64,
     /// True if the whole file is loaded.
     pub done: bool,
     /// The total duration of the puts.
+    #[serde(rename = "virtual_us")]
     pub took: Time,
+    /// The number of values that end in a carriage return, because the file mixes its line ends.
+    #[serde(skip)]
+    pub kept_returns: u64,
 }
 
 impl Response {

@@ -4,6 +4,8 @@
 
 use std::fmt;
 
+use serde::{Serialize, Serializer};
+
 use super::named_enum;
 
 named_enum! {
@@ -198,6 +200,14 @@ impl Diagnostic {
     /// Returns the text without the code and the hint.
     pub(crate) fn sentence(&self) -> String {
         format!("{}{}", self.message, if self.says_unchanged { UNCHANGED } else { "" })
+    }
+}
+
+/// Writes the code, and as `message` the text without the code.
+impl Serialize for Diagnostic {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let code = self.code.map(ErrorCode::name);
+        serializer.collect_map([("code", code), ("message", Some(&self.without_code()))])
     }
 }
 

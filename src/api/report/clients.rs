@@ -42,7 +42,8 @@ pub struct ClientsOptions {
 }
 
 /// The way in which requests begin (Schroeder et al., "Open Versus Closed: A Cautionary Tale", 2006).
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "lowercase")]
 pub enum Load {
     /// A closed loop: each of so many clients sends its next request when the last one has ended.
     Clients(usize),
@@ -105,12 +106,11 @@ impl ClientsOptions {
 }
 
 /// The results of clients. A request with its retries counts once.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize)]
 pub struct ClientsReport {
     /// Their workload.
+    #[serde(skip)]
     pub options: ClientsOptions,
-    /// The time until the last request had ended.
-    pub took: Time,
     /// `put`, with probes `incr`, and `get`; for [`Ycsb::F`] `get+put` and `get`.
     /// Under [`Load::Rate`] only successes have a latency.
     pub operations: Vec<OperationMetrics>,
@@ -119,19 +119,26 @@ pub struct ClientsReport {
     /// The number of reads that missed a write which was acknowledged before they began. Only a simulated
     /// cluster knows it at once.
     pub stale: Option<u64>,
+    /// The time until the last request had ended.
+    #[serde(rename = "virtual_us")]
+    pub took: Time,
     /// The number of reads that found no value.
     pub empty_reads: u64,
     /// The number of requests that failed unsent, because all connections to a real engine were in use until their timeout.
     pub unsent: u64,
-    /// The error that most attempts have got, if any has failed.
-    pub frequent_error: Option<FrequentError>,
-    /// The error that has ended the run early: a store that somebody else runs had no more room.
-    pub stopped_by: Option<Diagnostic>,
     /// The whole time in which requests began. Its failures include those that came later, since a timeout always does.
     pub total: LoadInterval,
+    /// The error that most attempts have got, if any has failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub frequent_error: Option<FrequentError>,
+    /// The error that has ended the run early: a store that somebody else runs had no more room.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stopped_by: Option<Diagnostic>,
     /// Its parts, if [`ClientsOptions::every`] is set.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub intervals: Vec<LoadInterval>,
     /// The faults and ring changes during those parts.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub faults: Vec<FaultSpan>,
 }
 
@@ -153,9 +160,10 @@ impl ClientsReport {
 }
 
 /// A kind of error that clients have got.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize)]
 pub struct FrequentError {
     /// The first error of this kind. The others may name other nodes and keys.
+    #[serde(flatten)]
     pub error: Diagnostic,
     /// The number of attempts that have got one.
     pub count: u64,

@@ -2,12 +2,14 @@
 
 use std::fmt;
 
+use serde::{Serialize, Serializer};
+
 use super::LostWrite;
 use crate::api::latency::Latency;
 use crate::ring::topology::Stage;
 use crate::types::{Time, named_enum};
 
-/// An injected fault. It is displayed as the command that turns it on.
+/// An injected fault. It is displayed and serialized as the command that turns it on.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Fault {
     /// No message gets from one side to another.
@@ -142,13 +144,14 @@ pub struct FaultReport {
 }
 
 /// The result of `heal`.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize)]
 pub struct HealReport {
     /// The faults that it ended.
     pub ended: Vec<Fault>,
     /// Acknowledged writes that were lost because both sides of a partition wrote the same key.
     pub lost: Vec<LostWrite>,
     /// Sentences about effects that outlast the faults.
+    #[serde(skip)]
     pub notes: Vec<String>,
 }
 
@@ -206,6 +209,12 @@ impl fmt::Display for Fault {
             }
             Fault::Disk { node, fault } => write!(f, "disk {node} {}", fault.map_or("ok", DiskFault::name)),
         }
+    }
+}
+
+impl Serialize for Fault {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
     }
 }
 

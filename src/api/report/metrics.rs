@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::RepairCounts;
+use super::{RepairCounts, fields};
 use crate::protocol::hints::HintCounts;
 use crate::types::{Time, Version};
 
@@ -66,33 +66,40 @@ pub struct LossesReport {
 }
 
 /// An acknowledged write that another hides.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize)]
 pub struct LostWrite {
     /// The key.
+    #[serde(flatten, serialize_with = "fields::key")]
     pub key: Vec<u8>,
     /// The write that is lost.
     pub lost: WriteSummary,
     /// The write that hides it.
     pub winner: WriteSummary,
     /// The time from the winner's acknowledgement to the start of the lost write; zero if they overlapped.
+    #[serde(rename = "before_us")]
     pub before: Time,
     /// The time by which the winner's timestamp is later.
+    #[serde(rename = "ahead_us")]
     pub ahead: Time,
 }
 
 /// An acknowledged write, as a report shows it.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize)]
 pub struct WriteSummary {
+    /// The version written.
+    #[serde(serialize_with = "fields::text")]
+    pub version: Version,
     /// The value; `None` for a delete, or if it is longer than 40 bytes.
+    #[serde(flatten, serialize_with = "fields::value")]
     pub value: Option<Vec<u8>>,
     /// True for a delete.
+    #[serde(rename = "deletion")]
     pub is_deletion: bool,
     /// The coordinator that chose the version.
     pub through: String,
     /// The time of the acknowledgement.
+    #[serde(rename = "virtual_us")]
     pub at: Time,
-    /// The version written.
-    pub version: Version,
 }
 
 /// The metrics of the operations that one node coordinated.
@@ -133,7 +140,7 @@ pub struct OperationMetrics {
 }
 
 /// Counts of all messages so far.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
 pub struct MessageCounts {
     /// Given to the network.
     pub sent: u64,

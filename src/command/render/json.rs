@@ -2,6 +2,9 @@
 //!
 //! Bytes that are not UTF-8 go into `key_base64` and `value_base64`. Hashes are strings of 16 hexadecimal digits,
 //! because many JSON parsers round large numbers. Fields that end in `_us` are microseconds.
+//!
+//! A report that JSON shows as it is derives `Serialize`. This module puts such parts together, and adds the fields
+//! that no report has: those that are computed, or depend on the command or the backend.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -9,16 +12,16 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::{TimeBase, findings};
+use crate::api::fields::{Hex, NamedBytes};
 use crate::api::{
-    AdminResult, CheckReport, ClientsOptions, ClientsReport, Diagnostic, DiskFault, ErrorCode, Explanation, Fault,
-    FaultReport, FrequentError, LeaderReport, Load, LostWrite, MemberViewReport, MessageEnd, MetricsReport,
-    NodeCounters, NodeReport, OpReport, Placement, PlannedTraffic, ReadReport, RepairReport, ReplicaCopy,
-    RingChangeReport, RingPlan, RingReport, StatusReport, TracedMessage, TracedPhase, WriteReport, WriteSummary, Ycsb,
+    AdminResult, CheckReport, ClientsOptions, ClientsReport, Diagnostic, DiskFault, Explanation, Fault, FaultReport,
+    MessageEnd, MetricsReport, NodeCounters, NodeReport, OpReport, PlannedTraffic, ReadReport, RepairReport,
+    RingChangeReport, RingPlan, StatusReport, TracedMessage, TracedPhase, WriteReport, Ycsb,
 };
 use crate::command::error::CommandError;
 use crate::command::escape;
 use crate::command::grammar::{HelpSubject, SPECS, Spec};
-use crate::command::response::{KeyAccess, KeyResult, LoadProgress, Response, StoreResponse, TransactionResponse};
+use crate::command::response::{KeyResult, LoadProgress, Response, StoreResponse};
 use crate::history::{Action, Omissions, OpStatus, Outage, Proof, RecordedOp, Verdict};
 use crate::protocol::hints::HintOutcome;
 use crate::types::{Level, Levels, Time, Version};
@@ -37,12 +40,7 @@ pub fn error(command: Option<&str>, error: &CommandError, line: Option<u64>) -> 
 ///
 /// `command` is `None` if there was no command, or its line could not be split into words. Scripts give `line_number`.
 pub fn failure(command: Option<&str>, error: &Diagnostic, line_number: Option<u64>) -> Vec<u8> {
-    line(&merge([json!({ "command": command, "ok": false }), error_fields(error), optional("line", line_number)]))
-}
-
-/// Returns the code of an error, and its text without the code.
-pub fn error_fields(error: &Diagnostic) -> Value {
-    json!({ "code": error.code.map(ErrorCode::name), "message": error.without_code() })
+    line(&merge([json!({ "command": command, "ok": false }), json!(error), optional("line", line_number)]))
 }
 
 /// Serializes `value` as one line that is safe for terminals, with its line end.
@@ -59,10 +57,7 @@ pub fn merge(objects: impl IntoIterator<Item = Value>) -> Value {
 
 /// Returns an object with the field `name`, or with `name_base64` if `bytes` are not UTF-8.
 pub fn bytes(name: &str, bytes: &[u8]) -> Value {
-    match str::from_utf8(bytes) {
-        Ok(text) => json!({ name: text }),
-        Err(_) => json!({ format!("{name}_base64"): STANDARD.encode(bytes) }),
-    }
+    json!(NamedBytes(name, Some(bytes)))
 }
 
 /// Returns an object with the field `name`, or null if `value` is `None` or an empty list.
@@ -87,7 +82,7 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         }
         Response::Admin(AdminResult::Repaired(report)) => repair(report, base),
         Response::Explained { operation, key, put, explanation, .. } => explained(operation, key, put, explanation),
-        Response::Transaction(response) => transaction(response, base),
+        Response::Transaction(response) => timed(json!(response), base),
         Response::Put(put) => write(&put.report, Some(&put.value), base),
         Response::Get { read, .. } => get(read, base),
         Response::Deleted(report) => merge([write(report, None, base), json!({ "existed": report.existed })]),
@@ -99,8 +94,8 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         Response::NodeKeys { node, primaries, others } => {
             merge([json!({ "node": node }), key_lists("primaries", primaries), key_lists("others", others)])
         }
-        Response::KeyCopies { key, copies, .. } => merge([bytes("key", key), json!({ "copies": list(copies, copy) })]),
-        Response::Where { key, placement, .. } => merge([bytes("key", key), location(placement)]),
+        Response::KeyCopies { key, copies, .. } => merge([bytes("key", key), json!({ "copies": copies })]),
+        Response::Where { key, placement, .. } => merge([bytes("key", key), json!(placement)]),
         Response::Admin(AdminResult::ServerChanged(report)) => findings::json(&super::store::changed(report)),
         Response::Admin(AdminResult::ServerStarted { node, answers }) => {
             findings::json(&super::store::started(node, *answers))
@@ -117,24 +112,25 @@ fn fields(response: &Response, base: TimeBase) -> Value {
             "keys": stats.keys, "copies": stats.copies, "nodes": list(&stats.nodes, node_figures),
             "cv": stats.cv, "max_over_mean": stats.max_over_mean, "operations": stats.operations,
         }),
-        Response::Members(report) => json!({ "members": list(&report.members, member_view) }),
-        Response::Leader(report) => leader(report),
-        Response::Ring { ring: report, tokens, .. } => ring(report, *tokens),
+        Response::Members(report) => json!({ "members": report.members }),
+        Response::Leader(report) => json!(report),
+        Response::Ring { ring, tokens: false, .. } => json!(ring),
+        Response::Ring { ring, tokens: true, .. } => merge([json!(ring), json!({ "tokens": ring.tokens })]),
         Response::Metrics(report) => metrics(report),
         Response::NodeCounters(nodes) => json!({ "nodes": list(nodes, node_counters) }),
         Response::Killed { node, now } => merge([json!({ "node": node }), virtual_time(*now, base)]),
         Response::PowerLost { report, now } => json!({
             "node": report.node, "power_loss": true, "unsynced_bytes": report.unsynced_bytes, "virtual_us": now,
         }),
-        Response::Admin(AdminResult::Restarted(report)) => json!({ "node": report.node, "records": report.records }),
+        Response::Admin(AdminResult::Restarted(report)) => json!(report),
         Response::Faulted(report) => merge([fault(report), virtual_time(report.now, base)]),
-        Response::Healed(report) => json!({ "ended": faults(&report.ended), "lost": list(&report.lost, lost_write) }),
+        Response::Healed(report) => json!(report),
         Response::Advanced { now, change } => merge([json!({ "virtual_us": now }), optional("ring_change", change)]),
         Response::Stepped { events, now } => json!({ "events": events, "virtual_us": now }),
         Response::WentBack { undone, unlogged, now } => went_back(undone, *unlogged, *now),
         Response::ClientsStarted { options, until } => clients_started(options, *until),
         Response::ClientsEnded(report) => clients_ended(report, base),
-        Response::Clock { now, event_hash } => json!({ "virtual_us": now, "event_hash": hex(*event_hash) }),
+        Response::Clock { now, event_hash } => json!({ "virtual_us": now, "event_hash": Hex(*event_hash) }),
         Response::Events(events) => json!({ "events": events }),
         Response::Consistency { levels: Levels { read, write }, .. } => {
             json!({ "level": (read == write).then_some(read.name()), "read": read.name(), "write": write.name() })
@@ -150,9 +146,16 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         }
         Response::Demonstrated(lines) => json!({ "lines": lines }),
         Response::Benchmarked { ops } => json!({ "ops": ops }),
-        Response::Dumped { size, .. } => json!({ "keys": size.keys, "ttls": size.ttls }),
+        Response::Dumped { size, .. } => json!(size),
         Response::Help(subject) => help(*subject),
     }
+}
+
+/// Renames the `virtual_us` of a report whose duration was measured by the wall clock. The field keeps its place.
+fn timed(report: Value, base: TimeBase) -> Value {
+    let Value::Object(fields) = report else { return report };
+    let renamed = |name: String| if name == TimeBase::Virtual.field() { base.field().to_owned() } else { name };
+    fields.into_iter().map(|(name, value)| (renamed(name), value)).collect()
 }
 
 /// Returns the virtual time as a field, or null for nodes that run in real time.
@@ -177,12 +180,12 @@ fn get(report: &ReadReport, base: TimeBase) -> Value {
         "node": acks.first(), "primary": replicas.first(), "replicas": replicas,
         "acks": acks, "needed": needed, "version": version.map(|version| version.to_string()), base.field(): took,
     });
-    let stale = optional("stale", missed.as_ref().map(|missed| write_summary(&missed.write)));
-    merge([bytes("key", key), value_or_null(value.as_deref()), quorum, stale, optional("lost", list(lost, lost_write))])
+    let stale = optional("stale", missed.as_ref().map(|missed| &missed.write));
+    merge([bytes("key", key), value_or_null(value.as_deref()), quorum, stale, optional("lost", lost)])
 }
 
 fn value_or_null(value: Option<&[u8]>) -> Value {
-    value.map_or_else(|| json!({ "value": null }), |value| bytes("value", value))
+    json!(NamedBytes("value", value))
 }
 
 /// Describes the verdict on a history. Bytes that are not UTF-8 are shown as replacement characters.
@@ -232,13 +235,9 @@ fn text_or_null(text: &Option<crate::types::Value>) -> Value {
 fn key_results<T>(results: &[KeyResult<T>], to_json: impl Fn(&T) -> Value) -> Value {
     let results = list(results, |KeyResult { key, result }| match result {
         Ok(report) => merge([json!({ "ok": true }), to_json(report)]),
-        Err(error) => merge([json!({ "ok": false }), bytes("key", key), cluster_error(error)]),
+        Err(error) => merge([json!({ "ok": false }), bytes("key", key), json!(error.diagnostic())]),
     });
     Value::from_iter([("results", results)])
-}
-
-fn cluster_error(error: &crate::api::Error) -> Value {
-    error_fields(&error.diagnostic())
 }
 
 /// Lists the keys that are UTF-8 under `name`, and the others, if there are any, under `name_base64`.
@@ -249,39 +248,10 @@ fn key_lists(name: &str, keys: &[Vec<u8>]) -> Value {
     merge([Value::from_iter([(name, text)]), optional(&format!("{name}_base64"), binary)])
 }
 
-fn copy(ReplicaCopy { node, state, value, version, intent }: &ReplicaCopy) -> Value {
-    let version = json!({ "version": version.map(|version| version.to_string()) });
-    let intent = optional("intent", intent.as_ref().map(|new| value_or_null(new.as_deref())));
-    merge([json!({ "node": node, "state": state.name() }), value_or_null(value.as_deref()), version, intent])
-}
-
-fn location(Placement { hash, token, replicas }: &Placement) -> Value {
-    json!({ "hash": hex(*hash), "token": hex(*token), "replicas": replicas })
-}
-
-fn transaction(response: &TransactionResponse, base: TimeBase) -> Value {
-    let access = |KeyAccess { key, value, is_write }: &KeyAccess| {
-        merge([bytes("key", key), value_or_null(value.as_deref()), json!({ "write": is_write })])
-    };
-    match response {
-        TransactionResponse::Begun { name } => json!({ "transaction": name }),
-        TransactionResponse::Switched { name, open } => json!({ "transaction": name, "open": open }),
-        TransactionResponse::Accessed { name, accesses, .. } => {
-            json!({ "transaction": name, "keys": list(accesses, access) })
-        }
-        TransactionResponse::Committed { name, reads, writes, took, current } => {
-            json!({ "transaction": name, "reads": reads, "writes": writes, "current": current, base.field(): took })
-        }
-        TransactionResponse::Aborted { name, writes, current } => {
-            json!({ "transaction": name, "writes": writes, "current": current })
-        }
-    }
-}
-
 fn explained(operation: &str, key: &[u8], put: &Option<Vec<u8>>, trace: &Explanation) -> Value {
     let subject = match operation {
         "commit" => merge([bytes("transaction", key), json!({ "operation": operation })]),
-        _ => merge([bytes("key", key), json!({ "operation": operation }), location(&trace.placement)]),
+        _ => merge([bytes("key", key), json!({ "operation": operation }), json!(trace.placement)]),
     };
     let phase = |TracedPhase { name, started, round_trips }: &TracedPhase| {
         let started = started.since(trace.started);
@@ -303,7 +273,7 @@ fn explained(operation: &str, key: &[u8], put: &Option<Vec<u8>>, trace: &Explana
             merge([value_or_null(value.as_deref()), quorum])
         }
         Ok(OpReport::Committed(_)) => Value::Null,
-        Err(error) => cluster_error(error),
+        Err(error) => json!(error.diagnostic()),
     };
 
     let took = json!({ "virtual_us": trace.took });
@@ -322,17 +292,6 @@ fn traced(message: &TracedMessage, trace: &Explanation) -> Value {
         "version": message.version.map(|version| version.to_string()),
         "sent_us": message.sent.since(trace.started), "state": state, "end_us": end,
     })
-}
-
-fn write_summary(write: &WriteSummary) -> Value {
-    let origin = json!({ "deletion": write.is_deletion, "through": write.through, "virtual_us": write.at });
-    merge([json!({ "version": write.version.to_string() }), value_or_null(write.value.as_deref()), origin])
-}
-
-fn lost_write(LostWrite { key, lost, winner, before, ahead }: &LostWrite) -> Value {
-    let lost = write_summary(lost);
-    let winner = write_summary(winner);
-    merge([bytes("key", key), json!({ "lost": lost, "winner": winner, "before_us": before, "ahead_us": ahead })])
 }
 
 /// Returns the fields that the ring changes of simulated and of live nodes have in common.
@@ -362,17 +321,13 @@ fn removal(report: &RingChangeReport) -> Value {
 }
 
 fn loaded(load: &LoadProgress, base: TimeBase) -> Value {
-    let counts = json!({ "keys": load.keys, "lines": load.lines, "ttls": load.ttls, "done": load.done, base.field(): load.took });
-    merge([counts, optional("kept_returns", (load.kept_returns > 0).then_some(load.kept_returns))])
+    merge([timed(json!(load), base), optional("kept_returns", (load.kept_returns > 0).then_some(load.kept_returns))])
 }
 
 fn ring_plan(plan: &RingPlan) -> Value {
     let balance = |(cv, max_over_mean): (f64, f64)| json!({ "cv": cv, "max_over_mean": max_over_mean });
-    let traffic = |node: Option<PlannedTraffic>| match node {
-        Some(node) => json!({ "id": node.id, "keys": node.keys, "bytes": node.bytes }),
-        // Nothing would move.
-        None => json!({}),
-    };
+    // If nothing would move, there is no such node.
+    let traffic = |node: Option<PlannedTraffic>| merge([json!(node)]);
     let effects = json!({
         "members": plan.members, "bytes": plan.bytes(),
         "busiest_sender": traffic(plan.busiest_sender()), "busiest_receiver": traffic(plan.busiest_receiver()),
@@ -393,8 +348,8 @@ fn repair(RepairReport { pairs, left_out, compared, took }: &RepairReport, base:
 
 fn node_state(StatusReport { node, owns, host_id }: &StatusReport) -> Value {
     json!({
-        "id": node.id, "state": node.state, "tokens": node.tokens, "faults": faults(&node.faults),
-        "owns": owns, "host_id": hex(*host_id),
+        "id": node.id, "state": node.state, "tokens": node.tokens, "faults": node.faults,
+        "owns": owns, "host_id": Hex(*host_id),
     })
 }
 
@@ -409,35 +364,9 @@ fn node_figures(node: &NodeReport) -> Value {
     figures
 }
 
-fn member_view(view: &MemberViewReport) -> Value {
-    // One decimal, as in the text: more digits would only be noise.
-    let phi = (view.phi * 10.0).round() / 10.0;
-    json!({
-        "id": view.id, "state": view.state, "phi": phi,
-        "incarnation": view.incarnation, "epoch": view.epoch, "as_seen_by": view.as_seen_by,
-    })
-}
-
 fn store(response: &StoreResponse) -> Value {
     let object = findings::json(&super::store::findings(response));
     if let StoreResponse::Where { key, .. } = response { merge([bytes("key", key), object]) } else { object }
-}
-
-fn leader(report: &LeaderReport) -> Value {
-    let election = json!({
-        "leader": report.leader, "term": report.term, "epoch": report.epoch, "ready": report.is_ready,
-        "voters": report.voters, "known_to": report.known_to,
-    });
-    let why = report.absence.as_ref().map(|reason| &reason.why);
-    merge([election, optional("why", why), optional("forgetful", &report.lost_votes)])
-}
-
-fn ring(ring: &RingReport, lists_tokens: bool) -> Value {
-    let mut object = json!({ "epoch": ring.epoch, "ring_hash": hex(ring.hash), "owners": ring.owners });
-    if lists_tokens {
-        object["tokens"] = list(&ring.tokens, |token| json!({ "token": hex(token.token), "replicas": token.replicas }));
-    }
-    object
 }
 
 fn clients_started(options: &ClientsOptions, until: Time) -> Value {
@@ -447,48 +376,29 @@ fn clients_started(options: &ClientsOptions, until: Time) -> Value {
 }
 
 fn clients_ended(report: &ClientsReport, base: TimeBase) -> Value {
-    let figures = json!({
-        "operations": report.operations, "stall": report.stall, "stale": report.stale, base.field(): report.took,
-        "empty_reads": report.empty_reads, "unsent": report.unsent, "total": report.total,
-    });
-    let course = [optional("intervals", &report.intervals), optional("faults", &report.faults)];
-    let error = optional("frequent_error", report.frequent_error.as_ref().map(frequent_error));
-    let stopped = optional("stopped_by", report.stopped_by.as_ref().map(error_fields));
-    merge([json!({ "done": true }), load(&report.options), figures, error, stopped, merge(course)])
-}
-
-/// Returns the most frequent error of a run, with its count.
-pub fn frequent_error(frequent: &FrequentError) -> Value {
-    merge([error_fields(&frequent.error), json!({ "count": frequent.count })])
+    merge([json!({ "done": true }), load(&report.options), timed(json!(report), base)])
 }
 
 fn load(options: &ClientsOptions) -> Value {
-    let load = match options.load {
-        Load::Clients(clients) => json!({ "clients": clients }),
-        Load::Rate(rate) => json!({ "rate": rate }),
-    };
-    merge([load, optional("workload", options.ycsb.map(Ycsb::name))])
+    merge([json!(options.load), optional("workload", options.ycsb.map(Ycsb::name))])
 }
 
 fn metrics(report: &MetricsReport) -> Value {
     let MetricsReport { messages, repairs, hints, lost_to_skew, lost_to_conflict, .. } = report;
     let ended = HintOutcome::ALL.iter().map(|outcome| (outcome.name().replace(' ', "_"), hints.ended(*outcome)));
     let hints = merge([json!({ "created": hints.created }), ended.collect(), json!({ "pending": hints.pending })]);
-    let always = json!({
+    let traffic = json!({
         "operations": report.operations, "nodes": report.nodes, "in_flight": report.in_flight,
-        "messages": {
-            "sent": messages.sent, "duplicated": messages.duplicated, "delivered": messages.delivered,
-            "dropped": messages.dropped, "in_flight": messages.in_flight, "late_answers": report.late_answers,
-        },
-        "read_repairs": report.read_repairs, "repair_passes": repairs.passes, "digests": repairs.digests,
-        "versions_streamed": repairs.versions_streamed, "bytes_streamed": repairs.bytes_streamed,
-        "tombstones_collectable": repairs.tombstones_collectable, "values_dropped": repairs.values_dropped,
+        "messages": merge([json!(messages), optional("late_answers", report.late_answers)]),
+        "read_repairs": report.read_repairs,
+    });
+    let data = json!({
         "hints": hints,
-        "lost_to_skew": lost_to_skew.count, "skewed": list(&lost_to_skew.newest, lost_write),
-        "lost_to_conflict": lost_to_conflict.count, "conflicts": list(&lost_to_conflict.newest, lost_write),
+        "lost_to_skew": lost_to_skew.count, "skewed": lost_to_skew.newest,
+        "lost_to_conflict": lost_to_conflict.count, "conflicts": lost_to_conflict.newest,
         "cache_hits": report.cache_hits, "cache_misses": report.cache_misses,
     });
-    merge([always, optional("queues", report.queues)])
+    merge([traffic, json!(repairs), data, optional("queues", report.queues)])
 }
 
 fn node_counters(node: &NodeCounters) -> Value {
@@ -521,13 +431,8 @@ fn fault(report: &FaultReport) -> Value {
     }
 }
 
-/// Lists faults as the commands that inject them.
-fn faults(faults: &[Fault]) -> Value {
-    faults.iter().map(Fault::to_string).collect()
-}
-
 fn went_back(undone: &[String], unlogged: usize, now: Time) -> Value {
-    let more = if unlogged > 0 { json!({ "more": unlogged }) } else { json!({}) };
+    let more = optional("more", (unlogged > 0).then_some(unlogged));
     merge([json!({ "undone": undone }), more, json!({ "virtual_us": now })])
 }
 
@@ -551,10 +456,6 @@ fn help(subject: HelpSubject) -> Value {
             json!({ "commands": list(SPECS, command) })
         }
     }
-}
-
-fn hex(hash: u64) -> String {
-    format!("{hash:016x}")
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use crate::api::{Backend, ClientsReport, FrequentError, OperationMetrics};
 use crate::command::findings::{Figure, FigureTable, Findings};
 use crate::command::numbers::{counted, plural, timespan};
-use crate::command::render::{frequent_error, json};
+use crate::command::render::frequent_error;
 use crate::command::{Response, escape};
 use crate::engine::EngineCluster;
 use crate::history::Verdict;
@@ -63,7 +63,7 @@ pub fn benchmark(
     let mut findings = with_table(headline, rows, remarks);
     if let Some((run, frequent)) = most_frequent_error(reports) {
         findings.remarks.insert(0, format!("{}: {}", workloads[run], frequent_error(frequent)));
-        findings.fields.push(("frequent_error", json::frequent_error(frequent)));
+        findings.fields.push(("frequent_error", serde_json::json!(frequent)));
     }
     Response::Findings(Box::new(findings))
 }
