@@ -82,7 +82,7 @@ pub(crate) use record::trace::EventKind;
 pub use requests::MAX_IN_FLIGHT;
 pub use world::capacity::{Capacity, ServiceTime};
 pub(crate) use world::delays;
-pub use world::trap::{Trap, TrapEffect};
+pub use world::trap::{Trap, TrapEffect, TrapEvent};
 
 /// The settings of a simulated cluster. Most are flags of the command line, with the same defaults.
 #[derive(Clone, Debug)]

@@ -11,9 +11,9 @@ pub mod api {
         AdminCommand, AdminResult, Administration, Backend, ChangeUnderWay, ClientsOptions, ClientsReport,
         DiskCorruption, EventReport, Explanation, Fault, FaultInjection, FaultReport, HealReport, Inspection,
         KeyAction, KeyRequest, KillStage, LeaderReport, LeaderView, Load, LoadInterval, MemberViewReport,
-        MembersReport, MessageEnd, NoLeaderReason, NodeCounters, NodeReport, NodeState, NodeViews, OpenReport,
-        OpenTransactions, OperationCounts, PlannedMember, Scanned, Simulator, StatsReport, StatusReport, TracedMessage,
-        VoterReport, Ycsb,
+        MembersReport, MessageEnd, MessageKind, NoLeaderReason, NodeCounters, NodeReport, NodeState, NodeViews,
+        OpenReport, OpenTransactions, OperationCounts, PlannedMember, Scanned, Simulator, StatsReport, StatusReport,
+        TracedMessage, VoterReport, Ycsb,
     };
     pub use crate::api::{
         Condition, HintCounts, HintOptions, HintOutcome, KeyChange, KeyWrite, ResendOptions, Transaction,
@@ -45,6 +45,7 @@ pub mod cluster {
     pub use crate::cluster::world::observation::{ChangeOrigin, Crash, Observation};
     pub use crate::cluster::{
         AdminJob, Backing, Capacity, ClusterConfig, MAX_IN_FLIGHT, ReplayPoint, ServiceTime, Trap, TrapEffect,
+        TrapEvent,
     };
 }
 

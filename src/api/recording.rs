@@ -189,7 +189,7 @@ pub enum RecordedEvent {
     Hint { node: Label, target: Label, key: AsText<ShortKey>, what: &'static str },
     /// A notable moment, to which the page can jump.
     Mark {
-        kind: &'static str,
+        kind: MarkKind,
         text: String,
         #[serde(skip_serializing_if = "Option::is_none")]
         key: Option<AsText<ShortKey>>,
@@ -325,6 +325,23 @@ impl AddAssign for Activity {
         self.lost += other.lost;
         self.messages += other.messages;
     }
+}
+
+/// The reason for a [`RecordedEvent::Mark`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum MarkKind {
+    /// A node begins to join or to leave.
+    Ring,
+    Election,
+    Fault,
+    Heal,
+    /// A read has missed an acknowledged write.
+    Stale,
+    /// An acknowledged write is hidden.
+    Lost,
+    /// An operation has ended with an error.
+    Failed,
 }
 
 /// Serializes a value as the text that it displays. Most events are never saved, so the text is made late.

@@ -7,12 +7,14 @@
 mod clients;
 mod faults;
 pub(crate) mod fields;
+mod message_kind;
 mod metrics;
 mod node_state;
 mod servers;
 
 pub use clients::*;
 pub use faults::*;
+pub use message_kind::MessageKind;
 pub use metrics::*;
 pub use node_state::NodeState;
 pub use servers::*;
@@ -22,6 +24,8 @@ use serde::{Deserialize, Serialize};
 use crate::api::{Absence, Error, MemberState};
 use crate::protocol::operation::Effect;
 use crate::protocol::ring_change::RepairStats;
+use crate::protocol::transaction::Phase;
+use crate::ring::topology::Stage;
 use crate::types::{Epoch, Found, Key, Time, Value, Version, Violation, named_enum, serde_by_name};
 
 /// The result of opening a cluster.
@@ -252,8 +256,9 @@ pub struct NewPrimaries {
 /// The progress of a running ring change.
 #[derive(Clone, Debug, Serialize)]
 pub struct ChangeUnderWay {
-    /// `fencing`, `copying`, `reading both`, `retiring` or `settled`.
-    pub stage: &'static str,
+    /// The stage of the ring; `None` while that is settled.
+    #[serde(serialize_with = "fields::stage")]
+    pub stage: Option<Stage>,
     /// The progress, from 0 to 100.
     pub percent: u8,
     /// The purpose of the change, such as `node4 joins`.
@@ -301,8 +306,8 @@ pub struct Explanation {
 /// Steps of a transaction that run at once.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TracedPhase {
-    /// Their purpose: `place intents`, `validate` and so on.
-    pub name: &'static str,
+    /// Their purpose.
+    pub phase: Phase,
     /// The start time.
     pub started: Time,
     /// The round trips that they take, unless one is repeated or has to repair.
@@ -320,8 +325,8 @@ pub struct TracedMessage {
     pub from: String,
     /// The receiver. It equals the sender if a coordinator asks its own replica.
     pub to: String,
-    /// The message type: `put`, `get`, `stored` and so on.
-    pub what: &'static str,
+    /// The type of the message.
+    pub kind: MessageKind,
     /// The version that the message carries.
     pub version: Option<Version>,
 }

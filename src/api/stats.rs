@@ -3,7 +3,7 @@
 use hdrhistogram::Histogram;
 
 use super::error::Error;
-use super::report::OperationMetrics;
+use super::report::{OperationKind, OperationMetrics};
 use crate::types::{ErrorCode, Time};
 
 /// The way in which a client's request has ended. Counters, reports and histories all take it from here.
@@ -85,13 +85,13 @@ impl OpStats {
         sum
     }
 
-    pub(crate) fn report(&self, name: &'static str) -> OperationMetrics {
+    pub(crate) fn report(&self, kind: OperationKind) -> OperationMetrics {
         let of = |figure: &dyn Fn(&Histogram<u64>) -> u64| Time(self.latencies.as_ref().map_or(0, figure));
         let [ok, failed, indeterminate] = self.counts;
         let [p50, p95, p99] = [0.5, 0.95, 0.99].map(|quantile| of(&|latencies| latencies.value_at_quantile(quantile)));
         let mean = of(&|latencies| latencies.mean() as u64);
         let max = of(&Histogram::max);
-        OperationMetrics { name, ok, failed, indeterminate, mean, p50, p95, p99, max }
+        OperationMetrics { kind, ok, failed, indeterminate, mean, p50, p95, p99, max }
     }
 }
 

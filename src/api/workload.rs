@@ -29,6 +29,7 @@ use super::report::{
 };
 use super::request::KeyAction;
 use super::stats::{OpStats, OpStatus};
+use crate::api::OperationKind;
 use crate::types::rng::Rng;
 use crate::types::{KeyChange, LimitError, Time};
 
@@ -279,17 +280,18 @@ impl Workload {
     /// Returns the report of a run that `took` this long, without the parts that only its driver knows.
     pub(crate) fn report(&self, took: Time) -> ClientsReport {
         let all = OpStats::sum([&self.reads, &self.writes, &self.increments]);
-        let overall = all.report("all");
+        let overall = all.report(OperationKind::Any);
         let threshold = Time(overall.p50.0.saturating_mul(STALL_FACTOR)).max(MIN_STALL);
         let (requests, waited) = all.slower_than(threshold);
         let is_closed = matches!(self.options.load, Load::Clients(_));
 
-        let writes = self.writes.report(if self.options.ycsb == Some(Ycsb::F) { "get+put" } else { "put" });
-        let increments = self.options.has_probes.then(|| self.increments.report("incr"));
+        let kind = if self.options.ycsb == Some(Ycsb::F) { OperationKind::GetAndPut } else { OperationKind::Put };
+        let writes = self.writes.report(kind);
+        let increments = self.options.has_probes.then(|| self.increments.report(OperationKind::Increment));
         ClientsReport {
             options: self.options,
             took,
-            operations: [writes].into_iter().chain(increments).chain([self.reads.report("get")]).collect(),
+            operations: [writes].into_iter().chain(increments).chain([self.reads.report(OperationKind::Get)]).collect(),
             stall: (is_closed && requests > 0).then_some(Stall { requests, threshold, waited }),
             stale: None,
             empty_reads: self.empty_reads,

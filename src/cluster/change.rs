@@ -23,6 +23,7 @@ use crate::node::{Node, Rejection};
 use crate::protocol::agent::{ChangeId, LeaderTask};
 use crate::protocol::envelope::{Body, Envelope, RequestId};
 use crate::protocol::ring_change::{Change, ChangeOutcome, RingChange, TransferStats};
+use crate::ring::topology::Stage;
 use crate::types::{Key, NodeId, Time};
 
 /// The change in progress, and the outcomes of earlier ones.
@@ -159,7 +160,7 @@ impl Cluster {
     }
 
     /// Returns the stage and the percent done of the change in progress.
-    pub(crate) fn ring_change(&self) -> Option<(&'static str, u8)> {
+    pub(crate) fn ring_change(&self) -> Option<(Option<Stage>, u8)> {
         self.changes.progress(&self.world)
     }
 

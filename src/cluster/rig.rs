@@ -16,6 +16,7 @@ use crate::api::{
     OpReport, OpenReport, RequestOptions, RingChangeReport, RingPlan, StatsReport, TracedMessage,
 };
 use crate::protocol::envelope::OperationId;
+use crate::ring::topology::Stage;
 use crate::types::Time;
 
 /// The private methods of a [`Cluster`] that a test rig may call.
@@ -92,7 +93,7 @@ pub trait Rig {
     fn start_clear_data(&mut self) -> Result<(), Error>;
     fn plan_add_node(&self, label: &str, weight: f64) -> Result<RingPlan, Error>;
     fn plan_remove_nodes(&self, labels: &[impl AsRef<str>]) -> Result<RingPlan, Error>;
-    fn ring_change(&self) -> Option<(&'static str, u8)>;
+    fn ring_change(&self) -> Option<(Option<Stage>, u8)>;
     fn take_ring_change(&mut self) -> Option<Result<RingChangeReport, Error>>;
 
     // Faults that the prompt does not have.
@@ -248,7 +249,7 @@ impl Rig for Cluster {
         Cluster::plan_remove_nodes(self, labels)
     }
 
-    fn ring_change(&self) -> Option<(&'static str, u8)> {
+    fn ring_change(&self) -> Option<(Option<Stage>, u8)> {
         Cluster::ring_change(self)
     }
 

@@ -5,9 +5,9 @@ use serde::Serialize;
 use super::grammar::HelpSubject;
 use crate::api::{
     AdminResult, ChangeUnderWay, CheckReport, ClientsOptions, ClientsReport, Error, EventReport, Explanation,
-    FailoverReport, FaultReport, HealReport, LeaderReport, MembersReport, MetricsReport, NodeCounters, Placement,
-    PowerLossReport, ReadReport, ReplicaCopy, RingPlan, RingReport, ServersReport, StatsReport, StatusReport,
-    WriteReport, fields,
+    FailoverReport, FaultReport, HealReport, LeaderReport, MembersReport, MetricsReport, NodeCounters, OperationKind,
+    Placement, PowerLossReport, ReadReport, ReplicaCopy, RingPlan, RingReport, ServersReport, StatsReport,
+    StatusReport, WriteReport, fields,
 };
 use crate::history::Verdict;
 use crate::types::{Key, Levels, Time, Value};
@@ -25,7 +25,7 @@ pub enum Response {
     /// `explain` of the `operation` put, get, incr or commit. `put` is the value of a put. For a commit, `key` is the name
     /// of the transaction.
     Explained {
-        operation: &'static str,
+        operation: OperationKind,
         key: Vec<u8>,
         put: Option<Vec<u8>>,
         explanation: Box<Explanation>,

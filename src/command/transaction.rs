@@ -16,7 +16,7 @@ use super::{Command, CommandError, Response, UsageError, escape};
 use crate::api::backend::unsupported;
 use crate::api::{
     Backend, Diagnostic, Error, ErrorCode, FailedStep, KeyAction, KeyRequest, OpenTransaction, OpenTransactions,
-    RequestOptions, Spoils, TransactionReport,
+    OperationKind, RequestOptions, Spoils, TransactionReport,
 };
 use crate::types::{Key, KeyChange, KeyWrite, Transaction, TransactionDraft, Value};
 
@@ -151,7 +151,8 @@ fn explain(
     let mut pending = backend.start(request).map_err(|error| sent.on_error(backend, &error))?;
     let reply = backend.wait_for(&mut pending).map_err(|error| sent.on_error(backend, &error));
     let explanation = Box::new(backend.simulator()?.explain_request(&pending, &key, started, reply)?);
-    Ok(Response::Explained { operation: "commit", key: sent.name.into_bytes(), put: None, explanation, verbose })
+    let operation = OperationKind::Transaction;
+    Ok(Response::Explained { operation, key: sent.name.into_bytes(), put: None, explanation, verbose })
 }
 
 impl Commit {

@@ -153,12 +153,16 @@ impl LayerNames {
     /// Follows the key in focus as `web/src/model/cluster.ts` does.
     fn add_walks(&mut self, recording: &Recording) {
         let (mut ring, mut focus, mut named) = ("", None, Vec::new());
+        let mut rings = Vec::new();
         // The key in focus when the present command began, its number of requests, and the kinds of its marks.
         let (mut earlier_focus, mut requests, mut marks) = (None, 0, Vec::new());
         for event in recording.events.iter().map(|timed| &timed.event) {
             let key = key_of(event);
             match event {
-                RecordedEvent::Ring { id, .. } => ring = id,
+                RecordedEvent::Ring { id, .. } => {
+                    ring = id;
+                    rings.push(ring);
+                }
                 RecordedEvent::Command { .. } => (earlier_focus, requests, marks) = (focus, 0, Vec::new()),
                 RecordedEvent::Mark { kind, .. } if marks.contains(kind) => {
                     self.other_walks.extend(key.map(|key| format!("walk/{ring}/{key}")));
@@ -179,7 +183,8 @@ impl LayerNames {
         }
 
         named.dedup();
-        for ring in self.arcs.iter().filter_map(|name| name.strip_prefix("arcs/")) {
+        rings.dedup();
+        for ring in rings {
             self.other_walks.extend(named.iter().rev().take(FEW_KEYS).rev().map(|key| format!("walk/{ring}/{key}")));
         }
     }

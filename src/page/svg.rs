@@ -68,7 +68,7 @@ pub fn explanation(operation: &str, key: &[u8], put: Option<&[u8]>, trace: &Expl
             svg.line(from, to, color, style)
         }
         let (gap, class) = if to.0 > from.0 { (12.0, "") } else { (-12.0, "end") };
-        svg.text((to.0 + gap, to.1), class, &format!("{}{fate}", message.what));
+        svg.text((to.0 + gap, to.1), class, &format!("{}{fate}", message.kind.name()));
     }
     svg.text((24.0, bottom + 36.0), "bold", &outcome(trace));
     svg.finish()

@@ -133,7 +133,7 @@ impl SimSession {
             Ok(Response::Where { key, .. }) => Picture::Ring(Some(key.clone())),
             Ok(Response::Admin(AdminResult::Added(_) | AdminResult::Removed(_))) => Picture::Movement,
             Ok(Response::Explained { operation, key, put, explanation, .. }) => {
-                Picture::Svg(svg::explanation(operation, key, put.as_deref(), explanation))
+                Picture::Svg(svg::explanation(operation.name(), key, put.as_deref(), explanation))
             }
             _ => return answer,
         };

@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
-use kvsim::internals::api::{DiskCorruption, Fault, KillStage, Latency};
-use kvsim::internals::cluster::{ClusterConfig, Trap, TrapEffect};
+use kvsim::internals::api::{DiskCorruption, Fault, KillStage, Latency, MessageKind};
+use kvsim::internals::cluster::{ClusterConfig, Trap, TrapEffect, TrapEvent};
 use kvsim::internals::types::{Limits, Rng, RngStreams};
 use kvsim::simulator::{DiskFault, HealScope};
 use kvsim::{Level, SyncPolicy, Time};
@@ -312,7 +312,7 @@ impl PlanGenerator {
             },
             NemesisKind::SyncTrap => {
                 let nth = 1 + rng.below(8) as u32;
-                NemesisOp::Trap(power_loss_at(rng, node, Trap::DISK_SYNC, nth))
+                NemesisOp::Trap(power_loss_at(rng, node, TrapEvent::DiskSync, nth))
             }
             NemesisKind::DoublePowerLoss => self.double_power_loss(node),
             NemesisKind::Restart => NemesisOp::Restart(take_node(rng, down)?),
@@ -339,8 +339,8 @@ impl PlanGenerator {
     /// Cuts the power of `node`, and again when its restore is about to be synced. An old fence may reach its next run.
     fn double_power_loss(&mut self, node: String) -> NemesisOp {
         let effect = TrapEffect::Repeat(Time(self.rng.below(150_000)));
-        let repeat = Trap { node: node.clone(), message: "fence", nth: 1, effect };
-        let second = power_loss_at(&mut self.rng, node.clone(), "sync", 1);
+        let repeat = Trap { node: node.clone(), event: TrapEvent::Message(MessageKind::Fence), nth: 1, effect };
+        let second = power_loss_at(&mut self.rng, node.clone(), TrapEvent::Message(MessageKind::Sync), 1);
         self.pending.extend([NemesisOp::Trap(repeat), NemesisOp::Trap(second), NemesisOp::Restart(node.clone())]);
         NemesisOp::Kill { node, power_loss: true }
     }
@@ -371,13 +371,13 @@ fn message_trap(rng: &mut Rng, node: String, kind: NemesisKind) -> Trap {
     } else {
         TrapEffect::Delay(time)
     };
-    Trap { node, message: pick(rng, &TRAPPED), nth: tiny(rng) as u32, effect }
+    Trap { node, event: TrapEvent::Message(pick(rng, &TRAPPED)), nth: tiny(rng) as u32, effect }
 }
 
 /// Returns a trap that cuts the power of `node` so briefly that a running change does not give up on it.
-fn power_loss_at(rng: &mut Rng, node: String, message: &'static str, nth: u32) -> Trap {
+fn power_loss_at(rng: &mut Rng, node: String, event: TrapEvent, nth: u32) -> Trap {
     let down_for = Time(pick(rng, &[1, 20, 150]) * 1_000);
-    Trap { node, message, nth, effect: TrapEffect::Kill { power_loss: true, down_for } }
+    Trap { node, event, nth, effect: TrapEffect::Kill { power_loss: true, down_for } }
 }
 
 pub(super) fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
@@ -405,27 +405,27 @@ const LEVEL_SETS: [&[Level]; 4] =
 const LATENCIES: [&str; 4] = ["uniform:1,3", "const:5", "exp:0.2", "uniform:0.1,50"];
 const HEAL_SCOPES: [HealScope; 4] = [HealScope::Network, HealScope::All, HealScope::Disk, HealScope::Clock];
 /// The messages that traps wait for: those of elections, ring changes, repairs and hints.
-const TRAPPED: [&str; 20] = [
-    "pre-vote",
-    "ask for vote",
-    "vote",
-    "propose",
-    "progress",
-    "topology",
-    "fence",
-    "fenced",
-    "a page",
-    "absorb",
-    "absorbed",
-    "sync",
-    "done",
-    "restored",
-    "discard",
-    "digests",
-    "promise",
-    "raise floor",
-    "hint",
-    "write back",
+const TRAPPED: [MessageKind; 20] = [
+    MessageKind::PreVote,
+    MessageKind::AskForVote,
+    MessageKind::Vote,
+    MessageKind::Propose,
+    MessageKind::Progress,
+    MessageKind::Topology,
+    MessageKind::Fence,
+    MessageKind::Fenced,
+    MessageKind::PageOfEntries,
+    MessageKind::Absorb,
+    MessageKind::Absorbed,
+    MessageKind::Sync,
+    MessageKind::Done,
+    MessageKind::Restored,
+    MessageKind::Discard,
+    MessageKind::Digests,
+    MessageKind::Promise,
+    MessageKind::RaiseFloor,
+    MessageKind::Hint,
+    MessageKind::WriteBack,
 ];
 /// The approximate size of a key with its value.
 pub(super) const ENTRY_BYTES: usize = 24;

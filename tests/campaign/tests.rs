@@ -1,4 +1,4 @@
-use kvsim::internals::api::{DiskCorruption, MessageEnd, TracedMessage};
+use kvsim::internals::api::{DiskCorruption, MessageEnd, MessageKind, TracedMessage};
 use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
 use kvsim::simulator::{Invariant, Violation};
 use kvsim::{Cluster, Level, SyncPolicy, Time};
@@ -551,7 +551,7 @@ fn failure_report_matches_snapshot() {
         end: MessageEnd::Arrived(Time(900)),
         from: "node1".to_owned(),
         to: "node3".to_owned(),
-        what: "put",
+        kind: MessageKind::Put,
         version: None,
     };
     let after_violation = TracedMessage { sent: Time(2_000_000), ..message.clone() };

@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 
 use kvsim::Time;
-use kvsim::internals::api::Fault;
-use kvsim::internals::cluster::{Capacity, ServiceTime, Trap, TrapEffect};
+use kvsim::internals::api::{Fault, MessageKind};
+use kvsim::internals::cluster::{Capacity, ServiceTime, Trap, TrapEffect, TrapEvent};
 use kvsim::internals::types::{Rng, RngStreams};
 use kvsim::simulator::HealScope;
 
@@ -166,7 +166,8 @@ fn stall_changes(plan: &mut SeedPlan, rng: &mut Rng) {
             _ => first_nodes(plan).swap_remove(rng.below(plan.config.nodes as u64) as usize),
         };
         let effect = TrapEffect::Kill { power_loss: false, down_for: STALL_TIME };
-        let trap = Trap { node, message: pick(rng, &["absorb", "sync", "confirm", "discard"]), nth: 1, effect };
+        let kind = pick(rng, &[MessageKind::Absorb, MessageKind::Sync, MessageKind::Confirm, MessageKind::Discard]);
+        let trap = Trap { node, event: TrapEvent::Message(kind), nth: 1, effect };
 
         // A joiner can get a trap only once it exists.
         plan.steps.insert(change + 1, PlanStep::Nemesis(NemesisOp::Trap(trap)));

@@ -9,6 +9,7 @@ use kvsim::internals::command::{
     HelpSubject, KeyResult, LoadProgress, PutResponse, Response, SPECS, TextStyle, render_json, render_text,
 };
 use kvsim::internals::protocol::MemberState;
+use kvsim::internals::ring::Stage;
 use kvsim::internals::types::{Epoch, Levels, NodeId, Version, is_unsafe};
 use kvsim::simulator::{
     Absence, CheckReport, DiskFault, Error, Invariant, NewPrimaries, PairReport, Placement, ReadReport, RepairReport,
@@ -193,7 +194,7 @@ fn members(seen_by: Option<&str>) -> MembersReport {
 }
 
 fn joining() -> ChangeUnderWay {
-    ChangeUnderWay { stage: "copying", percent: 43, what: "node4 joins".to_owned() }
+    ChangeUnderWay { stage: Some(Stage::Copying), percent: 43, what: "node4 joins".to_owned() }
 }
 
 fn status() -> Vec<StatusReport> {

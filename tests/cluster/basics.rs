@@ -2,6 +2,7 @@
 
 use kvsim::internals::api::{Administration, Inspection, NodeState, Simulator};
 use kvsim::internals::cluster::{Backing, ClusterConfig, MAX_IN_FLIGHT, Rig};
+use kvsim::internals::ring::Stage;
 use kvsim::internals::types::Levels;
 use kvsim::simulator::{Error, RequestOptions};
 use kvsim::{Cluster, Level, Time};
@@ -151,7 +152,10 @@ fn concurrent_ring_change_is_rejected() {
         }
         cluster.step();
     }
-    assert_eq!(stages, ["fencing", "copying", "reading both", "retiring", "settled"]);
+    assert_eq!(
+        stages,
+        [Some(Stage::Fencing), Some(Stage::Copying), Some(Stage::ReadBoth), Some(Stage::Retiring), None]
+    );
     assert!(cluster.take_ring_change().unwrap().is_ok());
     assert!(cluster.take_ring_change().is_none());
     cluster.start_remove_node("node1", false).unwrap();

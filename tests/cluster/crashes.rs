@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use kvsim::internals::api::{DiskCorruption, NodeState, OpenReport};
 use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
+use kvsim::internals::ring::Stage;
 use kvsim::internals::storage::{CrashEffect, Disk, FaultyDisk, LockedDir, MemoryDisk};
 use kvsim::simulator::RequestOptions;
 use kvsim::{Cluster, Level, SyncPolicy, Time};
@@ -186,7 +187,12 @@ fn clear_survives_crash() {
 
 /// Runs the change under way to `stage`, kills node1 to node3, waits, and opens the disk again without them having
 /// been restarted.
-fn crash_without_survivors(config: &ClusterConfig, disk: &MemoryDisk, mut cluster: Cluster, stage: &str) -> Cluster {
+fn crash_without_survivors(
+    config: &ClusterConfig,
+    disk: &MemoryDisk,
+    mut cluster: Cluster,
+    stage: Option<Stage>,
+) -> Cluster {
     while cluster.ring_change().unwrap().0 != stage {
         assert!(cluster.step());
     }
@@ -205,7 +211,7 @@ fn joiner_is_kept_until_abort_is_logged() {
     let mut cluster = cluster_on(3, config.clone(), on(&disk));
     fill(&mut cluster, 40);
     cluster.start_add_node("node4", 1.0).unwrap();
-    let mut cluster = crash_without_survivors(&config, &disk, cluster, "copying");
+    let mut cluster = crash_without_survivors(&config, &disk, cluster, Some(Stage::Copying));
     assert_filled(&mut cluster, 40);
     assert_sound(&mut cluster);
 }
@@ -217,7 +223,7 @@ fn leaver_is_kept_until_removal_is_logged() {
     let mut cluster = cluster_on(4, config.clone(), on(&disk));
     fill(&mut cluster, 40);
     cluster.start_remove_node("node4", false).unwrap();
-    let mut cluster = crash_without_survivors(&config, &disk, cluster, "settled");
+    let mut cluster = crash_without_survivors(&config, &disk, cluster, None);
     assert_filled(&mut cluster, 40);
     assert_sound(&mut cluster);
 }
@@ -443,7 +449,7 @@ fn last_node_regains_vote_after_restart() {
     fill(&mut cluster, 30);
     cluster.start_remove_node("node1", false).unwrap();
     // Any earlier, the removal would abort.
-    while cluster.ring_change().is_some_and(|(stage, _)| stage != "reading both") {
+    while cluster.ring_change().is_some_and(|(stage, _)| stage != Some(Stage::ReadBoth)) {
         cluster.step();
     }
     cluster.damage_disk("node2", DiskCorruption::Wiped).unwrap();
@@ -588,7 +594,7 @@ mod long {
         let (mut tried, mut before) = (0, disk.dump());
         while cluster.ring_change().is_some() {
             cluster.step();
-            let is_last = cluster.ring_change().is_some_and(|(stage, _)| matches!(stage, "retiring" | "settled"));
+            let is_last = cluster.ring_change().is_some_and(|(stage, _)| matches!(stage, Some(Stage::Retiring) | None));
             let start = disk.after_kill();
             if !is_last || std::mem::replace(&mut before, start.dump()) == start.dump() {
                 continue;

@@ -5,8 +5,8 @@
 
 use NemesisOp::{BackUp, Join, Repair, Restart, Together};
 use PlanStep::{Advance, Nemesis};
-use kvsim::internals::api::DiskCorruption;
-use kvsim::internals::cluster::{Backing, ClusterConfig, Rig, Trap, TrapEffect};
+use kvsim::internals::api::{DiskCorruption, MessageKind};
+use kvsim::internals::cluster::{Backing, ClusterConfig, Rig, Trap, TrapEffect, TrapEvent};
 use kvsim::internals::types::Limits;
 use kvsim::simulator::{HealScope, RequestOptions};
 use kvsim::{Cluster, Level, SyncPolicy, Time};
@@ -44,7 +44,7 @@ fn damage(number: u32, damage: DiskCorruption) -> PlanStep {
 }
 
 fn at_first_ack(number: u32, effect: TrapEffect) -> Trap {
-    Trap { node: node(number), message: "stored", nth: 1, effect }
+    Trap { node: node(number), event: TrapEvent::Message(MessageKind::Stored), nth: 1, effect }
 }
 
 /// A put is sent again after its key was deleted, repaired and written anew. The joining node confirms it, and drops it

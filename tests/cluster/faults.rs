@@ -4,6 +4,7 @@
 use kvsim::internals::api::{Fault, FaultInjection, Latency, NodeState, Simulator};
 use kvsim::internals::cluster::{ClusterConfig, Rig};
 use kvsim::internals::protocol::MembershipOptions;
+use kvsim::internals::ring::Stage;
 use kvsim::internals::types::Rng;
 use kvsim::simulator::{DiskFault, Error, HealScope, RequestOptions};
 use kvsim::{Cluster, Level, SyncPolicy, Time};
@@ -286,7 +287,7 @@ fn ring_change_waits_for_paused_nodes() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 20);
     cluster.start_add_node("node4", 1.0).unwrap();
-    while cluster.ring_change().unwrap().0 != "reading both" {
+    while cluster.ring_change().unwrap().0 != Some(Stage::ReadBoth) {
         assert!(cluster.step());
     }
     for node in ["node1", "node2", "node3"] {

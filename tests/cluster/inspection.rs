@@ -1,8 +1,11 @@
 //! Read-only inspection of a cluster: plans, ownership, metrics and `explain` traces.
 
-use kvsim::internals::api::{Explanation, Inspection, MessageEnd, NodeState, PlannedMember, Simulator, TracedMessage};
+use kvsim::internals::api::{
+    Explanation, Inspection, MessageEnd, MessageKind, NodeState, PlannedMember, Simulator, TracedMessage,
+};
 use kvsim::internals::cluster::Rig;
 use kvsim::internals::command::{Response, execute, parse, statements};
+use kvsim::internals::ring::Stage;
 use kvsim::simulator::{OpReport, RequestOptions};
 use kvsim::{Cluster, Level, Time};
 
@@ -82,7 +85,7 @@ fn ring_change_reports_progress() {
         }
         assert!(cluster.step());
     }
-    assert!(seen.iter().any(|(stage, percent)| *stage == "copying" && *percent < 100), "{seen:?}");
+    assert!(seen.iter().any(|(stage, percent)| *stage == Some(Stage::Copying) && *percent < 100), "{seen:?}");
     assert!(seen.is_sorted_by_key(|(_, percent)| *percent), "{seen:?}");
 }
 
@@ -156,7 +159,7 @@ fn metrics_count_outcomes_per_operation() {
     cluster.put(b"key3", b"x", &PLAIN).unwrap_err();
     let metrics = cluster.metrics();
     let told: Vec<_> =
-        metrics.operations.iter().map(|kind| (kind.name, kind.ok, kind.failed, kind.indeterminate)).collect();
+        metrics.operations.iter().map(|kind| (kind.kind.name(), kind.ok, kind.failed, kind.indeterminate)).collect();
     assert_eq!(told, [("put", 50, 1, 0), ("get", 20, 0, 1), ("del", 1, 0, 0)]);
     let counts = cluster.stats().operations;
     let sum: u64 = told.iter().map(|(_, ok, failed, indeterminate)| ok + failed + indeterminate).sum();
@@ -186,8 +189,8 @@ fn coordinator_metrics_sum_to_totals() {
     let nodes: Vec<_> = metrics.nodes.iter().map(|node| (node.id.as_deref(), node.operations.len())).collect();
     assert_eq!(nodes, [(None, 1), (Some("node2"), 1), (Some("node3"), 1)], "only what there was");
     let [nobody, puts, gets] = [0, 1, 2].map(|node| metrics.nodes[node].operations[0]);
-    assert_eq!((nobody.name, nobody.ok, nobody.failed), ("get", 0, 1), "no node could take it");
-    assert_eq!((puts.name, puts.ok, gets.name, gets.ok), ("put", 2, "get", 1));
+    assert_eq!((nobody.kind.name(), nobody.ok, nobody.failed), ("get", 0, 1), "no node could take it");
+    assert_eq!((puts.kind.name(), puts.ok, gets.kind.name(), gets.ok), ("put", 2, "get", 1));
     let [all_puts, all_gets, deletes] = metrics.operations[..] else { panic!("{metrics:?}") };
     assert_eq!((all_puts.ok, all_puts.mean, all_puts.p99, all_puts.max), (2, puts.mean, puts.p99, puts.max));
     assert_eq!((all_gets.ok, all_gets.failed, all_gets.max), (1, 1, gets.max));
@@ -211,16 +214,20 @@ fn explain_traces_every_message() {
     assert_eq!(story.coordinator, report.replicas[0]);
     assert_eq!((story.took, &story.placement.replicas), (report.took, &report.replicas));
     let asked: Vec<&str> =
-        story.messages.iter().filter(|message| message.what == "put").map(|message| &*message.to).collect();
+        story.messages.iter().filter(|message| message.kind == MessageKind::Put).map(|message| &*message.to).collect();
     let (mut asked, mut replicas) = (asked, report.replicas.iter().map(String::as_str).collect::<Vec<_>>());
     asked.sort_unstable();
     replicas.sort_unstable();
     assert_eq!(asked, replicas, "every replica is asked, the coordinator's own too");
     assert!(
-        story.messages.iter().filter(|message| message.what == "put").all(|put| put.version == Some(report.version))
+        story
+            .messages
+            .iter()
+            .filter(|message| message.kind == MessageKind::Put)
+            .all(|put| put.version == Some(report.version))
     );
     let answered = |message: &&kvsim::internals::api::TracedMessage| {
-        message.what == "stored"
+        message.kind == MessageKind::Stored
             && matches!(message.end, MessageEnd::Arrived(at) if at <= story.started.plus(story.took))
     };
     assert_eq!(story.messages.iter().filter(answered).count(), report.acks.len());

@@ -2,6 +2,7 @@
 
 use kvsim::internals::api::Simulator;
 use kvsim::internals::cluster::{ClusterConfig, Rig};
+use kvsim::internals::ring::Stage;
 use kvsim::internals::types::Rng;
 use kvsim::simulator::{Absence, Error, HealScope, OpReport, RequestOptions};
 use kvsim::{Cluster, Level, Time};
@@ -386,7 +387,7 @@ fn kills_during_ring_change_lose_nothing() {
 /// nodes that the change needs.
 #[test]
 fn restart_reports_blocking_ring_change() {
-    for stage in ["reading both", "retiring"] {
+    for stage in [Some(Stage::ReadBoth), Some(Stage::Retiring)] {
         let mut cluster = cluster_of(4, small(1));
         fill(&mut cluster, 40);
         cluster.start_remove_node("node4", false).unwrap();
@@ -399,19 +400,19 @@ fn restart_reports_blocking_ring_change() {
         cluster.advance(Time(5 * Time::SECOND.0));
         let before = cluster.now();
         let error = cluster.add_node("node5", 1.0).unwrap_err();
-        assert!(error.to_string().contains("(node1: down, node2: down, node3: down)"), "{stage}: {error}");
+        assert!(error.to_string().contains("(node1: down, node2: down, node3: down)"), "{stage:?}: {error}");
         let percent = cluster.ring_change().unwrap().1;
         let waits = format!(
             "node3 is serving; its recovery waits for a ring change ({percent} %) that needs node1 and node2: restart \
              node1, \
              restart node2"
         );
-        assert_eq!(cluster.restart("node3").unwrap().notes, [waits], "{stage}");
-        assert!(cluster.now().since(before) < Time::SECOND, "{stage}: nobody can help meanwhile");
+        assert_eq!(cluster.restart("node3").unwrap().notes, [waits], "{stage:?}");
+        assert!(cluster.now().since(before) < Time::SECOND, "{stage:?}: nobody can help meanwhile");
         let via = |node: &str| RequestOptions { via: Some(node.to_owned()), ..PLAIN };
         assert_eq!(cluster.get(b"key1", &via("node3")).unwrap_err().code(), "KV-E202", "it has yet to miss the others");
         // Once a majority is back all goes on, and everybody serves.
-        assert_eq!(cluster.restart("node1").unwrap().notes, Vec::<String>::new(), "{stage}");
+        assert_eq!(cluster.restart("node1").unwrap().notes, Vec::<String>::new(), "{stage:?}");
         assert_eq!(cluster.ring_change(), None);
         assert!(cluster.get(b"key1", &via("node3")).is_ok() && cluster.get(b"key1", &via("node1")).is_ok());
         cluster.restart("node2").unwrap();
@@ -513,7 +514,7 @@ fn leaver_partitioned_after_copy_loses_nothing() {
     cluster.heal(HealScope::All);
     cluster.advance(Time::SECOND);
     cluster.start_remove_node("node2", false).unwrap();
-    while cluster.ring_change().is_some_and(|(stage, _)| stage != "reading both") {
+    while cluster.ring_change().is_some_and(|(stage, _)| stage != Some(Stage::ReadBoth)) {
         assert!(cluster.step());
     }
     cut_off(&mut cluster);

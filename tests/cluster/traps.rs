@@ -1,7 +1,7 @@
 //! Precisely timed faults: a chosen message, a rare branch, or a clock step before a sync.
 
-use kvsim::internals::api::{FaultInjection, KillStage};
-use kvsim::internals::cluster::{ClusterConfig, Rig, Trap, TrapEffect};
+use kvsim::internals::api::{FaultInjection, KillStage, MessageKind};
+use kvsim::internals::cluster::{ClusterConfig, Rig, Trap, TrapEffect, TrapEvent};
 use kvsim::simulator::{HealScope, RequestOptions};
 use kvsim::{Level, Time};
 
@@ -16,7 +16,9 @@ fn trap_fires_once_on_nth_message() {
     // A put is sent again every 50 ms.
     for (effect, tens_of_ms) in [(TrapEffect::Lose, 5), (TrapEffect::Delay(Time(20_000)), 2), (kill, 15)] {
         let mut cluster = cluster_of(3, small(1));
-        cluster.set_trap(Trap { node: "node2".to_owned(), message: "put", nth: 2, effect }).unwrap();
+        cluster
+            .set_trap(Trap { node: "node2".to_owned(), event: TrapEvent::Message(MessageKind::Put), nth: 2, effect })
+            .unwrap();
         let mut options = at(Level::All);
         options.via = Some("node1".to_owned());
         let took = [b"a", b"b", b"c"].map(|key| cluster.put(key, b"1", &options).unwrap().took.0 / 10_000);

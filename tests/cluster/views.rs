@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use kvsim::internals::api::{MembersReport, NodeState, NodeViews, Simulator};
 use kvsim::internals::cluster::{EventKind, Rig};
 use kvsim::internals::protocol::{ELECTION_BOUND, MemberState, MembershipOptions};
+use kvsim::internals::ring::Stage;
 use kvsim::simulator::HealScope;
 use kvsim::{Cluster, Time};
 
@@ -188,7 +189,7 @@ fn stale_gossip_does_not_revive_removed_node() {
     let mut cluster = cluster_of(5, small(1));
     let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
     cluster.start_remove_node("node5", false).unwrap();
-    while cluster.ring_change().is_some_and(|(stage, _)| stage != "retiring") {
+    while cluster.ring_change().is_some_and(|(stage, _)| stage != Some(Stage::Retiring)) {
         assert!(cluster.step());
     }
     cluster.partition(&[names(&["node3"]), names(&["node1", "node2", "node4", "node5"])], false).unwrap();

@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use kvsim::internals::api::HintOutcome;
-use kvsim::internals::cluster::{Trap, TrapEffect, WorldView};
+use kvsim::internals::cluster::{Trap, TrapEffect, TrapEvent, WorldView};
 use kvsim::internals::protocol::Refusal;
 use kvsim::internals::ring::Stage;
 use kvsim::internals::types::{Key, NodeId, Version, named_enum};
@@ -170,7 +170,7 @@ impl Watcher {
 
     /// Counts a trap that has sprung.
     pub fn probe_trap(&mut self, trap: &Trap) {
-        let is_at_sync = trap.message == Trap::DISK_SYNC;
+        let is_at_sync = trap.event == TrapEvent::DiskSync;
         match trap.effect {
             TrapEffect::Kill { .. } if is_at_sync => self.hit(Probe::CrashBeforeSync, 1),
             TrapEffect::Lose if !is_at_sync => self.hit(Probe::ChosenMessageLost, 1),

@@ -263,7 +263,7 @@ fn drop_requires_confirmed_or_lost_copies() {
 fn detects_incomplete_copy_stage() {
     let mut cluster = cluster();
     cluster.start_add_node("d", 1.0).unwrap();
-    while cluster.ring_change().is_some_and(|(stage, _)| stage != "copying") {
+    while cluster.ring_change().is_some_and(|(stage, _)| stage != Some(Stage::Copying)) {
         assert!(cluster.step());
     }
     // As if it were over, for a watcher who has seen nothing of it.
@@ -282,7 +282,7 @@ fn crashed_joiner_copies_count_if_durable() {
     let mut cluster = cluster_on(Backing::Disk(disk.clone()));
     cluster.start_add_node("d", 1.0).unwrap();
     let mut to_copy = Vec::new();
-    while cluster.ring_change().is_none_or(|(stage, _)| stage != "reading both") {
+    while cluster.ring_change().is_none_or(|(stage, _)| stage != Some(Stage::ReadBoth)) {
         to_copy.clone_from(&watcher_of(&cluster).unwrap().to_copy);
         assert!(cluster.step());
     }
@@ -398,7 +398,7 @@ fn election_waits_for_incoming_voters() {
     let leader = cluster.world_view().ready_leader().unwrap();
     let label = cluster.world_view().label(leader);
     cluster.start_remove_node(&label, false).unwrap();
-    while cluster.ring_change().is_some_and(|(stage, _)| stage != "retiring") {
+    while cluster.ring_change().is_some_and(|(stage, _)| stage != Some(Stage::Retiring)) {
         assert!(cluster.step());
     }
     let others = cluster.world_view().nodes().iter().copied().filter(|node| *node != leader).collect::<Vec<_>>();

@@ -7,6 +7,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Serialize, Serializer};
 
+use crate::api::summary::stage_name;
+use crate::ring::topology::Stage;
+
 /// An object with one field: these bytes as text under this name, or null. Bytes that are not UTF-8 go into
 /// `NAME_base64`.
 pub struct NamedBytes<'a>(pub &'a str, pub Option<&'a [u8]>);
@@ -53,6 +56,10 @@ pub fn text<S: Serializer>(shown: &impl Display, serializer: S) -> Result<S::Ok,
 
 pub fn text_or_null<S: Serializer>(shown: &Option<impl Display>, serializer: S) -> Result<S::Ok, S::Error> {
     shown.as_ref().map(ToString::to_string).serialize(serializer)
+}
+
+pub fn stage<S: Serializer>(stage: &Option<Stage>, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(stage_name(*stage))
 }
 
 /// Rounds as the text does: more digits would only be noise.

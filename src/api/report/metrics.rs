@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use super::{RepairCounts, fields};
 use crate::protocol::hints::HintCounts;
-use crate::types::{Time, Version};
+use crate::types::{Time, Version, named_enum, serde_by_name};
 
 /// The metrics of a cluster since it was opened.
 #[derive(Clone, Debug)]
@@ -114,8 +114,9 @@ pub struct NodeMetrics {
 /// The counts and latencies of one kind of operation.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct OperationMetrics {
-    /// The name of the command.
-    pub name: &'static str,
+    /// The kind.
+    #[serde(rename = "name")]
+    pub kind: OperationKind,
     /// Successful operations.
     pub ok: u64,
     /// Operations that failed without effect (E201).
@@ -138,6 +139,29 @@ pub struct OperationMetrics {
     #[serde(rename = "max_us")]
     pub max: Time,
 }
+
+named_enum! {
+    /// A kind of client operation. It has the name of its command.
+    #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+    pub enum OperationKind {
+        /// A write of a value.
+        Put = "put",
+        /// A read.
+        Get = "get",
+        /// A delete.
+        Delete = "del",
+        /// A transaction.
+        Transaction = "commit",
+        /// An increment.
+        Increment = "incr",
+        /// A read and then a write of the same key, which together are not atomic.
+        GetAndPut = "get+put",
+        /// Any of them.
+        Any = "all",
+    }
+}
+
+serde_by_name!(OperationKind);
 
 /// Counts of all messages so far.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]

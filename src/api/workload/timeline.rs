@@ -1,5 +1,6 @@
 //! The course of a run over time: its load in intervals, and the faults that were on. Times count from its start.
 
+use crate::api::OperationKind;
 use crate::api::report::{FaultSpan, LoadInterval, NodeUtilisation};
 use crate::api::stats::{OpStats, OpStatus};
 use crate::types::Time;
@@ -77,7 +78,7 @@ impl Timeline {
 }
 
 fn with_latencies(interval: LoadInterval, successes: &OpStats) -> LoadInterval {
-    let metrics = Some(successes.report("ok")).filter(|metrics| metrics.ok > 0);
+    let metrics = Some(successes.report(OperationKind::Any)).filter(|metrics| metrics.ok > 0);
     LoadInterval { p50: metrics.map(|it| it.p50), p99: metrics.map(|it| it.p99), ..interval }
 }
 

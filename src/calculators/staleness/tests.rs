@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::api::{ClientsOptions, Fault, FaultInjection, Load};
+use crate::api::{ClientsOptions, Fault, FaultInjection, Load, OperationKind};
 use crate::calculators::testing::{ask, ask_about, ask_json, numbers};
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::latency;
@@ -85,7 +85,7 @@ fn compare_agrees_with_clients() {
         cluster.start_clients(options).unwrap();
         cluster.advance(Time::SECOND);
         let metrics = cluster.metrics().operations;
-        let [get, put] = ["get", "put"].map(|name| metrics.iter().find(|metrics| metrics.name == name).unwrap());
+        let [get, put] = ["get", "put"].map(|name| metrics.iter().find(|metrics| metrics.kind.name() == name).unwrap());
         let mut measured = vec![("read_p50_ms", get.p50), ("read_p99_ms", get.p99), ("write_p50_ms", put.p50)];
         // At ALL, 0.5 % of the reads wait out a pause. So small a sample cannot tell that from 1 %.
         measured.retain(|(field, _)| level != Level::All || *field != "read_p99_ms");
@@ -107,7 +107,7 @@ fn write_p99(spec: &str, level: Level, row: usize) -> (f64, f64, String) {
     cluster.start_clients(options).unwrap();
     cluster.advance(Time::SECOND);
     let metrics = cluster.metrics().operations;
-    let measured = metrics.iter().find(|metrics| metrics.name == "put").unwrap().p99.0 as f64 / 1_000.0;
+    let measured = metrics.iter().find(|metrics| metrics.kind == OperationKind::Put).unwrap().p99.0 as f64 / 1_000.0;
     (numbers(&findings.tables[0], "write_p99_ms")[row], measured, findings.headline)
 }
 

@@ -2,7 +2,6 @@
 
 use super::{ChangeLog, ObservedChange, machine};
 use crate::api::error::outcome::{self, SilentNode};
-use crate::api::summary::stage_name;
 use crate::api::{Absence, ChangeUnderWay, Error, NoLeaderReason};
 use crate::cluster::world::World;
 use crate::cluster::world::observation::ChangeOrigin::{self, Operator, Resumed, Task};
@@ -14,14 +13,14 @@ use crate::types::NodeId;
 
 impl ChangeLog {
     /// Returns the stage and the percent done of the change in progress.
-    pub fn progress(&self, world: &World) -> Option<(&'static str, u8)> {
+    pub fn progress(&self, world: &World) -> Option<(Option<Stage>, u8)> {
         let change = self.current()?;
         let machine = machine(world, change);
 
         // Fencing is shown as soon as it is proposed, the other stages when they are committed.
         let proposed = machine.and_then(RingChange::stage).filter(|stage| *stage == Stage::Fencing);
         let percent = machine.map_or(change.percent_before, RingChange::percent);
-        Some((stage_name(world.topology.stage().or(proposed)), percent))
+        Some((world.topology.stage().or(proposed), percent))
     }
 
     /// Returns the progress and the purpose of the change in progress.

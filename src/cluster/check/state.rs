@@ -13,10 +13,11 @@ use std::fmt::Display;
 use super::Checkers;
 use super::ack_history::MAX_FINDINGS;
 use super::rules::shown;
-use crate::api::summary::down_note;
+use crate::api::summary::{down_note, stage_name};
 use crate::api::{CheckReport, MessageCounts, QueueCounts};
 use crate::cluster::world::World;
 use crate::protocol::hints::HintCounts;
+use crate::ring::topology::Stage;
 use crate::types::{Invariant, Violation};
 
 impl CheckReport {
@@ -49,7 +50,7 @@ pub(in crate::cluster) struct StateCheck<'a> {
     /// True if an outside observer checks every event.
     pub is_observed: bool,
     /// The stage and the percent done of the change in progress.
-    pub ring_change: Option<(&'static str, u8)>,
+    pub ring_change: Option<(Option<Stage>, u8)>,
     /// The hints of all processes, by the metrics.
     pub hints: HintCounts,
     /// The numbers of successful, failed and indeterminate operations, by the metrics.
@@ -99,6 +100,7 @@ impl StateCheck<'_> {
         }
 
         if let Some((stage, percent)) = self.ring_change {
+            let stage = stage_name(stage);
             notes.push(format!("a ring change is in progress ({stage}, {percent} %): copies are not counted"));
         }
         let in_flight = world.clients.counts().in_flight;

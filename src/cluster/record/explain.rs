@@ -4,7 +4,7 @@
 //! the details: `node3  suspect  node1 phi 8.1`.
 
 use super::digest::NO_OPERATION;
-use super::trace::{EventKind as Kind, REPAIRED, TAKEN_OVER, Trace, TraceEvent};
+use super::trace::{EventKind as Kind, EventTopic, Trace, TraceEvent};
 use crate::api::{Error, EventReport, Explanation, MessageEnd, OpReport, TracedMessage, TracedPhase};
 use crate::cluster::world::World;
 use crate::cluster::world::observation::FaultUnit;
@@ -31,9 +31,12 @@ impl Trace {
         };
         let hints = self.latest(usize::MAX, None, Some(Kind::Hint)).into_iter().filter(|event| event.number == id.0);
         let phases = self.latest(usize::MAX, None, Some(Kind::Phase)).into_iter().filter(|event| event.number == id.0);
-        let phase = |event: &TraceEvent| TracedPhase { name: event.what, started: event.at, round_trips: event.digest };
+        let phase = |event: &TraceEvent| match event.what {
+            EventTopic::Phase(phase) => Some(TracedPhase { phase, started: event.at, round_trips: event.digest }),
+            _ => None,
+        };
         Ok(Explanation {
-            phases: phases.map(phase).collect(),
+            phases: phases.filter_map(phase).collect(),
             taken_for_dead: placement.replicas.iter().filter(was_skipped).cloned().collect(),
             hinted: world.labels_of(hints.flat_map(|event| &event.peer)),
             placement,
@@ -62,16 +65,19 @@ impl Trace {
         let mut messages = Vec::new();
         for event in self.latest(usize::MAX, None, None).into_iter().filter(|event| event.number == id.0) {
             let &TraceEvent { at, node: Some(node), kind, what, version, .. } = event else { continue };
+            if kind == Kind::Start {
+                coordinator = Some(node);
+            }
+            let EventTopic::Message(what) = what else { continue };
             let message = |from, to, end| TracedMessage {
                 sent: at,
                 end,
                 from: world.label(from),
                 to: world.label(to),
-                what,
+                kind: what,
                 version,
             };
             match (kind, event.peer) {
-                (Kind::Start, _) => coordinator = Some(node),
                 (Kind::Send | Kind::Duplicate, Some(peer)) => messages.push(message(node, peer, MessageEnd::InFlight)),
                 (Kind::Local, Some(_)) => messages.push(message(node, node, MessageEnd::Arrived(at))),
                 (Kind::Deliver | Kind::Drop | Kind::Cut, Some(peer)) => {
@@ -79,7 +85,7 @@ impl Trace {
                     let from = world.label(peer);
                     let to = world.label(node);
                     let is_match = |sent: &TracedMessage| {
-                        sent.from == from && sent.to == to && sent.what == what && sent.end == MessageEnd::InFlight
+                        sent.from == from && sent.to == to && sent.kind == what && sent.end == MessageEnd::InFlight
                     };
                     if let Some(message) = messages.iter_mut().find(|sent| is_match(sent)) {
                         message.end =
@@ -123,7 +129,7 @@ fn describe_number(&TraceEvent { kind, what, number, unit, .. }: &TraceEvent) ->
         (Kind::Refuted | Kind::Return, _) => format!("incarnation {number}"),
         (Kind::Raise, _) => format!("its own incarnation to {number}"),
         (Kind::Commit, _) => format!("for {}", counted("reply", "replies")),
-        (Kind::Change, REPAIRED) => counted("version", "versions"),
+        (Kind::Change, EventTopic::Repaired) => counted("version", "versions"),
         (Kind::Stage | Kind::Change | Kind::Replan, _) => format!("epoch {number}"),
         (Kind::Add, _) => format!("{number} tokens"),
         (Kind::Restart, _) => counted("record", "records"),
@@ -140,9 +146,9 @@ fn describe_number(&TraceEvent { kind, what, number, unit, .. }: &TraceEvent) ->
 pub(in crate::cluster) fn event_report(world: &World, event: &TraceEvent) -> EventReport {
     let peer = event.peer.map(|peer| world.label(peer));
     // A leader's task is about the peer, which then is the subject of the sentence.
-    let is_task = event.kind == Kind::Change && event.what != TAKEN_OVER;
+    let is_task = event.kind == Kind::Change && event.what != EventTopic::TakenOver;
     let (subject, peer) = if is_task { (peer, None) } else { (None, peer) };
-    let what = (!event.what.is_empty()).then(|| event.what.to_owned());
+    let what = Some(event.what.name().to_owned()).filter(|words| !words.is_empty());
     let key = event.key.as_ref().map(|key| key.bytes().escape_ascii().to_string());
     let peer = peer.map(|peer| match event.kind {
         Kind::Send | Kind::Duplicate => format!("to {peer}"),

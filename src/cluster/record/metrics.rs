@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use crate::api::stats::{OpStats, OpStatus};
-use crate::api::{LossesReport, MetricsReport, NodeMetrics, OperationMetrics, RepairCounts};
+use crate::api::{LossesReport, MetricsReport, NodeMetrics, OperationKind, OperationMetrics, RepairCounts};
 use crate::cluster::check::ack_history::{AckHistory, HiddenWrites, loss_reports};
 use crate::cluster::world::World;
 use crate::cluster::world::observation::{Observation, Sink};
@@ -17,20 +17,10 @@ use crate::protocol::envelope::{Body, Envelope};
 use crate::protocol::hints::HintCounts;
 use crate::protocol::message::Reply;
 use crate::protocol::ring_change::{ChangeOutcome, TransferStats};
-use crate::types::{KeyChange, NodeId, Time, named_enum};
-
-named_enum! {
-    /// The kind of a client operation.
-    #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-    pub(in crate::cluster) enum OperationKind {
-        Put = "put",
-        Get = "get",
-        Delete = "del",
-        Transaction = "commit",
-    }
-}
+use crate::types::{KeyChange, NodeId, Time};
 
 impl OperationKind {
+    /// Returns the kind as which a simulated cluster counts a request. An increment counts as a put.
     pub(super) fn of(op: &ClientOp) -> OperationKind {
         match op {
             ClientOp::Put { value: None, .. }
@@ -124,7 +114,7 @@ impl Metrics {
         let of_kind = |kind| self.stats.iter().filter(move |((_, other), _)| *other == kind).map(|(_, stats)| stats);
         let mut by_node: BTreeMap<Option<NodeId>, Vec<OperationMetrics>> = BTreeMap::new();
         for ((node, kind), stats) in &self.stats {
-            by_node.entry(*node).or_default().push(stats.report(kind.name()));
+            by_node.entry(*node).or_default().push(stats.report(*kind));
         }
 
         let label = |node| world.label(node);
@@ -133,9 +123,11 @@ impl Metrics {
             |all: &HiddenWrites| LossesReport { count: all.count, newest: loss_reports(world, all.newest.iter()) };
         // Most sessions have no transactions.
         let is_listed = |kind: &OperationKind| *kind != OperationKind::Transaction || of_kind(*kind).next().is_some();
-        let kinds = OperationKind::ALL.into_iter().filter(is_listed);
+        let kinds = [OperationKind::Put, OperationKind::Get, OperationKind::Delete, OperationKind::Transaction]
+            .into_iter()
+            .filter(is_listed);
         MetricsReport {
-            operations: kinds.map(|kind| OpStats::sum(of_kind(kind)).report(kind.name())).collect(),
+            operations: kinds.map(|kind| OpStats::sum(of_kind(kind)).report(kind)).collect(),
             nodes: by_node.into_iter().map(|(id, operations)| NodeMetrics { id: id.map(label), operations }).collect(),
             in_flight: world.clients.counts().in_flight,
             messages: world.network.counts(),

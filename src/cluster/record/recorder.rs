@@ -19,14 +19,13 @@ use self::logs::LogRecorder;
 use self::sample::KeySampler;
 use self::state::StateRecorder;
 use self::tape::{GroupId, Sample, Tape};
-use super::metrics::OperationKind;
 use crate::api::movement::MoveTracker;
 use crate::api::recording::{
-    Activity, AsText, Movement, OperationStart, RecordedEvent, Recording, RecordingHeader, ShortKey, ShortValue,
-    TimedEvent, Transcript, content_id,
+    Activity, AsText, MarkKind, Movement, OperationStart, RecordedEvent, Recording, RecordingHeader, ShortKey,
+    ShortValue, TimedEvent, Transcript, content_id,
 };
 use crate::api::stats::OpStatus;
-use crate::api::{Error, OpReport, RingChangeReport, WriteSummary};
+use crate::api::{Error, OpReport, OperationKind, RingChangeReport, WriteSummary};
 use crate::cluster::check::ack_history::{AckHistory, write_summary};
 use crate::cluster::world::World;
 use crate::cluster::world::clients::PendingClient;
@@ -156,19 +155,19 @@ impl Recorder {
                 self.sampler.on_answer(world, client, OpStatus::of(answer));
             }
 
-            Observation::Created(member) => self.mark_node(world, member.id, "ring", "begins to join the ring"),
-            Observation::Leaving(node) => self.mark_node(world, node, "ring", "begins to leave the ring"),
+            Observation::Created(member) => self.mark_node(world, member.id, MarkKind::Ring, "begins to join the ring"),
+            Observation::Leaving(node) => self.mark_node(world, node, MarkKind::Ring, "begins to leave the ring"),
             Observation::Crashed { node, crash } => {
                 self.mark_node(
                     world,
                     node,
-                    "fault",
+                    MarkKind::Fault,
                     if crash == Crash::PowerLoss { "loses power" } else { "is killed" },
                 );
             }
             Observation::Restarted { node, .. } => {
                 self.record_keys(world, node, "restart");
-                self.mark_node(world, node, "heal", "restarts");
+                self.mark_node(world, node, MarkKind::Heal, "restarts");
             }
             Observation::Moved { tracker, report } => self.on_moved(world, tracker, report),
             Observation::ChangeEnded { origin, .. } if origin.is_clear() => {
@@ -198,7 +197,7 @@ impl Recorder {
             }
             NodeEvent::RolledBack { .. } => self.is_state_stale = true,
             NodeEvent::Agent(AgentEvent::Elected { term }) => {
-                self.mark_node(world, node, "election", &format!("is elected leader of term {term}"));
+                self.mark_node(world, node, MarkKind::Election, &format!("is elected leader of term {term}"));
             }
             NodeEvent::Agent(AgentEvent::Membership(
                 MembershipEvent::Joined { .. } | MembershipEvent::Raised { .. },
@@ -224,7 +223,7 @@ impl Recorder {
         self.state.figures_limit.has_changed = true;
     }
 
-    fn mark_node(&mut self, world: &World, node: NodeId, kind: &'static str, what: &str) {
+    fn mark_node(&mut self, world: &World, node: NodeId, kind: MarkKind, what: &str) {
         self.is_state_stale = true;
         self.marks.push(mark(kind, format!("{} {what}", world.label(node))));
     }
@@ -429,9 +428,9 @@ impl Recorder {
         }
 
         let kind = match sample {
-            Sample::Stale => "stale",
-            Sample::Lost => "lost",
-            _ => "failed",
+            Sample::Stale => MarkKind::Stale,
+            Sample::Lost => MarkKind::Lost,
+            _ => MarkKind::Failed,
         };
         let key = Some(text(key));
         let ops = involved.into_iter().map_while(|op| op).collect();
@@ -443,7 +442,7 @@ impl Recorder {
     }
 }
 
-fn mark(kind: &'static str, text: String) -> RecordedEvent {
+fn mark(kind: MarkKind, text: String) -> RecordedEvent {
     RecordedEvent::Mark { kind, text, key: None, ops: Vec::new() }
 }
 

@@ -12,8 +12,10 @@ use std::collections::VecDeque;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 pub use self::kind::EventKind;
+use crate::api::MessageKind;
 use crate::cluster::push_bounded;
 use crate::cluster::world::observation::FaultUnit;
+use crate::protocol::transaction::Phase;
 use crate::storage::cache_line::prefetch_ends;
 use crate::types::{Key, NodeId, Time, Version};
 
@@ -38,8 +40,8 @@ pub struct TraceEvent {
     pub node: Option<NodeId>,
     /// The kind of event.
     pub kind: EventKind,
-    /// A few fixed words that name the message, answer or change.
-    pub what: &'static str,
+    /// The message, answer or change.
+    pub what: EventTopic,
     /// The other node: the receiver of a sent message, the sender of a delivered one.
     pub peer: Option<NodeId>,
     /// The key concerned.
@@ -54,6 +56,33 @@ pub struct TraceEvent {
     pub version: Option<Version>,
 }
 
+/// The thing that an event is about. Each one that a reader of the trace has to recognize has a variant.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum EventTopic {
+    Message(MessageKind),
+    /// A phase of a transaction.
+    Phase(Phase),
+    /// A repair is complete.
+    Repaired,
+    /// A change passes to a new leader.
+    TakenOver,
+    /// A few fixed words, which are only hashed and shown.
+    Words(&'static str),
+}
+
+impl EventTopic {
+    /// Returns the words that are hashed and shown.
+    pub fn name(self) -> &'static str {
+        match self {
+            EventTopic::Message(kind) => kind.name(),
+            EventTopic::Phase(phase) => phase.name(),
+            EventTopic::Repaired => "repaired",
+            EventTopic::TakenOver => "taken over",
+            EventTopic::Words(words) => words,
+        }
+    }
+}
+
 impl TraceEvent {
     /// Returns an event with only a time and a kind.
     pub fn new(at: Time, kind: EventKind) -> TraceEvent {
@@ -61,7 +90,7 @@ impl TraceEvent {
             at,
             kind,
             node: None,
-            what: "",
+            what: EventTopic::Words(""),
             peer: None,
             key: None,
             number: 0,
@@ -77,7 +106,7 @@ impl Trace {
     pub fn record(&mut self, event: TraceEvent) {
         let number_of = |node: Option<NodeId>| node.map_or(u64::MAX, |node| u64::from(node.0));
         let numbers = [event.at.0, number_of(event.node), number_of(event.peer), event.number, event.digest];
-        self.hash_fields(numbers, [event.kind.name(), event.what], event.key.as_ref());
+        self.hash_fields(numbers, [event.kind.name(), event.what.name()], event.key.as_ref());
         self.total += 1;
 
         if !self.is_hash_only {
@@ -144,10 +173,6 @@ impl Trace {
     }
 }
 
-/// The trace's word for a completed repair.
-pub const REPAIRED: &str = "repaired";
-/// The trace's words for a change that passes to a new leader.
-pub const TAKEN_OVER: &str = "taken over";
 /// The number of other events kept: enough for a hundred nodes that see ten nodes die, return and die again.
 pub const KEPT_LANDMARKS: usize = 8_192;
 /// The number of events kept: about 1 MB, a fraction of a second of a busy run.

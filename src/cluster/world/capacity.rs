@@ -21,7 +21,7 @@ use super::World;
 use super::event::SimEvent;
 use super::observation::{LossCause, Observation, Sink};
 use super::queue::EventId;
-use crate::api::QueueCounts;
+use crate::api::{MessageKind, QueueCounts};
 use crate::protocol::envelope::{Body, Envelope, RequestId};
 use crate::protocol::message::Request;
 use crate::types::{Epoch, NodeId, Time, named_enum};
@@ -118,7 +118,7 @@ struct Service {
 }
 
 /// The sender, the id, the kind and the epoch of a request. Its re-sends have the same.
-type RequestIdentity = (NodeId, RequestId, &'static str, Epoch);
+type RequestIdentity = (NodeId, RequestId, MessageKind, Epoch);
 
 impl RequestQueue {
     /// Returns the number of requests that wait, without the one in service.
@@ -163,7 +163,7 @@ impl World {
             // The last replica of a write may get it just after the client has its answer.
             began = Some(self.clients.open.get(operation).map_or(self.now, |client| client.started));
         }
-        let identity = (envelope.from, id, envelope.name(), request.epoch());
+        let identity = (envelope.from, id, envelope.kind(), request.epoch());
 
         let node = envelope.to;
         let queue = &mut self.nodes.get_mut(&node)?.queue;

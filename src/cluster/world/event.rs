@@ -1,7 +1,8 @@
-//! The events of the simulation, and the names under which messages appear in the trace.
+//! The events of the simulation, and the kinds under which messages appear in the trace.
 //!
-//! The event hash of a run covers these names, so changing one changes the hash of every seed.
+//! The event hash of a run covers these kinds, so changing one changes the hash of every seed.
 
+use crate::api::MessageKind;
 use crate::api::workload::WorkloadRequest;
 use crate::protocol::agent::AgentMessage;
 use crate::protocol::election::ElectionMessage;
@@ -63,15 +64,20 @@ impl Envelope {
 
     /// Returns the type of the message in a few words.
     pub fn name(&self) -> &'static str {
+        self.kind().name()
+    }
+
+    /// Returns the type of the message.
+    pub(crate) fn kind(&self) -> MessageKind {
         match &self.body {
-            Body::Agent(AgentMessage::Gossip { .. }) => "gossip",
-            Body::Agent(AgentMessage::Fetch) => "fetch topology",
-            Body::Agent(AgentMessage::Topology(_)) => "topology",
-            Body::Agent(AgentMessage::Election(message)) => election_name(message),
-            Body::RolledBack { .. } => "your log is rolled back",
-            Body::Request(request) => request_name(request),
-            Body::Answer(Ok(reply)) => reply_name(reply),
-            Body::Answer(Err(refusal)) => refusal_name(refusal),
+            Body::Agent(AgentMessage::Gossip { .. }) => MessageKind::Gossip,
+            Body::Agent(AgentMessage::Fetch) => MessageKind::FetchTopology,
+            Body::Agent(AgentMessage::Topology(_)) => MessageKind::Topology,
+            Body::Agent(AgentMessage::Election(message)) => election_kind(message),
+            Body::RolledBack { .. } => MessageKind::RolledBack,
+            Body::Request(request) => request_kind(request),
+            Body::Answer(Ok(reply)) => reply_kind(reply),
+            Body::Answer(Err(refusal)) => refusal_kind(refusal),
         }
     }
 
@@ -92,77 +98,77 @@ impl Envelope {
     }
 }
 
-fn election_name(message: &ElectionMessage) -> &'static str {
+fn election_kind(message: &ElectionMessage) -> MessageKind {
     match message {
-        ElectionMessage::PreVoteRequest { .. } => "ask for pre-vote",
-        ElectionMessage::PreVoteAnswer { granted: true, .. } => "pre-vote",
-        ElectionMessage::PreVoteAnswer { granted: false, .. } => "no pre-vote",
-        ElectionMessage::VoteRequest { .. } => "ask for vote",
-        ElectionMessage::VoteAnswer { granted: true, .. } => "vote",
-        ElectionMessage::VoteAnswer { granted: false, .. } => "no vote",
-        ElectionMessage::Heartbeat { .. } => "heartbeat",
-        ElectionMessage::Propose { .. } => "propose",
-        ElectionMessage::Progress { .. } => "progress",
+        ElectionMessage::PreVoteRequest { .. } => MessageKind::AskForPreVote,
+        ElectionMessage::PreVoteAnswer { granted: true, .. } => MessageKind::PreVote,
+        ElectionMessage::PreVoteAnswer { granted: false, .. } => MessageKind::NoPreVote,
+        ElectionMessage::VoteRequest { .. } => MessageKind::AskForVote,
+        ElectionMessage::VoteAnswer { granted: true, .. } => MessageKind::Vote,
+        ElectionMessage::VoteAnswer { granted: false, .. } => MessageKind::NoVote,
+        ElectionMessage::Heartbeat { .. } => MessageKind::Heartbeat,
+        ElectionMessage::Propose { .. } => MessageKind::Propose,
+        ElectionMessage::Progress { .. } => MessageKind::Progress,
     }
 }
 
-fn request_name(request: &Request) -> &'static str {
+fn request_kind(request: &Request) -> MessageKind {
     match request {
-        Request::Put { origin: Origin::Hint, .. } => "hint",
-        Request::Put { origin: Origin::ReadRepair, .. } => "write back",
-        Request::Put { key, origin: Origin::Accept, .. } if key.is_record() => "accept record",
-        Request::Put { key, .. } if key.is_record() => "put record",
-        Request::Prepare { key, .. } if key.is_record() => "prepare record",
-        Request::Get { key, .. } if key.is_record() => "get record",
-        Request::Put { entry, origin: Origin::Accept, .. } if entry.intent().is_some() => "accept intent",
-        Request::Put { origin: Origin::Accept, .. } => "accept",
-        Request::Prepare { .. } => "prepare",
-        Request::Put { entry, .. } if entry.value.is_none() => "put tombstone",
-        Request::Put { .. } => "put",
-        Request::Get { .. } => "get",
-        Request::Version { .. } => "get version",
-        Request::Fence { .. } => "fence",
-        Request::Page { .. } => "page",
-        Request::Entries { .. } => "entries",
-        Request::Floors { .. } => "floors",
-        Request::Drop { .. } => "drop deleted",
-        Request::Absorb { .. } => "absorb",
-        Request::Confirm { .. } => "confirm",
-        Request::Sync { .. } => "sync",
-        Request::Digest { .. } => "digest",
-        Request::Promise { .. } => "promise",
-        Request::RaiseFloor { .. } => "raise floor",
-        Request::Expire { .. } => "expire",
-        Request::Restored { .. } => "restored",
-        Request::Discard { .. } => "discard",
+        Request::Put { origin: Origin::Hint, .. } => MessageKind::Hint,
+        Request::Put { origin: Origin::ReadRepair, .. } => MessageKind::WriteBack,
+        Request::Put { key, origin: Origin::Accept, .. } if key.is_record() => MessageKind::AcceptRecord,
+        Request::Put { key, .. } if key.is_record() => MessageKind::PutRecord,
+        Request::Prepare { key, .. } if key.is_record() => MessageKind::PrepareRecord,
+        Request::Get { key, .. } if key.is_record() => MessageKind::GetRecord,
+        Request::Put { entry, origin: Origin::Accept, .. } if entry.intent().is_some() => MessageKind::AcceptIntent,
+        Request::Put { origin: Origin::Accept, .. } => MessageKind::Accept,
+        Request::Prepare { .. } => MessageKind::Prepare,
+        Request::Put { entry, .. } if entry.value.is_none() => MessageKind::PutTombstone,
+        Request::Put { .. } => MessageKind::Put,
+        Request::Get { .. } => MessageKind::Get,
+        Request::Version { .. } => MessageKind::GetVersion,
+        Request::Fence { .. } => MessageKind::Fence,
+        Request::Page { .. } => MessageKind::Page,
+        Request::Entries { .. } => MessageKind::Entries,
+        Request::Floors { .. } => MessageKind::Floors,
+        Request::Drop { .. } => MessageKind::DropDeleted,
+        Request::Absorb { .. } => MessageKind::Absorb,
+        Request::Confirm { .. } => MessageKind::Confirm,
+        Request::Sync { .. } => MessageKind::Sync,
+        Request::Digest { .. } => MessageKind::Digest,
+        Request::Promise { .. } => MessageKind::Promise,
+        Request::RaiseFloor { .. } => MessageKind::RaiseFloor,
+        Request::Expire { .. } => MessageKind::Expire,
+        Request::Restored { .. } => MessageKind::Restored,
+        Request::Discard { .. } => MessageKind::Discard,
     }
 }
 
-fn reply_name(reply: &Reply) -> &'static str {
+fn reply_kind(reply: &Reply) -> MessageKind {
     match reply {
-        Reply::Stored { .. } => "stored",
-        Reply::Value { .. } => "value",
-        Reply::Version { .. } => "version",
-        Reply::Fenced { .. } => "fenced",
-        Reply::Page { .. } => "a page",
-        Reply::Versions { .. } => "versions",
-        Reply::Absorbed { .. } => "absorbed",
-        Reply::Missing { .. } => "missing keys",
-        Reply::Dropped { .. } => "dropped",
-        Reply::Digests { .. } => "digests",
-        Reply::Done => "done",
+        Reply::Stored { .. } => MessageKind::Stored,
+        Reply::Value { .. } => MessageKind::Value,
+        Reply::Version { .. } => MessageKind::Version,
+        Reply::Fenced { .. } => MessageKind::Fenced,
+        Reply::Page { .. } => MessageKind::PageOfEntries,
+        Reply::Versions { .. } => MessageKind::Versions,
+        Reply::Absorbed { .. } => MessageKind::Absorbed,
+        Reply::Missing { .. } => MessageKind::MissingKeys,
+        Reply::Dropped { .. } => MessageKind::Dropped,
+        Reply::Digests { .. } => MessageKind::Digests,
+        Reply::Done => MessageKind::Done,
     }
 }
 
-fn refusal_name(refusal: &Refusal) -> &'static str {
+fn refusal_kind(refusal: &Refusal) -> MessageKind {
     match refusal {
-        Refusal::Stale { .. } => "refused: knows a newer ring",
-        Refusal::Behind { .. } => "refused: knows an older ring",
-        Refusal::NotReplica => "refused: not a replica",
-        Refusal::BelowFloor { .. } => "refused: cleared since",
-        Refusal::Recovering => "refused: has lost data",
-        Refusal::Restarted => "refused: has restarted",
-        Refusal::ReadOnly => "refused: disk full",
-        Refusal::Stopped => "refused: its log has stopped",
+        Refusal::Stale { .. } => MessageKind::RefusedStale,
+        Refusal::Behind { .. } => MessageKind::RefusedBehind,
+        Refusal::NotReplica => MessageKind::RefusedNotReplica,
+        Refusal::BelowFloor { .. } => MessageKind::RefusedBelowFloor,
+        Refusal::Recovering => MessageKind::RefusedRecovering,
+        Refusal::Restarted => MessageKind::RefusedRestarted,
+        Refusal::ReadOnly => MessageKind::RefusedReadOnly,
+        Refusal::Stopped => MessageKind::RefusedStopped,
     }
 }

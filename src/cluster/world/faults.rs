@@ -25,7 +25,7 @@ use super::World;
 use super::capacity::Capacity;
 use super::event::SimEvent;
 use super::observation::{FaultUnit, LossCause, Observation, Sink};
-use super::trap::{Trap, TrapEffect};
+use super::trap::{Trap, TrapEffect, TrapEvent};
 use crate::api::latency::Latency;
 use crate::api::{DiskFault, Error, Fault, FaultReport, KillStage};
 use crate::protocol::envelope::Envelope;
@@ -394,7 +394,7 @@ impl World {
     /// Implements [`Cluster::set_trap`](crate::cluster::Cluster::set_trap).
     pub(crate) fn set_trap(&mut self, trap: Trap) -> Result<(), Error> {
         let node = self.find(&trap.node)?;
-        self.faults.traps.retain(|(at, set)| (*at, set.message) != (node, trap.message));
+        self.faults.traps.retain(|(at, set)| (*at, set.event) != (node, trap.event));
         self.faults.traps.push((node, trap));
         Ok(())
     }
@@ -408,7 +408,8 @@ impl World {
         number: u64,
         sink: &mut impl Sink,
     ) -> Option<Time> {
-        let Some((node, trap)) = self.take_trap(&[envelope.from, envelope.to], envelope.name(), sink) else {
+        let event = TrapEvent::Message(envelope.kind());
+        let Some((node, trap)) = self.take_trap(&[envelope.from, envelope.to], event, sink) else {
             return Some(delay);
         };
 
@@ -433,18 +434,18 @@ impl World {
 
     /// Shows the traps a sync of `node` that would be done at `ends`.
     pub(crate) fn spring_sync_trap(&mut self, node: NodeId, ends: Time, sink: &mut impl Sink) {
-        let sprung = self.take_trap(&[node], Trap::DISK_SYNC, sink);
+        let sprung = self.take_trap(&[node], TrapEvent::DiskSync, sink);
         if let Some((_, Trap { effect: TrapEffect::Kill { power_loss, down_for }, .. })) = sprung {
             self.queue.schedule(ends, SimEvent::Crash { node, power_loss, down_for });
         }
     }
 
     /// Counts an event called `name` at the traps of `nodes`, and removes the first trap that has waited for it.
-    fn take_trap(&mut self, nodes: &[NodeId], name: &str, sink: &mut impl Sink) -> Option<(NodeId, Trap)> {
+    fn take_trap(&mut self, nodes: &[NodeId], event: TrapEvent, sink: &mut impl Sink) -> Option<(NodeId, Trap)> {
         let traps = &mut self.faults.traps;
         let mut sprung = None;
         for (index, (node, trap)) in traps.iter_mut().enumerate() {
-            if nodes.contains(node) && trap.message == name {
+            if nodes.contains(node) && trap.event == event {
                 // `nth` counts down to the event at which the trap springs.
                 trap.nth = trap.nth.saturating_sub(1);
                 if trap.nth == 0 {

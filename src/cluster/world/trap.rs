@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use crate::api::MessageKind;
 use crate::types::Time;
 
 /// A fault that strikes once, at a chosen message: "kill node2 at its second `vote`".
@@ -11,18 +12,21 @@ use crate::types::Time;
 pub struct Trap {
     /// The node that sends or receives the message.
     pub node: String,
-    /// The type of the message, as the trace names it: `vote`, `propose`, `fence`. With [`Trap::DISK_SYNC`] the trap
-    /// waits for a sync of the node's log instead.
-    pub message: &'static str,
-    /// The position of the message among those of its type, counted from 1.
+    /// The event that the trap waits for.
+    pub event: TrapEvent,
+    /// The position of the event among those of its type, counted from 1.
     pub nth: u32,
     /// The fault that strikes.
     pub effect: TrapEffect,
 }
 
-impl Trap {
-    /// Stands for a commit that syncs. A node that such a trap kills dies just before the sync is done.
-    pub const DISK_SYNC: &str = "disk sync";
+/// An event that a [`Trap`] can wait for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum TrapEvent {
+    /// A message of this type.
+    Message(MessageKind),
+    /// A commit that syncs the node's log. A node that such a trap kills dies just before the sync is done.
+    DiskSync,
 }
 
 /// The effect of a [`Trap`].
@@ -45,11 +49,10 @@ pub enum TrapEffect {
 
 impl fmt::Display for Trap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Trap { node, message, nth, effect } = self;
-        if *message == Trap::DISK_SYNC {
-            write!(f, "just before sync {nth} of {node}: ")?;
-        } else {
-            write!(f, "at message {nth} of type '{message}' from or to {node}: ")?;
+        let Trap { node, event, nth, effect } = self;
+        match event {
+            TrapEvent::DiskSync => write!(f, "just before sync {nth} of {node}: ")?,
+            TrapEvent::Message(kind) => write!(f, "at message {nth} of type '{}' from or to {node}: ", kind.name())?,
         }
 
         match effect {

@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 
 use super::HelpSubject;
 use super::query::Query;
-use crate::api::{ClientsOptions, DiskFault, FailedStep, HealScope, KeyAction, KillStage, RequestOptions, Spoils};
+use crate::api::{
+    ClientsOptions, DiskFault, FailedStep, HealScope, KeyAction, KillStage, OperationKind, RequestOptions, Spoils,
+};
 use crate::types::{KeyChange, Level, Time};
 
 /// A parsed command, grouped by what it needs. Each group is executed by one match that has no wildcard.
@@ -166,7 +168,7 @@ pub enum TimeCommand {
     /// `check [--all]`. With `lists` every invariant is listed.
     Check { lists: bool },
     /// `explain put KEY VALUE`, `explain get KEY` and `explain incr KEY [N]`. `operation` is the second word.
-    Explain { operation: &'static str, key: Vec<u8>, action: KeyAction, options: RequestOptions, verbose: bool },
+    Explain { operation: OperationKind, key: Vec<u8>, action: KeyAction, options: RequestOptions, verbose: bool },
 }
 
 /// A command that no backend can answer: it needs the terminal, the records of the session, or clusters of its own.

@@ -8,7 +8,7 @@ use super::{
     ArgKind, Args, Argument, BulkCommand, Command, DataCommand, FaultCommand, Flag, HelpSubject, InspectCommand, Need,
     OperatorCommand, SessionCommand, Spec, TimeCommand, TransactionCommand, USE_SIMULATOR, find, level,
 };
-use crate::api::{ClientsOptions, DiskFault, HealScope, KeyAction, KillStage, Load, Ycsb};
+use crate::api::{ClientsOptions, DiskFault, HealScope, KeyAction, KillStage, Load, OperationKind, Ycsb};
 use crate::command::units::{self, whole_number};
 use crate::command::{UsageError, escape};
 use crate::types::KeyChange;
@@ -529,6 +529,11 @@ fn build_explain(args: &mut Args) -> Result<Command, UsageError> {
             Some(condition) => (key, KeyAction::Change(KeyChange::Write { value: Some(value.into()), condition })),
             None => (key, KeyAction::Put(value.into())),
         },
+    };
+    let operation = match action {
+        KeyAction::Get => OperationKind::Get,
+        KeyAction::Change(KeyChange::Increment(_)) => OperationKind::Increment,
+        _ => OperationKind::Put,
     };
     Ok(Command::Time(TimeCommand::Explain { operation, key, action, options, verbose }))
 }

@@ -1,7 +1,7 @@
 //! `explain`: a sequence diagram with a lifeline for each node, and a row for each message when it arrives or is lost.
 
 use super::{TextWriter, metrics, ring};
-use crate::api::{Explanation, MessageEnd, OpReport, TracedMessage, TracedPhase};
+use crate::api::{Explanation, MessageEnd, MessageKind, OpReport, OperationKind, TracedMessage, TracedPhase};
 use crate::command::escape;
 use crate::command::numbers::{counted, timespan};
 use crate::protocol::transaction::Phase;
@@ -10,7 +10,7 @@ use crate::types::Time;
 /// Explains an `operation` on `key`, such as a put of the value `put`; or the commit of the transaction called `key`.
 pub(super) fn explained(
     out: &mut TextWriter,
-    operation: &str,
+    operation: OperationKind,
     key: &[u8],
     put: Option<&[u8]>,
     trace: &Explanation,
@@ -20,8 +20,8 @@ pub(super) fn explained(
     let replicas = &placement.replicas;
 
     let value = put.map_or(String::new(), |value| format!(" = {}", escape::abbreviated(value)));
-    out.lead(&format!("{} {}{value}", operation.to_uppercase(), escape::word(key)));
-    if operation == "commit" {
+    out.lead(&format!("{} {}{value}", operation.name().to_uppercase(), escape::word(key)));
+    if operation == OperationKind::Transaction {
         return explained_commit(out, trace, verbose);
     }
     if verbose {
@@ -39,7 +39,7 @@ pub(super) fn explained(
     if !trace.phases.is_empty() {
         out.line("it has met the intent of a transaction, and resolved that first:");
         phases(out, trace);
-    } else if messages.iter().any(|message| message.what == "prepare") {
+    } else if messages.iter().any(|message| message.kind == MessageKind::Prepare) {
         out.line("an update takes 2 round trips: prepare reserves the key and reads it, accept writes it");
     }
     outcome(out, trace, verbose);
@@ -66,7 +66,7 @@ fn explained_commit(out: &mut TextWriter, trace: &Explanation, verbose: bool) {
     phases(out, trace);
     out.line("");
     outcome(out, trace, verbose);
-    if trace.phases.iter().any(|phase| phase.name == Phase::PlaceIntents.name()) {
+    if trace.phases.iter().any(|traced| traced.phase == Phase::PlaceIntents) {
         out.dim("an intent is a new value beside the old one; the record decides whether the intents count");
     } else if trace.answer.is_ok() {
         out.dim("only a transaction that writes, and names several keys, needs intents and a record");
@@ -77,11 +77,11 @@ fn explained_commit(out: &mut TextWriter, trace: &Explanation, verbose: bool) {
 fn phases(out: &mut TextWriter, trace: &Explanation) {
     let ends =
         trace.phases.iter().skip(1).map(|next| next.started).chain([trace.started.plus(trace.took).plus(Time(1))]);
-    let rows = trace.phases.iter().zip(ends).map(|(TracedPhase { name, started, round_trips }, end)| {
+    let rows = trace.phases.iter().zip(ends).map(|(TracedPhase { phase, started, round_trips }, end)| {
         let is_in_phase =
             |message: &&TracedMessage| message.from != message.to && (*started..end).contains(&message.sent);
         let messages = trace.messages.iter().filter(is_in_phase).count();
-        [name.to_string(), round_trips.to_string(), timespan(end.since(*started)), messages.to_string()]
+        [phase.name().to_owned(), round_trips.to_string(), timespan(end.since(*started)), messages.to_string()]
     });
     // The full titles need 49 columns.
     let titles = if out.style.width < 49 { ["trips", "sent"] } else { ["round trips", "messages"] };
@@ -127,7 +127,7 @@ pub fn diagram(out: &mut TextWriter, nodes: &[&str], messages: &[TracedMessage],
 /// Returns true if both messages were lost, and one is a retry of the other.
 pub fn is_same_loss(one: &TracedMessage, other: &TracedMessage) -> bool {
     matches!((one.end, other.end), (MessageEnd::Lost(_), MessageEnd::Lost(_)))
-        && (&one.from, &one.to, one.what) == (&other.from, &other.to, other.what)
+        && (&one.from, &one.to, one.kind) == (&other.from, &other.to, other.kind)
 }
 
 /// Returns the nodes of a diagram: the coordinator if it is no replica, the replicas in preference order, then others.
@@ -172,7 +172,8 @@ fn arrow(nodes: &[&str], message: &TracedMessage, column: usize) -> String {
 }
 
 /// Returns the text beside a message's arrow.
-fn note(TracedMessage { what, sent, end, .. }: &TracedMessage, started: Time) -> String {
+fn note(TracedMessage { kind, sent, end, .. }: &TracedMessage, started: Time) -> String {
+    let what = kind.name();
     match end {
         MessageEnd::InFlight => format!("{what}, on its way"),
         MessageEnd::Lost(_) => format!("{what}, lost"),
@@ -241,7 +242,8 @@ fn outcome(out: &mut TextWriter, trace: &Explanation, verbose: bool) {
 fn node_with_version(trace: &Explanation) -> Option<&str> {
     let has_version = |message: &&TracedMessage| {
         let is_in_time = matches!(message.end, MessageEnd::Arrived(at) if at <= trace.started.plus(trace.took));
-        let is_reply = matches!(message.what, "value" | "version") && message.to == trace.coordinator;
+        let is_reply =
+            matches!(message.kind, MessageKind::Value | MessageKind::Version) && message.to == trace.coordinator;
         is_in_time && is_reply && message.version.is_some()
     };
     trace.messages.iter().find(has_version).map(|message| message.from.as_str())

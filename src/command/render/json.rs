@@ -15,8 +15,8 @@ use super::{TimeBase, findings};
 use crate::api::fields::{Hex, NamedBytes};
 use crate::api::{
     AdminResult, CheckReport, ClientsOptions, ClientsReport, Diagnostic, DiskFault, Explanation, Fault, FaultReport,
-    MessageEnd, MetricsReport, NodeCounters, NodeReport, OpReport, PlannedTraffic, ReadReport, RepairReport,
-    RingChangeReport, RingPlan, StatusReport, TracedMessage, TracedPhase, WriteReport, Ycsb,
+    MessageEnd, MetricsReport, NodeCounters, NodeReport, OpReport, OperationKind, PlannedTraffic, ReadReport,
+    RepairReport, RingChangeReport, RingPlan, StatusReport, TracedMessage, TracedPhase, WriteReport, Ycsb,
 };
 use crate::command::error::CommandError;
 use crate::command::escape;
@@ -81,7 +81,7 @@ fn fields(response: &Response, base: TimeBase) -> Value {
             json!({ "nodes": nodes, "pairs": pairs, base.field(): took })
         }
         Response::Admin(AdminResult::Repaired(report)) => repair(report, base),
-        Response::Explained { operation, key, put, explanation, .. } => explained(operation, key, put, explanation),
+        Response::Explained { operation, key, put, explanation, .. } => explained(*operation, key, put, explanation),
         Response::Transaction(response) => timed(json!(response), base),
         Response::Put(put) => write(&put.report, Some(&put.value), base),
         Response::Get { read, .. } => get(read, base),
@@ -248,14 +248,14 @@ fn key_lists(name: &str, keys: &[Vec<u8>]) -> Value {
     merge([Value::from_iter([(name, text)]), optional(&format!("{name}_base64"), binary)])
 }
 
-fn explained(operation: &str, key: &[u8], put: &Option<Vec<u8>>, trace: &Explanation) -> Value {
+fn explained(operation: OperationKind, key: &[u8], put: &Option<Vec<u8>>, trace: &Explanation) -> Value {
     let subject = match operation {
-        "commit" => merge([bytes("transaction", key), json!({ "operation": operation })]),
+        OperationKind::Transaction => merge([bytes("transaction", key), json!({ "operation": operation })]),
         _ => merge([bytes("key", key), json!({ "operation": operation }), json!(trace.placement)]),
     };
-    let phase = |TracedPhase { name, started, round_trips }: &TracedPhase| {
+    let phase = |TracedPhase { phase, started, round_trips }: &TracedPhase| {
         let started = started.since(trace.started);
-        json!({ "name": name, "started_us": started, "round_trips": round_trips })
+        json!({ "name": phase.name(), "started_us": started, "round_trips": round_trips })
     };
     let route = json!({
         "coordinator": trace.coordinator, "messages": list(&trace.messages, |message| traced(message, trace)),
@@ -288,7 +288,7 @@ fn traced(message: &TracedMessage, trace: &Explanation) -> Value {
         MessageEnd::Lost(at) => ("lost", Some(at.since(trace.started))),
     };
     json!({
-        "from": message.from, "to": message.to, "what": message.what,
+        "from": message.from, "to": message.to, "what": message.kind.name(),
         "version": message.version.map(|version| version.to_string()),
         "sent_us": message.sent.since(trace.started), "state": state, "end_us": end,
     })

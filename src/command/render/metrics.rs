@@ -192,5 +192,5 @@ fn row(op: &OperationMetrics) -> [String; 9] {
     // Simulated clients also record the latency of a timeout, so there may be latencies without a success.
     let latency = |time| if op.ok == 0 && op.max == Time(0) { "-".to_owned() } else { timespan(time) };
     let [mean, p50, p95, p99, max] = [op.mean, op.p50, op.p95, op.p99, op.max].map(latency);
-    [op.name.to_owned(), grouped(op.ok), grouped(op.failed), grouped(op.indeterminate), mean, p50, p95, p99, max]
+    [op.kind.name().to_owned(), grouped(op.ok), grouped(op.failed), grouped(op.indeterminate), mean, p50, p95, p99, max]
 }

@@ -1,6 +1,7 @@
 //! `nodes` and `stats`: tables with a row for each node.
 
 use super::{TextWriter, TimeBase};
+use crate::api::summary::stage_name;
 use crate::api::{ChangeUnderWay, Fault, NodeReport, NodeState, OperationCounts, StatsReport, StatusReport};
 use crate::command::numbers::{bytes, counted, grouped, percent, share};
 
@@ -16,7 +17,7 @@ pub(super) fn nodes(out: &mut TextWriter, nodes: &[StatusReport], change: Option
 
 pub(super) fn running_change(out: &mut TextWriter, change: Option<&ChangeUnderWay>) {
     if let Some(ChangeUnderWay { stage, percent, what }) = change {
-        out.line(&format!("ring change: {stage}, {percent} %: {what}"));
+        out.line(&format!("ring change: {}, {percent} %: {what}", stage_name(*stage)));
     }
 }
 

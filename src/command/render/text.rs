@@ -50,7 +50,7 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::Members(report) => membership::members(out, report),
         Response::Planned(plan) => ring_change::planned(out, plan),
         Response::Explained { operation, key, put, explanation, verbose } => {
-            explain::explained(out, operation, key, put.as_deref(), explanation, *verbose)
+            explain::explained(out, *operation, key, put.as_deref(), explanation, *verbose)
         }
         Response::Transaction(response) => transaction::text(out, response),
         Response::Put(response) => put(out, response),

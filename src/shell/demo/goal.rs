@@ -3,6 +3,7 @@
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
+use crate::api::OperationKind;
 use crate::cluster::Cluster;
 use crate::command::escape;
 use crate::protocol::hints::HintOutcome;
@@ -36,9 +37,9 @@ enum Measure {
 type NamedCounter = (&'static str, &'static str, fn(&Cluster) -> u64);
 
 const COUNTERS: [NamedCounter; 10] = [
-    ("reads", "successful reads", |cluster| succeeded(cluster, &["get"])),
-    ("writes", "acknowledged writes", |cluster| succeeded(cluster, &["put", "del"])),
-    ("commits", "committed transactions", |cluster| succeeded(cluster, &["commit"])),
+    ("reads", "successful reads", |cluster| succeeded(cluster, &[OperationKind::Get])),
+    ("writes", "acknowledged writes", |cluster| succeeded(cluster, &[OperationKind::Put, OperationKind::Delete])),
+    ("commits", "committed transactions", |cluster| succeeded(cluster, &[OperationKind::Transaction])),
     ("failed", "failed requests", |cluster| cluster.activity().failed),
     ("stale_reads", "stale reads", |cluster| cluster.activity().stale),
     ("lost_writes", "lost writes", |cluster| cluster.activity().lost),
@@ -171,8 +172,8 @@ fn number(text: &str) -> Option<f64> {
     text.strip_suffix('%').unwrap_or(text).parse().ok().filter(|number: &f64| number.is_finite())
 }
 
-fn succeeded(cluster: &Cluster, kinds: &[&str]) -> u64 {
-    cluster.metrics().operations.iter().filter(|kind| kinds.contains(&kind.name)).map(|kind| kind.ok).sum()
+fn succeeded(cluster: &Cluster, kinds: &[OperationKind]) -> u64 {
+    cluster.metrics().operations.iter().filter(|it| kinds.contains(&it.kind)).map(|it| it.ok).sum()
 }
 
 /// Returns each key with each of its replicas.

@@ -39,7 +39,8 @@ pub fn benchmark(
     let mut rows = Vec::new();
     for (workload, report) in workloads.iter().zip(reports) {
         for metrics in &report.operations {
-            let OperationMetrics { name, ok, failed, indeterminate, p50, p99, .. } = *metrics;
+            let OperationMetrics { kind, ok, failed, indeterminate, p50, p99, .. } = *metrics;
+            let name = kind.name();
             let time = |field, heading, time: Time| Figure::new(field, heading, time.0, timespan(time));
             if ok + failed + indeterminate > 0 {
                 rows.push(vec![

@@ -367,7 +367,7 @@ impl Session {
         let Some(Exercise { allowed, .. }) = self.exercise() else { return Ok(()) };
         // `explain` really runs the request, so it counts as that command.
         let name = match command {
-            Command::Time(TimeCommand::Explain { operation, .. }) => operation,
+            Command::Time(TimeCommand::Explain { operation, .. }) => operation.name(),
             Command::Transaction(TransactionCommand::Explain { .. }) => "commit",
             _ => spec.name,
         };

@@ -1,6 +1,7 @@
 //! Each precondition of a message gets a message that breaks it, from a node of a healthy cluster.
 
-use kvsim::internals::cluster::{ChangeOrigin, Rig, SimEvent, Trap, TrapEffect};
+use kvsim::internals::api::MessageKind;
+use kvsim::internals::cluster::{ChangeOrigin, Rig, SimEvent, Trap, TrapEffect, TrapEvent};
 use kvsim::internals::node::NodeEvent;
 use kvsim::internals::protocol::{
     AgentEvent, ChangeId, ChangeOutcome, LeaderTask, LogClaim, LogMark, MembershipEvent, Refusal, Reply,
@@ -415,7 +416,9 @@ fn keep_hint(cluster: &mut Cluster, keeper: NodeId, key: &Key) {
     }
 
     cluster.heal(HealScope::All);
-    cluster.set_trap(Trap { node: label, message: "hint", nth: 1, effect: TrapEffect::Lose }).unwrap();
+    cluster
+        .set_trap(Trap { node: label, event: TrapEvent::Message(MessageKind::Hint), nth: 1, effect: TrapEffect::Lose })
+        .unwrap();
     while !cluster.world_view().is_believed_alive(keeper, A) {
         assert!(cluster.step());
     }

@@ -5,13 +5,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::api::stats::OpStatus;
-use crate::api::{HealScope, RequestOptions};
+use crate::api::{HealScope, MessageKind, OperationKind, RequestOptions};
 use crate::cluster::check::ack_history::AckedWrite;
 use crate::cluster::check::truth::is_gone;
-use crate::cluster::record::metrics::OperationKind;
 use crate::cluster::world::network::Traffic;
 use crate::cluster::world::observation::{Observation, Sink};
-use crate::cluster::{Backing, Cluster, ClusterConfig, Trap, TrapEffect};
+use crate::cluster::{Backing, Cluster, ClusterConfig, Trap, TrapEffect, TrapEvent};
 use crate::protocol::election::HardState;
 use crate::protocol::envelope::{Body, Envelope, RequestId};
 use crate::protocol::message::{Origin, Request};
@@ -455,7 +454,9 @@ fn aborted_joiner_is_not_holder() {
         assert!(cluster.step());
     }
     let effect = TrapEffect::Delay(Time(900_000));
-    cluster.set_trap(Trap { node: "joiner".to_owned(), message: "stored", nth: 1, effect }).unwrap();
+    cluster
+        .set_trap(Trap { node: "joiner".to_owned(), event: TrapEvent::Message(MessageKind::Stored), nth: 1, effect })
+        .unwrap();
     cluster.put(b"a", b"1", &RequestOptions::default()).unwrap();
     cluster.advance(Time(2_000));
     cluster.kill("joiner").unwrap();

@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use super::state::RateLimit;
 use super::tape::Tape;
+use crate::api::OperationKind;
 use crate::api::recording::{KeySample, RecordedEvent, SampleChange, content_id};
 use crate::api::stats::OpStatus;
-use crate::cluster::record::metrics::OperationKind;
 use crate::cluster::world::World;
 use crate::cluster::world::clients::PendingClient;
 use crate::node::ClientOp;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::tape::Tape;
 use super::{Recorder, mark};
 use crate::api::Fault;
-use crate::api::recording::{Label, NodeView, RecordedEvent, figures_event, network_event, view_of};
+use crate::api::recording::{Label, MarkKind, NodeView, RecordedEvent, figures_event, network_event, view_of};
 use crate::cluster::world::World;
 use crate::types::{NodeId, Time};
 
@@ -82,9 +82,12 @@ impl StateRecorder {
             tape.keep(world.now, if_new(self.nodes.insert(*id, node.clone()), node));
         }
 
-        let ended =
-            old.iter().filter(|fault| !new.contains(fault)).map(|fault| mark("heal", format!("ended: {fault}")));
-        let begun = new.iter().filter(|fault| !old.contains(fault)).map(|fault| mark("fault", fault.to_string()));
+        let ended = old
+            .iter()
+            .filter(|fault| !new.contains(fault))
+            .map(|fault| mark(MarkKind::Heal, format!("ended: {fault}")));
+        let begun =
+            new.iter().filter(|fault| !old.contains(fault)).map(|fault| mark(MarkKind::Fault, fault.to_string()));
         tape.keep(world.now, ended.chain(begun));
 
         self.figures_limit.has_changed = true;

@@ -1,9 +1,10 @@
 //! Turns observations into the events of the trace. Changing a word here changes the hash of every seed.
 
-use super::{EventKind, REPAIRED, TAKEN_OVER, Trace, TraceEvent};
+use super::EventTopic::{self, Words};
+use super::{EventKind, Trace, TraceEvent};
+use crate::api::OperationKind;
 use crate::api::stats::OpStatus;
 use crate::api::summary::stage_name;
-use crate::cluster::record::metrics::OperationKind;
 use crate::cluster::world::World;
 use crate::cluster::world::observation::{ChangeOrigin, Crash, FaultUnit, LossCause, Observation, Sink};
 use crate::node::{Durability, NodeEvent};
@@ -85,7 +86,7 @@ impl Trace {
         for (side, number) in partition.sides.iter().zip(1..) {
             for &node in side {
                 self.record(TraceEvent {
-                    what,
+                    what: Words(what),
                     number,
                     unit: Some(FaultUnit::Side),
                     ..event_at(now, node, EventKind::Fault)
@@ -104,14 +105,14 @@ fn event_of(world: &World, observation: Observation) -> Option<TraceEvent> {
         Observation::Committed { node, result } => {
             let success = if result.durability == Durability::Synced { "synced" } else { "written" };
             let what = if result.failure.is_some() { "failed" } else { success };
-            TraceEvent { what, number: result.replies as u64, ..at(node, EventKind::Commit) }
+            TraceEvent { what: Words(what), number: result.replies as u64, ..at(node, EventKind::Commit) }
         }
         Observation::Reported { node, event } => node_event(now, node, event)?,
 
         Observation::Requested { id, client } => {
             let what = OperationKind::of(&client.request.op).name();
             TraceEvent {
-                what,
+                what: Words(what),
                 key: Some(client.request.key.clone()),
                 number: id.0,
                 ..at(client.coordinator, EventKind::Start)
@@ -120,7 +121,7 @@ fn event_of(world: &World, observation: Observation) -> Option<TraceEvent> {
         Observation::Answered { id, client, answer } => {
             let what = OpStatus::of(answer).name();
             TraceEvent {
-                what,
+                what: Words(what),
                 key: Some(client.request.key.clone()),
                 number: id.0,
                 ..at(client.coordinator, EventKind::Answer)
@@ -134,27 +135,29 @@ fn event_of(world: &World, observation: Observation) -> Option<TraceEvent> {
         Observation::HostRemoved(node) => at(node, EventKind::Stop),
 
         Observation::Crashed { node, crash: Crash::PowerLoss } => {
-            TraceEvent { what: "power loss", ..at(node, EventKind::Kill) }
+            TraceEvent { what: Words("power loss"), ..at(node, EventKind::Kill) }
         }
         Observation::Crashed { node, .. } => at(node, EventKind::Kill),
-        Observation::Damaged { node, damage } => TraceEvent { what: damage.name(), ..at(node, EventKind::Fault) },
-        Observation::TrapSprung { node, .. } => TraceEvent { what: "trap", ..at(node, EventKind::Fault) },
+        Observation::Damaged { node, damage } => {
+            TraceEvent { what: Words(damage.name()), ..at(node, EventKind::Fault) }
+        }
+        Observation::TrapSprung { node, .. } => TraceEvent { what: Words("trap"), ..at(node, EventKind::Fault) },
         Observation::FaultChanged { node, name, amount, unit, is_on } => {
             let kind = if is_on { EventKind::Fault } else { EventKind::Heal };
-            TraceEvent { node, what: name, number: amount, unit, ..TraceEvent::new(now, kind) }
+            TraceEvent { node, what: Words(name), number: amount, unit, ..TraceEvent::new(now, kind) }
         }
 
         Observation::VotersAppointed(node) => {
-            TraceEvent { what: "voters appointed", number: epoch, ..at(node, EventKind::Change) }
+            TraceEvent { what: Words("voters appointed"), number: epoch, ..at(node, EventKind::Change) }
         }
         Observation::TopologyChanged { node, .. } => {
-            TraceEvent { what: stage_name(world.topology.stage()), number: epoch, ..at(node, EventKind::Stage) }
+            TraceEvent { what: Words(stage_name(world.topology.stage())), number: epoch, ..at(node, EventKind::Stage) }
         }
         Observation::ChangeTakenOver { leader, from } => {
-            TraceEvent { what: TAKEN_OVER, peer: Some(from), number: epoch, ..at(leader, EventKind::Change) }
+            TraceEvent { what: EventTopic::TakenOver, peer: Some(from), number: epoch, ..at(leader, EventKind::Change) }
         }
         Observation::ChangeLost { leader, origin } => {
-            TraceEvent { what: end_name(origin, false), number: epoch, ..at(leader, EventKind::Change) }
+            TraceEvent { what: end_topic(origin, false), number: epoch, ..at(leader, EventKind::Change) }
         }
         Observation::ChangeEnded { leader, origin, outcome, .. } => {
             let peer = match *origin {
@@ -168,7 +171,7 @@ fn event_of(world: &World, observation: Observation) -> Option<TraceEvent> {
                 _ => epoch,
             };
             let is_complete = matches!(outcome, ChangeOutcome::Complete(_));
-            TraceEvent { what: end_name(origin, is_complete), peer, number, ..at(leader, EventKind::Change) }
+            TraceEvent { what: end_topic(origin, is_complete), peer, number, ..at(leader, EventKind::Change) }
         }
         _ => return None,
     })
@@ -187,17 +190,20 @@ fn node_event(now: Time, node: NodeId, event: &NodeEvent) -> Option<TraceEvent> 
         NodeEvent::Hint { target, ref key, operation, end } => {
             let what = end.map_or("kept", HintOutcome::name);
             let number = operation.map_or(0, |id| id.0);
-            TraceEvent { what, peer: Some(target), key: Some(key.clone()), number, ..at(EventKind::Hint) }
+            TraceEvent { what: Words(what), peer: Some(target), key: Some(key.clone()), number, ..at(EventKind::Hint) }
         }
         NodeEvent::RolledBack { witness } => {
-            TraceEvent { what: "log rolled back", peer: Some(witness), ..at(EventKind::Fault) }
+            TraceEvent { what: Words("log rolled back"), peer: Some(witness), ..at(EventKind::Fault) }
         }
         NodeEvent::Maintained(is_done) => {
-            TraceEvent { what: if is_done { "" } else { "failed" }, ..at(EventKind::Upkeep) }
+            TraceEvent { what: Words(if is_done { "" } else { "failed" }), ..at(EventKind::Upkeep) }
         }
-        NodeEvent::Phase { operation, phase, round_trips } => {
-            TraceEvent { what: phase.name(), number: operation.0, digest: round_trips.into(), ..at(EventKind::Phase) }
-        }
+        NodeEvent::Phase { operation, phase, round_trips } => TraceEvent {
+            what: EventTopic::Phase(phase),
+            number: operation.0,
+            digest: round_trips.into(),
+            ..at(EventKind::Phase)
+        },
         NodeEvent::Agent(_) | NodeEvent::Versioned { .. } | NodeEvent::Adopted => return None,
         NodeEvent::Blocked(_) | NodeEvent::Applied(_) => return None,
     })
@@ -217,8 +223,8 @@ fn membership_event(event: &MembershipEvent) -> (EventKind, Option<NodeId>, u64)
     }
 }
 
-/// Returns the trace's words for the end of a change.
-fn end_name(origin: &ChangeOrigin, is_complete: bool) -> &'static str {
+/// Returns the topic of the end of a change.
+fn end_topic(origin: &ChangeOrigin, is_complete: bool) -> EventTopic {
     use ChangeOrigin::{Operator, Resumed, Task};
     let (complete, aborted) = match origin {
         Operator(Change::Add(_)) => ("joining complete", "joining aborted"),
@@ -226,18 +232,20 @@ fn end_name(origin: &ChangeOrigin, is_complete: bool) -> &'static str {
         Operator(Change::Clear(_)) => ("clearing complete", "clearing aborted"),
         Operator(Change::HandOff(_)) | Task(LeaderTask::HandOff(_)) => ("has handed over", "could not hand over"),
         Operator(Change::Restore(_)) | Task(LeaderTask::Restore(_)) => ("restored", "not restored"),
-        Operator(Change::Repair) | Task(LeaderTask::Repair) => (REPAIRED, "repair aborted"),
+        Operator(Change::Repair) | Task(LeaderTask::Repair) => {
+            return if is_complete { EventTopic::Repaired } else { Words("repair aborted") };
+        }
         Task(LeaderTask::ReplaceVoters) => ("voters replaced", "voters not replaced"),
         Resumed => ("resumed change complete", "resumed change aborted"),
     };
-    if is_complete { complete } else { aborted }
+    Words(if is_complete { complete } else { aborted })
 }
 
 /// Describes a message as `node` sees it. `peer` is the node at the other end.
 #[inline(always)]
 fn message_event(now: Time, envelope: &Envelope, [node, peer]: [NodeId; 2], kind: EventKind) -> TraceEvent {
     TraceEvent {
-        what: envelope.name(),
+        what: EventTopic::Message(envelope.kind()),
         peer: Some(peer),
         key: envelope.key().cloned(),
         number: envelope.number(),

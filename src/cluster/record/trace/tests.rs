@@ -18,7 +18,7 @@ fn hash_covers_all_fields_and_order() {
         TraceEvent { node: None, ..event.clone() },
         TraceEvent { node: None, peer: Some(NodeId(1)), ..event.clone() },
         TraceEvent { kind: EventKind::Local, ..event.clone() },
-        TraceEvent { what: "put", ..event.clone() },
+        TraceEvent { what: EventTopic::Words("put"), ..event.clone() },
         TraceEvent { peer: Some(NodeId(2)), ..event.clone() },
         TraceEvent { key: Key::new(*b"k").ok(), ..event.clone() },
         TraceEvent { number: 1, ..event.clone() },

@@ -4,7 +4,7 @@ use super::dial::Dial;
 use super::drawing::{Drawing, hue_class, listed};
 use super::movement::panels;
 use super::walk::{self, ordinal};
-use crate::api::recording::{KeySample, RecordedEvent, Recording, RingMember};
+use crate::api::recording::{KeySample, MarkKind, RecordedEvent, Recording, RingMember};
 use crate::api::{NodeReport, NodeState};
 use crate::cluster::Cluster;
 use crate::command::numbers::counted;
@@ -90,7 +90,7 @@ fn card(node: &NodeReport, hue: Option<u8>, rank: Option<usize>, value: Option<&
 pub fn last_movement(recording: &Recording) -> Option<String> {
     let events = recording.events.iter().rev().map(|timed| &timed.event);
     // This mark is the start of a change.
-    let mut last_change = events.take_while(|event| !matches!(event, RecordedEvent::Mark { kind: "ring", .. }));
+    let mut last_change = events.take_while(|event| !matches!(event, RecordedEvent::Mark { kind: MarkKind::Ring, .. }));
     let panels = last_change.find_map(|event| match event {
         RecordedEvent::Moved { movement, .. } => Some(panels(movement)),
         _ => None,

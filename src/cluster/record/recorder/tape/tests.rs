@@ -1,7 +1,8 @@
 use super::*;
+use crate::api::recording::MarkKind;
 
 /// Records an operation of about 1 KB.
-fn operate(tape: &mut Tape, op: u64, marked: Option<(Sample, &'static str)>) {
+fn operate(tape: &mut Tape, op: u64, marked: Option<(Sample, MarkKind)>) {
     let (id, at) = (GroupId::Operation(op), Time(op * 1_000));
     tape.start_operation(op, false);
     tape.push(id, at, || RecordedEvent::Command { text: "x".repeat(900) });
@@ -12,7 +13,7 @@ fn operate(tape: &mut Tape, op: u64, marked: Option<(Sample, &'static str)>) {
     }
 }
 
-fn marks(tape: &Tape, wanted: &str) -> u64 {
+fn marks(tape: &Tape, wanted: MarkKind) -> u64 {
     let is_wanted = |timed: &TimedEvent| matches!(timed.event, RecordedEvent::Mark { kind, .. } if kind == wanted);
     tape.events(Time(u64::MAX)).filter(is_wanted).count() as u64
 }
@@ -20,8 +21,8 @@ fn marks(tape: &Tape, wanted: &str) -> u64 {
 #[test]
 fn marked_operations_displace_plain_samples() {
     let mut tape = Tape::default();
-    (0..2_880).for_each(|op| operate(&mut tape, op, (op % 4 == 0).then_some((Sample::Stale, "stale"))));
-    assert_eq!((marks(&tape, "stale"), tape.only_counted()), (720, 0));
+    (0..2_880).for_each(|op| operate(&mut tape, op, (op % 4 == 0).then_some((Sample::Stale, MarkKind::Stale))));
+    assert_eq!((marks(&tape, MarkKind::Stale), tape.only_counted()), (720, 0));
 }
 
 /// Traffic keeps a resolution of one millisecond if that fits.
@@ -34,9 +35,9 @@ fn ten_minute_recording_fits_size_limit() {
             let (at, random) = (Time(ms * 1_000), xxh3_64(&ms.to_le_bytes()));
             tape.count(at, Activity { messages: 22 + random % range + (random >> 32) % range, ..Activity::default() });
             match (ms % 200, ms % 3_000, ms % 60_000) {
-                (0, ..) => operate(&mut tape, ms, Some((Sample::Stale, "stale"))),
+                (0, ..) => operate(&mut tape, ms, Some((Sample::Stale, MarkKind::Stale))),
                 (_, 1, _) => _ = tape.keep(at, [RecordedEvent::Command { text: "state".repeat(200) }]),
-                (.., 2) => operate(&mut tape, ms, Some((Sample::Lost, "lost"))),
+                (.., 2) => operate(&mut tape, ms, Some((Sample::Lost, MarkKind::Lost))),
                 _ => {}
             }
         }
@@ -46,7 +47,7 @@ fn ten_minute_recording_fits_size_limit() {
             assert!(!matches!(event, RecordedEvent::Traffic { ms, .. } if ms != span_ms), "{range}");
         }
         assert!(bytes < 995_000, "{bytes}");
-        assert_eq!((marks(&tape, "lost"), marks(&tape, "stale") + tape.only_counted()), (10, 3_000));
+        assert_eq!((marks(&tape, MarkKind::Lost), marks(&tape, MarkKind::Stale) + tape.only_counted()), (10, 3_000));
     }
 }
 
