@@ -75,7 +75,7 @@ pub mod embedded {
 
 #[cfg(feature = "cli")]
 pub mod history {
-    pub use crate::history::{Action, HistoryRecorder, OpStatus, Ownership, RecordedOp, Ticket, judge};
+    pub use crate::history::{Action, HistoryRecorder, OpStatus, Ownership, RecordedOp, Ticket, Verdict, judge};
 }
 
 pub mod node {

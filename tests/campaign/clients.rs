@@ -113,9 +113,13 @@ impl PlanClients {
         })
     }
 
-    /// KV-5, KV-14 and KV-15: checks that the history is linearizable. A violation has the time of the first read that is not.
-    pub fn check_history(&self) -> Option<Violation> {
-        self.history.check().or_else(|| self.hot.check()).or_else(|| self.transactions.check())
+    /// KV-5, KV-14 and KV-15: checks that the history is linearizable. Returns the number of keys that stay undecided.
+    ///
+    /// # Errors
+    /// A violation, with the time of the first read that is not linearizable.
+    pub fn check_history(&self) -> Result<usize, Violation> {
+        let undecided = self.history.check()? + self.hot.check()?;
+        self.transactions.check().map_or(Ok(undecided), Err)
     }
 }
 

@@ -23,6 +23,8 @@ pub(super) struct Totals {
     pub terms: u64,
     /// The number of seeds that [could not be healed](SeedOutcome::is_stranded).
     pub stranded: u64,
+    /// The number of seeds with an [unchecked history](SeedOutcome::is_undecided).
+    pub undecided: u64,
     /// A hash over the hashes of all seeds, in order.
     pub hash: u64,
 }
@@ -41,6 +43,7 @@ impl Totals {
         self.latency_us += outcome.latency.0;
         self.terms += outcome.terms;
         self.stranded += u64::from(outcome.is_stranded);
+        self.undecided += u64::from(outcome.is_undecided);
         self.hash = xxh3_64_with_seed(&outcome.hash.to_le_bytes(), self.hash);
     }
 
@@ -96,6 +99,12 @@ impl CoverageGate {
             short("faults", totals.faults(), faults),
             // A seed that ends without a leader skips the checks of the healing.
             short("seeds that healed", totals.seeds - totals.stranded, totals.seeds - totals.seeds / 100),
+            // An undecided key would hide a violation. Updates give about one such seed in a hundred.
+            short(
+                "seeds with decided histories",
+                totals.seeds - totals.undecided,
+                totals.seeds - totals.seeds * 3 / 100,
+            ),
             probes.map(|probes| format!("{probes}; never hit: {}", totals.unmet().join(", "))),
         ];
         lacks.into_iter().flatten().collect()

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use kvsim::Time;
 use kvsim::internals::api::KeyAction;
 use kvsim::internals::command::counted;
-use kvsim::internals::history::{Action, HistoryRecorder, OpStatus, Ownership, RecordedOp, Ticket, judge};
+use kvsim::internals::history::{Action, HistoryRecorder, OpStatus, Ownership, RecordedOp, Ticket, Verdict, judge};
 use kvsim::internals::types::Key;
 use kvsim::simulator::{Error, Invariant, OpReport, OperationId, Violation};
 
@@ -45,12 +45,12 @@ impl PeriodHistory {
         }
     }
 
-    /// Returns the first violation, with its time.
-    pub fn check(&self) -> Option<Violation> {
+    /// Judges every period, as [`judge_keys`] does.
+    pub fn check(&self) -> Result<usize, Violation> {
         let all = self.recorder.history().operations;
-        self.reads.iter().find_map(|(start, reads)| {
-            first_anomaly(Invariant::Kv5, &period_from(*start, &all, reads.iter().map(|index| &all[*index])))
-        })
+        let periods =
+            self.reads.iter().map(|(start, reads)| period_from(*start, &all, reads.iter().map(|it| &all[*it])));
+        periods.map(|period| judge_keys(Invariant::Kv5, &period)).sum()
     }
 }
 
@@ -80,15 +80,25 @@ fn period_from<'a>(start: Time, all: &[RecordedOp], reads: impl Iterator<Item = 
     history
 }
 
-/// Returns a violation of `invariant`, with the time by which the history is known not to be linearizable.
-pub(super) fn first_anomaly(invariant: Invariant, history: &[RecordedOp]) -> Option<Violation> {
+/// Returns the number of keys on which the search for an order gave up. They are unchecked, but no violation: the
+/// problem is NP-complete, and about one seed in a hundred of the profile `updates` exhausts its budget.
+///
+/// # Errors
+/// A violation of `invariant`, with the time by which the history is known not to be linearizable.
+pub(super) fn judge_keys(invariant: Invariant, history: &[RecordedOp]) -> Result<usize, Violation> {
+    undecided_keys(invariant, &judge(history, &mut |_| ()))
+}
+
+fn undecided_keys(invariant: Invariant, verdict: &Verdict) -> Result<usize, Violation> {
     let known_by = |operations: &[RecordedOp]| {
         operations.iter().filter(|it| it.outcome == OpStatus::Ok).filter_map(|it| it.end.time).max().unwrap_or_default()
     };
-    let proof = judge(history, &mut |_| ()).violations.into_iter().min_by_key(|proof| known_by(&proof.operations))?;
+    let Some(proof) = verdict.violations.iter().min_by_key(|proof| known_by(&proof.operations)) else {
+        return Ok(verdict.undecided.len());
+    };
     let subject = format!("the history of {}", String::from_utf8_lossy(proof.key.as_deref().unwrap_or_default()));
     let found = format!("no order for {}", counted(proof.operations.len() as u64, "operation"));
-    Some(Violation::new(invariant, subject, found, "a linearizable one").happened_at(known_by(&proof.operations)))
+    Err(Violation::new(invariant, subject, found, "a linearizable one").happened_at(known_by(&proof.operations)))
 }
 
 #[cfg(test)]
@@ -113,7 +123,7 @@ mod tests {
             let read = ReadReport { value: value.map(|value| [value].into()), ..ReadReport::default() };
             history.end(OperationId(start), &Ok(OpReport::Read(read)), (Time(start), Time(100)));
         }
-        history.check().is_none()
+        history.check() == Ok(0)
     }
 
     #[test]
@@ -122,5 +132,11 @@ mod tests {
         assert!(!is_linearizable(&[Some(3), Some(1)]));
         assert!(!is_linearizable(&[Some(3), None]));
         assert!(!is_linearizable(&[Some(4)]));
+    }
+
+    #[test]
+    fn undecided_keys_are_counted() {
+        let verdict = Verdict { undecided: vec![Some(b"hot1".as_slice().into())], ..Verdict::default() };
+        assert_eq!(undecided_keys(Invariant::Kv14, &verdict), Ok(1));
     }
 }

@@ -49,6 +49,10 @@ pub(super) fn text(page: &mut TextWriter, config: &CampaignConfig, campaign: &Ca
         let why = "an election or a ring change needed nodes whose logs were damaged";
         page.line(&format!("{} could not be healed: {why}", grouped(totals.stranded)));
     }
+    if totals.undecided > 0 {
+        let seeds = counted(totals.undecided, "seed");
+        page.line(&format!("unchecked: in {seeds} the search for an order gave up on the history of a key"));
+    }
 
     let rate = totals.seeds as f64 / campaign.elapsed.as_secs_f64().max(f64::EPSILON);
     let simulated = timespan(Time(totals.virtual_us));
@@ -92,7 +96,8 @@ json!({ "seed": seed, "invariant": violation.invariant.name(), "what": violation
         "faults": totals.faults(), "faults_by_kind": totals.faults, "mended": totals.mended,
         "messages": totals.messages, "checks": totals.checks,
         "terms": totals.terms, "total_latency_us": totals.latency_us,
-        "probes": probes, "stranded": totals.stranded, "probes_unmet": totals.unmet(),
+        "probes": probes, "stranded": totals.stranded, "undecided": totals.undecided,
+        "probes_unmet": totals.unmet(),
         "below_floor": campaign.lacks, "violations": violation.as_slice(),
         "campaign_hash": format!("{:016x}", totals.hash),
         "virtual_us": totals.virtual_us, "elapsed_us": campaign.elapsed.as_micros() as u64,

@@ -45,6 +45,8 @@ pub struct SeedOutcome {
     pub took: Time,
     /// True if an election or a ring change needed nodes whose logs were damaged, so that these could not be removed.
     pub is_stranded: bool,
+    /// True if the history of some key is unchecked, because the search for its order gave up.
+    pub is_undecided: bool,
     /// The hash of all events.
     pub hash: u64,
     /// The time of each step of the plan that was taken.

@@ -14,7 +14,7 @@ use kvsim::internals::types::{Key, Rng, Version};
 use kvsim::simulator::{Error, Invariant, OpReport, OperationId, RequestOptions, Violation};
 use kvsim::{Cluster, Level, Time, Value};
 
-use super::history::first_anomaly;
+use super::history::judge_keys;
 use super::plan::{HotOp, PlanOp, PlanStep, SeedPlan, value_of};
 use crate::watcher::Watch;
 
@@ -172,18 +172,14 @@ impl HotClients {
         }
     }
 
-    /// Returns a violation, with its time.
-    pub fn check(&self) -> Option<Violation> {
-        let refusal = self.wrong_refusal.as_ref().map(|(at, key)| {
-            Violation::new(
-                Invariant::Kv14,
-                format!("the history of {key}"),
-                "a refused condition that holds",
-                "a write",
-            )
-            .happened_at(*at)
-        });
-        refusal.or_else(|| first_anomaly(Invariant::Kv14, &self.history.history().operations))
+    /// Judges the refusals, and then the history as [`judge_keys`] does.
+    pub fn check(&self) -> Result<usize, Violation> {
+        if let Some((at, key)) = &self.wrong_refusal {
+            let subject = format!("the history of {key}");
+            let refusal = Violation::new(Invariant::Kv14, subject, "a refused condition that holds", "a write");
+            return Err(refusal.happened_at(*at));
+        }
+        judge_keys(Invariant::Kv14, &self.history.history().operations)
     }
 }
 

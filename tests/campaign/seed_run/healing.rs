@@ -137,8 +137,9 @@ impl SeedRun<'_> {
         self.wait_until(TIMEOUT, |run| run.clients.open.is_empty())
     }
 
-    fn check_history(&self) -> RunResult {
-        ensure_none(self.clients.check_history())
+    fn check_history(&mut self) -> RunResult {
+        self.outcome.is_undecided = self.clients.check_history()? > 0;
+        Ok(())
     }
 
     pub(super) fn labels(&self) -> impl Iterator<Item = String> + use<> {

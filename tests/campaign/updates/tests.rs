@@ -21,7 +21,7 @@ fn is_accepted(period: u64, requests: &[(KeyAction, Result<OpReport, Error>)]) -
         clients.on_start(OperationId(number), "hot".to_owned(), action, (Time(number), Time(0))).unwrap();
         clients.end(OperationId(number), answer, (Time(number), Time(period)));
     }
-    clients.check().is_none()
+    clients.check() == Ok(0)
 }
 
 #[test]
