@@ -18,7 +18,7 @@ const LAYERS: &[&[&str]] = &[
     &["server"],
     &["page"],
     &["command"],
-    &["cluster", "engine", "embedded", "remote"],
+    &["cluster", "engine", "embedded"],
     &["history"],
     &["api"],
     &["node"],

@@ -38,7 +38,7 @@ use self::handle::NodeHandle;
 use super::Termination;
 use super::http::{HttpLimits, HttpServer};
 use crate::api::ClusterSettings;
-use crate::remote::is_node_address;
+use crate::engine::live::is_node_address;
 use crate::types::check_label;
 
 /// The flags of `kvsim node` itself.

@@ -7,8 +7,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::engine::live::is_node_address;
 use crate::protocol::wire::PeerAddr;
-use crate::remote::is_node_address;
 use crate::types::{MAX_NODES, NodeId, Time, check_label};
 
 /// The known address of each node.

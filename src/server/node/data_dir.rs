@@ -15,11 +15,11 @@
 use super::address_book::AddressBook;
 use super::{NodeError, NodeSettings};
 use crate::api::Error;
+use crate::engine::live::messages::JoinResponse;
 use crate::node::{Node, NodeConfig, Now};
 use crate::protocol::agent::AgentOptions;
 use crate::protocol::election::LOST_VOTE;
 use crate::protocol::witness::Witness;
-use crate::remote::messages::JoinResponse;
 use crate::ring::Member;
 use crate::ring::topology::{Topology, TopologyCache, TopologyRecord};
 use crate::storage::StorageError;

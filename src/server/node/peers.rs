@@ -16,8 +16,8 @@ use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
 use ureq::Agent;
 
+use crate::engine::live::{Identity, NodeRequest, sender_agent};
 use crate::protocol::wire::{FrameError, PeerAddr};
-use crate::remote::{Identity, NodeRequest, sender_agent};
 use crate::server::limits::ByteBudget;
 use crate::types::NodeId;
 
@@ -152,7 +152,7 @@ mod tests {
     use std::net::{TcpListener, TcpStream};
 
     use super::*;
-    use crate::remote::peer_agent;
+    use crate::engine::live::peer_agent;
 
     const NODE: Identity = Identity { cluster: 0xc1, node: Some(NodeId(3)) };
     const LONG_TIMEOUT: Duration = Duration::from_secs(60);

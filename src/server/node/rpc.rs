@@ -8,8 +8,8 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 
 use crate::api::{AdminCommand, Diagnostic};
-use crate::remote::messages::{Rpc, RpcRequest, RpcResponse, encode};
-use crate::remote::{Identity, NodeRequest, peer_agent};
+use crate::engine::live::messages::{Rpc, RpcRequest, RpcResponse, encode};
+use crate::engine::live::{Identity, NodeRequest, peer_agent};
 
 #[derive(Debug, thiserror::Error)]
 pub enum RpcError {

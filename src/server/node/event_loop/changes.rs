@@ -9,12 +9,12 @@ use tokio::sync::oneshot;
 use super::NodeLoop;
 use crate::api::error::outcome::{self, NodeFacts, SilentNode};
 use crate::api::{AdminCommand, Error, PairReport};
+use crate::engine::live::is_node_address;
+use crate::engine::live::messages::{ClearReply, JoinResponse, RemovalReply, RepairReply, RpcRequest, RpcResponse};
 use crate::node::Rejection;
 use crate::protocol::agent::{AgentEvent, ChangeId, LeaderTask};
 use crate::protocol::ring_change::{Change, ChangeOutcome, RepairStats, TransferStats};
 use crate::protocol::wire::PeerAddr;
-use crate::remote::is_node_address;
-use crate::remote::messages::{ClearReply, JoinResponse, RemovalReply, RepairReply, RpcRequest, RpcResponse};
 use crate::server::service::ClientConnection;
 use crate::types::{NodeId, Time};
 
