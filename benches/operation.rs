@@ -6,13 +6,13 @@
 use std::hint::black_box;
 
 use criterion::{Criterion, criterion_group, criterion_main};
-use kvsim::Time;
 use kvsim::internals::protocol::{NodeList, Operation, Outcome, Refusal, Reply, Request, Step};
 use kvsim::internals::ring::{Need, ReadPlan, WritePlan};
 use kvsim::internals::types::{Entry, Epoch, Key, NodeId, Token, Version};
+use kvsim::{Duration, Time};
 
 const NOW: Time = Time(0);
-const DEADLINE: Time = Time::SECOND;
+const DEADLINE: Time = Time::after_start(Duration::SECOND);
 
 fn need(nodes: &[u32], need: u8) -> Need {
     Need { replicas: nodes.iter().copied().map(NodeId).collect(), need }

@@ -3,7 +3,7 @@
 //! Run it with `cargo run --example cluster`.
 
 use kvsim::simulator::{Error, HealScope, RequestOptions};
-use kvsim::{Cluster, Level, Time};
+use kvsim::{Cluster, Duration, Level};
 
 fn main() -> Result<(), Error> {
     let mut cluster = Cluster::builder().nodes(3).seed(7).build()?;
@@ -17,7 +17,7 @@ fn main() -> Result<(), Error> {
 
     println!("the network heals");
     cluster.heal(HealScope::Network);
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     assert_eq!(read(&mut cluster, Level::Quorum).as_deref(), Some("green"));
     assert!(cluster.check().violations.is_empty());
     Ok(())

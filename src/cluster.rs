@@ -73,7 +73,7 @@ use crate::protocol::hints::HintOptions;
 use crate::storage::directory::LockedDir;
 use crate::storage::disk::Disk;
 use crate::storage::log::SyncPolicy;
-use crate::types::{Levels, Limits, MAX_COPIES, MAX_VNODES, Time};
+use crate::types::{Duration, Levels, Limits, MAX_COPIES, MAX_VNODES, Time};
 
 pub use crate::api::workload::MAX_CLIENTS;
 pub use admin::job::AdminJob;
@@ -101,7 +101,7 @@ pub struct ClusterConfig {
     /// The consistency levels of requests that name none.
     pub levels: Levels,
     /// The timeout of a client operation.
-    pub timeout: Time,
+    pub timeout: Duration,
     /// The seed of all randomness.
     pub seed: u64,
     /// The largest value, in bytes.
@@ -255,7 +255,7 @@ impl InterruptState {
 ///
 /// ```
 /// use kvsim::simulator::{ErrorCode, HealScope, RequestOptions};
-/// use kvsim::{Cluster, Time};
+/// use kvsim::{Cluster, Duration};
 ///
 /// let mut cluster = Cluster::builder().nodes(3).seed(7).build()?;
 /// let usual = RequestOptions::default();
@@ -268,7 +268,7 @@ impl InterruptState {
 /// cluster.put(b"apple", b"green", &via("node2"))?;
 ///
 /// cluster.heal(HealScope::All);
-/// cluster.advance(Time::SECOND);
+/// cluster.advance(Duration::SECOND);
 /// assert_eq!(cluster.get(b"apple", &usual)?.value.as_deref(), Some(&b"green"[..]));
 /// assert!(cluster.check().violations.is_empty());
 /// # Ok::<(), kvsim::simulator::Error>(())
@@ -363,12 +363,12 @@ impl Cluster {
     }
 
     /// Advances virtual time by `duration` and plays the events that fall due.
-    pub fn advance(&mut self, duration: Time) {
+    pub fn advance(&mut self, duration: Duration) {
         self.advance_with_progress(duration, |_| {});
     }
 
     /// Like [`Cluster::advance`], but calls `progress` with the virtual time after each event. An interrupt stops both.
-    pub(crate) fn advance_with_progress(&mut self, duration: Time, mut progress: impl FnMut(Time)) {
+    pub(crate) fn advance_with_progress(&mut self, duration: Duration, mut progress: impl FnMut(Time)) {
         let end = self.world.now.plus(duration);
         let until = if let Some(ReplayPoint::Time(at)) = self.interrupt.planned { end.min(at) } else { end };
         while self.world.has_event_by(until) {
@@ -385,8 +385,8 @@ impl Cluster {
         self.log_clock();
     }
 
-    /// Advances virtual time to `until`, ignoring interrupts. Any number of parts followed by `advance(Time(0))` give
-    /// the same event hash as one [`advance`](Cluster::advance). A time in the past changes nothing.
+    /// Advances virtual time to `until`, ignoring interrupts. Any number of parts followed by `advance(Duration::ZERO)`
+    /// give the same event hash as one [`advance`](Cluster::advance). A time in the past changes nothing.
     pub(crate) fn advance_part(&mut self, until: Time) {
         while self.world.has_event_by(until) {
             self.step();

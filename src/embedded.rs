@@ -26,11 +26,10 @@ mod transaction;
 mod update;
 
 use std::fmt;
-use std::time::Duration;
 
 use crate::api::Error as ClusterError;
 use crate::types::sync::Arc;
-use crate::types::{Key, Time, Value};
+use crate::types::{Duration, Key, Time, Value};
 
 pub use builder::Builder;
 pub use error::{Error, ErrorKind};
@@ -214,8 +213,13 @@ impl KeyValueStore {
     /// assert!(!store.exists("session")?);
     /// # Ok::<(), kvsim::Error>(())
     /// ```
-    pub fn set_with_ttl(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>, ttl: Duration) -> Result<(), Error> {
-        self.write("set_with_ttl", key.as_ref(), value.as_ref(), Some(micros(ttl)))
+    pub fn set_with_ttl(
+        &self,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+        ttl: std::time::Duration,
+    ) -> Result<(), Error> {
+        self.write("set_with_ttl", key.as_ref(), value.as_ref(), Some(ttl.into()))
     }
 
     /// Returns the time until `key` expires: `None` if it has no value, `Some(None)` if it does not expire.
@@ -235,10 +239,10 @@ impl KeyValueStore {
     /// assert!(left.is_some_and(|left| left <= Duration::from_secs(60)));
     /// # Ok::<(), kvsim::Error>(())
     /// ```
-    pub fn ttl(&self, key: impl AsRef<[u8]>) -> Result<Option<Option<Duration>>, Error> {
+    pub fn ttl(&self, key: impl AsRef<[u8]>) -> Result<Option<Option<std::time::Duration>>, Error> {
         let inner = self.enter("ttl")?;
         let entry = inner.get(Key::new(key.as_ref())?)?;
-        let left = |at: Time| Duration::from_micros(at.since(inner.now()).0);
+        let left = |at: Time| at.since(inner.now()).into();
         Ok(entry.map(|entry| entry.expires.map(left)))
     }
 
@@ -286,7 +290,7 @@ impl KeyValueStore {
         Ok(entry.and_then(|entry| entry.value))
     }
 
-    fn write(&self, call: &'static str, key: &[u8], value: &[u8], ttl: Option<Time>) -> Result<(), Error> {
+    fn write(&self, call: &'static str, key: &[u8], value: &[u8], ttl: Option<Duration>) -> Result<(), Error> {
         let inner = self.enter(call)?;
         let key = Key::new(key)?;
         let value = inner.check_value(value)?;
@@ -311,11 +315,6 @@ impl fmt::Debug for KeyValueStore {
         let servers = topology.record().members.iter().map(|member| &member.label);
         f.debug_struct("KeyValueStore").field("servers", &servers.collect::<Vec<_>>()).finish_non_exhaustive()
     }
-}
-
-/// Converts a TTL to the store's unit. One that is too long for it never ends.
-fn micros(ttl: Duration) -> Time {
-    Time(u64::try_from(ttl.as_micros()).unwrap_or(u64::MAX))
 }
 
 #[cfg(test)]

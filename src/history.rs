@@ -46,7 +46,7 @@ use std::collections::BTreeSet;
 use crate::api::recording::Label;
 pub use crate::api::stats::OpStatus;
 use crate::api::workload::FaultPeriod;
-use crate::types::{Time, Value};
+use crate::types::{Duration, Time, Value};
 
 /// One request of a client, and its outcome.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -149,7 +149,7 @@ pub struct Moment {
 
 impl Moment {
     /// Returns the time that has passed since an `earlier` moment, if the history has times.
-    fn since(self, earlier: Moment) -> Option<Time> {
+    fn since(self, earlier: Moment) -> Option<Duration> {
         Some(self.time?.since(earlier.time?))
     }
 }

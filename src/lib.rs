@@ -138,8 +138,6 @@ mod node;
 mod page;
 #[allow(missing_docs, rustdoc::private_intra_doc_links, reason = "only `internals` exports it")]
 mod protocol;
-#[cfg(feature = "cli")]
-use engine::live as remote; // the name by which `server/node` imports it
 mod ring;
 #[cfg(feature = "cli")]
 mod server;
@@ -155,7 +153,7 @@ pub use {
     embedded::{Builder, Error, ErrorKind, Iter, KeyValueStore, ServerStats, Stats, Txn},
     ring::Ring,
     storage::log::SyncPolicy,
-    types::{Level, Time, Value},
+    types::{Duration, Level, Time, Value},
 };
 
 // For `src/main.rs` alone: the program's code needs the library's private modules.

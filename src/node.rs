@@ -67,7 +67,7 @@ use crate::storage::log::SyncPolicy;
 use crate::storage::store::{RecoveredState, Store, StoreOptions};
 use crate::types::rng::Rng;
 use crate::types::sync::Arc;
-use crate::types::{Entry, Epoch, Key, Limits, NodeId, RunId, Time, Version};
+use crate::types::{Duration, Entry, Epoch, Key, Limits, NodeId, RunId, Time, Version};
 use commit::{Deferred, GroupCommit};
 use transactions::Procedures;
 use wall_clock::ClockWatch;
@@ -192,7 +192,7 @@ pub struct Node {
     clock_watch: ClockWatch,
     hints: Hints,
     /// See [`ResendOptions::hedge`].
-    hedge: Option<Time>,
+    hedge: Option<Duration>,
     resends: ResendBudget,
     rng: Rng,
     /// A task that is being driven leaves `None` in its place. That is cheaper than removing it for every reply.

@@ -1,4 +1,4 @@
-//! The basic types that all other modules share: nodes, tokens, keys, entries, times, versions and epochs.
+//! The basic types that all other modules share: nodes, tokens, keys, entries, times, durations, versions and epochs.
 //!
 //! A type belongs here if several layers need it and it does no I/O, reads no clock and holds no lock. All are cheap
 //! to clone: a [`Value`] and a long [`Key`] are reference-counted, so the replicas in one process share their bytes.
@@ -7,6 +7,7 @@
 
 pub(crate) mod clock;
 mod diagnostic;
+mod duration;
 pub mod escape;
 mod intent;
 mod key;
@@ -29,6 +30,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 pub(crate) use diagnostic::error_with_diagnostic;
 pub use diagnostic::{Diagnostic, ErrorCode};
+pub use duration::Duration;
 pub use intent::{Intent, TransactionId};
 pub use key::{ByToken, Key, scatter};
 pub use limits::{
@@ -141,28 +143,59 @@ impl Epoch {
     }
 }
 
-/// A time or a duration in microseconds. Virtual time counts from the start of the session, wall-clock time from 1970.
+/// A point in time, in microseconds since the start of its clock: that of the session for virtual time, and 1970 for
+/// wall-clock time. A length of time is a [`Duration`].
+///
+/// ```
+/// use kvsim::{Duration, Time};
+///
+/// let sent = Time::after_start(Duration::from_secs(2));
+/// let deadline = sent.plus(Duration::from_millis(500));
+/// assert_eq!(deadline.since(sent), Duration::from_millis(500));
+/// ```
+///
+/// Two points cannot be added:
+///
+/// ```compile_fail,E0308
+/// let _ = kvsim::Time(1).plus(kvsim::Time(2));
+/// ```
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Time(pub u64);
 
 impl Time {
-    /// One millisecond.
-    pub const MILLISECOND: Time = Time(1_000);
-    /// One second.
-    pub const SECOND: Time = Time(1_000_000);
     /// The latest time there is, used as a deadline that never comes.
     pub const NEVER: Time = Time(u64::MAX);
 
-    /// Returns the sum, saturating at [`Time::NEVER`].
+    /// Returns the time at which the clock has run for `duration`.
+    pub const fn after_start(duration: Duration) -> Time {
+        Time(duration.as_micros())
+    }
+
+    /// Returns the time that is `duration` later, saturating at [`Time::NEVER`].
+    #[inline]
     #[must_use]
-    pub fn plus(self, later: Time) -> Time {
-        Time(self.0.saturating_add(later.0))
+    pub const fn plus(self, duration: Duration) -> Time {
+        Time(self.0.saturating_add(duration.as_micros()))
+    }
+
+    /// Returns the time that is `duration` earlier, saturating at the start of the clock.
+    #[inline]
+    #[must_use]
+    pub const fn minus(self, duration: Duration) -> Time {
+        Time(self.0.saturating_sub(duration.as_micros()))
     }
 
     /// Returns the time elapsed since `earlier`, or zero if `earlier` is later.
+    #[inline]
     #[must_use]
-    pub fn since(self, earlier: Time) -> Time {
-        Time(self.0.saturating_sub(earlier.0))
+    pub const fn since(self, earlier: Time) -> Duration {
+        Duration::from_micros(self.0.saturating_sub(earlier.0))
+    }
+
+    /// Returns the time elapsed since the start of the clock.
+    #[must_use]
+    pub const fn since_start(self) -> Duration {
+        Duration::from_micros(self.0)
     }
 }
 
@@ -291,7 +324,7 @@ impl Entry {
     }
 
     /// Returns the time that the value has left at `now`, if it is visible and has a TTL.
-    pub(crate) fn ttl(&self, now: Time) -> Option<Time> {
+    pub(crate) fn ttl(&self, now: Time) -> Option<Duration> {
         self.visible(now).and(self.expires).map(|at| at.since(now))
     }
 }

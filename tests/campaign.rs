@@ -96,8 +96,8 @@ fn parse_seeds(text: &str) -> Result<(u64, u64), &'static str> {
 }
 
 fn parse_time_limit(text: &str) -> Result<Duration, String> {
-    let time = parse_duration(text).filter(|time| time.0 > 0);
-    time.map(|time| Duration::from_micros(time.0)).ok_or_else(|| format!("expected {}", ArgKind::Lifetime.name()))
+    let time = parse_duration(text).filter(|time| time.as_micros() > 0);
+    time.map(Duration::from).ok_or_else(|| format!("expected {}", ArgKind::Lifetime.name()))
 }
 
 /// The settings of a campaign.

@@ -52,7 +52,7 @@ fn live_nodes_conform() {
     let mut world = crate::processes::world::World::new();
     let address = world.cluster_of(&["node1", "node2", "node3"])[0].address();
     let url = EngineUrl::parse(&format!("kvsim://{address}")).unwrap();
-    let settings = EngineSettings { timeout: kvsim::Time(10_000_000), ..EngineSettings::default() };
+    let settings = EngineSettings { timeout: kvsim::Duration::from_secs(10), ..EngineSettings::default() };
     let mut client = EngineCluster::connect(&url, (None, None), &settings).unwrap();
     assert_serves_keys(&mut client);
     assert_json_names(&mut client, &["nodes", "stats", "show", "where apple", "leader"]);
@@ -184,7 +184,7 @@ fn assert_dump_keeps_ttl(backend: &mut impl Backend) {
     let mut ttl = |key: &[u8]| {
         backend.read_with_ttl(KeyRequest::new(key, KeyAction::Get, &RequestOptions::default()).unwrap()).unwrap().ttl
     };
-    assert!((1..=3_600_000_000).contains(&ttl(b"lease").unwrap().0));
+    assert!((1..=3_600_000_000).contains(&ttl(b"lease").unwrap().as_micros()));
     assert_eq!(ttl(b"kept"), None);
 }
 

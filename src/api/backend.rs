@@ -10,7 +10,7 @@ use super::report::{
     ReadReport, ReplicaCopy, RingPlan, RingReport, ServersReport, StatsReport, StatusReport,
 };
 use super::request::{AdminCommand, AdminResult, KeyRequest};
-use crate::types::{Levels, MAX_VALUE_CAP, Time};
+use crate::types::{Duration, Levels, MAX_VALUE_CAP, Time};
 
 /// A store of keys. It needs three methods: [`start`](Backend::start), [`poll`](Backend::poll) and
 /// [`scan`](Backend::scan).
@@ -241,11 +241,11 @@ pub trait Servers {
 /// Time on a real store, which passes by itself.
 pub trait RealTime {
     /// Waits, and calls `progress` with the time so far. Returns false after an interrupt.
-    fn wait(&mut self, duration: Time, progress: &mut dyn FnMut(Time)) -> bool;
+    fn wait(&mut self, duration: Duration, progress: &mut dyn FnMut(Duration)) -> bool;
 
     /// Waits until the nodes that are up agree on leaders or primaries which are up too. Meanwhile `progress` gets the time
     /// so far, and its limit.
-    fn wait_for_failover(&mut self, progress: &mut dyn FnMut(Time, Time)) -> Result<FailoverReport, Error>;
+    fn wait_for_failover(&mut self, progress: &mut dyn FnMut(Duration, Duration)) -> Result<FailoverReport, Error>;
 
     /// Starts clients that work while the next commands run. Returns the options that they follow.
     fn start_clients(&mut self, options: ClientsOptions) -> Result<ClientsOptions, Error>;
@@ -275,13 +275,13 @@ pub trait Simulator<Pending> {
     fn virtual_time(&self) -> Time;
 
     /// Plays the events of the next `duration`, and calls `progress` with the time after each. An interrupt stops it.
-    fn advance_time(&mut self, duration: Time, progress: &mut dyn FnMut(Time));
+    fn advance_time(&mut self, duration: Duration, progress: &mut dyn FnMut(Time));
 
     /// Plays events until the trace has `count` more, and returns those.
     fn step_events(&mut self, count: u64) -> Vec<EventReport>;
 
     /// Returns the mean time for which a request with so many bytes keeps a node busy. It is 0 without a capacity.
-    fn request_cost(&self, bytes: usize) -> Time;
+    fn request_cost(&self, bytes: usize) -> Duration;
 
     /// Starts clients that work while virtual time passes.
     fn start_workload(&mut self, options: ClientsOptions) -> Result<(), Error>;

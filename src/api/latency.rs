@@ -21,7 +21,7 @@ use std::fmt;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use crate::types::Time;
+use crate::types::Duration;
 use crate::types::rng::Rng;
 
 /// A distribution of times.
@@ -29,7 +29,7 @@ use crate::types::rng::Rng;
 #[allow(missing_docs, reason = "the docs of each variant explain its fields")]
 pub enum Latency {
     /// `least` plus an exponentially distributed rest, whose mean is `tail_us` microseconds.
-    Tailed { least: Time, tail_us: f64 },
+    Tailed { least: Duration, tail_us: f64 },
     /// `const:MS`: always `ms` milliseconds.
     Constant { ms: f64 },
     /// `uniform:FROM,TO`: between `from` and `to` milliseconds.
@@ -55,11 +55,11 @@ pub struct LatencyParseError {
 
 impl Latency {
     /// One way through the network: 0.5 ms on average.
-    pub const NETWORK: Latency = Latency::Tailed { least: Time(300), tail_us: 200.0 };
+    pub const NETWORK: Latency = Latency::Tailed { least: Duration::from_micros(300), tail_us: 200.0 };
     /// Handing a batch to the operating system: 75 us on average.
-    pub const WRITE: Latency = Latency::Tailed { least: Time(50), tail_us: 25.0 };
+    pub const WRITE: Latency = Latency::Tailed { least: Duration::from_micros(50), tail_us: 25.0 };
     /// Writing and syncing a batch: 1 ms on average.
-    pub const SYNC: Latency = Latency::Tailed { least: Time(700), tail_us: 300.0 };
+    pub const SYNC: Latency = Latency::Tailed { least: Duration::from_micros(700), tail_us: 300.0 };
 
     /// Parses any description but `file:`.
     pub fn parse(text: &str) -> Result<Latency, LatencyParseError> {
@@ -94,14 +94,14 @@ impl Latency {
     }
 
     /// Draws a time, from 1 us to [`MAX_LATENCY`].
-    pub fn sample(&self, rng: &mut Rng) -> Time {
+    pub fn sample(&self, rng: &mut Rng) -> Duration {
         // The cast saturates.
-        Time((self.sample_us(rng) as u64).clamp(1, MAX_LATENCY.0))
+        Duration::from_micros((self.sample_us(rng) as u64).clamp(1, MAX_LATENCY.as_micros()))
     }
 
     fn sample_us(&self, rng: &mut Rng) -> f64 {
         match self {
-            Latency::Tailed { least, tail_us } => least.0 as f64 + (rng.exponential() * tail_us).floor(),
+            Latency::Tailed { least, tail_us } => least.as_micros() as f64 + (rng.exponential() * tail_us).floor(),
             Latency::Constant { ms } => ms * US,
             Latency::Uniform { from, to } => (from + (to - from) * rng.unit()) * US,
             Latency::Exponential { rate } => rng.exponential() / rate * US,
@@ -130,7 +130,12 @@ impl fmt::Display for Latency {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Latency::Tailed { least, tail_us } => {
-                write!(f, "{} ms plus an exponential tail of {} ms on average", least.0 as f64 / US, tail_us / US)
+                write!(
+                    f,
+                    "{} ms plus an exponential tail of {} ms on average",
+                    least.as_micros() as f64 / US,
+                    tail_us / US
+                )
             }
             Latency::Constant { ms } => write!(f, "const:{ms}"),
             Latency::Uniform { from, to } => write!(f, "uniform:{from},{to}"),
@@ -206,7 +211,7 @@ fn parse_number<'a>(text: &'a str, range: RangeInclusive<f64>, expected: &'stati
 }
 
 /// The longest sample: an hour, far beyond any timeout. Without a limit a heavy tail could stall a run for ever.
-pub const MAX_LATENCY: Time = Time(3_600 * Time::SECOND.0);
+pub const MAX_LATENCY: Duration = Duration::from_secs(3_600);
 /// Microseconds in a millisecond.
 const US: f64 = 1_000.0;
 /// The longest time in a description, in milliseconds.

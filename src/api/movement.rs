@@ -16,7 +16,7 @@ use crate::protocol::ring_change::{Change, TransferStats};
 use crate::ring::naive::NaiveRing;
 use crate::ring::topology::Topology;
 use crate::ring::{Member, Ring};
-use crate::types::{Epoch, Key, MAX_COPIES, NodeId, Replicas, Time, Token, TokenRange, Value};
+use crate::types::{Duration, Epoch, Key, MAX_COPIES, NodeId, Replicas, Time, Token, TokenRange, Value};
 
 /// With fewer keys, chance decides how many get a new primary, and not the placement.
 const MIN_KEYS: usize = 100;
@@ -174,7 +174,13 @@ impl MoveTracker {
     }
 
     /// Reports the completed change. `topology` is the one after it.
-    pub fn report(&self, topology: &Topology, pairs: Vec<PairReport>, lost: &[Key], took: Time) -> RingChangeReport {
+    pub fn report(
+        &self,
+        topology: &Topology,
+        pairs: Vec<PairReport>,
+        lost: &[Key],
+        took: Duration,
+    ) -> RingChangeReport {
         let mut report = self.with_transfers(pairs, topology.epoch());
         report.took = took;
         report.lost_keys = lost.len() as u64;
@@ -452,7 +458,7 @@ impl PairReport {
 
 impl RepairReport {
     /// Reports a completed repair, with the nodes' labels.
-    pub(crate) fn of(moved: &TransferStats, label: impl Fn(NodeId) -> String, took: Time) -> RepairReport {
+    pub(crate) fn of(moved: &TransferStats, label: impl Fn(NodeId) -> String, took: Duration) -> RepairReport {
         let pairs = PairReport::all(moved, &label).into_iter().filter(|pair| pair.keys > 0).collect();
         let left_out = moved.left_out.iter().copied().map(label).collect();
         RepairReport { pairs, left_out, compared: moved.compared, took }

@@ -26,7 +26,7 @@ use crate::protocol::operation::Effect;
 use crate::protocol::ring_change::RepairStats;
 use crate::protocol::transaction::Phase;
 use crate::ring::topology::Stage;
-use crate::types::{Epoch, Found, Key, Time, Value, Version, Violation, named_enum, serde_by_name};
+use crate::types::{Duration, Epoch, Found, Key, Time, Value, Version, Violation, named_enum, serde_by_name};
 
 /// The result of opening a cluster.
 #[derive(Clone, Debug, Default)]
@@ -63,7 +63,7 @@ pub struct WriteReport {
     /// The replicas for which the coordinator had stored a hint when it answered.
     pub hinted: Vec<String>,
     /// The latency of the write.
-    pub took: Time,
+    pub took: Duration,
 }
 
 impl WriteReport {
@@ -80,7 +80,7 @@ impl WriteReport {
             newer: None,
             existed: false,
             hinted: Vec::new(),
-            took: Time(0),
+            took: Duration::ZERO,
         }
     }
 
@@ -124,7 +124,7 @@ pub struct ReadReport {
     pub expires: Option<Time>,
     /// The time that the value has left, by the coordinator's clock. A real engine tells it only to
     /// [`read_with_ttl`](super::Backend::read_with_ttl).
-    pub ttl: Option<Time>,
+    pub ttl: Option<Duration>,
     /// The replicas that read repair updated before the answer.
     pub repaired: Vec<String>,
     /// The write that a stale read missed. Only a simulated cluster knows it.
@@ -132,7 +132,7 @@ pub struct ReadReport {
     /// Acknowledged writes of the key that the read found hidden by newer versions.
     pub lost: Vec<LostWrite>,
     /// The latency of the read.
-    pub took: Time,
+    pub took: Duration,
 }
 
 /// A write that a read should have returned, because it was acknowledged before the read began.
@@ -142,7 +142,7 @@ pub struct MissedWrite {
     pub write: WriteSummary,
     /// The time from its acknowledgement to the start of the read. `None` if it was found in a data directory, which does
     /// not tell whether it was acknowledged.
-    pub before: Option<Time>,
+    pub before: Option<Duration>,
 }
 
 /// The result of a successful client operation.
@@ -162,7 +162,7 @@ pub struct TransactionReport {
     /// The results of its reads, in their order.
     pub values: Vec<Found>,
     /// Its latency, with all attempts.
-    pub took: Time,
+    pub took: Duration,
 }
 
 impl OpReport {
@@ -239,7 +239,7 @@ pub struct RingChangeReport {
     /// Notes such as "each key has only 2 replicas, not 3".
     pub notes: Vec<String>,
     /// The duration of the change.
-    pub took: Time,
+    pub took: Duration,
 }
 
 /// The number of keys that get a new primary (first replica) in a ring change.
@@ -290,7 +290,7 @@ pub struct Explanation {
     /// The start time.
     pub started: Time,
     /// The latency of the operation.
-    pub took: Time,
+    pub took: Duration,
     /// The messages that are still in the trace, in the order of sending. Some may still be in flight.
     pub messages: Vec<TracedMessage>,
     /// The phases of a transaction, or of a request that has met an intent.
@@ -510,7 +510,7 @@ pub struct RepairReport {
     /// The cost of comparing the replicas, and the number of tombstones that may now be dropped.
     pub compared: RepairStats,
     /// The duration of the repair.
-    pub took: Time,
+    pub took: Duration,
 }
 
 /// The totals of all repairs, including those that a leader started by itself.

@@ -6,7 +6,7 @@ use super::error::Error;
 use super::report::{PairReport, RepairReport, RestartReport, RingChangeReport, ServerChangeReport};
 pub use crate::node::AdminCommand;
 use crate::node::ClientOp;
-use crate::types::{Key, KeyChange, Level, LimitError, Time, Transaction, Value};
+use crate::types::{Duration, Key, KeyChange, Level, LimitError, Time, Transaction, Value};
 
 /// A client's request for one key, or a transaction.
 #[derive(Clone, Debug)]
@@ -113,7 +113,7 @@ pub struct RequestOptions {
     /// The coordinator's label; `None` for the first replica that is up.
     pub via: Option<String>,
     /// The time to live of a put.
-    pub ttl: Option<Time>,
+    pub ttl: Option<Duration>,
 }
 
 /// The result of an [`AdminCommand`].
@@ -132,7 +132,7 @@ pub enum AdminResult {
         /// Remarks for the user.
         notes: Vec<String>,
         /// The duration of the change.
-        took: Time,
+        took: Duration,
     },
     /// A node has restarted.
     Restarted(RestartReport),

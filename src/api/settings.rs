@@ -3,7 +3,7 @@
 use crate::protocol::hints::HintOptions;
 use crate::protocol::resends::ResendOptions;
 use crate::storage::log::SyncPolicy;
-use crate::types::{DEFAULT_COPIES, DEFAULT_MAX_VALUE, DEFAULT_VNODES, Level, Levels, Time};
+use crate::types::{DEFAULT_COPIES, DEFAULT_MAX_VALUE, DEFAULT_VNODES, Duration, Level, Levels};
 
 /// The settings of a live node, or of a client of live nodes. A simulated cluster has the same defaults.
 #[derive(Clone, Debug)]
@@ -19,7 +19,7 @@ pub struct ClusterSettings {
     /// The consistency levels of requests that name none.
     pub levels: Levels,
     /// The timeout of a request.
-    pub timeout: Time,
+    pub timeout: Duration,
     /// The size of the largest value, in bytes.
     pub max_value: usize,
     /// True to keep the intact prefix of a damaged log (`--recover prefix`).
@@ -38,7 +38,7 @@ impl Default for ClusterSettings {
             cache_entries: 1_000,
             sync: SyncPolicy::Interval,
             levels: Levels::both(Level::Quorum),
-            timeout: Time::SECOND,
+            timeout: Duration::SECOND,
             max_value: DEFAULT_MAX_VALUE,
             recover_prefix: false,
             hints: HintOptions::default(),

@@ -4,7 +4,7 @@ use hdrhistogram::Histogram;
 
 use super::error::Error;
 use super::report::{OperationKind, OperationMetrics};
-use crate::types::{ErrorCode, Time};
+use crate::types::{Duration, ErrorCode};
 
 /// The way in which a client's request has ended. Counters, reports and histories all take it from here.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -48,27 +48,27 @@ pub(crate) struct OpStats {
 
 impl OpStats {
     /// Counts an operation, and records its latency if it has one.
-    pub(crate) fn ended(&mut self, status: OpStatus, took: Option<Time>) {
+    pub(crate) fn ended(&mut self, status: OpStatus, took: Option<Duration>) {
         self.counts[status as usize] += 1;
         if let Some(took) = took {
             // This cannot fail: the histogram grows to fit any value.
-            let _ = self.latencies.get_or_insert_with(histogram).record(took.0);
+            let _ = self.latencies.get_or_insert_with(histogram).record(took.as_micros());
         }
     }
 
     /// Returns the number of operations that took longer than `threshold`, and the sum of their latencies.
-    pub(crate) fn slower_than(&self, threshold: Time) -> (u64, Time) {
-        let Some(latencies) = &self.latencies else { return (0, Time(0)) };
+    pub(crate) fn slower_than(&self, threshold: Duration) -> (u64, Duration) {
+        let Some(latencies) = &self.latencies else { return (0, Duration::ZERO) };
         // A bucket covers a range of values. The one that contains the threshold does not count as slow.
-        let bound = latencies.highest_equivalent(threshold.0);
+        let bound = latencies.highest_equivalent(threshold.as_micros());
         let slow = latencies.iter_recorded().filter(|bucket| bucket.value_iterated_to() > bound);
 
         let mut count = 0;
-        let mut sum = Time(0);
+        let mut sum = Duration::ZERO;
         for bucket in slow {
             let latency = latencies.median_equivalent(bucket.value_iterated_to());
             count += bucket.count_at_value();
-            sum = sum.plus(Time(latency.saturating_mul(bucket.count_at_value())));
+            sum = sum.plus(Duration::from_micros(latency.saturating_mul(bucket.count_at_value())));
         }
         (count, sum)
     }
@@ -86,7 +86,8 @@ impl OpStats {
     }
 
     pub(crate) fn report(&self, kind: OperationKind) -> OperationMetrics {
-        let of = |figure: &dyn Fn(&Histogram<u64>) -> u64| Time(self.latencies.as_ref().map_or(0, figure));
+        let of =
+            |figure: &dyn Fn(&Histogram<u64>) -> u64| Duration::from_micros(self.latencies.as_ref().map_or(0, figure));
         let [ok, failed, indeterminate] = self.counts;
         let [p50, p95, p99] = [0.5, 0.95, 0.99].map(|quantile| of(&|latencies| latencies.value_at_quantile(quantile)));
         let mean = of(&|latencies| latencies.mean() as u64);

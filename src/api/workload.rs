@@ -1,7 +1,8 @@
 //! The workload of `clients`, which is the same on every backend: its requests, their retries, and the report.
 //!
 //! A driver asks for a [request](Workload::begin), sends an [attempt](Workload::attempt), and passes on its
-//! [answer](Workload::on_answer). That says whether another attempt follows. All times count from the start of the run.
+//! [answer](Workload::on_answer). That says whether another attempt follows. All times count from the start of the
+//! run, so they are durations.
 //!
 //! Clients use the keys `client:0`, `client:1` and so on, and every attempt to write has a new value. So each key of
 //! their history can be judged by the fast check for unique values. [Probes](ClientsOptions::has_probes) go to the keys
@@ -31,7 +32,7 @@ use super::request::KeyAction;
 use super::stats::{OpStats, OpStatus};
 use crate::api::OperationKind;
 use crate::types::rng::Rng;
-use crate::types::{KeyChange, LimitError, Time};
+use crate::types::{Duration, KeyChange, LimitError, Time};
 
 /// The start of all keys of the clients.
 pub(crate) const KEY_PREFIX: &str = "client:";
@@ -67,7 +68,7 @@ pub struct WorkloadRequest {
     probe: Option<Probe>,
     /// True while its next attempt is a get. A write of [`Ycsb::F`] begins with one.
     reads_next: bool,
-    arrived: Time,
+    arrived: Duration,
     retries: usize,
     /// True if one of its attempts may have had an effect.
     is_indeterminate: bool,
@@ -117,8 +118,14 @@ impl Workload {
         }
         check("--keys", options.keys, 1, MAX_KEYS)?;
         check("--retries", options.retries as u64, 0, MAX_RETRIES)?;
-        check("--backoff in ms", options.backoff.0.div_ceil(1_000), 0, (MAX_BACKOFF.0 / 1_000) as usize)?;
-        let intervals = options.every.map_or(1, |every| options.duration.0.div_ceil(every.0.max(1)));
+        check(
+            "--backoff in ms",
+            options.backoff.as_micros().div_ceil(1_000),
+            0,
+            (MAX_BACKOFF.as_micros() / 1_000) as usize,
+        )?;
+        let intervals =
+            options.every.map_or(1, |every| options.duration.as_micros().div_ceil(every.as_micros().max(1)));
         check("--for divided by --every", intervals, 1, MAX_INTERVALS)
     }
 
@@ -147,18 +154,18 @@ impl Workload {
     }
 
     /// Returns true if no request begins at this time or later.
-    pub(crate) fn is_over(&self, at: Time) -> bool {
+    pub(crate) fn is_over(&self, at: Duration) -> bool {
         self.is_stopped || at >= self.options.duration || self.keys.is_loaded()
     }
 
     /// Draws the time of the next request of an open loop, or the end of the run if that comes first.
-    pub(crate) fn next_arrival(&mut self, rate: usize, rng: &mut Rng) -> Time {
-        self.last_arrival_us += rng.exponential() * Time::SECOND.0 as f64 / rate as f64;
-        Time(self.last_arrival_us as u64).min(self.options.duration)
+    pub(crate) fn next_arrival(&mut self, rate: usize, rng: &mut Rng) -> Duration {
+        self.last_arrival_us += rng.exponential() * Duration::SECOND.as_micros() as f64 / rate as f64;
+        Duration::from_micros(self.last_arrival_us as u64).min(self.options.duration)
     }
 
     /// Draws a request that has `arrived` at this time.
-    pub(crate) fn begin(&mut self, arrived: Time, rng: &mut Rng) -> WorkloadRequest {
+    pub(crate) fn begin(&mut self, arrived: Duration, rng: &mut Rng) -> WorkloadRequest {
         self.timeline.on_arrival(arrived);
         let existing = self.keys.existing(rng);
         let is_write = rng.unit() >= self.options.reads;
@@ -198,12 +205,12 @@ impl Workload {
         &mut self,
         mut request: WorkloadRequest,
         answer: Result<&OpReport, &Error>,
-        now: Time,
+        now: Duration,
         rng: &mut Rng,
-    ) -> Option<(WorkloadRequest, Time)> {
+    ) -> Option<(WorkloadRequest, Duration)> {
         let error = match answer {
             Ok(_) if request.is_write && request.reads_next => {
-                return Some((WorkloadRequest { reads_next: false, ..request }, Time(0)));
+                return Some((WorkloadRequest { reads_next: false, ..request }, Duration::ZERO));
             }
             Ok(report) => {
                 self.empty_reads += u64::from(matches!(report, OpReport::Read(read) if read.value.is_none()));
@@ -221,21 +228,16 @@ impl Workload {
         request.is_indeterminate |= OpStatus::of_error(error) == OpStatus::Indeterminate;
         if request.retries < self.options.retries && !self.is_stopped && self.take_retry_token() {
             // Full jitter (Brooker, "Exponential Backoff And Jitter", 2015).
-            let limit = self
-                .options
-                .backoff
-                .0
-                .saturating_mul(1_u64 << request.retries.min(u32::BITS as usize))
-                .min(MAX_BACKOFF.0);
+            let limit = self.options.backoff.times(1_u64 << request.retries.min(u32::BITS as usize)).min(MAX_BACKOFF);
             request.retries += 1;
-            return Some((request, Time(rng.below(limit))));
+            return Some((request, Duration::from_micros(rng.below(limit.as_micros()))));
         }
         self.end(&request, if request.is_indeterminate { OpStatus::Indeterminate } else { OpStatus::Failed }, now);
         None
     }
 
     /// Fails a request that could not be sent in time.
-    pub(crate) fn on_unsent(&mut self, request: &WorkloadRequest, now: Time) {
+    pub(crate) fn on_unsent(&mut self, request: &WorkloadRequest, now: Duration) {
         self.unsent += 1;
         self.end(request, OpStatus::Failed, now);
     }
@@ -251,8 +253,8 @@ impl Workload {
         has_token
     }
 
-    fn end(&mut self, request: &WorkloadRequest, status: OpStatus, now: Time) {
-        let took = now.since(request.arrived);
+    fn end(&mut self, request: &WorkloadRequest, status: OpStatus, now: Duration) {
+        let took = now.minus(request.arrived);
         let has_latency = match self.options.load {
             Load::Clients(_) => status != OpStatus::Failed,
             Load::Rate(_) => status == OpStatus::Ok,
@@ -267,21 +269,21 @@ impl Workload {
     }
 
     /// Returns the time at which the driver must call [`Workload::end_interval`]; `None` after the last interval.
-    pub(crate) fn interval_end(&self) -> Option<Time> {
+    pub(crate) fn interval_end(&self) -> Option<Duration> {
         self.timeline.interval_end()
     }
 
     /// Ends an interval of the report at the time `now`. That is [`Workload::interval_end`], or else the early end of
     /// the run.
-    pub(crate) fn end_interval(&mut self, now: Time, busiest: Option<NodeUtilisation>) {
+    pub(crate) fn end_interval(&mut self, now: Duration, busiest: Option<NodeUtilisation>) {
         self.timeline.end_interval(now, busiest);
     }
 
     /// Returns the report of a run that `took` this long, without the parts that only its driver knows.
-    pub(crate) fn report(&self, took: Time) -> ClientsReport {
+    pub(crate) fn report(&self, took: Duration) -> ClientsReport {
         let all = OpStats::sum([&self.reads, &self.writes, &self.increments]);
         let overall = all.report(OperationKind::Any);
-        let threshold = Time(overall.p50.0.saturating_mul(STALL_FACTOR)).max(MIN_STALL);
+        let threshold = overall.p50.times(STALL_FACTOR).max(MIN_STALL);
         let (requests, waited) = all.slower_than(threshold);
         let is_closed = matches!(self.options.load, Load::Clients(_));
 
@@ -313,7 +315,7 @@ const MAX_KEYS: usize = 1_000_000_000;
 const MAX_BYTES_PER_SECOND: usize = 1_000_000_000;
 const MAX_RETRIES: usize = 100;
 /// The backoff stops growing here.
-const MAX_BACKOFF: Time = Time(60 * Time::SECOND.0);
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
 /// The retries that all clients together can save up, as in gRPC's retry throttling.
 const MAX_RETRY_TOKENS: f64 = 10.0;
 /// Each interval is a row of the report.
@@ -321,4 +323,4 @@ const MAX_INTERVALS: usize = 1_000;
 /// A request stalls if it takes this many times the median. On a network that is always slow, none does.
 const STALL_FACTOR: u64 = 10;
 /// The lowest threshold of a stall. It is well above a read that has to ask another replica.
-const MIN_STALL: Time = Time(100_000);
+const MIN_STALL: Duration = Duration::from_millis(100);

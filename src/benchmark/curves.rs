@@ -15,7 +15,7 @@ use crate::cluster::{Backing, Cluster, ClusterConfig, MAX_CLIENTS};
 use crate::command::capacity_flags::CapacityFlags;
 use crate::command::findings::{Figure, FigureTable, Findings, Plot, Scale};
 use crate::command::numbers::{counted, grouped, percent, plural, timespan};
-use crate::types::Time;
+use crate::types::Duration;
 
 impl Curve {
     /// The default of `--capacity`.
@@ -90,11 +90,11 @@ impl Experiment<'_> {
         let mut points = Vec::new();
         for load in LOADS {
             let rate = ((saturated.goodput() * load) as usize).clamp(1, MAX_RATE);
-            let duration = Time(REQUESTS_PER_LOAD * Time::SECOND.0 / rate as u64).min(MAX_DURATION);
+            let duration = Duration::from_secs(REQUESTS_PER_LOAD).divided_by(rate as u64).min(MAX_DURATION);
             points.push((rate, self.run(nodes, Load::Rate(rate), duration)?));
         }
-        let latency = |field, heading, time: Option<Time>| {
-            Figure::new(field, heading, time.map(|time| time.0), time.map_or("-".to_owned(), timespan))
+        let latency = |field, heading, time: Option<Duration>| {
+            Figure::new(field, heading, time.map(|time| time.as_micros()), time.map_or("-".to_owned(), timespan))
         };
         let rows = points.iter().map(|(rate, run)| {
             let (p50, p99) = (latency("p50_us", "p50", run.p50), latency("p99_us", "p99", run.p99));
@@ -107,8 +107,9 @@ impl Experiment<'_> {
                 busiest(run),
             ]
         });
-        let curve = |name: &str, of: fn(&LoadInterval) -> Option<Time>| {
-            let point = |(rate, run): &(usize, LoadInterval)| Some((*rate as f64, of(run)?.0 as f64 / 1_000.0));
+        let curve = |name: &str, of: fn(&LoadInterval) -> Option<Duration>| {
+            let point =
+                |(rate, run): &(usize, LoadInterval)| Some((*rate as f64, of(run)?.as_micros() as f64 / 1_000.0));
             (name.to_owned(), points.iter().filter_map(point).collect())
         };
         let curves = vec![curve("p50", |run| run.p50), curve("p99", |run| run.p99)];
@@ -126,20 +127,25 @@ impl Experiment<'_> {
 
     /// Runs enough closed-loop clients to keep the busiest node busy.
     fn saturate(&self, nodes: usize) -> Result<LoadInterval, Error> {
-        let cost = self.config.capacity.map_or(0, |capacity| capacity.mean_cost(self.settings.value_bytes).0).max(1);
-        let per_node = (QUEUED_WORK.0 / cost).max(1) as usize;
-        let duration = Time(cost * REQUESTS_PER_NODE).clamp(MIN_DURATION, MAX_DURATION);
+        let cost =
+            self.config.capacity.map_or(0, |capacity| capacity.mean_cost(self.settings.value_bytes).as_micros()).max(1);
+        let per_node = (QUEUED_WORK.as_micros() / cost).max(1) as usize;
+        let duration = Duration::from_micros(cost * REQUESTS_PER_NODE).clamp(MIN_DURATION, MAX_DURATION);
         self.run(nodes, Load::Clients((per_node * nodes).min(MAX_CLIENTS)), duration)
     }
 
-    fn run(&self, nodes: usize, load: Load, duration: Time) -> Result<LoadInterval, Error> {
+    fn run(&self, nodes: usize, load: Load, duration: Duration) -> Result<LoadInterval, Error> {
         let (mut cluster, _) = Cluster::open(ClusterConfig { nodes, ..self.config.clone() }, Backing::Memory)?;
         cluster.keep_only_counts();
         let keys = self.settings.keys.into();
         let value_size = self.settings.value_bytes;
 
         // Otherwise a read costs the same whether it finds a value or not.
-        if self.config.capacity.is_some_and(|capacity| capacity.bandwidth.is_some() || capacity.miss_cost > Time(0)) {
+        if self
+            .config
+            .capacity
+            .is_some_and(|capacity| capacity.bandwidth.is_some() || capacity.miss_cost > Duration::ZERO)
+        {
             let load = ClientsOptions::of_ycsb(Load::Clients(nodes.min(MAX_CLIENTS)), Ycsb::Load);
             self.play(&mut cluster, ClientsOptions { keys, value_size, ..load })?;
         }
@@ -232,10 +238,10 @@ const REQUESTS_PER_LOAD: u64 = 10_000;
 /// The requests that the busiest node serves while its throughput is measured.
 const REQUESTS_PER_NODE: u64 = 2_000;
 /// Each node gets so many clients that their requests take this long. That hides the network's delay.
-const QUEUED_WORK: Time = Time(10_000);
+const QUEUED_WORK: Duration = Duration::from_millis(10);
 /// The bounds of a run. The first requests must be a small part of it, and idle nodes cost time too.
-const MIN_DURATION: Time = Time(500_000);
-const MAX_DURATION: Time = Time(60 * Time::SECOND.0);
+const MIN_DURATION: Duration = Duration::from_millis(500);
+const MAX_DURATION: Duration = Duration::from_secs(60);
 
 #[cfg(test)]
 mod tests {
@@ -247,7 +253,7 @@ mod tests {
         let headline = |requests, utilisation| {
             let busiest = Some(NodeUtilisation { node: "node1".to_owned(), utilisation, queue: 0 });
             let run = LoadInterval {
-                to: Time::SECOND,
+                to: Duration::SECOND,
                 offered: requests,
                 successes: requests,
                 busiest,

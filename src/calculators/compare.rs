@@ -53,7 +53,7 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
         findings.headline += &format!(" A kvsim cluster supports at most {MAX_COPIES} replicas.");
     }
     // A resend cannot change a latency that is shorter than its interval.
-    let resend_ms = RETRY_EVERY.0 as f64 / 1_000.0;
+    let resend_ms = RETRY_EVERY.as_micros() as f64 / 1_000.0;
     if rows.iter().any(|row| row.write.quantile(0.999) > resend_ms) {
         findings.headline +=
             &format!(" The model sends a write once; kvsim resends it after {resend_ms} ms, which can be faster.");
@@ -90,7 +90,7 @@ fn ignored_settings(cluster: &Cluster, rows: &[QuorumTimes<'_>]) -> Vec<String> 
     if config.sync != usual.sync {
         ignored.push(format!("--sync {}", config.sync.name()));
     }
-    let timeout_ms = config.timeout.0 as f64 / 1_000.0;
+    let timeout_ms = config.timeout.as_micros() as f64 / 1_000.0;
     if rows.iter().any(|row| row.read.quantile(0.999).max(row.write.quantile(0.999)) > timeout_ms) {
         ignored.push(format!("--timeout {}", duration_literal(config.timeout)));
     }

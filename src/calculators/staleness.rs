@@ -18,7 +18,7 @@ use crate::command::findings::Figure;
 use crate::command::numbers::{chance, counted, grouped, significant};
 use crate::command::{CommandError, Query, UsageError, latency, units};
 use crate::protocol::operation::WIDEN_AFTER;
-use crate::types::Time;
+use crate::types::Duration;
 use crate::types::rng::{Rng, RngStreams};
 
 /// The number of replicas, and how many of them answer a read and a write.
@@ -66,7 +66,7 @@ pub enum ReadStrategy {
     /// Only R.
     Needed,
     /// R at once. After this time, all that have not answered: the others, and the silent ones again.
-    Hedge(Time),
+    Hedge(Duration),
 }
 
 impl ReadStrategy {
@@ -93,7 +93,7 @@ impl ReadStrategy {
         match self {
             ReadStrategy::All => "all".to_owned(),
             ReadStrategy::Needed => "needed".to_owned(),
-            ReadStrategy::Hedge(after) => format!("hedge:{}ms", after.0 as f64 / 1_000.0),
+            ReadStrategy::Hedge(after) => format!("hedge:{}ms", after.as_micros() as f64 / 1_000.0),
         }
     }
 
@@ -102,7 +102,9 @@ impl ReadStrategy {
         let asked = match self {
             ReadStrategy::All => "all N replicas at once".to_owned(),
             ReadStrategy::Needed => "only R replicas".to_owned(),
-            ReadStrategy::Hedge(after) => format!("R replicas, and all after {} ms", after.0 as f64 / 1_000.0),
+            ReadStrategy::Hedge(after) => {
+                format!("R replicas, and all after {} ms", after.as_micros() as f64 / 1_000.0)
+            }
         };
         let own = match self {
             _ if self != ReadStrategy::of(cluster) => "",
@@ -162,7 +164,7 @@ impl StalenessModel {
                 *delay = read_latency(query, &word[prefix.len()..])?;
             }
             // `--delays` cannot replace the delay between data centres. If there is one, the name must show its source.
-            let is_complete = unset.is_empty() && delays.remote.0 == 0;
+            let is_complete = unset.is_empty() && delays.remote == Duration::ZERO;
             name = if is_complete { text.to_owned() } else { format!("{text}, otherwise {name}") };
         }
 
@@ -261,8 +263,9 @@ fn trial(model: &StalenessModel, n: usize, rng: &mut Rng, series: &mut [Vec<u64>
     let mut acks = [0; MAX_REPLICAS];
     let mut responses = [[None; 2]; MAX_REPLICAS];
     for replica in 0..n {
-        let mut draw =
-            |latency: &Latency, centre| latency.sample(rng).0 + u64::from(centre != replica) * delays.remote.0;
+        let mut draw = |latency: &Latency, centre| {
+            latency.sample(rng).as_micros() + u64::from(centre != replica) * delays.remote.as_micros()
+        };
         let written = draw(&delays.write, writer_centre);
         let leaves = draw(&delays.read, reader_centre);
         acks[replica] = written + draw(&delays.ack, writer_centre);
@@ -272,7 +275,7 @@ fn trial(model: &StalenessModel, n: usize, rng: &mut Rng, series: &mut [Vec<u64>
             ReadStrategy::All => [Some(first); 2],
             ReadStrategy::Needed => [Some(first), None],
             ReadStrategy::Hedge(after) => {
-                let leaves = after.0 + draw(&delays.read, reader_centre);
+                let leaves = after.as_micros() + draw(&delays.read, reader_centre);
                 let hedged = ReadResponse { arrives: leaves + draw(&delays.response, reader_centre), leaves, written };
                 [Some(if hedged.arrives < first.arrives { hedged } else { first }), Some(hedged)]
             }

@@ -16,7 +16,7 @@ use crate::engine::{EngineKind, EngineSettings};
 use crate::server::node;
 use crate::shell::{LineSource, OutputFormat, SessionOptions};
 use crate::storage::log::SyncPolicy;
-use crate::types::{Level, Levels, MAX_VALUE_CAP, Time};
+use crate::types::{Duration, Level, Levels, MAX_VALUE_CAP};
 
 /// All shared flags, as the prompt and scripts take them. Those of the other subcommands are parts of these.
 #[derive(Args, Clone, Debug, Default)]
@@ -96,7 +96,7 @@ pub(super) struct RequestFlags {
 
     /// Timeout per operation, in virtual time on a simulated cluster [default: 1s]
     #[arg(long, value_name = "D", value_parser = timeout)]
-    pub(super) timeout: Option<Time>,
+    pub(super) timeout: Option<Duration>,
 }
 
 /// The flags for a real cluster that kvsim starts.
@@ -321,8 +321,8 @@ fn setting(text: &str) -> Result<(String, String), &'static str> {
     Ok((name.to_owned(), value.to_owned()))
 }
 
-fn timeout(text: &str) -> Result<Time, String> {
-    let timeout = units::duration(text).filter(|time| (Time(1)..=MAX_TIMEOUT).contains(time));
+fn timeout(text: &str) -> Result<Duration, String> {
+    let timeout = units::duration(text).filter(|time| (Duration::from_micros(1)..=MAX_TIMEOUT).contains(time));
     timeout.ok_or_else(|| format!("expected {}, above zero and at most 1h", units::DURATION_FORM))
 }
 
@@ -338,4 +338,4 @@ fn max_value(text: &str) -> Result<usize, String> {
 /// The limit of `--cache-entries`. More would take gigabytes for the bookkeeping alone.
 const MAX_CACHE_ENTRIES: i64 = 10_000_000;
 /// The limit of `--timeout`. An unanswered request is simulated event by event for this long.
-const MAX_TIMEOUT: Time = Time(3_600 * Time::SECOND.0);
+const MAX_TIMEOUT: Duration = Duration::from_secs(3_600);

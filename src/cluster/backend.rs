@@ -9,7 +9,7 @@ use crate::api::{
     StatsReport, StatusReport,
 };
 use crate::protocol::envelope::OperationId;
-use crate::types::{Levels, Time};
+use crate::types::{Duration, Levels, Time};
 
 /// The events between two reports of a ring change. They carry whole pages of keys, so they take long.
 const EVENTS_PER_REPORT: u64 = 2_000;
@@ -175,7 +175,7 @@ impl Simulator<OperationId> for Cluster {
         self.world.now
     }
 
-    fn advance_time(&mut self, duration: Time, progress: &mut dyn FnMut(Time)) {
+    fn advance_time(&mut self, duration: Duration, progress: &mut dyn FnMut(Time)) {
         self.advance_with_progress(duration, progress);
     }
 
@@ -183,8 +183,8 @@ impl Simulator<OperationId> for Cluster {
         self.step_traced(count)
     }
 
-    fn request_cost(&self, bytes: usize) -> Time {
-        self.world.config.capacity.map_or(Time(0), |capacity| capacity.mean_cost(bytes))
+    fn request_cost(&self, bytes: usize) -> Duration {
+        self.world.config.capacity.map_or(Duration::ZERO, |capacity| capacity.mean_cost(bytes))
     }
 
     fn start_workload(&mut self, options: ClientsOptions) -> Result<(), Error> {

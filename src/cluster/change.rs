@@ -423,6 +423,7 @@ mod tests {
     use crate::api::DiskCorruption;
     use crate::cluster::admin::wait::await_leader;
     use crate::cluster::{Backing, ClusterConfig};
+    use crate::types::Duration;
 
     /// node2 answers, but has lost its vote. The leader learns that only during the removal.
     #[test]
@@ -435,7 +436,7 @@ mod tests {
         let mut job = cluster.start_admin(removal).unwrap();
         assert!(cluster.poll_admin(&mut job).is_none());
         cluster.restart_process("node2").unwrap();
-        cluster.advance(Time(10_000_000));
+        cluster.advance(Duration::from_secs(10));
         let error = cluster.poll_admin(&mut job).unwrap().err().unwrap();
         assert!(matches!(&error, Error::ReceiverNotRestored { label } if label == "node2"), "{error}");
         cluster.remove_node("node1", false).unwrap();

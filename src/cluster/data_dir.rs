@@ -30,7 +30,7 @@ use crate::storage::directory::{self, ClosedLogs, IncompleteLogs, LogState, Note
 use crate::storage::disk::FaultyDisk;
 use crate::storage::log::{Log, LogIdentity, LogRecovery};
 use crate::storage::store::{RecoveredState, Store, StoreOptions};
-use crate::types::{MAX_NODES, NodeId, Time};
+use crate::types::{Duration, MAX_NODES, NodeId, Time};
 
 /// The result of reading all logs once.
 #[derive(Debug, Default)]
@@ -246,7 +246,7 @@ fn start_recovered(cluster: &mut Cluster, scan: &mut ClusterScan, report: &mut O
     let Some(newest) = &scan.newest else { return Ok(()) };
 
     // Time resumes after the newest record, so that no version is issued twice.
-    cluster.world.now = cluster.world.now.max(scan.time.plus(Time(1)));
+    cluster.world.now = cluster.world.now.max(scan.time.plus(Duration::from_micros(1)));
     cluster.world.reopened_after = Some((scan.time, scan.term));
     cluster.world.config.replicas = newest.record().copies;
     cluster.world.config.vnodes = newest.record().vnodes;

@@ -9,10 +9,10 @@ use crate::node::{Node, NodeConfig};
 use crate::ring::Member;
 use crate::ring::topology::{Topology, TopologyCache, founding_voters};
 use crate::storage::store::RecoveredState;
-use crate::types::{NodeId, Time};
+use crate::types::{Duration, NodeId};
 
 /// The least time between two clock records, so that they stay a small part of a log.
-const CLOCK_INTERVAL: Time = Time(100_000);
+const CLOCK_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Cluster {
     /// Creates a node with an empty log. A founder gets the first topology, a joiner an empty one and a contact.

@@ -6,10 +6,10 @@ use super::record::explain::event_report;
 use super::record::recorder::Recorder;
 use crate::api::recording::{Activity, RecordedEvent, Recording, Transcript};
 use crate::api::{Error, EventReport, MetricsReport, TracedMessage};
-use crate::types::Time;
+use crate::types::Duration;
 
 /// The longest virtual time that one `step` takes. Idle nodes only gossip, and the trace does not keep that.
-const STEP_TIMEOUT: Time = Time(10 * Time::SECOND.0);
+const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Cluster {
     /// Returns the metrics of operations, messages, repairs, hints and caches since the cluster was opened.

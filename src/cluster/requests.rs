@@ -333,7 +333,7 @@ impl NodeFacts for CoordinatorFacts<'_> {
     }
 
     fn why(&self, node: NodeId, known: Absence) -> Absence {
-        let began = self.world.now.since(self.world.config.timeout);
+        let began = self.world.now.minus(self.world.config.timeout);
         let is_overloaded = known == Absence::NoAnswer && self.world.was_overloaded(node, began);
         why_silent(self.world, node, Some(self.coordinator)).unwrap_or(if is_overloaded {
             Absence::Overloaded

@@ -24,7 +24,7 @@ use crate::protocol::hints::HintCounts;
 use crate::ring::topology::Topology;
 use crate::storage::StorageError;
 use crate::storage::store::{KeyListing, Store};
-use crate::types::{Entry, Key, NodeId, Time, Version, Violation};
+use crate::types::{Duration, Entry, Key, NodeId, Time, Version, Violation};
 
 /// A read-only view of the world, and of what the cluster's own checkers know. It shows more than any node sees.
 ///
@@ -54,7 +54,7 @@ impl<'a> WorldView<'a> {
 /// Clocks.
 impl<'a> WorldView<'a> {
     /// Returns true if the time `bound` has passed `since` a moment.
-    pub fn has_passed(&self, since: Time, bound: Time) -> bool {
+    pub fn has_passed(&self, since: Time, bound: Duration) -> bool {
         since.plus(bound) <= self.now
     }
 
@@ -171,7 +171,7 @@ impl<'a> WorldView<'a> {
     }
 
     /// Returns the time in which all views learn of a death, or of a return.
-    pub fn belief_bound(&self) -> Time {
+    pub fn belief_bound(&self) -> Duration {
         truth::belief_bound(self.world)
     }
 

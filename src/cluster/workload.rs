@@ -23,12 +23,12 @@ use crate::api::{
 };
 use crate::protocol::envelope::OperationId;
 use crate::types::rng::Rng;
-use crate::types::{Key, NodeId, Time, Version};
+use crate::types::{Duration, Key, NodeId, Time, Version};
 
 /// The least average time between two requests of all clients together.
-const PACE: Time = Time(Time::SECOND.0 / MAX_RATE as u64);
+const PACE: Duration = Duration::SECOND.divided_by(MAX_RATE as u64);
 /// The time after which a client that was refused at once tries again.
-const PAUSE_AFTER_REFUSAL: Time = Time(1_000);
+const PAUSE_AFTER_REFUSAL: Duration = Duration::from_millis(1);
 
 /// The simulated clients of a cluster.
 #[derive(Debug, Default)]
@@ -74,14 +74,14 @@ struct Attempt {
     /// For a read, the key and its newest version that was acknowledged before the read began.
     due: Option<(Key, Version)>,
     /// The network time from the client to the coordinator and back.
-    travel: Time,
+    travel: Duration,
 }
 
 /// The time for which each node had worked at some moment.
 #[derive(Debug)]
 struct WorkDone {
     at: Time,
-    busy: BTreeMap<NodeId, Time>,
+    busy: BTreeMap<NodeId, Duration>,
 }
 
 impl WorkDone {
@@ -95,10 +95,10 @@ impl WorkDone {
         world.config.capacity?;
         let work = world.nodes.iter().rev().map(|(id, host)| {
             let before = self.busy.get(id).copied().unwrap_or_default();
-            (host.queue.busy_time(world.now).since(before), host)
+            (host.queue.busy_time(world.now).minus(before), host)
         });
         let (busy, host) = work.max_by_key(|(busy, host)| (*busy, host.queue.len()))?;
-        let utilisation = busy.0 as f64 / world.now.since(self.at).0.max(1) as f64;
+        let utilisation = busy.as_micros() as f64 / world.now.since(self.at).as_micros().max(1) as f64;
         Some(NodeUtilisation { node: host.label.to_string(), utilisation, queue: host.queue.len() as u64 })
     }
 }
@@ -134,15 +134,15 @@ impl SimulatedClients {
         world: &mut World,
         request: WorkloadRequest,
         answer: Result<&OpReport, &Error>,
-        (began, travel): (Time, Time),
+        (began, travel): (Time, Duration),
     ) {
         // Some time must pass, or the clients would keep the clock from ever moving.
-        let back = world.now.plus(travel.max(Time(1)));
+        let back = world.now.plus(travel.max(Duration::from_micros(1)));
         let elapsed = world.now.plus(travel).since(self.workload.started);
         match (self.workload.on_answer(request, answer, elapsed, &mut self.rng), self.workload.options.load) {
             (Some((request, wait)), _) => self.schedule(world, back.plus(wait), Some(request)),
             (None, Load::Clients(clients)) => {
-                let paced = began.plus(Time(PACE.0 * clients as u64));
+                let paced = began.plus(PACE.times(clients as u64));
                 self.schedule(world, back.max(paced), None);
             }
             (None, Load::Rate(_)) => {}
@@ -241,7 +241,7 @@ impl Cluster {
         let index = clients.rng.below(serving.len().max(1) as u64) as usize;
         // If the list is empty, the request names no coordinator, and the cluster chooses one or refuses it.
         let node = serving.get(index).copied();
-        let travel = node.map_or(Time(0), |node| self.world.network.round_trip(node, &mut clients.rng));
+        let travel = node.map_or(Duration::ZERO, |node| self.world.network.round_trip(node, &mut clients.rng));
         let via = node.map(|node| self.world.label(node));
         let options = RequestOptions { level: clients.workload.options.level, via, ttl: None };
 
@@ -262,7 +262,12 @@ impl Cluster {
     }
 
     /// Gives an answer to the simulated client that waits for it. Returns false if there is none.
-    pub(super) fn on_workload_answer(&mut self, id: OperationId, answer: &Result<OpReport, Error>, took: Time) -> bool {
+    pub(super) fn on_workload_answer(
+        &mut self,
+        id: OperationId,
+        answer: &Result<OpReport, Error>,
+        took: Duration,
+    ) -> bool {
         let Some(clients) = &mut self.workload.running else { return false };
         let Some(Attempt { request, due, travel }) = clients.waiting.remove(&id) else { return false };
 
@@ -274,7 +279,7 @@ impl Cluster {
             clients.stale += u64::from(is_due && report.version < Some(newest));
         }
 
-        let began = self.world.now.since(took);
+        let began = self.world.now.minus(took);
         clients.on_answer(&mut self.world, request, answer.as_ref(), (began, travel));
         self.record_end(id, answer);
         self.end_idle_clients();

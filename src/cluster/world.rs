@@ -42,10 +42,10 @@ use crate::ring::topology::Topology;
 use crate::storage::StorageError;
 use crate::storage::store::Store;
 use crate::types::rng::{Rng, RngStreams};
-use crate::types::{ErrorCode, NodeId, Time, Version};
+use crate::types::{Duration, ErrorCode, NodeId, Time, Version};
 
 /// The lead of monotonic clocks over all other clocks. It exposes a node that confuses the two kinds.
-pub(crate) const BOOTED_BEFORE: Time = Time(1_000 * Time::SECOND.0);
+pub(crate) const BOOTED_BEFORE: Duration = Duration::from_secs(1_000);
 
 /// The state of a cluster at one moment.
 ///
@@ -292,7 +292,7 @@ impl World {
         self.store(node).is_some_and(|store| store.failure().is_none())
     }
 
-    pub(crate) fn has_passed(&self, since: Time, bound: Time) -> bool {
+    pub(crate) fn has_passed(&self, since: Time, bound: Duration) -> bool {
         since.plus(bound) <= self.now
     }
 

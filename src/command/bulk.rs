@@ -26,7 +26,7 @@ use super::response::{DumpSize, LoadProgress, Milestone, ProgressFn, Response};
 use super::{escape, files, paths, units};
 use crate::api::summary::down_note;
 use crate::api::{Backend, Error, KeyAction, KeyRequest, ReadReport, RequestOptions, Scanned, WriteReport};
-use crate::types::{Key, Time};
+use crate::types::{Duration, Key};
 
 /// The first line of a file in which a carriage return or a byte order mark is data.
 const EXACT: &[u8] = b"# kvsim: every byte counts\n";
@@ -60,7 +60,7 @@ pub(super) fn fill(
     }
 
     let keys = keys as u64;
-    let mut took = Time(0);
+    let mut took = Duration::ZERO;
     for number in 1..=keys {
         if backend.must_stop() {
             let holds = format!(" after {}", counted(number - 1, "key"));
@@ -244,7 +244,7 @@ impl PairReader {
 struct Pair {
     key: Vec<u8>,
     value: Vec<u8>,
-    ttl: Option<Time>,
+    ttl: Option<Duration>,
 }
 
 fn unreadable(error: &io::Error) -> FileProblem {
@@ -297,13 +297,13 @@ pub fn quoted_field(line: &[u8]) -> Option<(Vec<u8>, &[u8])> {
 }
 
 /// Returns the TTL in the text after a quoted value, if it has one.
-fn parse_ttl(rest: &[u8]) -> Result<Option<Time>, &'static str> {
+fn parse_ttl(rest: &[u8]) -> Result<Option<Duration>, &'static str> {
     let rest = rest.trim_ascii_end();
     if rest.is_empty() {
         return Ok(None);
     }
     let text = str::from_utf8(rest).ok().and_then(|rest| rest.strip_prefix(TTL_FIELD));
-    let ttl = text.and_then(units::duration).filter(|ttl| *ttl > Time(0));
+    let ttl = text.and_then(units::duration).filter(|ttl| *ttl > Duration::ZERO);
     ttl.map(Some).ok_or("has text after its value that is not a TTL above zero, such as ttl=90s")
 }
 
@@ -445,7 +445,7 @@ pub(super) fn get(backend: &mut impl Backend, key: &[u8], options: &RequestOptio
 }
 
 /// Returns the line for a key and its value. It is quoted only if `load` could misread the plain form.
-fn format_line(key: &[u8], value: &[u8], ttl: Option<Time>) -> Vec<u8> {
+fn format_line(key: &[u8], value: &[u8], ttl: Option<Duration>) -> Vec<u8> {
     let plain = [key, b"\t", value, b"\n"].concat();
     let has_line_end = key.iter().chain(value).any(|byte| matches!(byte, b'\n' | b'\r'));
     let has_mark = plain.starts_with(BYTE_ORDER_MARK) || plain.starts_with(ZIP_MARK) || is_utf_16(&plain);
@@ -454,7 +454,7 @@ fn format_line(key: &[u8], value: &[u8], ttl: Option<Time>) -> Vec<u8> {
     }
 
     // A real engine may have a longer TTL than `load` takes.
-    let field = |ttl: Time| TTL_FIELD.to_owned() + &duration_literal(ttl.min(units::MAX_DURATION));
+    let field = |ttl: Duration| TTL_FIELD.to_owned() + &duration_literal(ttl.min(units::MAX_DURATION));
     let ttl = ttl.map(field).unwrap_or_default();
     format!("\t{}\t{}{ttl}\n", escape::quoted(key), escape::quoted(value)).into_bytes()
 }

@@ -7,7 +7,7 @@ use super::numbers::duration_literal;
 use super::units;
 use crate::api::ResendOptions;
 use crate::cluster::{Capacity, ClusterConfig, ServiceTime};
-use crate::types::Time;
+use crate::types::Duration;
 
 /// The values that were given.
 #[derive(clap::Args, Clone, Copy, PartialEq, Debug, Default)]
@@ -27,7 +27,7 @@ pub struct CapacityFlags {
 
     /// With --capacity: the extra time of a read that misses the cache [default: 0ms]
     #[arg(long, value_name = "D", value_parser = miss_cost)]
-    miss_cost: Option<Time>,
+    miss_cost: Option<Duration>,
 
     /// With --capacity: requests that can wait at a node; further ones are dropped [default: 10000]
     #[arg(long, value_name = "N", value_parser = queue)]
@@ -35,7 +35,7 @@ pub struct CapacityFlags {
 
     /// With --capacity: drop queued requests whose operation began longer ago than this [default: off]
     #[arg(long, value_name = "D|off", value_parser = delay)]
-    shed: Option<OrOff<Time>>,
+    shed: Option<OrOff<Duration>>,
 
     #[command(flatten)]
     pub resends: ResendFlags,
@@ -47,7 +47,7 @@ pub struct CapacityFlags {
 pub struct ResendFlags {
     /// A read asks further replicas after this time [default: 10ms]
     #[arg(long, value_name = "D|off", value_parser = delay)]
-    hedge: Option<OrOff<Time>>,
+    hedge: Option<OrOff<Duration>>,
 
     /// Re-sends and hedged reads that a busy replica may get, as a share of its requests; off is no limit [default: 10%]
     #[arg(long, value_name = "P%|off", value_parser = share)]
@@ -110,7 +110,7 @@ impl CapacityFlags {
     /// Returns the name and the value of each flag that was given.
     fn given(self) -> impl Iterator<Item = (&'static str, String)> {
         let off = || "off".to_owned();
-        let delay = |OrOff(delay): OrOff<Time>| delay.map_or_else(off, duration_literal);
+        let delay = |OrOff(delay): OrOff<Duration>| delay.map_or_else(off, duration_literal);
         // Rounding turns 7.000000000000001 into 7.
         let percent = |share: f64| format!("{}%", (share * 1e12).round() / 1e10);
         let flags = [
@@ -185,12 +185,14 @@ fn bandwidth(text: &str) -> Result<u64, &'static str> {
     units::bandwidth(text).filter(|rate| *rate >= 1_000).ok_or("expected a rate of at least 1KB/s (100MB/s, 1Gbit/s)")
 }
 
-fn miss_cost(text: &str) -> Result<Time, &'static str> {
-    units::duration(text).filter(|cost| *cost <= Time::SECOND).ok_or("expected a duration from 0ms to 1s (100us, 5ms)")
+fn miss_cost(text: &str) -> Result<Duration, &'static str> {
+    units::duration(text)
+        .filter(|cost| *cost <= Duration::SECOND)
+        .ok_or("expected a duration from 0ms to 1s (100us, 5ms)")
 }
 
-fn delay(text: &str) -> Result<OrOff<Time>, &'static str> {
-    let delay = units::duration(text).filter(|delay| (Time(1)..=MAX_DELAY).contains(delay));
+fn delay(text: &str) -> Result<OrOff<Duration>, &'static str> {
+    let delay = units::duration(text).filter(|delay| (Duration::from_micros(1)..=MAX_DELAY).contains(delay));
     or_off(text, delay).ok_or("expected a duration from 1us to 1h (10ms, 1s), or off")
 }
 
@@ -204,4 +206,4 @@ fn or_off<T>(text: &str, value: Option<T>) -> Option<OrOff<T>> {
 
 const HEADING: &str = "Busy nodes (kvsim guide load)";
 /// The longest timeout of an operation.
-const MAX_DELAY: Time = Time(3_600 * Time::SECOND.0);
+const MAX_DELAY: Duration = Duration::from_secs(3_600);

@@ -10,12 +10,12 @@ use crate::api::{
     AdminCommand, Backend, ChangeUnderWay, Error, Explanation, Fault, Inspection, KeyAction, KeyRequest, MetricsView,
     RealTime, RequestOptions, Scanned, WriteReport,
 };
-use crate::types::{Key, KeyChange, Level, Levels, LimitError, Time};
+use crate::types::{Duration, Key, KeyChange, Level, Levels, LimitError, Time};
 
 /// The events between two reports of an `advance`. They take some hundredths of a second, so a short one shows no bar.
 const EVENTS_PER_REPORT: u64 = 50_000;
 /// Enough for the simulated nodes to notice a fault or its end, to elect a leader and to deliver their hints.
-const SIMULATED_FAILOVER: Time = Time(10_000_000);
+const SIMULATED_FAILOVER: Duration = Duration::from_secs(10);
 
 /// Executes `command`, and waits for its response.
 ///
@@ -207,9 +207,10 @@ fn pass_real_time(
             Response::Store(StoreResponse::Waited(duration))
         }
         TimeCommand::WaitFailover => Response::Store(StoreResponse::Settled(store.wait_for_failover(&mut show)?)),
-        TimeCommand::Clients(options) => {
-            Response::ClientsStarted { options: store.start_clients(options)?, until: options.duration }
-        }
+        TimeCommand::Clients(options) => Response::ClientsStarted {
+            options: store.start_clients(options)?,
+            until: Time::after_start(options.duration),
+        },
         // A session judges the history of a real store, and sends no `check` here.
         TimeCommand::Check { .. }
         | TimeCommand::Step { .. }
@@ -412,7 +413,7 @@ fn explain(
     backend.simulator()?.explain_request(&pending, key, started, reply)
 }
 
-fn advance(backend: &mut impl Backend, duration: Time, progress: ProgressFn<'_>) -> Result<Response, CommandError> {
+fn advance(backend: &mut impl Backend, duration: Duration, progress: ProgressFn<'_>) -> Result<Response, CommandError> {
     let simulator = backend.simulator()?;
     let start = simulator.virtual_time();
     let mut events = 0_u64;

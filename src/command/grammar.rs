@@ -22,7 +22,7 @@ use super::topics::{self, TOPICS, Topic};
 use super::{UsageError, paths, suggest, units};
 use crate::api::{HealScope, KillStage, Ycsb};
 use crate::cluster::EventKind;
-use crate::types::{Level, Time, Version, named_enum};
+use crate::types::{Duration, Level, Version, named_enum};
 
 /// The specification of one command: its syntax, its help, and how to build it.
 #[derive(Clone, Copy, Debug)]
@@ -190,7 +190,7 @@ impl ArgKind {
         let command = |names: &[&str]| find(text).filter(|spec| names.contains(&spec.name)).map(|s| s.name.into());
         match self {
             Self::Duration => as_typed(units::duration(text).is_some()),
-            Self::Lifetime => as_typed(units::duration(text).is_some_and(|span| span > Time(0))),
+            Self::Lifetime => as_typed(units::duration(text).is_some_and(|span| span > Duration::ZERO)),
             Self::Count => as_typed(units::whole_number(text).is_some()),
             Self::Integer => as_typed(text.parse::<i64>().is_ok()),
             Self::Version => as_typed(text.parse::<Version>().is_ok()),

@@ -1,6 +1,6 @@
 //! Formats numbers for people. The same number gives the same text on any machine.
 
-use crate::types::Time;
+use crate::types::{Duration, Time};
 
 /// Formats a number with commas: `2,154`.
 pub fn grouped(number: u64) -> String {
@@ -77,17 +77,23 @@ pub fn bytes(number: u64) -> String {
 }
 
 /// Formats a duration: `500 us`, `1.3 ms`, `2.500 s`.
-pub fn timespan(time: Time) -> String {
-    match time.0 {
-        0..1_000 => format!("{} us", time.0),
-        1_000..999_950 => tenths(time.0, 1_000, "ms"),
-        _ => clock(time),
+pub fn timespan(time: Duration) -> String {
+    match time.as_micros() {
+        0..1_000 => format!("{} us", time.as_micros()),
+        1_000..999_950 => tenths(time.as_micros(), 1_000, "ms"),
+        _ => seconds(time),
     }
 }
 
 /// Formats a point in virtual time: `0.412 s`.
 pub fn clock(time: Time) -> String {
-    format!("{}.{:03} s", grouped(time.0 / 1_000_000), time.0 % 1_000_000 / 1_000)
+    seconds(time.since_start())
+}
+
+/// Formats a duration in seconds, however short it is: `0.412 s`.
+pub fn seconds(duration: Duration) -> String {
+    let us = duration.as_micros();
+    format!("{}.{:03} s", grouped(us / 1_000_000), us % 1_000_000 / 1_000)
 }
 
 /// Formats a point in virtual time as seconds with all their digits: `0.412999`.
@@ -96,8 +102,8 @@ pub fn precise_clock(time: Time) -> String {
 }
 
 /// Formats a duration so that it can be typed again: `90s`, `1500ms`.
-pub fn duration_literal(time: Time) -> String {
-    match time.0 {
+pub fn duration_literal(time: Duration) -> String {
+    match time.as_micros() {
         us if us.is_multiple_of(1_000_000) => format!("{}s", us / 1_000_000),
         us if us.is_multiple_of(1_000) => format!("{}ms", us / 1_000),
         us => format!("{us}us"),

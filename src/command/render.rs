@@ -29,7 +29,7 @@ pub use verdict::{ProofDiagram, operation_label};
 pub use writer::{TextStyle, TextWriter, with_prefix};
 
 use super::numbers::timespan;
-use crate::types::Time;
+use crate::types::Duration;
 
 /// The clock that measured the durations in a response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -42,7 +42,7 @@ enum TimeBase {
 
 impl TimeBase {
     /// Formats a duration for people.
-    fn timespan(self, time: Time) -> String {
+    fn timespan(self, time: Duration) -> String {
         match self {
             TimeBase::Virtual => format!("{} virtual", timespan(time)),
             TimeBase::Wall => timespan(time),

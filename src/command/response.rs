@@ -10,7 +10,7 @@ use crate::api::{
     StatusReport, WriteReport, fields,
 };
 use crate::history::Verdict;
-use crate::types::{Key, Levels, Time, Value};
+use crate::types::{Duration, Key, Levels, Time, Value};
 
 /// The response of one command. Each variant names the command; `now` is always virtual time.
 /// With `verbose`, the text has hashes, versions and epochs too.
@@ -48,7 +48,7 @@ pub enum Response {
     /// `mget`
     GetMany(Vec<KeyResult<ReadReport>>),
     /// `fill`, with the total duration of its puts, and the text in front of its keys
-    Filled { keys: u64, took: Time, prefix: String },
+    Filled { keys: u64, took: Duration, prefix: String },
     /// `load`, while it runs and at its end
     Loaded(LoadProgress),
     /// `where`
@@ -162,7 +162,7 @@ pub enum TransactionResponse {
         writes: usize,
         current: Option<String>,
         #[serde(rename = "virtual_us")]
-        took: Time,
+        took: Duration,
     },
     /// `abort`
     Aborted {
@@ -187,7 +187,7 @@ pub enum StoreResponse {
     /// `resume`
     Resumed(String),
     /// `advance`
-    Waited(Time),
+    Waited(Duration),
     /// `wait failover`
     Settled(FailoverReport),
 }
@@ -209,7 +209,7 @@ pub struct PutResponse {
     pub value: Vec<u8>,
     pub report: WriteReport,
     /// The time to live, if there is one and it runs in virtual time.
-    pub ttl: Option<Time>,
+    pub ttl: Option<Duration>,
 }
 
 /// The result for one key of `mput` or `mget`. Each key succeeds or fails by itself.
@@ -250,7 +250,7 @@ pub struct LoadProgress {
     pub done: bool,
     /// The total duration of the puts.
     #[serde(rename = "virtual_us")]
-    pub took: Time,
+    pub took: Duration,
     /// The number of values that end in a carriage return, because the file mixes its line ends.
     #[serde(skip)]
     pub kept_returns: u64,
@@ -318,5 +318,5 @@ pub enum Milestone {
     /// `kvsim check` has read, or judged, the first number of lines or operations out of the second.
     Checked(u64, u64),
     /// An `advance` or a `goto` has played the first duration out of the second.
-    Advanced(Time, Time),
+    Advanced(Duration, Duration),
 }

@@ -3,13 +3,13 @@
 //! Durations and sizes are exact: there is no floating point and no overflow.
 //! Each parser returns `None` for invalid input.
 
-use crate::types::Time;
+use crate::types::{Duration, Time};
 
 /// The longest duration that can be typed: a hundred years. The sum of a few of them does not overflow.
-pub const MAX_DURATION: Time = Time(100 * 365 * 86_400 * 1_000_000);
+pub const MAX_DURATION: Duration = Duration::from_secs(100 * 365 * 86_400);
 
 /// The largest offset of a clock: 1,000 days.
-pub const MAX_OFFSET: Time = Time(1_000 * 86_400 * 1_000_000);
+pub const MAX_OFFSET: Duration = Duration::from_secs(1_000 * 86_400);
 
 /// Describes the input of [`duration`] in error messages.
 pub const DURATION_FORM: &str = "a duration with a unit, up to 100 years (10ms, 5s, 2m, 500us, 1.5h)";
@@ -19,7 +19,7 @@ pub const SIZE_FORM: &str = "a size (100, 64KiB, 1MiB)";
 
 /// Parses `10ms` or `1.5s`. The units are us, ms, s, m, h and d. The result must be whole microseconds, up to
 /// [`MAX_DURATION`].
-pub fn duration(text: &str) -> Option<Time> {
+pub fn duration(text: &str) -> Option<Duration> {
     let (number, unit) = number_and_unit(text);
     let micros = match unit {
         "us" | "µs" => 1,
@@ -31,7 +31,12 @@ pub fn duration(text: &str) -> Option<Time> {
         _ => return None,
     };
     let total = decimal_times(number, micros)?;
-    (total <= MAX_DURATION.0).then_some(Time(total))
+    (total <= MAX_DURATION.as_micros()).then_some(Duration::from_micros(total))
+}
+
+/// Parses a point in virtual time, which is typed as the [`duration`] since the start.
+pub fn time(text: &str) -> Option<Time> {
+    duration(text).map(Time::after_start)
 }
 
 /// Parses `5000`, `5k` or `1.5M`. The result must be whole.
@@ -108,7 +113,7 @@ pub fn factor(text: &str) -> Option<f64> {
 /// Parses `+400ms`, `-2s` or `0s` as microseconds, up to [`MAX_OFFSET`].
 pub fn offset(text: &str) -> Option<i64> {
     let span = duration(text.strip_prefix(['+', '-']).unwrap_or(text)).filter(|span| *span <= MAX_OFFSET)?;
-    let us = i64::try_from(span.0).ok()?;
+    let us = i64::try_from(span.as_micros()).ok()?;
     Some(if text.starts_with('-') { -us } else { us })
 }
 

@@ -1,10 +1,9 @@
 //! Many keys in one call: the requests share the commits of the logs they touch.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
-use super::{Error, KeyValueStore, micros};
-use crate::types::{Key, Time, Value};
+use super::{Error, KeyValueStore};
+use crate::types::{Duration, Key, Value};
 
 impl KeyValueStore {
     /// Writes all pairs, in order: of two pairs with one key the later wins. Faster than as many calls of
@@ -42,19 +41,23 @@ impl KeyValueStore {
     /// assert!(store.ttl("session:2")?.flatten().is_some());
     /// # Ok::<(), kvsim::Error>(())
     /// ```
-    pub fn set_many_with_ttl<K, V>(&self, pairs: impl IntoIterator<Item = (K, V)>, ttl: Duration) -> Result<(), Error>
+    pub fn set_many_with_ttl<K, V>(
+        &self,
+        pairs: impl IntoIterator<Item = (K, V)>,
+        ttl: std::time::Duration,
+    ) -> Result<(), Error>
     where
         K: AsRef<[u8]>,
         V: AsRef<[u8]>,
     {
-        self.write_many("set_many_with_ttl", pairs.into_iter(), Some(micros(ttl)))
+        self.write_many("set_many_with_ttl", pairs.into_iter(), Some(ttl.into()))
     }
 
     fn write_many(
         &self,
         call: &'static str,
         pairs: impl Iterator<Item = (impl AsRef<[u8]>, impl AsRef<[u8]>)>,
-        ttl: Option<Time>,
+        ttl: Option<Duration>,
     ) -> Result<(), Error> {
         let inner = self.enter(call)?;
         // The user's iterator ends before a stripe is taken.

@@ -17,7 +17,7 @@ use crate::storage::log::SyncPolicy;
 use crate::types::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use crate::types::sync::process::OwnerProcess;
 use crate::types::sync::{Arc, RwLock};
-use crate::types::{Entry, Key, LimitError, NodeId, Time, Value};
+use crate::types::{Duration, Entry, Key, LimitError, NodeId, Time, Value};
 
 /// The state behind a [`KeyValueStore`](super::KeyValueStore).
 #[derive(Debug)]
@@ -95,7 +95,7 @@ impl StoreInner {
     }
 
     /// Returns an entry whose version is above all earlier ones.
-    pub fn entry(&self, value: Option<Value>, ttl: Option<Time>) -> Entry {
+    pub fn entry(&self, value: Option<Value>, ttl: Option<Duration>) -> Entry {
         let version = self.driver.clock().version();
         Entry::new(value, version, ttl.map(|ttl| version.time.plus(ttl)))
     }

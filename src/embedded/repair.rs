@@ -9,7 +9,7 @@ use crate::api::Error;
 use crate::node::Replica;
 use crate::protocol::ring_change::{Change, RingChange, TransferStats};
 use crate::types::sync::Arc;
-use crate::types::{Epoch, Time};
+use crate::types::{Duration, Epoch, Time};
 
 /// The epoch, and the number of writes that missed a server. While both stay the same, equal servers stay equal.
 pub type WriteMark = (Epoch, u64);
@@ -126,7 +126,7 @@ impl GcSchedule {
         let ended = inner.now();
         let (_, left) = inner.gc_counts();
         self.left = left;
-        let pause = Time(ended.since(started).0 * PAUSE_TIMES).max(MIN_PAUSE);
+        let pause = ended.since(started).times(PAUSE_TIMES).max(MIN_PAUSE);
         self.next_pass = ended.plus(pause);
     }
 }
@@ -151,7 +151,7 @@ const FREE_PARTS: u64 = 8;
 /// The pause after a pass is so many times its duration, so that passes take at most a twentieth of the time.
 const PAUSE_TIMES: u64 = 20;
 /// The shortest pause after a pass.
-const MIN_PAUSE: Time = Time(10 * Time::SECOND.0);
+const MIN_PAUSE: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 mod tests;

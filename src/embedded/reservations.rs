@@ -8,13 +8,12 @@
 //! for one of the writers. So every wait ends. Reservations only make conflicts rare: each commit is still validated.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use super::error::{Error, LibraryError};
 use crate::types::clock::time::MonotonicClock;
 use crate::types::sync::atomic::{AtomicBool, Ordering};
 use crate::types::sync::{Condvar, Mutex, MutexGuard, PoisonError};
-use crate::types::{Time, Token};
+use crate::types::{Duration, Time, Token};
 
 /// The reservations of one store.
 #[derive(Debug)]
@@ -81,8 +80,8 @@ impl Reservations {
             let blocking = earlier.filter(|earlier| !earlier.tokens.is_disjoint(tokens));
             // A lease that has not begun has all its time left.
             let left = blocking.map(|earlier| earlier.ends.map_or(LEASE, |ends| ends.since(now))).max();
-            let Some(left) = left.filter(|left| *left > Time(0)) else { return queue };
-            let woken = self.released.wait_timeout(queue, Duration::from_micros(left.0));
+            let Some(left) = left.filter(|left| *left > Duration::ZERO) else { return queue };
+            let woken = self.released.wait_timeout(queue, left.into());
             (queue, _) = woken.unwrap_or_else(PoisonError::into_inner);
         }
     }
@@ -181,6 +180,6 @@ impl Drop for Retries<'_> {
 /// The runs of a closure before it reserves its keys.
 const OPTIMISTIC_RUNS: u32 = 4;
 /// The longest time for which one reservation holds up other writers. The documentation and the text of E203 name it.
-const LEASE: Time = Time::SECOND;
+const LEASE: Duration = Duration::SECOND;
 /// The reservations after which a closure gives up. One would be too few: a busy machine may pause a thread for a lease.
 const MAX_LEASES: u32 = 3;

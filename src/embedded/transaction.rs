@@ -6,13 +6,12 @@
 //! A get takes no stripe. If it meets an intent, it waits for the running commits, and reads again.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use super::closure::ClosureRun;
 use super::inline::FinishedOp;
 use super::inner::{StoreInner, planned};
 use super::reservations::Retries;
-use super::{Error, KeyValueStore, micros};
+use super::{Error, KeyValueStore};
 use crate::api::Error as ClusterError;
 use crate::api::error::outcome::{self, ReadOrWrite};
 use crate::protocol::operation::{Outcome, Unavailable};
@@ -21,7 +20,7 @@ use crate::protocol::transaction::{
 };
 use crate::types::sync::{Arc, PoisonError};
 use crate::types::{
-    Entry, Expiry, Found, Key, KeyChange, KeyWrite, Level, NodeId, Time, Token, Transaction, TransactionDraft,
+    Duration, Entry, Expiry, Found, Key, KeyChange, KeyWrite, Level, NodeId, Token, Transaction, TransactionDraft,
     TransactionId, escape, parse_integer,
 };
 
@@ -60,11 +59,11 @@ impl Txn<'_> {
     ///
     /// # Errors
     /// As [`KeyValueStore::get`].
-    pub fn ttl(&mut self, key: impl AsRef<[u8]>) -> Result<Option<Option<Duration>>, Error> {
+    pub fn ttl(&mut self, key: impl AsRef<[u8]>) -> Result<Option<Option<std::time::Duration>>, Error> {
         self.step("ttl", key.as_ref(), |txn, key| {
             let found = txn.read(&key)?;
             let now = txn.inner.now();
-            let left = found.expires(now).map(|at| Duration::from_micros(at.since(now).0));
+            let left = found.expires(now).map(|at| at.since(now).into());
             Ok(found.value.map(|_| left))
         })
     }
@@ -81,8 +80,13 @@ impl Txn<'_> {
     ///
     /// # Errors
     /// As [`Txn::set`].
-    pub fn set_with_ttl(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>, ttl: Duration) -> Result<(), Error> {
-        self.step("set_with_ttl", key.as_ref(), |txn, key| txn.write(key, value.as_ref(), Expiry::After(micros(ttl))))
+    pub fn set_with_ttl(
+        &mut self,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+        ttl: std::time::Duration,
+    ) -> Result<(), Error> {
+        self.step("set_with_ttl", key.as_ref(), |txn, key| txn.write(key, value.as_ref(), Expiry::After(ttl.into())))
     }
 
     /// Like [`Txn::set`], but the value expires when the key's present value would have, as with `KEEPTTL` in Redis. It
@@ -248,7 +252,7 @@ impl StoreInner {
         transaction.check_limits(self.settings.max_value)?;
         let _running = self.commits.read().unwrap_or_else(PoisonError::into_inner);
         // An intent on a key of this transaction was left by one that has failed, so waiting would not help.
-        let conclusion = self.run_procedure(Procedure::commit(Arc::new(transaction), Time(0)));
+        let conclusion = self.run_procedure(Procedure::commit(Arc::new(transaction), Duration::ZERO));
         conclusion.map_err(|error| self.transaction_error(error))
     }
 

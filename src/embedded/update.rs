@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::closure::ClosureRun;
 use super::inner::StoreInner;
 use super::reservations::Retries;
-use super::{Error, KeyValueStore, micros};
+use super::{Error, KeyValueStore};
 use crate::api::Error as ClusterError;
 use crate::types::{Entry, Key, parse_integer};
 
@@ -198,7 +198,7 @@ impl KeyValueStore {
     pub fn set_ttl(&self, key: impl AsRef<[u8]>, ttl: Option<Duration>) -> Result<bool, Error> {
         let inner = self.enter("set_ttl")?;
         inner.update(key.as_ref(), |old| {
-            let with_ttl = |old: &Entry| inner.entry(old.value.clone(), ttl.map(micros));
+            let with_ttl = |old: &Entry| inner.entry(old.value.clone(), ttl.map(Into::into));
             Ok((old.map(with_ttl), old.is_some()))
         })
     }

@@ -17,14 +17,13 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
-use std::time::Duration;
 
 use crate::api::{
     Diagnostic, Error, ErrorCode, KeyAction, NodeState, OpReport, ReadReport, Role, Scanned, WriteReport,
 };
 use crate::engine::live::LiveClient;
 use crate::types::clock::time::MonotonicClock;
-use crate::types::{Key, Level, Levels, Time, Value, Version};
+use crate::types::{Duration, Key, Level, Levels, Value, Version};
 
 /// One kind of store.
 pub trait Engine: Sync {
@@ -130,7 +129,7 @@ pub struct Request<'a> {
     pub level: Level,
     /// The node to ask; `None` lets the client choose.
     pub via: Option<Endpoint>,
-    pub ttl: Option<Time>,
+    pub ttl: Option<Duration>,
     /// True for a put that must change nothing if the key has a value.
     pub only_if_absent: bool,
     /// True for a get that must report the value's TTL.
@@ -172,7 +171,7 @@ pub struct Answer {
     /// The version of that value, if the store has versions that a condition can name.
     pub version: Option<Version>,
     /// The time that the value has left, for a get that `reads_ttl`.
-    pub ttl: Option<Time>,
+    pub ttl: Option<Duration>,
     /// True if a delete, or a put `only_if_absent`, has found a value.
     pub existed: bool,
     /// The replicas of the key.
@@ -246,7 +245,7 @@ impl Endpoint {
 pub struct Access {
     /// The nodes. They change when one joins or leaves.
     pub endpoints: Mutex<Vec<Endpoint>>,
-    pub timeout: Time,
+    pub timeout: Duration,
     pub user: Option<String>,
     pub password: Option<String>,
     pub uses_tls: bool,
@@ -261,7 +260,7 @@ pub struct Access {
 
 impl Access {
     /// Returns the access to no nodes yet, without a password.
-    pub fn new(timeout: Time) -> Access {
+    pub fn new(timeout: Duration) -> Access {
         Access {
             endpoints: Mutex::default(),
             timeout,
@@ -286,8 +285,8 @@ impl Access {
         endpoints
     }
 
-    pub fn timeout(&self) -> Duration {
-        Duration::from_micros(self.timeout.0)
+    pub fn timeout(&self) -> std::time::Duration {
+        self.timeout.into()
     }
 }
 
@@ -360,7 +359,7 @@ impl Retry {
                 Err(error) if [ErrorCode::EngineFailed, ErrorCode::Unsupported].contains(&error.code()) => {
                     return Err(error);
                 }
-                Err(_) if clock.now() < MAX_WAIT && !self.is_interrupted() => self.pause(),
+                Err(_) if clock.elapsed() < MAX_WAIT && !self.is_interrupted() => self.pause(),
                 result => return result,
             }
         }
@@ -519,10 +518,10 @@ pub fn one_group(leader: Option<&String>, members: &[Endpoint]) -> Vec<Vec<Strin
 }
 
 /// The timeout of one step of an operator.
-pub const ADMIN_TIMEOUT: Time = Time(5_000_000);
+pub const ADMIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest wait for a cluster. A failover of Valkey with its own default settings takes about 20 s.
-pub const MAX_WAIT: Time = Time(60_000_000);
-const RETRY_DELAY: Duration = Duration::from_millis(100);
+pub const MAX_WAIT: Duration = Duration::from_secs(60);
+const RETRY_DELAY: std::time::Duration = std::time::Duration::from_millis(100);
 const TOO_LATE: &str = "no answer in time";
 
 #[cfg(test)]
@@ -531,7 +530,7 @@ mod tests {
 
     /// Returns the nodes that two requests were sent to, if `a` fails as `failure` says.
     fn asked(failure: fn(&Endpoint) -> Error) -> String {
-        let access = Access::new(Time::SECOND);
+        let access = Access::new(Duration::SECOND);
         let advertised = Endpoint { is_named: false, ..Endpoint::named("x", "x") };
         *locked(&access.endpoints) = vec![Endpoint::named("a", "a"), advertised, Endpoint::named("b", "b")];
         let mut preferred = PreferredNode(0);

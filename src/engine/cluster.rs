@@ -29,7 +29,7 @@ use crate::api::{
 use crate::history::{HistoryRecorder, Ownership, RecordedHistory};
 use crate::ring::{Member, Ring};
 use crate::types::clock::time::MonotonicClock;
-use crate::types::{Key, Level, Levels, MAX_COPIES, NodeId, Time, check_label};
+use crate::types::{Duration, Key, Level, Levels, MAX_COPIES, NodeId, check_label};
 
 /// The settings of a cluster. Where one is `None`, the engine's own default counts.
 #[derive(Clone, Debug, Default)]
@@ -43,7 +43,7 @@ pub struct EngineSettings {
     /// The consistency level of writes.
     pub write: Option<Level>,
     /// The time for which a client waits for an answer.
-    pub timeout: Time,
+    pub timeout: Duration,
     /// Settings of the engine's own program, by name.
     pub options: Vec<(String, String)>,
     /// The bytes that kvsim may take in a cluster that somebody else runs.
@@ -290,10 +290,10 @@ impl EngineCluster {
     }
 
     /// Carries out [`RealTime::wait_for_failover`](crate::api::RealTime::wait_for_failover).
-    fn settle(&mut self, progress: &mut dyn FnMut(Time, Time)) -> Result<FailoverReport, Error> {
+    fn settle(&mut self, progress: &mut dyn FnMut(Duration, Duration)) -> Result<FailoverReport, Error> {
         let clock = MonotonicClock::start();
         let retry = self.retry.clone();
-        let ask = || self.settled_heads().inspect_err(|_| progress(clock.now(), MAX_WAIT));
+        let ask = || self.settled_heads().inspect_err(|_| progress(clock.elapsed(), MAX_WAIT));
         let heads = retry.until(ask)?;
         // The prompt's client forgets what it has learned about the nodes.
         let first_up = self.first_up();
@@ -301,7 +301,7 @@ impl EngineCluster {
             (Some(own), Some(node)) => own.start_over(retry.until(|| kvsim::ring(own, node))?),
             _ => self.client = self.new_client(first_up),
         }
-        Ok(FailoverReport { heads, has_primaries: self.engine.has_shards(), took: clock.now() })
+        Ok(FailoverReport { heads, has_primaries: self.engine.has_shards(), took: clock.elapsed() })
     }
 
     fn first_up(&mut self) -> usize {
@@ -366,7 +366,7 @@ impl EngineCluster {
 
         // A member of etcd answers only once it has reached a majority, which may have to be restarted next.
         let clock = MonotonicClock::start();
-        while clock.now() < MAX_RESTART && !self.retry.is_interrupted() {
+        while clock.elapsed() < MAX_RESTART && !self.retry.is_interrupted() {
             self.local()?.check_running(&site)?;
             if self.client.view(&site.endpoint()).is_ok() {
                 return Ok(true);
@@ -398,7 +398,7 @@ impl EngineCluster {
         }
         let joined = self.join(&site, &followers, &members);
         joined.map_err(|failure| unfinished(&failure, format!("removenode {name} takes it out again")))?;
-        self.movement(name, &members, &before, followers, clock.now())
+        self.movement(name, &members, &before, followers, clock.elapsed())
     }
 
     fn join(&mut self, site: &Site, followers: &[String], members: &[Site]) -> Result<(), Error> {
@@ -444,7 +444,7 @@ impl EngineCluster {
         // Only this command may lower a consistency level. The next look at the nodes counts the copies again.
         self.access.copies.store(0, Ordering::Relaxed);
         self.wait_until_settled()?;
-        self.movement(name, &members, &before, followers.into_iter().map(|site| site.name).collect(), clock.now())
+        self.movement(name, &members, &before, followers.into_iter().map(|site| site.name).collect(), clock.elapsed())
     }
 
     /// Checks that the `needed` nodes are up and no link is cut. Returns the places of the keys before the change.
@@ -465,7 +465,7 @@ impl EngineCluster {
         members_before: &[Site],
         before: &Placement,
         followers: Vec<String>,
-        took: Time,
+        took: Duration,
     ) -> Result<ServerChangeReport, Error> {
         let after = self.best_view()?.placement;
         let local = self.local()?;
@@ -681,7 +681,7 @@ fn unfinished(failure: &Error, hint: String) -> Error {
 const MAX_NODES: usize = 24;
 const MAX_CLIENTS: usize = 100;
 /// The time for which `restart` waits for an answer.
-const MAX_RESTART: Time = Time(5_000_000);
+const MAX_RESTART: Duration = Duration::from_secs(5);
 /// The limit of the history: about five million small operations.
 const MAX_HISTORY_BYTES: usize = 1 << 30;
 /// The text between the session's prefix and the keys of a benchmark.

@@ -26,7 +26,7 @@ use super::adapter::{
     Retry, Site, error, no_transactions, one_group, unproven, unsupported,
 };
 use crate::api::{Error, ErrorCode, KeyAction, OpReport, Role, Scanned};
-use crate::types::{Entry, Found, KeyChange, Level, Levels, Time, Version};
+use crate::types::{Duration, Entry, Found, KeyChange, Level, Levels, Time, Version};
 
 pub struct Etcd;
 
@@ -215,7 +215,7 @@ impl EtcdClient {
         }
         // etcd drops the fraction of a second.
         let seconds = number(&reply["TTL"]).saturating_add(1);
-        Ok(Answer { ttl: Some(Time(seconds.saturating_mul(Time::SECOND.0))), ..answer })
+        Ok(Answer { ttl: Some(Duration::from_secs(seconds)), ..answer })
     }
 
     /// Reads a key, and writes what follows from it if its revision is still the same. Otherwise it starts over.
@@ -272,7 +272,7 @@ impl EtcdClient {
         }
         let Some(ttl) = request.ttl else { return self.run(request, &json!(NO_LEASE)) };
         // Rounded up, because a lock must not expire early.
-        let seconds = ttl.0.div_ceil(Time::SECOND.0).to_string();
+        let seconds = ttl.as_micros().div_ceil(Duration::SECOND.as_micros()).to_string();
         let (lease, _) = self.send(request, "lease/grant", &json!({ "TTL": seconds }), false)?;
         let result = self.run(request, &lease["ID"]);
 

@@ -12,7 +12,7 @@ use super::adapter::{
 use crate::api::{ClusterSettings, Error, MemberState, NodeState, OpReport, RequestOptions, Role, Scanned};
 use crate::engine::live::messages::{MembersPage, StatusPage};
 use crate::engine::live::{ClientSettings, LiveClient, NodeAddr, NodeRequest, RoutingTable, sender_name};
-use crate::types::{Key, Level, Levels, Time};
+use crate::types::{Duration, Key, Level, Levels};
 
 pub struct Kvsim;
 
@@ -62,7 +62,7 @@ impl Engine for Kvsim {
 }
 
 /// Returns a client without a ring. It gets one when the cluster has settled.
-fn client_of_started_nodes(timeout: Time) -> LiveClient {
+fn client_of_started_nodes(timeout: Duration) -> LiveClient {
     let vnodes = ClusterSettings::default().vnodes;
     LiveClient::new(ClientSettings {
         peers: Vec::new(),

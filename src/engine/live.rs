@@ -46,7 +46,7 @@ pub use self::identity::{Identity, is_node_address};
 use self::messages::{RingPage, StatusPage};
 pub use self::routing_table::RoutingTable;
 use crate::api::Error;
-use crate::types::Time;
+use crate::types::{Duration, Time};
 
 /// A node that can be asked.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -75,7 +75,7 @@ pub struct ClientSettings {
     /// The virtual nodes of each peer in a static ring.
     pub vnodes: u16,
     /// The time for which a node waits for the replicas.
-    pub timeout: Time,
+    pub timeout: Duration,
     /// The command that starts a node again, for hints.
     pub restart_command: &'static str,
 }
@@ -116,7 +116,7 @@ impl LiveClient {
             config,
             http: HttpClient::new(),
             routing,
-            refresh_at: REFRESH_INTERVAL,
+            refresh_at: Time::after_start(REFRESH_INTERVAL),
             silent: BTreeMap::new(),
             failing: BTreeMap::new(),
             last_asked: None,
@@ -348,9 +348,9 @@ impl LiveClient {
     }
 
     /// Returns the longest wait for a node. It is short if the node did not answer last time.
-    fn timeout_for(&self, node: &NodeAddr) -> Time {
+    fn timeout_for(&self, node: &NodeAddr) -> Duration {
         // The node itself waits up to the timeout. The extra quarter lets its answer arrive.
-        let timeout = Time(self.config.timeout.0.saturating_add(self.config.timeout.0 / 4));
+        let timeout = self.config.timeout.plus(self.config.timeout.divided_by(4));
         if self.silent.contains_key(&node.address) { timeout.min(SHORT_TIMEOUT) } else { timeout }
     }
 
@@ -406,12 +406,12 @@ fn listed(names: &[&str]) -> String {
 }
 
 /// The interval at which the ring is fetched while commands come.
-const REFRESH_INTERVAL: Time = Time::SECOND;
+const REFRESH_INTERVAL: Duration = Duration::SECOND;
 /// The wait for a node that did not answer last time, or that is only asked for the ring.
-const SHORT_TIMEOUT: Time = Time(250_000);
+const SHORT_TIMEOUT: Duration = Duration::from_millis(250);
 /// The number of nodes that one refresh asks for the ring.
 const MAX_ASKED: usize = 3;
 /// The time for which a node that did not answer is asked last.
-const SILENT_FOR: Time = Time(5_000_000);
+const SILENT_FOR: Duration = Duration::from_secs(5);
 /// The number of nodes that a message names one by one.
 const MAX_LISTED: usize = 8;

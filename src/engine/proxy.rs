@@ -170,7 +170,7 @@ impl Direction<'_> {
             self.peer.get_or_init(|| sender.clone());
         }
         self.peer.get()?;
-        Some(Duration::from_micros(links.latency.as_ref()?.sample(rng).0))
+        Some(Duration::from(links.latency.as_ref()?.sample(rng)))
     }
 
     async fn until_healed(&self) {

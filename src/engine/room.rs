@@ -16,11 +16,10 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::sync::{Arc, Mutex};
 use std::thread;
-use std::time::Duration;
 
 use super::adapter::{Access, Endpoint, Request, error, full, locked};
 use crate::api::{ClientsOptions, Diagnostic, Error, ErrorCode, Ycsb};
-use crate::types::Time;
+use crate::types::Duration;
 
 /// The way in which a kind of store uses up its room.
 pub struct Footprint {
@@ -71,7 +70,7 @@ impl Demand {
     pub(super) fn of_clients(options: &ClientsOptions, clients: usize) -> Demand {
         let (clients, value_size) = (clients as u64, options.value_size as u64);
         let keys = match options.ycsb {
-            Some(Ycsb::Load) if options.duration == Time::NEVER => options.keys,
+            Some(Ycsb::Load) if options.duration == Duration::MAX => options.keys,
             _ => u64::from(options.reads < 1.0),
         };
         Demand { keys, bytes: keys.saturating_mul(value_size + CLIENT_KEY_BYTES), clients, value_size }
@@ -118,7 +117,7 @@ impl Room {
         let account = Arc::clone(&self.account);
         let watch = move || {
             let mut seen = 0;
-            while receiver.recv_timeout(MEASURE_EVERY) == Err(RecvTimeoutError::Timeout) {
+            while receiver.recv_timeout(MEASURE_EVERY.into()) == Err(RecvTimeoutError::Timeout) {
                 // Clients that have ended keep their permit until the next command, and that may take hours.
                 let requests = locked(&account).requests;
                 if std::mem::replace(&mut seen, requests) == requests {

@@ -3,7 +3,6 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
 
 use super::adapter::{Access, Client, Request, Retry, error, locked};
 use super::room::Permit;
@@ -12,7 +11,7 @@ use crate::api::{ClientsOptions, ClientsReport, Diagnostic, Error, ErrorCode, Ke
 use crate::history::{HistoryRecorder, Ticket};
 use crate::types::clock::time::MonotonicClock;
 use crate::types::rng::Rng;
-use crate::types::{Key, Levels, Time, Value, escape};
+use crate::types::{Duration, Key, Levels, Time, Value, escape};
 
 /// A history that several threads add to, and the clock of its times.
 pub struct SharedHistory {
@@ -71,7 +70,7 @@ impl SharedHistory {
 pub fn call_batch(client: &mut dyn Client, requests: &[Request]) -> Vec<Result<OpReport, Error>> {
     let clock = MonotonicClock::start();
     let answers = client.write_batch(requests);
-    let share = Time(clock.now().0 / answers.iter().flatten().count().max(1) as u64);
+    let share = clock.elapsed().divided_by(answers.iter().flatten().count().max(1) as u64);
 
     let mut has_failed = false;
     let mut results = Vec::new();
@@ -93,11 +92,11 @@ pub fn call_batch(client: &mut dyn Client, requests: &[Request]) -> Vec<Result<O
 pub fn call(client: &mut dyn Client, request: &Request) -> Result<OpReport, Error> {
     let clock = MonotonicClock::start();
     let report = client.call(request)?;
-    finish(client, request, report, clock.now())
+    finish(client, request, report, clock.elapsed())
 }
 
 /// Gives a report its duration. Fails if a put has found another value that it must keep.
-fn finish(client: &mut dyn Client, request: &Request, mut report: OpReport, took: Time) -> Result<OpReport, Error> {
+fn finish(client: &mut dyn Client, request: &Request, mut report: OpReport, took: Duration) -> Result<OpReport, Error> {
     if let (KeyAction::Put(value), OpReport::Written(written)) = (request.action, &report)
         && request.only_if_absent
         && written.existed
@@ -166,7 +165,7 @@ struct RunState {
     rng: Rng,
     requests: u64,
     /// The time at which the last client so far has ended.
-    ended: Time,
+    ended: Duration,
 }
 
 impl BackgroundClients {
@@ -177,7 +176,8 @@ impl BackgroundClients {
     ) -> Result<BackgroundClients, Error> {
         let started = plan.history.clock.now();
         let workload = Workload::new(plan.options, started);
-        let state = Mutex::new(RunState { workload, rng: Rng::from_seed(started.0), requests: 0, ended: Time(0) });
+        let state =
+            Mutex::new(RunState { workload, rng: Rng::from_seed(started.0), requests: 0, ended: Duration::ZERO });
         let shared = Arc::new(SharedRun {
             plan,
             clock: MonotonicClock::start(),
@@ -247,24 +247,24 @@ impl Drop for BackgroundClients {
 impl SharedRun {
     fn run_client(&self, mut client: Box<dyn Client>) {
         while let Some((request, arrived)) = self.next_request() {
-            if self.clock.now().since(arrived) > self.plan.access.timeout {
+            if self.clock.elapsed().minus(arrived) > self.plan.access.timeout {
                 self.with_workload(|workload, now, _| workload.on_unsent(&request, now));
                 continue;
             }
             let mut next = self.send_attempt(&mut *client, request);
             while let Some((request, wait)) = next {
-                self.wait_until(self.clock.now().plus(wait));
+                self.wait_until(self.clock.elapsed().plus(wait));
                 next = self.send_attempt(&mut *client, request);
             }
         }
         let mut state = locked(&self.state);
-        state.ended = self.clock.now();
+        state.ended = self.clock.elapsed();
     }
 
     /// Waits for the next request, and returns it with the time of its arrival.
-    fn next_request(&self) -> Option<(WorkloadRequest, Time)> {
+    fn next_request(&self) -> Option<(WorkloadRequest, Duration)> {
         let arrival = self.with_workload(|workload, now, rng| match workload.options.load {
-            Load::Rate(rate) if !workload.is_over(Time(0)) => workload.next_arrival(rate, rng),
+            Load::Rate(rate) if !workload.is_over(Duration::ZERO) => workload.next_arrival(rate, rng),
             _ => now,
         });
         self.wait_until(arrival);
@@ -274,12 +274,12 @@ impl SharedRun {
             return None;
         }
         *requests += 1;
-        end_intervals(workload, self.clock.now());
+        end_intervals(workload, self.clock.elapsed());
         Some((workload.begin(arrival, rng), arrival))
     }
 
     /// Sends one attempt. Unless the request has ended, returns it with the time to wait before the next.
-    fn send_attempt(&self, client: &mut dyn Client, request: WorkloadRequest) -> Option<(WorkloadRequest, Time)> {
+    fn send_attempt(&self, client: &mut dyn Client, request: WorkloadRequest) -> Option<(WorkloadRequest, Duration)> {
         let ClientsPlan { options, levels, prefix, .. } = &self.plan;
         let (key, action) = self.with_workload(|workload, _, _| workload.attempt(&request));
         let level = options.level.unwrap_or(if action.is_write() { levels.write } else { levels.read });
@@ -310,17 +310,17 @@ impl SharedRun {
     }
 
     /// Calls `act` with the workload and the time. The clock is read under the lock, so the workload sees it only rise.
-    fn with_workload<T>(&self, act: impl FnOnce(&mut Workload, Time, &mut Rng) -> T) -> T {
+    fn with_workload<T>(&self, act: impl FnOnce(&mut Workload, Duration, &mut Rng) -> T) -> T {
         let RunState { workload, rng, .. } = &mut *locked(&self.state);
-        let now = self.clock.now();
+        let now = self.clock.elapsed();
         end_intervals(workload, now);
         act(workload, now, rng)
     }
 
     /// Sleeps until a time of the run, or until the clients are stopped.
-    fn wait_until(&self, time: Time) {
-        while self.clock.now() < time && !self.must_stop.load(Ordering::Relaxed) {
-            thread::park_timeout(Duration::from_micros(time.since(self.clock.now()).0).min(MAX_SLEEP));
+    fn wait_until(&self, time: Duration) {
+        while self.clock.elapsed() < time && !self.must_stop.load(Ordering::Relaxed) {
+            thread::park_timeout(time.minus(self.clock.elapsed()).min(MAX_SLEEP).into());
         }
     }
 }
@@ -333,7 +333,7 @@ pub fn client_count(load: Load) -> usize {
 }
 
 /// Ends the intervals of the report that are over by `now`.
-fn end_intervals(workload: &mut Workload, now: Time) {
+fn end_intervals(workload: &mut Workload, now: Duration) {
     while let Some(end) = workload.interval_end().filter(|end| *end <= now) {
         workload.end_interval(end, None);
     }

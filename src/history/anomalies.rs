@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::register::{Access, DoneWrites, ValueId, WritesByValue, running_max};
 use super::{Action, RecordedOp};
-use crate::types::Time;
+use crate::types::Duration;
 
 /// The anomalies of a history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -18,7 +18,7 @@ pub struct Anomalies {
     /// Reads that returned a value which was replaced before they began.
     pub stale_reads: u64,
     /// The longest time from such a replacement to the start of the read, if the history has times.
-    pub max_staleness: Option<Time>,
+    pub max_staleness: Option<Duration>,
     /// Acknowledged writes that the last read of their key missed: it began after them, and returned an older value.
     pub lost_writes: u64,
     /// Values that a read returned, and that the last read of their key missed in the same way.

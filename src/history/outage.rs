@@ -10,14 +10,14 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 
 use super::{Action, Moment, OpStatus, RecordedOp};
-use crate::types::{Time, Value};
+use crate::types::{Duration, Time, Value};
 
 /// A time in which clients tried, and no request succeeded.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Outage {
     /// The time of its start, on the clock of the history.
     pub from: Time,
-    pub length: Time,
+    pub length: Duration,
     /// The key that it was seen on, if it was shorter on all keys together.
     pub key: Option<Value>,
 }
@@ -97,7 +97,7 @@ fn longest_of(by_end: &[&RecordedOp]) -> Option<Outage> {
     longest
 }
 
-const MIN_CALM: Time = Time::SECOND;
+const MIN_CALM: Duration = Duration::SECOND;
 
 #[cfg(test)]
 mod tests {
@@ -111,7 +111,7 @@ mod tests {
     #[test]
     fn outage_lasts_until_next_success() {
         let outage = |history: &[RecordedOp]| {
-            longest_outage(history, Action::is_write).map(|outage| (outage.from.0, outage.length.0))
+            longest_outage(history, Action::is_write).map(|outage| (outage.from.0, outage.length.as_micros()))
         };
         assert_eq!(outage(&[]), None);
         assert_eq!(outage(&[write(1, 1, 2), failed(10, 11), failed(20, 21), write(1, 20, 30)]), Some((10, 20)));
@@ -139,18 +139,25 @@ mod tests {
     #[test]
     fn other_keys_do_not_hide_an_outage() {
         let outage = outage_of_key(|nth| (10..=90).contains(&nth));
-        assert_eq!(outage, Outage { from: Time::SECOND, length: Time(8_000_001), key: value(1) });
+        assert_eq!(
+            outage,
+            Outage {
+                from: Time::after_start(Duration::SECOND),
+                length: Duration::from_micros(8_000_001),
+                key: value(1)
+            }
+        );
     }
 
     #[test]
     fn rare_failures_are_not_one_outage() {
         let history = [failed(1, 2), read(0, 5_000_000, 5_000_001), failed(9_000_000, 9_000_001)];
-        assert_eq!(longest_outage(&history, Action::is_write).unwrap().length, Time(1));
+        assert_eq!(longest_outage(&history, Action::is_write).unwrap().length, Duration::from_micros(1));
     }
 
     #[test]
     fn two_faults_are_not_one_outage() {
         let outage = outage_of_key(|nth| (10..=12).contains(&nth) || (85..=90).contains(&nth));
-        assert_eq!((outage.from, outage.length), (Time(8_500_000), Time(500_001)));
+        assert_eq!((outage.from, outage.length), (Time(8_500_000), Duration::from_micros(500_001)));
     }
 }

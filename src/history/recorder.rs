@@ -11,7 +11,7 @@ pub use self::origins::Ownership;
 use super::{Action, HistoryFault, Moment, NodeNames, Omissions, OpStatus, RecordedOp, Verdict, judge};
 use crate::api::{Error, KeyAction, OpReport};
 use crate::storage::key_map::KeyMap;
-use crate::types::{Condition, Key, KeyChange, Time, Value, Version, parse_integer};
+use crate::types::{Condition, Duration, Key, KeyChange, Time, Value, Version, parse_integer};
 
 /// A history that grows. The default has no room, and records nothing.
 #[derive(Debug, Default)]
@@ -94,7 +94,7 @@ impl HistoryRecorder {
     }
 
     /// Records a request, unless the history is full. Call it before the request is sent.
-    pub fn begin(&mut self, key: &Key, action: &KeyAction, ttl: Option<Time>, now: Time) -> Option<Ticket> {
+    pub fn begin(&mut self, key: &Key, action: &KeyAction, ttl: Option<Duration>, now: Time) -> Option<Ticket> {
         if self.is_full() {
             return None;
         }

@@ -6,11 +6,11 @@ use crate::protocol::agent::DurableWrite;
 use crate::protocol::envelope::RequestId;
 use crate::protocol::message::{Refusal, Reply};
 use crate::storage::log::SYNC_INTERVAL;
-use crate::types::{NodeId, Time};
+use crate::types::{Duration, NodeId, Time};
 
 /// The pause between two merge steps of a thousand records each. The merge keeps up with the fastest writers, and no
 /// request waits long for it.
-const MERGE_EVERY: Time = Time(5_000);
+const MERGE_EVERY: Duration = Duration::from_millis(5);
 
 /// An effect that waits for a commit.
 #[derive(Debug)]

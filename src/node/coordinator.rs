@@ -11,7 +11,9 @@ use crate::protocol::resends::SentRequests;
 use crate::protocol::transaction::{StepFailure, StepSuccess};
 use crate::ring::topology::Need;
 use crate::types::sync::Arc;
-use crate::types::{Entry, Epoch, Key, KeyChange, Level, NodeId, Replicas, Time, Transaction, Value, Version};
+use crate::types::{
+    Duration, Entry, Epoch, Key, KeyChange, Level, NodeId, Replicas, Time, Transaction, Value, Version,
+};
 
 /// A client's request to a node.
 #[derive(Clone, Debug)]
@@ -50,7 +52,7 @@ impl ClientOp {
     }
 
     /// Returns the time that it may take, if a request for one key may take `timeout`.
-    pub fn timeout(&self, timeout: Time) -> Time {
+    pub fn timeout(&self, timeout: Duration) -> Duration {
         if let ClientOp::Transaction(transaction) = self { transaction.timeout(timeout) } else { timeout }
     }
 }
@@ -394,7 +396,7 @@ impl Node {
         // A node that repeats no request has nothing to do before the deadline.
         let wanted = if self.asks_all_once { task.request.deadline } else { operation.wake_at() };
         // A timer in the past fires in the next microsecond, so that time passes.
-        let wake_at = wanted.max(now.monotonic.plus(Time(1)));
+        let wake_at = wanted.max(now.monotonic.plus(Duration::from_micros(1)));
         // A timer that is already due stays: a reply in the same microsecond must not postpone it.
         if task.wake_at > now.monotonic && task.wake_at != wake_at {
             self.timers.remove(&(task.wake_at, task.id));

@@ -8,10 +8,10 @@ use super::{Node, Now};
 use crate::protocol::agent::AgentMessage;
 use crate::protocol::envelope::{Body, Envelope};
 use crate::ring::topology::Topology;
-use crate::types::{NodeId, Time};
+use crate::types::{Duration, NodeId};
 
 /// The time for which a node that has left in order may finish its work.
-pub const MAX_LINGER: Time = Time(15_000_000);
+pub const MAX_LINGER: Duration = Duration::from_secs(15);
 
 impl Node {
     /// Returns `true` if the node would not look at the content of this message.

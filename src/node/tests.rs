@@ -48,7 +48,7 @@ struct Net {
 const SEGMENT: u32 = 1 << 17;
 
 /// Long enough for a few round trips, too short for a retry.
-const MOMENT: Time = Time(10_000);
+const MOMENT: Duration = Duration::from_millis(10);
 
 /// Where the wall clock stands when the monotonic one stands at zero.
 const BEGINNING: Time = Time(1_700_000_000_000_000);
@@ -66,7 +66,7 @@ impl Net {
             full: BTreeSet::new(),
             boot: 1,
             under_way: BTreeMap::new(),
-            monotonic: Time::SECOND,
+            monotonic: Time::after_start(Duration::SECOND),
             beginning: BEGINNING,
             sent: 0,
             rng: Rng::from_seed(seed),
@@ -86,12 +86,12 @@ impl Net {
         }
         let now = net.now();
         net.node(1).hurry(&now);
-        net.advance(Time::SECOND);
+        net.advance(Duration::SECOND);
         net
     }
 
     fn now(&self) -> Now {
-        Now::new(self.monotonic, self.beginning.plus(self.monotonic))
+        Now::new(self.monotonic, self.beginning.plus(self.monotonic.since_start()))
     }
 
     fn node(&mut self, id: u32) -> &mut Node {
@@ -171,7 +171,7 @@ impl Net {
                             continue;
                         }
                         self.sent += 1;
-                        let arrives = self.monotonic.plus(Time(200 + self.rng.below(800)));
+                        let arrives = self.monotonic.plus(Duration::from_micros(200 + self.rng.below(800)));
                         self.under_way.insert((arrives, self.sent), envelope.clone());
                     }
                 }
@@ -210,7 +210,7 @@ impl Net {
         true
     }
 
-    fn advance(&mut self, time: Time) {
+    fn advance(&mut self, time: Duration) {
         let until = self.monotonic.plus(time);
         while self.step(until) {}
     }
@@ -218,7 +218,7 @@ impl Net {
     fn begin(&mut self, via: u32, key: &str, op: ClientOp, level: Level) -> OperationId {
         self.next_operation += 1;
         let (now, operation) = (self.now(), OperationId(self.next_operation));
-        let deadline = now.monotonic.plus(Time::SECOND);
+        let deadline = now.monotonic.plus(Duration::SECOND);
         self.node(via).request(&now, operation, ClientRequest { key: Key::new(key).unwrap(), op, level, deadline });
         operation
     }
@@ -232,7 +232,7 @@ impl Net {
     }
 
     fn await_answer(&mut self, operation: OperationId) -> Result<Outcome, Unavailable> {
-        let until = self.monotonic.plus(Time(2_000_000));
+        let until = self.monotonic.plus(Duration::from_secs(2));
         loop {
             self.collect();
             if let Some(answer) = self.answers.remove(&operation) {
@@ -334,11 +334,11 @@ fn merging_keeps_up_with_writers() {
         for key in 0..500 {
             net.begin_put(1 + key % 3, &format!("key{key}"), &format!("{round}"), Level::Quorum);
         }
-        net.advance(Time(3_000));
+        net.advance(Duration::from_millis(3));
     }
     let bytes = |net: &Net| net.nodes.values().map(|node| node.replica().store().stats().log_bytes).max().unwrap();
     assert!(bytes(&net) > 6 * u64::from(SEGMENT), "{}", bytes(&net));
-    net.advance(Time(500_000));
+    net.advance(Duration::from_millis(500));
     assert!(bytes(&net) < 3 * u64::from(SEGMENT), "{}", bytes(&net));
     assert_eq!(net.get(2, "key7", Level::All).as_deref(), Some("29"));
 }
@@ -347,7 +347,7 @@ fn merging_keeps_up_with_writers() {
 #[test]
 fn expired_and_deleted_keys_are_purged() {
     let mut net = Net::of(3, 6);
-    let expires = Some(net.now().wall.plus(Time::SECOND));
+    let expires = Some(net.now().wall.plus(Duration::SECOND));
     for key in 0..2_000 {
         let op = ClientOp::Put { value: Some(b"brief".as_slice().into()), expires };
         net.begin(1 + key % 3, &format!("session{key}"), op, Level::Quorum);
@@ -358,9 +358,9 @@ fn expired_and_deleted_keys_are_purged() {
         net.begin(1 + key % 3, &format!("deleted{key}"), ClientOp::Delete, Level::Quorum);
     }
     let held = |net: &Net| net.nodes.values().map(|node| node.replica().store().gc_counts().0).max();
-    net.advance(Time::SECOND);
+    net.advance(Duration::SECOND);
     assert_eq!(held(&net), Some(4_001));
-    net.advance(Time(180 * Time::SECOND.0));
+    net.advance(Duration::from_secs(180));
     assert!(held(&net) < Some(1_100), "{:?}", held(&net));
     assert_eq!(net.get(2, "user", Level::All).as_deref(), Some("here"));
 }
@@ -371,18 +371,18 @@ fn expired_and_deleted_keys_are_purged() {
 fn restarted_node_receives_missed_writes() {
     let mut net = Net::of(3, 2);
     assert!(net.put(1, "early", "1", Level::All));
-    net.advance(Time::SECOND);
+    net.advance(Duration::SECOND);
     net.kill(2);
     assert!(net.put(1, "late", "2", Level::Quorum));
     assert_eq!(net.get(3, "late", Level::Quorum).as_deref(), Some("2"));
-    net.advance(Time(10 * Time::SECOND.0));
+    net.advance(Duration::from_secs(10));
     let all = net.begin_put(1, "all", "3", Level::All);
     let replicas = *net.node(1).replica.topology().replicas(Key::new("all").unwrap().token());
     assert_eq!(net.await_answer(all), Err(Unavailable::TooFewAlive(Need { replicas, need: 3 })));
     assert!(net.put(1, "later", "4", Level::Quorum), "the dead is not waited for");
     let nothing = Arc::new(Topology::empty(3, 16));
     net.start(2, nothing, None);
-    net.advance(Time(5 * Time::SECOND.0));
+    net.advance(Duration::from_secs(5));
     assert_eq!(["early", "late", "later"].map(|key| net.value(2, key)), ["1", "2", "4"].map(|v| Some(v.to_owned())));
     assert!(net.nodes.values().all(|node| node.hints().is_empty() && node.tasks.is_empty()));
 }
@@ -396,7 +396,7 @@ fn full_disk_node_reads_but_cannot_vote() {
     net.full.insert(NodeId(2));
     let nothing = Arc::new(Topology::empty(3, 16));
     net.start(2, Arc::clone(&nothing), None);
-    net.advance(Time(20 * Time::SECOND.0));
+    net.advance(Duration::from_secs(20));
     for via in 1..=3 {
         assert!(net.node(via).agent().membership().is_up(NodeId(2)), "by {via}");
         assert_eq!(net.get(via, "apple", Level::All).as_deref(), Some("1"));
@@ -404,12 +404,12 @@ fn full_disk_node_reads_but_cannot_vote() {
     assert!(net.put(2, "pear", "2", Level::Quorum), "the others take it");
 
     net.kill(1);
-    net.advance(Time(20 * Time::SECOND.0));
+    net.advance(Duration::from_secs(20));
     assert!(!net.nodes.values().any(|node| node.agent().election().is_leader()), "one vote of three");
     net.kill(2);
     net.full.clear();
     net.start(2, nothing, None);
-    net.advance(Time(10 * Time::SECOND.0));
+    net.advance(Duration::from_secs(10));
     net.leader();
     assert_eq!(net.get(2, "pear", Level::Quorum).as_deref(), Some("2"));
 }
@@ -427,7 +427,7 @@ fn power_loss_puts_node_in_recovery() {
         net.start(2, Arc::new(Topology::empty(3, 16)), None);
         assert!(net.node(2).replica().is_recovering(), "full: {is_full}");
         assert_eq!(net.get(1, "apple", Level::Quorum).as_deref(), Some("1"));
-        net.advance(Time(20 * Time::SECOND.0));
+        net.advance(Duration::from_secs(20));
         assert_eq!(net.node(2).replica().is_recovering(), is_full, "a full disk takes nothing in");
     }
 }
@@ -459,7 +459,7 @@ fn reply_to_previous_run_is_dropped() {
     assert_eq!(net.node(1).late_answers(), answers);
     let Ok(Outcome::Found { entry: Some(entry), .. }) = net.await_answer(get) else { panic!("not found") };
     assert_eq!(entry.value.as_deref(), Some(b"wanted".as_slice()));
-    net.advance(Time::SECOND);
+    net.advance(Duration::SECOND);
     assert_eq!([1, 2, 3].map(|node| net.value(node, &wanted)), [(); 3].map(|()| Some("wanted".to_owned())));
 }
 
@@ -536,7 +536,7 @@ fn lagging_clock_still_exceeds_floor() {
     let mut net = Net::of(3, 1);
     let (slow, (key, Entry { value, version: floor, .. })) = (Now::new(net.monotonic, BEGINNING), net.apple());
     let (node, op) = (net.node(1), ClientOp::Put { value, expires: None });
-    let deadline = slow.monotonic.plus(Time::SECOND);
+    let deadline = slow.monotonic.plus(Duration::SECOND);
     node.request(&slow, OperationId(1), ClientRequest { key, op, level: Level::All, deadline });
     for Envelope { from, run, to, request_id, .. } in take_messages(node) {
         let body = Body::Answer(Err(Refusal::BelowFloor { floor }));
@@ -571,7 +571,7 @@ fn silent_replica_gets_few_resends() {
     take_messages(node);
     let mut resends = 0;
     for round in 1..20 {
-        node.wake_tasks(&Now { monotonic: now.monotonic.plus(Time(round * RETRY_EVERY.0)), ..now });
+        node.wake_tasks(&Now { monotonic: now.monotonic.plus(RETRY_EVERY.times(round)), ..now });
         resends += take_messages(node).iter().filter(|sent| sent.to == NodeId(2)).count();
     }
     assert_eq!(resends, 10 + 19, "the tokens, and a probe in each round");
@@ -581,7 +581,7 @@ fn silent_replica_gets_few_resends() {
 fn answer_lists_hinted_replicas() {
     let mut net = Net::of(3, 1);
     net.kill(2);
-    net.advance(Time(10 * Time::SECOND.0));
+    net.advance(Duration::from_secs(10));
     assert!(net.put(1, "apple", "1", Level::Quorum));
     assert_eq!(net.hinted.as_slice(), [NodeId(2)]);
 }
@@ -589,7 +589,7 @@ fn answer_lists_hinted_replicas() {
 #[test]
 fn restart_resumes_after_noted_time() {
     let mut net = Net::of(1, 1);
-    let (now, noted) = (net.now(), net.now().wall.plus(Time::SECOND));
+    let (now, noted) = (net.now(), net.now().wall.plus(Duration::SECOND));
     net.node(1).note_clock(noted);
     net.collect();
     net.kill(1);
@@ -625,7 +625,7 @@ fn read_at_one_repairs_in_background() {
 fn hint_is_sent_when_replica_returns() {
     let mut net = Net::of(3, 1);
     net.kill(2);
-    net.advance(Time(10 * Time::SECOND.0));
+    net.advance(Duration::from_secs(10));
     assert!(net.put(1, "apple", "1", Level::Quorum));
     net.start(2, Arc::new(Topology::empty(3, 16)), None);
     while !net.node(1).agent().membership().is_up(NodeId(2)) {
@@ -640,7 +640,7 @@ fn periodic_hint_delivery_survives_epoch_change() {
     let mut net = Net::of(3, 1);
     let (now, (key, entry)) = (net.now(), net.apple());
     net.node(1).keep_hint(&now, OperationId(1), NodeId(2), key, entry);
-    net.advance(Time(Hints::CHECK_EVERY.0 - 1));
+    net.advance(Hints::CHECK_EVERY.minus(Duration::from_micros(1)));
     let (now, mut record) = (net.now(), net.node(2).replica.topology().record().clone());
     record.epoch = Epoch(2);
     net.node(2).adopt(&now, &Arc::new(Topology::new(record)));
@@ -660,7 +660,7 @@ impl Net {
         }
         assert!(puts > 5, "{puts}");
         assert!(matches!(self.ended.pop(), Some(ChangeOutcome::Complete(_))));
-        self.advance(Time::SECOND);
+        self.advance(Duration::SECOND);
     }
 }
 
@@ -692,7 +692,7 @@ proptest! {
             }
         }
         net.lost_percent = 0;
-        net.advance(Time(10 * Time::SECOND.0));
+        net.advance(Duration::from_secs(10));
         for (key, puts) in written {
             let Some(last) = puts.iter().rposition(|(_, stored)| *stored) else { continue };
             let read = net.get(1, &key, Level::Quorum).unwrap();
@@ -708,7 +708,7 @@ fn repair_uses_configured_digest_limit() {
         net.nodes.values_mut().for_each(|node| node.set_limits(Limits { digest_ranges, ..Limits::DEFAULT }));
         let (leader, now) = (net.leader(), net.now());
         net.node(leader).change_ring(&now, Change::Repair).unwrap();
-        net.advance(Time::SECOND);
+        net.advance(Duration::SECOND);
         let Some(ChangeOutcome::Complete(moved)) = net.ended.pop() else { panic!("the repair has not ended") };
         moved.compared.digests
     };
@@ -720,7 +720,7 @@ fn rare_branch_makes_follower_doubt_leader() {
     for on in [false, true] {
         let (mut net, mut has_doubted) = (Net::of(3, 1), false);
         net.node(2).set_rare_branches(on);
-        while net.step(Time(60 * Time::SECOND.0)) {
+        while net.step(Time::after_start(Duration::from_secs(60))) {
             has_doubted |= net.node(2).agent().election().leader().is_none();
         }
         assert_eq!(has_doubted, on);

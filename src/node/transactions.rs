@@ -13,10 +13,10 @@ use crate::protocol::transaction::{
     Clocks, Conclusion, Demand, KeyStep, Phase, Procedure, StepFailure, StepResult, max_wait,
 };
 use crate::types::sync::Arc;
-use crate::types::{Key, Level, Time, Transaction, TransactionId, Version};
+use crate::types::{Duration, Key, Level, Time, Transaction, TransactionId, Version};
 
 /// The time between two sweeps. A transaction is aborted if it is pending at both, so this exceeds what the largest needs.
-pub const SWEEP_EVERY: Time = Time(10_000_000);
+pub const SWEEP_EVERY: Duration = Duration::from_secs(10);
 
 /// The running procedures of a node.
 #[derive(Debug, Default)]
@@ -115,7 +115,7 @@ impl Node {
 
     /// A timer resumes it, because the caller is in the middle of a task.
     fn resume_soon(&mut self, now: &Now, operation: OperationId) {
-        self.procedures.timers.insert((now.monotonic.plus(Time(1)), operation));
+        self.procedures.timers.insert((now.monotonic.plus(Duration::from_micros(1)), operation));
     }
 
     /// Resumes the procedures whose timers are due, and sweeps if that is due.

@@ -9,7 +9,7 @@ use super::coordinator::{PlanSummary, Task};
 use super::{Node, Now};
 use crate::protocol::operation::{Goal, NodeList, Operation, Unavailable};
 use crate::ring::topology::WritePlan;
-use crate::types::{Level, Time, Version};
+use crate::types::{Duration, Level, Version};
 
 impl Node {
     /// Plans the update that a client has asked for.
@@ -50,7 +50,7 @@ impl Node {
             operation.begin();
             // A timer starts it. A call from here would nest as deep as the queue is long, if all deadlines have come.
             self.timers.remove(&(next.wake_at, next.id));
-            next.wake_at = next.wake_at.min(now.monotonic.plus(Time(1)));
+            next.wake_at = next.wake_at.min(now.monotonic.plus(Duration::from_micros(1)));
             self.timers.insert((next.wake_at, next.id));
         }
     }

@@ -69,7 +69,7 @@ impl Node {
         self.clock_watch.last = *now;
 
         let expected = last.wall.plus(now.monotonic.since(last.monotonic));
-        if expected.0.abs_diff(now.wall.0) <= MAX_AHEAD.0 {
+        if expected.0.abs_diff(now.wall.0) <= MAX_AHEAD.as_micros() {
             return;
         }
 

@@ -28,7 +28,7 @@ use super::election::{Election, ElectionEvent, ElectionMessage, ElectionOptions,
 use super::membership::{DataHealth, MemberView, Membership, MembershipEvent, MembershipOptions, MembershipOutbox};
 use super::ring_change::{ChangeOutcome, SILENCE_TIMEOUT, TransferStats};
 use crate::ring::topology::Topology;
-use crate::types::{Limits, NodeId, Time};
+use crate::types::{Duration, Limits, NodeId, Time};
 
 /// A message between agents. Each may be lost, late, repeated or reordered.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -101,9 +101,9 @@ pub struct AgentOptions {
     /// Elections.
     pub election: ElectionOptions,
     /// The time between two repairs that a leader starts on its own.
-    pub repair_every: Time,
+    pub repair_every: Duration,
     /// The time without an answer after which a ring change counts a node as silent.
-    pub change_timeout: Time,
+    pub change_timeout: Duration,
 }
 
 impl Default for AgentOptions {
@@ -111,7 +111,7 @@ impl Default for AgentOptions {
         AgentOptions {
             membership: MembershipOptions::default(),
             election: ElectionOptions::default(),
-            repair_every: Time(60 * Time::SECOND.0),
+            repair_every: Duration::from_secs(60),
             change_timeout: SILENCE_TIMEOUT,
         }
     }
@@ -411,7 +411,7 @@ impl AgentOutbox {
 }
 
 /// The time between two requests for a topology: one round of gossip.
-const FETCH_EVERY: Time = Time(100_000);
+const FETCH_EVERY: Duration = Duration::from_millis(100);
 
 #[cfg(test)]
 mod tests;

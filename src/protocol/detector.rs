@@ -10,7 +10,7 @@
 
 use std::f64::consts::LN_10;
 
-use crate::types::Time;
+use crate::types::{Duration, Time};
 
 #[cfg(test)]
 mod tests;
@@ -24,39 +24,39 @@ pub struct DetectorOptions {
     /// The phi at which a peer counts as failed.
     pub convict_at: f64,
     /// The mean interval that is assumed for a peer that has been heard only once.
-    pub first_interval: Time,
+    pub first_interval: Duration,
     /// The lower bound of the mean, about the heartbeat interval. Without it, an ordinary pause after a burst of
     /// relayed heartbeats would convict the peer.
-    pub least_mean: Time,
+    pub least_mean: Duration,
     /// The upper bound of the mean. Without it, a peer whose only interval was a long one would stay unsuspected for
     /// 18 such intervals after its death.
-    pub most_mean: Time,
+    pub most_mean: Duration,
     /// The upper bound of one interval, so that a partition does not distort the mean. At most 71 minutes.
-    pub longest_interval: Time,
+    pub longest_interval: Duration,
 }
 
 impl Default for DetectorOptions {
     fn default() -> DetectorOptions {
-        let beat = Time(100_000);
+        let beat = Duration::from_millis(100);
         DetectorOptions {
             convict_at: 8.0,
             first_interval: beat,
             least_mean: beat,
-            most_mean: Time(250_000),
-            longest_interval: Time::SECOND,
+            most_mean: Duration::from_millis(250),
+            longest_interval: Duration::SECOND,
         }
     }
 }
 
 impl DetectorOptions {
     /// Returns the silence after which a peer with the interval `mean` is convicted.
-    pub fn conviction_after(&self, mean: Time) -> Time {
-        Time((self.convict_at * LN_10 * self.bounded(mean.0 as f64)) as u64)
+    pub fn conviction_after(&self, mean: Duration) -> Duration {
+        Duration::from_micros((self.convict_at * LN_10 * self.bounded(mean.as_micros() as f64)) as u64)
     }
 
     /// Returns a mean interval, in microseconds, within its bounds.
     fn bounded(&self, mean: f64) -> f64 {
-        mean.min(self.most_mean.0 as f64).max(self.least_mean.0 as f64)
+        mean.min(self.most_mean.as_micros() as f64).max(self.least_mean.as_micros() as f64)
     }
 }
 
@@ -82,7 +82,7 @@ impl ArrivalWindow {
         let interval = now.since(self.last).min(options.longest_interval);
         self.last = self.last.max(now);
 
-        let Ok(interval) = u32::try_from(interval.0) else { return };
+        let Ok(interval) = u32::try_from(interval.as_micros()) else { return };
         let oldest = std::mem::replace(&mut self.intervals[self.count % WINDOW], interval);
         self.sum = self.sum - u64::from(oldest) + u64::from(interval);
         self.count += 1;
@@ -91,14 +91,14 @@ impl ArrivalWindow {
     /// Returns phi for the silence until `now`. The higher it is, the more likely the peer has failed.
     pub fn phi(&self, now: Time, options: &DetectorOptions) -> f64 {
         let mean = match self.count.min(WINDOW) {
-            0 => options.first_interval.0 as f64,
+            0 => options.first_interval.as_micros() as f64,
             count => options.bounded(self.sum as f64 / count as f64),
         };
-        now.since(self.last).0 as f64 / (mean * LN_10)
+        now.since(self.last).as_micros() as f64 / (mean * LN_10)
     }
 
     /// Shortens the current silence by `pause`, a time in which the observer itself could not listen.
-    pub fn forgive(&mut self, pause: Time, now: Time) {
+    pub fn forgive(&mut self, pause: Duration, now: Time) {
         self.last = self.last.plus(pause).min(now).max(self.last);
     }
 }

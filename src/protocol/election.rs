@@ -63,7 +63,7 @@ use std::sync::Arc;
 use self::ElectionMessage::{Heartbeat, PreVoteAnswer, PreVoteRequest, Progress, Propose, VoteAnswer, VoteRequest};
 use super::quorum::Tally;
 use crate::ring::topology::{Topology, TopologyRecord};
-use crate::types::{Epoch, NodeId, Time};
+use crate::types::{Duration, Epoch, NodeId, Time};
 use hard_state::JointVoters;
 use pending_sync::PendingSync;
 
@@ -74,18 +74,22 @@ pub use message::{ElectionEvent, ElectionMessage, ElectionOutbox};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ElectionOptions {
     /// The time between two heartbeats of a leader.
-    pub heartbeat: Time,
+    pub heartbeat: Duration,
     /// The shortest election timeout: several heartbeats, so that one lost heartbeat costs no leader. Also the time for
     /// which a leader stays without a majority.
-    pub shortest_timeout: Time,
+    pub shortest_timeout: Duration,
     /// The longest election timeout. Each timeout is drawn between the two, so that voters seldom campaign at once. The
     /// difference must exceed a round trip plus a sync.
-    pub longest_timeout: Time,
+    pub longest_timeout: Duration,
 }
 
 impl Default for ElectionOptions {
     fn default() -> ElectionOptions {
-        ElectionOptions { heartbeat: Time(100_000), shortest_timeout: Time(500_000), longest_timeout: Time(1_000_000) }
+        ElectionOptions {
+            heartbeat: Duration::from_millis(100),
+            shortest_timeout: Duration::from_millis(500),
+            longest_timeout: Duration::SECOND,
+        }
     }
 }
 
@@ -95,7 +99,7 @@ impl Default for ElectionOptions {
 /// 999 of 1,000 seeds. An old leader without answers steps down after the shortest timeout, and the others campaign
 /// within the longest. A split vote, a lost request, or the campaign of a lagging node each cost another longest
 /// timeout. The bound allows for three of these. More are rare, but possible.
-pub const ELECTION_BOUND: Time = Time(5_000_000);
+pub const ELECTION_BOUND: Duration = Duration::from_secs(5);
 
 /// The least number of terms and of epochs that [an appointment](self#an-appointment) leaves out. It is far more than a
 /// cluster uses up while some of its nodes are away.
@@ -464,8 +468,8 @@ impl Election {
 
     fn reset_timer(&mut self, now: Time, rng: &mut dyn FnMut() -> u64) {
         let ElectionOptions { shortest_timeout, longest_timeout, .. } = self.options;
-        let spread = longest_timeout.since(shortest_timeout).0.saturating_add(1);
-        self.deadline = now.plus(shortest_timeout).plus(Time(rng() % spread));
+        let spread = longest_timeout.minus(shortest_timeout).as_micros().saturating_add(1);
+        self.deadline = now.plus(shortest_timeout).plus(Duration::from_micros(rng() % spread));
     }
 
     fn newest(&self) -> TopologyOrder {

@@ -16,7 +16,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::ring::topology::Topology;
-use crate::types::{Entry, Key, Limits, NodeId, Time, Version, named_enum};
+use crate::types::{Duration, Entry, Key, Limits, NodeId, Time, Version, named_enum};
 
 /// The limits of one node's hints.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -28,7 +28,7 @@ pub struct HintOptions {
     /// The same for one replica, so that one dead replica leaves room for the others.
     pub max_bytes_per_target: usize,
     /// The time for which a hint is kept.
-    pub ttl: Time,
+    pub ttl: Duration,
 }
 
 impl Default for HintOptions {
@@ -38,7 +38,7 @@ impl Default for HintOptions {
             capacity: 10_000,
             max_bytes: 64 << 20,
             max_bytes_per_target: 32 << 20,
-            ttl: Time(600 * Time::SECOND.0),
+            ttl: Duration::from_secs(600),
         }
     }
 }
@@ -128,7 +128,7 @@ struct HintQueue {
 
 impl Hints {
     /// The time after which an unanswered hint is sent again.
-    pub const CHECK_EVERY: Time = Time::SECOND;
+    pub const CHECK_EVERY: Duration = Duration::SECOND;
 
     pub fn new(options: HintOptions) -> Hints {
         Hints {

@@ -14,13 +14,13 @@
 //! Two coordinators that have not heard of each other order their writes by their physical clocks, if these differ by
 //! less than [`MAX_AHEAD`]. After 584,000 years versions stop rising.
 
-use crate::types::{NodeId, Time, Version};
+use crate::types::{Duration, NodeId, Time, Version};
 
 #[cfg(test)]
 mod tests;
 
 /// The furthest that a clock follows a version ahead of physical time: 500 ms.
-pub const MAX_AHEAD: Time = Time(500_000);
+pub const MAX_AHEAD: Duration = Duration::from_millis(500);
 
 /// Marks the counter of a version above one from the future. No other counter has this bit, so the two kinds never
 /// collide when physical time gets there.
@@ -100,7 +100,7 @@ impl HybridClock {
 
         // `last` stays where it is, or the writes of all other keys would move into the future too.
         self.above_future = self.above_future.wrapping_add(1);
-        let time = version.time.plus(Time(1));
+        let time = version.time.plus(Duration::from_micros(1));
         self.observe_time(now, time);
         Version { time, coordinator: self.coordinator, counter: self.above_future | ABOVE_FUTURE }
     }
@@ -130,7 +130,7 @@ impl HybridClock {
 
     /// Returns a version at or above all that the clock has issued or seen, also those from the future.
     pub fn newest(&self) -> Version {
-        let future = self.future.map(|time| Version { time: time.plus(Time(1)), ..Version::ZERO });
+        let future = self.future.map(|time| Version { time: time.plus(Duration::from_micros(1)), ..Version::ZERO });
         self.last.max(future.unwrap_or(Version::ZERO))
     }
 
@@ -159,7 +159,7 @@ impl HybridClock {
     fn count_on(&self, counter: Option<u32>) -> Version {
         match counter {
             Some(counter) if counter < ABOVE_FUTURE => Version { counter, ..self.last },
-            _ => self.first_at(self.last.time.plus(Time(1))),
+            _ => self.first_at(self.last.time.plus(Duration::from_micros(1))),
         }
     }
 

@@ -37,7 +37,7 @@ use std::sync::Arc;
 
 use self::member::RemoteMember;
 use self::record::{MemberRecord, MemberUpdate};
-use crate::types::{Epoch, MAX_NODES, NodeId, Time};
+use crate::types::{Duration, Epoch, MAX_NODES, NodeId, Time};
 
 pub use self::options::MembershipOptions;
 pub use self::record::{DataHealth, MemberState};
@@ -198,8 +198,9 @@ impl Membership {
         self.notice_pause(now);
 
         // The jitter keeps nodes that started together from gossiping in step.
-        let jitter = self.options.interval.0 / 4;
-        self.wake_at = now.plus(Time(self.options.interval.0 - jitter / 2 + rng() % jitter.max(1)));
+        let jitter = self.options.interval.as_micros() / 4;
+        self.wake_at =
+            now.plus(Duration::from_micros(self.options.interval.as_micros() - jitter / 2 + rng() % jitter.max(1)));
 
         // The node is silent until its incarnation is durable. Otherwise a restart could use the same one again.
         if self.own.incarnation > 0 {
@@ -365,7 +366,7 @@ impl Membership {
         }
     }
 
-    fn forgive(&mut self, pause: Time, now: Time) {
+    fn forgive(&mut self, pause: Duration, now: Time) {
         self.last_contact = self.last_contact.plus(pause).min(now);
         for member in &mut self.members {
             member.forgive(pause, now);

@@ -52,14 +52,14 @@ pub use update::{Effect, Goal};
 
 use super::message::{Refusal, Reply, Request};
 use crate::ring::topology::{Need, NoPlan, Topology};
-use crate::types::{Entry, Key, NodeId, Time, Version};
+use crate::types::{Duration, Entry, Key, NodeId, Time, Version};
 
 /// The time after which a silent replica gets the request again: 50 ms, about fifty round trips on a local network.
 /// That allows twenty attempts within the default deadline of a second, and does not flood a slow replica.
-pub const RETRY_EVERY: Time = Time(50_000);
+pub const RETRY_EVERY: Duration = Duration::from_millis(50);
 /// The default time after which a read asks further replicas: 10 ms, several times what a healthy replica needs. Asking one
 /// replica too many is cheap; waiting delays the client.
-pub const WIDEN_AFTER: Time = Time(10_000);
+pub const WIDEN_AFTER: Duration = Duration::from_millis(10);
 
 /// A running put, get or update. [`Operation::put`], [`Operation::get`] and [`Operation::update`] create one.
 #[derive(Debug)]

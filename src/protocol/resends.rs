@@ -27,13 +27,13 @@ use std::collections::BTreeMap;
 
 use super::message::Request;
 use super::operation::{NodeList, RETRY_EVERY, WIDEN_AFTER};
-use crate::types::{NodeId, Time};
+use crate::types::{Duration, NodeId, Time};
 
 /// The settings of a coordinator's hedged reads and re-sends.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct ResendOptions {
     /// The time after which a read asks further replicas. With `None` it never does.
-    pub hedge: Option<Time>,
+    pub hedge: Option<Duration>,
     /// The extra requests that a busy replica may get, as a share of its first requests, from 0 to 1. `None` is no limit.
     pub budget: Option<f64>,
 }
@@ -59,7 +59,7 @@ struct ReplicaLoad {
     /// The newest request that it has answered: the time of the sending, and that of the answer.
     answered: Option<(Time, Time)>,
     /// The shortest time that an answer has taken.
-    fastest: Time,
+    fastest: Duration,
 }
 
 /// The requests that one operation has sent.
@@ -86,7 +86,7 @@ impl ResendBudget {
     #[inline]
     pub fn admit(&mut self, now: Time, sent: &mut SentRequests, to: NodeId, request: &Request, is_retry: bool) -> bool {
         let Some(share) = self.share else { return true };
-        let unknown = ReplicaLoad { tokens: MAX_TOKENS, last_sent: Time(0), answered: None, fastest: Time::NEVER };
+        let unknown = ReplicaLoad { tokens: MAX_TOKENS, last_sent: Time(0), answered: None, fastest: Duration::MAX };
         let replica = self.replicas.entry(to).or_insert(unknown);
 
         // Every replica needs a write once, also one that was believed dead at first.
@@ -126,12 +126,12 @@ impl ResendBudget {
 
 impl ReplicaLoad {
     /// Returns true if an operation that has `waited` so long since its last request needs no token for another.
-    fn is_free(&self, now: Time, waited: Time, operation: &SentRequests) -> bool {
+    fn is_free(&self, now: Time, waited: Duration, operation: &SentRequests) -> bool {
         let Some((sent, at)) = self.answered.filter(|(_, at)| now.since(*at) < RECENT) else {
             return now.since(self.last_sent) >= RETRY_EVERY;
         };
         let took = at.since(sent);
-        let is_idle = waited.0 / IDLE_FACTOR >= took.since(self.fastest).0;
+        let is_idle = waited.divided_by(IDLE_FACTOR) >= took.minus(self.fastest);
 
         // Under overload this is rare: an operation waits so long only if the answers take longer than the time left.
         let left = operation.deadline.since(now);
@@ -161,7 +161,7 @@ const MAX_TOKENS: f64 = 10.0;
 /// Waits in a queue vary widely. With a smaller factor, hedges make the queues of a nearly full cluster longer.
 pub const IDLE_FACTOR: u64 = 4;
 /// The time for which an answer tells how busy its replica is: a quarter of the default timeout.
-pub const RECENT: Time = Time(250_000);
+pub const RECENT: Duration = Duration::from_millis(250);
 
 #[cfg(test)]
 mod tests;

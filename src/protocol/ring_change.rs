@@ -36,7 +36,7 @@ use self::run::{ChangePhase, ChangeRun};
 use super::message::{Refusal, Reply, Request};
 use crate::ring::Member;
 use crate::ring::topology::{Stage, Topology};
-use crate::types::{Limits, NodeId, Time, Version};
+use crate::types::{Duration, Limits, NodeId, Time, Version};
 
 /// A change that a leader can run.
 #[derive(Clone, Debug)]
@@ -135,7 +135,7 @@ pub struct PairStats {
 }
 
 /// The default time without an answer after which a node counts as silent. Five sends and a slow disk's sync fit in.
-pub const SILENCE_TIMEOUT: Time = Time(500_000);
+pub const SILENCE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A change under way. The driver polls it, and feeds it answers and time.
 #[derive(Debug)]
@@ -208,7 +208,7 @@ impl RingChange {
     }
 
     /// Sets the time after which a node counts as silent, and how much is compared and streamed at once.
-    pub fn configure(&mut self, timeout: Time, limits: Limits) {
+    pub fn configure(&mut self, timeout: Duration, limits: Limits) {
         self.run.timeout = timeout;
         self.run.limits = limits;
     }

@@ -38,8 +38,8 @@ use self::record::Record;
 pub use self::record::is_committed;
 use crate::types::sync::Arc;
 use crate::types::{
-    Condition, Entry, Found, Intent, IntentChange, Key, KeyChange, KeyWrite, LimitError, MAX_TRANSACTION_READ_BYTES,
-    Time, Transaction, TransactionId, Version,
+    Condition, Duration, Entry, Found, Intent, IntentChange, Key, KeyChange, KeyWrite, LimitError,
+    MAX_TRANSACTION_READ_BYTES, Time, Transaction, TransactionId, Version,
 };
 
 /// The result of a [`Procedure`]: for a transaction, the values of its reads.
@@ -68,12 +68,12 @@ impl From<Box<StepFailure>> for TransactionError {
 
 impl Procedure<Conclusion> {
     /// Runs a transaction, and repeats it after a conflict. It waits up to `max_wait` for another that is pending.
-    pub fn commit(transaction: Arc<Transaction>, max_wait: Time) -> Self {
+    pub fn commit(transaction: Arc<Transaction>, max_wait: Duration) -> Self {
         Procedure::new(|context| async move { Coordinator { context, max_wait }.run(&transaction).await })
     }
 
     /// Removes the intent of `transaction` from `key`, so that a request can go on.
-    pub fn unblock(transaction: TransactionId, key: Key, max_wait: Time) -> Self {
+    pub fn unblock(transaction: TransactionId, key: Key, max_wait: Duration) -> Self {
         Procedure::new(|context| async move {
             Coordinator { context, max_wait }.unblock(transaction, &[key], max_wait).await?;
             Ok(Vec::new())
@@ -83,7 +83,7 @@ impl Procedure<Conclusion> {
     /// Ends transactions that their coordinators have left. Each comes with keys that are known to have its intent.
     pub fn finish(transactions: BTreeMap<TransactionId, Vec<Key>>) -> Self {
         Procedure::new(|context| async move {
-            let coordinator = Coordinator { context, max_wait: Time(0) };
+            let coordinator = Coordinator { context, max_wait: Duration::ZERO };
             let mut conclusion = Ok(Vec::new());
             // One that lacks a quorum must not hold up the others.
             for (transaction, keys) in transactions {
@@ -100,7 +100,7 @@ impl Procedure<Result<bool, Box<StepFailure>>> {
     /// Returns whether a transaction has committed. One that is pending is aborted.
     pub fn decide(transaction: TransactionId) -> Self {
         Procedure::new(|context| async move {
-            let record = Coordinator { context, max_wait: Time(0) }.decide(transaction, Time(0)).await?;
+            let record = Coordinator { context, max_wait: Duration::ZERO }.decide(transaction, Duration::ZERO).await?;
             Ok(record.is_committed)
         })
     }
@@ -110,7 +110,7 @@ impl Procedure<Result<bool, Box<StepFailure>>> {
 struct Coordinator {
     context: Context,
     /// The longest wait for a pending transaction.
-    max_wait: Time,
+    max_wait: Duration,
 }
 
 /// The state of a key that validation compares: its id, and whether it has a value. A missing key's id is its floor, so
@@ -307,7 +307,7 @@ impl Coordinator {
                 }
                 for (other, keys) in blocked {
                     let is_older = own.is_some_and(|own| own < other);
-                    self.unblock(other, &keys, if is_older { Time(0) } else { self.max_wait }).await?;
+                    self.unblock(other, &keys, if is_older { Duration::ZERO } else { self.max_wait }).await?;
                     open.extend(keys);
                 }
             }
@@ -317,20 +317,20 @@ impl Coordinator {
 
     /// Decides a transaction, and resolves its intents on `keys`. The caller must read them again: if the record is
     /// missing, the transaction may also have committed and cleaned up meanwhile.
-    async fn unblock(&self, id: TransactionId, keys: &[Key], max_wait: Time) -> Result<(), Box<StepFailure>> {
+    async fn unblock(&self, id: TransactionId, keys: &[Key], max_wait: Duration) -> Result<(), Box<StepFailure>> {
         let record = self.decide(id, max_wait).await?;
         self.resolve(id, record.is_committed, keys).await
     }
 
     /// Decides a transaction, and cleans up after it. `known` are keys that have its intent.
     async fn finish(&self, id: TransactionId, known: Vec<Key>) -> Result<(), Box<StepFailure>> {
-        let record = self.decide(id, Time(0)).await?;
+        let record = self.decide(id, Duration::ZERO).await?;
         let keys: BTreeSet<Key> = record.keys.iter().cloned().chain(known).collect();
         self.clean_up(id, &record, &Vec::from_iter(keys)).await
     }
 
     /// Returns the final record of a transaction. Aborts it if it is still pending at the age of `max_wait`.
-    async fn decide(&self, id: TransactionId, max_wait: Time) -> Result<Record, Box<StepFailure>> {
+    async fn decide(&self, id: TransactionId, max_wait: Duration) -> Result<Record, Box<StepFailure>> {
         let key = Key::record(id);
         // The other coordinator's clock may be ahead.
         let mut left = max_wait.min(id.version.time.plus(max_wait).since(self.context.clocks().now));
@@ -342,9 +342,9 @@ impl Coordinator {
                 return Ok(record);
             }
 
-            if left > Time(0) {
+            if left > Duration::ZERO {
                 self.context.pause(pause.min(left)).await;
-                left = left.since(pause);
+                left = left.minus(pause);
                 pause = pause.plus(pause).min(MAX_PAUSE);
                 continue;
             }
@@ -365,22 +365,22 @@ fn check_read_size(size: usize) -> Result<(), TransactionError> {
 }
 
 /// Returns a random pause whose limit doubles with the number of `conflicts`. The hash of a unique id serves as chance.
-fn backoff(id: TransactionId, conflicts: u32) -> Time {
-    let limit = FIRST_PAUSE.0 << conflicts.min(MAX_DOUBLINGS);
-    Time(1 + xxh3_64(&id.token.0.to_le_bytes()) % limit)
+fn backoff(id: TransactionId, conflicts: u32) -> Duration {
+    let limit = FIRST_PAUSE.as_micros() << conflicts.min(MAX_DOUBLINGS);
+    Duration::from_micros(1 + xxh3_64(&id.token.0.to_le_bytes()) % limit)
 }
 
 /// Returns the time for which a request with this `timeout` waits for a pending transaction: a quarter, at most 250 ms.
-pub fn max_wait(timeout: Time) -> Time {
-    Time(timeout.min(Time::SECOND).0 / 4)
+pub fn max_wait(timeout: Duration) -> Duration {
+    timeout.min(Duration::SECOND).divided_by(4)
 }
 
 /// The most keys whose steps run at once. It bounds the memory for their old values, and the burst of messages.
 const WINDOW: usize = 256;
 /// The first wait for another transaction: about the time of one of its steps.
-const FIRST_PAUSE: Time = Time(4_000);
+const FIRST_PAUSE: Duration = Duration::from_millis(4);
 /// The longest time between two looks at a pending record.
-const MAX_PAUSE: Time = Time(32_000);
+const MAX_PAUSE: Duration = Duration::from_millis(32);
 /// The limit of a backoff stops at 128 ms.
 const MAX_DOUBLINGS: u32 = 5;
 /// More attempts than fit into the usual timeout. They end a transaction whose driver has no deadline.

@@ -9,7 +9,7 @@ use crate::api::{AdminCommand, Diagnostic, Error, ErrorCode, KeyRequest, OpRepor
 use crate::engine::live::Identity;
 use crate::engine::live::messages::{MembersPage, RingPage, RpcResponse, StatusPage};
 pub use crate::storage::store::KeyListing;
-use crate::types::{Key, Time};
+use crate::types::{Duration, Key};
 
 /// The requests of clients, operators and other nodes. A service is cheap to clone, may be called from any task, and answers each
 /// call by its deadline. It begins no write and no change once the `client` has closed its connection.
@@ -18,7 +18,7 @@ pub trait Service: Clone + Send + Sync + 'static {
     fn request(
         &self,
         request: KeyRequest,
-        timeout: Option<Time>,
+        timeout: Option<Duration>,
         client: ClientConnection,
     ) -> impl Future<Output = Result<OpReport, Error>> + Send;
 

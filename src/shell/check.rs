@@ -10,7 +10,7 @@ use super::spinner::ReleaseNote;
 use super::{OutputFormat, Printer, SessionStatus, ShellError};
 use crate::command::{CommandError, Milestone, Response, escape, files};
 use crate::history::{self, RecordedHistory, Verdict};
-use crate::types::Time;
+use crate::types::Duration;
 use crate::types::clock::time::MonotonicClock;
 
 /// Prints the verdict on the history in a file.
@@ -45,7 +45,7 @@ fn read_and_judge(path: &Path, output: &mut Printer) -> Result<(RecordedHistory,
     let _note = ReleaseNote::start();
     let clock = MonotonicClock::start();
     let mut report = |done: usize, all: usize| {
-        if clock.now() > QUIET_TIME {
+        if clock.elapsed() > QUIET_TIME {
             // Drawing a bar never fails.
             let _ = output.bar(Milestone::Checked(done as u64, all as u64));
         }
@@ -65,4 +65,4 @@ fn read_and_judge(path: &Path, output: &mut Printer) -> Result<(RecordedHistory,
 /// The limit of a history's file: about five million operations, which take some gigabytes of memory.
 const MAX_HISTORY_MIB: u64 = 1_024;
 /// A check that ends within this time shows no progress bar.
-const QUIET_TIME: Time = Time::SECOND;
+const QUIET_TIME: Duration = Duration::SECOND;

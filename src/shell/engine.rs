@@ -17,7 +17,7 @@ use crate::command::grammar::{BulkCommand, SessionCommand, Spec, TimeCommand};
 use crate::command::numbers::counted;
 use crate::command::{self, Command, CommandError, Effect, Milestone, Response};
 use crate::engine::{EngineCluster, EngineKind, PutMode};
-use crate::types::Time;
+use crate::types::Duration;
 
 /// Executes a command.
 pub(super) fn execute(
@@ -133,7 +133,7 @@ fn benchmark(cluster: &mut EngineCluster, ops: Option<u64>) -> Result<Response, 
     if let Some(ops) = ops {
         check_range("the number of operations", usize::try_from(ops).unwrap_or(usize::MAX), MAX_BENCHMARK_OPS)?;
     }
-    let duration = if ops.is_some() { Time::NEVER } else { Time::SECOND };
+    let duration = if ops.is_some() { Duration::MAX } else { Duration::SECOND };
     let workloads = WORKLOADS.map(|(_, reads)| ClientsOptions {
         reads,
         duration,

@@ -9,7 +9,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use super::interrupt::CtrlC;
 use super::spinner::Spinner;
-use crate::command::numbers::{bytes, clock, grouped};
+use crate::command::numbers::{bytes, grouped, seconds};
 use crate::command::render::{TextStyle, TextWriter, json, text, tip, with_prefix};
 use crate::command::response::LoadProgress;
 use crate::command::{CommandError, Milestone, Response, escape};
@@ -179,7 +179,9 @@ impl Printer {
             Milestone::Filled(done, all) | Milestone::Dumped(done, all) | Milestone::Checked(done, all) => {
                 (done, all, of(grouped(done), grouped(all)))
             }
-            Milestone::Advanced(played, all) => (played.0, all.0, of(clock(played), clock(all))),
+            Milestone::Advanced(played, all) => {
+                (played.as_micros(), all.as_micros(), of(seconds(played), seconds(all)))
+            }
             Milestone::Percent(percent) => (percent.into(), 100, format!("{percent} %")),
         };
         self.spinner = None;

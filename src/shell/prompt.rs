@@ -15,7 +15,7 @@ use super::editor::{LineEditor, PROMPT, typed_in};
 use super::session::{Flow, LineOrigin, Session};
 use super::{CtrlC, ShellError};
 use crate::types::clock::time::MonotonicClock;
-use crate::types::{ErrorCode, Time};
+use crate::types::{Duration, ErrorCode};
 
 /// The note on a line that the editor cannot decode.
 const NOT_UTF8: &str = r#"the line is not UTF-8 and was not run; write other bytes as in "caf\xe9""#;
@@ -41,7 +41,7 @@ pub fn run(session: &mut Session) -> Result<Flow, ShellError> {
             line => line?,
         };
 
-        if io::stdin().is_terminal() && paste.is_output(&line, waiting.now()) {
+        if io::stdin().is_terminal() && paste.is_output(&line, waiting.elapsed()) {
             continue;
         }
         // Each line is saved before it runs, since the program may be ended during the command.
@@ -83,7 +83,7 @@ struct Paste {
 }
 
 impl Paste {
-    fn is_output(&mut self, line: &str, waited: Time) -> bool {
+    fn is_output(&mut self, line: &str, waited: Duration) -> bool {
         let has_prompt = typed_in(line) != line;
         // Several lines in one text are a marked paste, which is complete.
         let is_whole = line.contains('\n') && !self.is_open;
@@ -95,7 +95,7 @@ impl Paste {
 }
 
 /// The pause that ends a paste. Nobody types a line this fast.
-const PASTE_GAP: Time = Time(100_000);
+const PASTE_GAP: Duration = Duration::from_millis(100);
 
 #[cfg(test)]
 mod tests;

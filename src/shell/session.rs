@@ -510,7 +510,7 @@ impl Session {
 
         self.report_background(context.origin)?;
         if let Some(stopwatch) = stopwatch {
-            self.output.notice(&format!("{} wall clock", timespan(stopwatch.now())));
+            self.output.notice(&format!("{} wall clock", timespan(stopwatch.elapsed())));
         }
         Ok(flow)
     }

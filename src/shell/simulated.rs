@@ -21,7 +21,7 @@ use crate::command::numbers::duration_literal;
 use crate::command::render::{TextStyle, clients_with_plots, text};
 use crate::command::{Command, CommandError, Effect, ParsedCommand, Response, UsageError, escape, paths};
 use crate::page::{self, svg};
-use crate::types::{Key, Level, Levels, Time};
+use crate::types::{Duration, Key, Level, Levels, Time};
 
 /// An open cluster that is being recorded.
 pub struct SimSession {
@@ -268,7 +268,7 @@ impl SimSession {
     }
 
     /// Lets time pass. All calls up to [`SimSession::stop_time`] count as one `advance`.
-    pub fn run_time(&mut self, duration: Time) {
+    pub fn run_time(&mut self, duration: Duration) {
         if self.running_since.is_none() {
             self.record_command("advance");
         }
@@ -340,7 +340,7 @@ impl ReplayScript {
             flags += &format!(" --sync {}", config.sync.name());
         }
         if config.timeout != usual.timeout {
-            flags += &format!(" --timeout {}us", config.timeout.0);
+            flags += &format!(" --timeout {}us", config.timeout.as_micros());
         }
         if config.cache_entries != usual.cache_entries {
             flags += &format!(" --cache-entries {}", config.cache_entries);

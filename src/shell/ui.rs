@@ -2,7 +2,6 @@
 
 use std::sync::mpsc::RecvTimeoutError;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 use std::{io, mem};
 
 use super::complete::{self, KnownNames};
@@ -13,8 +12,8 @@ use crate::command::files;
 use crate::page::layers::{self, RingSettings};
 use crate::page::{self, Controls, LiveState, PageData};
 use crate::server::http::ui::{Completion, OtherRing, PageInput, PastMoment, UiServer};
-use crate::types::Time;
 use crate::types::clock::time::MonotonicClock;
+use crate::types::{Duration, Time};
 
 /// Serves the page on `port` of 127.0.0.1 (0 for any free one), and runs its commands until Ctrl-C.
 ///
@@ -80,8 +79,8 @@ fn serve(session: &mut Session, input: &LineSource, port: u16, opens_browser: bo
     let clock = MonotonicClock::start();
     let mut next_tick = Time(0);
     while !server.is_ending() {
-        let until_tick = Duration::from_micros(next_tick.since(clock.now()).0);
-        match server.inputs.recv_timeout(until_tick) {
+        let until_tick = next_tick.since(clock.now());
+        match server.inputs.recv_timeout(until_tick.into()) {
             Ok(PageInput::Preview(ring, reply)) => {
                 let cluster = session.subject.simulated().map(|simulated| &simulated.cluster);
                 // Sending fails if the page has gone.
@@ -97,7 +96,7 @@ fn serve(session: &mut Session, input: &LineSource, port: u16, opens_browser: bo
                     continue;
                 }
                 // Rounded up, or time would stand still at a very low speed.
-                let duration = Time((TICK.0 as f64 * panel.speed).ceil() as u64);
+                let duration = Duration::from_micros((TICK.as_micros() as f64 * panel.speed).ceil() as u64);
                 run_time(session, duration, || clock.now() < next_tick)?;
             }
         }
@@ -190,12 +189,12 @@ fn on_input(session: &mut Session, input: PageInput, panel: &mut Panel) -> Resul
 }
 
 /// Lets `duration` of virtual time pass, or less if the machine is too slow for that.
-fn run_time(session: &mut Session, mut duration: Time, is_in_time: impl Fn() -> bool) -> Result<(), ShellError> {
+fn run_time(session: &mut Session, mut duration: Duration, is_in_time: impl Fn() -> bool) -> Result<(), ShellError> {
     session.interrupt.set(false);
     let Some(simulated) = session.subject.simulated() else { return Ok(()) };
-    while duration > Time(0) && is_in_time() {
+    while duration > Duration::ZERO && is_in_time() {
         simulated.run_time(duration.min(SLICE));
-        duration = duration.since(SLICE);
+        duration = duration.minus(SLICE);
     }
 
     simulated.report_ended_clients(&mut session.output)?;
@@ -208,6 +207,6 @@ const KEEPS_DATA: &str = "The command was not run: in the past it would drop lat
     Press Continue from here, or go to the end of the time line.";
 const RESTORED: &str = "The dropped commands are back. The version that you have left is kept too.";
 /// The real time between two updates while time runs.
-const TICK: Time = Time(100_000);
+const TICK: Duration = Duration::from_millis(100);
 /// The virtual time between two checks of the real clock.
-const SLICE: Time = Time(1_000);
+const SLICE: Duration = Duration::from_millis(1);

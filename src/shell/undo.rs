@@ -28,7 +28,7 @@ use crate::command::{
 };
 use crate::storage::directory::{LockedDir, rewrite};
 use crate::storage::disk::Disk;
-use crate::types::{ErrorCode, Time};
+use crate::types::{Duration, ErrorCode, Time};
 
 /// The commands that have changed a session's cluster.
 #[derive(Default)]
@@ -185,7 +185,7 @@ impl UndoLog {
     /// Ends an `advance` that was played in parts since `began`, and logs it.
     pub fn end_advance(&mut self, cluster: &mut Cluster, text: &str, began: Time) {
         // Only with this last step do the parts give the same event hash as the one `advance` that a replay runs.
-        cluster.advance(Time(0));
+        cluster.advance(Duration::ZERO);
         cluster.begin_command(None);
         let command = Command::Time(TimeCommand::Advance { duration: cluster.now().since(began) });
         self.log(UndoEntry::new(cluster, text, command, Effect::Waits, began));
@@ -213,7 +213,7 @@ impl UndoLog {
     /// Says how far the log reaches, if it is full.
     pub fn reach(&self) -> Option<String> {
         let commands = counted(self.entries.len() as u64, "command");
-        let end = duration_literal(self.unlogged?.since);
+        let end = duration_literal(self.unlogged?.since.since_start());
         Some(format!("only the first {commands} of this session are kept, which end at {end}"))
     }
 
@@ -265,7 +265,7 @@ impl UndoLog {
             // A command may end exactly where it was stopped. The `goto` must go back all the same.
             let goes_on = matches!(entry.command, Command::Time(TimeCommand::Advance { duration }) if entry.began.plus(duration) > time);
             let beyond = if goes_on { "" } else { "advance 1us\n" };
-            format!("{}\n{beyond}goto {}\n", entry.text, duration_literal(time))
+            format!("{}\n{beyond}goto {}\n", entry.text, duration_literal(time.since_start()))
         };
         self.entries[self.checkpoint..].iter().map(lines).collect()
     }

@@ -28,7 +28,7 @@ use super::record::{self, Record, RecordError};
 use super::{StorageError, lock};
 use crate::types::sync::atomic::{AtomicU64, Ordering};
 use crate::types::sync::{Arc, InterruptFlag, Mutex, OnceLock};
-use crate::types::{Time, named_enum};
+use crate::types::{Duration, named_enum};
 pub use merge::MergeWriter;
 pub use rescan::{LogFollower, NewRecords};
 use segments::{Segment, SegmentMap};
@@ -392,7 +392,7 @@ fn ordinal(index: usize) -> u32 {
 }
 
 /// The time between two syncs under the policy `interval`.
-pub const SYNC_INTERVAL: Time = Time(100 * Time::MILLISECOND.0);
+pub const SYNC_INTERVAL: Duration = Duration::from_millis(100);
 /// [`Log::read_each`] reads the records that begin within this many bytes at once.
 const READ_CHUNK_BYTES: u32 = 256 << 10;
 /// It reads across a gap of up to so many bytes. Copying more takes longer than another system call.

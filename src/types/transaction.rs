@@ -8,7 +8,7 @@ use super::intent::{Intent, TransactionId};
 use super::key::Key;
 use super::limits::{LimitError, MAX_TRANSACTION_KEY_BYTES, MAX_TRANSACTION_KEYS};
 use super::update::{Condition, KeyChange, Lineage, Unchanged};
-use super::{Entry, Time, Value, Version};
+use super::{Duration, Entry, Time, Value, Version};
 
 /// Reads and writes of several keys that take effect at one moment, or not at all.
 ///
@@ -38,7 +38,7 @@ pub enum Expiry {
     /// It does not expire.
     Never,
     /// This long after the commit begins.
-    After(Time),
+    After(Duration),
     /// At this time of the coordinator's clock.
     At(Time),
 }
@@ -51,7 +51,7 @@ impl KeyWrite {
     pub const DELETE: KeyWrite = KeyWrite { value: None, expiry: Expiry::Never };
 
     /// Returns the write of a value that expires after `ttl`, if there is one.
-    pub fn put(value: Value, ttl: Option<Time>) -> KeyWrite {
+    pub fn put(value: Value, ttl: Option<Duration>) -> KeyWrite {
         KeyWrite { value: Some(value), expiry: ttl.map_or(Expiry::Never, Expiry::After) }
     }
 
@@ -84,9 +84,9 @@ impl Transaction {
     }
 
     /// Returns the time that it may take: the `timeout` of a request, and as much again for every thousand keys.
-    pub fn timeout(&self, timeout: Time) -> Time {
+    pub fn timeout(&self, timeout: Duration) -> Duration {
         let keys = self.conditions.len() + self.reads.len() + self.writes.len();
-        Time(timeout.0.saturating_mul(1 + keys as u64 / 1_000))
+        timeout.times(1 + keys as u64 / 1_000)
     }
 
     /// Checks its size, and that no value has more than `max_value` bytes.
@@ -138,7 +138,7 @@ impl TransactionDraft {
 
     /// Returns the write that `change` makes of a key that it [knows](TransactionDraft::knows). A new value expires after
     /// `ttl`, but an increment keeps the expiry of the old one.
-    pub(crate) fn changed(&self, key: &Key, change: &KeyChange, ttl: Option<Time>) -> Result<KeyWrite, Unchanged> {
+    pub(crate) fn changed(&self, key: &Key, change: &KeyChange, ttl: Option<Duration>) -> Result<KeyWrite, Unchanged> {
         let old = self.get(key);
         // A value that the transaction has written has no version yet.
         let seen = self.seen.get(key).filter(|_| !self.transaction.writes.contains_key(key));

@@ -8,7 +8,7 @@ use kvsim::internals::types::Key;
 use kvsim::simulator::{
     Invariant, OpReport, OperationId, ReadReport, RequestOptions, TransactionReport, Violation, WriteReport,
 };
-use kvsim::{Cluster, Time};
+use kvsim::{Cluster, Duration, Time};
 
 use super::history::PeriodHistory;
 use super::plan::{PlanOp, PlanRequest, value_of};
@@ -29,7 +29,7 @@ pub(super) struct PlanClients {
     /// Every key of a request.
     pub keys: BTreeSet<String>,
     /// The sum of the latencies of the operations that succeeded.
-    pub latency: Time,
+    pub latency: Duration,
     /// The number of answers by error code, and under `ok` the successes.
     pub answers: BTreeMap<&'static str, u64>,
 }
@@ -128,10 +128,10 @@ fn ignores_expiry(cluster: &Cluster, read: &ReadReport, start: Time) -> bool {
     let (behind, ahead) = cluster.world_view().skew_since(start);
     let answered = start.plus(read.took);
     read.expires.is_some_and(|expires| match read.value {
-        Some(_) => expires.plus(Time(behind.unsigned_abs())) <= answered,
-        None => expires > answered.plus(Time(ahead.unsigned_abs())),
+        Some(_) => expires.plus(Duration::from_micros(behind.unsigned_abs())) <= answered,
+        None => expires > answered.plus(Duration::from_micros(ahead.unsigned_abs())),
     })
 }
 
 /// A client whose coordinator has died learns of that shortly after its deadline.
-const GRACE: Time = Time(1_000_000);
+const GRACE: Duration = Duration::SECOND;

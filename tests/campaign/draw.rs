@@ -6,7 +6,7 @@ use kvsim::internals::api::{DiskCorruption, Fault, KillStage, Latency, MessageKi
 use kvsim::internals::cluster::{ClusterConfig, Trap, TrapEffect, TrapEvent};
 use kvsim::internals::types::{Limits, Rng, RngStreams};
 use kvsim::simulator::{DiskFault, HealScope};
-use kvsim::{Level, SyncPolicy, Time};
+use kvsim::{Duration, Level, SyncPolicy};
 
 use super::plan::{LastingFault, NemesisOp, PlanOp, PlanRequest, PlanStep, SeedPlan};
 use super::profile::{NemesisKind, Profile};
@@ -27,9 +27,9 @@ impl SeedPlan {
             Profile::BeyondBudget => pick(&mut rng, &[SyncPolicy::Interval, SyncPolicy::Never, SyncPolicy::Interval]),
             _ => pick(&mut rng, &[SyncPolicy::Always, SyncPolicy::Interval, SyncPolicy::Never]),
         };
-        config.hints.ttl = pick(&mut rng, &[Time(2_000_000), Time(60_000_000)]);
+        config.hints.ttl = pick(&mut rng, &[Duration::from_secs(2), Duration::from_secs(60)]);
         // A run waits for a repair at its end, so long intervals are expensive.
-        config.agents.repair_every = Time(if rng.below(8) == 0 { 12_000_000 } else { 3_000_000 });
+        config.agents.repair_every = Duration::from_secs(if rng.below(8) == 0 { 12 } else { 3 });
         config.segment_bytes = pick(&mut rng, &[2_048, 16_384, 64 << 20]);
         config.recover_prefix = rng.below(2) == 0;
         let joins = if nodes.is_none() { draw_size(&mut streams.stream("size"), &mut config) } else { 0 };
@@ -193,7 +193,7 @@ impl PlanGenerator {
             if self.rng.below(4) > 0 {
                 // A rare pause is long enough for failure detection, elections and retries.
                 let (least, spread) = if self.rng.below(300) == 0 { (500_000, 5_000_000) } else { (0, 2 * self.gap) };
-                steps.push(PlanStep::Advance(Time(least + self.rng.below(spread))));
+                steps.push(PlanStep::Advance(Duration::from_micros(least + self.rng.below(spread))));
             }
 
             // The last check comes with the end of the plan.
@@ -218,7 +218,7 @@ impl PlanGenerator {
         } else {
             self.last_value += 1;
             let expires = has_deletes && self.rng.below(100) < self.expiring;
-            let ttl = expires.then(|| Time(pick(&mut self.rng, &[1, 50, 1_000, 60_000]) * 1_000));
+            let ttl = expires.then(|| Duration::from_millis(pick(&mut self.rng, &[1, 50, 1_000, 60_000])));
             PlanOp::Put(self.last_value, ttl)
         };
 
@@ -338,7 +338,7 @@ impl PlanGenerator {
 
     /// Cuts the power of `node`, and again when its restore is about to be synced. An old fence may reach its next run.
     fn double_power_loss(&mut self, node: String) -> NemesisOp {
-        let effect = TrapEffect::Repeat(Time(self.rng.below(150_000)));
+        let effect = TrapEffect::Repeat(Duration::from_micros(self.rng.below(150_000)));
         let repeat = Trap { node: node.clone(), event: TrapEvent::Message(MessageKind::Fence), nth: 1, effect };
         let second = power_loss_at(&mut self.rng, node.clone(), TrapEvent::Message(MessageKind::Sync), 1);
         self.pending.extend([NemesisOp::Trap(repeat), NemesisOp::Trap(second), NemesisOp::Restart(node.clone())]);
@@ -362,7 +362,7 @@ fn partition(rng: &mut Rng, members: &[String], is_one_way: bool) -> Option<Neme
 
 /// Draws a trap that waits for a message. A `KillTrap` kills `node`; any other kind loses or delays the message.
 fn message_trap(rng: &mut Rng, node: String, kind: NemesisKind) -> Trap {
-    let time = Time(pick(rng, &[1, 20, 150, 700]) * 1_000);
+    let time = Duration::from_millis(pick(rng, &[1, 20, 150, 700]));
     let is_severe = rng.below(2) == 0;
     let effect = if kind == NemesisKind::KillTrap {
         TrapEffect::Kill { power_loss: is_severe, down_for: time }
@@ -376,7 +376,7 @@ fn message_trap(rng: &mut Rng, node: String, kind: NemesisKind) -> Trap {
 
 /// Returns a trap that cuts the power of `node` so briefly that a running change does not give up on it.
 fn power_loss_at(rng: &mut Rng, node: String, event: TrapEvent, nth: u32) -> Trap {
-    let down_for = Time(pick(rng, &[1, 20, 150]) * 1_000);
+    let down_for = Duration::from_millis(pick(rng, &[1, 20, 150]));
     Trap { node, event, nth, effect: TrapEffect::Kill { power_loss: true, down_for } }
 }
 
@@ -434,7 +434,7 @@ const MAX_ENTRY_BYTES: usize = 40;
 /// The number of full checks during the steps of a run.
 const CHECKS: u64 = 4;
 /// The time in which a join without faults is over.
-const JOIN_TIME: Time = Time(300_000);
+const JOIN_TIME: Duration = Duration::from_millis(300);
 /// More nodes would only cost time.
 const MAX_MEMBERS: usize = 9;
 /// With fewer nodes, none would be left when two copies are lost at once.

@@ -40,7 +40,7 @@ impl Totals {
         self.messages += outcome.messages;
         self.checks += outcome.checks;
         self.virtual_us += outcome.took.0;
-        self.latency_us += outcome.latency.0;
+        self.latency_us += outcome.latency.as_micros();
         self.terms += outcome.terms;
         self.stranded += u64::from(outcome.is_stranded);
         self.undecided += u64::from(outcome.is_undecided);

@@ -12,7 +12,7 @@ use kvsim::internals::api::{AdminCommand, DiskCorruption, Fault, FaultInjection}
 use kvsim::internals::cluster::{ClusterConfig, Rig, Trap, TrapEffect};
 use kvsim::internals::types::named_enum;
 use kvsim::simulator::{DiskFault, Error, HealScope};
-use kvsim::{Cluster, Level, Time};
+use kvsim::{Cluster, Duration, Level};
 
 /// The plan of one seed.
 #[derive(Clone, Debug)]
@@ -64,7 +64,7 @@ pub enum PlanStep {
     /// A client sends a request. The plan does not wait for the answer.
     Request(PlanRequest),
     /// Virtual time moves on.
-    Advance(Time),
+    Advance(Duration),
     /// Something breaks, heals or changes.
     Nemesis(NemesisOp),
     /// Every invariant is checked.
@@ -97,7 +97,7 @@ impl PlanRequest {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PlanOp {
     /// Writes the [value](value_of) of this number, which no other put writes, perhaps with a time to live.
-    Put(u64, Option<Time>),
+    Put(u64, Option<Duration>),
     /// Reads the key.
     Get,
     /// Deletes the key.
@@ -332,7 +332,7 @@ impl fmt::Display for PlanStep {
                 match *op {
                     PlanOp::Put(value, None) => write!(f, "put {key} {}", value_of(value)),
                     PlanOp::Put(value, Some(ttl)) => {
-                        write!(f, "put {key} {} --ttl {}ms", value_of(value), ttl.0 / 1_000)
+                        write!(f, "put {key} {} --ttl {}ms", value_of(value), ttl.as_micros() / 1_000)
                     }
                     PlanOp::Get => write!(f, "get {key}"),
                     PlanOp::Delete => write!(f, "del {key}"),
@@ -347,7 +347,7 @@ impl fmt::Display for PlanStep {
                 }
                 Ok(())
             }
-            PlanStep::Advance(time) => write!(f, "advance {}us", time.0),
+            PlanStep::Advance(time) => write!(f, "advance {}us", time.as_micros()),
             PlanStep::Nemesis(op) => write!(f, "{op}"),
             PlanStep::Check => write!(f, "check"),
         }

@@ -3,10 +3,10 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use kvsim::Time;
 use kvsim::internals::cluster::ClusterConfig;
 use kvsim::internals::command::{CapacityFlags, TextWriter, counted, diagram, fold, grouped, json_line, timespan};
 use kvsim::simulator::Violation;
+use kvsim::{Duration, Time};
 use serde_json::{Value, json};
 
 use super::plan::{Mechanism, PlanStep, SeedPlan};
@@ -41,7 +41,7 @@ pub(super) fn text(page: &mut TextWriter, config: &CampaignConfig, campaign: &Ca
     }
     let successes = totals.answers.get("ok").copied().unwrap_or(0);
     if let Some(mean) = totals.latency_us.checked_div(successes) {
-        page.line(&format!("mean latency of a success: {}", timespan(Time(mean))));
+        page.line(&format!("mean latency of a success: {}", timespan(Duration::from_micros(mean))));
     }
     let work = [counted(totals.messages, "message"), counted(totals.terms, "term"), counted(totals.checks, "check")];
     page.line(&work.join(", "));
@@ -55,8 +55,8 @@ pub(super) fn text(page: &mut TextWriter, config: &CampaignConfig, campaign: &Ca
     }
 
     let rate = totals.seeds as f64 / campaign.elapsed.as_secs_f64().max(f64::EPSILON);
-    let simulated = timespan(Time(totals.virtual_us));
-    let wall = timespan(Time(campaign.elapsed.as_micros() as u64));
+    let simulated = timespan(Duration::from_micros(totals.virtual_us));
+    let wall = timespan(campaign.elapsed.into());
     let threads = counted(config.threads as u64, "thread");
     page.line(&format!("{simulated} virtual, {wall} wall-clock on {threads}, {rate:.1} seeds per second"));
     page.line(&format!("campaign hash {:016x}", totals.hash));
@@ -154,7 +154,7 @@ pub(super) fn story(page: &mut TextWriter, width: usize, plans: [&SeedPlan; 2], 
     let leading = steps.filter(|(at, _)| *at <= happened);
     for (at, text) in leading.chain([(happened, violation.to_string())]) {
         // Only the first line of a folded step shows the time.
-        let mut time = timespan(at);
+        let mut time = timespan(at.since_start());
         for line in fold(&text, width.saturating_sub(TIME_WIDTH + 2).max(TIME_WIDTH), 0) {
             page.row(&format!("{:>TIME_WIDTH$}  {line}", std::mem::take(&mut time)));
         }

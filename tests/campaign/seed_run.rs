@@ -15,7 +15,7 @@ use kvsim::internals::api::{RecordedEvent, Simulator, TracedMessage};
 use kvsim::internals::cluster::{AdminJob, Backing, Rig};
 use kvsim::internals::storage::{Disk, MemoryDisk};
 use kvsim::simulator::{Error, ErrorCode, Invariant, Violation};
-use kvsim::{Cluster, Time};
+use kvsim::{Cluster, Duration, Time};
 
 use super::clients::PlanClients;
 use super::plan::{NemesisOp, PlanStep, SeedPlan};
@@ -38,7 +38,7 @@ pub struct SeedOutcome {
     /// The number of things on which invariants were checked.
     pub checks: u64,
     /// The sum of the latencies of the operations that succeeded.
-    pub latency: Time,
+    pub latency: Duration,
     /// The number of terms in which a leader was elected.
     pub terms: u64,
     /// The virtual time at the end.

@@ -1,7 +1,7 @@
 use kvsim::internals::api::{DiskCorruption, MessageEnd, MessageKind, TracedMessage};
 use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
 use kvsim::simulator::{Invariant, Violation};
-use kvsim::{Cluster, Level, SyncPolicy, Time};
+use kvsim::{Cluster, Duration, Level, SyncPolicy, Time};
 
 use super::plan::{Mechanism, NemesisOp, PlanOp, PlanStep, SeedPlan};
 use super::profile::Profile;
@@ -64,7 +64,7 @@ fn seed_with_one_mechanism_has_no_other() {
         let reads = plan.steps.iter().any(|step| matches!(step, PlanStep::Request(it) if it.op == PlanOp::Get));
         let repairs = plan.steps.iter().any(|step| step.to_string().contains("repair"));
         assert_eq!((plan.config.hints.capacity > 0, reads), (only == Mechanism::Hints, only == Mechanism::ReadRepair));
-        assert!(plan.config.agents.repair_every > Time(3_600 * Time::SECOND.0));
+        assert!(plan.config.agents.repair_every > Duration::from_secs(3_600));
         assert!(!repairs || only == Mechanism::Repair);
         met.push(only);
     }
@@ -93,9 +93,10 @@ fn earlier_request_does_not_change_later_delays() {
             via: None,
             op: PlanOp::Put(1, None),
         };
-        let steps =
-            keys.iter().flat_map(|key| [key.map(put).map(PlanStep::Request), Some(PlanStep::Advance(Time(50_000)))]);
-        seed_run::play(&SeedPlan { config, steps: steps.flatten().collect(), ..drawn }).latency.0
+        let steps = keys
+            .iter()
+            .flat_map(|key| [key.map(put).map(PlanStep::Request), Some(PlanStep::Advance(Duration::from_millis(50)))]);
+        seed_run::play(&SeedPlan { config, steps: steps.flatten().collect(), ..drawn }).latency.as_micros()
     };
     let adds_up = |per_message| {
         let [first, second, both] =
@@ -184,7 +185,7 @@ fn all_profiles_run_clean() {
         let [latency, messages, terms, took] =
             ["total_latency_us", "messages", "terms", "virtual_us"].map(|name| number(&summary[name]));
         let successes = number(&summary["answers"]["ok"]);
-        service.push([successes, latency / successes, messages, terms, took / Time::SECOND.0]);
+        service.push([successes, latency / successes, messages, terms, took / Duration::SECOND.as_micros()]);
         met.extend(summary["probes"].as_object().unwrap().keys().cloned());
     }
     let mut counts = service.iter().flatten().zip(SERVICE.iter().flatten()).zip(TOLERANCE.iter().cycle());
@@ -507,9 +508,9 @@ fn stranded_ring_change_is_not_violation() {
     let stranded = |nodes| {
         let played = (0..40).map(|moment| {
             let steps = vec![
-                PlanStep::Advance(Time::SECOND),
+                PlanStep::Advance(Duration::SECOND),
                 PlanStep::Nemesis(NemesisOp::Leave { nodes: vec!["node1".to_owned()], force: false }),
-                PlanStep::Advance(Time(moment * 1_000)),
+                PlanStep::Advance(Duration::from_millis(moment)),
                 PlanStep::Nemesis(NemesisOp::Damage { node: "node2".to_owned(), damage: DiskCorruption::Wiped }),
             ];
             let drawn = SeedPlan::draw_plain(7, Profile::Default, Some(nodes), 1);
@@ -535,7 +536,7 @@ fn failure_report_matches_snapshot() {
     };
     let steps = vec![
         ask(PlanOp::Put(7, None)),
-        PlanStep::Advance(Time(1_500)),
+        PlanStep::Advance(Duration::from_micros(1_500)),
         PlanStep::Nemesis(plan::NemesisOp::Kill { node: "node2".to_owned(), power_loss: true }),
         ask(PlanOp::Get),
     ];

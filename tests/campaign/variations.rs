@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use kvsim::Time;
+use kvsim::Duration;
 use kvsim::internals::api::{Fault, MessageKind};
 use kvsim::internals::cluster::{Capacity, ServiceTime, Trap, TrapEffect, TrapEvent};
 use kvsim::internals::types::{Rng, RngStreams};
@@ -74,7 +74,7 @@ fn vary(plan: &mut SeedPlan, profile: Profile) {
 
 /// Makes the nodes busy. A plan sends 50 to 5,000 requests per second, so some seeds are overloaded and others are not.
 fn limit_capacity(plan: &mut SeedPlan, rng: &mut Rng) {
-    let ms = |ms: u64| Time(ms * 1_000);
+    let ms = |ms: u64| Duration::from_millis(ms);
     let usual = Capacity::new(pick(rng, &[200, 1_000, 5_000, 20_000]));
     plan.config.capacity = Some(Capacity {
         service: pick(rng, &ServiceTime::ALL),
@@ -240,11 +240,11 @@ fn next_ring_change(steps: &[PlanStep], from: usize) -> Option<usize> {
 }
 
 /// The time in which most elections are over.
-const ELECTION_TIME: Time = Time(2 * Time::SECOND.0);
+const ELECTION_TIME: Duration = Duration::from_secs(2);
 /// Longer than a leader waits for a silent node.
-const STALL_TIME: Time = Time(700_000);
+const STALL_TIME: Duration = Duration::from_millis(700);
 /// Each takes as much virtual time as many requests.
 const MAX_STALLED_CHANGES: usize = 4;
-const LONGER_THAN_A_RUN: Time = Time(1_000_000 * Time::SECOND.0);
+const LONGER_THAN_A_RUN: Duration = Duration::from_secs(1_000_000);
 /// A plain plan numbers its values from 1, and has at most a million.
 const FIRST_UNUSED_VALUE: u64 = 1_000_001;

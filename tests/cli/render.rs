@@ -15,7 +15,7 @@ use kvsim::simulator::{
     Absence, CheckReport, DiskFault, Error, Invariant, NewPrimaries, PairReport, Placement, ReadReport, RepairReport,
     RepairStats, RestartReport, RingChangeReport, Violation, WriteReport,
 };
-use kvsim::{Level, Time};
+use kvsim::{Duration, Level, Time};
 
 const PIPE: TextStyle = TextStyle { terminal: false, color: false, width: 80 };
 const TERMINAL: TextStyle = TextStyle { terminal: true, color: false, width: 80 };
@@ -39,7 +39,7 @@ fn write(key: &[u8]) -> WriteReport {
         newer: None,
         hinted: Vec::new(),
         existed: true,
-        took: Time(1_349),
+        took: Duration::from_micros(1_349),
         value: None,
     }
 }
@@ -68,7 +68,7 @@ fn read(key: &[u8], value: Option<&[u8]>) -> ReadReport {
         repaired: Vec::new(),
         missed: None,
         lost: Vec::new(),
-        took: Time(980),
+        took: Duration::from_micros(980),
     }
 }
 
@@ -129,7 +129,7 @@ fn ring_change() -> RingChangeReport {
         lost_keys: 0,
         lost: vec![],
         notes: vec!["2 copies a key, 3 wanted".to_owned()],
-        took: Time(81_000),
+        took: Duration::from_millis(81),
     }
 }
 
@@ -235,7 +235,7 @@ fn answers() -> Vec<(&'static str, Response)> {
         (
             "put",
             Response::Put(PutResponse {
-                ttl: Some(Time(1_500_000)),
+                ttl: Some(Duration::from_millis(1_500)),
                 report: WriteReport { newer: Some(version()), ..write(b"apple") },
                 value: b"1".to_vec(),
             }),
@@ -278,7 +278,7 @@ fn answers() -> Vec<(&'static str, Response)> {
                 is_cleaned: false,
                 kept_returns: 0,
                 done: true,
-                took: Time(6_512_345),
+                took: Duration::from_micros(6_512_345),
             }),
         ),
         (
@@ -379,7 +379,7 @@ fn live_answers() -> Vec<(&'static str, Response)> {
         pairs: ring_change().pairs,
         left_out: labels("8083"),
         compared: RepairStats { groups: 0, digests: 12, tombstones: 1, dropped: 0 },
-        took: Time(12_345),
+        took: Duration::from_micros(12_345),
     };
     let answers = vec![
         ("put", Response::Put(put(b"apple"))),
@@ -399,7 +399,7 @@ fn live_answers() -> Vec<(&'static str, Response)> {
                 is_cleaned: true,
                 kept_returns: 0,
                 done: true,
-                took: Time(6_512),
+                took: Duration::from_micros(6_512),
             }),
         ),
         (
@@ -408,7 +408,7 @@ fn live_answers() -> Vec<(&'static str, Response)> {
                 nodes: labels("8083"),
                 pairs: ring_change().pairs,
                 notes: Vec::new(),
-                took: Time(6_512),
+                took: Duration::from_micros(6_512),
             }),
         ),
         ("repair", Response::Admin(AdminResult::Repaired(repair))),

@@ -5,7 +5,7 @@ use kvsim::internals::cluster::{Backing, ClusterConfig, MAX_IN_FLIGHT, Rig};
 use kvsim::internals::ring::Stage;
 use kvsim::internals::types::Levels;
 use kvsim::simulator::{Error, RequestOptions};
-use kvsim::{Cluster, Level, Time};
+use kvsim::{Cluster, Duration, Level, Time};
 
 use super::workload::assert_sound;
 use super::{at, cluster_of, fill, small};
@@ -43,7 +43,7 @@ fn put_get_delete() {
     assert_eq!((written.needed, written.acks.len(), written.existed, written.newer), (2, 2, false, None));
     assert_eq!(written.replicas, cluster.locate(b"apple").unwrap().replicas);
     assert_eq!(written.acks[0], written.replicas[0], "the coordinator is the first replica and answers first");
-    assert!((Time(600)..Time(5_000)).contains(&written.took), "{:?}", written.took);
+    assert!((Duration::from_micros(600)..Duration::from_millis(5)).contains(&written.took), "{:?}", written.took);
     let read = cluster.get(b"apple", &PLAIN).unwrap();
     assert_eq!((read.value, read.version), (Some((*b"1").into()), Some(written.version)));
     assert_eq!(read.repaired, Vec::<String>::new());
@@ -169,12 +169,12 @@ fn concurrent_ring_change_is_rejected() {
 #[test]
 fn value_expires_after_ttl() {
     let mut cluster = cluster_of(3, small(1));
-    let ttl = RequestOptions { ttl: Some(Time(50_000)), ..PLAIN };
+    let ttl = RequestOptions { ttl: Some(Duration::from_millis(50)), ..PLAIN };
     cluster.put(b"short", b"1", &ttl).unwrap();
     cluster.put(b"long", b"2", &PLAIN).unwrap();
     assert_eq!(cluster.count(), 2);
     assert_eq!(cluster.get(b"short", &PLAIN).unwrap().value, Some((*b"1").into()));
-    cluster.advance(Time(50_000));
+    cluster.advance(Duration::from_millis(50));
     assert_eq!(cluster.get(b"short", &PLAIN).unwrap().value, None);
     assert_eq!(cluster.keys(None).unwrap(), [b"long".to_vec()]);
     assert!(!cluster.delete(b"short", &PLAIN).unwrap().existed);
@@ -212,7 +212,7 @@ fn merging_keeps_up_with_overwrites() {
     for number in 0..1_000 {
         cluster.put(format!("key{}", number % 10).as_bytes(), &[b'x'; 1_000], &PLAIN).unwrap();
         // A single node answers at once, and merges only while time passes.
-        cluster.advance(Time(1_000));
+        cluster.advance(Duration::from_millis(1));
     }
     // A megabyte was written, of which ten kilobytes are live.
     let bytes = cluster.stats().nodes[0].log_bytes;
@@ -264,7 +264,7 @@ fn operations_in_flight_are_bounded() {
     let mut cluster = cluster_of(1, small(1));
     let ids: Vec<_> = (0..MAX_IN_FLIGHT).map(|_| cluster.start_put(b"k", b"v", &PLAIN).unwrap()).collect();
     assert_eq!(code(cluster.start_get(b"k", &PLAIN)), "KV-E203");
-    cluster.advance(Time(3_000_000));
+    cluster.advance(Duration::from_secs(3));
     for id in ids {
         assert!(cluster.take_answer(id).unwrap().is_ok());
         assert!(cluster.take_answer(id).is_none(), "an answer is given once");
@@ -276,7 +276,7 @@ fn operations_in_flight_are_bounded() {
 #[test]
 fn concurrent_puts_use_group_commit() {
     let mut cluster = cluster_of(1, small(1));
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     // Agents write their promises down: those commits are for no reply.
     let commits = |cluster: &Cluster| {
         let commits = cluster.last_events(usize::MAX, None, Some("commit")).unwrap();
@@ -286,7 +286,7 @@ fn concurrent_puts_use_group_commit() {
     for key in 0..100 {
         cluster.start_put(format!("{key}").as_bytes(), b"v", &PLAIN).unwrap();
     }
-    cluster.advance(Time(3_000_000));
+    cluster.advance(Duration::from_secs(3));
     let commits = commits(&cluster) - before;
     assert!(commits <= 2, "{commits} commits for 100 puts at one moment");
     assert_eq!(cluster.count(), 100);
@@ -296,6 +296,6 @@ fn concurrent_puts_use_group_commit() {
 fn step_returns_false_when_idle() {
     let (mut cluster, _) = Cluster::open(small(1), Backing::Memory).unwrap();
     assert!(!cluster.step());
-    cluster.advance(Time::SECOND);
-    assert_eq!(cluster.now(), Time::SECOND);
+    cluster.advance(Duration::SECOND);
+    assert_eq!(cluster.now(), Time::after_start(Duration::SECOND));
 }

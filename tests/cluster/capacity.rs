@@ -5,15 +5,15 @@ use kvsim::internals::api::{
 };
 use kvsim::internals::cluster::{Backing, Capacity, ClusterConfig, MAX_IN_FLIGHT, Rig, ServiceTime};
 use kvsim::simulator::RequestOptions;
-use kvsim::{Cluster, Level, Time};
+use kvsim::{Cluster, Duration, Level};
 
 use super::workload::assert_sound;
 use super::{at, cluster_of, small};
 
 const UNHEDGED: ResendOptions = ResendOptions { hedge: None, budget: Some(0.1) };
 
-fn seconds(seconds: u64) -> Time {
-    Time(seconds * Time::SECOND.0)
+fn seconds(seconds: u64) -> Duration {
+    Duration::from_secs(seconds)
 }
 
 fn fixed() -> Capacity {
@@ -34,11 +34,11 @@ fn busy(nodes: usize, capacity: Capacity) -> Cluster {
     open(nodes, capacity, ResendOptions::default())
 }
 
-fn reads(rate: usize, duration: Time) -> ClientsOptions {
+fn reads(rate: usize, duration: Duration) -> ClientsOptions {
     ClientsOptions { reads: 1.0, duration, ..ClientsOptions::new(Load::Rate(rate)) }
 }
 
-fn puts_at_all(clients: usize, duration: Time) -> ClientsOptions {
+fn puts_at_all(clients: usize, duration: Duration) -> ClientsOptions {
     ClientsOptions { reads: 0.0, level: Some(Level::All), duration, ..ClientsOptions::new(Load::Clients(clients)) }
 }
 
@@ -49,15 +49,15 @@ fn run(cluster: &mut Cluster, options: ClientsOptions) -> ClientsReport {
 
 fn finish(cluster: &mut Cluster) -> ClientsReport {
     loop {
-        cluster.advance(Time(100_000));
+        cluster.advance(Duration::from_millis(100));
         if let Some(report) = cluster.take_clients() {
             return report;
         }
     }
 }
 
-fn ms(time: Time) -> f64 {
-    time.0 as f64 / 1_000.0
+fn ms(time: Duration) -> f64 {
+    time.as_micros() as f64 / 1_000.0
 }
 
 #[track_caller]
@@ -90,7 +90,7 @@ fn exponential_service_is_an_mm1_queue() {
 #[test]
 #[ignore = "slow"]
 fn high_capacity_is_not_rounded() {
-    let report = run(&mut busy(1, Capacity::new(30_000)), puts_at_all(200, Time::SECOND));
+    let report = run(&mut busy(1, Capacity::new(30_000)), puts_at_all(200, Duration::SECOND));
     assert_near(report.total.goodput(), 30_000.0, 0.3);
 }
 
@@ -112,7 +112,7 @@ fn hot_key_is_limited_by_one_node() {
 #[ignore = "slow"]
 fn bytes_of_requests_and_replies_take_time() {
     let mut cluster = busy(3, Capacity { bandwidth: Some(100_000_000), ..fixed() });
-    let puts = ClientsOptions { keys: 10, value_size: 100_000, ..puts_at_all(10, Time(500_000)) };
+    let puts = ClientsOptions { keys: 10, value_size: 100_000, ..puts_at_all(10, Duration::from_millis(500)) };
     assert_near(run(&mut cluster, puts).total.goodput(), 500.0, 6.0);
 
     let get = cluster.get(b"client:1", &at(Level::One)).unwrap();
@@ -121,7 +121,7 @@ fn bytes_of_requests_and_replies_take_time() {
 
 #[test]
 fn only_a_cache_miss_costs_extra() {
-    let capacity = Some(Capacity { miss_cost: Time(5_000), ..fixed() });
+    let capacity = Some(Capacity { miss_cost: Duration::from_millis(5), ..fixed() });
     let mut cluster = cluster_of(1, ClusterConfig { capacity, cache_entries: 1, ..small(1) });
     let usual = RequestOptions::default();
     for key in [b"a", b"b"] {
@@ -160,10 +160,10 @@ fn budget_keeps_hedging_from_collapsing() {
     assert!(unlimited.goodput() < 0.05 * 1_200.0, "{unlimited:?}");
     for resends in [UNHEDGED, ResendOptions::default()] {
         let interval = last_seconds(resends);
-        assert!(interval.failures == 0 && interval.p99 < Some(Time(45_000)), "{interval:?}");
+        assert!(interval.failures == 0 && interval.p99 < Some(Duration::from_millis(45)), "{interval:?}");
     }
     let unhedged = run(&mut open(3, exponential(), UNHEDGED), reads(1_200, seconds(25))).total;
-    assert!(unhedged.p99 < Some(Time(40_000)), "{unhedged:?}");
+    assert!(unhedged.p99 < Some(Duration::from_millis(40)), "{unhedged:?}");
 }
 
 /// The queue drops these copies, but a real node would have to serve them.
@@ -183,11 +183,16 @@ fn busy_node_gets_few_resends() {
 #[test]
 fn budget_fails_no_read_of_a_dead_replica() {
     let mut cluster = cluster_of(3, small(1));
-    cluster.start_workload(reads(2_000, Time::SECOND)).unwrap();
-    cluster.advance(Time(100_000));
+    cluster.start_workload(reads(2_000, Duration::SECOND)).unwrap();
+    cluster.advance(Duration::from_millis(100));
     cluster.partition(&[vec!["node1".to_owned()], vec!["node2".to_owned()]], false).unwrap();
     let get = finish(&mut cluster).operations[1];
-    assert!(get.failed + get.indeterminate == 0 && get.p95 > Time(10_000) && get.p99 < Time(25_000), "{get:?}");
+    assert!(
+        get.failed + get.indeterminate == 0
+            && get.p95 > Duration::from_millis(10)
+            && get.p99 < Duration::from_millis(25),
+        "{get:?}"
+    );
 }
 
 /// Answers are late here although no node is busy: from the start, or since the network has become slower.
@@ -198,9 +203,9 @@ fn budget_fails_no_read_on_a_slow_network() {
     for latency in [slow.clone(), Latency::NETWORK] {
         let mut cluster = cluster_of(3, ClusterConfig { latency, ..small(1) });
         cluster.start_workload(reads(500, seconds(2))).unwrap();
-        cluster.advance(Time(200_000));
+        cluster.advance(Duration::from_millis(200));
         cluster.inject(Fault::Latency(slow.clone())).unwrap();
-        cluster.advance(Time::SECOND);
+        cluster.advance(Duration::SECOND);
         cluster.partition(&[vec!["node1".to_owned()], vec!["node2".to_owned()]], false).unwrap();
         let get = finish(&mut cluster).operations[1];
         assert_eq!(get.failed + get.indeterminate, 0, "{get:?}");
@@ -209,7 +214,7 @@ fn budget_fails_no_read_on_a_slow_network() {
 
 /// The retry storm of Bronson et al., "Metastable Failures in Distributed Systems", 2021. Returns the time in seconds from
 /// which the goodput stays above 80 % of the load, and the intervals.
-fn storm(rate: usize, shed: Option<Time>, retry_budget: Option<f64>, duration: u64) -> (u64, Vec<LoadInterval>) {
+fn storm(rate: usize, shed: Option<Duration>, retry_budget: Option<f64>, duration: u64) -> (u64, Vec<LoadInterval>) {
     let mut cluster = busy(1, Capacity { shed, ..Capacity::new(300) });
     let options =
         ClientsOptions { retries: 1, retry_budget, every: Some(seconds(1)), ..reads(rate, seconds(duration)) };
@@ -222,7 +227,7 @@ fn storm(rate: usize, shed: Option<Time>, retry_budget: Option<f64>, duration: u
     assert_eq!(Vec::from_iter(report.faults.iter().map(|it| (it.from, it.to))), [(seconds(10), seconds(20))]);
 
     let last_bad = report.intervals.iter().rfind(|it| (it.successes as f64) < 0.8 * it.offered as f64);
-    (last_bad.unwrap().to.0 / Time::SECOND.0, report.intervals)
+    (last_bad.unwrap().to.as_micros() / Duration::SECOND.as_micros(), report.intervals)
 }
 
 #[test]
@@ -236,7 +241,7 @@ fn retry_storm_outlives_its_cause() {
 #[test]
 #[ignore = "slow"]
 fn shedding_ends_a_retry_storm() {
-    let (recovered, _) = storm(280, Some(Time(900_000)), None, 60);
+    let (recovered, _) = storm(280, Some(Duration::from_millis(900)), None, 60);
     assert!(recovered <= 25, "{recovered}");
 }
 
@@ -249,10 +254,10 @@ fn retry_budget_ends_a_storm_slowly() {
 
 #[test]
 fn every_request_has_one_fate() {
-    let capacity = Some(Capacity { queue: 50, shed: Some(Time(300_000)), ..Capacity::new(100) });
+    let capacity = Some(Capacity { queue: 50, shed: Some(Duration::from_millis(300)), ..Capacity::new(100) });
     let mut cluster = cluster_of(3, ClusterConfig { capacity, ..small(1) });
     cluster.start_workload(ClientsOptions { reads: 0.5, ..reads(500, seconds(2)) }).unwrap();
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     cluster.kill("node2").unwrap();
     let queues = cluster.metrics().queues.unwrap();
     assert!([queues.copies, queues.overflowed, queues.shed].iter().all(|count| *count > 0), "{queues:?}");
@@ -269,8 +274,8 @@ fn every_request_has_one_fate() {
 #[ignore = "slow"]
 fn queue_is_bounded_by_bytes_too() {
     let mut cluster = busy(1, Capacity::new(1));
-    cluster.start_workload(ClientsOptions { value_size: 1 << 20, ..puts_at_all(300, Time::SECOND) }).unwrap();
-    cluster.advance(Time(1_000));
+    cluster.start_workload(ClientsOptions { value_size: 1 << 20, ..puts_at_all(300, Duration::SECOND) }).unwrap();
+    cluster.advance(Duration::from_millis(1));
     let queues = cluster.metrics().queues.unwrap();
     assert_eq!((queues.queued, queues.overflowed), (1 + 256, 43));
 }
@@ -295,8 +300,8 @@ fn join_needs_its_bytes_over_the_bandwidth() {
     run(&mut cluster, ClientsOptions { value_size: 5_000, ..ClientsOptions::of_ycsb(Load::Clients(4), Ycsb::Load) });
     let before = cluster.now();
     let moved = cluster.add_node("node4", 1.0).unwrap().copied;
-    let least = Time(moved * 5_000);
-    assert!(moved > 500 && (least..Time(2 * least.0)).contains(&cluster.now().since(before)), "{moved}");
+    let least = Duration::from_micros(moved * 5_000);
+    assert!(moved > 500 && (least..least.times(2)).contains(&cluster.now().since(before)), "{moved}");
     assert_sound(&mut cluster);
 }
 
@@ -314,12 +319,14 @@ fn operations_in_flight_count_per_coordinator() {
 #[test]
 fn read_asks_further_replicas_at_its_hedge() {
     let took = |hedge: Option<u64>| {
-        let resends = ResendOptions { hedge: hedge.map(|ms| Time(ms * 1_000)), ..ResendOptions::default() };
+        let resends = ResendOptions { hedge: hedge.map(|ms| Duration::from_millis(ms)), ..ResendOptions::default() };
         let mut cluster = cluster_of(3, ClusterConfig { resends, ..small(1) });
         let second = cluster.locate(b"k").unwrap().replicas.swap_remove(1);
         cluster.pause(&second).unwrap();
         let answer = cluster.get(b"k", &RequestOptions::default());
-        answer.map(|report| report.took.0 / 1_000 / 5 * 5).map_err(|error| error.to_string().replace(&second, "second"))
+        answer
+            .map(|report| report.took.as_micros() / 1_000 / 5 * 5)
+            .map_err(|error| error.to_string().replace(&second, "second"))
     };
     assert_eq!([Some(5), Some(120)].map(took), [Ok(5), Ok(120)]);
     // The third replica was not asked, so it is not to blame.

@@ -3,12 +3,12 @@
 use kvsim::internals::api::{ClientsOptions, ClientsReport, Latency, Load, Simulator};
 use kvsim::internals::cluster::{ClusterConfig, Rig};
 use kvsim::simulator::RequestOptions;
-use kvsim::{Cluster, Level, Time};
+use kvsim::{Cluster, Duration, Level};
 
 use super::workload::assert_sound;
 use super::{cluster_of, small};
 
-const HALF_A_SECOND: Time = Time(500_000);
+const HALF_A_SECOND: Duration = Duration::from_millis(500);
 
 fn clients(clients: usize, reads: f64) -> ClientsOptions {
     ClientsOptions { reads, duration: HALF_A_SECOND, ..ClientsOptions::new(Load::Clients(clients)) }
@@ -22,10 +22,10 @@ fn ring_changes_fail_no_client_request() {
     cluster.add_node("node4", 1.0).unwrap();
     cluster.remove_node("node1", false).unwrap();
     assert!(cluster.take_clients().is_none(), "the changes took less than half a second");
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     let report = cluster.take_clients().unwrap();
     assert!(cluster.take_clients().is_none());
-    assert!((HALF_A_SECOND..HALF_A_SECOND.plus(Time(50_000))).contains(&report.took), "{report:?}");
+    assert!((HALF_A_SECOND..HALF_A_SECOND.plus(Duration::from_millis(50))).contains(&report.took), "{report:?}");
     let [put, get] = report.operations[..] else { panic!("{report:?}") };
     assert_eq!((put.failed, put.indeterminate, get.failed, get.indeterminate), (0, 0, 0, 0));
     // Each client has a request under way all the time, and one takes about a millisecond.
@@ -53,7 +53,7 @@ fn modulo_estimate_includes_concurrent_writes() {
 fn join_under_load_counts_primaries_and_copies_of_the_same_keys() {
     let mut cluster = cluster_of(3, small(1));
     cluster.start_workload(clients(50, 0.0)).unwrap();
-    cluster.advance(Time(20_000));
+    cluster.advance(Duration::from_millis(20));
     let keys_before = cluster.count();
     let report = cluster.add_node("node4", 1.0).unwrap();
     let keys = report.new_primaries.unwrap().keys;
@@ -65,11 +65,11 @@ fn join_under_load_counts_primaries_and_copies_of_the_same_keys() {
 fn client_outcomes_are_counted() {
     let mut cluster = cluster_of(3, small(1));
     cluster.start_workload(clients(10, 0.0)).unwrap();
-    cluster.advance(Time(100_000));
+    cluster.advance(Duration::from_millis(100));
     for node in ["node1", "node2", "node3"] {
         cluster.kill(node).unwrap();
     }
-    cluster.advance(Time(2_000_000));
+    cluster.advance(Duration::from_secs(2));
     let report = cluster.take_clients().unwrap();
     let [put, get] = report.operations[..] else { panic!("{report:?}") };
     // What was on its way to a node found none, and was tried again until the time was over.
@@ -88,7 +88,7 @@ fn invalid_client_runs_are_rejected() {
     cluster.start_workload(clients(1, 0.5)).unwrap();
     assert_eq!(cluster.start_workload(clients(1, 0.5)).unwrap_err().code(), "KV-E203");
     cluster.put(b"apple", b"1", &RequestOptions::default()).unwrap();
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     cluster.start_workload(clients(1, 0.5)).unwrap();
 }
 
@@ -98,7 +98,7 @@ fn invalid_client_runs_are_rejected() {
 fn total_request_rate_is_capped() {
     let mut cluster = cluster_of(3, small(1));
     cluster.start_workload(clients(1_000, 0.5)).unwrap();
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     let ok: u64 = cluster.take_clients().unwrap().operations.iter().map(|kind| kind.ok).sum();
     assert!((45_000..51_000).contains(&ok), "{ok} in half a second");
 }
@@ -110,11 +110,11 @@ fn reads_go_stale_at_one_not_quorum() {
     let stale = |level| {
         let mut cluster = cluster_of(3, small(1));
         cluster.start_workload(ClientsOptions { level: Some(level), ..clients(50, 0.5) }).unwrap();
-        cluster.advance(Time(100_000));
+        cluster.advance(Duration::from_millis(100));
         cluster.kill("node2").unwrap();
-        cluster.advance(Time(100_000));
+        cluster.advance(Duration::from_millis(100));
         cluster.restart("node2").unwrap();
-        cluster.advance(Time(2_000_000));
+        cluster.advance(Duration::from_secs(2));
         cluster.take_clients().unwrap().stale.unwrap()
     };
     assert!(stale(Level::One) > 0);
@@ -127,18 +127,18 @@ fn reads_go_stale_at_one_not_quorum() {
 fn latency_at_one_includes_client_round_trip() {
     let latency = Latency::Constant { ms: 1.0 };
     let mut cluster = cluster_of(3, ClusterConfig { latency, ..small(1) });
-    let options = ClientsOptions { level: Some(Level::One), duration: Time(5_000_000), ..clients(20, 0.5) };
+    let options = ClientsOptions { level: Some(Level::One), duration: Duration::from_secs(5), ..clients(20, 0.5) };
     cluster.start_workload(options).unwrap();
-    cluster.advance(Time(6_000_000));
+    cluster.advance(Duration::from_secs(6));
     let report = cluster.take_clients().unwrap();
-    assert!(report.operations.iter().all(|kind| kind.p50 >= Time(1_990)), "{report:?}");
+    assert!(report.operations.iter().all(|kind| kind.p50 >= Duration::from_micros(1_990)), "{report:?}");
     assert!(report.stale > Some(0), "{report:?}");
 }
 
 /// Runs clients to their end.
 fn report_of(cluster: &mut Cluster, options: ClientsOptions) -> ClientsReport {
     cluster.start_workload(options).unwrap();
-    cluster.advance(options.duration.plus(Time(5_000_000)));
+    cluster.advance(options.duration.plus(Duration::from_secs(5)));
     cluster.take_clients().unwrap()
 }
 
@@ -146,20 +146,20 @@ fn report_of(cluster: &mut Cluster, options: ClientsOptions) -> ClientsReport {
 #[test]
 #[ignore = "slow"]
 fn pause_is_reported_as_stall() {
-    for pause in [Time(300_000), Time(5_000_000)] {
+    for pause in [Duration::from_millis(300), Duration::from_secs(5)] {
         let mut cluster = cluster_of(3, small(1));
-        cluster.start_workload(ClientsOptions { duration: Time::SECOND, ..clients(10, 0.5) }).unwrap();
-        cluster.advance(Time(100_000));
+        cluster.start_workload(ClientsOptions { duration: Duration::SECOND, ..clients(10, 0.5) }).unwrap();
+        cluster.advance(Duration::from_millis(100));
         cluster.pause("node2").unwrap();
         cluster.advance(pause);
         cluster.resume("node2").unwrap();
-        cluster.advance(Time(5_000_000));
+        cluster.advance(Duration::from_secs(5));
         let report = cluster.take_clients().unwrap();
-        assert!(report.operations.iter().all(|kind| kind.p50 < Time(20_000)), "{report:?}");
+        assert!(report.operations.iter().all(|kind| kind.p50 < Duration::from_millis(20)), "{report:?}");
         let stall = report.stall.unwrap();
-        assert_eq!((stall.requests, stall.threshold), (10, Time(100_000)));
-        let longest = pause.min(Time::SECOND).0;
-        assert!((longest / 2..longest + 10_000).contains(&(stall.waited.0 / 10)), "{report:?}");
+        assert_eq!((stall.requests, stall.threshold), (10, Duration::from_millis(100)));
+        let longest = pause.min(Duration::SECOND).as_micros();
+        assert!((longest / 2..longest + 10_000).contains(&(stall.waited.as_micros() / 10)), "{report:?}");
     }
 }
 
@@ -177,12 +177,12 @@ fn steady_network_has_no_stall() {
 fn clients_and_metrics_agree() {
     let mut cluster = cluster_of(6, small(1));
     cluster.slow("node1", 50.0).unwrap();
-    let report = report_of(&mut cluster, ClientsOptions { duration: Time(2_000_000), ..clients(20, 0.5) });
+    let report = report_of(&mut cluster, ClientsOptions { duration: Duration::from_secs(2), ..clients(20, 0.5) });
     for (client, coordinator) in report.operations.iter().zip(cluster.metrics().operations) {
         assert_eq!(client.ok, coordinator.ok);
         // The client also waits for its own round trip, of about a millisecond.
         assert!(
-            (coordinator.p50..coordinator.p50.plus(Time(2_000))).contains(&client.p50),
+            (coordinator.p50..coordinator.p50.plus(Duration::from_millis(2))).contains(&client.p50),
             "{client:?} {coordinator:?}"
         );
     }
@@ -195,7 +195,7 @@ fn client_runs_are_deterministic() {
         let mut cluster = cluster_of(3, small(seed));
         for _ in 0..2 {
             cluster.start_workload(clients(20, 0.5)).unwrap();
-            cluster.advance(Time::SECOND);
+            cluster.advance(Duration::SECOND);
         }
         cluster.trace_hash()
     };

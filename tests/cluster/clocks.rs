@@ -2,7 +2,7 @@
 
 use kvsim::internals::cluster::Rig;
 use kvsim::simulator::{HealScope, RequestOptions};
-use kvsim::{Cluster, Level, Time};
+use kvsim::{Cluster, Duration, Level};
 
 use super::workload::assert_sound;
 use super::{at, cluster_of, fill, small};
@@ -45,7 +45,7 @@ fn writes_succeed_after_step_back() {
         cluster.kill(&label).unwrap();
         cluster.restart(&label).unwrap();
     }
-    cluster.advance(Time(5_000_000));
+    cluster.advance(Duration::from_secs(5));
     ["key1", "key2", "newer"].into_iter().for_each(|key| write_through_all(&mut cluster, key));
     cluster.delete(b"key3", &at(Level::Quorum)).unwrap();
     assert_eq!(value(&mut cluster, "key3"), None);
@@ -57,15 +57,15 @@ fn writes_succeed_after_step_back() {
 fn values_expire_after_step_back() {
     let mut cluster = ahead_by(HOUR_US);
     cluster.skew_all(0);
-    cluster.put(b"key1", b"brief", &RequestOptions { ttl: Some(Time::SECOND), ..at(Level::All) }).unwrap();
+    cluster.put(b"key1", b"brief", &RequestOptions { ttl: Some(Duration::SECOND), ..at(Level::All) }).unwrap();
     cluster.repair().unwrap();
     assert_eq!(value(&mut cluster, "key1").as_deref(), Some("brief"));
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     assert_eq!(value(&mut cluster, "key1"), None);
 }
 
 fn put_for(cluster: &mut Cluster, key: &str, seconds: u64) {
-    let options = RequestOptions { ttl: Some(Time(seconds * Time::SECOND.0)), ..at(Level::All) };
+    let options = RequestOptions { ttl: Some(Duration::from_secs(seconds)), ..at(Level::All) };
     cluster.put(key.as_bytes(), b"brief", &options).unwrap();
 }
 
@@ -76,9 +76,9 @@ fn ttl_starts_over_at_a_step_back() {
     put_for(&mut cluster, "renewed", 5);
     cluster.skew_all(0);
     put_for(&mut cluster, "renewed", 10);
-    cluster.advance(Time(4_900_000));
+    cluster.advance(Duration::from_millis(4_900));
     assert!(value(&mut cluster, "running").is_some());
-    cluster.advance(Time(2_000_000));
+    cluster.advance(Duration::from_secs(2));
     assert_eq!(value(&mut cluster, "running"), None);
     assert!(value(&mut cluster, "renewed").is_some());
     assert_sound(&mut cluster);
@@ -88,8 +88,8 @@ fn ttl_starts_over_at_a_step_back() {
 fn ttl_from_skewed_coordinator_expires() {
     let mut cluster = cluster_of(3, small(1));
     cluster.skew("node1", HOUR_US).unwrap();
-    cluster.put(b"apple", b"1", &RequestOptions { ttl: Some(Time::SECOND), ..via("node1", Level::All) }).unwrap();
-    cluster.advance(Time(2_000_000));
+    cluster.put(b"apple", b"1", &RequestOptions { ttl: Some(Duration::SECOND), ..via("node1", Level::All) }).unwrap();
+    cluster.advance(Duration::from_secs(2));
     assert_eq!(cluster.keys(Some("node2")).unwrap().len(), 0);
     assert_sound(&mut cluster);
 }
@@ -105,7 +105,7 @@ fn ttl_survives_restart_with_earlier_clock() {
         cluster.restart(&label).unwrap();
     }
     assert!(value(&mut cluster, "before").is_some());
-    cluster.advance(Time(21_000_000));
+    cluster.advance(Duration::from_secs(21));
     assert_eq!(value(&mut cluster, "before"), None);
     assert!(value(&mut cluster, "key1").is_some(), "its TTL is of the new time, though its version is not");
     assert_sound(&mut cluster);
@@ -119,7 +119,7 @@ fn one_clock_jump_expires_nothing() {
         put_for(&mut cluster, "apple", 60);
         for offset in [us, -20_000_000, 0] {
             cluster.skew("node1", 2 * HOUR_US + offset).unwrap();
-            cluster.advance(Time(5_000_000));
+            cluster.advance(Duration::from_secs(5));
         }
         assert_eq!(cluster.keys(Some("node1")).unwrap().len(), 1, "{us}");
     }
@@ -130,7 +130,7 @@ fn one_clock_jump_expires_nothing() {
 fn catching_up_hides_no_write() {
     let mut cluster = ahead_by(2_000_000);
     cluster.skew_all(0);
-    cluster.advance(Time(1_600_000));
+    cluster.advance(Duration::from_millis(1_600));
     (0..10).for_each(|key| write_through_all(&mut cluster, &format!("key{key}")));
     assert_eq!(cluster.metrics().lost_to_skew.count, 0);
 }
@@ -204,7 +204,7 @@ fn clock_far_behind_loses_no_write() {
 fn clear_covers_versions_that_the_leader_has_not_seen() {
     for ahead in [300_000, HOUR_US] {
         let mut cluster = cluster_of(5, small(1));
-        cluster.advance(Time::SECOND);
+        cluster.advance(Duration::SECOND);
         let leader = cluster.leader().leader.unwrap();
         let mut keys = (0..100_u8).map(|key| ([key], cluster.locate(&[key]).unwrap().replicas));
         let (key, replicas) = keys.find(|(_, replicas)| !replicas.contains(&leader)).unwrap();

@@ -7,7 +7,7 @@ use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
 use kvsim::internals::ring::Stage;
 use kvsim::internals::storage::{CrashEffect, Disk, FaultyDisk, LockedDir, MemoryDisk};
 use kvsim::simulator::RequestOptions;
-use kvsim::{Cluster, Level, SyncPolicy, Time};
+use kvsim::{Cluster, Duration, Level, SyncPolicy};
 
 use super::workload::{TestClients, assert_sound, none};
 use super::{assert_filled, at, cluster_on, fill, small};
@@ -62,7 +62,7 @@ fn data_survives_clean_reopen() {
     let mut cluster = cluster_on(3, config.clone(), on(&disk));
     fill(&mut cluster, 20);
     let first = cluster.put(b"k", b"old", &PLAIN).unwrap();
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     let closed_at = cluster.now();
     assert_eq!(cluster.close().unwrap(), 3);
     let (mut cluster, opened) = reopen(&config, &disk);
@@ -199,7 +199,7 @@ fn crash_without_survivors(
     for node in ["node1", "node2", "node3"] {
         cluster.kill(node).unwrap();
     }
-    cluster.advance(Time(10 * Time::SECOND.0));
+    cluster.advance(Duration::from_secs(10));
     drop(cluster);
     reopen(config, disk).0
 }
@@ -265,7 +265,7 @@ fn damaged_log_is_refused_or_restored() {
     let mut cluster = cluster_on(3, config.clone(), on(&disk));
     fill(&mut cluster, 30);
     // What comes behind a sync says so: then the damage before it cannot be a crash.
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     fill(&mut cluster, 30);
     cluster.close().unwrap();
     let (name, mut bytes) = disk.dump().into_iter().find(|(name, _)| name.starts_with("node2/")).unwrap();
@@ -351,7 +351,7 @@ fn restored_voter_votes_again() {
         cluster.damage_disk(node, DiskCorruption::Wiped).unwrap();
         let report = cluster.restart(node).unwrap();
         assert!(report.notes.iter().any(|note| note.contains("neither votes nor serves")), "{:?}", report.notes);
-        cluster.advance(Time(20_000_000));
+        cluster.advance(Duration::from_secs(20));
         assert_eq!(cluster.leader().lost_votes, [""; 0]);
         assert_eq!(voters(&cluster), ["node1", "node2", "node3"]);
     }
@@ -367,7 +367,7 @@ fn only_voter_stays_without_successor() {
     cluster.damage_disk("node2", DiskCorruption::Wiped).unwrap();
     cluster.start_remove_node("node1", false).unwrap();
     cluster.restart("node2").unwrap();
-    cluster.advance(Time(20_000_000));
+    cluster.advance(Duration::from_secs(20));
     assert_eq!(cluster.members(), ["node1", "node2"]);
     // Now node2 is restored, and can take over.
     cluster.remove_node("node1", false).unwrap();
@@ -387,7 +387,7 @@ fn majority_vote_loss_requires_forced_removal() {
     for node in ["node1", "node2"] {
         cluster.restart(node).unwrap();
     }
-    cluster.advance(Time(20_000_000));
+    cluster.advance(Duration::from_secs(20));
     let error = cluster.add_node("node4", 1.0).unwrap_err();
     assert_eq!(error.code(), "KV-E204");
     let text = error.to_string();
@@ -408,7 +408,7 @@ fn single_node_elects_itself_after_vote_loss() {
         let (disk, config) = (MemoryDisk::new(), ClusterConfig { recover_prefix: true, ..small(9) });
         let mut cluster = cluster_on(1, config.clone(), on(&disk));
         fill(&mut cluster, 30);
-        cluster.advance(Time::SECOND);
+        cluster.advance(Duration::SECOND);
         cluster.damage_disk("node1", DiskCorruption::Rot).unwrap();
         if close {
             cluster.close().unwrap();
@@ -418,7 +418,7 @@ fn single_node_elects_itself_after_vote_loss() {
         }
         cluster.add_node("node2", 1.0).unwrap();
         cluster.add_node("node3", 1.0).unwrap();
-        cluster.advance(Time(20_000_000));
+        cluster.advance(Duration::from_secs(20));
         assert_eq!(voters(&cluster), ["node1", "node2", "node3"]);
         assert_sound(&mut cluster);
     }
@@ -454,7 +454,7 @@ fn last_node_regains_vote_after_restart() {
     }
     cluster.damage_disk("node2", DiskCorruption::Wiped).unwrap();
     cluster.restart("node2").unwrap();
-    cluster.advance(Time(20_000_000));
+    cluster.advance(Duration::from_secs(20));
     let error = cluster.add_node("node3", 1.0).unwrap_err();
     assert_eq!(error.code(), "KV-E204");
     assert!(error.to_string().contains("kill node2; restart node2"), "{error}");
@@ -528,7 +528,7 @@ fn data_on_full_disks_still_counts() {
     cluster.watch(false);
     disk.set_room(Some(0));
     assert!(cluster.put(b"new", b"1", &PLAIN).is_err());
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     assert!(cluster.nodes().iter().all(|node| node.state == NodeState::ReadOnly));
     assert!(cluster.count() >= 20);
     assert!(cluster.stats().copies >= 60);

@@ -4,7 +4,7 @@ use kvsim::internals::api::Simulator;
 use kvsim::internals::cluster::{Backing, Rig};
 use kvsim::internals::storage::LockedDir;
 use kvsim::simulator::Error;
-use kvsim::{Cluster, Level, Time};
+use kvsim::{Cluster, Duration, Level, Time};
 
 use super::workload::{TestClients, assert_sound};
 use super::{cluster_on, small};
@@ -38,7 +38,7 @@ fn story(seed: u64, backing: Backing, look: bool) -> (u64, Time, Vec<Vec<u8>>) {
     cluster.remove_node("node3", false).unwrap();
     looking(&mut cluster);
     clients.finish(&mut cluster);
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     clients.judge();
     (cluster.trace_hash(), cluster.now(), cluster.keys(None).unwrap())
 }

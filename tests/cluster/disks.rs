@@ -8,7 +8,7 @@ use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
 use kvsim::internals::protocol::MemberState;
 use kvsim::internals::storage::{Disk, DiskFile, FaultyDisk, MemoryDisk, SyncFault};
 use kvsim::simulator::{Absence, DiskFault, Error, RequestOptions};
-use kvsim::{Cluster, Level, Time};
+use kvsim::{Cluster, Duration, Level};
 
 use super::workload::assert_sound;
 use super::{assert_filled, at, cluster_of, cluster_on, fill, small};
@@ -42,7 +42,7 @@ fn full_disk_is_read_only_until_restart() {
         }
         error => panic!("{error}"),
     }
-    cluster.advance(Time(3_000_000));
+    cluster.advance(Duration::from_secs(3));
     assert!(cluster.nodes().iter().all(|node| node.state == NodeState::ReadOnly));
     assert_filled(&mut cluster, 10);
     disk.set_room(None);
@@ -153,7 +153,7 @@ fn restart_recovers_failed_log() {
     cluster.set_disk("node2", None).unwrap();
     assert!(cluster.put(b"key", b"value", &at(Level::All)).is_err(), "it only reads until then");
     cluster.restart("node2").unwrap();
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     cluster.put(b"key", b"value", &at(Level::All)).unwrap();
     assert!(matches!(cluster.restart("node2"), Err(Error::NodeUp { .. })));
     assert_eq!(cluster.check().violations, []);
@@ -170,7 +170,7 @@ fn node_with_failed_log_tracks_topology() {
         cluster.start_add_node("node4", 1.0).unwrap();
         (0..steps).for_each(|_| assert!(cluster.step()));
         cluster.set_disk("node1", Some(DiskFault::Failing)).unwrap();
-        cluster.advance(Time(5 * Time::SECOND.0));
+        cluster.advance(Duration::from_secs(5));
         assert_eq!(cluster.check().violations, [], "after {steps} steps");
     }
 }
@@ -221,7 +221,7 @@ fn full_disk_opens_read_only() {
                 );
             }
         }
-        cluster.advance(Time(20 * Time::SECOND.0));
+        cluster.advance(Duration::from_secs(20));
         let members = cluster.members_report(None).unwrap().members;
         assert!(
             members.iter().all(|member| member.state == MemberState::Up),
@@ -270,9 +270,9 @@ fn restore_drops_deleted_values() {
         let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
         let delete_and_purge = |cluster: &mut Cluster, key: &[u8]| {
             cluster.delete(key, &PLAIN).unwrap();
-            cluster.advance(Time::SECOND);
+            cluster.advance(Duration::SECOND);
             cluster.repair().unwrap();
-            cluster.advance(Time::SECOND);
+            cluster.advance(Duration::SECOND);
         };
         for key in ["apple", "pear", "plum"] {
             cluster.put(key.as_bytes(), b"ripe", &PLAIN).unwrap();
@@ -282,7 +282,7 @@ fn restore_drops_deleted_values() {
         delete_and_purge(&mut cluster, b"apple");
         cluster.damage_disk("node2", DiskCorruption::Backup).unwrap();
         cluster.restart("node2").unwrap();
-        cluster.advance(Time::SECOND);
+        cluster.advance(Duration::SECOND);
         for donor in cluster.members().iter().filter(|node| *node != "node2") {
             cluster.remove_node(donor, false).unwrap();
         }
@@ -311,7 +311,7 @@ fn damage_to_merged_log_deletes_no_key() {
         let mut cluster = open();
         cluster.put(b"apple", &old, &at(Level::All)).unwrap();
         cluster.delete(b"pear", &at(Level::All)).unwrap();
-        cluster.advance(Time::SECOND);
+        cluster.advance(Duration::SECOND);
         cluster.repair().unwrap();
         // These segments have no garbage, so they keep the floor apart from the damage.
         fill(&mut cluster, 100);
@@ -323,7 +323,7 @@ fn damage_to_merged_log_deletes_no_key() {
         for number in 0..100 {
             cluster.put(format!("later{number}").as_bytes(), b"value", &at(Level::One)).unwrap();
         }
-        cluster.advance(Time(5_000_000));
+        cluster.advance(Duration::from_secs(5));
         drop(cluster);
 
         assert!(find(&old).is_none(), "no merge has dropped the old value");
@@ -347,7 +347,7 @@ fn restore_after_power_loss_drops_deleted_values() {
     let mut cluster = open();
     cluster.put(b"apple", b"ripe", &PLAIN).unwrap();
     cluster.delete(b"apple", &PLAIN).unwrap();
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     cluster.repair().unwrap();
     cluster.cut_power("node2").unwrap();
     drop(cluster);
@@ -362,9 +362,9 @@ fn restore_after_power_loss_drops_deleted_values() {
 #[test]
 fn wiped_node_gets_floors_despite_power_losses() {
     let mut cluster = cluster_of(3, ClusterConfig { recover_prefix: true, ..small(1) });
-    cluster.advance(Time(10_000_000));
+    cluster.advance(Duration::from_secs(10));
     let deleted = cluster.delete(b"apple", &at(Level::All)).unwrap().version;
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     cluster.repair().unwrap();
 
     cluster.damage_disk("node1", DiskCorruption::Wiped).unwrap();
@@ -374,7 +374,7 @@ fn wiped_node_gets_floors_despite_power_losses() {
     for node in ["node1", "node2", "node3"] {
         cluster.restart(node).unwrap();
     }
-    cluster.advance(Time(3_000_000));
+    cluster.advance(Duration::from_secs(3));
 
     for node in ["node2", "node3"] {
         cluster.kill(node).unwrap();
@@ -392,13 +392,13 @@ fn restore_without_sound_replica_keeps_promises() {
         let disk = MemoryDisk::new();
         let open = || Cluster::open(config.clone(), Backing::Disk(Arc::new(disk.clone()))).unwrap().0;
         let mut cluster = open();
-        cluster.advance(Time(10_000_000));
+        cluster.advance(Duration::from_secs(10));
         let deleted = cluster.delete(b"apple", &PLAIN).unwrap().version;
-        cluster.advance(Time::SECOND);
+        cluster.advance(Duration::SECOND);
         cluster.repair().unwrap();
         for key in ["pear", "plum"] {
             cluster.put(key.as_bytes(), b"ripe", &PLAIN).unwrap();
-            cluster.advance(Time::SECOND);
+            cluster.advance(Duration::SECOND);
         }
         cluster.cut_power("node2").unwrap();
         drop(cluster);
@@ -408,7 +408,7 @@ fn restore_without_sound_replica_keeps_promises() {
             flip_bit_in(&disk, "node2/", b"pear");
         }
         let mut cluster = open();
-        cluster.advance(Time(3_000_000));
+        cluster.advance(Duration::from_secs(3));
         cluster.kill("node2").unwrap();
         cluster.skew("node1", 1_000_000 - cluster.now().0 as i64).unwrap();
         let written = cluster.put(b"apple", b"ripe", &at(Level::One)).unwrap().version;
@@ -431,17 +431,17 @@ fn backup_from_before_ring_change_is_rebuilt() {
         let config = ClusterConfig { nodes: 1, ..small(seed) };
         let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
         cluster.put(b"apple", b"old", &PLAIN).unwrap();
-        cluster.advance(Time::SECOND);
+        cluster.advance(Duration::SECOND);
         cluster.back_up("node1").unwrap();
         for node in ["node2", "node3"] {
             cluster.add_node(node, 1.0).unwrap();
         }
         cluster.put(b"apple", b"new", &PLAIN).unwrap();
-        cluster.advance(Time::SECOND);
+        cluster.advance(Duration::SECOND);
 
         cluster.damage_disk("node1", DiskCorruption::Backup).unwrap();
         cluster.restart("node1").unwrap();
-        cluster.advance(Time(10_000_000));
+        cluster.advance(Duration::from_secs(10));
         cluster.kill("node2").unwrap();
         let via_founder = RequestOptions { via: Some("node1".to_owned()), ..PLAIN };
         assert_eq!(cluster.get(b"apple", &via_founder).unwrap().value.as_deref(), Some(&b"new"[..]), "seed {seed}");

@@ -9,7 +9,7 @@ use kvsim::internals::api::{DiskCorruption, MessageKind};
 use kvsim::internals::cluster::{Backing, ClusterConfig, Rig, Trap, TrapEffect, TrapEvent};
 use kvsim::internals::types::Limits;
 use kvsim::simulator::{HealScope, RequestOptions};
-use kvsim::{Cluster, Level, SyncPolicy, Time};
+use kvsim::{Cluster, Duration, Level, SyncPolicy};
 
 use crate::campaign::plan::{NemesisOp, PlanOp, PlanRequest, PlanStep, SeedPlan};
 use crate::campaign::profile::Profile;
@@ -21,7 +21,7 @@ use crate::watcher::Watch;
 fn play_clean(nodes: usize, config: ClusterConfig, steps: Vec<PlanStep>) -> SeedOutcome {
     let mut config = ClusterConfig { nodes, vnodes: 4, ..config };
     // The healing waits for a repair.
-    config.agents.repair_every = Time(3_000_000);
+    config.agents.repair_every = Duration::from_secs(3);
     let outcome = play(&SeedPlan { config, steps, outage: None, damages_all: false, only: None });
     assert_eq!(outcome.violation, None);
     outcome
@@ -60,15 +60,15 @@ fn new_owner_may_drop_overwritten_put() {
         (1..9).for_each(|key| drop(cluster.put(format!("dall{key}").as_bytes(), b"other", &all).unwrap()));
         cluster.set_trap(at_first_ack(2, TrapEffect::Lose)).unwrap();
         let (start, late) = (cluster.now(), cluster.start_put(b"dall0", b"old", &all).unwrap());
-        cluster.advance(Time(2_000));
+        cluster.advance(Duration::from_millis(2));
         cluster.delete(b"dall0", &all).unwrap();
         cluster.repair().unwrap();
         cluster.put(b"dall0", b"new", &all).unwrap();
         // The put is sent again after 50 ms.
-        cluster.advance_part(start.plus(Time(40_000 + 500 * moment)));
+        cluster.advance_part(start.plus(Duration::from_micros(40_000 + 500 * moment)));
         cluster.start_add_node("node3", 1.0).unwrap();
-        cluster.set_trap(at_first_ack(3, TrapEffect::Delay(Time(1_500)))).unwrap();
-        cluster.advance(Time::SECOND);
+        cluster.set_trap(at_first_ack(3, TrapEffect::Delay(Duration::from_micros(1_500)))).unwrap();
+        cluster.advance(Duration::SECOND);
         assert!(matches!(cluster.take_answer(late), Some(Ok(_))));
         assert_eq!(cluster.check().violations, []);
         let joiner_alone = RequestOptions { level: Some(Level::One), via: Some(node(3)), ..all };
@@ -83,13 +83,13 @@ fn wiped_disk_loses_its_floor() {
     let steps = vec![
         Nemesis(NemesisOp::SkewAll(3_600_000_000)),
         request("dall0", PlanOp::Delete),
-        Advance(Time(10_000)),
+        Advance(Duration::from_millis(10)),
         Nemesis(Repair),
-        Advance(Time(10_000)),
+        Advance(Duration::from_millis(10)),
         damage(1, DiskCorruption::Wiped),
         Nemesis(Restart(node(1))),
         Nemesis(NemesisOp::Heal(HealScope::All)),
-        Advance(Time::SECOND),
+        Advance(Duration::SECOND),
         request("dall0", PlanOp::Put(1, None)),
     ];
     play_clean(1, recovering(), steps);
@@ -100,9 +100,9 @@ fn wiped_disk_loses_its_floor() {
 fn damaged_founder_strands_join() {
     let stranded = (0..20).filter(|moment| {
         let steps = vec![
-            Advance(Time::SECOND),
+            Advance(Duration::SECOND),
             Nemesis(Join(node(2), 1.0)),
-            Advance(Time(500 * moment)),
+            Advance(Duration::from_micros(500 * moment)),
             damage(1, DiskCorruption::Wiped),
         ];
         play_clean(1, ClusterConfig::default(), steps).is_stranded
@@ -113,20 +113,24 @@ fn damaged_founder_strands_join() {
 /// The only voter loses its vote only when the other node has noticed the backup.
 #[test]
 fn healing_waits_until_backup_is_noticed() {
-    let mut steps = vec![Advance(Time::SECOND), Nemesis(BackUp(node(1))), request("all0", PlanOp::Put(1, None))];
-    steps.extend([Advance(Time::SECOND), damage(1, DiskCorruption::Backup)]);
+    let mut steps = vec![Advance(Duration::SECOND), Nemesis(BackUp(node(1))), request("all0", PlanOp::Put(1, None))];
+    steps.extend([Advance(Duration::SECOND), damage(1, DiskCorruption::Backup)]);
     play_clean(2, recovering(), steps);
 }
 
 /// A single node on a backup leads an earlier term again. The repair of its last process must still end.
 #[test]
 fn only_voter_may_lead_earlier_term() {
-    let mut steps = vec![Advance(Time::SECOND), Nemesis(BackUp(node(1)))];
+    let mut steps = vec![Advance(Duration::SECOND), Nemesis(BackUp(node(1)))];
     for _ in 0..3 {
         steps.push(Nemesis(NemesisOp::Kill { node: node(1), power_loss: false }));
-        steps.extend([Nemesis(Restart(node(1))), Advance(Time::SECOND)]);
+        steps.extend([Nemesis(Restart(node(1))), Advance(Duration::SECOND)]);
     }
-    steps.extend([Nemesis(Together(vec![Repair])), Advance(Time(1)), damage(1, DiskCorruption::Backup)]);
+    steps.extend([
+        Nemesis(Together(vec![Repair])),
+        Advance(Duration::from_micros(1)),
+        damage(1, DiskCorruption::Backup),
+    ]);
     play_clean(1, recovering(), steps);
 }
 
@@ -136,11 +140,16 @@ fn backup_may_hold_a_deleted_value() {
     // The third node's confirmation of the delete is lost, so nothing is promised of that node.
     for nodes in [2, 3] {
         let mut steps =
-            vec![request("dall0", PlanOp::Put(1, None)), Advance(Time::SECOND), Nemesis(BackUp(node(nodes)))];
+            vec![request("dall0", PlanOp::Put(1, None)), Advance(Duration::SECOND), Nemesis(BackUp(node(nodes)))];
         steps.push(Nemesis(NemesisOp::Trap(at_first_ack(3, TrapEffect::Lose))));
         let delete =
             PlanRequest { key: "dall0".to_owned(), level: Level::Quorum, via: Some(node(1)), op: PlanOp::Delete };
-        steps.extend([PlanStep::Request(delete), Advance(Time(10_000)), Nemesis(Repair), Advance(Time(100_000))]);
+        steps.extend([
+            PlanStep::Request(delete),
+            Advance(Duration::from_millis(10)),
+            Nemesis(Repair),
+            Advance(Duration::from_millis(100)),
+        ]);
         steps.extend([damage(nodes, DiskCorruption::Backup), Nemesis(Restart(node(nodes)))]);
         play_clean(nodes as usize, recovering(), steps);
     }
@@ -149,9 +158,9 @@ fn backup_may_hold_a_deleted_value() {
 /// The node that confirmed the write has left, and the only replica loses its disk. A later join has nothing to copy.
 #[test]
 fn destroyed_write_is_not_copied() {
-    let mut steps = vec![request("all0", PlanOp::Put(1, None)), Advance(Time::SECOND)];
-    steps.extend([Nemesis(Join(node(2), 1.0)), Advance(Time::SECOND)]);
-    steps.extend([Nemesis(NemesisOp::Leave { nodes: vec![node(1)], force: false }), Advance(Time::SECOND)]);
+    let mut steps = vec![request("all0", PlanOp::Put(1, None)), Advance(Duration::SECOND)];
+    steps.extend([Nemesis(Join(node(2), 1.0)), Advance(Duration::SECOND)]);
+    steps.extend([Nemesis(NemesisOp::Leave { nodes: vec![node(1)], force: false }), Advance(Duration::SECOND)]);
     steps.extend([damage(2, DiskCorruption::Wiped), Nemesis(Restart(node(2)))]);
     play_clean(1, recovering(), steps);
 }
@@ -175,13 +184,13 @@ fn rolled_back_former_owner_revives_no_deleted_key() {
         }
         for _ in 0..3 {
             cluster.repair().unwrap();
-            cluster.advance(Time::SECOND);
+            cluster.advance(Duration::SECOND);
         }
 
         cluster.damage_disk("node1", DiskCorruption::Rot).unwrap();
         cluster.restart("node1").unwrap();
         assert_eq!(cluster.check().violations, [], "seed {seed}");
-        cluster.advance(Time(10_000_000));
+        cluster.advance(Duration::from_secs(10));
         assert_eq!(cluster.count(), 0, "seed {seed}");
         assert_eq!(cluster.check().violations, [], "seed {seed}");
     }
@@ -192,21 +201,26 @@ fn rolled_back_former_owner_revives_no_deleted_key() {
 #[test]
 fn owner_may_have_purged_unacknowledged_put() {
     for wait_ms in (600..1_500).step_by(100) {
-        let config =
-            ClusterConfig { nodes: 3, replicas: 2, vnodes: 8, timeout: Time(50_000), ..ClusterConfig::default() };
+        let config = ClusterConfig {
+            nodes: 3,
+            replicas: 2,
+            vnodes: 8,
+            timeout: Duration::from_millis(50),
+            ..ClusterConfig::default()
+        };
         let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
         cluster.watch(true);
         cluster.kill("node2").unwrap();
         cluster.skew_all(1_400_000);
-        let options = RequestOptions { level: Some(Level::All), via: Some(node(1)), ttl: Some(Time::SECOND) };
+        let options = RequestOptions { level: Some(Level::All), via: Some(node(1)), ttl: Some(Duration::SECOND) };
         assert!(cluster.put(b"dall1", b"value", &options).unwrap_err().is_indeterminate());
 
         cluster.kill("node1").unwrap();
         cluster.skew_all(0);
         cluster.restart("node1").unwrap();
-        cluster.advance(Time(300_000));
+        cluster.advance(Duration::from_millis(300));
         cluster.remove_node("node2", true).unwrap();
-        cluster.advance(Time(wait_ms * 1_000));
+        cluster.advance(Duration::from_millis(wait_ms));
         cluster.repair().unwrap();
         cluster.add_node("last", 1.0).unwrap();
         assert_eq!(cluster.check().violations, [], "after {wait_ms} ms");

@@ -7,7 +7,7 @@ use kvsim::internals::protocol::MembershipOptions;
 use kvsim::internals::ring::Stage;
 use kvsim::internals::types::Rng;
 use kvsim::simulator::{DiskFault, Error, HealScope, RequestOptions};
-use kvsim::{Cluster, Level, SyncPolicy, Time};
+use kvsim::{Cluster, Duration, Level, SyncPolicy};
 
 use super::workload::{TestClients, assert_sound};
 use super::{at, cluster_of, fill, small};
@@ -92,7 +92,7 @@ fn suspects_still_receive_requests() {
     cluster.kill("node2").unwrap();
     cluster.kill("node3").unwrap();
     let gossip = MembershipOptions::default();
-    cluster.advance(gossip.conviction().plus(Time(2 * gossip.interval.0)));
+    cluster.advance(gossip.conviction().plus(gossip.interval.times(2)));
     let told = |cluster: &Cluster, kind| cluster.last_events(usize::MAX, Some("node1"), Some(kind)).unwrap().len();
     assert_eq!((told(&cluster, "suspect"), told(&cluster, "dead")), (2, 0));
     let refused = text(cluster.put(b"k", b"v", &via("node1", Level::Quorum)));
@@ -134,10 +134,10 @@ fn partition_drops_in_flight_messages() {
     let before = cluster.metrics().messages.dropped;
     let id = cluster.start_put(b"apple", b"1", &via("node1", Level::All)).unwrap();
     cluster.partition(&sides("node1 | node2 | node3"), false).unwrap();
-    cluster.advance(Time(20_000));
+    cluster.advance(Duration::from_millis(20));
     assert_eq!(cluster.metrics().messages.dropped - before, 2);
     cluster.heal(HealScope::All);
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     cluster.take_answer(id).unwrap().unwrap();
     assert_sound(&mut cluster);
 }
@@ -179,7 +179,7 @@ fn requests_tolerate_drops_and_duplicates() {
     assert_sound(&mut cluster);
     assert_eq!(cluster.heal_faults(HealScope::Network).ended.len(), 2);
     // Until all have heard that node1 is out some still gossip to it.
-    cluster.advance(Time(5_000_000));
+    cluster.advance(Duration::from_secs(5));
     let dropped = cluster.metrics().messages.dropped;
     cluster.put(b"apple", b"1", &at(Level::All)).unwrap();
     assert_eq!(cluster.metrics().messages.dropped, dropped);
@@ -189,14 +189,14 @@ fn requests_tolerate_drops_and_duplicates() {
 #[test]
 fn latency_faults_apply_until_healed() {
     let mut cluster = cluster_of(3, small(1));
-    let took = |cluster: &mut Cluster| cluster.put(b"apple", b"1", &at(Level::All)).unwrap().took.0;
+    let took = |cluster: &mut Cluster| cluster.put(b"apple", b"1", &at(Level::All)).unwrap().took.as_micros();
     cluster.inject(Fault::Latency(Latency::parse("const:5").unwrap())).unwrap();
     assert!((10_000..11_000).contains(&took(&mut cluster)));
     cluster.heal(HealScope::Network);
     assert!(took(&mut cluster) < 5_000);
     cluster.slow("node2", 20.0).unwrap();
     assert!((12_000..60_000).contains(&took(&mut cluster)), "there and back takes 0.6 ms at least");
-    assert!(cluster.put(b"apple", b"1", &via("node1", Level::Quorum)).unwrap().took.0 < 5_000);
+    assert!(cluster.put(b"apple", b"1", &via("node1", Level::Quorum)).unwrap().took.as_micros() < 5_000);
     cluster.heal(HealScope::Network);
     assert_eq!(cluster.faults(), [Fault::Slow { node: "node2".to_owned(), factor: 20.0 }], "it is the node's");
     cluster.slow("node2", 1.0).unwrap();
@@ -221,7 +221,7 @@ fn resumed_replica_processes_queued_messages() {
     assert_sound(&mut cluster);
     let resumed = cluster.resume_node("node3").unwrap();
     assert!(resumed.waited > 10, "the second put was sent again and again: {}", resumed.waited);
-    cluster.advance(Time(10_000));
+    cluster.advance(Duration::from_millis(10));
     assert_eq!(cluster.keys(Some("node3")).unwrap().len(), 1);
     assert_sound(&mut cluster);
 }
@@ -234,11 +234,11 @@ fn requests_to_paused_coordinator_time_out() {
     let asked = cluster.now();
     let late = text(cluster.put(b"apple", b"2", &via("node1", Level::Quorum)));
     assert!(late.starts_with("KV-E202 ") && late.contains("(node1: paused while coordinating this request)"), "{late}");
-    assert_eq!(cluster.now().since(asked), Time::SECOND);
+    assert_eq!(cluster.now().since(asked), Duration::SECOND);
     assert_eq!(cluster.take_answer(early).unwrap().unwrap_err().code(), "KV-E202");
     let waiting = cluster.start_put(b"pear", b"3", &via("node1", Level::Quorum)).unwrap();
     cluster.resume("node1").unwrap();
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     cluster.take_answer(waiting).unwrap().unwrap();
     assert_eq!(cluster.stats().operations.in_flight, 0);
     assert_ne!(
@@ -267,15 +267,15 @@ fn kill_ends_pause() {
 fn paused_node_queue_is_bounded() {
     // Only unlimited re-sends can fill the queue.
     let resends = kvsim::internals::api::ResendOptions { budget: None, ..Default::default() };
-    let mut cluster = cluster_of(3, ClusterConfig { timeout: Time(5_000_000), resends, ..small(1) });
+    let mut cluster = cluster_of(3, ClusterConfig { timeout: Duration::from_secs(5), resends, ..small(1) });
     cluster.pause("node3").unwrap();
     let started: Vec<_> = (0..3_000)
         .map(|key| cluster.start_put(format!("{key}").as_bytes(), b"1", &via("node1", Level::All)).unwrap())
         .collect();
-    cluster.advance(Time(400_000));
+    cluster.advance(Duration::from_millis(400));
     assert_sound(&mut cluster);
     assert_eq!(cluster.resume_node("node3").unwrap().waited, 10_000);
-    cluster.advance(Time(5_000_000));
+    cluster.advance(Duration::from_secs(5));
     for id in started {
         cluster.take_answer(id).unwrap().unwrap();
     }
@@ -293,14 +293,14 @@ fn ring_change_waits_for_paused_nodes() {
     for node in ["node1", "node2", "node3"] {
         cluster.pause(node).unwrap();
     }
-    cluster.advance(Time(60_000_000));
+    cluster.advance(Duration::from_secs(60));
     let blocked = text(cluster.repair());
     assert!(
         blocked.starts_with("KV-E301 ") && blocked.contains("(node1: paused, node2: paused, node3: paused)"),
         "{blocked}"
     );
     cluster.heal(HealScope::All);
-    cluster.advance(Time(10_000_000));
+    cluster.advance(Duration::from_secs(10));
     assert!(cluster.ring_change().is_none());
     assert_sound(&mut cluster);
 }
@@ -316,7 +316,7 @@ fn write_supersedes_coordinators_version() {
     let report = cluster.put(b"a", b"1", &via("node2", Level::One)).unwrap();
     cluster.repair().unwrap();
     assert_eq!(cluster.keys(Some("node1")).unwrap().len(), 1, "550 ms ahead of it");
-    cluster.advance(Time(100_000));
+    cluster.advance(Duration::from_millis(100));
     let above = cluster.put(b"a", b"2", &via("node1", Level::Quorum)).unwrap();
     assert!(above.version > report.version, "{:?} after {:?}", above.version, report.version);
     assert_eq!(cluster.get(b"a", &via("node3", Level::All)).unwrap().value.as_deref(), Some(&b"2"[..]));
@@ -438,7 +438,7 @@ fn campaign(seed: u64, with_skew: bool) -> u64 {
         cluster.restart(&node.id).unwrap();
     }
     workload.finish(&mut cluster);
-    cluster.advance(Time(2_000_000));
+    cluster.advance(Duration::from_secs(2));
     cluster.repair().unwrap();
     assert!(cluster.repair().unwrap().pairs.is_empty(), "seed {seed}: a second repair finds nothing");
     assert_sound(&mut cluster);
@@ -490,7 +490,7 @@ fn newest_write_wins_and_conflict_is_reported() {
     // By now every replica has what any of them overwrites.
     for (number, node) in ["node1", "node2", "node3"].into_iter().enumerate() {
         cluster.put(b"apple", number.to_string().as_bytes(), &via(node, Level::One)).unwrap();
-        cluster.advance(Time::SECOND);
+        cluster.advance(Duration::SECOND);
     }
     let metrics = cluster.metrics();
     assert_eq!((metrics.lost_to_conflict.count, metrics.lost_to_skew.count), (1, 0));

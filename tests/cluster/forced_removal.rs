@@ -9,7 +9,7 @@ use kvsim::internals::cluster::{Backing, Rig};
 use kvsim::internals::storage::{Disk, MemoryDisk};
 use kvsim::internals::types::{NodeId, Rng};
 use kvsim::simulator::{DiskFault, Error, HealScope, RequestOptions, RingChangeReport};
-use kvsim::{Level, Time};
+use kvsim::{Duration, Level};
 
 use super::workload::assert_sound;
 use super::*;
@@ -37,7 +37,7 @@ fn forced_removal_completes_despite_restart() {
     cluster.kill(&alone).unwrap();
     cluster.start_remove_node(&alone, true).unwrap();
     cluster.restart(&alone).unwrap();
-    cluster.advance(Time(20_000_000));
+    cluster.advance(Duration::from_secs(20));
     assert_eq!(cluster.members().len(), 3);
     assert_sound(&mut cluster);
 }
@@ -55,7 +55,7 @@ fn appoint_without(cluster: &mut Cluster, node: &str) {
 fn without_its_voter() -> Cluster {
     let mut cluster = cluster_of(2, copies(3, 5));
     fill(&mut cluster, 10);
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     cluster.kill("node1").unwrap();
     cluster
 }
@@ -85,7 +85,7 @@ fn interrupted_removal_without_appointment_changes_nothing() {
     cluster.remove_node("node1", true).unwrap_err();
     cluster.set_interrupt(Arc::default());
     cluster.restart("node1").unwrap();
-    cluster.advance(Time(5_000_000));
+    cluster.advance(Duration::from_secs(5));
     assert_eq!(cluster.leader().leader.as_deref(), Some("node1"));
     assert_sound(&mut cluster);
 }
@@ -96,16 +96,16 @@ fn appointment_counts_only_once_it_is_durable() {
         let mut cluster = without_its_voter();
         appoint_without(&mut cluster, "node1");
         if is_synced {
-            cluster.advance(Time(100_000));
+            cluster.advance(Duration::from_millis(100));
         }
         cluster.power_loss("node2").unwrap();
         cluster.restart("node2").unwrap();
-        cluster.advance(Time(5_000_000));
+        cluster.advance(Duration::from_secs(5));
         assert_eq!(cluster.leader().leader.is_some(), is_synced);
 
         cluster.remove_node("node1", true).unwrap();
         // After its power loss it answers no reads until it is restored.
-        cluster.advance(Time::SECOND);
+        cluster.advance(Duration::SECOND);
         assert_filled(&mut cluster, 10);
         assert_sound(&mut cluster);
     }
@@ -117,10 +117,10 @@ fn reopened_directory_keeps_an_open_appointment() {
     let disk: Arc<dyn Disk> = Arc::new(MemoryDisk::new());
     let open = || Cluster::open(ClusterConfig { nodes: 2, ..small(5) }, Backing::Disk(Arc::clone(&disk))).unwrap().0;
     let mut cluster = open();
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     cluster.kill("node1").unwrap();
     appoint_without(&mut cluster, "node1");
-    cluster.advance(Time(100_000));
+    cluster.advance(Duration::from_millis(100));
     drop(cluster);
 
     let mut cluster = open();
@@ -136,7 +136,7 @@ fn appointment_is_above_all_that_the_dead_have_done() {
     cluster.kill("node2").unwrap();
     for _ in 0..3 {
         cluster.restart("node1").unwrap();
-        cluster.advance(Time::SECOND);
+        cluster.advance(Duration::SECOND);
         cluster.add_node("aborted", 1.0).unwrap_err();
         cluster.kill("node1").unwrap();
     }
@@ -163,7 +163,7 @@ fn survivors_must_know_the_last_clear() {
     assert!(error.to_string().ends_with("restart node1; advance 5s)"), "{error}");
 
     cluster.restart("node1").unwrap();
-    cluster.advance(Time(5_000_000));
+    cluster.advance(Duration::from_secs(5));
     cluster.kill("node1").unwrap();
     cluster.remove_node("node1", true).unwrap();
     assert_eq!(cluster.count(), 0);
@@ -176,7 +176,7 @@ fn running_node_is_not_removed_by_force() {
     let mut cluster = cluster_of(4, copies(3, 5));
     let sides = [vec!["node4".to_owned()], ["node1", "node2", "node3"].map(str::to_owned).into()];
     cluster.partition(&sides, false).unwrap();
-    cluster.advance(Time(10_000_000));
+    cluster.advance(Duration::from_secs(10));
     let error = cluster.remove_node("node4", true).unwrap_err();
     assert!(matches!(error, Error::LeavingNodeUnheard { .. }), "{error}");
     assert_eq!(cluster.members().len(), 4);
@@ -303,7 +303,7 @@ fn forced_removal_keeps_survivors_newest_versions() {
                 }
             }
         }
-        cluster.advance(Time::SECOND);
+        cluster.advance(Duration::SECOND);
         if down.is_empty() {
             continue;
         }
@@ -364,7 +364,7 @@ fn rejected_removal_keeps_voters() {
             drop(cluster.kill(&node.id));
             drop(cluster.restart(&node.id));
         }
-        cluster.advance(Time(12_000_000));
+        cluster.advance(Duration::from_secs(12));
         assert_filled(&mut cluster, 20);
         assert_sound(&mut cluster);
     }

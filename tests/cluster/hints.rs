@@ -3,12 +3,12 @@
 use kvsim::internals::api::{HintCounts, HintOptions, HintOutcome};
 use kvsim::internals::cluster::{ClusterConfig, Rig};
 use kvsim::simulator::{Error, RequestOptions};
-use kvsim::{Cluster, Level, Time};
+use kvsim::{Cluster, Duration, Level};
 
 use super::{at, cluster_of, small};
 
 /// Long enough for everybody to believe that a node is dead.
-const NOTICED: Time = Time(5_000_000);
+const NOTICED: Duration = Duration::from_secs(5);
 
 fn hints(cluster: &Cluster) -> HintCounts {
     cluster.metrics().hints
@@ -41,7 +41,7 @@ fn hints_are_delivered_after_restart() {
     assert_eq!((hints(&cluster).created, hints(&cluster).pending), (5, 5));
     assert_holds(&mut cluster);
     cluster.restart("node2").unwrap();
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     assert_eq!((hints(&cluster).ended(HintOutcome::Delivered), hints(&cluster).pending), (5, 0));
     assert_eq!(cluster.keys(Some("node2")).unwrap().len(), 5);
     assert_eq!(cluster.repair().unwrap().pairs.len(), 0, "nothing is left to repair");
@@ -54,10 +54,10 @@ fn replica_timeout_creates_hint() {
     cluster.kill("node2").unwrap();
     let report = cluster.put(b"key", b"new", &via("node1")).unwrap();
     assert_eq!((report.hinted.len(), hints(&cluster).created), (0, 0), "nobody knows yet");
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     assert_eq!(hints(&cluster).created, 1);
     cluster.restart("node2").unwrap();
-    cluster.advance(Time(2_000_000));
+    cluster.advance(Duration::from_secs(2));
     assert_eq!(hints(&cluster).ended(HintOutcome::Delivered), 1);
     assert_holds(&mut cluster);
 }
@@ -83,7 +83,7 @@ fn hints_are_lost_with_coordinator() {
     assert_eq!((hints(&cluster).ended(HintOutcome::Lost), hints(&cluster).pending), (5, 0));
     cluster.restart("node1").unwrap();
     cluster.restart("node2").unwrap();
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     assert_eq!(hints(&cluster).ended(HintOutcome::Delivered), 0);
     assert_holds(&mut cluster);
 }
@@ -99,7 +99,7 @@ fn hints_for_removed_node_are_redirected() {
     let kept = hints(&cluster).pending;
     assert!(kept > 10, "{kept}");
     cluster.remove_node("node2", true).unwrap();
-    cluster.advance(Time(3_000_000));
+    cluster.advance(Duration::from_secs(3));
     let counts = hints(&cluster);
     assert_eq!((counts.ended(HintOutcome::Redirected), counts.pending), (kept, 0), "{counts:?}");
     assert_eq!(counts.ended(HintOutcome::Delivered), 3 * kept);
@@ -111,12 +111,12 @@ fn hints_for_removed_node_are_redirected() {
 
 #[test]
 fn hints_are_bounded_and_expire() {
-    let options = HintOptions { capacity: 3, ttl: Time(20 * Time::SECOND.0), ..HintOptions::default() };
+    let options = HintOptions { capacity: 3, ttl: Duration::from_secs(20), ..HintOptions::default() };
     let mut cluster = missed(ClusterConfig { hints: options, ..small(6) });
     assert_eq!((hints(&cluster).ended(HintOutcome::NoRoom), hints(&cluster).pending), (2, 3));
     cluster.put(b"key0", b"newer", &via("node1")).unwrap();
     assert_eq!((hints(&cluster).ended(HintOutcome::Superseded), hints(&cluster).pending), (1, 3));
-    cluster.advance(Time(22 * Time::SECOND.0));
+    cluster.advance(Duration::from_secs(22));
     assert_eq!((hints(&cluster).ended(HintOutcome::Expired), hints(&cluster).pending), (3, 0));
     assert_holds(&mut cluster);
 }
@@ -126,7 +126,7 @@ fn clear_invalidates_hints() {
     let mut cluster = missed(small(7));
     cluster.clear_data().unwrap();
     cluster.restart("node2").unwrap();
-    cluster.advance(Time(3_000_000));
+    cluster.advance(Duration::from_secs(3));
     assert_eq!(hints(&cluster).ended(HintOutcome::TooOld), 5);
     assert_eq!(cluster.get(b"key1", &RequestOptions::default()).unwrap().value, None);
     assert_holds(&mut cluster);

@@ -7,7 +7,7 @@ use kvsim::internals::cluster::Rig;
 use kvsim::internals::command::{Response, execute, parse, statements};
 use kvsim::internals::ring::Stage;
 use kvsim::simulator::{OpReport, RequestOptions};
-use kvsim::{Cluster, Level, Time};
+use kvsim::{Cluster, Duration, Level};
 
 use super::{at, cluster_of, fill, small};
 
@@ -165,11 +165,17 @@ fn metrics_count_outcomes_per_operation() {
     let sum: u64 = told.iter().map(|(_, ok, failed, indeterminate)| ok + failed + indeterminate).sum();
     assert_eq!((counts.issued, counts.in_flight), (sum, 0));
     for kind in &metrics.operations {
-        assert!(Time(0) < kind.p50 && kind.p50 <= kind.p95 && kind.p95 <= kind.p99 && kind.p99 <= kind.max, "{kind:?}");
+        assert!(
+            Duration::ZERO < kind.p50 && kind.p50 <= kind.p95 && kind.p95 <= kind.p99 && kind.p99 <= kind.max,
+            "{kind:?}"
+        );
     }
     // Three digits of it are kept.
     let deleted = metrics.operations[2];
-    assert!(deleted.mean.0.abs_diff(took.0) * 1_000 <= took.0 && deleted.max >= took, "{deleted:?} {took:?}");
+    assert!(
+        deleted.mean.as_micros().abs_diff(took.as_micros()) * 1_000 <= took.as_micros() && deleted.max >= took,
+        "{deleted:?} {took:?}"
+    );
     let messages = metrics.messages;
     assert_eq!(messages.sent, messages.delivered + messages.dropped + messages.in_flight);
 }
@@ -238,7 +244,7 @@ fn explain_traces_every_message() {
 fn explain_shows_undelivered_messages() {
     let mut cluster = cluster_of(3, small(1));
     cluster.put(b"apple", b"1", &PLAIN).unwrap();
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     let dead = cluster.locate(b"apple").unwrap().replicas[1].clone();
     cluster.kill(&dead).unwrap();
     let story = explain(&mut cluster, "explain get apple");

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use kvsim::internals::cluster::Rig;
 use kvsim::simulator::{Error, RequestOptions};
-use kvsim::{Cluster, Time};
+use kvsim::{Cluster, Duration};
 
 use super::workload::assert_sound;
 use super::{assert_filled, cluster_of, fill, small};
@@ -27,14 +27,14 @@ fn interrupted_ring_change_continues() {
     assert!(cluster.ring_change().is_some());
     assert_eq!(cluster.remove_node("node1", false).unwrap_err().code(), "KV-E301");
     flag.store(false, Ordering::Relaxed);
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     assert!(cluster.ring_change().is_none(), "it has ended while time moved");
     assert_eq!(cluster.members(), ["node1", "node2", "node3", "node4"]);
     flag.store(true, Ordering::Relaxed);
     assert!(matches!(cluster.remove_node("node4", false), Err(Error::ChangeUnfinished { .. })));
     flag.store(false, Ordering::Relaxed);
     // The next change has its own report, not that of the one before.
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     assert_eq!(cluster.add_node("node5", 1.0).unwrap().nodes, ["node5"]);
     assert_filled(&mut cluster, 50);
     assert_sound(&mut cluster);
@@ -46,11 +46,11 @@ fn interrupt_stops_advance() {
     cluster.start_put(b"a", b"1", &kvsim::simulator::RequestOptions::default()).unwrap();
     let flag = stopped(&mut cluster);
     let before = cluster.now();
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     assert_eq!(cluster.now(), before, "something was due");
     flag.store(false, Ordering::Relaxed);
-    cluster.advance(Time::SECOND);
-    assert_eq!(cluster.now(), before.plus(Time::SECOND));
+    cluster.advance(Duration::SECOND);
+    assert_eq!(cluster.now(), before.plus(Duration::SECOND));
     assert_sound(&mut cluster);
 }
 
@@ -73,7 +73,7 @@ fn interrupted_restart_eventually_serves() {
     let flag = stopped(&mut cluster);
     assert!(matches!(cluster.restart("node3"), Err(Error::ChangeUnfinished { .. })));
     flag.store(false, Ordering::Relaxed);
-    cluster.advance(Time(10 * Time::SECOND.0));
+    cluster.advance(Duration::from_secs(10));
     assert!(cluster.ring_change().is_none());
     let via = RequestOptions { via: Some("node3".to_owned()), ..RequestOptions::default() };
     assert!(cluster.get(b"key1", &via).is_ok());

@@ -3,7 +3,7 @@
 use kvsim::internals::api::{Backend, KeyRequest, OpenTransactions, Scanned, Simulator};
 use kvsim::internals::command::{Response, execute, parse, statements};
 use kvsim::simulator::{Diagnostic, Error, OpReport};
-use kvsim::{Cluster, Time};
+use kvsim::{Cluster, Duration};
 
 use super::workload::assert_sound;
 use super::{cluster_of, small};
@@ -75,7 +75,7 @@ fn late_write_replaces_no_newer_one() {
             assert!(hint.ends_with("write it again"), "{hint}");
             prompt.run("put ann 2 --via node2").unwrap();
             prompt.cluster.resume("node1").unwrap();
-            prompt.cluster.advance_time(Time(100_000), &mut |_| {});
+            prompt.cluster.advance_time(Duration::from_millis(100), &mut |_| {});
             assert_eq!(prompt.balances(), [2, 100]);
         });
     }
@@ -185,7 +185,7 @@ impl Prompt {
         let is_missing = self.number("ann") == 100;
         // The first attempt gets its chance between the read and the repeat.
         self.end_fault();
-        self.cluster.advance_time(Time(100_000), &mut |_| {});
+        self.cluster.advance_time(Duration::from_millis(100), &mut |_| {});
         if is_missing {
             self.run("incr ann -10 --via node2").unwrap();
         }
@@ -203,7 +203,7 @@ impl Prompt {
     /// Ends the fault, lets the first attempt do what it still can, and returns the balances.
     fn settled(&mut self) -> [i64; 2] {
         self.end_fault();
-        self.cluster.advance_time(Time(1_500_000), &mut |_| {});
+        self.cluster.advance_time(Duration::from_millis(1_500), &mut |_| {});
         let balances = self.balances();
         assert_sound(&mut self.cluster);
         balances

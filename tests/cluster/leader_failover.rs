@@ -5,7 +5,7 @@ use kvsim::internals::api::{FaultInjection, KillStage, NodeState, Simulator};
 use kvsim::internals::cluster::Rig;
 use kvsim::internals::protocol::ELECTION_BOUND;
 use kvsim::simulator::{Error, HealScope};
-use kvsim::{Cluster, Level, Time};
+use kvsim::{Cluster, Duration, Level, Time};
 
 use super::workload::{TestClients, assert_sound, none};
 use super::{assert_filled, cluster_of, fill, kill_at, small};
@@ -62,14 +62,14 @@ impl Scene {
     }
 
     /// Lets the clients ask every 20 ms, until `done`. False if that is not within `most`.
-    fn run(&mut self, most: Time, mut done: impl FnMut(&mut Scene) -> bool) -> bool {
+    fn run(&mut self, most: Duration, mut done: impl FnMut(&mut Scene) -> bool) -> bool {
         let until = self.cluster.now().plus(most);
         while self.cluster.now() < until {
             if done(self) {
                 return true;
             }
             self.clients.tend(&mut self.cluster);
-            self.cluster.advance(Time(20_000));
+            self.cluster.advance(Duration::from_millis(20));
             self.look();
         }
         done(self)
@@ -132,7 +132,7 @@ impl Scene {
         let elected = self.run(ELECTION_BOUND, |scene| scene.term > before);
         assert!(elected, "{case}: no leader after {leader} of term {before}");
         assert_ne!(self.leader, leader, "{case}");
-        let ended = self.run(Time(60_000_000), |scene| scene.cluster.ring_change().is_none());
+        let ended = self.run(Duration::from_secs(60), |scene| scene.cluster.ring_change().is_none());
         assert!(ended, "{case}: the change makes no end: {:?}", self.cluster.ring_change());
         self.cluster.take_ring_change().unwrap().map(drop)
     }
@@ -148,7 +148,7 @@ impl Scene {
         let struck = self.blown.clone();
         self.clients.finish(&mut self.cluster);
         self.mend();
-        self.cluster.advance(Time(5_000_000));
+        self.cluster.advance(Duration::from_secs(5));
         let of_the_struck = |told: &String| {
             let cut = struck.iter().any(|node| told.contains(&format!("partitioned from {node}")));
             cut || told.contains("while coordinating this request")
@@ -259,7 +259,7 @@ fn removing_leader_triggers_election() {
     for seed in 0..5 {
         let mut scene = Scene::new(5, seed);
         let (leader, before) = (scene.start(Work::RemoveLeader), scene.term);
-        assert!(scene.run(Time(60_000_000), |scene| scene.cluster.ring_change().is_none()));
+        assert!(scene.run(Duration::from_secs(60), |scene| scene.cluster.ring_change().is_none()));
         scene.cluster.take_ring_change().unwrap().unwrap();
         assert!(scene.run(ELECTION_BOUND, |scene| scene.term > before && scene.leader != leader), "seed {seed}");
         scene.assert_whole(&format!("seed {seed}"), Work::RemoveLeader, &leader, &Ok(()));
@@ -290,10 +290,10 @@ fn join_survives_two_leader_failures() {
             assert!(!scene.blown.contains(&scene.leader), "{case}");
             // With two of three replicas down a change may need one of them back.
             if is_under_way {
-                scene.run(Time(10_000_000), |scene| scene.cluster.ring_change().is_none());
+                scene.run(Duration::from_secs(10), |scene| scene.cluster.ring_change().is_none());
             }
             scene.mend();
-            let ended = scene.run(Time(60_000_000), |scene| scene.cluster.ring_change().is_none());
+            let ended = scene.run(Duration::from_secs(60), |scene| scene.cluster.ring_change().is_none());
             assert!(ended, "{case}: {:?}", scene.cluster.ring_change());
             let ended = scene.cluster.take_ring_change().unwrap().map(drop);
             // Whose replicas were two of them failed, and may.
@@ -315,10 +315,7 @@ fn forced_removal_recovers_lost_majority() {
         // The first five vote.
         dead.extend((1..=5).map(|n| format!("node{n}")).filter(|node| *node != scene.leader).take(2));
         dead.iter().for_each(|node| scene.cluster.kill(node).unwrap());
-        assert!(
-            !scene.run(Time(2 * ELECTION_BOUND.0), |scene| !dead.contains(&scene.leader)),
-            "a minority elects nobody"
-        );
+        assert!(!scene.run(ELECTION_BOUND.times(2), |scene| !dead.contains(&scene.leader)), "a minority elects nobody");
         assert_eq!(scene.cluster.add_node("new", 1.0).unwrap_err().code(), "KV-E204");
         scene.clients.surprises.clear();
         scene.cluster.remove_nodes(&dead, true).unwrap();
@@ -347,7 +344,7 @@ fn dead_cluster_goes_idle_during_change() {
     for node in ["node1", "node2", "node3"] {
         cluster.restart(node).unwrap();
     }
-    cluster.advance(Time(12_000_000));
+    cluster.advance(Duration::from_secs(12));
     assert_sound(&mut cluster);
 }
 
@@ -355,7 +352,7 @@ fn dead_cluster_goes_idle_during_change() {
 #[test]
 fn voter_count_is_odd_after_leader_leaves() {
     let mut cluster = cluster_of(5, small(1));
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     let leader = cluster.leader().leader.unwrap();
     cluster.remove_node(&leader, false).unwrap();
     cluster.advance(ELECTION_BOUND);
@@ -388,9 +385,9 @@ fn pending_handoff_resumes_after_heal() {
     for node in ["node1", "node2", "node3", "node4"] {
         cluster.partition(&[vec!["node5"], vec![node]], false).unwrap();
         cluster.start_add_node(&format!("beside_{node}"), 1.0).unwrap();
-        cluster.advance(Time(8_000_000));
+        cluster.advance(Duration::from_secs(8));
         cluster.heal(HealScope::All);
-        cluster.advance(Time(20_000_000));
+        cluster.advance(Duration::from_secs(20));
         let notes = cluster.check().notes;
         assert_eq!(notes, Vec::<String>::new(), "apart from {node}");
     }
@@ -440,16 +437,16 @@ fn refounded_cluster_resumes_changes() {
     for _ in 0..4 {
         cluster.kill("node1").unwrap();
         cluster.restart("node1").unwrap();
-        cluster.advance(Time(2_000_000));
+        cluster.advance(Duration::from_secs(2));
     }
     cluster.remove_node("node1", false).unwrap();
-    cluster.advance(Time(2_000_000));
+    cluster.advance(Duration::from_secs(2));
     cluster.add_node("node2", 1.0).unwrap();
     cluster.add_node("node3", 1.0).unwrap();
     cluster.start_add_node("node4", 1.0).unwrap();
     cluster.kill("node2").unwrap();
     cluster.restart("node2").unwrap();
-    cluster.advance(Time(30_000_000));
+    cluster.advance(Duration::from_secs(30));
     assert!(cluster.ring_change().is_none(), "{:?}", cluster.ring_change());
 }
 

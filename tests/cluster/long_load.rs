@@ -8,7 +8,7 @@ use kvsim::internals::command::{
 };
 use kvsim::internals::storage::{FaultyDisk, MemoryDisk};
 use kvsim::simulator::RequestOptions;
-use kvsim::{Cluster, Time};
+use kvsim::{Cluster, Duration};
 
 use super::{cluster_on, small};
 use crate::watcher::Watch;
@@ -19,7 +19,7 @@ const SEQUENTIAL: u64 = 10_000;
 /// Loads `SEQUENTIAL` lines of one key, and then `rest`. The disk runs full when so many lines are acknowledged.
 ///
 /// Returns the cluster, the time that `rest` took, and the result.
-fn load(rest: &str, full_at: u64) -> (Cluster, Time, Result<LoadProgress, CommandError>) {
+fn load(rest: &str, full_at: u64) -> (Cluster, Duration, Result<LoadProgress, CommandError>) {
     let disk = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
     let mut cluster = cluster_on(3, small(1), Backing::Disk(disk.clone()));
     cluster.watch(false);
@@ -52,8 +52,8 @@ fn later_puts_overlap() {
     let (cluster, took, result) = load(&lines(1_000), u64::MAX);
     let loaded = result.unwrap();
     assert_eq!((loaded.lines, loaded.keys, cluster.count()), (SEQUENTIAL + 1_000, 1_001, 1_001));
-    assert!(took < Time(100_000), "one at a time they take a second");
-    assert!(loaded.took <= cluster.now(), "latencies that overlap are added up");
+    assert!(took < Duration::from_millis(100), "one at a time they take a second");
+    assert!(loaded.took <= cluster.now().since_start(), "latencies that overlap are added up");
 }
 
 #[test]
@@ -78,6 +78,6 @@ fn lines_of_one_key_do_not_overlap() {
     let (mut cluster, took, result) = load(&(rest + "no tab\n"), u64::MAX);
     let error = result.unwrap_err().to_string();
     assert!(error.contains("line 10201 has no tab") && error.contains("first 10200 lines are acknowledged"), "{error}");
-    assert!(took > Time(100_000));
+    assert!(took > Duration::from_millis(100));
     assert_eq!(cluster.get(b"hot", &RequestOptions::default()).unwrap().value.as_deref(), Some(&b"200"[..]));
 }

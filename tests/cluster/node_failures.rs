@@ -5,7 +5,7 @@ use kvsim::internals::cluster::{ClusterConfig, Rig};
 use kvsim::internals::ring::Stage;
 use kvsim::internals::types::Rng;
 use kvsim::simulator::{Absence, Error, HealScope, OpReport, RequestOptions};
-use kvsim::{Cluster, Level, Time};
+use kvsim::{Cluster, Duration, Level};
 
 use super::workload::{TestClients, assert_sound};
 use super::{assert_filled, at, cluster_of, fill, small};
@@ -29,7 +29,7 @@ fn quorum_tolerates_only_one_failure() {
         }
         error => panic!("{error}"),
     }
-    assert_eq!(cluster.now().since(started), Time::SECOND, "the deadline is the default timeout");
+    assert_eq!(cluster.now().since(started), Duration::SECOND, "the deadline is the default timeout");
     assert!(matches!(cluster.get(b"new", &PLAIN), Err(Error::ReadTimeout { needed: 2, .. })));
     assert_eq!(cluster.get(b"new", &at(Level::One)).unwrap().value, Some((*b"2").into()));
     cluster.kill("node2").unwrap();
@@ -56,12 +56,12 @@ fn restarted_node_recovers_and_catches_up() {
     cluster.kill("node2").unwrap();
     cluster.put(b"key1", b"newer", &PLAIN).unwrap();
     // Until its deadline the coordinator sends it again.
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     let report = cluster.restart("node2").unwrap();
     assert!(report.records >= 10 && report.notes.is_empty(), "{report:?}");
     let via = RequestOptions { via: Some("node2".to_owned()), level: Some(Level::Quorum), ttl: None };
     assert_eq!(cluster.get(b"key1", &via).unwrap().value, Some((*b"newer").into()));
-    cluster.advance(Time(3_000_000));
+    cluster.advance(Duration::from_secs(3));
     cluster.kill("node1").unwrap();
     cluster.kill("node3").unwrap();
     assert_eq!(cluster.get(b"key1", &at(Level::One)).unwrap().value, Some((*b"newer").into()), "it was repaired");
@@ -73,7 +73,7 @@ fn read_repair_spreads_minority_write() {
     cluster.kill("node1").unwrap();
     cluster.kill("node2").unwrap();
     cluster.put(b"key", b"alone", &at(Level::One)).unwrap();
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     cluster.restart("node1").unwrap();
     cluster.restart("node2").unwrap();
     let read = cluster.get(b"key", &at(Level::All)).unwrap();
@@ -92,7 +92,7 @@ fn kill_drops_uncommitted_write() {
         cluster.step();
     }
     cluster.kill("node1").unwrap();
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     assert!(matches!(cluster.take_answer(id), Some(Err(Error::WriteTimeout { .. }))));
     cluster.restart("node1").unwrap();
     assert_eq!(cluster.get(b"k", &PLAIN).unwrap().version, None);
@@ -108,9 +108,9 @@ fn requests_to_dead_coordinator_time_out() {
     let delete = cluster.start_delete(b"key0", &via).unwrap();
     cluster.step();
     cluster.kill("node1").unwrap();
-    cluster.advance(Time(999_000));
+    cluster.advance(Duration::from_millis(999));
     assert!(cluster.take_answer(put).is_none());
-    cluster.advance(Time(1_000));
+    cluster.advance(Duration::from_millis(1));
     assert!(matches!(cluster.take_answer(put), Some(Err(Error::WriteTimeout { .. }))));
     assert!(matches!(cluster.take_answer(get), Some(Err(Error::ReadTimeout { .. }))));
     assert!(matches!(cluster.take_answer(delete), Some(Err(Error::WriteTimeout { .. }))));
@@ -124,7 +124,7 @@ fn immediate_restart_reuses_no_version() {
     cluster.kill("node1").unwrap();
     cluster.restart("node1").unwrap();
     let second = cluster.put(b"k", b"2", &PLAIN).unwrap();
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     assert!(cluster.take_answer(first).unwrap().is_err());
     assert_eq!(second.newer, None);
     assert_eq!(cluster.get(b"k", &PLAIN).unwrap().value, Some((*b"2").into()));
@@ -211,7 +211,7 @@ fn only_node1_has_the_keys() -> Cluster {
     for key in 0..20 {
         cluster.put(format!("key{key}").as_bytes(), format!("value{key}").as_bytes(), &at(Level::One)).unwrap();
     }
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     cluster.kill("node1").unwrap();
     cluster.restart("node2").unwrap();
     cluster.restart("node3").unwrap();
@@ -317,7 +317,7 @@ fn removal_aborts_if_leaver_dies() {
         keys += u64::from(cluster.put(format!("key{key}").as_bytes(), b"value", &at(Level::One)).is_ok());
     }
     assert!(keys > 0);
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     others.iter().for_each(|node| drop(cluster.restart(node).unwrap()));
     cluster.start_remove_node("node1", false).unwrap();
     cluster.kill("node1").unwrap();
@@ -370,7 +370,7 @@ fn kills_during_ring_change_lose_nothing() {
         let victim = nodes[rng.below(nodes.len() as u64) as usize].id.clone();
         cluster.kill(&victim).unwrap();
         clients.run_answers(&mut cluster, 20);
-        cluster.advance(Time(rng.below(4) * 500_000));
+        cluster.advance(Duration::from_micros(rng.below(4) * 500_000));
         // The joiner of a change that was called off is gone; a leaver that is done too.
         if let Err(error) = cluster.restart(&victim) {
             assert_eq!(error.code(), "KV-E133", "seed {seed}: {error}");
@@ -397,7 +397,7 @@ fn restart_reports_blocking_ring_change() {
         for node in ["node1", "node2", "node3"] {
             cluster.kill(node).unwrap();
         }
-        cluster.advance(Time(5 * Time::SECOND.0));
+        cluster.advance(Duration::from_secs(5));
         let before = cluster.now();
         let error = cluster.add_node("node5", 1.0).unwrap_err();
         assert!(error.to_string().contains("(node1: down, node2: down, node3: down)"), "{stage:?}: {error}");
@@ -408,7 +408,7 @@ fn restart_reports_blocking_ring_change() {
              restart node2"
         );
         assert_eq!(cluster.restart("node3").unwrap().notes, [waits], "{stage:?}");
-        assert!(cluster.now().since(before) < Time::SECOND, "{stage:?}: nobody can help meanwhile");
+        assert!(cluster.now().since(before) < Duration::SECOND, "{stage:?}: nobody can help meanwhile");
         let via = |node: &str| RequestOptions { via: Some(node.to_owned()), ..PLAIN };
         assert_eq!(cluster.get(b"key1", &via("node3")).unwrap_err().code(), "KV-E202", "it has yet to miss the others");
         // Once a majority is back all goes on, and everybody serves.
@@ -426,7 +426,7 @@ fn restart_reports_blocking_ring_change() {
 fn report_type_matches_request() {
     let mut cluster = cluster_of(1, small(1));
     let (put, get) = (cluster.start_put(b"k", b"v", &PLAIN).unwrap(), cluster.start_get(b"k", &PLAIN).unwrap());
-    cluster.advance(Time(3_000_000));
+    cluster.advance(Duration::from_secs(3));
     assert!(matches!(cluster.take_answer(put), Some(Ok(OpReport::Written(_)))));
     assert!(matches!(cluster.take_answer(get), Some(Ok(OpReport::Read(_)))));
 }
@@ -438,16 +438,19 @@ fn phi_threshold_scales_detection_time() {
         let mut config = small(1);
         config.agents.membership.detector.convict_at = convict_at;
         let mut cluster = cluster_of(3, config);
-        cluster.advance(Time(5_000_000));
+        cluster.advance(Duration::from_secs(5));
         cluster.kill("node2").unwrap();
         let killed = cluster.now();
-        cluster.advance(Time(20_000_000));
+        cluster.advance(Duration::from_secs(20));
         let suspicions = cluster.last_events(usize::MAX, None, Some("suspect")).unwrap();
         assert!(suspicions.iter().all(|event| event.detail.starts_with("node2")), "{suspicions:?}");
         suspicions.first().unwrap().at.since(killed)
     };
     let (usual, strict) = (suspected(8.0), suspected(16.0));
-    assert!(strict.0 > usual.0 * 3 / 2 && strict.0 < usual.0 * 5 / 2, "{usual:?}, {strict:?}");
+    assert!(
+        strict.as_micros() > usual.as_micros() * 3 / 2 && strict.as_micros() < usual.as_micros() * 5 / 2,
+        "{usual:?}, {strict:?}"
+    );
 }
 
 /// The leader starts a handoff only for a node that it can reach.
@@ -457,7 +460,7 @@ fn partitioned_restart_hands_off_after_heal() {
     fill(&mut cluster, 30);
     cluster.kill("node4").unwrap();
     cluster.add_node("node5", 1.0).unwrap();
-    cluster.advance(Time(6_000_000));
+    cluster.advance(Duration::from_secs(6));
     let others = ["node1", "node2", "node3", "node5"].map(str::to_owned).to_vec();
     cluster.partition(&[vec!["node4".to_owned()], others], false).unwrap();
     let report = cluster.restart("node4").unwrap();
@@ -466,7 +469,7 @@ fn partitioned_restart_hands_off_after_heal() {
     assert_eq!(cluster.get(b"key1", &via).unwrap_err().code(), "KV-E201");
     assert_eq!(cluster.check().violations, []);
     cluster.heal(kvsim::simulator::HealScope::All);
-    cluster.advance(Time(6_000_000));
+    cluster.advance(Duration::from_secs(6));
     assert!(cluster.get(b"key1", &via).is_ok());
     assert_filled(&mut cluster, 30);
     assert_sound(&mut cluster);
@@ -502,7 +505,7 @@ fn removal_aborts_if_leaver_is_unreachable() {
     let silent = cluster.remove_node("node2", false).unwrap_err();
     assert!(matches!(&silent, Error::ChangeAborted { label } if label == "node2"), "{silent:?}");
     cluster.heal(HealScope::All);
-    cluster.advance(Time(5_000_000));
+    cluster.advance(Duration::from_secs(5));
     cluster.remove_node("node2", false).unwrap();
     assert_kept(&mut cluster, &key);
 }
@@ -512,13 +515,13 @@ fn removal_aborts_if_leaver_is_unreachable() {
 fn leaver_partitioned_after_copy_loses_nothing() {
     let (mut cluster, key) = stored_at_node2_alone();
     cluster.heal(HealScope::All);
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     cluster.start_remove_node("node2", false).unwrap();
     while cluster.ring_change().is_some_and(|(stage, _)| stage != Some(Stage::ReadBoth)) {
         assert!(cluster.step());
     }
     cut_off(&mut cluster);
-    cluster.advance(Time(10_000_000));
+    cluster.advance(Duration::from_secs(10));
     cluster.take_ring_change().unwrap().unwrap();
     assert_kept(&mut cluster, &key);
 }

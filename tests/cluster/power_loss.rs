@@ -7,7 +7,7 @@ use kvsim::internals::cluster::{Backing, ClusterConfig, ReplayPoint, Rig};
 use kvsim::internals::storage::{Disk, LockedDir, MemoryDisk};
 use kvsim::internals::types::Rng;
 use kvsim::simulator::{Error, OpReport, OperationId, RequestOptions};
-use kvsim::{Cluster, Level, SyncPolicy, Time};
+use kvsim::{Cluster, Duration, Level, SyncPolicy, Time};
 
 use super::workload::{TestClients, assert_sound};
 use super::{assert_filled, at, cluster_of, cluster_on, fill, small};
@@ -34,14 +34,14 @@ fn is_gone_note(note: &str) -> bool {
 fn removing_wiped_peer_unblocks_recovery() {
     let mut cluster = cluster_of(5, small(3));
     fill(&mut cluster, 40);
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     cluster.power_loss("node5").unwrap();
     cluster.damage_disk("node2", DiskCorruption::Wiped).unwrap();
     cluster.restart("node5").unwrap();
     assert_eq!(cluster.restart("node2").unwrap_err().code(), "KV-E102");
     assert_eq!(state(&cluster, "node5"), NodeState::Recovering);
     cluster.remove_node("node2", true).unwrap();
-    cluster.advance(Time(20_000_000));
+    cluster.advance(Duration::from_secs(20));
     assert_eq!(state(&cluster, "node5"), NodeState::Up);
     assert_filled(&mut cluster, 40);
     assert_sound(&mut cluster);
@@ -56,7 +56,7 @@ fn corrupt_log_is_refused_or_truncated() {
         let recover_prefix = seed % 2 == 0;
         let mut cluster = cluster_of(4, ClusterConfig { recover_prefix, segment_bytes: 4_096, ..small(seed) });
         fill(&mut cluster, 60);
-        cluster.advance(Time::SECOND);
+        cluster.advance(Duration::SECOND);
         cluster.damage_disk("node3", DiskCorruption::Rot).unwrap();
         assert_eq!(cluster.damage_disk("node3", DiskCorruption::Rot).unwrap_err().code(), "KV-E136");
         let outcome = cluster.restart("node3").map_or_else(|error| error.code().name(), |_| "ok");
@@ -64,7 +64,7 @@ fn corrupt_log_is_refused_or_truncated() {
         if outcome != "ok" {
             cluster.remove_node("node3", true).unwrap();
         }
-        cluster.advance(Time(20_000_000));
+        cluster.advance(Duration::from_secs(20));
         assert_filled(&mut cluster, 60);
         assert_sound(&mut cluster);
     }
@@ -145,7 +145,7 @@ fn total_power_loss_reports_exact_losses() {
         let mut written = Written::default();
         for key in 0..40 + random.below(100) {
             written.put(&mut cluster, format!("key{key}"));
-            cluster.advance(Time(random.below(4_000)));
+            cluster.advance(Duration::from_micros(random.below(4_000)));
             written.collect(&mut cluster);
         }
         written.collect(&mut cluster);
@@ -160,7 +160,7 @@ fn total_power_loss_reports_exact_losses() {
         let report = cluster.restart("node3").unwrap();
         assert!(report.notes.iter().any(|note| note.contains("too few other replicas are intact")), "{report:?}");
         assert!(NODES.iter().all(|node| state(&cluster, node) == NodeState::Up));
-        cluster.advance(Time(3_000_000));
+        cluster.advance(Duration::from_secs(3));
         written.collect(&mut cluster);
         let mut missing = 0;
         for (key, value) in &written.acknowledged {
@@ -214,7 +214,7 @@ fn forced_removal_unblocks_recovery() {
     assert_eq!(state(&cluster, "node1"), NodeState::Recovering);
     let notes = cluster.remove_node("node4", true).unwrap().notes;
     assert_eq!(notes.last().unwrap(), "node1 serves no reads until the leader has restored it");
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     assert!(cluster.nodes().iter().all(|node| node.state == NodeState::Up));
     super::assert_filled(&mut cluster, 20);
     assert_sound(&mut cluster);
@@ -222,7 +222,7 @@ fn forced_removal_unblocks_recovery() {
 
 #[test]
 fn sync_policy_bounds_power_loss() {
-    let lost = |sync, after: Time| {
+    let lost = |sync, after: Duration| {
         let mut cluster = cluster_of(3, ClusterConfig { sync, ..small(3) });
         fill(&mut cluster, 10);
         cluster.advance(after);
@@ -231,13 +231,13 @@ fn sync_policy_bounds_power_loss() {
         assert_sound(&mut cluster);
         (unsynced.iter().sum::<u64>(), 10 - cluster.count())
     };
-    assert_eq!(lost(SyncPolicy::Always, Time(0)), (0, 0));
-    assert_eq!(lost(SyncPolicy::Always, Time::SECOND), (0, 0));
-    let (unsynced, _) = lost(SyncPolicy::Interval, Time(0));
+    assert_eq!(lost(SyncPolicy::Always, Duration::ZERO), (0, 0));
+    assert_eq!(lost(SyncPolicy::Always, Duration::SECOND), (0, 0));
+    let (unsynced, _) = lost(SyncPolicy::Interval, Duration::ZERO);
     assert!(unsynced > 0);
     // The clock's own notes are written every 100 ms: they may be behind the last sync.
-    assert_eq!(lost(SyncPolicy::Interval, Time::SECOND).1, 0);
-    let (unsynced, gone) = lost(SyncPolicy::Never, Time::SECOND);
+    assert_eq!(lost(SyncPolicy::Interval, Duration::SECOND).1, 0);
+    let (unsynced, gone) = lost(SyncPolicy::Never, Duration::SECOND);
     assert!(unsynced > 0 && gone > 0, "{unsynced} {gone}");
 }
 
@@ -253,7 +253,7 @@ fn lost_data_is_restored_after_reopen() {
     };
     let config = ClusterConfig { sync: SyncPolicy::Interval, ..small(4) };
     let mut cluster = cluster_on(3, config.clone(), backing());
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     fill(&mut cluster, 20);
     cluster.sync_host().unwrap();
     let report = cluster.cut_power("node2").unwrap();
@@ -336,12 +336,12 @@ fn reported_loss_stays_legal_after_growth() {
         for seed in 0..10 {
             let mut cluster =
                 cluster_of(nodes, ClusterConfig { sync: SyncPolicy::Never, replicas: copies, ..small(seed) });
-            cluster.advance(Time(5_000_000));
+            cluster.advance(Duration::from_secs(5));
             cluster.put(b"apple", b"1", &PLAIN).unwrap();
             let names: Vec<String> = (1..=nodes).map(|number| format!("node{number}")).collect();
             names.iter().for_each(|name| cluster.power_loss(name).unwrap());
             names.iter().for_each(|name| drop(cluster.restart(name).unwrap()));
-            cluster.advance(Time(5_000_000));
+            cluster.advance(Duration::from_secs(5));
             for number in nodes + 1..=nodes + joiners {
                 cluster.add_node(&format!("node{number}"), 1.0).unwrap();
             }
@@ -386,7 +386,7 @@ fn power_loss_during_join_loses_nothing() {
         clients.run_answers(&mut cluster, 100);
         assert!(clients.run(&mut cluster, 1_000_000, |cluster| cluster.ring_change().is_none()));
         clients.finish(&mut cluster);
-        cluster.advance(Time::SECOND);
+        cluster.advance(Duration::SECOND);
         clients.judge();
         assert_sound(&mut cluster);
         assert!(!cluster.check().notes.iter().any(|note| is_gone_note(note)), "seed {seed}");
@@ -400,7 +400,7 @@ fn power_loss_during_join_loses_nothing() {
 fn restore_survives_second_power_loss() {
     for moment in 0.. {
         let mut cluster = cluster_of(3, ClusterConfig { sync: SyncPolicy::Never, ..small(1) });
-        cluster.advance(Time::SECOND);
+        cluster.advance(Duration::SECOND);
         fill(&mut cluster, 60);
         cluster.power_loss("node2").unwrap();
         cluster.begin_command(Some(ReplayPoint::Poll(moment)));
@@ -429,7 +429,7 @@ fn forced_removal_reports_lost_delete() {
     cluster.kill("node2").unwrap();
     cluster.kill("node3").unwrap();
     cluster.delete(b"a", &at(Level::One)).unwrap();
-    cluster.advance(Time(10_000));
+    cluster.advance(Duration::from_millis(10));
     cluster.kill("node1").unwrap();
     ["node2", "node3"].iter().for_each(|node| drop(cluster.restart(node).unwrap()));
     assert_eq!(cluster.remove_node("node1", true).unwrap().lost, [b"a"]);

@@ -2,7 +2,7 @@
 
 use kvsim::internals::cluster::{ClusterConfig, Rig};
 use kvsim::simulator::{RequestOptions, RingChangeReport};
-use kvsim::{Cluster, Level, Time};
+use kvsim::{Cluster, Duration, Level};
 
 use super::workload::assert_sound;
 use super::{assert_filled, at, cluster_of, fill, small};
@@ -37,7 +37,7 @@ fn concurrent_put_aborts_last_node_removal() {
         while cluster.ring_change().is_some() {
             assert!(cluster.step());
         }
-        cluster.advance(Time(2 * Time::SECOND.0));
+        cluster.advance(Duration::from_secs(2));
         let ended = cluster.take_ring_change().unwrap();
         let answer = put.and_then(|put| cluster.take_answer(put).unwrap());
         match (answer, ended) {
@@ -70,10 +70,10 @@ fn last_node_leaves_without_live_keys() {
     let mut cluster = cluster_of(1, small(1));
     cluster.put(b"deleted", b"v", &PLAIN).unwrap();
     cluster.delete(b"deleted", &PLAIN).unwrap();
-    let brief = RequestOptions { ttl: Some(Time::SECOND), ..PLAIN };
+    let brief = RequestOptions { ttl: Some(Duration::SECOND), ..PLAIN };
     cluster.put(b"expired", b"v", &brief).unwrap();
     assert_eq!(cluster.remove_node("node1", false).unwrap_err().code(), "KV-E302");
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     cluster.remove_node("node1", false).unwrap();
     assert!(cluster.nodes().is_empty());
     assert_sound(&mut cluster);
@@ -128,7 +128,7 @@ fn grow(keys: u64) {
     for key in 0..keys {
         cluster.put(format!("{key}").as_bytes(), b"v", &at(Level::Quorum)).unwrap();
     }
-    cluster.advance(Time(3_000_000));
+    cluster.advance(Duration::from_secs(3));
     let report = cluster.add_node("node5", 1.0).unwrap();
     assert_minimal(&report);
     assert_eq!((report.copies, report.copied), (3 * keys, held(&cluster, "node5")));
@@ -145,7 +145,7 @@ fn tombstones_move_without_being_counted() {
     for key in 0..50 {
         cluster.delete(format!("key{key}").as_bytes(), &RequestOptions::default()).unwrap();
     }
-    cluster.advance(Time(3_000_000));
+    cluster.advance(Duration::from_secs(3));
     let report = cluster.add_node("node4", 1.0).unwrap();
     assert_eq!((report.copied, report.minimum, report.moved_keys), (0, 0, 0));
     cluster.kill("node1").unwrap();

@@ -4,7 +4,7 @@ use kvsim::internals::api::HintOptions;
 use kvsim::internals::cluster::{ClusterConfig, Rig};
 use kvsim::internals::types::{Limits, Rng};
 use kvsim::simulator::{DiskFault, Error, HealScope, Invariant, RequestOptions};
-use kvsim::{Level, Time};
+use kvsim::{Duration, Level};
 
 use super::workload::assert_sound;
 use super::{at, cluster_of, fill, small};
@@ -29,7 +29,7 @@ fn repair_converges_in_one_pass() {
         }
     }
     // Until their deadlines the coordinators send again.
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     cluster.restart("node2").unwrap();
     let held = cluster.keys(Some("node2")).unwrap().len();
 
@@ -64,7 +64,7 @@ fn tombstone_purge_waits_for_all_replicas() {
     for number in 0..20 {
         cluster.delete(format!("key{number}").as_bytes(), &PLAIN).unwrap();
     }
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     let report = cluster.repair().unwrap();
     assert_eq!((report.compared.tombstones, report.pairs.len()), (0, 0), "a member is away: {report:?}");
     cluster.restart("node2").unwrap();
@@ -91,15 +91,15 @@ fn leader_repairs_every_minute() {
     cluster.kill("node3").unwrap();
     cluster.put(b"key1", b"newer", &PLAIN).unwrap();
     cluster.delete(b"key2", &PLAIN).unwrap();
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     cluster.restart("node3").unwrap();
-    cluster.advance(Time(61 * Time::SECOND.0));
+    cluster.advance(Duration::from_secs(61));
     let counts = cluster.metrics().repairs;
     assert!(counts.passes >= 1 && counts.versions_streamed == 2 && counts.tombstones_collectable == 1, "{counts:?}");
     assert!(cluster.repair().unwrap().pairs.is_empty());
     assert_eq!(cluster.metrics().repairs.passes, counts.passes + 1);
     // A command waits for a pass under way.
-    cluster.advance(Time(60 * Time::SECOND.0));
+    cluster.advance(Duration::from_secs(60));
     cluster.add_node("node4", 1.0).unwrap();
     assert_sound(&mut cluster);
 }
@@ -151,7 +151,7 @@ fn quorum_deletes_survive_faults() {
                     deleted.insert(key);
                 }
             }
-            cluster.advance(Time(rng.below(150) * Time::SECOND.0));
+            cluster.advance(Duration::from_secs(rng.below(150)));
             if is_away {
                 cluster.restart(&away).unwrap();
             }
@@ -170,7 +170,7 @@ fn quorum_deletes_survive_faults() {
                 assert!(read.value.is_none(), "seed {seed}: {key} is back in round {round}");
             }
         }
-        cluster.advance(Time(5 * Time::SECOND.0));
+        cluster.advance(Duration::from_secs(5));
         cluster.repair().unwrap();
         let again = cluster.repair().unwrap();
         assert!(again.pairs.is_empty() && again.left_out.is_empty(), "seed {seed}: {again:?}");
@@ -187,7 +187,7 @@ fn floor_spares_partitioned_nodes_writes() {
     fill(&mut cluster, 60);
     let others = (1..5).map(|number| format!("node{number}")).collect();
     cluster.partition(&[vec!["node5".to_owned()], others], false).unwrap();
-    cluster.advance(Time(5 * Time::SECOND.0));
+    cluster.advance(Duration::from_secs(5));
     let alone = RequestOptions { via: Some("node5".to_owned()), ..at(Level::One) };
     let is_stored = |number: &u32, cluster: &mut kvsim::Cluster| {
         cluster.put(format!("alone{number}").as_bytes(), b"stored", &alone).is_ok()
@@ -199,9 +199,9 @@ fn floor_spares_partitioned_nodes_writes() {
         let _ = cluster.delete(format!("key{number}").as_bytes(), &others);
     }
     cluster.add_node("node6", 1.0).unwrap();
-    cluster.advance(Time(150 * Time::SECOND.0));
+    cluster.advance(Duration::from_secs(150));
     cluster.heal(HealScope::All);
-    cluster.advance(Time(10 * Time::SECOND.0));
+    cluster.advance(Duration::from_secs(10));
     cluster.repair().unwrap();
     for number in stored {
         let read = cluster.get(format!("alone{number}").as_bytes(), &at(Level::All)).unwrap();
@@ -224,7 +224,7 @@ fn indeterminate_delete_is_not_data_loss() {
     for node in ["node2", "node3"] {
         cluster.restart(node).unwrap();
     }
-    cluster.advance(Time(6 * Time::SECOND.0));
+    cluster.advance(Duration::from_secs(6));
     cluster.repair().unwrap();
     cluster.repair().unwrap();
     assert_sound(&mut cluster);
@@ -237,11 +237,11 @@ fn indeterminate_delete_is_not_data_loss() {
 fn indeterminate_clear_is_not_data_loss() {
     let mut cluster = cluster_of(3, small(1));
     cluster.put(b"key", b"value", &PLAIN).unwrap();
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     cluster.drop_messages(99.0);
     let cleared = cluster.clear_data();
     cluster.heal(HealScope::All);
-    cluster.advance(Time(30 * Time::SECOND.0));
+    cluster.advance(Duration::from_secs(30));
     let is_there = cluster.get(b"key", &PLAIN).unwrap().value.is_some();
     assert!(cleared.is_err() || !is_there);
     assert_sound(&mut cluster);
@@ -288,7 +288,7 @@ fn miss_large_values(cluster: &mut kvsim::Cluster) {
 /// Returns three nodes with 40 values of 10 kB that expire after ten minutes. node3 has them, and is down.
 fn expiring_while_one_is_down() -> kvsim::Cluster {
     let mut cluster = cluster_of(3, small(1));
-    let expiring = RequestOptions { ttl: Some(Time(600 * Time::SECOND.0)), ..at(Level::All) };
+    let expiring = RequestOptions { ttl: Some(Duration::from_secs(600)), ..at(Level::All) };
     for key in 0..40 {
         cluster.put(&[key], &[key; 10_000], &expiring).unwrap();
     }
@@ -301,7 +301,7 @@ fn expiring_while_one_is_down() -> kvsim::Cluster {
 #[ignore = "slow"]
 fn expired_values_free_their_bytes_during_outage() {
     let mut cluster = expiring_while_one_is_down();
-    cluster.advance(Time(700 * Time::SECOND.0));
+    cluster.advance(Duration::from_secs(700));
     let stats = cluster.stats();
     assert!(stats.nodes.iter().all(|node| node.log_bytes < 40_000), "{stats:?}");
     let note = "tombstones wait for node3: none is purged until all nodes are up, or the dead nodes are removed";
@@ -310,7 +310,7 @@ fn expired_values_free_their_bytes_during_outage() {
     assert_sound(&mut cluster);
 
     cluster.restart("node3").unwrap();
-    cluster.advance(Time(5 * Time::SECOND.0));
+    cluster.advance(Duration::from_secs(5));
     cluster.repair().unwrap();
     assert_eq!(cluster.get(&[7], &at(Level::All)).unwrap().value, None);
     assert_eq!((cluster.count(), cluster.stats().notes), (1, Vec::new()));

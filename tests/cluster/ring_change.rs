@@ -754,7 +754,7 @@ fn repair_waits_once_for_dead_node() {
     let mut repair = RingChange::new(Arc::clone(&world.topology), Change::Repair, began);
     repair.configure(SILENCE_TIMEOUT, Limits { streams: 1, ..Limits::DEFAULT });
     world.drive(repair, |_, _| {});
-    assert_eq!(world.now.since(began).0 / SILENCE_TIMEOUT.0, 1);
+    assert_eq!(world.now.since(began).as_micros() / SILENCE_TIMEOUT.as_micros(), 1);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use kvsim::internals::api::Simulator;
 use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
 use kvsim::internals::protocol::{ELECTION_BOUND, MembershipOptions};
 use kvsim::internals::types::Rng;
-use kvsim::{Cluster, Time};
+use kvsim::{Cluster, Duration, Time};
 
 use super::{cluster_of, small};
 
@@ -50,7 +50,7 @@ fn death_and_return(seed: u64) {
     let mut rng = Rng::from_seed(seed);
     let nodes = 3 + (seed % 5) as usize;
     let mut cluster = cluster(nodes, seed);
-    cluster.advance(Time(1_000_000 + rng.below(1_000_000)));
+    cluster.advance(Duration::from_micros(1_000_000 + rng.below(1_000_000)));
     assert_eq!(told(&cluster, "suspect", Time(0)), [], "seed {seed}: no fault, no suspicion");
     let led = leader(&cluster);
     let victim = if seed.is_multiple_of(2) { led.clone() } else { format!("node{}", 1 + rng.below(nodes as u64)) };
@@ -61,7 +61,7 @@ fn death_and_return(seed: u64) {
     cluster.advance(options.detection_bound(nodes));
     assert_all_tell(&cluster, "dead", died, std::slice::from_ref(&victim), &case);
     if victim == led {
-        cluster.advance(ELECTION_BOUND.since(options.detection_bound(nodes)));
+        cluster.advance(ELECTION_BOUND.minus(options.detection_bound(nodes)));
         assert_ne!(leader(&cluster), led, "{case}: it led");
     }
 
@@ -73,8 +73,8 @@ fn death_and_return(seed: u64) {
 }
 
 /// From its start to the first word of a node: its incarnation is synced first, then its round begins.
-fn speaks_within(options: &MembershipOptions) -> Time {
-    Time(options.interval.0 + options.interval.0 / 4)
+fn speaks_within(options: &MembershipOptions) -> Duration {
+    options.interval.plus(options.interval.divided_by(4))
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn bounds_hold_over_200_seeds() {
 fn healthy_cluster_suspects_no_node() {
     for seed in 0..30 {
         let mut cluster = cluster(3 + (seed % 5) as usize, seed);
-        cluster.advance(Time(20_000_000));
+        cluster.advance(Duration::from_secs(20));
         for kind in ["suspect", "dead", "raise", "depose"] {
             assert_eq!(told(&cluster, kind, Time(0)), [], "seed {seed}");
         }
@@ -107,7 +107,7 @@ fn healthy_cluster_suspects_no_node() {
 #[ignore = "slow"]
 fn large_cluster_detects_ten_failures() {
     let mut cluster = cluster(100, 1);
-    cluster.advance(Time(2_000_000));
+    cluster.advance(Duration::from_secs(2));
     let mut rng = Rng::from_seed(1);
     let mut dead = BTreeSet::new();
     while dead.len() < 10 {
@@ -135,12 +135,12 @@ fn flapping_node_is_detected_in_time() {
         let mut cluster = cluster_of(4, small(seed));
         for _ in 0..3 {
             cluster.kill("node4").unwrap();
-            cluster.advance(Time(100 * Time::SECOND.0));
+            cluster.advance(Duration::from_secs(100));
             cluster.restart("node4").unwrap();
-            cluster.advance(Time(150_000));
+            cluster.advance(Duration::from_millis(150));
         }
         cluster.kill("node4").unwrap();
-        cluster.advance(Time(20 * Time::SECOND.0));
+        cluster.advance(Duration::from_secs(20));
         assert_eq!(cluster.check().violations, [], "seed {seed}");
     }
 }

@@ -7,7 +7,7 @@ use kvsim::internals::cluster::{Backing, Rig};
 use kvsim::internals::storage::MemoryDisk;
 use kvsim::internals::types::{Key, Rng};
 use kvsim::simulator::{ErrorCode, RequestOptions};
-use kvsim::{Cluster, Time};
+use kvsim::{Cluster, Duration, Time};
 
 use super::workload::assert_sound;
 use super::{cluster_of, cluster_on, small};
@@ -157,7 +157,7 @@ fn replicas_finish_an_abandoned_transaction() {
     assert_all_or_nothing(|mut cluster, _| {
         cluster.kill("node1").unwrap();
         cluster.restart("node1").unwrap();
-        cluster.advance_time(Time(25_000_000), &mut |_| {});
+        cluster.advance_time(Duration::from_secs(25), &mut |_| {});
         assert!(!has_intents(&mut cluster));
         assert_eq!(cluster.count(), ACCOUNTS as u64, "a record is no key");
         assert_sound(&mut cluster);

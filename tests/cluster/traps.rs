@@ -3,7 +3,7 @@
 use kvsim::internals::api::{FaultInjection, KillStage, MessageKind};
 use kvsim::internals::cluster::{ClusterConfig, Rig, Trap, TrapEffect, TrapEvent};
 use kvsim::simulator::{HealScope, RequestOptions};
-use kvsim::{Level, Time};
+use kvsim::{Duration, Level, Time};
 
 use super::workload::assert_sound;
 use super::{at, cluster_of, kill_at, small};
@@ -12,16 +12,16 @@ use crate::watcher::probes::Probe;
 
 #[test]
 fn trap_fires_once_on_nth_message() {
-    let kill = TrapEffect::Kill { power_loss: false, down_for: Time(120_000) };
+    let kill = TrapEffect::Kill { power_loss: false, down_for: Duration::from_millis(120) };
     // A put is sent again every 50 ms.
-    for (effect, tens_of_ms) in [(TrapEffect::Lose, 5), (TrapEffect::Delay(Time(20_000)), 2), (kill, 15)] {
+    for (effect, tens_of_ms) in [(TrapEffect::Lose, 5), (TrapEffect::Delay(Duration::from_millis(20)), 2), (kill, 15)] {
         let mut cluster = cluster_of(3, small(1));
         cluster
             .set_trap(Trap { node: "node2".to_owned(), event: TrapEvent::Message(MessageKind::Put), nth: 2, effect })
             .unwrap();
         let mut options = at(Level::All);
         options.via = Some("node1".to_owned());
-        let took = [b"a", b"b", b"c"].map(|key| cluster.put(key, b"1", &options).unwrap().took.0 / 10_000);
+        let took = [b"a", b"b", b"c"].map(|key| cluster.put(key, b"1", &options).unwrap().took.as_micros() / 10_000);
         assert_eq!(took, [0, tens_of_ms, 0], "{effect:?}");
         assert_sound(&mut cluster);
     }
@@ -32,7 +32,7 @@ fn rare_branches_create_hints_without_faults() {
     for rare_branches in [false, true] {
         let mut cluster = cluster_of(3, ClusterConfig { rare_branches, ..small(1) });
         (0..100).for_each(|key| drop(cluster.put(&[key], b"1", &at(Level::One)).unwrap()));
-        cluster.advance(Time(2_000_000));
+        cluster.advance(Duration::from_secs(2));
         assert_eq!(cluster.probes().contains_key(&Probe::HintDelivered), rare_branches);
         assert_sound(&mut cluster);
     }
@@ -41,11 +41,11 @@ fn rare_branches_create_hints_without_faults() {
 #[test]
 fn clock_step_does_not_delay_sync() {
     let mut cluster = cluster_of(1, small(1));
-    cluster.advance_part(Time::SECOND);
+    cluster.advance_part(Time::after_start(Duration::SECOND));
     for (key, skew) in [(b"a", 0), (b"b", -50_000)] {
         cluster.put(key, b"1", &at(Level::One)).unwrap();
         cluster.skew("node1", skew).unwrap();
-        cluster.advance_part(cluster.now().plus(Time(110_000)));
+        cluster.advance_part(cluster.now().plus(Duration::from_millis(110)));
     }
     assert_eq!(cluster.cut_power("node1").unwrap().unsynced_bytes, 0);
 }
@@ -60,9 +60,9 @@ fn lost_voter_commit_allows_no_election() {
     }
     cluster.kill("node2").unwrap();
     cluster.start_remove_node("node2", true).unwrap();
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     drop(cluster.restart("node1"));
-    cluster.advance(Time(20_000_000));
+    cluster.advance(Duration::from_secs(20));
     assert_eq!((cluster.leader().leader, cluster.leader().voters.len()), (None, 1));
     assert_sound(&mut cluster);
 }
@@ -70,9 +70,9 @@ fn lost_voter_commit_allows_no_election() {
 #[test]
 fn virtual_time_never_runs_backwards() {
     let mut cluster = cluster_of(1, small(1));
-    cluster.advance_part(Time::SECOND);
+    cluster.advance_part(Time::after_start(Duration::SECOND));
     cluster.advance_part(Time(1));
-    assert_eq!(cluster.now(), Time::SECOND);
+    assert_eq!(cluster.now(), Time::after_start(Duration::SECOND));
 }
 
 /// A put is lost, and a repair raises the floor above it. When it is sent again, only a joining node takes it, and drops
@@ -88,12 +88,12 @@ fn new_owner_refuses_put_below_floor() {
 
         cluster.partition(&[vec!["node2".to_owned()], vec!["node1".to_owned()]], true).unwrap();
         let puts: Vec<_> = keys.map(|key| (cluster.start_put(&key, b"late", &via).unwrap(), key)).collect();
-        cluster.advance(Time(2_000));
+        cluster.advance(Duration::from_millis(2));
         cluster.heal(HealScope::Network);
         cluster.repair().unwrap();
         cluster.start_add_node("node3", 4.0).unwrap();
         cluster.slow("node3", slowness as f64).unwrap();
-        cluster.advance(Time(5_000_000));
+        cluster.advance(Duration::from_secs(5));
 
         for (put, key) in puts {
             let is_acknowledged = cluster.take_answer(put).unwrap().is_ok();

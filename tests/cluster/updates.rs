@@ -6,7 +6,7 @@ use kvsim::internals::api::{Backend, Condition, KeyAction, KeyChange, KeyRequest
 use kvsim::internals::cluster::{Backing, Rig};
 use kvsim::internals::storage::MemoryDisk;
 use kvsim::simulator::{Error, OpReport, RequestOptions};
-use kvsim::{Cluster, Time};
+use kvsim::{Cluster, Duration};
 
 use super::workload::assert_sound;
 use super::{cluster_of, cluster_on, small};
@@ -27,7 +27,7 @@ fn counter(cluster: &mut Cluster) -> u64 {
 
 /// Lets each client increment the counter again and again for a second. Returns the answers of each.
 fn increment(cluster: &mut Cluster, via: impl Fn(usize) -> Option<String>) -> Vec<Vec<Result<OpReport, Error>>> {
-    let end = cluster.now().plus(Time::SECOND);
+    let end = cluster.now().plus(Duration::SECOND);
     let start = |cluster: &mut Cluster, client| cluster.start(request(KeyChange::Increment(1), via(client))).unwrap();
     let mut pending = Vec::from_iter((0..CLIENTS).map(|client| Some(start(cluster, client))));
     let mut answers = Vec::from_iter((0..CLIENTS).map(|_| Vec::new()));

@@ -7,7 +7,7 @@ use kvsim::internals::cluster::{EventKind, Rig};
 use kvsim::internals::protocol::{ELECTION_BOUND, MemberState, MembershipOptions};
 use kvsim::internals::ring::Stage;
 use kvsim::simulator::HealScope;
-use kvsim::{Cluster, Time};
+use kvsim::{Cluster, Duration};
 
 use super::workload::assert_sound;
 use super::{cluster_of, small};
@@ -15,7 +15,7 @@ use super::{cluster_of, small};
 /// Five nodes with a leader.
 fn settled(seed: u64) -> Cluster {
     let mut cluster = cluster_of(5, small(seed));
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     cluster
 }
 
@@ -32,7 +32,7 @@ fn cut(cluster: &mut Cluster) {
     cluster.partition(&[side(&["node1", "node2"]), side(&["node3", "node4", "node5"])], false).unwrap();
 }
 
-fn death_bound() -> Time {
+fn death_bound() -> Duration {
     MembershipOptions::default().detection_bound(5)
 }
 
@@ -127,7 +127,7 @@ fn views_come_only_from_running_nodes() {
 fn view_queries_have_no_side_effects() {
     let mut cluster = settled(7);
     cut(&mut cluster);
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     let before = (cluster.trace_hash(), cluster.now());
     cluster.leader();
     cluster.members_report(None).unwrap();
@@ -140,11 +140,11 @@ fn control_plane_events_are_readable() {
     cluster.kill("node5").unwrap();
     cluster.advance(death_bound());
     cluster.restart("node5").unwrap();
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     cut(&mut cluster);
     cluster.advance(death_bound());
     cluster.heal(kvsim::simulator::HealScope::All);
-    cluster.advance(Time(10_000_000));
+    cluster.advance(Duration::from_secs(10));
     let said = |kind: &str| {
         let events = cluster.last_events(usize::MAX, None, Some(kind)).unwrap();
         assert!(!events.is_empty(), "{kind}");
@@ -193,12 +193,12 @@ fn stale_gossip_does_not_revive_removed_node() {
         assert!(cluster.step());
     }
     cluster.partition(&[names(&["node3"]), names(&["node1", "node2", "node4", "node5"])], false).unwrap();
-    cluster.advance(Time(5_000_000));
+    cluster.advance(Duration::from_secs(5));
     assert!(!cluster.members().contains(&"node5".to_owned()));
     cluster.kill("node2").unwrap();
     cluster.restart("node2").unwrap();
     cluster.heal(HealScope::All);
-    cluster.advance(Time(12_000_000));
+    cluster.advance(Duration::from_secs(12));
     assert_sound(&mut cluster);
 }
 
@@ -207,11 +207,11 @@ fn stale_gossip_does_not_revive_removed_node() {
 fn corrupt_gossip_is_dropped() {
     let mut cluster = cluster_of(3, small(1));
     cluster.corrupt_gossip(33.0);
-    cluster.advance(Time(10_000_000));
+    cluster.advance(Duration::from_secs(10));
     assert_sound(&mut cluster);
     let judged = cluster.check().checked.into_iter().find(|(name, _)| *name == "watched MEM-5");
     assert!(judged.is_some_and(|(_, over)| over > 50), "{judged:?}");
     cluster.corrupt_gossip(0.0);
-    cluster.advance(Time(12_000_000));
+    cluster.advance(Duration::from_secs(12));
     assert_sound(&mut cluster);
 }

@@ -6,7 +6,7 @@ use kvsim::internals::api::{KeyAction, Simulator};
 use kvsim::internals::history::{HistoryRecorder, Ownership, Ticket};
 use kvsim::internals::types::{Key, Rng};
 use kvsim::simulator::{Error, OpReport, OperationId, RequestOptions};
-use kvsim::{Cluster, Level, Time};
+use kvsim::{Cluster, Duration, Level, Time};
 
 /// Clients at work on one cluster.
 pub(crate) struct TestClients {
@@ -68,7 +68,7 @@ impl TestClients {
             }
             if !cluster.step() {
                 // Nothing is in flight, as on a ring without nodes: time goes on all the same.
-                cluster.advance(Time::MILLISECOND);
+                cluster.advance(Duration::MILLISECOND);
             }
         }
         false
@@ -83,7 +83,7 @@ impl TestClients {
                 return;
             }
             if !cluster.step() {
-                cluster.advance(Time::MILLISECOND);
+                cluster.advance(Duration::MILLISECOND);
             }
         }
         panic!("{more} answers take too long: {:?}", self.answers);
@@ -95,7 +95,7 @@ impl TestClients {
             assert!(cluster.step(), "clients wait for nothing");
             self.collect(cluster);
         }
-        cluster.advance(Time(3_000_000));
+        cluster.advance(Duration::from_secs(3));
     }
 
     /// What the history of the quorum keys says, and the surprises.

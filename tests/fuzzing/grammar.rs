@@ -67,7 +67,7 @@ fn typed(statement: &Statement) -> Option<String> {
 
 fn figures(text: &str) {
     assert!(parse_duration(text).is_none_or(|read| read <= MAX_DURATION));
-    assert!(parse_offset(text).is_none_or(|read| read.unsigned_abs() <= MAX_OFFSET.0));
+    assert!(parse_offset(text).is_none_or(|read| read.unsigned_abs() <= MAX_OFFSET.as_micros()));
     assert!(parse_mix(text).is_none_or(|part| (0.0..=1.0).contains(&part)));
     assert!(parse_percent(text).is_none_or(|percent| (0.0..=100.0).contains(&percent)));
     assert!(parse_factor(text).is_none_or(|factor| (1.0..=10_000.0).contains(&factor)));
@@ -100,5 +100,5 @@ fn described(text: &str) {
 
 fn is_time(latency: &Latency) {
     let mut rng = Rng::from_seed(7);
-    assert!((0..4).all(|_| (1..=MAX_LATENCY.0).contains(&latency.sample(&mut rng).0)), "{latency}");
+    assert!((0..4).all(|_| (1..=MAX_LATENCY.as_micros()).contains(&latency.sample(&mut rng).as_micros())), "{latency}");
 }

@@ -7,7 +7,7 @@ use kvsim::internals::protocol::{
 };
 use kvsim::internals::ring::{MAX_VOTERS, Member, Need, Stage, Topology, TopologyRecord};
 use kvsim::internals::types::{Epoch, MAX_COPIES, NodeId, Rng, Token, Version};
-use kvsim::{Level, Time};
+use kvsim::{Duration, Level, Time};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::frames;
@@ -97,7 +97,7 @@ impl Node {
     /// A member that knows three more, and their names only if its own number is odd.
     fn new(number: u32) -> Node {
         let known = (1..=4).map(|node| (NodeId(node), (number % 2 == 1).then(|| label(node))));
-        let (options, now) = (MembershipOptions::default(), Time::SECOND);
+        let (options, now) = (MembershipOptions::default(), Time::after_start(Duration::SECOND));
         let mut membership = Membership::new(NodeId(number), label(number), 2, known, options, now);
         membership.on_incarnation_durable(3);
         Node { number, membership, now, rng: Rng::from_seed(number.into()) }
@@ -135,7 +135,7 @@ impl Node {
     /// Rounds of gossip: all that it says others can read, until it has been removed.
     fn goes_on(&mut self) {
         for _ in 0..30 {
-            self.now = self.now.plus(Time(150_000));
+            self.now = self.now.plus(Duration::from_millis(150));
             self.speaks().iter().for_each(|bytes| self.is_read(bytes));
             let view = self.membership.view(self.now);
             assert!(view.windows(2).all(|pair| pair[0].node < pair[1].node));

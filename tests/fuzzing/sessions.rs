@@ -2,7 +2,7 @@
 //!
 //! Each runs scripts that differ in a few commands, and compares what they print.
 
-use kvsim::Time;
+use kvsim::Duration;
 use kvsim::internals::cluster::ClusterConfig;
 use kvsim::internals::shell::{LineSource, OutputFormat, Printer, SessionOptions, run_into};
 use serde_json::Value;
@@ -89,7 +89,7 @@ pub fn judge_back(bytes: &[u8]) {
 
 /// Short timeouts end commits in their middle, so that intents are left.
 fn options(supply: &mut Supply<'_>) -> SessionOptions {
-    let timeout = Time(supply.one_of(&[1_000_000, 1_000_000, 4_000, 5_000, 6_000, 7_000, 12_000]));
+    let timeout = Duration::from_millis(supply.one_of(&[1_000, 1_000, 4, 5, 6, 7, 12]));
     let config = ClusterConfig { timeout, ..config(supply) };
     let nodes = Some(supply.one_of(&[3, 5]));
     SessionOptions { config, nodes, format: OutputFormat::Json, ..SessionOptions::default() }

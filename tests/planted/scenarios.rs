@@ -5,7 +5,7 @@
 
 use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
 use kvsim::simulator::{DiskFault, HealScope, RequestOptions, Violation};
-use kvsim::{Cluster, Level, SyncPolicy, Time};
+use kvsim::{Cluster, Duration, Level, SyncPolicy};
 
 use crate::watcher::Watch;
 
@@ -101,7 +101,7 @@ pub(crate) fn noise(seed: u64) -> Vec<Violation> {
     verdict(cluster)
 }
 
-const LONGER_THAN_AN_ELECTION: Time = Time(3_000_000);
-const LONGER_THAN_A_DEATH: Time = Time(5_000_000);
+const LONGER_THAN_AN_ELECTION: Duration = Duration::from_secs(3);
+const LONGER_THAN_A_DEATH: Duration = Duration::from_secs(5);
 /// Of an operation; and then a hint that was lost is sent again.
-const LONGER_THAN_A_DEADLINE: Time = Time(3_000_000);
+const LONGER_THAN_A_DEADLINE: Duration = Duration::from_secs(3);

@@ -11,7 +11,7 @@ use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
 use kvsim::internals::storage::{Disk, MemoryDisk};
 use kvsim::internals::types::Rng;
 use kvsim::simulator::RequestOptions;
-use kvsim::{Cluster, Level, SyncPolicy, Time};
+use kvsim::{Cluster, Duration, Level, SyncPolicy};
 
 use crate::log_damage::overwritten_headers;
 use crate::{Row, grouped, is_hour, on_all_cores};
@@ -125,7 +125,7 @@ fn rots_running(context: &str, disk: &MemoryDisk, name: &str, rot: impl Fn(&mut 
 }
 
 fn is_whole(context: &str, mut cluster: Cluster) {
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     for key in 0..KEYS {
         let read = cluster.get(format!("key{key}").as_bytes(), &RequestOptions::default()).unwrap();
         assert_eq!(read.value, Some(value(key).into()), "{context}: key{key}");
@@ -145,7 +145,7 @@ fn founded() -> MemoryDisk {
     for key in 0..KEYS {
         cluster.put(format!("key{key}").as_bytes(), &value(key), &RequestOptions::default()).unwrap();
     }
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     cluster.close().unwrap();
     disk
 }

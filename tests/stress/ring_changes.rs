@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
 use kvsim::internals::storage::{Disk, FaultyDisk, MemoryDisk};
 use kvsim::simulator::{OpReport, OperationId, RequestOptions};
-use kvsim::{Cluster, SyncPolicy, Time};
+use kvsim::{Cluster, Duration, SyncPolicy};
 
 use crate::crash_harness::{Points, Remains, everywhere};
 use crate::{Row, is_hour};
@@ -42,7 +42,7 @@ fn dies(before: usize, after: usize, change: fn(&mut Cluster)) -> Points {
                 asked = cluster.start_put(put_key(acknowledged).as_bytes(), b"put", &USUAL).ok();
             }
             if !cluster.step() {
-                cluster.advance(Time::MILLISECOND);
+                cluster.advance(Duration::MILLISECOND);
             }
             if let Some(answer) = asked.and_then(|asked| cluster.take_answer(asked)) {
                 acknowledged += u64::from(matches!(answer, Ok(OpReport::Written(_))));
@@ -56,7 +56,7 @@ fn dies(before: usize, after: usize, change: fn(&mut Cluster)) -> Points {
         let story = &remains.story;
         let disk = remains.disk.after_kill();
         let (mut cluster, _) = open(Arc::new(disk)).unwrap_or_else(|error| panic!("{story}: {error}"));
-        cluster.advance(Time::SECOND);
+        cluster.advance(Duration::SECOND);
         let members = cluster.members().len();
         assert!(members == after || members == before, "{story}: {members} nodes");
         rings.lock().unwrap().insert(members);

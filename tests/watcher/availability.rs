@@ -14,13 +14,13 @@
 
 use std::collections::BTreeMap;
 
-use kvsim::Time;
 use kvsim::internals::api::{Fault, Latency};
 use kvsim::internals::cluster::{WorldView, asked, shown};
 use kvsim::internals::node::ClientAnswer;
 use kvsim::internals::protocol::{MAX_NEW_VERSIONS, Outcome};
 use kvsim::internals::types::{Epoch, NodeId, Replicas};
 use kvsim::simulator::{DiskFault, Invariant, Violation};
+use kvsim::{Duration, Time};
 
 use super::Watcher;
 use super::probes::Probe;
@@ -35,7 +35,7 @@ impl Watcher {
         (started, epoch): (Time, Epoch),
     ) {
         // The limits on loss and latency assume that an operation has a second for its retries.
-        if world.config.timeout < Time::SECOND {
+        if world.config.timeout < Duration::SECOND {
             return;
         }
 
@@ -44,7 +44,7 @@ impl Watcher {
         let is_overtaken =
             || overtaken.zip(answer.written.as_ref()).is_some_and(|(all, last)| all.contains_key(&last.version));
         let times_overtaken = || overtaken.map_or(0, BTreeMap::len);
-        let half_time = started.plus(Time(world.config.timeout.0 / 2));
+        let half_time = started.plus(world.config.timeout.divided_by(2));
         let was_refused_late = || overtaken.is_some_and(|all| all.values().any(|refused| *refused > half_time));
         let was_held_up = || world.clock_set_back() > half_time && was_refused_late();
 
@@ -102,7 +102,7 @@ impl Watcher {
     pub fn check_timer(&mut self, world: &WorldView, node: NodeId) -> Option<Violation> {
         let (last, count) = self.timer_bursts.entry(node).or_default();
         // A timer that is still due fires again in the next microsecond.
-        *count = if world.now.since(*last) <= Time(1) { count.saturating_add(1) } else { 0 };
+        *count = if world.now.since(*last) <= Duration::from_micros(1) { count.saturating_add(1) } else { 0 };
         *last = world.now;
         let found = || format!("{MAX_TIMER_BURST} timers in as many microseconds");
         (*count == MAX_TIMER_BURST)
@@ -242,6 +242,6 @@ const TOLERATED_MS: f64 = 50.0;
 /// The most that a node may be slower in an otherwise sound network. A message then takes 10 ms, and a sync 20 ms.
 const TOLERATED_FACTOR: f64 = 20.0;
 /// The latest hedge with which a read must get past a silent replica in time.
-const MAX_HEDGE: Time = Time(50_000);
+const MAX_HEDGE: Duration = Duration::from_millis(50);
 /// No work of a node takes this many steps without a pause.
 const MAX_TIMER_BURST: u32 = 1_000;

@@ -45,7 +45,7 @@ impl ChangeTraffic {
         };
         let waited = world.now.since(std::mem::replace(last, world.now));
         (waited < RESEND_AFTER).then(|| {
-            let [found, expected] = [waited, RESEND_AFTER].map(|time| format!("a wait of {} us", time.0));
+            let [found, expected] = [waited, RESEND_AFTER].map(|time| format!("a wait of {} us", time.as_micros()));
             Violation::new(Invariant::Av3, format!("sends '{}' again", sent.name()), found, expected)
                 .by(&[sent.from, sent.to])
         })

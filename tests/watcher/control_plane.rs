@@ -1,6 +1,6 @@
 //! ELECT, MEM and RING-7, event by event: elections, gossip and topologies.
 
-use kvsim::Time;
+use kvsim::Duration;
 use kvsim::internals::cluster::{
     GroundTruth, MemberBelief, WorldView, believed, check_elected, is_removed, promises_in_memory,
 };
@@ -212,4 +212,4 @@ fn gossip_state(world: &WorldView, agent: &Agent) -> GossipState {
 }
 
 /// The time after which an unchanged view is checked again. It is short beside [`WorldView::belief_bound`].
-const RECHECK_INTERVAL: Time = Time(50_000);
+const RECHECK_INTERVAL: Duration = Duration::from_millis(50);

@@ -14,7 +14,7 @@ use kvsim::internals::cluster::{Observer, WorldView, shown, shown_version};
 use kvsim::internals::protocol::{Body, Envelope, Refusal, Reply, RequestId};
 use kvsim::internals::types::{Epoch, Key, NodeId, Version};
 use kvsim::simulator::{Invariant, Violation};
-use kvsim::{Level, SyncPolicy, Time};
+use kvsim::{Duration, Level, SyncPolicy, Time};
 
 use super::Watcher;
 use super::availability::Impairment;
@@ -297,4 +297,4 @@ fn missing_version(
 /// The log that WAL-4 expects.
 const INTACT_LOG: &str = "an intact log, since no fault has damaged it";
 /// The 100 ms that `--sync interval` promises, and time for a commit that is under way.
-const SYNCED_WITHIN: Time = Time(110_000);
+const SYNCED_WITHIN: Duration = Duration::from_millis(110);

@@ -25,7 +25,7 @@ use kvsim::internals::protocol::{
 };
 use kvsim::internals::types::{Entry, Epoch, NodeId, Replicas, Version};
 use kvsim::simulator::{Invariant, OperationId, Violation};
-use kvsim::{Level, Time};
+use kvsim::{Duration, Level, Time};
 
 use super::Watcher;
 
@@ -185,7 +185,7 @@ impl Watcher {
         }
         let (found, expected) = match world.now.since(client.started) {
             waited if waited < WIDEN_AFTER => {
-                (format!("a retry after {} us", waited.0), format!("none before {}", WIDEN_AFTER.0))
+                (format!("a retry after {} us", waited.as_micros()), format!("none before {}", WIDEN_AFTER.as_micros()))
             }
             _ if was_idle => ("a wait for a timer".to_owned(), "none, since every request was answered".to_owned()),
             _ => return None,
@@ -482,8 +482,8 @@ impl Exchange {
         let took = world.now.since(client.started);
         if took > MAX_LATENCY {
             return mismatch(
-                format!("a latency of {} us", took.0),
-                format!("at most {} while all is well", MAX_LATENCY.0),
+                format!("a latency of {} us", took.as_micros()),
+                format!("at most {} while all is well", MAX_LATENCY.as_micros()),
             );
         }
         // A slow read asks more replicas, and a put below a version from the future starts over.
@@ -583,4 +583,4 @@ fn mismatch(found: impl ToString, expected: impl ToString) -> Option<Mismatch> {
 
 /// Twice the time of the longest operation: a delete that reads, fetches, repairs and writes, and each time waits for two
 /// syncs. It is half of the time after which a request is repeated.
-const MAX_LATENCY: Time = Time(25_000);
+const MAX_LATENCY: Duration = Duration::from_millis(25);

@@ -126,9 +126,9 @@ impl PeerKnowledge {
         let subject = || format!("reports that a node is {}", state.name());
         let suspicion = world.config.agents.membership.suspicion;
         if state == Down && by_timer && (before != Suspect || !world.has_passed(since, suspicion)) {
-            let found = format!("it {} for {} us", before.name(), world.now.since(since).0);
+            let found = format!("it {} for {} us", before.name(), world.now.since(since).as_micros());
             return Some(
-                Violation::new(Invariant::Mem2, subject(), found, format!("a suspect for {}", suspicion.0))
+                Violation::new(Invariant::Mem2, subject(), found, format!("a suspect for {}", suspicion.as_micros()))
                     .by(&[observer, node]),
             );
         }

@@ -16,7 +16,7 @@ use kvsim::internals::ring::{Stage, Topology};
 use kvsim::internals::storage::{Disk, MemoryDisk};
 use kvsim::internals::types::{Entry, RunId, TokenRange};
 use kvsim::simulator::{Invariant, RequestOptions};
-use kvsim::{Level, SyncPolicy};
+use kvsim::{Duration, Level, SyncPolicy};
 
 use super::rules::QuorumClaim;
 use super::*;
@@ -40,7 +40,7 @@ fn cluster_on(backing: Backing) -> Cluster {
     }
     // It takes copies that the others drop.
     cluster.add_node("c", 1.0).unwrap();
-    cluster.advance(Time(30_000_000));
+    cluster.advance(Duration::from_secs(30));
     assert_eq!(cluster.check().violations, []);
     cluster
 }
@@ -181,7 +181,7 @@ fn detects_accepted_corrupt_gossip() {
     with_watcher(&mut cluster, |watcher, world| watcher.after_message(world, B, before.unwrap()));
     assert_eq!(caught(&cluster), ["MEM-5"]);
     cluster.corrupt_gossip(100.0);
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     assert!(watcher_of(&cluster).unwrap().gossip.damaged > 1);
     assert_eq!(caught(&cluster), ["MEM-5"], "what is dropped is as it should be");
 }
@@ -207,7 +207,7 @@ fn detects_unnoticed_node_death() {
     cluster.kill("b").unwrap();
     believe(&mut cluster, &alive);
     assert!(cluster.world_view().electing().is_empty() && caught(&cluster).is_empty(), "there was no time to see it");
-    cluster.advance(Time(30_000_000));
+    cluster.advance(Duration::from_secs(30));
     believe(&mut cluster, &alive);
     assert_eq!(caught(&cluster), ["MEM-1"]);
 }
@@ -405,13 +405,13 @@ fn election_waits_for_incoming_voters() {
     for node in &others[..2] {
         cluster.kill(&cluster.world_view().label(*node)).unwrap();
     }
-    cluster.advance(Time(3 * ELECTION_BOUND.0));
+    cluster.advance(ELECTION_BOUND.times(3));
     let world = cluster.world_view();
     let voters = &world.topology.record().voters;
     assert!(2 * voters.iter().filter(|voter| !world.is_down(**voter)).count() > voters.len(), "three of five are up");
     assert_eq!(caught(&cluster), [""; 0]);
     cluster.restart(&cluster.world_view().label(others[0])).unwrap();
-    cluster.advance(Time(3 * ELECTION_BOUND.0));
+    cluster.advance(ELECTION_BOUND.times(3));
     assert!(cluster.world_view().ready_leader().is_some() && cluster.ring_change().is_none());
 }
 
@@ -425,7 +425,7 @@ fn restart_check_skips_purged_keys() {
     cluster.put(b"a", b"1", &all).unwrap();
     cluster.delete(b"a", &all).unwrap();
     cluster.repair().unwrap();
-    cluster.advance(Time(5_000_000));
+    cluster.advance(Duration::from_secs(5));
     let key = |name: &[u8]| Key::new(name).unwrap();
     let deleted = cluster.world_view().acks.newest(&key(b"a")).unwrap().version;
     assert!(cluster.world_view().process(A).unwrap().replica().knows_deleted(&key(b"a"), deleted).is_some());
@@ -468,7 +468,7 @@ fn linearizability_resumes_after_each_fault() {
     cluster.skew("b", -1).unwrap();
     assert_eq!(cluster.linearizable_since(), Time::NEVER);
     cluster.skew("b", 0).unwrap();
-    assert_eq!(cluster.linearizable_since(), cluster.now().plus(Time(500_000)));
+    assert_eq!(cluster.linearizable_since(), cluster.now().plus(Duration::from_millis(500)));
 
     with_watcher(&mut cluster, |watcher, _| watcher.on_damage(A));
     assert_eq!(cluster.linearizable_since(), Time::NEVER);
@@ -484,7 +484,7 @@ fn forced_removal_must_copy_from_survivors() {
         cluster.put(&[key], b"value", &all).unwrap();
     }
     cluster.kill("node4").unwrap();
-    cluster.advance(Time(10_000_000));
+    cluster.advance(Duration::from_secs(10));
     cluster.remove_node("node4", true).unwrap();
     assert!(watcher_of(&cluster).unwrap().moves.copied > 5);
 }
@@ -497,7 +497,7 @@ fn write_excuses_divergence_of_its_own_key_only() {
     let diverge = |cluster: &Cluster| {
         let world = cluster.world_view();
         let store = world.store(world.topology.replicas(key.token()).as_slice()[0]).unwrap();
-        let version = Version { time: world.now.plus(Time(1)), coordinator: A, counter: 0 };
+        let version = Version { time: world.now.plus(Duration::from_micros(1)), coordinator: A, counter: 0 };
         store.absorb(store.epoch(), &key, &Entry::new(None, version, None)).unwrap();
     };
     let is_found = |cluster: &mut Cluster| cluster.check().violations.iter().any(|it| it.invariant == Invariant::Rep2);

@@ -2,7 +2,7 @@ use super::*;
 
 fn samples(latency: &Latency, count: usize) -> Vec<u64> {
     let mut rng = Rng::from_seed(3);
-    (0..count).map(|_| latency.sample(&mut rng).0).collect()
+    (0..count).map(|_| latency.sample(&mut rng).as_micros()).collect()
 }
 
 fn mean(latency: &Latency) -> f64 {
@@ -16,8 +16,8 @@ fn tailed_mean_is_minimum_plus_tail() {
         let times = samples(&latency, 20_000);
         let average = times.iter().sum::<u64>() as f64 / times.len() as f64;
         assert!((average - mean).abs() < mean * 0.02, "{average} for {mean}");
-        assert!(times.iter().all(|time| *time >= least.0));
-        let slow = times.iter().filter(|time| **time as f64 > least.0 as f64 + 4.0 * tail_us).count();
+        assert!(times.iter().all(|time| *time >= least.as_micros()));
+        let slow = times.iter().filter(|time| **time as f64 > least.as_micros() as f64 + 4.0 * tail_us).count();
         assert!((200..600).contains(&slow), "e^-4 is 1.8 % of 20,000: {slow}");
     }
 }
@@ -45,7 +45,7 @@ fn parsed_distributions_have_expected_means() {
 fn samples_are_clamped() {
     assert_eq!(samples(&Latency::parse("const:0").unwrap(), 1), [1]);
     let heavy = samples(&Latency::parse("pareto:1,0.000001").unwrap(), 100);
-    assert!(heavy.iter().all(|time| *time <= MAX_LATENCY.0) && heavy.contains(&MAX_LATENCY.0));
+    assert!(heavy.iter().all(|time| *time <= MAX_LATENCY.as_micros()) && heavy.contains(&MAX_LATENCY.as_micros()));
 }
 
 #[test]

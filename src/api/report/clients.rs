@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use super::OperationMetrics;
-use crate::types::{Diagnostic, Level, Time, named_enum};
+use crate::types::{Diagnostic, Duration, Level, named_enum};
 
 /// The most requests per second. A simulation of so many runs in about real time.
 pub(crate) const MAX_RATE: usize = 100_000;
@@ -20,7 +20,7 @@ pub struct ClientsOptions {
     /// The consistency level; `None` for the cluster's default.
     pub level: Option<Level>,
     /// The time in which requests begin.
-    pub duration: Time,
+    pub duration: Duration,
     /// The number of keys, at least 1.
     pub keys: u64,
     /// Key number i gets a share of 1/i^`zipf` of the requests. With 0, all keys are equally popular.
@@ -31,11 +31,11 @@ pub struct ClientsOptions {
     pub retries: usize,
     /// The longest wait before the first retry. It doubles with each further one, up to a minute. The wait is a random
     /// part of it.
-    pub backoff: Time,
+    pub backoff: Duration,
     /// The retries that each success earns, from 0 to 1; `None` for no limit.
     pub retry_budget: Option<f64>,
     /// The length of the intervals in the report, if it is to have any.
-    pub every: Option<Time>,
+    pub every: Option<Duration>,
     /// True if some writes are probes, whose loss no later write can hide: one in 8 goes to a key that is written only
     /// once, as in Jepsen's set workload, and one in 16 is an increment of a counter.
     pub has_probes: bool,
@@ -79,12 +79,12 @@ impl ClientsOptions {
             reads: 0.5,
             ycsb: None,
             level: None,
-            duration: Time::SECOND,
+            duration: Duration::SECOND,
             keys: 1_000,
             zipf: 0.0,
             value_size: 0,
             retries: 0,
-            backoff: Time(0),
+            backoff: Duration::ZERO,
             retry_budget: None,
             every: None,
             has_probes: false,
@@ -100,7 +100,7 @@ impl ClientsOptions {
             Ycsb::C => 1.0,
         };
         let usual = ClientsOptions::new(load);
-        let duration = if ycsb == Ycsb::Load { Time::NEVER } else { usual.duration };
+        let duration = if ycsb == Ycsb::Load { Duration::MAX } else { usual.duration };
         ClientsOptions { reads, ycsb: Some(ycsb), duration, zipf: 0.99, value_size: 1_000, ..usual }
     }
 }
@@ -121,7 +121,7 @@ pub struct ClientsReport {
     pub stale: Option<u64>,
     /// The time until the last request had ended.
     #[serde(rename = "virtual_us")]
-    pub took: Time,
+    pub took: Duration,
     /// The number of reads that found no value.
     pub empty_reads: u64,
     /// The number of requests that failed unsent, because all connections to a real engine were in use until their timeout.
@@ -153,7 +153,9 @@ impl ClientsReport {
     pub fn goodput(&self) -> f64 {
         let successes: u64 = self.operations.iter().map(|kind| kind.ok).sum();
         match self.options.load {
-            Load::Clients(_) => (successes.saturating_mul(Time::SECOND.0) / self.took.0.max(1)) as f64,
+            Load::Clients(_) => {
+                (successes.saturating_mul(Duration::SECOND.as_micros()) / self.took.as_micros().max(1)) as f64
+            }
             Load::Rate(_) => self.total.goodput(),
         }
     }
@@ -174,10 +176,10 @@ pub struct FrequentError {
 pub struct LoadInterval {
     /// Its start.
     #[serde(rename = "from_us")]
-    pub from: Time,
+    pub from: Duration,
     /// Its end.
     #[serde(rename = "to_us")]
-    pub to: Time,
+    pub to: Duration,
     /// The requests that began.
     pub offered: u64,
     /// The gets and puts that were sent, including retries.
@@ -188,10 +190,10 @@ pub struct LoadInterval {
     pub failures: u64,
     /// The median latency of the successes, if there were any.
     #[serde(rename = "p50_us")]
-    pub p50: Option<Time>,
+    pub p50: Option<Duration>,
     /// Their 99th percentile.
     #[serde(rename = "p99_us")]
-    pub p99: Option<Time>,
+    pub p99: Option<Duration>,
     /// The node that has worked the most, if nodes have a capacity.
     pub busiest: Option<NodeUtilisation>,
 }
@@ -199,7 +201,7 @@ pub struct LoadInterval {
 impl LoadInterval {
     /// Turns one of its counts into a rate per second.
     pub fn per_second(&self, count: u64) -> f64 {
-        count as f64 * Time::SECOND.0 as f64 / self.to.since(self.from).0.max(1) as f64
+        count as f64 * Duration::SECOND.as_micros() as f64 / self.to.minus(self.from).as_micros().max(1) as f64
     }
 
     /// Returns the successes per second.
@@ -231,10 +233,10 @@ pub struct FaultSpan {
     pub fault: String,
     /// Its start.
     #[serde(rename = "from_us")]
-    pub from: Time,
+    pub from: Duration,
     /// Its end.
     #[serde(rename = "to_us")]
-    pub to: Time,
+    pub to: Duration,
 }
 
 /// Requests of clients that took far longer than the median.
@@ -244,8 +246,8 @@ pub struct Stall {
     pub requests: u64,
     /// The latency that each exceeded: ten times the median, and at least 100 ms.
     #[serde(rename = "threshold_virtual_us")]
-    pub threshold: Time,
+    pub threshold: Duration,
     /// The sum of their latencies.
     #[serde(rename = "waited_virtual_us")]
-    pub waited: Time,
+    pub waited: Duration,
 }

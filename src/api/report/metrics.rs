@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use super::{RepairCounts, fields};
 use crate::protocol::hints::HintCounts;
-use crate::types::{Time, Version, named_enum, serde_by_name};
+use crate::types::{Duration, Time, Version, named_enum, serde_by_name};
 
 /// The metrics of a cluster since it was opened.
 #[derive(Clone, Debug)]
@@ -77,10 +77,10 @@ pub struct LostWrite {
     pub winner: WriteSummary,
     /// The time from the winner's acknowledgement to the start of the lost write; zero if they overlapped.
     #[serde(rename = "before_us")]
-    pub before: Time,
+    pub before: Duration,
     /// The time by which the winner's timestamp is later.
     #[serde(rename = "ahead_us")]
-    pub ahead: Time,
+    pub ahead: Duration,
 }
 
 /// An acknowledged write, as a report shows it.
@@ -125,19 +125,19 @@ pub struct OperationMetrics {
     pub indeterminate: u64,
     /// The mean.
     #[serde(rename = "mean_us")]
-    pub mean: Time,
+    pub mean: Duration,
     /// The median. All quantiles are accurate to 0.1 %.
     #[serde(rename = "p50_us")]
-    pub p50: Time,
+    pub p50: Duration,
     /// The 95th percentile.
     #[serde(rename = "p95_us")]
-    pub p95: Time,
+    pub p95: Duration,
     /// The 99th percentile.
     #[serde(rename = "p99_us")]
-    pub p99: Time,
+    pub p99: Duration,
     /// The maximum.
     #[serde(rename = "max_us")]
-    pub max: Time,
+    pub max: Duration,
 }
 
 named_enum! {

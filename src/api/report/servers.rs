@@ -1,7 +1,7 @@
 //! Reports on the servers of a real store. A figure that the store does not tell is `None`, never 0.
 
 use super::NodeState;
-use crate::types::{Time, named_enum};
+use crate::types::{Duration, named_enum};
 
 /// The servers of a real store.
 #[derive(Clone, Debug)]
@@ -54,7 +54,7 @@ pub struct FailoverReport {
     /// True if the store has a primary for each key, and no leader.
     pub has_primaries: bool,
     /// The duration of the wait.
-    pub took: Time,
+    pub took: Duration,
 }
 
 /// The keys that were copied when a server joined or left.
@@ -79,5 +79,5 @@ pub struct ServerChangeReport {
     /// The replicas that have joined or left with the node, if that is the primary of a shard.
     pub followers: Vec<String>,
     /// The duration of the change.
-    pub took: Time,
+    pub took: Duration,
 }

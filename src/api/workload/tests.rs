@@ -18,13 +18,13 @@ fn play(options: ClientsOptions, requests: u64) -> Vec<Vec<(u64, Option<usize>)>
     let mut workload = Workload::new(options, Time(0));
     let rng = &mut Rng::from_seed(1);
     let mut played = Vec::new();
-    while played.len() < requests as usize && !workload.is_over(Time(0)) {
+    while played.len() < requests as usize && !workload.is_over(Duration::ZERO) {
         let mut attempts = Vec::new();
-        let mut next = Some((workload.begin(Time(0), rng), Time(0)));
+        let mut next = Some((workload.begin(Duration::ZERO, rng), Duration::ZERO));
         while let Some((request, _)) = next {
             let (key, action) = workload.attempt(&request);
             attempts.push((key["client:".len()..].parse().unwrap(), action.value().map(|value| value.len())));
-            next = workload.on_answer(request, Ok(&success()), Time(0), rng);
+            next = workload.on_answer(request, Ok(&success()), Duration::ZERO, rng);
         }
         played.push(attempts);
     }
@@ -127,10 +127,10 @@ fn ycsb_load_writes_each_key_once() {
 }
 
 /// Lets every attempt of one request fail. Returns the waits before its retries.
-fn fail(workload: &mut Workload, rng: &mut Rng) -> Vec<Time> {
+fn fail(workload: &mut Workload, rng: &mut Rng) -> Vec<Duration> {
     let mut waits = Vec::new();
-    let mut request = workload.begin(Time(0), rng);
-    while let Some((next, wait)) = workload.on_answer(request, Err(&Error::NoNodes), Time(0), rng) {
+    let mut request = workload.begin(Duration::ZERO, rng);
+    while let Some((next, wait)) = workload.on_answer(request, Err(&Error::NoNodes), Duration::ZERO, rng) {
         request = next;
         waits.push(wait);
     }
@@ -139,13 +139,13 @@ fn fail(workload: &mut Workload, rng: &mut Rng) -> Vec<Time> {
 
 #[test]
 fn backoff_doubles_with_full_jitter() {
-    let options = ClientsOptions { retries: 3, backoff: Time(1_000), ..open_loop() };
+    let options = ClientsOptions { retries: 3, backoff: Duration::from_millis(1), ..open_loop() };
     let mut workload = Workload::new(options, Time(0));
     let rng = &mut Rng::from_seed(1);
-    let waits: Vec<Vec<Time>> = (0..1_000).map(|_| fail(&mut workload, rng)).collect();
+    let waits: Vec<Vec<Duration>> = (0..1_000).map(|_| fail(&mut workload, rng)).collect();
     assert!(waits.iter().all(|waits| waits.len() == 3));
     for (retry, limit) in [1_000, 2_000, 4_000].into_iter().enumerate() {
-        let all = || waits.iter().map(|waits| waits[retry].0);
+        let all = || waits.iter().map(|waits| waits[retry].as_micros());
         assert!(all().min() < Some(limit / 50) && (limit * 49 / 50..limit).contains(&all().max().unwrap()));
     }
 }
@@ -157,8 +157,8 @@ fn successes_earn_retries() {
     let rng = &mut Rng::from_seed(1);
     for (successes, retries) in [(0, 10), (3, 0), (5, 2), (1_000, 10)] {
         for _ in 0..successes {
-            let request = workload.begin(Time(0), rng);
-            workload.on_answer(request, Ok(&success()), Time(0), rng);
+            let request = workload.begin(Duration::ZERO, rng);
+            workload.on_answer(request, Ok(&success()), Duration::ZERO, rng);
         }
         assert_eq!(fail(&mut workload, rng).len(), retries);
     }
@@ -171,33 +171,36 @@ fn retried_request_counts_once() {
     let rng = &mut Rng::from_seed(1);
     let timeout = Error::WriteTimeout { needed: 1, acks: Vec::new(), missing: Vec::new(), restore: None };
     for second in [Ok(&success()), Err(&Error::NoNodes)] {
-        let request = workload.begin(Time(100), rng);
+        let request = workload.begin(Duration::from_micros(100), rng);
         let (_, first_try) = workload.attempt(&request);
-        let (request, _) = workload.on_answer(request, Err(&timeout), Time(500), rng).unwrap();
+        let (request, _) = workload.on_answer(request, Err(&timeout), Duration::from_micros(500), rng).unwrap();
         assert_ne!(workload.attempt(&request).1.value(), first_try.value(), "a history needs unique values");
-        assert!(workload.on_answer(request, second, Time(900), rng).is_none());
+        assert!(workload.on_answer(request, second, Duration::from_micros(900), rng).is_none());
     }
-    workload.end_interval(Time::SECOND, None);
+    workload.end_interval(Duration::SECOND, None);
 
-    let ClientsReport { operations, total, .. } = workload.report(Time::SECOND);
+    let ClientsReport { operations, total, .. } = workload.report(Duration::SECOND);
     let put = operations[0];
-    assert_eq!((put.ok, put.failed, put.indeterminate, put.max), (1, 0, 1, Time(800)));
+    assert_eq!((put.ok, put.failed, put.indeterminate, put.max), (1, 0, 1, Duration::from_micros(800)));
     assert_eq!((total.offered, total.attempts, total.successes, total.failures), (2, 4, 1, 1));
 }
 
 #[test]
 fn late_arrival_counts_in_its_interval() {
-    let options = ClientsOptions { every: Some(Time(600_000)), ..open_loop() };
+    let options = ClientsOptions { every: Some(Duration::from_millis(600)), ..open_loop() };
     let mut workload = Workload::new(options, Time(0));
     let rng = &mut Rng::from_seed(1);
     workload.end_interval(workload.interval_end().unwrap(), None);
     for at in [0, 599_999, 600_000] {
-        workload.begin(Time(at), rng);
+        workload.begin(Duration::from_micros(at), rng);
     }
     workload.end_interval(workload.interval_end().unwrap(), None);
     assert_eq!(workload.interval_end(), None);
-    let intervals = workload.report(Time::SECOND).intervals;
-    assert_eq!(Vec::from_iter(intervals.iter().map(|it| (it.to.0, it.offered))), [(600_000, 2), (1_000_000, 1)]);
+    let intervals = workload.report(Duration::SECOND).intervals;
+    assert_eq!(
+        Vec::from_iter(intervals.iter().map(|it| (it.to.as_micros(), it.offered))),
+        [(600_000, 2), (1_000_000, 1)]
+    );
 }
 
 #[test]
@@ -206,8 +209,12 @@ fn fault_log_cuts_spans_to_the_run() {
     for (at, faults) in [(100, "a"), (110, "a b"), (120, "b"), (130, "b a"), (190, "b c")] {
         log.update(Time(at), faults.split(' ').map(str::to_owned).collect());
     }
-    let span = |fault: &str, from, to| FaultSpan { fault: fault.to_owned(), from: Time(from), to: Time(to) };
-    assert_eq!(log.until(Time(50)), [span("a", 0, 20), span("b", 10, 50), span("a", 30, 50)]);
+    let span = |fault: &str, from, to| FaultSpan {
+        fault: fault.to_owned(),
+        from: Duration::from_micros(from),
+        to: Duration::from_micros(to),
+    };
+    assert_eq!(log.until(Duration::from_micros(50)), [span("a", 0, 20), span("b", 10, 50), span("a", 30, 50)]);
 }
 
 #[test]
@@ -216,14 +223,14 @@ fn probes_are_never_overwritten() {
     let rng = &mut Rng::from_seed(1);
     let mut new_keys = std::collections::BTreeSet::new();
     for _ in 0..DRAWS {
-        let request = workload.begin(Time(0), rng);
+        let request = workload.begin(Duration::ZERO, rng);
         let (key, _) = workload.attempt(&request);
         if key.starts_with("client:once:") {
             assert_ne!(workload.attempt(&request).0, key, "a retry must not write the key again");
             assert!(new_keys.insert(key));
         }
-        workload.on_answer(request, Ok(&success()), Time(0), rng);
+        workload.on_answer(request, Ok(&success()), Duration::ZERO, rng);
     }
     assert_share(new_keys.len() as f64 / DRAWS as f64, 1.0 / 8.0);
-    assert_share(workload.report(Time::SECOND).operations[1].ok as f64 / DRAWS as f64, 1.0 / 16.0);
+    assert_share(workload.report(Duration::SECOND).operations[1].ok as f64 / DRAWS as f64, 1.0 / 16.0);
 }

@@ -3,13 +3,13 @@
 use crate::api::OperationKind;
 use crate::api::report::{FaultSpan, LoadInterval, NodeUtilisation};
 use crate::api::stats::{OpStats, OpStatus};
-use crate::types::Time;
+use crate::types::{Duration, Time};
 
 /// The intervals of a run. Whatever happens after the last one is left out, so that rates are those of a steady load.
 #[derive(Debug)]
 pub(super) struct Timeline {
-    duration: Time,
-    every: Time,
+    duration: Duration,
+    every: Duration,
     ended: Vec<LoadInterval>,
     current: LoadInterval,
     /// The successes of the current interval, and those of the ended ones.
@@ -18,7 +18,7 @@ pub(super) struct Timeline {
 }
 
 impl Timeline {
-    pub fn new(duration: Time, every: Option<Time>) -> Timeline {
+    pub fn new(duration: Duration, every: Option<Duration>) -> Timeline {
         Timeline {
             duration,
             every: every.unwrap_or(duration),
@@ -30,7 +30,7 @@ impl Timeline {
     }
 
     /// Counts a request in the interval of its arrival. A driver whose connections are all in use learns of it later.
-    pub fn on_arrival(&mut self, at: Time) {
+    pub fn on_arrival(&mut self, at: Duration) {
         let index = self.ended.partition_point(|interval| interval.to <= at);
         self.ended.get_mut(index).unwrap_or(&mut self.current).offered += 1;
     }
@@ -40,7 +40,7 @@ impl Timeline {
     }
 
     /// Counts the end of a request. A success has a `latency`.
-    pub fn on_end(&mut self, latency: Option<Time>) {
+    pub fn on_end(&mut self, latency: Option<Duration>) {
         if latency.is_some() {
             self.current.successes += 1;
             self.successes.ended(OpStatus::Ok, latency);
@@ -49,12 +49,12 @@ impl Timeline {
         }
     }
 
-    pub fn interval_end(&self) -> Option<Time> {
+    pub fn interval_end(&self) -> Option<Duration> {
         let from = self.current.from;
         (from < self.duration).then(|| from.plus(self.every).min(self.duration))
     }
 
-    pub fn end_interval(&mut self, now: Time, busiest: Option<NodeUtilisation>) {
+    pub fn end_interval(&mut self, now: Duration, busiest: Option<NodeUtilisation>) {
         let counts = std::mem::replace(&mut self.current, LoadInterval { from: now, ..LoadInterval::default() });
         let successes = std::mem::take(&mut self.successes);
         self.ended.push(with_latencies(LoadInterval { to: now, busiest, ..counts }, &successes));
@@ -86,7 +86,7 @@ fn with_latencies(interval: LoadInterval, successes: &OpStats) -> LoadInterval {
 #[derive(Debug)]
 pub(crate) struct FaultLog {
     started: Time,
-    periods: Vec<FaultPeriod<Time>>,
+    periods: Vec<FaultPeriod<Duration>>,
 }
 
 impl FaultLog {
@@ -101,7 +101,7 @@ impl FaultLog {
     }
 
     /// Returns the spans, cut off at the time `end` of the run.
-    pub fn until(&self, end: Time) -> Vec<FaultSpan> {
+    pub fn until(&self, end: Duration) -> Vec<FaultSpan> {
         let cut = self.periods.iter().map(|period| FaultSpan {
             fault: period.fault.clone(),
             from: period.from,

@@ -10,7 +10,7 @@ use crate::calculators::layout::{NodeLayout, normalized, width};
 use crate::ring::Ring;
 use crate::types::clock::time::MonotonicClock;
 use crate::types::rng::Rng;
-use crate::types::{Time, Token};
+use crate::types::{Duration, Token};
 
 /// A kind of consistent hashing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -155,12 +155,12 @@ impl KeyLocator {
             let clock = MonotonicClock::start();
             let mut lookups = 0.0;
             let start = clock.now();
-            while clock.now().since(start) < Time::MILLISECOND {
+            while clock.now().since(start) < Duration::MILLISECOND {
                 // Without `black_box`, the compiler could drop lookups whose results are not used.
                 black_box((0..500).map(|_| self.node(rng.next_u64())).sum::<usize>());
                 lookups += 500.0;
             }
-            fastest = fastest.min(clock.now().since(start).0 as f64 / lookups);
+            fastest = fastest.min(clock.now().since(start).as_micros() as f64 / lookups);
         }
         fastest
     }

@@ -6,7 +6,7 @@ use crate::api::{ClientsOptions, Fault, FaultInjection, Load, OperationKind};
 use crate::calculators::testing::{ask, ask_about, ask_json, numbers};
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::latency;
-use crate::types::{Level, Time};
+use crate::types::{Duration, Level};
 
 fn figure(answer: &Value, (r, w): (u64, u64), field: &str) -> f64 {
     let mut rows = answer["rows"].as_array().unwrap().iter();
@@ -83,14 +83,14 @@ fn compare_agrees_with_clients() {
         let predicted = ask_about(&cluster, "compare --trials 20k").tables.remove(0);
         let options = ClientsOptions { reads: 0.9, level: Some(level), ..ClientsOptions::new(Load::Clients(20)) };
         cluster.start_clients(options).unwrap();
-        cluster.advance(Time::SECOND);
+        cluster.advance(Duration::SECOND);
         let metrics = cluster.metrics().operations;
         let [get, put] = ["get", "put"].map(|name| metrics.iter().find(|metrics| metrics.kind.name() == name).unwrap());
         let mut measured = vec![("read_p50_ms", get.p50), ("read_p99_ms", get.p99), ("write_p50_ms", put.p50)];
         // At ALL, 0.5 % of the reads wait out a pause. So small a sample cannot tell that from 1 %.
         measured.retain(|(field, _)| level != Level::All || *field != "read_p99_ms");
         for (field, time) in measured {
-            let (predicted, measured) = (numbers(&predicted, field)[row], time.0 as f64 / 1_000.0);
+            let (predicted, measured) = (numbers(&predicted, field)[row], time.as_micros() as f64 / 1_000.0);
             // The model has no disk.
             assert!((measured - predicted).abs() < 0.2, "{level:?} {field}: {predicted}, measured {measured}");
         }
@@ -105,9 +105,10 @@ fn write_p99(spec: &str, level: Level, row: usize) -> (f64, f64, String) {
     let findings = ask_about(&cluster, "compare --trials 20k");
     let options = ClientsOptions { reads: 0.0, level: Some(level), ..ClientsOptions::new(Load::Clients(20)) };
     cluster.start_clients(options).unwrap();
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     let metrics = cluster.metrics().operations;
-    let measured = metrics.iter().find(|metrics| metrics.kind == OperationKind::Put).unwrap().p99.0 as f64 / 1_000.0;
+    let measured =
+        metrics.iter().find(|metrics| metrics.kind == OperationKind::Put).unwrap().p99.as_micros() as f64 / 1_000.0;
     (numbers(&findings.tables[0], "write_p99_ms")[row], measured, findings.headline)
 }
 
@@ -181,7 +182,7 @@ fn trial_count_limits_reported_precision() {
 
 #[test]
 fn reads_follow_the_hedge_of_the_session() {
-    for (hedge, reads) in [(None, "needed"), (Some(Time(3_000)), "hedge:3ms")] {
+    for (hedge, reads) in [(None, "needed"), (Some(Duration::from_millis(3)), "hedge:3ms")] {
         let mut config = ClusterConfig { nodes: 3, ..ClusterConfig::default() };
         config.resends.hedge = hedge;
         let (cluster, _) = Cluster::open(config, Backing::Memory).unwrap();

@@ -13,7 +13,7 @@ use crate::cluster::delays::Delays;
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::ring::{Member, Ring};
 use crate::types::rng::RngStreams;
-use crate::types::{Key, Level, Levels, NodeId, Time};
+use crate::types::{Duration, Key, Level, Levels, NodeId, Time};
 
 #[test]
 fn cluster_matches_model() {
@@ -167,7 +167,7 @@ impl Experiment<'_> {
         let mut rng = RngStreams::new(cluster.config().seed).stream("coordinators");
         let mut via =
             || RequestOptions { via: Some(labels[rng.below(n as u64) as usize].clone()), ..Default::default() };
-        let later = Time((self.later * 1e3).round() as u64);
+        let later = Duration::from_micros((self.later * 1e3).round() as u64);
         // The trial of each request that has no answer yet.
         let mut open = BTreeMap::new();
         for (trial, key) in keys.iter().enumerate() {
@@ -189,7 +189,7 @@ impl Experiment<'_> {
                 let Some(trial) = open.remove(&id) else { continue };
                 match answer {
                     Ok(OpReport::Written(report)) => {
-                        measured.writes.add(&[report.took.0]);
+                        measured.writes.add(&[report.took.as_micros()]);
                         // Even trials read at once, and odd ones later.
                         match trial % 2 {
                             0 => waiting.push_front((cluster.now(), trial)),
@@ -197,10 +197,10 @@ impl Experiment<'_> {
                         }
                         continue;
                     }
-                    Ok(OpReport::Read(ref report)) => measured.reads.add(&[report.took.0]),
+                    Ok(OpReport::Read(ref report)) => measured.reads.add(&[report.took.as_micros()]),
                     Ok(OpReport::Committed(_)) => unreachable!("no trial is a transaction"),
-                    Err(Error::ReadTimeout { .. }) => measured.reads.add(&[TIMEOUT.0]),
-                    Err(Error::WriteTimeout { .. }) => measured.writes.add(&[TIMEOUT.0]),
+                    Err(Error::ReadTimeout { .. }) => measured.reads.add(&[TIMEOUT.as_micros()]),
+                    Err(Error::WriteTimeout { .. }) => measured.writes.add(&[TIMEOUT.as_micros()]),
                     Err(error) => panic!("{error}"),
                 }
                 // A request that ran out of time has shown nobody a stale value.
@@ -215,4 +215,4 @@ impl Experiment<'_> {
 const ERRORS: f64 = 4.0;
 /// Trials on one cluster.
 const PART_TRIALS: u64 = 500;
-const TIMEOUT: Time = Time(60 * Time::SECOND.0);
+const TIMEOUT: Duration = Duration::from_secs(60);

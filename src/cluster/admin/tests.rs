@@ -3,7 +3,7 @@
 use super::job::AdminJob;
 use crate::api::{AdminCommand, AdminResult, Error, ErrorCode};
 use crate::cluster::{Backing, Cluster, ClusterConfig};
-use crate::types::Time;
+use crate::types::Duration;
 use crate::types::rng::RngStreams;
 
 /// The second job starts after the change of the first has ended, but before the first is polled again.
@@ -18,7 +18,7 @@ fn overlapping_jobs_get_their_own_results() {
         let mut cluster = cluster(5, 3);
         let mut first = cluster.start_admin(first).unwrap();
         assert!(cluster.poll_admin(&mut first).is_none());
-        cluster.advance(Time(3 * Time::SECOND.0));
+        cluster.advance(Duration::from_secs(3));
 
         let mut second = cluster.start_admin(second).unwrap();
         assert!(cluster.poll_admin(&mut second).is_none());
@@ -56,7 +56,7 @@ fn random_overlapping_jobs_all_end() {
             };
             jobs.extend(cluster.start_admin(command));
             jobs.retain_mut(|job| cluster.poll_admin(job).is_none());
-            cluster.advance(Time(rng.below(3) * rng.below(100_000)));
+            cluster.advance(Duration::from_micros(rng.below(3) * rng.below(100_000)));
         }
         finish(&mut cluster, jobs);
     }
@@ -66,7 +66,7 @@ fn random_overlapping_jobs_all_end() {
 fn cluster(nodes: usize, seed: u64) -> Cluster {
     let config = ClusterConfig { nodes, vnodes: 4, seed, ..ClusterConfig::default() };
     let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     cluster
 }
 
@@ -80,7 +80,7 @@ fn remove(label: &str, force: bool) -> AdminCommand {
 
 /// Plays events until every job has ended, and describes their results.
 fn finish(cluster: &mut Cluster, mut jobs: Vec<AdminJob>) -> Vec<String> {
-    let deadline = cluster.now().plus(Time(3_600 * Time::SECOND.0));
+    let deadline = cluster.now().plus(Duration::from_secs(3_600));
     let mut results = vec![None; jobs.len()];
     loop {
         for (job, result) in jobs.iter_mut().zip(&mut results).filter(|(_, result)| result.is_none()) {

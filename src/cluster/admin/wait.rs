@@ -8,15 +8,15 @@ use crate::cluster::Cluster;
 use crate::cluster::world::host::Host;
 use crate::cluster::world::observation::ChangeOrigin;
 use crate::protocol::election::ELECTION_BOUND;
-use crate::types::{NodeId, Time};
+use crate::types::{Duration, NodeId, Time};
 
 /// The longest wait for a change: enough virtual time to copy any amount of data that fits into memory.
-const CHANGE_TIMEOUT: Time = Time(600_000_000);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(600);
 /// The longest wait for a leader: twice the time that a connected majority needs to elect one.
-pub(in crate::cluster) const LEADER_TIMEOUT: Time = Time(2 * ELECTION_BOUND.0);
+pub(in crate::cluster) const LEADER_TIMEOUT: Duration = ELECTION_BOUND.times(2);
 
 /// The time between two tries of a command that a node has put off: one round of gossip.
-const RETRY_EVERY: Time = Time(100_000);
+const RETRY_EVERY: Duration = Duration::from_millis(100);
 
 /// The times from which the timeouts of a wait count.
 #[derive(Debug)]

@@ -8,7 +8,7 @@ use crate::node::ClientAnswer;
 use crate::protocol::envelope::OperationId;
 use crate::protocol::hlc::is_from_future;
 use crate::protocol::operation::Outcome;
-use crate::types::{Invariant, Key, Level, NodeId, Time, Version, Violation};
+use crate::types::{Duration, Invariant, Key, Level, NodeId, Time, Version, Violation};
 
 impl Checkers {
     /// Notes the request of a client.
@@ -81,9 +81,9 @@ impl Checkers {
     }
 
     /// KV-11: checks that a client was answered in time.
-    pub(super) fn on_answered(&mut self, world: &World, id: OperationId, coordinator: NodeId, took: Time) {
+    pub(super) fn on_answered(&mut self, world: &World, id: OperationId, coordinator: NodeId, took: Duration) {
         // A timer that is already due fires in the next microsecond.
-        let timeout = world.config.timeout.plus(Time(1));
+        let timeout = world.config.timeout.plus(Duration::from_micros(1));
         let late = self.values.on_answered(id.0, coordinator, took, timeout);
         self.report(world, late);
     }

@@ -9,7 +9,7 @@ use crate::protocol::agent::{Agent, AgentOptions};
 use crate::protocol::election::ELECTION_BOUND;
 use crate::protocol::membership::MemberState;
 use crate::ring::topology::Topology;
-use crate::types::{Epoch, NodeId, Time};
+use crate::types::{Duration, Epoch, NodeId, Time};
 
 /// MEM-2: returns true if `node` and `observer` have been up and reachable for long enough to refute any death.
 pub(in crate::cluster) fn is_well(world: &World, observer: NodeId, node: NodeId) -> bool {
@@ -55,7 +55,7 @@ pub(in crate::cluster) fn electing(world: &World) -> &[NodeId] {
 
 /// Returns true if nothing was lost, delayed, started or stopped for the time `bound`. The bounds hold only for default
 /// timings.
-fn is_calm_for(world: &World, bound: Time) -> bool {
+fn is_calm_for(world: &World, bound: Duration) -> bool {
     // This runs after most events, so the conditions that are cheap and often false come first.
     let Some(since) = world.network_sound_since() else { return false };
     if !world.has_passed(since.max(world.faults.last_disruption), bound) || !world.faults.delay_nothing() {
@@ -68,7 +68,7 @@ fn is_calm_for(world: &World, bound: Time) -> bool {
 }
 
 /// Returns the time in which all views learn of a death, or of a return.
-pub(in crate::cluster) fn belief_bound(world: &World) -> Time {
+pub(in crate::cluster) fn belief_bound(world: &World) -> Duration {
     let options = AgentOptions::default().membership;
     options.detection_bound(world.nodes.len()).plus(options.healing_bound(world.nodes.len()))
 }

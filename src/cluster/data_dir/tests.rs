@@ -104,7 +104,7 @@ fn sessions_share_no_run_or_counter() {
         let config = ClusterConfig { nodes: 1, ..config() };
         let (mut cluster, _) = Cluster::open(config, Backing::Disk(Arc::new(disk.clone()))).unwrap();
         for _ in 0..2 {
-            cluster.advance(Time::SECOND);
+            cluster.advance(Duration::SECOND);
             counters.insert(cluster.put(b"key", b"value", &Default::default()).unwrap().version.counter);
             runs.extend(cluster.world.processes().map(|(_, process)| process.node.run().0));
             cluster.kill("node1").unwrap();

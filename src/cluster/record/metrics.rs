@@ -17,7 +17,7 @@ use crate::protocol::envelope::{Body, Envelope};
 use crate::protocol::hints::HintCounts;
 use crate::protocol::message::Reply;
 use crate::protocol::ring_change::{ChangeOutcome, TransferStats};
-use crate::types::{KeyChange, NodeId, Time};
+use crate::types::{Duration, KeyChange, NodeId};
 
 impl OperationKind {
     /// Returns the kind as which a simulated cluster counts a request. An increment counts as a put.
@@ -52,7 +52,7 @@ impl Sink for Metrics {
     #[cfg_attr(not(debug_assertions), inline(always))]
     fn observe(&mut self, world: &World, observation: Observation) {
         match observation {
-            Observation::Refused(op) => self.ended(None, OperationKind::of(op), OpStatus::Failed, Time(0)),
+            Observation::Refused(op) => self.ended(None, OperationKind::of(op), OpStatus::Failed, Duration::ZERO),
             Observation::Answered { client, answer, .. } => {
                 let kind = OperationKind::of(&client.request.op);
                 self.ended(Some(client.coordinator), kind, OpStatus::of(answer), world.now.since(client.started));
@@ -98,7 +98,7 @@ impl Metrics {
         coordinator: Option<NodeId>,
         kind: OperationKind,
         status: OpStatus,
-        took: Time,
+        took: Duration,
     ) {
         let took = (status == OpStatus::Ok && !self.is_count_only).then_some(took);
         self.stats.entry((coordinator, kind)).or_default().ended(status, took);

@@ -24,7 +24,7 @@ use super::queue::EventId;
 use crate::api::{MessageKind, QueueCounts};
 use crate::protocol::envelope::{Body, Envelope, RequestId};
 use crate::protocol::message::Request;
-use crate::types::{Epoch, NodeId, Time, named_enum};
+use crate::types::{Duration, Epoch, NodeId, Time, named_enum};
 
 /// The work that each simulated node can do.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -36,11 +36,11 @@ pub struct Capacity {
     /// The bytes of keys and values per second, in requests and replies together. With `None` bytes are free.
     pub bandwidth: Option<u64>,
     /// The extra time of a read whose value is not in the cache.
-    pub miss_cost: Time,
+    pub miss_cost: Duration,
     /// The number of requests that can wait at a node. Together they have at most about 256 MiB.
     pub queue: usize,
     /// The age of an operation at which its requests are dropped instead of served.
-    pub shed: Option<Time>,
+    pub shed: Option<Duration>,
 }
 
 named_enum! {
@@ -57,20 +57,28 @@ named_enum! {
 impl Capacity {
     /// Returns a capacity of `rate` requests per second, with the defaults of the command line.
     pub fn new(rate: u64) -> Capacity {
-        Capacity { rate, service: ServiceTime::Fixed, bandwidth: None, miss_cost: Time(0), queue: 10_000, shed: None }
+        Capacity {
+            rate,
+            service: ServiceTime::Fixed,
+            bandwidth: None,
+            miss_cost: Duration::ZERO,
+            queue: 10_000,
+            shed: None,
+        }
     }
 
     /// Returns the mean cost of a request with so many bytes of keys and values.
-    pub(crate) fn mean_cost(&self, bytes: usize) -> Time {
-        Time((self.mean_service_us() + self.transfer_us(bytes)) as u64)
+    pub(crate) fn mean_cost(&self, bytes: usize) -> Duration {
+        Duration::from_micros((self.mean_service_us() + self.transfer_us(bytes)) as u64)
     }
 
     fn mean_service_us(&self) -> f64 {
-        Time::SECOND.0 as f64 / self.rate.max(1) as f64
+        Duration::SECOND.as_micros() as f64 / self.rate.max(1) as f64
     }
 
     fn transfer_us(&self, bytes: usize) -> f64 {
-        self.bandwidth.map_or(0.0, |bandwidth| bytes as f64 * Time::SECOND.0 as f64 / bandwidth.max(1) as f64)
+        self.bandwidth
+            .map_or(0.0, |bandwidth| bytes as f64 * Duration::SECOND.as_micros() as f64 / bandwidth.max(1) as f64)
     }
 }
 
@@ -88,7 +96,7 @@ pub(crate) struct RequestQueue {
     /// The time before which no reply leaves.
     reply_at: Time,
     /// The sum of all charges.
-    charged: Time,
+    charged: Duration,
     /// The part of a microsecond that is not charged yet. Without it, a high rate would be wrong by percents.
     fraction_us: f64,
     /// The last time at which a request was shed or overflowed, or ended later than [`MAX_DELAY`] after its arrival.
@@ -127,15 +135,15 @@ impl RequestQueue {
     }
 
     /// Returns the time for which the host has worked until `now`.
-    pub(crate) fn busy_time(&self, now: Time) -> Time {
-        self.charged.since(self.free_at.since(now))
+    pub(crate) fn busy_time(&self, now: Time) -> Duration {
+        self.charged.minus(self.free_at.since(now))
     }
 
     /// Adds work after all that has been charged.
     fn charge(&mut self, now: Time, us: f64) {
         let total = self.fraction_us + us;
         self.fraction_us = total.fract();
-        let cost = Time(total as u64);
+        let cost = Duration::from_micros(total as u64);
         self.charged = self.charged.plus(cost);
         self.free_at = self.free_at.max(now).plus(cost);
     }
@@ -228,8 +236,8 @@ impl World {
         self.queue_counts.served += 1;
 
         // The table knows that a key is absent, so that read costs no more than a hit.
-        let miss_cost = self.config.capacity.map_or(Time(0), |capacity| capacity.miss_cost);
-        let may_miss = miss_cost > Time(0)
+        let miss_cost = self.config.capacity.map_or(Duration::ZERO, |capacity| capacity.miss_cost);
+        let may_miss = miss_cost > Duration::ZERO
             && matches!(envelope.body, Body::Request(Request::Get { .. } | Request::Prepare { .. }))
             && envelope.key().is_some_and(|key| self.version_at(node, key).is_some());
         let misses = |world: &World| if may_miss { world.store(node).map(|store| store.stats().misses) } else { None };
@@ -237,7 +245,7 @@ impl World {
         let before = misses(self);
         self.receive(*envelope, false, number, sink);
         if misses(self) > before {
-            self.charge_reply(node, miss_cost.0 as f64);
+            self.charge_reply(node, miss_cost.as_micros() as f64);
         }
         true
     }
@@ -261,13 +269,13 @@ impl World {
 
     /// Charges the sender of a reply for its bytes. Returns the time for which the message waits before it leaves.
     #[inline]
-    pub(super) fn departure_delay(&mut self, envelope: &Envelope) -> Time {
-        let (Some(capacity), Body::Answer(_)) = (&self.config.capacity, &envelope.body) else { return Time(0) };
+    pub(super) fn departure_delay(&mut self, envelope: &Envelope) -> Duration {
+        let (Some(capacity), Body::Answer(_)) = (&self.config.capacity, &envelope.body) else { return Duration::ZERO };
         let transfer_us = capacity.transfer_us(envelope.body.data_bytes());
         if transfer_us > 0.0 {
             self.charge_reply(envelope.from, transfer_us);
         }
-        self.nodes.get(&envelope.from).map_or(Time(0), |host| host.queue.reply_at.since(self.now))
+        self.nodes.get(&envelope.from).map_or(Duration::ZERO, |host| host.queue.reply_at.since(self.now))
     }
 
     fn charge_reply(&mut self, node: NodeId, us: f64) {
@@ -311,6 +319,6 @@ impl World {
 }
 
 /// A node that delays a request for longer counts as overloaded. An operation has time for a few such delays.
-const MAX_DELAY: Time = Time(100_000);
+const MAX_DELAY: Duration = Duration::from_millis(100);
 /// Ten thousand large values would not fit into memory.
 const MAX_QUEUED_BYTES: usize = 256 << 20;

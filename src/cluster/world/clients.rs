@@ -7,7 +7,7 @@ use super::event::SimEvent;
 use crate::api::OperationCounts;
 use crate::node::ClientRequest;
 use crate::protocol::envelope::OperationId;
-use crate::types::{Epoch, NodeId, Time};
+use crate::types::{Duration, Epoch, NodeId, Time};
 
 /// The operations in flight, and the counts of all operations.
 #[derive(Debug, Default)]
@@ -23,7 +23,7 @@ pub struct PendingClient {
     pub coordinator: NodeId,
     pub request: ClientRequest,
     /// The time to live of a put. It counts from the moment at which the coordinator gets the request.
-    pub(crate) ttl: Option<Time>,
+    pub(crate) ttl: Option<Duration>,
     pub started: Time,
     /// The coordinator's epoch at the start.
     pub epoch: Epoch,

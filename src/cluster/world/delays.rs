@@ -2,7 +2,7 @@
 //! Quorums" (VLDB 2012).
 
 use crate::api::latency::Latency;
-use crate::types::Time;
+use crate::types::Duration;
 
 /// One-way delays between a coordinator and a replica. They include the replica's work and its disk.
 #[derive(Clone, PartialEq, Debug)]
@@ -16,7 +16,7 @@ pub struct Delays {
     /// s: the response on its way back.
     pub response: Latency,
     /// The additional delay of a message between two data centres. Each replica has a data centre of its own.
-    pub remote: Time,
+    pub remote: Duration,
 }
 
 impl Delays {
@@ -27,7 +27,7 @@ impl Delays {
     /// Returns four delays of the same distribution, in one data centre.
     pub fn equal(latency: &Latency) -> Delays {
         let [write, ack, read, response] = [latency; 4].map(Latency::clone);
-        Delays { write, ack, read, response, remote: Time(0) }
+        Delays { write, ack, read, response, remote: Duration::ZERO }
     }
 
     /// Returns one of [`Delays::PRESETS`].
@@ -42,7 +42,7 @@ impl Delays {
             "lnkd-ssd" => Delays::equal(&fit(91.22, 0.235, 10.0, 1.66)),
             "lnkd-disk" => Delays { write: fit(38.0, 1.05, 1.51, 0.183), ..Delays::preset("lnkd-ssd")? },
             "ymmr" => Delays { write: fit(93.9, 3.0, 3.35, 0.0028), ..Delays::equal(&fit(98.2, 1.5, 3.8, 0.0217)) },
-            "wan" => Delays { remote: Time(75_000), ..Delays::preset("lnkd-disk")? },
+            "wan" => Delays { remote: Duration::from_millis(75), ..Delays::preset("lnkd-disk")? },
             _ => return None,
         })
     }

@@ -8,7 +8,7 @@ use crate::protocol::agent::AgentMessage;
 use crate::protocol::election::ElectionMessage;
 use crate::protocol::envelope::{Body, Envelope, OperationId};
 use crate::protocol::message::{Origin, Refusal, Reply, Request};
-use crate::types::{Key, NodeId, Time};
+use crate::types::{Duration, Key, NodeId};
 
 /// An entry of the event queue.
 #[derive(Debug)]
@@ -26,7 +26,7 @@ pub enum SimEvent {
     /// A ring change has reached the stage at which this node is to die.
     ScheduledKill { node: NodeId },
     /// A trap kills a node.
-    Crash { node: NodeId, power_loss: bool, down_for: Time },
+    Crash { node: NodeId, power_loss: bool, down_for: Duration },
     /// A node that a trap has killed restarts.
     Reboot { node: NodeId },
     /// The client of a dead or paused coordinator gives up.

@@ -32,7 +32,7 @@ use crate::protocol::envelope::Envelope;
 use crate::protocol::hlc::MAX_AHEAD;
 use crate::ring::topology::Stage;
 use crate::storage::disk::SyncFault;
-use crate::types::{NodeId, Partition, Time};
+use crate::types::{Duration, NodeId, Partition, Time};
 
 /// The factor by which a slow disk is slower: 7.5 ms to write a batch and 100 ms to sync it, like a dying disk.
 const SLOW_DISK: f64 = 100.0;
@@ -111,7 +111,7 @@ impl Faults {
     /// Ends the skew of a node. Its versions stay ahead until the other clocks have reached its last reading.
     fn end_skew(&mut self, node: NodeId, now: Time) {
         if let Some(us) = self.skew.remove(&node) {
-            let reading = now.plus(Time(us.max(0).unsigned_abs()));
+            let reading = now.plus(Duration::from_micros(us.max(0).unsigned_abs()));
             self.skew_outlived = self.skew_outlived.max(reading.plus(MAX_AHEAD));
         }
     }
@@ -404,10 +404,10 @@ impl World {
     pub(crate) fn spring_trap(
         &mut self,
         envelope: &Envelope,
-        delay: Time,
+        delay: Duration,
         number: u64,
         sink: &mut impl Sink,
-    ) -> Option<Time> {
+    ) -> Option<Duration> {
         let event = TrapEvent::Message(envelope.kind());
         let Some((node, trap)) = self.take_trap(&[envelope.from, envelope.to], event, sink) else {
             return Some(delay);
@@ -425,7 +425,7 @@ impl World {
             }
             TrapEffect::Kill { power_loss, down_for } => {
                 // A sender dies at once. A receiver dies one microsecond after the arrival, so it gets the message.
-                let wait = if node == envelope.to { delay.plus(Time(1)) } else { Time(0) };
+                let wait = if node == envelope.to { delay.plus(Duration::from_micros(1)) } else { Duration::ZERO };
                 self.queue.schedule(self.now.plus(wait), SimEvent::Crash { node, power_loss, down_for });
                 Some(delay)
             }
@@ -584,7 +584,7 @@ impl World {
     pub(crate) fn latest_clock(&self) -> Time {
         // The range starts at (0, 0) and only grows, so its upper end is never negative.
         let (_, highest) = self.faults.skew_range;
-        self.now.plus(Time(highest.unsigned_abs()))
+        self.now.plus(Duration::from_micros(highest.unsigned_abs()))
     }
 
     fn partition_fault(&self, Partition { sides, is_one_way }: &Partition) -> Fault {

@@ -26,7 +26,7 @@ use crate::storage::directory::{self, Note};
 use crate::storage::disk::{Disk, DiskFile};
 use crate::storage::log::{Log, SyncPolicy};
 use crate::storage::store::RecoveredState;
-use crate::types::{NodeId, Time, Version};
+use crate::types::{Duration, NodeId, Version};
 
 impl World {
     /// Ends the process of a node that is up. Its files stay as they are.
@@ -307,7 +307,7 @@ impl World {
             let _ = store.log_clock(self.now);
             let sealed = store.sync().and_then(|()| {
                 // The close record says that everything before it is synced, so it needs a sync on both sides.
-                let _ = store.log_close(self.now.plus(Time(1)));
+                let _ = store.log_close(self.now.plus(Duration::from_micros(1)));
                 store.sync()
             });
             // On a full disk only these records are missing, and no client asked for them.

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::api::MessageCounts;
 use crate::api::latency::Latency;
 use crate::types::rng::{Rng, RngStreams};
-use crate::types::{NodeId, Time};
+use crate::types::{Duration, NodeId};
 
 /// The delays, faults and counters of the network. The messages themselves are events in the queue.
 #[derive(Debug)]
@@ -70,7 +70,7 @@ pub enum MessageFate {
     /// It is lost because its link is cut.
     Cut,
     /// It arrives after `delay`, and a duplicate after `again`.
-    InFlight { delay: Time, again: Option<Time> },
+    InFlight { delay: Duration, again: Option<Duration> },
 }
 
 impl Network {
@@ -128,7 +128,7 @@ impl Network {
 
     /// Draws the time from a client to `node` and back. Faults of the links between nodes do not affect clients, and
     /// their messages are not counted.
-    pub fn round_trip(&self, node: NodeId, rng: &mut Rng) -> Time {
+    pub fn round_trip(&self, node: NodeId, rng: &mut Rng) -> Duration {
         let there = self.latency.sample(rng);
         let back = self.latency.sample(rng);
         times(there.plus(back), self.slowness(node, node))
@@ -196,9 +196,9 @@ impl Network {
 }
 
 /// Multiplies a time by `factor`, without rounding errors if that is 1.
-pub fn times(time: Time, factor: f64) -> Time {
+pub fn times(time: Duration, factor: f64) -> Duration {
     // The cast saturates.
-    if factor == 1.0 { time } else { Time((time.0 as f64 * factor) as u64) }
+    if factor == 1.0 { time } else { Duration::from_micros((time.as_micros() as f64 * factor) as u64) }
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use super::delays::Delays;
 use crate::protocol::envelope::{Body, Envelope};
 use crate::protocol::message::{Reply, Request};
 use crate::types::rng::Rng;
-use crate::types::{NodeId, Time};
+use crate::types::{Duration, NodeId};
 
 /// The delays that [`World::set_delays`] has set.
 #[derive(Debug)]
@@ -19,7 +19,7 @@ pub(super) struct RequestDelays {
 
 impl RequestDelays {
     /// Draws the delay of a message, if it is part of a read or a write.
-    pub(super) fn of(&mut self, envelope: &Envelope) -> Option<Time> {
+    pub(super) fn of(&mut self, envelope: &Envelope) -> Option<Duration> {
         let latency = match &envelope.body {
             Body::Request(Request::Put { .. }) => &self.delays.write,
             Body::Answer(Ok(Reply::Stored { .. })) => &self.delays.ack,
@@ -29,7 +29,7 @@ impl RequestDelays {
         };
 
         let is_remote = self.data_centres.get(&envelope.from) != self.data_centres.get(&envelope.to);
-        let extra = if is_remote { self.delays.remote } else { Time(0) };
+        let extra = if is_remote { self.delays.remote } else { Duration::ZERO };
         Some(latency.sample(&mut self.rng).plus(extra))
     }
 }

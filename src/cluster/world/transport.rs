@@ -10,7 +10,7 @@ use crate::node::{Durability, Node, Now};
 use crate::protocol::agent::AgentMessage;
 use crate::protocol::envelope::{Body, Envelope, RequestId};
 use crate::storage::log::SyncPolicy;
-use crate::types::{NodeId, Time};
+use crate::types::{Duration, NodeId};
 
 impl World {
     /// Calls `act` on a node, and leaves its outputs queued. Returns `None` if the node is down.
@@ -32,7 +32,7 @@ impl World {
         // A timer that is due now stays: an input in the same microsecond must not postpone it.
         if process.timer.is_none_or(|timer| timer.at() > self.now) {
             // The node counts in monotonic time. A timer in the same microsecond could keep time from moving.
-            let at = process.node.wake_at().since(BOOTED_BEFORE).max(self.now.plus(Time(1)));
+            let at = process.node.wake_at().minus(BOOTED_BEFORE).max(self.now.plus(Duration::from_micros(1)));
             self.queue.reset(&mut process.timer, at, SimEvent::Timer { node: id, generation });
         }
     }
@@ -47,7 +47,7 @@ impl World {
         let delay = times(latency.sample(&mut self.disk_rng), slowness);
         // The delays of `set_delays` replace those of the disks.
         #[cfg(test)]
-        let delay = if self.delays.is_some() { Time(0) } else { delay };
+        let delay = if self.delays.is_some() { Duration::ZERO } else { delay };
         let ends = self.now.plus(delay);
 
         if slowness > 1.0

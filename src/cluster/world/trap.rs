@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crate::api::MessageKind;
-use crate::types::Time;
+use crate::types::Duration;
 
 /// A fault that strikes once, at a chosen message: "kill node2 at its second `vote`".
 ///
@@ -35,15 +35,15 @@ pub enum TrapEffect {
     /// The message is lost.
     Lose,
     /// The message arrives this much later.
-    Delay(Time),
+    Delay(Duration),
     /// The message arrives a second time, this much later.
-    Repeat(Time),
+    Repeat(Duration),
     /// The node dies right after it has sent or received the message.
     Kill {
         /// True if the node also loses power.
         power_loss: bool,
         /// The time until it restarts.
-        down_for: Time,
+        down_for: Duration,
     },
 }
 
@@ -57,11 +57,11 @@ impl fmt::Display for Trap {
 
         match effect {
             TrapEffect::Lose => write!(f, "lose it"),
-            TrapEffect::Delay(time) => write!(f, "delay it by {} ms", time.0 / 1_000),
-            TrapEffect::Repeat(time) => write!(f, "repeat it after {} ms", time.0 / 1_000),
+            TrapEffect::Delay(time) => write!(f, "delay it by {} ms", time.as_micros() / 1_000),
+            TrapEffect::Repeat(time) => write!(f, "repeat it after {} ms", time.as_micros() / 1_000),
             TrapEffect::Kill { power_loss, down_for } => {
                 let how = if *power_loss { " --power-loss" } else { "" };
-                write!(f, "kill {node}{how}, and restart it after {} ms", down_for.0 / 1_000)
+                write!(f, "kill {node}{how}, and restart it after {} ms", down_for.as_micros() / 1_000)
             }
         }
     }

@@ -60,15 +60,16 @@ proptest! {
     fn keys_survive_dump_and_load(
         keys in prop::collection::btree_map(
             awkward_bytes(1),
-            (awkward_bytes(0), prop::option::weighted(0.3, Time::SECOND.0..=units::MAX_DURATION.0)),
+            (awkward_bytes(0), prop::option::weighted(0.3, 1_000_000..=units::MAX_DURATION.as_micros())),
             1..5,
         ),
     ) {
         let mut source = cluster();
         for (key, (value, ttl)) in &keys {
-            put(&mut source, key, value, &RequestOptions { ttl: ttl.map(Time), ..RequestOptions::default() }).unwrap();
+            let options = RequestOptions { ttl: ttl.map(Duration::from_micros), ..RequestOptions::default() };
+            put(&mut source, key, value, &options).unwrap();
         }
-        let waited = Time(500_000);
+        let waited = Duration::from_millis(500);
         source.advance(waited);
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("keys.tsv");
@@ -81,7 +82,8 @@ proptest! {
             prop_assert_eq!((found.value.as_deref(), found.ttl.is_some()), (Some(&value[..]), ttl.is_some()));
             if let Some((left, ttl)) = found.ttl.zip(*ttl) {
                 // A key has aged by the wait at least, and at most by the time of both clusters.
-                prop_assert!((waited.0..=source.now().0 + target.now().0).contains(&(ttl - left.0)));
+                let aged = Duration::from_micros(ttl).minus(left);
+                prop_assert!((waited..=source.now().since_start().plus(target.now().since_start())).contains(&aged));
             }
         }
     }
@@ -105,9 +107,9 @@ fn invalid_ttl_is_refused() {
 
 #[test]
 fn longest_line_can_be_loaded() {
-    let ttl = Time(units::MAX_DURATION.0 - 1);
+    let ttl = units::MAX_DURATION.minus(Duration::from_micros(1));
     assert!(format_line(&[0; Key::MAX_LEN], &[0; 10], Some(ttl)).len() <= max_line(10));
-    assert_eq!(parse_line(&format_line(b"a", b"1", Some(Time::NEVER)), 10).unwrap().ttl, Some(units::MAX_DURATION));
+    assert_eq!(parse_line(&format_line(b"a", b"1", Some(Duration::MAX)), 10).unwrap().ttl, Some(units::MAX_DURATION));
 }
 
 #[test]

@@ -8,7 +8,7 @@ use std::collections::{BTreeSet, HashSet, VecDeque};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::api::{Backend, Error, KeyAction, KeyRequest, OpReport, RequestOptions};
-use crate::types::{ByToken, Key, Time};
+use crate::types::{ByToken, Duration, Key, Time};
 
 /// The puts in flight. They are numbered from 1, and count as acknowledged in that order.
 pub(super) struct PutWindow<B: Backend> {
@@ -26,7 +26,7 @@ pub(super) struct PutWindow<B: Backend> {
     /// The acknowledged puts that have a TTL.
     pub ttls: u64,
     /// The time during which a put was in flight.
-    pub took: Time,
+    pub took: Duration,
 }
 
 struct PendingPut<B: Backend> {
@@ -53,7 +53,7 @@ impl<B: Backend> PutWindow<B> {
             acknowledged: 0,
             written: BTreeSet::new(),
             ttls: 0,
-            took: Time(0),
+            took: Duration::ZERO,
         }
     }
 
@@ -95,7 +95,8 @@ impl<B: Backend> PutWindow<B> {
         let max_puts = if self.acknowledged >= SEQUENTIAL_PUTS
             && let Ok(simulator) = backend.simulator()
         {
-            let affordable = MAX_QUEUED.0 / simulator.request_cost(key.len() + value.len()).0.max(1);
+            let affordable =
+                MAX_QUEUED.as_micros() / simulator.request_cost(key.len() + value.len()).as_micros().max(1);
             (affordable as usize).clamp(1, MAX_PUTS)
         } else {
             1
@@ -150,7 +151,7 @@ impl<B: Backend> PutWindow<B> {
         Ok(())
     }
 
-    fn acknowledge(&mut self, key: &Key, has_ttl: bool, took: Time) {
+    fn acknowledge(&mut self, key: &Key, has_ttl: bool, took: Duration) {
         self.took = self.took.plus(took);
         self.acknowledged += 1;
         self.written.insert(xxh3_128(key.bytes()));
@@ -192,6 +193,6 @@ const SEQUENTIAL_PUTS: u64 = 10_000;
 /// Enough for many records in each commit. More would no longer fit into the processor's cache.
 const MAX_PUTS: usize = 128;
 /// The work that the puts may queue at a node. With much more, they would time out.
-const MAX_QUEUED: Time = Time(50_000);
+const MAX_QUEUED: Duration = Duration::from_millis(50);
 /// It bounds the memory for large values.
 const MAX_BYTES: usize = 1 << 20;

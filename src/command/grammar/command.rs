@@ -9,7 +9,7 @@ use super::query::Query;
 use crate::api::{
     ClientsOptions, DiskFault, FailedStep, HealScope, KeyAction, KillStage, OperationKind, RequestOptions, Spoils,
 };
-use crate::types::{KeyChange, Level, Time};
+use crate::types::{Duration, KeyChange, Level, Time};
 
 /// A parsed command, grouped by what it needs. Each group is executed by one match that has no wildcard.
 #[derive(Clone, Debug)]
@@ -152,7 +152,7 @@ pub enum FaultCommand {
 #[derive(Clone, Debug)]
 pub enum TimeCommand {
     /// `advance D`
-    Advance { duration: Time },
+    Advance { duration: Duration },
     /// `wait failover`
     WaitFailover,
     /// `step [N]`

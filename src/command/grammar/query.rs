@@ -76,7 +76,7 @@ impl Query {
     pub fn milliseconds(&self, flag: &str) -> Result<Option<f64>, UsageError> {
         self.value(flag, units::DURATION_FORM, |text| {
             let time = units::duration(text).or_else(|| units::duration(&format!("{text}ms")))?;
-            Some(time.0 as f64 / 1_000.0)
+            Some(time.as_micros() as f64 / 1_000.0)
         })
     }
 

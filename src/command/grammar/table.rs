@@ -396,7 +396,7 @@ pub static SPECS: &[Spec] = &[
         .on_engines(REAL_TIME)
         .summary("Goes forward or back to a point in virtual time.")
         .example("advance 5s; goto 2s")
-        .build(|args| Ok(Command::Time(TimeCommand::GoTo { time: args.value(units::duration)? }))),
+        .build(|args| Ok(Command::Time(TimeCommand::GoTo { time: args.value(units::time)? }))),
     command(Time, "clients", Need::Time, Writes, "start clients that read and write in the background", &[OPTIONAL_COUNT])
         .on_nodes("run kvsim --engine kvsim, which starts its own nodes")
         .flags(&[

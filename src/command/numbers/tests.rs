@@ -16,7 +16,8 @@ fn formats_sizes_and_times() {
         sizes,
         ["0 bytes", "1 byte", "999 bytes", "1.0 KB", "1.3 KB", "20 KB", "999 KB", "1.0 MB", "1.2 MB", "3.0 GB"]
     );
-    let times = [0, 500, 1_000, 1_349, 412_000, 999_949, 999_999, 2_500_000].map(|us| timespan(Time(us)));
+    let times =
+        [0, 500, 1_000, 1_349, 412_000, 999_949, 999_999, 2_500_000].map(|us| timespan(Duration::from_micros(us)));
     assert_eq!(times, ["0 us", "500 us", "1.0 ms", "1.3 ms", "412.0 ms", "999.9 ms", "0.999 s", "2.500 s"]);
     assert_eq!(clock(Time(412_999)), "0.412 s", "a clock does not run ahead");
 }

@@ -6,7 +6,7 @@ use crate::api::{ClientsOptions, ClientsReport, Load, LoadInterval, NodeUtilisat
 use crate::api::{FrequentError, MAX_RATE};
 use crate::command::findings::{Plot, Scale};
 use crate::command::numbers::{clock, counted, duration_literal, grouped, percent, share, timespan};
-use crate::types::Time;
+use crate::types::{Duration, Time};
 
 pub(super) fn started(out: &mut TextWriter, options: &ClientsOptions, until: Time) {
     let mix = options.ycsb.map_or_else(|| format!("{} reads", percent(options.reads)), |ycsb| ycsb.name().to_owned());
@@ -14,7 +14,7 @@ pub(super) fn started(out: &mut TextWriter, options: &ClientsOptions, until: Tim
     let end = match out.base {
         _ if until == Time::NEVER => format!("until they have written {}", counted(options.keys, "key")),
         TimeBase::Virtual => format!("until virtual time {}", clock(until)),
-        TimeBase::Wall => format!("for {}", out.base.timespan(until)),
+        TimeBase::Wall => format!("for {}", out.base.timespan(until.since_start())),
     };
     let (clients, rate) = match options.load {
         Load::Clients(clients) => (counted(clients as u64, "client"), String::new()),
@@ -57,7 +57,7 @@ fn figures(out: &mut TextWriter, report: &ClientsReport) {
         let requests = counted(requests, "request");
         let threshold = timespan(threshold);
         // The clients run side by side, so their time is the duration once for each of them.
-        let share = share(waited.0, report.took.0.saturating_mul(clients as u64));
+        let share = share(waited.as_micros(), report.took.as_micros().saturating_mul(clients as u64));
         out.line(&format!("stall: {requests} took over {threshold} and used {share} of the clients' time"));
     }
     match report.stale {
@@ -182,7 +182,7 @@ fn plots(report: &ClientsReport) -> Vec<Plot> {
     if report.intervals.len() < 2 {
         return Vec::new();
     }
-    let seconds = |time: Time| time.0 as f64 / Time::SECOND.0 as f64;
+    let seconds = |time: Duration| time.as_micros() as f64 / Duration::SECOND.as_micros() as f64;
     let curve = |name: &str, value: &dyn Fn(&LoadInterval) -> Option<f64>| {
         let point = |it: &LoadInterval| (seconds(it.from).midpoint(seconds(it.to)), value(it).unwrap_or(f64::NAN));
         (name.to_owned(), report.intervals.iter().map(point).collect())
@@ -204,7 +204,7 @@ fn plots(report: &ClientsReport) -> Vec<Plot> {
     }
     let mut plots = vec![plot("requests per second", Scale::Linear, rates)];
     if report.total.successes > 0 {
-        let ms = |time: Option<Time>| Some(1_000.0 * seconds(time?));
+        let ms = |time: Option<Duration>| Some(1_000.0 * seconds(time?));
         let latencies = vec![curve("p50", &|it| ms(it.p50)), curve("p99", &|it| ms(it.p99))];
         plots.push(plot("latency of successes, in ms", Scale::Log, latencies));
     }

@@ -5,7 +5,7 @@ use crate::api::{Explanation, MessageEnd, MessageKind, OpReport, OperationKind, 
 use crate::command::escape;
 use crate::command::numbers::{counted, timespan};
 use crate::protocol::transaction::Phase;
-use crate::types::Time;
+use crate::types::{Duration, Time};
 
 /// Explains an `operation` on `key`, such as a put of the value `put`; or the commit of the transaction called `key`.
 pub(super) fn explained(
@@ -75,8 +75,12 @@ fn explained_commit(out: &mut TextWriter, trace: &Explanation, verbose: bool) {
 
 /// Lists the phases of a transaction. A message counts for the phase in which it was sent.
 fn phases(out: &mut TextWriter, trace: &Explanation) {
-    let ends =
-        trace.phases.iter().skip(1).map(|next| next.started).chain([trace.started.plus(trace.took).plus(Time(1))]);
+    let ends = trace
+        .phases
+        .iter()
+        .skip(1)
+        .map(|next| next.started)
+        .chain([trace.started.plus(trace.took).plus(Duration::from_micros(1))]);
     let rows = trace.phases.iter().zip(ends).map(|(TracedPhase { phase, started, round_trips }, end)| {
         let is_in_phase =
             |message: &&TracedMessage| message.from != message.to && (*started..end).contains(&message.sent);

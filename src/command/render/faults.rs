@@ -3,7 +3,7 @@
 use super::{TextWriter, metrics};
 use crate::api::{DiskFault, Fault, FaultReport, HealReport};
 use crate::command::numbers::{counted, timespan};
-use crate::types::Time;
+use crate::types::Duration;
 
 /// Shows a fault that was injected, changed or ended.
 pub(super) fn faulted(out: &mut TextWriter, report: &FaultReport) {
@@ -41,7 +41,7 @@ fn effect(fault: &Fault) -> String {
         Fault::Slow { node, factor } => format!("network and disk of {node} are {factor} times slower"),
         Fault::Skew { node, us } => {
             let direction = if *us < 0 { "behind" } else { "ahead" };
-            format!("the clock of {node} is {} {direction}", timespan(Time(us.unsigned_abs())))
+            format!("the clock of {node} is {} {direction}", timespan(Duration::from_micros(us.unsigned_abs())))
         }
         Fault::Pause { node } => format!("{node} is paused; messages for it wait"),
         Fault::ScheduledKill { node, at, power_loss } => {

@@ -8,7 +8,7 @@ use crate::api::{
 use crate::command::escape;
 use crate::command::numbers::{bytes, clock, counted, grouped, precise_clock, share, timespan};
 use crate::protocol::hints::{HintCounts, HintOutcome};
-use crate::types::Time;
+use crate::types::Duration;
 
 pub(super) fn node_counters(out: &mut TextWriter, nodes: &[NodeCounters]) {
     let rows = nodes.iter().map(|node| {
@@ -153,7 +153,7 @@ pub(super) fn read_anomalies(out: &mut TextWriter, read: &ReadReport) {
     if let Some(missed) = &read.missed {
         let what = written(&missed.write, |value| value, "a delete", "a newer value");
         out.line(&match missed.before {
-            Some(Time(0)) => format!("stale: {what} was acknowledged just before"),
+            Some(Duration::ZERO) => format!("stale: {what} was acknowledged just before"),
             Some(before) => format!("stale: {what} was acknowledged {} earlier", timespan(before)),
             None => format!("stale: {what} was written in an earlier session, and may have been acknowledged"),
         });
@@ -190,7 +190,7 @@ fn by_coordinator(out: &mut TextWriter, nodes: &[NodeMetrics]) {
 
 fn row(op: &OperationMetrics) -> [String; 9] {
     // Simulated clients also record the latency of a timeout, so there may be latencies without a success.
-    let latency = |time| if op.ok == 0 && op.max == Time(0) { "-".to_owned() } else { timespan(time) };
+    let latency = |time| if op.ok == 0 && op.max == Duration::ZERO { "-".to_owned() } else { timespan(time) };
     let [mean, p50, p95, p99, max] = [op.mean, op.p50, op.p95, op.p99, op.max].map(latency);
     [op.kind.name().to_owned(), grouped(op.ok), grouped(op.failed), grouped(op.indeterminate), mean, p50, p95, p99, max]
 }

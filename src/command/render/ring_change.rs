@@ -5,7 +5,7 @@ use crate::api::{NewPrimaries, PairReport, PlannedStatus, RepairReport, RingChan
 use crate::command::escape;
 use crate::command::numbers::{bytes, counted, grouped, percent, share};
 use crate::protocol::ring_change::RepairStats;
-use crate::types::Time;
+use crate::types::Duration;
 
 pub(super) fn added(out: &mut TextWriter, report: &RingChangeReport) {
     out.lead(&format!("Node added: {} ({})", report.nodes.join(", "), counted(report.tokens.into(), "virtual node")));
@@ -18,7 +18,7 @@ pub(super) fn removed(out: &mut TextWriter, report: &RingChangeReport) {
 }
 
 /// Shows the removal of live nodes whose keys could not be counted.
-pub(super) fn handed_over(out: &mut TextWriter, nodes: &[String], pairs: &[PairReport], took: Time) {
+pub(super) fn handed_over(out: &mut TextWriter, nodes: &[String], pairs: &[PairReport], took: Duration) {
     out.lead(&nodes_removed(nodes));
     transfers(out, pairs, "copy");
     out.dim(&TimeBase::Wall.timespan(took));

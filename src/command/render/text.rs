@@ -12,7 +12,7 @@ use crate::command::numbers::{bytes, clock, counted, grouped, precise_clock};
 use crate::command::response::{DumpSize, KeyResult, LoadProgress, PutResponse, Response};
 use crate::command::wrap::flow;
 use crate::command::{escape, help};
-use crate::types::Time;
+use crate::types::{Duration, Time};
 
 /// Returns the text of a response.
 pub fn render(response: &Response, style: TextStyle) -> Vec<u8> {
@@ -174,7 +174,7 @@ fn put(out: &mut TextWriter, put: &PutResponse) {
 }
 
 /// Writes the first line of a put, and returns how long the put took. A long value is cut, and its size is added.
-fn put_line(out: &mut TextWriter, PutResponse { value, report, .. }: &PutResponse) -> Time {
+fn put_line(out: &mut TextWriter, PutResponse { value, report, .. }: &PutResponse) -> Duration {
     let mut shown = if value.is_empty() { "\"\"".to_owned() } else { escape::abbreviated(value) };
     if shown.len() < escape::escaped(value).len() {
         shown += &format!(" ({})", bytes(value.len() as u64));
@@ -244,7 +244,7 @@ fn exists(out: &mut TextWriter, read: &ReadReport) {
 }
 
 /// Writes one key of `mget`, and returns how long its read took.
-fn get_line(out: &mut TextWriter, read: &ReadReport) -> Time {
+fn get_line(out: &mut TextWriter, read: &ReadReport) -> Duration {
     let value = read.value.as_ref().map_or("(nil)".to_owned(), |value| format!("= {}", escape::escaped(value)));
     out.line(&format!("{} {value}", escape::word(&read.key)));
     metrics::read_anomalies(out, read);
@@ -264,9 +264,14 @@ fn read_details(out: &mut TextWriter, read: &ReadReport) {
 }
 
 /// Writes each key of `mput` or `mget`, then the totals. `write` writes a success and returns its duration.
-fn key_results<T>(out: &mut TextWriter, results: &[KeyResult<T>], verb: &str, write: fn(&mut TextWriter, &T) -> Time) {
+fn key_results<T>(
+    out: &mut TextWriter,
+    results: &[KeyResult<T>],
+    verb: &str,
+    write: fn(&mut TextWriter, &T) -> Duration,
+) {
     let mut succeeded = 0;
-    let mut took = Time(0);
+    let mut took = Duration::ZERO;
     for KeyResult { key, result } in results {
         match result {
             Ok(report) => {
@@ -283,7 +288,7 @@ fn key_results<T>(out: &mut TextWriter, results: &[KeyResult<T>], verb: &str, wr
     out.dim(&format!("{succeeded} of {} {verb}; {}", counted(results.len() as u64, "key"), out.base.timespan(took)));
 }
 
-fn filled(out: &mut TextWriter, keys: u64, took: Time, prefix: &str) {
+fn filled(out: &mut TextWriter, keys: u64, took: Duration, prefix: &str) {
     let last = if keys > 1 { format!(" to {prefix}key{keys}") } else { String::new() };
     out.line(&format!("wrote {}: {prefix}key1{last}", counted(keys, "key")));
     out.dim(&out.base.timespan(took));

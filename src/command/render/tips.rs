@@ -4,7 +4,7 @@ use crate::api::{AdminResult, DiskFault, Fault, WriteReport};
 use crate::command::numbers::duration_literal;
 use crate::command::response::{PutResponse, Response};
 use crate::protocol::hlc::MAX_AHEAD;
-use crate::types::Time;
+use crate::types::Duration;
 
 /// A suggestion, which a session shows once.
 #[derive(Debug)]
@@ -40,10 +40,10 @@ pub fn tip(response: &Response) -> Option<Tip> {
         }
         Response::ClientsStarted { options, .. } => {
             // Their last requests end after their time is over. A load of keys ends by itself.
-            let long_enough = if options.duration == Time::NEVER {
-                Time(60 * Time::SECOND.0)
+            let long_enough = if options.duration == Duration::MAX {
+                Duration::from_secs(60)
             } else {
-                options.duration.plus(Time::SECOND)
+                options.duration.plus(Duration::SECOND)
             };
             ("clients", format!("they work while virtual time passes: advance {}", duration_literal(long_enough)))
         }
@@ -81,7 +81,7 @@ fn of_fault(fault: &Fault) -> Option<Tip> {
         Fault::Duplicate { .. } => ("duplicate", "try explain put apple red".to_owned()),
         Fault::Latency(_) => ("latency", "try explain get apple".to_owned()),
         Fault::Slow { .. } => ("slow", "try put apple red, then the same with --consistency all".to_owned()),
-        Fault::Skew { us, .. } if us.unsigned_abs() <= MAX_AHEAD.0 => {
+        Fault::Skew { us, .. } if us.unsigned_abs() <= MAX_AHEAD.as_micros() => {
             ("skew", "a wrong clock can lose writes: lesson 8 shows how".to_owned())
         }
         Fault::Skew { node, .. } => ("large skew", format!("try put apple red --ttl 1s --via {node}, then get apple")),

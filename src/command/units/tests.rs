@@ -13,10 +13,10 @@ fn parses_durations() {
         ("0.001ms", 1),
         ("1h", 3_600_000_000),
         ("2d", 172_800_000_000),
-        ("36500d", MAX_DURATION.0),
+        ("36500d", MAX_DURATION.as_micros()),
     ];
     for (text, micros) in read {
-        assert_eq!(duration(text), Some(Time(micros)), "{text}");
+        assert_eq!(duration(text), Some(Duration::from_micros(micros)), "{text}");
     }
 }
 

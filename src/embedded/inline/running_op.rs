@@ -6,10 +6,10 @@ use crate::protocol::message::{Refusal, Reply, Request};
 use crate::protocol::operation::{MissingReplicas, NodeList, Operation, Outcome, Step, Unavailable};
 use crate::ring::topology::{Need, NoPlan, Topology};
 use crate::types::sync::atomic::Ordering;
-use crate::types::{Entry, Key, Level, NodeId, Replicas, Time, Version};
+use crate::types::{Duration, Entry, Key, Level, NodeId, Replicas, Time, Version};
 
 /// The deadline of an operation, as in a cluster. Replicas in the same process answer at once or not at all.
-const TIMEOUT: Time = Time::SECOND;
+const TIMEOUT: Duration = Duration::SECOND;
 
 /// A put or a get. [`InlineDriver::start_put`] and [`InlineDriver::start_get`] make one; [`InlineDriver::run`] ends it.
 #[derive(Debug)]
@@ -114,7 +114,10 @@ impl InlineDriver {
         let state = InlineOpState::new(&plan.current, level, None);
         prefetch(&self.nodes.load(), &key, state.asked());
         // A get needs no clock: replicas judge no read by the time, and its own time passes only if nobody answers.
-        Ok(RunningOp { operation: Operation::get(plan, repair, key, NodeList::NONE, Time(0), TIMEOUT), state })
+        Ok(RunningOp {
+            operation: Operation::get(plan, repair, key, NodeList::NONE, Time(0), Time::after_start(TIMEOUT)),
+            state,
+        })
     }
 
     /// Polls an operation until it waits for replies that are held back, or is over.

@@ -12,7 +12,7 @@ use crate::storage::cache::CacheLimit;
 use crate::storage::disk::{FaultyDisk, MemoryDisk};
 use crate::storage::log::{LogOptions, SyncPolicy};
 use crate::storage::store::StoreOptions;
-use crate::types::{Entry, Level, Time, Value, Version};
+use crate::types::{Duration, Entry, Level, Time, Value, Version};
 
 /// Nodes 1, 2 and so on, each on a disk of its own.
 struct Cluster {
@@ -289,7 +289,7 @@ fn put_overtaken_by_clear_retries() {
 #[test]
 fn delayed_put_retries_with_fresh_timestamp() {
     let cluster = Cluster::of(3);
-    let old = cluster.driver.clock().now().since(Time(2_000_000));
+    let old = cluster.driver.clock().now().minus(Duration::from_secs(2));
     let entry = Entry { version: Version { time: old, ..Version::ZERO }, ..cluster.entry() };
     let mut ops = [cluster.driver.start_put(key("key"), entry.clone(), Level::Quorum).unwrap()];
     let clear = cluster.change(Change::Clear(cluster.driver.clock().version()));

@@ -555,8 +555,10 @@ fn clock_starts_above_stored_versions() {
     let memory = MemoryDisk::new();
     let store = store_on(Arc::new(memory.clone()), SyncPolicy::Never);
     store.add_server("a").unwrap();
-    let future =
-        Version { time: store.inner().driver.clock().now().plus(crate::types::Time(400_000)), ..Version::ZERO };
+    let future = Version {
+        time: store.inner().driver.clock().now().plus(crate::types::Duration::from_millis(400)),
+        ..Version::ZERO
+    };
     let entry = crate::types::Entry::new(Some(Arc::from(&b"old"[..])), future, None);
     store.inner().put(crate::types::Key::new(*b"key").unwrap(), entry).unwrap();
     drop(store);

@@ -13,7 +13,7 @@ use crate::engine::EngineKind;
 use crate::engine::adapter::{self, error};
 use crate::engine::workload::BackgroundClients;
 use crate::types::clock::time::MonotonicClock;
-use crate::types::{Key, Levels, Time};
+use crate::types::{Duration, Key, Levels};
 
 /// It blocks in `start`.
 impl Backend for EngineCluster {
@@ -166,16 +166,16 @@ impl Servers for EngineCluster {
 }
 
 impl RealTime for EngineCluster {
-    fn wait(&mut self, duration: Time, progress: &mut dyn FnMut(Time)) -> bool {
+    fn wait(&mut self, duration: Duration, progress: &mut dyn FnMut(Duration)) -> bool {
         let clock = MonotonicClock::start();
-        while clock.now() < duration && !self.retry.is_interrupted() {
-            progress(clock.now());
+        while clock.elapsed() < duration && !self.retry.is_interrupted() {
+            progress(clock.elapsed());
             self.retry.pause();
         }
         !self.retry.is_interrupted()
     }
 
-    fn wait_for_failover(&mut self, progress: &mut dyn FnMut(Time, Time)) -> Result<FailoverReport, Error> {
+    fn wait_for_failover(&mut self, progress: &mut dyn FnMut(Duration, Duration)) -> Result<FailoverReport, Error> {
         self.settle(progress)
     }
 

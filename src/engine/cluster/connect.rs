@@ -11,7 +11,7 @@ use crate::engine::room::{Demand, Permit, Room};
 use crate::history::Ownership;
 use crate::types::clock::boot_id;
 use crate::types::clock::time::MonotonicClock;
-use crate::types::{Key, Time};
+use crate::types::{Duration, Key};
 
 impl EngineCluster {
     /// Connects to a running cluster, and finds its other nodes. `login` is a user and a password, for a URL without them.
@@ -65,7 +65,7 @@ impl EngineCluster {
         let clock = MonotonicClock::start();
         loop {
             match self.client.view(&Endpoint::named(address, address)) {
-                Err(failure) if failure.code() == ErrorCode::NoLeader && clock.now() < MAX_FIRST_SYNC => {
+                Err(failure) if failure.code() == ErrorCode::NoLeader && clock.elapsed() < MAX_FIRST_SYNC => {
                     self.retry.pause()
                 }
                 result => return result,
@@ -102,7 +102,7 @@ impl EngineCluster {
         }
 
         self.is_prefix_used = true;
-        let timeout = format!("{}us", self.access.timeout.0);
+        let timeout = format!("{}us", self.access.timeout.as_micros());
         let arguments = ["--connect", &url.to_string(), "--timeout", &timeout, "--remove-prefix", &self.prefix];
         let login = [("KVSIM_USER", &self.access.user), ("KVSIM_PASSWORD", &self.access.password)];
         let variables = login.map(|(name, value)| (name, value.as_deref().unwrap_or_default()));
@@ -142,4 +142,4 @@ fn with_advice(failure: Error) -> Error {
 }
 
 /// By default, a primary waits 5 s before it sends its data to a new replica.
-const MAX_FIRST_SYNC: Time = Time(10_000_000);
+const MAX_FIRST_SYNC: Duration = Duration::from_secs(10);

@@ -10,7 +10,7 @@ use crate::api::movement::MoveTracker;
 use crate::api::{AdminResult, Diagnostic, Error, RepairReport, RingChangeReport};
 use crate::protocol::ring_change::{Change, RepairStats};
 use crate::ring::topology::{Topology, TopologyRecord};
-use crate::types::Time;
+use crate::types::{Duration, Time};
 
 impl LiveClient {
     /// Removes nodes from the ring in one change. Several can be removed only if all of them are down.
@@ -129,4 +129,4 @@ fn confirm_cleared(response: NodeResponse) -> Result<ClearReply, Error> {
 }
 
 /// The longest wait for a ring change.
-const CHANGE_TIMEOUT: Time = Time(125_000_000);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(125);

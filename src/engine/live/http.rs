@@ -11,7 +11,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Sender, channel};
 use std::thread;
-use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use ureq::Agent;
@@ -23,6 +22,7 @@ use super::NodeAddr;
 use super::messages::{BadField, ErrorReply, decode};
 use crate::api::{Diagnostic, Error, ErrorCode};
 use crate::engine::live::Identity;
+use crate::types::Duration;
 use crate::types::Time;
 use crate::types::clock::time::MonotonicClock;
 
@@ -159,12 +159,12 @@ impl HttpClient {
         self.clock.now()
     }
 
-    pub fn send(&self, node: &NodeAddr, request: NodeRequest, timeout: Time) -> Result<NodeResponse, NoResponse> {
+    pub fn send(&self, node: &NodeAddr, request: NodeRequest, timeout: Duration) -> Result<NodeResponse, NoResponse> {
         self.send_all(vec![(node, request, timeout)]).swap_remove(0)
     }
 
     /// Sends all requests at once, each with its timeout. Returns the results in the order of the requests.
-    pub fn send_all(&self, requests: Vec<(&NodeAddr, NodeRequest, Time)>) -> Vec<Result<NodeResponse, NoResponse>> {
+    pub fn send_all(&self, requests: Vec<(&NodeAddr, NodeRequest, Duration)>) -> Vec<Result<NodeResponse, NoResponse>> {
         let started = self.now();
         let (sender, receiver) = channel();
         let mut workers = self.workers.borrow_mut();
@@ -190,7 +190,7 @@ impl HttpClient {
             && !self.is_interrupted()
         {
             // Ctrl-C only sets a flag and does not wake this thread, so each wait is short.
-            let wait = Duration::from_micros(deadline.since(self.now()).min(INTERRUPT_CHECK).0);
+            let wait = deadline.since(self.now()).min(INTERRUPT_CHECK).into();
             if let Ok((index, result)) = receiver.recv_timeout(wait) {
                 waiting[index].1 = Some(result);
             }
@@ -255,12 +255,12 @@ fn send_once(agent: &Agent, node: &NodeAddr, request: &NodeRequest) -> Result<No
 /// and sending or receiving a head or a body.
 ///
 /// With one timeout for the whole request, ureq would start a thread each time to look up a numeric address.
-pub fn peer_agent(timeout: Duration) -> Agent {
+pub fn peer_agent(timeout: std::time::Duration) -> Agent {
     peer_config(timeout).build().into()
 }
 
 /// Like [`peer_agent`], for the node at `address`. Its requests name it, so that a proxy can tell whose they are.
-pub fn sender_agent(timeout: Duration, address: &str) -> Agent {
+pub fn sender_agent(timeout: std::time::Duration, address: &str) -> Agent {
     peer_config(timeout).user_agent(sender_name(address)).build().into()
 }
 
@@ -270,7 +270,7 @@ pub fn sender_name(address: &str) -> String {
 }
 
 /// Returns the settings of [`peer_agent`].
-pub fn peer_config(timeout: Duration) -> ConfigBuilder<AgentScope> {
+pub fn peer_config(timeout: std::time::Duration) -> ConfigBuilder<AgentScope> {
     agent_config()
         .timeout_connect(Some(timeout))
         .timeout_send_request(Some(timeout))
@@ -289,11 +289,11 @@ fn agent_config() -> ConfigBuilder<AgentScope> {
 
 const TOO_LATE: &str = "timed out";
 /// The interval at which a waiting client checks for Ctrl-C.
-const INTERRUPT_CHECK: Time = Time(20_000);
+const INTERRUPT_CHECK: Duration = Duration::from_millis(20);
 /// The threads that a client keeps between requests. Only reports ask several nodes at once, and they are rare.
 const MAX_IDLE_THREADS: usize = 1;
 /// The limit of each step of a request: more than a ring change may take.
-const MAX_DURATION: Duration = Duration::from_secs(130);
+const MAX_DURATION: std::time::Duration = std::time::Duration::from_secs(130);
 /// The limit of a response: room for the largest value, or for a page of keys.
 const MAX_RESPONSE_BYTES: u64 = 64 << 20;
 
@@ -325,7 +325,7 @@ mod tests {
             client.interrupt.store(is_stopped, Ordering::Relaxed);
             let listener = TcpListener::bind("127.0.0.1:0").unwrap();
             let node = node_at(&listener.local_addr().unwrap().to_string());
-            match client.send(&node, NodeRequest::new("PUT", "/kv/k"), Time(1_000)) {
+            match client.send(&node, NodeRequest::new("PUT", "/kv/k"), Duration::from_millis(1)) {
                 Err(NoResponse::Stopped) => assert!(is_stopped),
                 Err(NoResponse::Unsure(_)) => assert!(!is_stopped),
                 other => panic!("{:?}", other.err()),
@@ -339,7 +339,7 @@ mod tests {
     /// Sends `count` requests at once to a port at which nobody listens.
     fn are_refused(client: &HttpClient, count: usize) -> bool {
         let node = node_at("127.0.0.1:1");
-        let results = client.send_all(vec![(&node, NodeRequest::new("GET", "/ring"), Time(20_000_000)); count]);
+        let results = client.send_all(vec![(&node, NodeRequest::new("GET", "/ring"), Duration::from_secs(20)); count]);
         results.iter().all(|result| matches!(result, Err(NoResponse::Unreached(_))))
     }
 

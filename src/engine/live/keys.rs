@@ -12,14 +12,21 @@ use crate::api::{
     Absence, Error, ErrorCode, KeyAction, OpReport, ReadReport, RequestOptions, TransactionReport, WriteReport,
 };
 use crate::types::{
-    Condition, Found, Key, KeyChange, Level, MAX_VALUE_CAP, Time, Transaction, Unchanged, Value, Version,
+    Condition, Duration, Found, Key, KeyChange, Level, MAX_VALUE_CAP, Time, Transaction, Unchanged, Value, Version,
 };
 
 impl NodeRequest {
     /// Returns a request for a key. The node waits for the replicas up to `timeout`.
-    fn for_key(method: &'static str, key: &Key, body: Vec<u8>, level: Level, timeout: Time, ttl: Option<Time>) -> Self {
-        let ttl = ttl.map_or(String::new(), |ttl| format!("&ttl={}us", ttl.0));
-        let options = format!("consistency={}&timeout={}us{ttl}", level.name(), timeout.0);
+    fn for_key(
+        method: &'static str,
+        key: &Key,
+        body: Vec<u8>,
+        level: Level,
+        timeout: Duration,
+        ttl: Option<Duration>,
+    ) -> Self {
+        let ttl = ttl.map_or(String::new(), |ttl| format!("&ttl={}us", ttl.as_micros()));
+        let options = format!("consistency={}&timeout={}us{ttl}", level.name(), timeout.as_micros());
         NodeRequest { body, ..NodeRequest::new(method, &format!("/kv/{}?{options}", percent_encoded(key.bytes()))) }
     }
 }
@@ -30,7 +37,7 @@ impl NodeRequest {
 fn send_change(
     key: &Key,
     change: &KeyChange,
-    (level, timeout, ttl): (Level, Time, Option<Time>),
+    (level, timeout, ttl): (Level, Duration, Option<Duration>),
     mut send: impl FnMut(&NodeRequest) -> Result<NodeResponse, Error>,
 ) -> Result<(NodeResponse, Option<Value>), Error> {
     let once = |method, body| NodeRequest::for_key(method, key, body, level, timeout, ttl);
@@ -91,14 +98,14 @@ impl NodeResponse {
     }
 
     /// Returns the time at which the value in the response to a get expires, and the time that it has left.
-    pub fn expiry(&self) -> Result<Option<(Time, Time)>, Error> {
+    pub fn expiry(&self) -> Result<Option<(Time, Duration)>, Error> {
         if !self.headers.contains_key(EXPIRES) && !self.headers.contains_key(TTL) {
             return Ok(None);
         }
-        let time = |name: HeaderName| {
-            header(&self.headers, &name, |time| time.parse().ok().map(Time)).map_err(|problem| self.malformed(problem))
+        let micros = |name: HeaderName| {
+            header(&self.headers, &name, |us| us.parse().ok()).map_err(|problem| self.malformed(problem))
         };
-        Ok(Some((time(EXPIRES)?, time(TTL)?)))
+        Ok(Some((Time(micros(EXPIRES)?), Duration::from_micros(micros(TTL)?))))
     }
 
     /// Returns the value and the version in the response to a get.
@@ -192,7 +199,7 @@ impl LiveClient {
         transaction.check_limits(MAX_VALUE_CAP)?;
         let started = self.http.now();
         let level = options.level.unwrap_or_default();
-        let path = format!("/txn?consistency={}&timeout={}us", level.name(), self.config.timeout.0);
+        let path = format!("/txn?consistency={}&timeout={}us", level.name(), self.config.timeout.as_micros());
         let is_repeatable = transaction.writes.is_empty();
         let request =
             NodeRequest { body: encode_request(transaction)?, is_repeatable, ..NodeRequest::new("POST", &path) };
@@ -235,26 +242,26 @@ impl LiveClient {
         key: &Key,
         request: &NodeRequest,
         options: &RequestOptions,
-        Time(timeout): Time,
+        timeout: Duration,
     ) -> Result<(NodeAddr, NodeResponse), Error> {
         let is_write = !request.is_repeatable;
         let started = self.http.now();
         // This is twice the wait for one node, so that a second node can be asked after a silent one.
-        let deadline = started.plus(Time(timeout.saturating_mul(5) / 2));
+        let deadline = started.plus(timeout.times(5).divided_by(2));
         let mut failures = Vec::new();
         let mut newly_silent = Vec::new();
         let mut is_unsure = false;
         for node in self.route(key, options.via.as_deref(), is_write)? {
             let left = deadline.since(self.http.now());
-            if left == Time(0) || self.http.is_interrupted() || (is_unsure && is_write) {
+            if left == Duration::ZERO || self.http.is_interrupted() || (is_unsure && is_write) {
                 break;
             }
 
             // Giving up early on a node that was silent helps only if the request can go to another.
-            let wait = if request.is_repeatable && timeout == self.config.timeout.0 {
+            let wait = if request.is_repeatable && timeout == self.config.timeout {
                 self.timeout_for(&node)
             } else {
-                Time(timeout.saturating_add(timeout / 4))
+                timeout.plus(timeout.divided_by(4))
             };
             self.last_asked = Some(node.label.clone());
             match self.http.send(&node, request.clone(), wait.min(left)) {

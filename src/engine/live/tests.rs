@@ -107,7 +107,8 @@ fn client(peers: &[&str], is_static: bool) -> LiveClient {
 
 fn connect(peers: &[&str], is_static: bool) -> Result<LiveClient, Error> {
     let peers = peers.iter().map(|address| contact(address.rsplit_once(':').unwrap().1, address)).collect();
-    let config = ClientSettings { peers, is_static, vnodes: 64, timeout: Time(400_000), restart_command: "start" };
+    let config =
+        ClientSettings { peers, is_static, vnodes: 64, timeout: Duration::from_millis(400), restart_command: "start" };
     let mut client = LiveClient::new(config);
     client.connect().map(|()| client)
 }
@@ -150,7 +151,8 @@ fn request_goes_to_primary_with_options() {
     let (mut client, a, b) = pair(|_| ok(&["b", "a"], "from b"));
     let key = key_of(&client, "b");
     assert_eq!(get(&mut client, &key).unwrap(), "from b");
-    let options = RequestOptions { level: Some(Level::All), ttl: Some(Time(5_000)), ..RequestOptions::default() };
+    let options =
+        RequestOptions { level: Some(Level::All), ttl: Some(Duration::from_millis(5)), ..RequestOptions::default() };
     let written = client.write(&Key::new(&key).unwrap(), Some(b"v"), &options).unwrap();
     assert_eq!(written.stored_on(), ["a"], "not the node that was asked");
     assert_eq!((written.replicas, written.needed), (vec!["b".to_owned(), "a".to_owned()], 1));
@@ -364,7 +366,7 @@ fn ctrl_c_interrupts_pending_request() {
     };
     let fake = Fake::serve(listener, Box::new(words));
     let mut client = client(&[&fake.address], true);
-    client.config.timeout = Time(60_000_000);
+    client.config.timeout = Duration::from_secs(60);
     let interrupt = Arc::new(AtomicBool::new(false));
     client.set_interrupt(Arc::clone(&interrupt));
     let asked = Arc::clone(&fake.asked);
@@ -414,7 +416,7 @@ fn write_to_a_node_that_dies_is_indeterminate() {
         stream.read_exact(&mut [0; 3]).unwrap();
     });
     let request = NodeRequest { body: b"v".to_vec(), ..NodeRequest::new("PUT", "/kv/k") };
-    let result = HttpClient::new().send(&contact("x", &address), request, Time(10_000_000));
+    let result = HttpClient::new().send(&contact("x", &address), request, Duration::from_secs(10));
     dying.join().unwrap();
     assert!(matches!(result, Err(NoResponse::Unsure(_))), "{:?}", result.err());
 }
@@ -469,7 +471,7 @@ fn client_that_gives_up_closes_its_connection() {
             (&stream).read_to_end(&mut Vec::new())
         });
         let request = NodeRequest::new("PUT", "/kv/k");
-        let timeout = Time(if is_stopped { 60_000_000 } else { 100_000 });
+        let timeout = if is_stopped { Duration::from_secs(60) } else { Duration::from_millis(100) };
         assert!(client.send(&contact("x", &address), request, timeout).is_err());
         node.join().unwrap().expect("the connection ends");
     }

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::messages::{BadField, MAX_PROBLEM_CHARS, bytes_of, decode, text_or_base64};
 use crate::api::{Diagnostic, Error, ErrorCode};
-use crate::types::{Condition, Expiry, Found, Key, KeyWrite, LimitError, Time, Transaction, Value, escape};
+use crate::types::{Condition, Duration, Expiry, Found, Key, KeyWrite, LimitError, Time, Transaction, Value, escape};
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -93,7 +93,7 @@ impl Item {
     fn take_expiry(&mut self) -> Result<Expiry, Error> {
         Ok(match (self.ttl_us.take(), self.expires_us.take()) {
             (None, None) => Expiry::Never,
-            (Some(ttl), None) => Expiry::After(Time(ttl)),
+            (Some(ttl), None) => Expiry::After(Duration::from_micros(ttl)),
             (None, Some(time)) => Expiry::At(Time(time)),
             (Some(_), Some(_)) => return Err(invalid("a put has both ttl_us and expires_us")),
         })
@@ -123,7 +123,7 @@ pub fn encode_request(transaction: &Transaction) -> Result<Vec<u8>, LimitError> 
     for (key, KeyWrite { value, expiry }) in &transaction.writes {
         let (ttl_us, expires_us) = match *expiry {
             Expiry::Never => (None, None),
-            Expiry::After(ttl) => (Some(ttl.0), None),
+            Expiry::After(ttl) => (Some(ttl.as_micros()), None),
             Expiry::At(time) => (None, Some(time.0)),
         };
         let list = if value.is_some() { &mut body.put } else { &mut body.del };

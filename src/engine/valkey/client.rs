@@ -16,7 +16,7 @@ use crate::engine::adapter::{
     Access, Answer, BatchResults, Client, Endpoint, NodeView, Request, error, no_transactions, refused, unconfirmed,
     unsupported,
 };
-use crate::types::{Condition, KeyChange, Level, Time, Unchanged, Value, Version};
+use crate::types::{Condition, Duration, KeyChange, Level, Unchanged, Value, Version};
 
 pub struct ValkeyClient {
     access: Arc<Access>,
@@ -214,7 +214,7 @@ impl Client for ValkeyClient {
 
 /// Returns the reply to a GET, and the TTL of that value. One transaction reads both: a write in between would give the
 /// old value the new one's TTL, or none.
-fn get_with_ttl(connection: &mut Connection, key: &[u8]) -> Result<(Reply, Option<Time>), Error> {
+fn get_with_ttl(connection: &mut Connection, key: &[u8]) -> Result<(Reply, Option<Duration>), Error> {
     if connection.ask_if_allowed(&["MULTI"])?.is_none() {
         return get_around_ttl(connection, key);
     }
@@ -234,7 +234,7 @@ fn get_with_ttl(connection: &mut Connection, key: &[u8]) -> Result<(Reply, Optio
 
 /// Like [`get_with_ttl`], for a user who may not run a transaction. The value must be the same before and after the TTL
 /// is read. Only two writes in between, of which the second restores the value, pass unseen.
-fn get_around_ttl(connection: &mut Connection, key: &[u8]) -> Result<(Reply, Option<Time>), Error> {
+fn get_around_ttl(connection: &mut Connection, key: &[u8]) -> Result<(Reply, Option<Duration>), Error> {
     let mut value = connection.send(&[b"GET", key], false)?;
     for _ in 0..MAX_READS {
         let ttl = connection.send(&[b"PTTL", key], false)?;
@@ -249,8 +249,8 @@ fn get_around_ttl(connection: &mut Connection, key: &[u8]) -> Result<(Reply, Opt
 }
 
 /// Converts the reply to PTTL. A negative number stands for a key without a TTL, or without a value.
-fn ttl_of(milliseconds: i64) -> Option<Time> {
-    u64::try_from(milliseconds).ok().map(|milliseconds| Time(milliseconds.max(1).saturating_mul(1_000)))
+fn ttl_of(milliseconds: i64) -> Option<Duration> {
+    u64::try_from(milliseconds).ok().map(|milliseconds| Duration::from_millis(milliseconds.max(1)))
 }
 
 /// Returns the node to which a redirection leads. The address in a redirection has no id, so the same node is asked again.
@@ -330,7 +330,7 @@ fn command(request: &Request) -> Result<Vec<Vec<u8>>, Error> {
         let Some(value) = value else { return vec!["DEL".into(), key.clone()] };
         let mut words = vec!["SET".into(), key.clone(), value.to_vec()];
         if let Some(ttl) = request.ttl {
-            words.extend(["PX".into(), ttl.0.div_ceil(1_000).to_string().into()]);
+            words.extend(["PX".into(), ttl.as_micros().div_ceil(1_000).to_string().into()]);
         }
         if request.only_if_absent {
             words.push("NX".into());
@@ -366,7 +366,7 @@ const WRITE_IF: &str = "local old = redis.call('GET', KEYS[1]) \
 /// Sends WAIT, which covers the earlier writes of the same connection. If it fails, they stay written on the primary.
 fn wait_for_replicas(connection: &mut Connection, access: &Access, needed: usize) -> Result<(), Error> {
     // The reply must come before the timeout of the socket. Zero would mean for ever.
-    let milliseconds = (access.timeout.0 * 3 / 4).div_ceil(1_000).max(1);
+    let milliseconds = (access.timeout.as_micros() * 3 / 4).div_ceil(1_000).max(1);
     let why = match connection.send(&["WAIT", &(needed - 1).to_string(), &milliseconds.to_string()], true)? {
         Reply::Integer(replicas) if replicas + 1 >= needed as i64 => return Ok(()),
         Reply::Integer(replicas) => format!("only {} of the {needed} nodes needed have confirmed", replicas + 1),

@@ -21,7 +21,7 @@ fn counts(history: &[RecordedOp]) -> [u64; 3] {
 fn staleness_counts_from_first_newer_write() {
     let history = [write(1, 1, 2), write(2, 3, 10), write(3, 11, 20), read(1, 50, 51), read(3, 60, 61)];
     assert_eq!(counts(&history), [1, 0, 0], "the last read has the newest value");
-    assert_eq!(anomalies(&history).max_staleness, Some(Time(40)));
+    assert_eq!(anomalies(&history).max_staleness, Some(Duration::from_micros(40)));
 }
 
 #[test]

@@ -2,6 +2,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::history::judge;
+use crate::types::Duration;
 
 fn operations(text: &str) -> Vec<RecordedOp> {
     read(text, &mut |_| ()).unwrap().operations
@@ -92,7 +93,7 @@ fn unanswered_client_waits_until_end() {
         "{:process 0 :type :invoke :f :write :value 1 :time 1000}
          {:process 1 :type :invoke :f :read :time 2000} {:process 1 :type :ok :f :read :value nil :time 9000}",
     );
-    assert_eq!(judge(&history, &mut |_| ()).write_outage.map(|outage| outage.length), Some(Time(8)));
+    assert_eq!(judge(&history, &mut |_| ()).write_outage.map(|outage| outage.length), Some(Duration::from_micros(8)));
 }
 
 #[test]

@@ -54,7 +54,7 @@ fn read_that_timed_out_is_indeterminate() {
 #[test]
 fn key_with_ttl_keeps_history_from_passing() {
     let mut recorder = unlimited();
-    recorder.begin(&key("expiring"), &put(b"1"), Some(Time(5)), Time(1));
+    recorder.begin(&key("expiring"), &put(b"1"), Some(Duration::from_micros(5)), Time(1));
     record(&mut recorder, "own", &put(b"1"), &written());
     record(&mut recorder, "own", &KeyAction::Get, &found(b"1"));
 
@@ -170,12 +170,12 @@ fn restart_keeps_writes_that_may_still_come() {
     recorder.restart();
     record(&mut recorder, "a", &put(b"new"), &written());
     recorder.end(old, written().as_ref(), Time(1));
-    let read = recorder.begin(&key("a"), &KeyAction::Get, None, Time::SECOND);
-    recorder.end(read, found(b"late").as_ref(), Time::SECOND);
+    let read = recorder.begin(&key("a"), &KeyAction::Get, None, Time::after_start(Duration::SECOND));
+    recorder.end(read, found(b"late").as_ref(), Time::after_start(Duration::SECOND));
 
     let verdict = recorder.history().judge(&mut |_| ());
     assert_eq!((verdict.is_linearizable(), verdict.done, verdict.indeterminate), (Some(true), 2, 1));
-    assert_eq!(verdict.write_outage.unwrap().length, Time(0));
+    assert_eq!(verdict.write_outage.unwrap().length, Duration::ZERO);
 }
 
 #[test]

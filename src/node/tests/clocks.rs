@@ -3,14 +3,14 @@
 use super::*;
 use crate::protocol::message::Origin;
 
-const HOUR: Time = Time(3_600_000_000);
+const HOUR: Duration = Duration::from_secs(3_600);
 
 impl Net {
     fn set_clock_back(&mut self) {
-        self.beginning = self.beginning.since(HOUR);
+        self.beginning = self.beginning.minus(HOUR);
     }
 
-    fn put_for(&mut self, key: &str, ttl: Time) {
+    fn put_for(&mut self, key: &str, ttl: Duration) {
         let op = ClientOp::Put { value: Some(b"1".as_slice().into()), expires: Some(self.now().wall.plus(ttl)) };
         let operation = self.begin(1, key, op, Level::All);
         assert!(matches!(self.await_answer(operation), Ok(Outcome::Stored { .. })));
@@ -42,7 +42,7 @@ fn small_step_hides_no_write() {
     let replicas = *net.node(1).replica.topology().replicas(Key::new("apple").unwrap().token());
     let strangers: Vec<u32> = (1..=5).filter(|id| !replicas.contains(NodeId(*id))).collect();
     assert!(net.put(strangers[0], "apple", "before", Level::Quorum));
-    net.beginning = net.beginning.since(Time(300_000));
+    net.beginning = net.beginning.minus(Duration::from_millis(300));
     assert!(net.put(strangers[1], "apple", "after", Level::Quorum));
     assert_eq!(net.get(1, "apple", Level::Quorum).as_deref(), Some("after"));
 }
@@ -76,7 +76,7 @@ fn put_follows_earlier_read() {
     let replicas = *net.node(1).replica.topology().replicas(Key::new("apple").unwrap().token());
     let strangers: Vec<u32> = (1..=5).filter(|id| !replicas.contains(NodeId(*id))).collect();
     let now = net.now();
-    let ahead = Version { time: now.wall.plus(Time(300_000)), ..Version::ZERO };
+    let ahead = Version { time: now.wall.plus(Duration::from_millis(300)), ..Version::ZERO };
     net.node(strangers[0]).clock.observe(now.wall, ahead);
     assert!(net.put(strangers[0], "apple", "before", Level::Quorum));
     assert_eq!(net.get(strangers[1], "apple", Level::Quorum).as_deref(), Some("before"));
@@ -89,9 +89,9 @@ fn put_follows_earlier_read() {
 fn clear_after_small_step_is_above_earlier_versions() {
     let mut net = Net::of(1, 1);
     let now = net.now();
-    let ahead = Version { time: now.wall.plus(Time(300_000)), ..Version::ZERO };
+    let ahead = Version { time: now.wall.plus(Duration::from_millis(300)), ..Version::ZERO };
     net.node(1).clock.observe(now.wall, ahead);
-    net.beginning = net.beginning.since(Time(400_000));
+    net.beginning = net.beginning.minus(Duration::from_millis(400));
     let now = net.now();
     assert!(net.node(1).clear_version(&now) > ahead);
 }
@@ -101,19 +101,19 @@ fn ttl_uses_monotonic_clock() {
     let mut net = Net::of(1, 1);
     net.node(1).share_clock();
     net.put_for("over", MOMENT);
-    net.put_for("long", Time(4_000_000));
-    net.put_for("short", Time(2_000_000));
-    net.advance(Time::SECOND);
+    net.put_for("long", Duration::from_secs(4));
+    net.put_for("short", Duration::from_secs(2));
+    net.advance(Duration::SECOND);
     net.set_clock_back();
     net.begin_get(1, "over", Level::One);
     assert_eq!(net.value(1, "over"), None);
-    net.put_for("after", Time(5_000_000));
+    net.put_for("after", Duration::from_secs(5));
     let left = |net: &Net| ["short", "long", "after"].map(|key| net.value(1, key).is_some());
-    net.advance(Time::SECOND.since(MOMENT));
+    net.advance(Duration::SECOND.minus(MOMENT));
     assert_eq!(left(&net), [true, true, true]);
     net.advance(MOMENT);
     assert_eq!(left(&net), [false, true, true]);
-    net.advance(Time(2_000_000));
+    net.advance(Duration::from_secs(2));
     net.restart_all();
     assert_eq!(left(&net), [false, false, true]);
 }
@@ -122,13 +122,13 @@ fn ttl_uses_monotonic_clock() {
 #[test]
 fn ttl_starts_over_after_restart() {
     let mut net = Net::of(1, 1);
-    net.put_for("apple", Time::SECOND);
+    net.put_for("apple", Duration::SECOND);
     net.beginning = net.beginning.plus(HOUR);
     assert!(net.put(1, "pear", "1", Level::One));
     net.set_clock_back();
     net.set_clock_back();
     net.restart_all();
-    net.advance(Time::SECOND.plus(MAX_AHEAD).since(MOMENT));
+    net.advance(Duration::SECOND.plus(MAX_AHEAD).minus(MOMENT));
     assert!(net.value(1, "apple").is_some());
     net.advance(MOMENT);
     assert_eq!(net.value(1, "apple"), None);
@@ -138,11 +138,11 @@ fn ttl_starts_over_after_restart() {
 fn clock_overshoot_does_not_shorten_ttl() {
     let mut net = Net::of(1, 1);
     net.node(1).share_clock();
-    net.put_for("apple", Time(60_000_000));
-    for beginning in [BEGINNING.plus(HOUR), BEGINNING.since(Time(5_000_000))] {
+    net.put_for("apple", Duration::from_secs(60));
+    for beginning in [BEGINNING.plus(HOUR), BEGINNING.minus(Duration::from_secs(5))] {
         net.beginning = beginning;
         net.begin_get(1, "pear", Level::One);
-        net.advance(Time::SECOND);
+        net.advance(Duration::SECOND);
     }
     assert!(net.value(1, "apple").is_some());
 }
@@ -154,9 +154,9 @@ fn copied_future_value_gets_deadline() {
         let mut net = Net::of(1, 1);
         let (key, mut entry) = net.apple();
         entry.version.time = entry.version.time.plus(HOUR);
-        entry.expires = Some(entry.version.time.plus(Time::SECOND));
+        entry.expires = Some(entry.version.time.plus(Duration::SECOND));
         let older =
-            Entry { version: Version { time: entry.version.time.since(MOMENT), ..entry.version }, ..entry.clone() };
+            Entry { version: Version { time: entry.version.time.minus(MOMENT), ..entry.version }, ..entry.clone() };
         for entry in [older.clone(), entry.clone(), entry, older] {
             let (now, epoch, key) = (net.now(), net.node(1).replica.topology_epoch(), key.clone());
             let request = if is_page {
@@ -165,9 +165,9 @@ fn copied_future_value_gets_deadline() {
                 Request::Put { epoch, key, entry, origin: Origin::Hint }
             };
             net.node(1).serve(&now, NodeId(1), RequestId::Agent, &request);
-            net.advance(Time(100_000));
+            net.advance(Duration::from_millis(100));
         }
-        net.advance(Time(1_200_000).since(MOMENT));
+        net.advance(Duration::from_millis(1_200).minus(MOMENT));
         assert!(net.value(1, "apple").is_some());
         net.advance(MOMENT);
         assert_eq!(net.value(1, "apple"), None);
@@ -177,12 +177,12 @@ fn copied_future_value_gets_deadline() {
 #[test]
 fn clear_covers_remote_future_versions() {
     let mut net = Net::of(5, 1);
-    net.advance(Time(10_000_000));
+    net.advance(Duration::from_secs(10));
     assert!(net.put(1, "apple", "1", Level::All));
     let written = net.now().wall;
     net.set_clock_back();
     net.restart_all();
-    net.advance(Time(5_000_000));
+    net.advance(Duration::from_secs(5));
     let now = net.now();
     for node in net.nodes.values_mut() {
         assert!(node.clear_version(&now).time > written, "{:?}", node.id());

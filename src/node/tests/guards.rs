@@ -8,7 +8,7 @@ use crate::ring::topology::TopologyRecord;
 use crate::types::{ErrorCode, MAX_NODES};
 
 /// Long enough for gossip to report a death.
-const DETECTION: Time = Time(10 * Time::SECOND.0);
+const DETECTION: Duration = Duration::from_secs(10);
 
 fn topology_of(members: u32) -> Topology {
     let mut record = Topology::empty(3, 1).record().clone();
@@ -106,7 +106,7 @@ fn removed_node_cannot_replace_the_topology() {
     net.advance(DETECTION);
     let now = net.now();
     net.node(leader).administer(&now, &remove(&[&format!("node{removed}")], true)).unwrap();
-    net.advance(Time::SECOND);
+    net.advance(Duration::SECOND);
 
     let (now, own) = (net.now(), net.node(leader).replica().topology());
     let topology = Arc::new(Topology::new(own.next_record()));
@@ -129,7 +129,7 @@ fn second_change_is_rejected() {
 #[test]
 fn only_the_leader_takes_commands() {
     let mut net = Net::of(3, 1);
-    net.advance(Time::SECOND);
+    net.advance(Duration::SECOND);
     let (now, leader) = (net.now(), net.leader());
     let add = |label: &str, weight| AdminCommand::AddNode { label: label.to_owned(), weight, via: None };
     let mut ask = |node, command| net.node(node).administer(&now, &command).map(|(_, change)| change);
@@ -220,7 +220,7 @@ fn saved_mark_shows_rollback_at_opening() {
     let mut net = Net::of(3, 1);
     let backup = net.disks[&NodeId(2)].after_kill();
     assert!(net.put(1, "apple", "1", Level::All));
-    net.advance(Time::SECOND);
+    net.advance(Duration::SECOND);
     let witness = net.node(2).witness();
 
     let config = net.config(2, Arc::new(backup), Arc::new(Topology::empty(3, 16)));

@@ -3,7 +3,7 @@
 use super::*;
 
 /// Long enough for gossip, an election and a restore.
-const SETTLED: Time = Time(20 * Time::SECOND.0);
+const SETTLED: Duration = Duration::from_secs(20);
 
 impl Net {
     /// Cuts the power of a node, and starts it again on what it had synced.
@@ -30,7 +30,7 @@ impl Net {
         self.start(id, Arc::new(Topology::empty(3, 16)), Some(1));
         let (now, leader) = (self.now(), self.leader());
         self.node(leader).change_ring(&now, Change::Add(member(id))).unwrap();
-        self.advance(Time(3 * Time::SECOND.0));
+        self.advance(Duration::from_secs(3));
     }
 
     /// Plays events until `is_done`. Takes the messages that `is_held` off the network, and returns them.
@@ -113,7 +113,7 @@ fn join_recopies_after_power_loss() {
 fn repair_does_not_trust_lost_tombstone() {
     let mut net = Net::of(3, 8);
     assert!(net.put(1, "apple", "1", Level::All));
-    net.advance(Time::SECOND);
+    net.advance(Duration::SECOND);
     let second = net.back_up(2);
     let delete = net.begin(3, "apple", ClientOp::Delete, Level::Quorum);
     assert!(matches!(net.await_answer(delete), Ok(Outcome::Stored { .. })));
@@ -121,7 +121,7 @@ fn repair_does_not_trust_lost_tombstone() {
     let third = net.back_up(3);
     net.start_on(3, third);
     net.start_on(2, second);
-    net.advance(Time(3 * Time::SECOND.0));
+    net.advance(Duration::from_secs(3));
     assert!(net.value(2, "apple").is_some());
 
     let (now, leader) = (net.now(), net.leader());
@@ -173,7 +173,7 @@ fn lost_acknowledgement_does_not_count_after_restore() {
         puts.into_iter().filter(|put| put.to == NodeId(3)).for_each(|put| net.deliver(put));
         net.hold_until(|it| is_put_to(it, &[1, 2]), |net| net.value(3, &key).is_some());
         acks.into_iter().for_each(|ack| net.deliver(ack));
-        let later = net.monotonic.plus(Time::SECOND);
+        let later = net.monotonic.plus(Duration::SECOND);
         net.hold_until(|it| is_put_to(it, &[1, 2]), |net| net.monotonic > later);
         assert!(!net.answers.contains_key(&put), "one copy was taken for a quorum; late: {is_late}");
         assert!(matches!(net.await_answer(put), Ok(Outcome::Stored { .. })));
@@ -226,7 +226,7 @@ fn rollback_to_backup_is_detected() {
     assert!(net.put(1, "apple", "new", Level::Quorum));
     let first = net.back_up(1);
     net.start_on(3, third);
-    net.advance(Time::SECOND);
+    net.advance(Duration::SECOND);
     net.kill(2);
     net.start_on(2, backup);
     // Both reads begin before any gossip.
@@ -274,7 +274,7 @@ fn restart_is_not_mistaken_for_rollback() {
             let disk = net.back_up(2);
             net.start_on(2, disk);
         }
-        let until = net.monotonic.plus(Time(3 * Time::SECOND.0));
+        let until = net.monotonic.plus(Duration::from_secs(3));
         let is_accusation = |envelope: &Envelope| matches!(envelope.body, Body::RolledBack { .. });
         assert!(net.hold_until(is_accusation, |net| net.monotonic > until).is_empty());
     }

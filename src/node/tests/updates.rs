@@ -9,7 +9,7 @@ fn apple() -> Key {
 }
 
 fn at(time: u64) -> Version {
-    Version { time: BEGINNING.plus(Time(time)), ..Version::ZERO }
+    Version { time: BEGINNING.plus(Duration::from_micros(time)), ..Version::ZERO }
 }
 
 fn entry(text: &str, time: u64) -> Entry {
@@ -139,7 +139,7 @@ fn clear_deletes_a_rewritten_value() {
     net.store(1, rewritten(10, 30), Origin::Accept).unwrap();
     let (now, leader) = (net.now(), net.leader());
     net.node(leader).change_ring(&now, Change::Clear(at(20))).unwrap();
-    net.advance(Time(100_000));
+    net.advance(Duration::from_millis(100));
     net.store(2, rewritten(10, 30), Origin::ReadRepair).unwrap();
     assert_eq!([1, 2].map(|id| net.value(id, "apple")), [None, None]);
 }
@@ -188,7 +188,7 @@ fn large_entry_slows_the_retries() {
         let mut net = Net::of(3, 1);
         assert!(net.put(1, "apple", &"1".repeat(bytes), Level::All));
         net.begin_increment(1);
-        let end = net.monotonic.plus(Time(900_000));
+        let end = net.monotonic.plus(Duration::from_millis(900));
         let is_prepare = |sent: &Envelope| matches!(sent.body, Body::Request(Request::Prepare { .. }));
         net.hold_until(is_prepare, |net| net.monotonic >= end).len()
     };

@@ -10,7 +10,7 @@ use crate::command::findings::Scale;
 use crate::command::numbers::{counted, grouped};
 use crate::command::render::{PlotLayout, ProofDiagram};
 use crate::history::{Action, HistoryFault, Moment, OpStatus, Proof, RecordedHistory, RecordedOp};
-use crate::types::Time;
+use crate::types::Duration;
 
 /// Draws a history, unless it is empty.
 pub fn timeline(history: &RecordedHistory, violations: &[Proof]) -> Option<PlotImage> {
@@ -62,13 +62,14 @@ impl TimeAxis {
         let last = numbers.max()?.max(first + 1);
 
         // Times since 1970 would give long labels that differ only in their last digits.
-        let seconds_before = if has_times && first / 1_000 > last - first { first / Time::SECOND.0 } else { 0 };
+        let seconds_before =
+            if has_times && first / 1_000 > last - first { first / Duration::SECOND.as_micros() } else { 0 };
         let (unit, label) = match (has_times, seconds_before) {
             (false, _) => (1.0, "events of clients: the history has no times".to_owned()),
-            (true, 0) => (Time::SECOND.0 as f64, "seconds".to_owned()),
-            (true, _) => (Time::SECOND.0 as f64, format!("seconds after {} s", grouped(seconds_before))),
+            (true, 0) => (Duration::SECOND.as_micros() as f64, "seconds".to_owned()),
+            (true, _) => (Duration::SECOND.as_micros() as f64, format!("seconds after {} s", grouped(seconds_before))),
         };
-        let shown = |number: u64| (number - seconds_before * Time::SECOND.0) as f64 / unit;
+        let shown = |number: u64| (number - seconds_before * Duration::SECOND.as_micros()) as f64 / unit;
         let whole = [(shown(first), shown(last), String::new())];
         let layout = PlotLayout::new((Scale::Linear, Scale::Linear), &[], &whole, 8);
         let x = |place: f64| LEFT + place * (RIGHT - LEFT);

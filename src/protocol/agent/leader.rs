@@ -24,7 +24,7 @@ use crate::protocol::election::{ELECTION_BOUND, ElectionOutbox};
 use crate::protocol::message::{Refusal, Reply, Request};
 use crate::protocol::ring_change::{Change, ChangeOutcome, ChangeStep, RingChange};
 use crate::ring::topology::Topology;
-use crate::types::{Epoch, Level, Limits, NodeId, RunId, Time};
+use crate::types::{Duration, Epoch, Level, Limits, NodeId, RunId, Time};
 
 /// Identifies a change. Answers carry it, so that those to an earlier leader, or an earlier run of this one, are ignored.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -363,4 +363,4 @@ pub fn awaited_by(
 }
 
 /// The time before a task that has ended is tried again: as long as an election may take.
-pub const BACKOFF: Time = ELECTION_BOUND;
+pub const BACKOFF: Duration = ELECTION_BOUND;

@@ -84,7 +84,7 @@ impl World {
     fn step(&mut self) {
         let Some((from, to, mail)) = self.mail.pop_front() else {
             let next = self.agents.values().map(Agent::wake_at).min().unwrap();
-            self.now = self.now.plus(Time(1)).max(next);
+            self.now = self.now.plus(Duration::from_micros(1)).max(next);
             let due: Vec<NodeId> = self.agents.keys().copied().collect();
             return due
                 .into_iter()
@@ -336,7 +336,7 @@ fn non_voter_learns_leader() {
     let topology = Arc::new(Topology::new(record));
     (1..=4).for_each(|node| world.start(NodeId(node), &topology));
     let leader = world.leader();
-    let end = world.now.plus(Time::SECOND);
+    let end = world.now.plus(Duration::SECOND);
     world.until(|world| world.now >= end);
     assert!(world.agents.values().all(|agent| agent.leader() == Some(leader)));
 }
@@ -345,7 +345,7 @@ fn non_voter_learns_leader() {
 fn custom_election_timeout_is_not_default() {
     let mut options = AgentOptions::default();
     assert!(options.is_default());
-    options.election.longest_timeout.0 *= 2;
+    options.election.longest_timeout = options.election.longest_timeout.times(2);
     assert!(!options.is_default());
 }
 
@@ -358,7 +358,7 @@ fn non_voter_fetches_missed_topology() {
     (1..=3).for_each(|node| world.start(NodeId(node), &newer));
     record.epoch = Epoch(1);
     world.start(NodeId(4), &Arc::new(Topology::new(record)));
-    world.until(|world| world.now >= Time::SECOND);
+    world.until(|world| world.now.since_start() >= Duration::SECOND);
     assert_eq!(world.agents[&NodeId(4)].adopted().epoch(), newer.epoch());
 }
 
@@ -367,7 +367,7 @@ fn campaign_soon_wins_before_timeout() {
     let mut world = World::new(3);
     world.with(NodeId(2), |agent, now, _, _| agent.campaign_soon(now));
     assert_eq!(world.leader(), NodeId(2));
-    assert!(world.now < ElectionOptions::default().shortest_timeout);
+    assert!(world.now.since_start() < ElectionOptions::default().shortest_timeout);
 }
 
 #[test]

@@ -6,21 +6,21 @@ use super::*;
 
 const OPTIONS: DetectorOptions = DetectorOptions {
     convict_at: 8.0,
-    first_interval: Time(100_000),
-    least_mean: Time(1_000),
-    most_mean: Time(1_000_000),
-    longest_interval: Time(1_000_000),
+    first_interval: Duration::from_millis(100),
+    least_mean: Duration::from_millis(1),
+    most_mean: Duration::SECOND,
+    longest_interval: Duration::SECOND,
 };
 
 /// The first microsecond after `last` at which `arrivals` convicts.
-fn conviction(arrivals: &ArrivalWindow, last: Time, options: &DetectorOptions) -> Time {
+fn conviction(arrivals: &ArrivalWindow, last: Time, options: &DetectorOptions) -> Duration {
     let (mut before, mut after) = (0, 10_000_000_000);
     while after - before > 1 {
         let middle = (before + after) / 2;
-        let convicts = arrivals.phi(last.plus(Time(middle)), options) >= options.convict_at;
+        let convicts = arrivals.phi(last.plus(Duration::from_micros(middle)), options) >= options.convict_at;
         if convicts { after = middle } else { before = middle }
     }
-    Time(after)
+    Duration::from_micros(after)
 }
 
 fn regular(interval: u64, beats: u64) -> (ArrivalWindow, Time) {
@@ -35,7 +35,7 @@ fn regular(interval: u64, beats: u64) -> (ArrivalWindow, Time) {
 fn convicts_after_18_42_mean_intervals() {
     for interval in [1_000, 37_000, 100_000, 900_000] {
         let (arrivals, last) = regular(interval, 200);
-        let means = conviction(&arrivals, last, &OPTIONS).0 as f64 / interval as f64;
+        let means = conviction(&arrivals, last, &OPTIONS).as_micros() as f64 / interval as f64;
         assert!((means - 18.420_68).abs() < 18.42 * 0.001, "{means} means of {interval} us");
     }
 }
@@ -44,8 +44,11 @@ fn convicts_after_18_42_mean_intervals() {
 fn conviction_formula_matches_phi() {
     let (arrivals, last) = regular(50_000, 100);
     let measured = conviction(&arrivals, last, &OPTIONS);
-    assert!(measured.0.abs_diff(OPTIONS.conviction_after(Time(50_000)).0) <= 1);
-    assert_eq!(DetectorOptions::default().conviction_after(Time(100_000)), Time(1_842_068));
+    assert!(measured.as_micros().abs_diff(OPTIONS.conviction_after(Duration::from_millis(50)).as_micros()) <= 1);
+    assert_eq!(
+        DetectorOptions::default().conviction_after(Duration::from_millis(100)),
+        Duration::from_micros(1_842_068)
+    );
 }
 
 #[test]
@@ -53,10 +56,10 @@ fn irregular_heartbeats_use_mean_interval() {
     let mut arrivals = ArrivalWindow::new(Time(0));
     let mut now = Time(0);
     for beat in 0..128 {
-        now = now.plus(Time(if beat % 2 == 0 { 20_000 } else { 180_000 }));
+        now = now.plus(Duration::from_micros(if beat % 2 == 0 { 20_000 } else { 180_000 }));
         arrivals.record(now, &OPTIONS);
     }
-    let means = conviction(&arrivals, now, &OPTIONS).0 as f64 / 100_000.0;
+    let means = conviction(&arrivals, now, &OPTIONS).as_micros() as f64 / 100_000.0;
     assert!((means - 18.420_68).abs() < 0.02, "{means}");
 }
 
@@ -64,7 +67,7 @@ fn irregular_heartbeats_use_mean_interval() {
 fn new_peer_uses_first_interval() {
     let arrivals = ArrivalWindow::new(Time(5));
     let silence = conviction(&arrivals, Time(5), &OPTIONS);
-    assert!(silence.0.abs_diff(1_842_068) <= 1, "{silence:?}");
+    assert!(silence.as_micros().abs_diff(1_842_068) <= 1, "{silence:?}");
 }
 
 #[test]
@@ -73,15 +76,15 @@ fn burst_does_not_cause_early_conviction() {
     for _ in 0..1_000 {
         arrivals.record(Time(7), &OPTIONS);
     }
-    assert!(conviction(&arrivals, Time(7), &OPTIONS) >= Time(18_420));
+    assert!(conviction(&arrivals, Time(7), &OPTIONS) >= Duration::from_micros(18_420));
 }
 
 #[test]
 fn old_partition_does_not_delay_detection() {
     let (mut arrivals, last) = regular(100_000, 64);
-    let healed = last.plus(Time(3_600_000_000));
+    let healed = last.plus(Duration::from_secs(3_600));
     arrivals.record(healed, &OPTIONS);
-    let means = conviction(&arrivals, healed, &OPTIONS).0 as f64 / 100_000.0;
+    let means = conviction(&arrivals, healed, &OPTIONS).as_micros() as f64 / 100_000.0;
     assert!(means < 18.42 * 1.15, "{means}");
 }
 
@@ -90,17 +93,17 @@ fn old_partition_does_not_delay_detection() {
 fn late_heartbeat_delays_conviction_within_bound() {
     let options = DetectorOptions::default();
     let mut arrivals = ArrivalWindow::new(Time(0));
-    arrivals.record(Time::SECOND, &options);
-    assert_eq!(conviction(&arrivals, Time::SECOND, &options), Time(4_605_171));
+    arrivals.record(Time::after_start(Duration::SECOND), &options);
+    assert_eq!(conviction(&arrivals, Time::after_start(Duration::SECOND), &options), Duration::from_micros(4_605_171));
 }
 
 #[test]
 fn observer_pause_does_not_raise_phi() {
     let (mut arrivals, last) = regular(100_000, 64);
-    let now = last.plus(Time(10_050_000));
-    arrivals.forgive(Time(10_000_000), now);
+    let now = last.plus(Duration::from_millis(10_050));
+    arrivals.forgive(Duration::from_secs(10), now);
     assert!((arrivals.phi(now, &OPTIONS) - 0.5 / std::f64::consts::LN_10).abs() < 1e-9);
-    arrivals.forgive(Time(u64::MAX), now);
+    arrivals.forgive(Duration::MAX, now);
     assert_eq!(arrivals.phi(now, &OPTIONS), 0.0);
 }
 
@@ -117,7 +120,7 @@ proptest! {
         let mut window = VecDeque::new();
         let mut now = Time(0);
         for interval in intervals {
-            now = now.plus(Time(interval));
+            now = now.plus(Duration::from_micros(interval));
             arrivals.record(now, &OPTIONS);
             window.push_back(interval.min(1_000_000));
             if window.len() > WINDOW {
@@ -128,7 +131,7 @@ proptest! {
             0 => 100_000.0,
             count => (window.iter().sum::<u64>() as f64 / count as f64).max(1_000.0),
         };
-        let phi = arrivals.phi(now.plus(Time(silence)), &OPTIONS);
+        let phi = arrivals.phi(now.plus(Duration::from_micros(silence)), &OPTIONS);
         let expected = silence as f64 / mean / std::f64::consts::LN_10;
         prop_assert!((phi - expected).abs() <= 1e-9 * expected.max(1.0), "{phi} is not {expected}");
     }

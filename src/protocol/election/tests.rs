@@ -23,7 +23,7 @@ fn assert_sound(world: &World, what: impl std::fmt::Debug) {
 /// A world in good weather with a leader that is ready.
 fn settled(seed: u64, nodes: u32) -> (World, NodeId) {
     let mut world = World::new(seed, nodes, CALM);
-    assert!(world.run_until(ELECTION_BOUND.0, |world| world.ready().is_some()), "seed {seed}: no leader");
+    assert!(world.run_until(ELECTION_BOUND.as_micros(), |world| world.ready().is_some()), "seed {seed}: no leader");
     world.run(SECOND / 2);
     let leader = world.ready().expect("it still leads");
     (world, leader)
@@ -59,7 +59,7 @@ fn minority_cannot_elect_or_raise_term() {
                 world.cut_both(one.0, other.0);
             }
         }
-        world.run(ELECTION_BOUND.0);
+        world.run(ELECTION_BOUND.as_micros());
         let leaders = world.leaders();
         assert!(leaders.len() == 1 && majority.contains(&NodeId(leaders[0])), "seed {seed}: {leaders:?}");
         assert!(!world.propose(leader, 1, None), "seed {seed}: the old one has let go");
@@ -111,7 +111,7 @@ fn one_way_isolated_leader_is_replaced() {
                 world.cut.insert(if speaks { (other, leader) } else { (leader, other) });
             }
             let replaced = |world: &World| world.leaders().len() == 1 && world.leaders() != [leader.0];
-            assert!(world.run_until(ELECTION_BOUND.0, replaced), "seed {seed}, speaks: {speaks}");
+            assert!(world.run_until(ELECTION_BOUND.as_micros(), replaced), "seed {seed}, speaks: {speaks}");
             assert_sound(&world, (seed, speaks));
         }
     }
@@ -134,7 +134,7 @@ fn proposal_is_atomic_across_leader_crash() {
                 if mail_lost {
                     world.lose_mail(leader);
                 }
-                let elected = world.run_until(ELECTION_BOUND.0, |world| world.ready().is_some());
+                let elected = world.run_until(ELECTION_BOUND.as_micros(), |world| world.ready().is_some());
                 assert!(elected, "seed {seed}, {steps} steps of {voters}");
                 let next = world.ready().unwrap();
                 let copies = world.election(next.0).committed().record().copies;

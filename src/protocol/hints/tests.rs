@@ -16,7 +16,7 @@ fn key(key: u8) -> Key {
 }
 
 fn hints(most: usize) -> Hints {
-    Hints::new(HintOptions { capacity: most, ttl: Time(100), ..HintOptions::default() })
+    Hints::new(HintOptions { capacity: most, ttl: Duration::from_micros(100), ..HintOptions::default() })
 }
 
 #[derive(Clone, Debug)]
@@ -69,7 +69,7 @@ proptest! {
                     }
                 }
                 Action::Pass(by) => {
-                    now = now.plus(Time(by));
+                    now = now.plus(Duration::from_micros(by));
                     for id in hints.expired(now) {
  let Hint { target, key: ended, .. } = hints.end(id, HintOutcome::Expired).unwrap();
                         newest.remove(&(target.0, ended.bytes()[1]));

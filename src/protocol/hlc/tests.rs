@@ -31,10 +31,10 @@ fn lower_coordinator_needs_no_time_bump() {
 #[test]
 fn ignores_versions_beyond_max_ahead() {
     let mut clock = HybridClock::new(NodeId(4));
-    clock.observe(Time(10), version(11 + MAX_AHEAD.0, 3, 0));
+    clock.observe(Time(10), version(11 + MAX_AHEAD.as_micros(), 3, 0));
     assert_eq!(clock.next(Time(10)), version(10, 4, 0));
-    clock.observe(Time(10), version(10 + MAX_AHEAD.0, 3, 0));
-    assert_eq!(clock.next(Time(10)), version(10 + MAX_AHEAD.0, 4, 0));
+    clock.observe(Time(10), version(10 + MAX_AHEAD.as_micros(), 3, 0));
+    assert_eq!(clock.next(Time(10)), version(10 + MAX_AHEAD.as_micros(), 4, 0));
 }
 
 #[test]
@@ -90,7 +90,7 @@ proptest! {
             prop_assert_eq!(given.coordinator, NodeId(me));
             prop_assert!(given.time >= Time(now), "runs behind physical time");
             // At most a microsecond above the higher of physical time and what was seen: it does not run away.
-            prop_assert!(given.time <= Time(now).max(highest.time.plus(Time(1))));
+            prop_assert!(given.time <= Time(now).max(highest.time.plus(Duration::from_micros(1))));
             highest = given;
         }
     }
@@ -158,8 +158,8 @@ fn clock_does_not_follow_future_version() {
 #[test]
 fn known_future_disables_skew_allowance() {
     let mut clock = HybridClock::new(NodeId(4));
-    clock.observe_time(Time(0), MAX_AHEAD);
-    assert_eq!((clock.future(), clock.horizon(Time(0))), (None, MAX_AHEAD));
+    clock.observe_time(Time(0), Time::after_start(MAX_AHEAD));
+    assert_eq!((clock.future(), clock.horizon(Time(0))), (None, Time::after_start(MAX_AHEAD)));
     clock.observe(Time(0), version(HOUR, 9, 9));
     assert_eq!((clock.future(), clock.horizon(Time(HOUR - 1))), (Some(Time(HOUR)), Time(HOUR - 1)));
     clock.observe(Time(HOUR), Version::ZERO);

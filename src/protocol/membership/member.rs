@@ -6,7 +6,7 @@ use super::record::MemberState::{self, Down, Left, Suspect, Up};
 use super::record::{MemberRecord, MemberUpdate};
 use super::{MemberView, MembershipEvent, MembershipOptions};
 use crate::protocol::detector::ArrivalWindow;
-use crate::types::{NodeId, Time};
+use crate::types::{Duration, NodeId, Time};
 
 /// Another member, as one observer knows it.
 #[derive(Clone, Debug)]
@@ -137,7 +137,7 @@ impl RemoteMember {
     }
 
     /// Takes `pause`, a time in which the observer could not listen, off the member's silence and suspicion.
-    pub fn forgive(&mut self, pause: Time, now: Time) {
+    pub fn forgive(&mut self, pause: Duration, now: Time) {
         self.arrivals.forgive(pause, now);
         self.suspicion.since = self.suspicion.since.plus(pause).min(now).max(self.suspicion.since);
     }

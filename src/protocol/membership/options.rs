@@ -1,46 +1,46 @@
 //! The timing of gossip, and the bounds that follow from it.
 
 use crate::protocol::detector::DetectorOptions;
-use crate::types::Time;
+use crate::types::Duration;
 
 /// The timing of gossip and suspicion. The tests state how the fields must relate to each other.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct MembershipOptions {
     /// The time between two rounds, give or take an eighth.
-    pub interval: Time,
+    pub interval: Duration,
     /// The failure detector, which decides when a silent member becomes a suspect.
     pub detector: DetectorOptions,
     /// The time that a suspect has to refute if a second observer convicts it. Otherwise it has twice as long.
-    pub suspicion: Time,
+    pub suspicion: Duration,
     /// The time without any message after which an observer keeps its verdicts to itself.
-    pub isolation: Time,
+    pub isolation: Duration,
     /// One round in this many also probes a silent or dead member, so that the sides of a healed partition meet.
     pub probe_one_in: u64,
     /// The time for which a departure or a removal is gossiped. Afterwards it is sent only to correct old gossip.
-    pub forget_after: Time,
+    pub forget_after: Duration,
 }
 
 impl Default for MembershipOptions {
     fn default() -> MembershipOptions {
         MembershipOptions {
-            interval: Time(100_000),
+            interval: Duration::from_millis(100),
             detector: DetectorOptions::default(),
-            suspicion: Time(800_000),
-            isolation: Time(500_000),
+            suspicion: Duration::from_millis(800),
+            isolation: Duration::from_millis(500),
             probe_one_in: 4,
-            forget_after: Time(600_000_000),
+            forget_after: Duration::from_secs(600),
         }
     }
 }
 
 impl MembershipOptions {
     /// Returns the silence after which a member that was heard every round becomes a suspect: 1.84 s by default.
-    pub fn conviction(&self) -> Time {
+    pub fn conviction(&self) -> Duration {
         self.detector.conviction_after(self.detector.least_mean)
     }
 
     /// Returns the time from suspicion to death if no other observer agrees.
-    pub fn lone_suspicion(&self) -> Time {
+    pub fn lone_suspicion(&self) -> Duration {
         self.suspicion.plus(self.suspicion)
     }
 
@@ -48,9 +48,9 @@ impl MembershipOptions {
     ///
     /// An exchange informs both sides, so the informed nodes at least double each round. Two more rounds pass until the
     /// first and the last of them gossip (Demers et al., "Epidemic Algorithms", 1987).
-    pub fn dissemination(&self, members: usize) -> Time {
+    pub fn dissemination(&self, members: usize) -> Duration {
         let doublings = u64::from(members.max(1).next_power_of_two().trailing_zeros());
-        Time(self.interval.0 * (doublings + 2))
+        self.interval.times(doublings + 2)
     }
 
     /// Returns the time in which all connected nodes see a crashed node as dead (MEM-1): by default 3.7 s for 2
@@ -59,7 +59,7 @@ impl MembershipOptions {
     /// The last heartbeat spreads, then the silence is convicted, then nobody refutes. This assumes that messages take
     /// less than a round, and that fewer than one in ten is lost. If the node's last heartbeats were lost or late, the
     /// conviction takes up to 2.8 s longer by default: see [`DetectorOptions::most_mean`].
-    pub fn detection_bound(&self, members: usize) -> Time {
+    pub fn detection_bound(&self, members: usize) -> Duration {
         self.dissemination(members).plus(self.conviction()).plus(self.lone_suspicion())
     }
 
@@ -67,8 +67,8 @@ impl MembershipOptions {
     ///
     /// First a probe must reach the other side; that may take several, because some go to nodes that really are dead.
     /// Then the accusations spread, and then the refutations.
-    pub fn healing_bound(&self, members: usize) -> Time {
-        Time(self.interval.0 * self.probe_one_in * CONTACT_PROBES + 2 * self.dissemination(members).0)
+    pub fn healing_bound(&self, members: usize) -> Duration {
+        self.interval.times(self.probe_one_in * CONTACT_PROBES).plus(self.dissemination(members).times(2))
     }
 }
 

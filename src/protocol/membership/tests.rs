@@ -21,7 +21,7 @@ fn joiner_discovers_all_members() {
     let mut world = World::settled(1, 6);
     world.start(7, &[4]);
     let took = world.run_until(SECOND, World::all_agree).expect("the seventh is not known to all");
-    assert!(took <= world.options.dissemination(7).0 + 200 * MS, "{took} us");
+    assert!(took <= world.options.dissemination(7).as_micros() + 200 * MS, "{took} us");
     let joined = |node| MembershipEvent::Joined { node: NodeId(node) };
     for node in 1..=6 {
         assert!(world.events(node).any(|event| event == joined(7)), "n{node}");
@@ -43,11 +43,11 @@ fn assert_crash_is_detected(seeds: std::ops::Range<u64>, max_late: usize) {
         world.run(rng.below(SECOND));
         let victim = 1 + rng.below(u64::from(count)) as u32;
         world.kill(victim);
-        let bound = world.options.detection_bound(count as usize).0;
+        let bound = world.options.detection_bound(count as usize).as_micros();
         let seen = |world: &World| world.hosts.keys().all(|n| world.state(*n, victim) == Some(MemberState::Down));
         if world.run_until(bound, seen).is_none() {
             let detector = world.options.detector;
-            let extra = detector.conviction_after(detector.most_mean).since(world.options.conviction()).0;
+            let extra = detector.conviction_after(detector.most_mean).minus(world.options.conviction()).as_micros();
             let Some(took) = world.run_until(extra, seen) else {
                 panic!("seed {seed}: n{victim} of {count} is not seen dead in {bound} + {extra} us");
             };
@@ -131,7 +131,7 @@ fn mute_node_is_declared_dead_and_refutes_once() {
     assert_eq!(world.state(1, 2), Some(MemberState::Down));
     assert_eq!(world.disks[&2], 2, "one update, one refutation");
     world.cut.clear();
-    assert!(world.run_until(world.options.healing_bound(4).0, World::all_agree).is_some());
+    assert!(world.run_until(world.options.healing_bound(4).as_micros(), World::all_agree).is_some());
 }
 
 #[test]
@@ -171,7 +171,7 @@ fn views_converge_after_heal_within_bound() {
         world.partition(&nodes(1..=side), &nodes(side + 1..=count));
         world.run(6 * SECOND + rng.below(20 * SECOND));
         world.cut.clear();
-        let bound = world.options.healing_bound(count as usize).0;
+        let bound = world.options.healing_bound(count as usize).as_micros();
         assert!(
             world.run_until(bound, World::all_agree).is_some(),
             "seed {seed}: {side} and {} of {count}",
@@ -184,7 +184,7 @@ fn views_converge_after_heal_within_bound() {
 fn partition_sides_mark_each_other_dead() {
     let mut world = World::settled(7, 5);
     world.partition(&[1, 2], &[3, 4, 5]);
-    world.run(world.options.detection_bound(5).0);
+    world.run(world.options.detection_bound(5).as_micros());
     for (a, b) in [(1, 3), (2, 5), (4, 1)] {
         assert_eq!(world.state(a, b), Some(MemberState::Down), "n{b} at n{a}");
     }
@@ -218,7 +218,7 @@ fn stale_disk_node_raises_incarnation() {
 fn departed_node_is_marked_left_then_forgotten() {
     let mut world = World::settled(9, 5);
     world.call(3, |membership, now, rng, out| membership.leave(now, &mut || rng.next_u64(), out));
-    world.run(world.options.dissemination(5).0);
+    world.run(world.options.dissemination(5).as_micros());
     world.kill(3);
     world.run(20 * SECOND);
     for node in [1, 2, 4, 5] {
@@ -227,7 +227,7 @@ fn departed_node_is_marked_left_then_forgotten() {
         let of_3: Vec<_> = world.events(node).collect();
         assert_eq!(of_3, [MembershipEvent::Left { node: NodeId(3) }]);
     }
-    world.run(world.options.forget_after.0);
+    world.run(world.options.forget_after.as_micros());
     assert_eq!(world.state(1, 3), None);
     world.start(3, &[5]);
     assert!(world.run_until(SECOND, World::all_agree).is_some(), "it may come back");
@@ -246,7 +246,7 @@ fn removed_node_cannot_rejoin() {
     assert_eq!(world.state(4, 5), Some(MemberState::Suspect), "the fourth did not hear");
     world.cut.clear();
     world.start(5, &[2]);
-    assert!(world.run_until(world.options.healing_bound(5).0, World::all_agree).is_some());
+    assert!(world.run_until(world.options.healing_bound(5).as_micros(), World::all_agree).is_some());
     world.run(30 * SECOND);
     assert!(world.all_agree());
     for node in [1, 2, 3, 4] {
@@ -276,7 +276,7 @@ fn damaged_gossip_is_dropped() {
 fn gossip_spreads_epochs() {
     let mut world = World::settled(11, 4);
     world.call(2, |membership, _, _, _| membership.set_epoch(Epoch(7)));
-    world.run(world.options.dissemination(4).0);
+    world.run(world.options.dissemination(4).as_micros());
     for node in 1..=4 {
         assert_eq!(world.hosts[&node].membership.view(Time(world.now))[1].epoch, Epoch(7), "n{node}");
     }
@@ -290,7 +290,7 @@ fn mass_failure_is_detected_within_bound() {
     for victim in 1..=10 {
         world.kill(victim * 7);
     }
-    let bound = world.options.detection_bound(100).0;
+    let bound = world.options.detection_bound(100).as_micros();
     let took = world.run_until(bound, World::all_agree);
     assert!(took.is_some(), "not seen in {bound} us");
     let unfair = accusations(&world).into_iter().filter(|(.., event)| {
@@ -306,7 +306,7 @@ fn large_partition_heals_within_bound() {
     world.partition(&nodes(1..=50), &nodes(51..=100));
     world.run(6 * SECOND);
     world.cut.clear();
-    let bound = world.options.healing_bound(100).0;
+    let bound = world.options.healing_bound(100).as_micros();
     assert!(world.run_until(bound, World::all_agree).is_some());
 }
 
@@ -350,7 +350,7 @@ fn views_converge_after_random_faults() {
                 world.start(node, &nodes(1..=count as u32));
             }
         }
-        let bound = 3 * SECOND + world.options.healing_bound(count as usize).0;
+        let bound = 3 * SECOND + world.options.healing_bound(count as usize).as_micros();
         assert!(world.run_until(bound, World::all_agree).is_some(), "seed {seed}");
     }
 }

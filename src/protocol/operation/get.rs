@@ -28,7 +28,7 @@ use super::{Goal, MissingReplicas, NodeList, Operation, Outcome, RETRY_EVERY, St
 use crate::protocol::message::{Origin, Refusal, Reply};
 use crate::protocol::quorum::VoteResult;
 use crate::ring::topology::{ReadPlan, WritePlan};
-use crate::types::{Entry, Key, NodeId, Time, Version};
+use crate::types::{Duration, Entry, Key, NodeId, Time, Version};
 
 /// The state of [`Operation::Get`].
 #[derive(Debug)]
@@ -57,7 +57,7 @@ pub struct Get {
     timed_out: bool,
     retry_at: Time,
     /// The time after which further replicas are asked, and the moment at which that first happens.
-    hedge: Time,
+    hedge: Duration,
     hedge_at: Time,
     deadline: Time,
 }
@@ -108,9 +108,9 @@ impl Operation {
     }
 
     /// Sets the time after which a get that starts `now` asks further replicas. With `None` it waits for the first ones.
-    pub fn hedge_after(&mut self, now: Time, hedge: Option<Time>) {
+    pub fn hedge_after(&mut self, now: Time, hedge: Option<Duration>) {
         let get = self.as_get();
-        get.hedge = hedge.unwrap_or(Time::NEVER);
+        get.hedge = hedge.unwrap_or(Duration::MAX);
         get.hedge_at = now.plus(get.hedge);
         get.retry_at = get.hedge_at.min(now.plus(RETRY_EVERY));
     }

@@ -28,7 +28,7 @@ use super::{NodeList, Operation, Outcome, RETRY_EVERY, Step};
 use crate::protocol::message::{Origin, Refusal, Reply, Request};
 use crate::protocol::quorum::VoteResult;
 use crate::ring::topology::WritePlan;
-use crate::types::{Entry, IntentChange, Key, KeyChange, Lineage, NodeId, Time, Unchanged, Value, Version};
+use crate::types::{Duration, Entry, IntentChange, Key, KeyChange, Lineage, NodeId, Time, Unchanged, Value, Version};
 
 /// The purpose of an update.
 #[derive(Clone, Debug)]
@@ -76,7 +76,7 @@ pub struct Update {
     expiry_clock: Time,
     retry_at: Time,
     /// The time after which a silent replica is asked again.
-    retry_every: Time,
+    retry_every: Duration,
     deadline: Time,
 }
 
@@ -248,7 +248,7 @@ impl Update {
     /// Waits longer for answers if `entry` is large. Messages that are repeated faster than replicas can handle them would
     /// only delay the first answer, until the deadline.
     fn allow_time_for(&mut self, entry: &Entry) {
-        let retry_every = Time(RETRY_EVERY.0 * (1 + (entry.data_bytes() / BYTES_PER_RETRY) as u64));
+        let retry_every = RETRY_EVERY.times(1 + (entry.data_bytes() / BYTES_PER_RETRY) as u64);
         if retry_every > self.retry_every {
             self.retry_every = retry_every;
             self.retry_at = self.now.plus(retry_every);
@@ -302,7 +302,9 @@ impl Update {
         // No two coordinators have the same ballot, so its hash is as good as a random number.
         let Version { time, coordinator, .. } = self.ballot;
         let random = xxh3_64_with_seed(&time.0.to_le_bytes(), coordinator.0.into());
-        self.retry_at = self.now.plus(Time(1 + random % (FIRST_BACKOFF.0 << self.defeats.min(MAX_DOUBLINGS))));
+        self.retry_at = self
+            .now
+            .plus(Duration::from_micros(1 + random % (FIRST_BACKOFF.as_micros() << self.defeats.min(MAX_DOUBLINGS))));
     }
 
     fn give_up(&mut self) -> Step<'static> {
@@ -412,7 +414,7 @@ impl Update {
 }
 
 /// The wait after a defeat is random. Its limit starts here, near the time of an update, and doubles with each defeat.
-const FIRST_BACKOFF: Time = Time(2_000);
+const FIRST_BACKOFF: Duration = Duration::from_millis(2);
 /// The limit stops at 64 ms, so that an update has about thirty attempts in a second.
 const MAX_DOUBLINGS: u32 = 5;
 /// The bytes of values that a slow replica handles in [`RETRY_EVERY`]: about 5 MB/s.

@@ -5,7 +5,7 @@ use crate::types::{Entry, Epoch, Key, Version};
 const REPLICA: NodeId = NodeId(2);
 
 fn ms(ms: u64) -> Time {
-    Time(Time::SECOND.0 + ms * 1_000)
+    Time::after_start(Duration::from_millis(1_000 + ms))
 }
 
 fn get() -> Request {
@@ -78,7 +78,7 @@ fn last_chance_needs_time_for_its_answer() {
         let mut budget = on_fast_network(0.1);
         let mut waiting = ask(&mut budget, 100);
         let sent = [450, 620, 660].map(|now| {
-            budget.on_answer(ms(now), REPLICA, ms(now).since(Time(took * 1_000)));
+            budget.on_answer(ms(now), REPLICA, ms(now).minus(Duration::from_millis(took)));
             retry(&mut budget, &mut waiting, ms(now))
         });
         assert_eq!(sent, expected);

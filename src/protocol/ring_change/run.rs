@@ -10,10 +10,10 @@ use super::stream::{Stream, StreamPlan};
 use super::{ChangeOutcome, ChangeStep, SILENCE_TIMEOUT, TransferStats};
 use crate::protocol::message::{Reply, Request};
 use crate::ring::topology::{Topology, TopologyRecord};
-use crate::types::{Level, Limits, NodeId, Replicas, Time, TokenRange, Version};
+use crate::types::{Duration, Level, Limits, NodeId, Replicas, Time, TokenRange, Version};
 
 /// An unanswered request is sent again after this time.
-pub const RESEND_AFTER: Time = Time(100_000);
+pub const RESEND_AFTER: Duration = Duration::from_millis(100);
 
 /// The step that a change is at. Each stage of a rebalance goes through several of them.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -60,7 +60,7 @@ pub struct ChangeRun {
     pub moved: TransferStats,
     /// Monotonic time, which says nothing about versions.
     pub now: Time,
-    pub timeout: Time,
+    pub timeout: Duration,
     pub limits: Limits,
     /// The unanswered requests of this phase, by id.
     pub inflight: BTreeMap<u64, InflightRequest>,

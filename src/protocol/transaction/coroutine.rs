@@ -10,7 +10,7 @@ use std::task::{self, Poll, Waker};
 
 use crate::protocol::operation::{Outcome, Unavailable};
 use crate::types::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use crate::types::{Entry, IntentChange, Key, KeyChange, Time, Value, Version, named_enum};
+use crate::types::{Duration, Entry, IntentChange, Key, KeyChange, Time, Value, Version, named_enum};
 
 /// A procedure that ends with a `T`. Equal inputs give equal demands.
 pub struct Procedure<T> {
@@ -24,7 +24,7 @@ pub enum Demand<T> {
     /// Run these steps at a majority, all at once, and resume with their results in the same order.
     Run(Phase, Vec<(Key, KeyStep)>),
     /// Resume after this time, without results.
-    Pause(Time),
+    Pause(Duration),
     /// The procedure has ended. Do not resume it.
     Done(T),
 }
@@ -160,7 +160,7 @@ impl Context {
         self.run(phase, vec![(key.clone(), step)]).await.swap_remove(0)
     }
 
-    pub async fn pause(&self, time: Time) {
+    pub async fn pause(&self, time: Duration) {
         self.wait_for(Demand::Pause(time)).await;
     }
 

@@ -68,7 +68,7 @@ impl Keys {
     }
 
     fn commit(&mut self, transaction: Transaction) -> (Conclusion, Vec<(Phase, u8)>) {
-        self.run_alone(Procedure::commit(Arc::new(transaction), Time(0)))
+        self.run_alone(Procedure::commit(Arc::new(transaction), Duration::ZERO))
     }
 
     fn unfinished(&self) -> BTreeMap<TransactionId, Vec<Key>> {
@@ -209,7 +209,7 @@ fn draw_transaction(rng: &mut Rng, number: u64) -> Transaction {
 /// Runs a few transactions at once, then a sweep and a read of all keys. Returns the clients.
 fn run_schedule(seed: u64) -> Vec<Client> {
     let (mut rng, mut keys) = (Rng::from_seed(seed), Keys::default());
-    let max_wait = Time([0, 10_000][rng.below(2) as usize]);
+    let max_wait = Duration::from_millis([0, 10][rng.below(2) as usize]);
     let failure_odds = [20, u64::MAX][rng.below(2) as usize];
     let switch_odds = 3 + rng.below(12);
     let mut clients = Vec::from_iter((0..3 + rng.below(2)).map(|number| {

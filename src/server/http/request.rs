@@ -2,7 +2,6 @@
 
 use std::error::Error as _;
 use std::io;
-use std::time::Duration;
 
 use axum::body::{Body, HttpBody as _};
 use axum::http::header::{HOST, IF_MATCH, IF_NONE_MATCH, ORIGIN};
@@ -15,7 +14,7 @@ use crate::api::{Error, RequestOptions};
 use crate::command::grammar::{self, ArgKind};
 use crate::command::{escape, units};
 use crate::engine::live::transaction::{MAX_TRANSACTION_BODY, body_too_large};
-use crate::types::{Condition, Key, LimitError, Time, Version};
+use crate::types::{Condition, Duration, Key, LimitError, Version};
 
 /// Rejects a request that a page of another origin makes.
 pub fn check_origin(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<(), HttpError> {
@@ -61,7 +60,7 @@ pub fn label(part: &str) -> Result<String, HttpError> {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Parameters {
     pub options: RequestOptions,
-    pub timeout: Option<Time>,
+    pub timeout: Option<Duration>,
     pub increment: Option<i64>,
     pub force: bool,
     pub after: Option<Key>,
@@ -96,7 +95,7 @@ impl Parameters {
             HttpError::bad_request(&what, "choose another value")
         };
 
-        let duration = units::duration(text).filter(|time| *time > Time(0));
+        let duration = units::duration(text).filter(|time| *time > Duration::ZERO);
         let timeout = duration.filter(|time| *time <= MAX_TIMEOUT);
         let limit = text.parse().ok().filter(|limit| (1..=MAX_KEYS).contains(limit));
         match name {
@@ -117,7 +116,7 @@ impl Parameters {
 
 const TIMEOUTS: &str = "a duration above zero, at most 1h (10ms, 5s, 2m, 500us, 1.5h)";
 /// The longest timeout, the same as for the flag.
-const MAX_TIMEOUT: Time = Time(3_600_000_000);
+const MAX_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// The most keys of a page.
 const MAX_KEYS: usize = 10_000;
 
@@ -158,7 +157,7 @@ pub fn condition(headers: &HeaderMap) -> Result<Option<Condition>, HttpError> {
 }
 
 /// Reads a value of at most `max` bytes.
-pub async fn value(body: Body, max: usize, within: Duration) -> Result<Vec<u8>, HttpError> {
+pub async fn value(body: Body, max: usize, within: std::time::Duration) -> Result<Vec<u8>, HttpError> {
     limited_body(body, max, within, |announced| {
         let mut error = LimitError::Value { len: announced.unwrap_or_default(), max }.diagnostic();
         if announced.is_none() {
@@ -171,7 +170,7 @@ pub async fn value(body: Body, max: usize, within: Duration) -> Result<Vec<u8>, 
 }
 
 /// Reads the JSON of a transaction.
-pub async fn transaction(body: Body, within: Duration) -> Result<Vec<u8>, HttpError> {
+pub async fn transaction(body: Body, within: std::time::Duration) -> Result<Vec<u8>, HttpError> {
     limited_body(body, MAX_TRANSACTION_BODY, within, |announced| {
         let mut error = body_too_large(announced.unwrap_or_default()).diagnostic();
         if announced.is_none() {
@@ -183,7 +182,7 @@ pub async fn transaction(body: Body, within: Duration) -> Result<Vec<u8>, HttpEr
 }
 
 /// Reads a body of at most `max` bytes that is neither a value nor a transaction.
-pub async fn body(body: Body, max: usize, within: Duration) -> Result<Vec<u8>, HttpError> {
+pub async fn body(body: Body, max: usize, within: std::time::Duration) -> Result<Vec<u8>, HttpError> {
     limited_body(body, max, within, |_| {
         let what = format!("the request body exceeds {max} bytes");
         HttpError::hostile(HostileKind::TooLarge, &what)
@@ -197,7 +196,7 @@ pub async fn body(body: Body, max: usize, within: Duration) -> Result<Vec<u8>, H
 async fn limited_body(
     mut body: Body,
     max: usize,
-    within: Duration,
+    within: std::time::Duration,
     too_large: impl Fn(Option<usize>) -> HttpError,
 ) -> Result<Vec<u8>, HttpError> {
     let too_large = |length| too_large(length).with_kind(HostileKind::TooLarge);

@@ -23,7 +23,7 @@ use crate::engine::live::messages::{EXPIRES, ErrorReply, KeysPage, Quorum, RpcRe
 use crate::engine::live::transaction::{decode_request, encode_response};
 use crate::page::{LiveState, PageData, html};
 use crate::server::service::{ClientConnection, Service};
-use crate::types::{Time, Value, Version};
+use crate::types::{Duration, Value, Version};
 
 /// The state that all handlers share.
 struct AppState<S> {
@@ -91,7 +91,7 @@ async fn read<S: Service>(app: App<S>, client: Client, uri: Uri, headers: Header
     if request::has_version(&headers, &etag) {
         return Ok((StatusCode::NOT_MODIFIED, quorum, [(ETAG, etag)]).into_response());
     }
-    let expires = read.expires.zip(read.ttl).map(|(time, ttl)| [(EXPIRES, time.0), (TTL, ttl.0)]);
+    let expires = read.expires.zip(read.ttl).map(|(time, ttl)| [(EXPIRES, time.0), (TTL, ttl.as_micros())]);
     // Bytes are sent as application/octet-stream.
     Ok((quorum, [(ETAG, etag)], expires, Bytes::from_owner(value)).into_response())
 }
@@ -152,7 +152,7 @@ async fn delete_key<S: Service>(
 async fn write_key<S: Service>(
     app: &App<S>,
     request: KeyRequest,
-    timeout: Option<Time>,
+    timeout: Option<Duration>,
     client: Client,
 ) -> Result<WriteReport, Error> {
     let action = request.action.clone();

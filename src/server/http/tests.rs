@@ -141,9 +141,9 @@ fn query_parameters_are_validated_and_forwarded() {
     for (method, target, call) in [
         ("GET", "/kv/k?consistency=one", "get Some(One)"),
         ("GET", "/kv/k?", "get None"),
-        ("GET", "/kv/k?timeout=2s", "get None Time(2000000)"),
-        ("PUT", "/kv/k?ttl=1.5s&consistency=ALL", "put Some(Time(1500000)) Some(All)"),
-        ("PUT", "/kv/k?ttl=%31%30ms", "put Some(Time(10000)) None"),
+        ("GET", "/kv/k?timeout=2s", "get None Duration(2000000)"),
+        ("PUT", "/kv/k?ttl=1.5s&consistency=ALL", "put Some(Duration(1500000)) Some(All)"),
+        ("PUT", "/kv/k?ttl=%31%30ms", "put Some(Duration(10000)) None"),
         ("DELETE", "/kv/k?consistency=quorum", "delete Some(Quorum)"),
         ("DELETE", "/members/node1?force=true", "RemoveNodes { labels: [\"node1\"], force: true }"),
         ("POST", "/members/node1/remove?force=false", "RemoveNodes { labels: [\"node1\"], force: false }"),

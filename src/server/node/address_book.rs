@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use crate::engine::live::is_node_address;
 use crate::protocol::wire::PeerAddr;
-use crate::types::{MAX_NODES, NodeId, Time, check_label};
+use crate::types::{Duration, MAX_NODES, NodeId, Time, check_label};
 
 /// The known address of each node.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -40,7 +40,7 @@ impl AddressBook {
     /// Sets this node's own address. It wins over all earlier ones, even if the clock was set back.
     pub fn set_own(&mut self, mut own: PeerAddr) {
         let known_since = self.get(own.node).map_or(Time(0), |known| known.since);
-        own.since = own.since.max(known_since.plus(Time(1)));
+        own.since = own.since.max(known_since.plus(Duration::from_micros(1)));
         self.0.insert(own.node, own);
     }
 

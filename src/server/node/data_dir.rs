@@ -31,7 +31,7 @@ use crate::storage::store::StoreOptions;
 use crate::types::clock::boot_id;
 use crate::types::rng::RngStreams;
 use crate::types::sync::Arc;
-use crate::types::{Epoch, Limits, NodeId, Time, check_label};
+use crate::types::{Duration, Epoch, Limits, NodeId, check_label};
 
 /// An open data directory, and the node that it belongs to.
 pub struct NodeDir {
@@ -218,7 +218,7 @@ impl NodeDir {
 const SHARDS: usize = 16;
 /// The silence after which a ring change is aborted, or goes on without that node. It is long, because the processes
 /// share one machine and its disk.
-const CHANGE_TIMEOUT: Time = Time(5_000_000);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
 mod tests {
@@ -226,6 +226,7 @@ mod tests {
     use crate::api::ClusterSettings;
     use crate::protocol::message::Request;
     use crate::server::node::NodeFlags;
+    use crate::types::Time;
 
     #[test]
     fn recover_alone_makes_last_member_voter() {
@@ -236,7 +237,8 @@ mod tests {
             let (config, print) = (ClusterSettings::default(), |_: &str| {});
             let settings = NodeSettings { flags, data_dir, copies: None, vnodes: None, config, is_alone, print };
             let dir = NodeDir::open(&settings, None).unwrap();
-            dir.open_node(me, dir.number.is_none(), None, Now::new(Time(0), Time::SECOND)).unwrap()
+            dir.open_node(me, dir.number.is_none(), None, Now::new(Time(0), Time::after_start(Duration::SECOND)))
+                .unwrap()
         };
         let node = start(false);
         let record = TopologyRecord { voters: vec![left], ..node.replica().topology().next_record() };

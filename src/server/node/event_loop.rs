@@ -11,7 +11,6 @@ mod status;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
-use std::time::Duration;
 
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -35,7 +34,7 @@ use crate::protocol::wire::{Envelope, Frame, PeerAddr, PeerList};
 use crate::ring::topology::Topology;
 use crate::types::clock::time::{MonotonicClock, wall_clock};
 use crate::types::sync::Arc;
-use crate::types::{NodeId, Time};
+use crate::types::{Duration, NodeId, Time};
 
 /// An input to the event loop. A permit holds its share of the queue's
 /// [`ByteBudget`](crate::server::limits::ByteBudget).
@@ -258,7 +257,7 @@ impl NodeLoop {
     fn receive_inputs(&mut self) {
         let wait = self.node.wake_at().min(self.announce_at).since(self.now().monotonic);
         let max_wait = if self.changes.queued.is_empty() { MAX_WAIT } else { RPC_RETRY };
-        match self.inputs.recv_timeout(Duration::from_micros(wait.min(max_wait).0)) {
+        match self.inputs.recv_timeout(wait.min(max_wait).into()) {
             Ok(input) => self.on_input(input),
             Err(RecvTimeoutError::Timeout) => return,
             Err(RecvTimeoutError::Disconnected) => return self.stop(),
@@ -425,10 +424,10 @@ impl NodeFacts for NodeLoop {
 /// The capacity of the queue of inputs.
 const MAX_INPUTS: usize = 65_536;
 const MAX_INPUTS_PER_COMMIT: usize = 1_024;
-const ANNOUNCE_INTERVAL: Time = Time(5_000_000);
+const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(5);
 /// The time for which a removed node still listens, unless it leads the change that removes it.
-const LINGER: Time = Time(2_000_000);
+const LINGER: Duration = Duration::from_secs(2);
 /// The interval at which queued RPCs are tried again.
-const RPC_RETRY: Time = Time(20_000);
+const RPC_RETRY: Duration = Duration::from_millis(20);
 /// The longest sleep of the loop.
-const MAX_WAIT: Time = Time(1_000_000);
+const MAX_WAIT: Duration = Duration::SECOND;

@@ -15,7 +15,7 @@ use crate::engine::live::messages::{MembersPage, RingPage, Rpc, RpcRequest, RpcR
 use crate::protocol::wire::Frames;
 use crate::server::limits::ByteBudget;
 use crate::server::service::{ClientConnection, KeyListing, Service};
-use crate::types::{Key, Time};
+use crate::types::{Duration, Key};
 
 /// The sending end of the event loop's queue.
 #[derive(Clone)]
@@ -101,7 +101,7 @@ impl Service for NodeHandle {
     async fn request(
         &self,
         request: KeyRequest,
-        timeout: Option<Time>,
+        timeout: Option<Duration>,
         client: ClientConnection,
     ) -> Result<OpReport, Error> {
         let is_read = !request.action.is_write();

@@ -2,7 +2,6 @@
 
 use std::sync::mpsc::channel;
 use std::thread;
-use std::time::Duration;
 
 use super::address_book::AddressBook;
 use super::data_dir::NodeDir;
@@ -17,7 +16,7 @@ use crate::protocol::wire::PeerAddr;
 use crate::storage::StorageError;
 use crate::storage::directory::FORMAT;
 use crate::types::clock::time::MonotonicClock;
-use crate::types::{NodeId, Time, check_label};
+use crate::types::{Duration, NodeId, Time, check_label};
 
 /// Opens the directory, and returns it with the node's number; with none if the node is to start a new cluster.
 ///
@@ -202,7 +201,7 @@ fn join(
                     }
 
                     let is_transient = refusal.code.is_some_and(|code| TRANSIENT_CODES.contains(&code));
-                    if !is_transient || clock.now() >= JOIN_TIMEOUT {
+                    if !is_transient || clock.elapsed() >= JOIN_TIMEOUT {
                         return Err(NodeError::Refused(refusal));
                     }
                     (settings.print)(&format!("{address} replied: {refusal}; retrying"));
@@ -214,7 +213,7 @@ fn join(
         }
 
         if let Some(error) = last_error
-            && clock.now() >= CONTACT_TIMEOUT
+            && clock.elapsed() >= CONTACT_TIMEOUT
         {
             return Err(error);
         }
@@ -226,9 +225,9 @@ fn join(
 const TRANSIENT_CODES: [ErrorCode; 4] =
     [ErrorCode::NodeState, ErrorCode::Unavailable, ErrorCode::NoLeader, ErrorCode::ChangeInProgress];
 /// The longest wait of a joining node for an election or another ring change.
-const JOIN_TIMEOUT: Time = Time(120_000_000);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(120);
 /// The longest wait for a contact that does not answer.
-const CONTACT_TIMEOUT: Time = Time(5_000_000);
-const RETRY_DELAY: Duration = Duration::from_millis(250);
+const CONTACT_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_DELAY: std::time::Duration = std::time::Duration::from_millis(250);
 /// The number of tries at the address where the node ran last.
 const DUPLICATE_TRIES: usize = 5;

@@ -7,7 +7,7 @@ use crate::command::render::frequent_error;
 use crate::command::{Response, escape};
 use crate::engine::EngineCluster;
 use crate::history::Verdict;
-use crate::types::Time;
+use crate::types::Duration;
 
 /// Returns the first lines of a session: the engine, and the addresses at which other programs can reach it.
 pub fn opening(cluster: &mut EngineCluster) -> Vec<String> {
@@ -41,12 +41,16 @@ pub fn benchmark(
         for metrics in &report.operations {
             let OperationMetrics { kind, ok, failed, indeterminate, p50, p99, .. } = *metrics;
             let name = kind.name();
-            let time = |field, heading, time: Time| Figure::new(field, heading, time.0, timespan(time));
+            let time = |field, heading, time: Duration| Figure::new(field, heading, time.as_micros(), timespan(time));
             if ok + failed + indeterminate > 0 {
                 rows.push(vec![
                     Figure::words("workload", "workload", workload),
                     Figure::words("operation", "op", name),
-                    Figure::count("per_second", "ops/s", ok.saturating_mul(Time::SECOND.0) / report.took.0.max(1)),
+                    Figure::count(
+                        "per_second",
+                        "ops/s",
+                        ok.saturating_mul(Duration::SECOND.as_micros()) / report.took.as_micros().max(1),
+                    ),
                     time("p50_us", "p50", p50),
                     time("p99_us", "p99", p99),
                     Figure::count("errors", "errors", failed + indeterminate),

@@ -14,12 +14,12 @@ fn pasted_transcript_runs_only_commands() {
 
 #[test]
 fn pause_ends_line_by_line_paste() {
-    let (mut paste, at_once) = (Paste::default(), Time(0));
+    let (mut paste, at_once) = (Paste::default(), Duration::ZERO);
     for (line, waited, is_output) in [
-        ("$ kvsim --ephemeral", Time::SECOND, true),
+        ("$ kvsim --ephemeral", Duration::SECOND, true),
         ("kvsim> get a", at_once, false),
         ("kill node2", at_once, true),
-        ("count", Time::SECOND, false),
+        ("count", Duration::SECOND, false),
         ("keys", at_once, false),
         ("kvsim> get a\n1", at_once, false),
         ("keys", at_once, false),

@@ -40,7 +40,7 @@ impl SimSession {
         self.undo.rewind(&mut self.cluster, count, until, &mut |_| Ok(()))?;
         self.cluster.set_transcript(transcript.clone(), end);
         if let Some(time) = until {
-            self.record_command(&format!("goto {}", duration_literal(time)));
+            self.record_command(&format!("goto {}", duration_literal(time.since_start())));
         }
         let lines = self.script.lines[..self.script.checkpoint].to_owned() + &self.undo.script();
         let dropped = dropped.max(entries.len() - count);
@@ -48,7 +48,7 @@ impl SimSession {
         self.picture = Picture::Ring(None);
 
         let what = if dropped == 0 { "the time after it".to_owned() } else { counted(dropped as u64, "later command") };
-        Ok(Some(format!("Continued from {}, and dropped {what}.", timespan(self.cluster.now()))))
+        Ok(Some(format!("Continued from {}, and dropped {what}.", timespan(self.cluster.now().since_start()))))
     }
 
     /// Returns to the branch that was left last. The present one goes to the other end of the queue, so none is lost.

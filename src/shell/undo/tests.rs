@@ -286,8 +286,8 @@ fn full_log_reaches_only_its_own_end() {
     assert_eq!((world.undo.entries.len(), world.undo.unlogged()), (1, 2));
 
     let back = world.undo.back(&mut world.cluster, 1, &mut |_| Ok(())).unwrap_err().to_string();
-    assert!(back.contains(&format!("which end at {}", duration_literal(end))), "{back}");
-    assert!(world.undo.go_to(&mut world.cluster, end.plus(Time(1)), &mut |_| Ok(())).is_err());
+    assert!(back.contains(&format!("which end at {}", duration_literal(end.since_start()))), "{back}");
+    assert!(world.undo.go_to(&mut world.cluster, end.plus(Duration::from_micros(1)), &mut |_| Ok(())).is_err());
 
     world.go_to(end.0);
     let Ok(Response::Get { read, .. }) = world.run("get apple") else { panic!("no value") };

@@ -8,7 +8,7 @@ use super::testing::{
 use super::*;
 use crate::storage::disk::{FaultyDisk, MemoryDisk, ReadFault, SyncFault};
 use crate::storage::record::{HEADER_BYTES, RecordBody};
-use crate::types::Epoch;
+use crate::types::{Epoch, Time};
 
 mod crash;
 mod merging;
@@ -283,7 +283,9 @@ fn failed_sync_is_never_retried() {
         faulty.fail_syncs(SyncFault::OnceThenLie);
         let failed = match policy {
             SyncPolicy::Always => log.commit(second.into()),
-            SyncPolicy::Interval => log.commit(second.into()).and_then(|()| log.maintain(Time::SECOND)),
+            SyncPolicy::Interval => {
+                log.commit(second.into()).and_then(|()| log.maintain(Time::after_start(Duration::SECOND)))
+            }
             SyncPolicy::Never => log.commit(second.into()).and_then(|()| log.sync()),
         };
         let failure = failed.unwrap_err();

@@ -135,7 +135,7 @@ impl Log {
         let last = self.last_sync.load(Ordering::Acquire);
         // Of several threads that find the sync due, only the one that wins the exchange runs it.
         let is_due = self.options.sync == SyncPolicy::Interval
-            && !(last..last.saturating_add(SYNC_INTERVAL.0)).contains(&now.0)
+            && !(last..last.saturating_add(SYNC_INTERVAL.as_micros())).contains(&now.0)
             && self.last_sync.compare_exchange(last, now.0, Ordering::AcqRel, Ordering::Acquire).is_ok();
         if is_due { self.end_interval() } else { self.check() }
     }

@@ -3,7 +3,7 @@
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use crate::types::sync::atomic::{AtomicU64, Ordering};
-use crate::types::{NodeId, Time, Version};
+use crate::types::{Duration, NodeId, Time, Version};
 
 /// The clock of a process: the hybrid logical clock of `protocol::hlc` in one atomic word, so that no thread waits.
 ///
@@ -62,7 +62,7 @@ impl ProcessClock {
         self.now();
     }
 
-    fn now_at(&self, wall: Time, read_elapsed: impl FnOnce() -> Time) -> Time {
+    fn now_at(&self, wall: Time, read_elapsed: impl FnOnce() -> Duration) -> Time {
         let wall = wall.min(LATEST);
         let known = wall.max(self.last_time());
         // The monotonic clock is read last. Otherwise a thread that is descheduled in between would take its pause for a
@@ -72,7 +72,7 @@ impl ProcessClock {
 
         // The wall clock has jumped ahead, or a version was ahead. Steady time continues from there.
         if known.since(steady) > JITTER {
-            self.started.fetch_max(known.since(elapsed).0, Ordering::Relaxed);
+            self.started.fetch_max(known.minus(elapsed).0, Ordering::Relaxed);
         }
         // The wall clock is behind, for example after a step back. Only steady time keeps TTLs running then.
         if steady.since(wall) > JITTER { known.max(steady) } else { known }
@@ -83,8 +83,8 @@ impl ProcessClock {
     }
 
     /// Returns the monotonic time; 0 under shuttle, whose schedules must repeat.
-    fn elapsed(&self) -> Time {
-        if cfg!(shuttle) { Time(0) } else { self.monotonic.now() }
+    fn elapsed(&self) -> Duration {
+        if cfg!(shuttle) { Duration::ZERO } else { self.monotonic.elapsed() }
     }
 
     fn version_at(&self, wall: Time) -> Version {
@@ -101,7 +101,7 @@ impl ProcessClock {
 }
 
 /// Two clocks that differ by no more than this were just read at different moments.
-const JITTER: Time = Time::MILLISECOND;
+const JITTER: Duration = Duration::MILLISECOND;
 /// Versions of one process need no coordinator's number to be told apart.
 const COORDINATOR: NodeId = NodeId(0);
 /// 4,096 versions a microsecond; more spill into the next one.
@@ -128,6 +128,11 @@ impl MonotonicClock {
     pub fn now(&self) -> Time {
         let elapsed = u64::try_from(self.started.elapsed().as_micros()).unwrap_or(u64::MAX);
         Time(elapsed.saturating_add(1))
+    }
+
+    /// Returns [`MonotonicClock::now`] as a duration, for use as a stopwatch. It is never zero.
+    pub fn elapsed(&self) -> Duration {
+        self.now().since_start()
     }
 }
 

@@ -10,7 +10,7 @@ use kvsim::internals::cluster::Rig;
 use kvsim::internals::command::counted;
 use kvsim::internals::node::SWEEP_EVERY;
 use kvsim::simulator::{Error, HealScope, Invariant, OpReport, OperationId, RequestOptions, Violation};
-use kvsim::{Cluster, Level, Time};
+use kvsim::{Cluster, Duration, Level};
 
 use super::{RunResult, SeedRun, an_error, ensure_none};
 use crate::campaign::plan::{LastingFault, NemesisOp, PlanOp, PlanRequest, PlanStep, TransactionOp};
@@ -126,7 +126,7 @@ impl SeedRun<'_> {
 
         self.say("wait until no node has an intent or a record".to_owned());
         // A sweep acts on what the one before has seen, and the first of them may fail.
-        self.await_end_of(TIMEOUT.plus(Time(3 * SWEEP_EVERY.0)), |cluster| {
+        self.await_end_of(TIMEOUT.plus(SWEEP_EVERY.times(3)), |cluster| {
             convergence::unfinished_transaction(&cluster.world_view())
         })?;
         for kind in [TransactionOp::ReadAll, TransactionOp::Audit] {
@@ -278,7 +278,7 @@ impl SeedRun<'_> {
             self.say(format!("removenode {} --force", left.join(" ")));
             match self.cluster.remove_nodes(&left, true) {
                 // The leader has to hear first from nodes that were just started.
-                Err(_) if self.cluster.now() < deadline => self.wait_until(Time::SECOND, |_| false)?,
+                Err(_) if self.cluster.now() < deadline => self.wait_until(Duration::SECOND, |_| false)?,
                 removed => return Ok(removed.err()),
             }
         }
@@ -288,14 +288,19 @@ impl SeedRun<'_> {
     fn await_background_work(&mut self, absent: &[String]) -> RunResult {
         self.say("wait for a leader, equal replicas, no hints and merged logs".to_owned());
         // One repair may have begun just too early, so there must be time for two.
-        let repairs = if self.plan.only.is_some() { 0 } else { 2 * self.plan.config.agents.repair_every.0 };
-        self.await_end_of(TIMEOUT.plus(Time(repairs)), |cluster| convergence::unfinished_work(cluster, absent))
+        let repairs =
+            if self.plan.only.is_some() { Duration::ZERO } else { self.plan.config.agents.repair_every.times(2) };
+        self.await_end_of(TIMEOUT.plus(repairs), |cluster| convergence::unfinished_work(cluster, absent))
     }
 
     /// AV-2: checks that all clients have their answers, and `work` finds nothing, before the `timeout`.
-    pub(super) fn await_end_of(&mut self, timeout: Time, work: impl Fn(&Cluster) -> Option<Violation>) -> RunResult {
+    pub(super) fn await_end_of(
+        &mut self,
+        timeout: Duration,
+        work: impl Fn(&Cluster) -> Option<Violation>,
+    ) -> RunResult {
         self.wait_until(timeout, |run| run.clients.open.is_empty() && work(&run.cluster).is_none())?;
-        let seconds = timeout.0 / Time::SECOND.0;
+        let seconds = timeout.as_micros() / Duration::SECOND.as_micros();
         ensure_none(work(&self.cluster).map(|work| work.in_context(format!("{seconds} s after healing"))))
     }
 
@@ -412,7 +417,7 @@ impl SeedRun<'_> {
     }
 
     /// Lets time pass until the run `is_ready`, at most for the `timeout`.
-    fn wait_until(&mut self, timeout: Time, is_ready: impl Fn(&Self) -> bool) -> RunResult {
+    fn wait_until(&mut self, timeout: Duration, is_ready: impl Fn(&Self) -> bool) -> RunResult {
         let deadline = self.cluster.now().plus(timeout);
         while self.cluster.now() < deadline && !is_ready(self) {
             self.cluster.advance_part(self.cluster.now().plus(POLL_INTERVAL));
@@ -431,12 +436,12 @@ type KeySet = BTreeSet<String>;
 type StartOperation<'a> = &'a dyn Fn(&mut Cluster, &[u8]) -> Result<OperationId, Error>;
 
 /// Within this time views agree (MEM-4), a leader is elected, and a ring change that was held up ends.
-pub(super) const TIMEOUT: Time = Time(20_000_000);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(20);
 /// Long enough for nodes that have just started to hear from each other.
-const NOTICE_TIME: Time = Time(3_000_000);
+const NOTICE_TIME: Duration = Duration::from_secs(3);
 /// The time between two looks at a condition that is awaited.
-pub(super) const POLL_INTERVAL: Time = Time(200_000);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// More than any clock error of a plan, except those of hours.
-const SMALL_SKEW: Time = Time(6_000_000);
+const SMALL_SKEW: Duration = Duration::from_secs(6);
 /// The number of keys in a page of a listing.
 const LISTING_PAGE: usize = 3;

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use clap::{Arg, ArgAction};
-use kvsim::Time;
+use kvsim::Duration;
 use kvsim::internals::cli::clap_command;
 use kvsim::internals::cluster::EventKind;
 use kvsim::internals::command::{HelpGroup, SPECS, fold};
@@ -56,8 +56,8 @@ fn flags_of_commands() -> String {
 /// In what time the nodes notice and agree, by the bounds that the machines promise.
 fn bounds() -> String {
     let options = MembershipOptions::default();
-    let seconds = |time: Time| format!("{:.1} s", time.0.div_ceil(100_000) as f64 / 10.0);
-    let rows: [(&str, [Time; 2]); 4] = [
+    let seconds = |time: Duration| format!("{:.1} s", time.as_micros().div_ceil(100_000) as f64 / 10.0);
+    let rows: [(&str, [Duration; 2]); 4] = [
         ("all connected nodes have heard some news", [3, 100].map(|nodes| options.dissemination(nodes))),
         ("all connected nodes know that a node is dead", [3, 100].map(|nodes| options.detection_bound(nodes))),
         ("a majority of the voters has a leader", [ELECTION_BOUND; 2]),

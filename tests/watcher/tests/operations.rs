@@ -93,7 +93,7 @@ fn check(watcher: &mut Watcher, world: &WorldView, answer: &ClientAnswer) -> Str
 }
 
 /// Returns a view in which `time` more has passed.
-fn later<'a>(world: &WorldView<'a>, time: Time) -> WorldView<'a> {
+fn later<'a>(world: &WorldView<'a>, time: Duration) -> WorldView<'a> {
     let mut later = *world;
     later.now = world.now.plus(time);
     later
@@ -173,27 +173,27 @@ fn operation_without_faults_is_fast_and_asks_once() {
     }
 
     decided(put(), |watcher, world, answer| {
-        let world = &later(world, Time(1));
+        let world = &later(world, Duration::from_micros(1));
         assert!(repeat(watcher, world, answer).contains("found a retry after"));
         assert!(check(watcher, world, answer).contains("found 3 puts, expected 2"));
-        assert!(check(watcher, &later(world, Time(25_000)), answer).contains("found a latency of"));
+        assert!(check(watcher, &later(world, Duration::from_millis(25)), answer).contains("found a latency of"));
     });
     decided(put(), |watcher, world, answer| {
-        assert!(repeat(watcher, &later(world, Time(10_000)), answer).contains("found a wait for a timer"));
+        assert!(repeat(watcher, &later(world, Duration::from_millis(10)), answer).contains("found a wait for a timer"));
     });
 }
 
 #[test]
 #[ignore = "slow"]
 fn short_fault_excuses_no_timeout() {
-    let is_excused = |fault: fn(&mut Cluster), lasts: Time| {
+    let is_excused = |fault: fn(&mut Cluster), lasts: Duration| {
         let (mut cluster, mut answer) = decided(put(), |_, _, _| {});
         answer.outcome = failed(FailureReason::NoAnswer);
         fault(&mut cluster);
         let started = cluster.now();
         cluster.advance(lasts);
         cluster.heal(HealScope::All);
-        cluster.advance(Time::SECOND.since(lasts));
+        cluster.advance(Duration::SECOND.minus(lasts));
         with_watcher(&mut cluster, |watcher, world| {
             watcher.check_available(world, A, &answer, (started, answer.planned.epoch))
         });
@@ -202,17 +202,17 @@ fn short_fault_excuses_no_timeout() {
     let cut: fn(&mut Cluster) = |cluster| {
         cluster.partition(&[vec!["a".to_owned()], vec!["b".to_owned(), "c".to_owned()]], false).unwrap();
     };
-    assert_eq!([400_000, 600_000].map(|lasts| is_excused(cut, Time(lasts))), [false, true]);
+    assert_eq!([400_000, 600_000].map(|lasts| is_excused(cut, Duration::from_micros(lasts))), [false, true]);
     assert!(!is_excused(
         |cluster| _ = cluster.inject(Fault::Latency(Latency::Constant { ms: 50.0 })).unwrap(),
-        Time(900_000)
+        Duration::from_millis(900)
     ));
     assert!(is_excused(
         |cluster| _ = cluster.inject(Fault::Latency(Latency::Constant { ms: 51.0 })).unwrap(),
-        Time(900_000)
+        Duration::from_millis(900)
     ));
-    assert!(!is_excused(|cluster| _ = cluster.slow("a", 20.0), Time(900_000)));
-    assert!(is_excused(|cluster| _ = cluster.slow("a", 21.0), Time(900_000)));
+    assert!(!is_excused(|cluster| _ = cluster.slow("a", 20.0), Duration::from_millis(900)));
+    assert!(is_excused(|cluster| _ = cluster.slow("a", 21.0), Duration::from_millis(900)));
 }
 
 #[test]

@@ -19,7 +19,7 @@ struct Scene {
     /// The settings that the watcher is shown.
     config: ClusterConfig,
     /// The watcher is shown a time that is this much later than the true one.
-    ahead: Time,
+    ahead: Duration,
     leader: NodeId,
     follower: NodeId,
     term: u64,
@@ -38,7 +38,7 @@ impl Scene {
         let key = world.versions_at(A).into_keys().next().unwrap();
         Scene {
             config: cluster.config().clone(),
-            ahead: Time(0),
+            ahead: Duration::ZERO,
             leader,
             follower: NODES.into_iter().find(|node| *node != leader).unwrap(),
             term: world.term_of(leader),
@@ -131,7 +131,7 @@ fn campaign_needs_pre_votes() {
     let mut scene = Scene::new();
     let Scene { leader, follower, term, .. } = scene;
     scene.cluster.kill(&scene.cluster.world_view().label(leader)).unwrap();
-    scene.cluster.advance(Time(5_000_000));
+    scene.cluster.advance(Duration::from_secs(5));
     let next = scene.cluster.world_view().ready_leader().unwrap();
     assert!(scene.cluster.world_view().term_of(follower) > term && caught(&scene.cluster).is_empty());
 
@@ -395,7 +395,7 @@ fn gossip_heartbeat_and_trust_need_their_causes() {
     scene.receive(&Envelope { log: Some(LogClaim { first, synced: first }), ..fetch });
     scene.finds("KV-3", "found a log that ends at record 1 of epoch 1");
 
-    scene.ahead = Time::SECOND;
+    scene.ahead = Duration::SECOND;
     scene.with_watcher(|watcher, _| watcher.is_timer = true);
     scene.elect(leader, follower, ElectionMessage::Heartbeat { term, committed: Some(epoch) });
     scene.finds("ELECT-3", "found 1 of 3 recent answers");
@@ -568,7 +568,7 @@ fn transfer_reply_matches_the_store() {
 fn timer_must_let_the_node_rest() {
     let mut scene = Scene::new();
     for _ in 0..=1_000 {
-        scene.ahead = scene.ahead.plus(Time(1));
+        scene.ahead = scene.ahead.plus(Duration::from_micros(1));
         scene.observe(Observation::Playing(&SimEvent::Timer { node: A, generation: 1 }));
     }
     scene.finds("AV-2", "never rests");
@@ -590,7 +590,7 @@ fn resend_and_silence_need_their_time() {
         NodeEvent::Agent(AgentEvent::ChangeEnded { change, ended: ChangeOutcome::Aborted { silent: follower } });
     scene.observe(Observation::Reported { node: leader, event: &ended });
     scene.finds("AV-2", "only answers in time");
-    scene.ahead = Time::SECOND;
+    scene.ahead = Duration::SECOND;
     scene.observe(Observation::Reported { node: leader, event: &ended });
     assert_eq!(caught(&scene.cluster), [""; 0]);
 }
@@ -605,6 +605,6 @@ fn heartbeat_before_unsent_proposal_is_not_judged() {
     let heartbeat = AgentMessage::Election(ElectionMessage::Heartbeat { term, committed: Some(epoch) });
     let mut knowledge = PeerKnowledge::default();
     scene.with_watcher(|_, world| knowledge.on_sent(world, leader, &earlier, false));
-    scene.ahead = Time::SECOND;
+    scene.ahead = Duration::SECOND;
     assert_eq!(scene.with_watcher(|_, world| knowledge.on_sent(world, leader, &heartbeat, true)), None);
 }

@@ -23,7 +23,7 @@ use crate::api::{LostWrite, WriteSummary};
 use crate::cluster::push_bounded;
 use crate::cluster::world::World;
 use crate::protocol::operation::NodeList;
-use crate::types::{Entry, Key, NodeId, Time, Value, Version};
+use crate::types::{Duration, Entry, Key, NodeId, Time, Value, Version};
 
 /// A write with its times, as the report of a loss shows it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -81,13 +81,13 @@ impl TimedWrite {
 
 impl HiddenWrite {
     /// Returns the time from the winner's acknowledgement to the start of the lost write.
-    pub fn before(&self) -> Time {
+    pub fn before(&self) -> Duration {
         self.lost.began.since(self.winner.acknowledged)
     }
 
     /// Returns how much later the winner's timestamp is. That need not be the skew of either node's clock: a hybrid
     /// clock also follows the versions that it sees.
-    pub fn ahead(&self) -> Time {
+    pub fn ahead(&self) -> Duration {
         self.winner.version.time.since(self.lost.version.time)
     }
 }

@@ -18,7 +18,7 @@ fn caught(cluster: &Cluster) -> Vec<&str> {
 #[test]
 fn detects_stale_quorum_read() {
     let mut cluster = cluster();
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     cluster.put(b"3", b"value", &RequestOptions::default()).unwrap();
     let key = Key::new(&b"3"[..]).unwrap();
     let ask = |cluster: &mut Cluster, found| {

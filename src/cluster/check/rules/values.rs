@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{is_majority, shown, shown_version};
 use crate::storage::key_map::KeyMap;
-use crate::types::{Invariant, Key, Level, NodeId, Time, Version, Violation};
+use crate::types::{Duration, Invariant, Key, Level, NodeId, Version, Violation};
 
 /// Checks the answers to clients.
 #[derive(Debug, Default)]
@@ -92,13 +92,19 @@ impl ValueChecker {
     }
 
     /// KV-11: checks that a client has its answer within the timeout.
-    pub fn on_answered(&mut self, operation: u64, coordinator: NodeId, took: Time, timeout: Time) -> Option<Violation> {
+    pub fn on_answered(
+        &mut self,
+        operation: u64,
+        coordinator: NodeId,
+        took: Duration,
+        timeout: Duration,
+    ) -> Option<Violation> {
         self.answers += 1;
         // Writes and failed reads do not reach `on_found`, so their bounds would stay for ever.
         self.bounds.remove(&operation);
         (took > timeout).then(|| {
-            let found = format!("a latency of {} us", took.0);
-            let expected = format!("at most the timeout of {} us", timeout.0);
+            let found = format!("a latency of {} us", took.as_micros());
+            let expected = format!("at most the timeout of {} us", timeout.as_micros());
             Violation::new(Invariant::Kv11, "answers a client", found, expected).by(&[coordinator])
         })
     }

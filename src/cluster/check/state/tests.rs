@@ -20,7 +20,7 @@ use crate::ring::topology::{Stage, Topology};
 use crate::storage::directory::LockedDir;
 use crate::storage::disk::{FaultyDisk, MemoryDisk, ReadFault};
 use crate::storage::store::Store;
-use crate::types::{Entry, Key, Level, NodeId, RunId, Time, TokenRange, Version};
+use crate::types::{Duration, Entry, Key, Level, NodeId, RunId, Time, TokenRange, Version};
 
 fn cluster() -> Cluster {
     cluster_on(Backing::Memory)
@@ -61,7 +61,8 @@ fn stranger(cluster: &Cluster) -> NodeId {
 }
 
 fn entry(cluster: &Cluster, value: &str) -> Entry {
-    let version = Version { time: cluster.world.now.plus(Time(1)), coordinator: NodeId(1), counter: 0 };
+    let version =
+        Version { time: cluster.world.now.plus(Duration::from_micros(1)), coordinator: NodeId(1), counter: 0 };
     Entry::new(Some(Arc::from(value.as_bytes())), version, None)
 }
 
@@ -172,7 +173,7 @@ fn detects_inconsistent_counters() {
     cluster.observers.checkers.processes.get_mut(&NodeId(1)).unwrap().values_read += 1;
     assert_eq!(found(&mut cluster), ["STAT-1"], "a read that no store has seen");
     let mut cluster = self::cluster();
-    cluster.observers.metrics.ended(Some(NodeId(1)), OperationKind::Get, OpStatus::Ok, Time(1));
+    cluster.observers.metrics.ended(Some(NodeId(1)), OperationKind::Get, OpStatus::Ok, Duration::from_micros(1));
     assert_eq!(found(&mut cluster), ["STAT-1"], "an operation of one node and not of the cluster");
 }
 
@@ -300,7 +301,7 @@ fn detects_forgotten_hard_state() {
 fn detects_live_node_marked_dead() {
     let mut cluster = cluster();
     let process = cluster.world.nodes.get_mut(&NodeId(3)).unwrap().process.take();
-    cluster.advance(Time(60_000_000));
+    cluster.advance(Duration::from_secs(60));
     cluster.world.nodes.get_mut(&NodeId(3)).unwrap().process = process;
     assert!(found(&mut cluster).contains(&"MEM-2".to_owned()));
 }
@@ -310,7 +311,7 @@ fn non_member_need_not_detect_deaths() {
     let mut cluster = cluster();
     let (a, b) = (NodeId(1), NodeId(2));
     cluster.kill("b").unwrap();
-    cluster.advance(Time(30_000_000));
+    cluster.advance(Duration::from_secs(30));
     assert!(is_gone(&cluster.world, a, b));
     let mut record = cluster.world.topology.record().clone();
     record.members.retain(|member| member.id != a);
@@ -403,7 +404,7 @@ fn detects_divergence_after_repair() {
     let mut cluster = cluster();
     write_behind(&mut cluster, "first");
     assert_eq!(found(&mut cluster), Vec::<String>::new(), "there was no repair yet");
-    cluster.advance(Time(2_000_000));
+    cluster.advance(Duration::from_secs(2));
     cluster.repair().unwrap();
     assert_eq!(found(&mut cluster), Vec::<String>::new());
     write_behind(&mut cluster, "second");
@@ -438,7 +439,7 @@ fn duplicate_excuses_only_its_own_put() {
     cluster.observers.checkers.values.on_failed(version);
     assert_eq!(found(&mut cluster), [""; 0]);
 
-    cluster.advance(Time(1));
+    cluster.advance(Duration::from_micros(1));
     let other = write_behind(&mut cluster, "failed");
     cluster.observers.checkers.values.on_failed(other.version);
     assert_eq!(found(&mut cluster), ["KV-6"]);
@@ -453,14 +454,14 @@ fn aborted_joiner_is_not_holder() {
     while cluster.world.topology_at(NodeId(3)).is_some_and(|topology| topology.stage().is_none()) {
         assert!(cluster.step());
     }
-    let effect = TrapEffect::Delay(Time(900_000));
+    let effect = TrapEffect::Delay(Duration::from_millis(900));
     cluster
         .set_trap(Trap { node: "joiner".to_owned(), event: TrapEvent::Message(MessageKind::Stored), nth: 1, effect })
         .unwrap();
     cluster.put(b"a", b"1", &RequestOptions::default()).unwrap();
-    cluster.advance(Time(2_000));
+    cluster.advance(Duration::from_millis(2));
     cluster.kill("joiner").unwrap();
-    cluster.advance(Time(3_000_000));
+    cluster.advance(Duration::from_secs(3));
     let write = cluster.observers.checkers.acks.newest(&Key::new(&b"a"[..]).unwrap()).unwrap();
     assert!(cluster.world.members().len() == 2 && !write.confirmed().contains(NodeId(3)), "{:?}", write.confirmed());
 }
@@ -473,7 +474,7 @@ fn detects_skew_loss_without_skew() {
         let via = |label: &str| RequestOptions { via: Some(label.to_owned()), ..RequestOptions::default() };
         cluster.put(b"7", b"early", &via("a")).unwrap();
         cluster.skew("a", 0).unwrap();
-        assert_eq!(cluster.world.faults.clocks_right_since(), cluster.now().plus(Time(900_000)));
+        assert_eq!(cluster.world.faults.clocks_right_since(), cluster.now().plus(Duration::from_millis(900)));
         if is_skew_forgotten {
             cluster.world.faults.skew_outlived = cluster.now();
         }
@@ -496,7 +497,7 @@ fn clears_prolong_a_skew() {
     cluster.put(b"7", b"early", &via("a")).unwrap();
     cluster.skew("a", 0).unwrap();
     (0..2).for_each(|_| _ = cluster.clear_data().unwrap());
-    cluster.advance(Time(1_600_000));
+    cluster.advance(Duration::from_millis(1_600));
     for label in ["c", "b", "a"] {
         cluster.put(b"7", label.as_bytes(), &via(label)).unwrap();
     }
@@ -523,13 +524,13 @@ fn check_waits_for_slow_write_after_heal() {
     let config = ClusterConfig { nodes: 3, vnodes: 8, seed: 251, ..ClusterConfig::default() };
     let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
     cluster.slow("node2", 10_000.0).unwrap();
-    cluster.advance(Time::SECOND);
+    cluster.advance(Duration::SECOND);
     cluster.kill("node1").unwrap();
     cluster.heal(HealScope::All);
-    cluster.advance(Time(5 * Time::SECOND.0));
+    cluster.advance(Duration::from_secs(5));
     assert!(cluster.leader().leader.is_none(), "a disk that is slow enough to have none");
     assert_eq!(cluster.check().violations, []);
-    cluster.advance(Time(60 * Time::SECOND.0));
+    cluster.advance(Duration::from_secs(60));
     assert!(cluster.leader().leader.is_some());
     assert_eq!(cluster.check().violations, []);
 }

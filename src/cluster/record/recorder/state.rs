@@ -7,7 +7,7 @@ use super::{Recorder, mark};
 use crate::api::Fault;
 use crate::api::recording::{Label, MarkKind, NodeView, RecordedEvent, figures_event, network_event, view_of};
 use crate::cluster::world::World;
-use crate::types::{NodeId, Time};
+use crate::types::{Duration, NodeId, Time};
 
 #[derive(Debug, Default)]
 pub(super) struct StateRecorder {
@@ -56,9 +56,9 @@ impl RateLimit {
             self.forced += record() as u64;
             self.has_changed = false;
         } else if now >= self.next {
-            self.full_at = self.full_at.max(now).plus(Time(record() as u64 * MICROS_PER_BYTE));
+            self.full_at = self.full_at.max(now).plus(Duration::from_micros(record() as u64 * MICROS_PER_BYTE));
             // The bucket has room again as soon as it is less than one burst from being full.
-            let has_room_at = self.full_at.since(Time(BURST_BYTES * MICROS_PER_BYTE));
+            let has_room_at = self.full_at.minus(Duration::from_micros(BURST_BYTES * MICROS_PER_BYTE));
             self.next = has_room_at.max(now.plus(MIN_INTERVAL));
             self.has_changed = false;
         }
@@ -114,7 +114,7 @@ impl StateRecorder {
             return;
         }
         let doublings = (samples.count / SAMPLES_PER_DOUBLING).min(u32::BITS.into());
-        samples.next = world.now.plus(Time(MIN_INTERVAL.0 << doublings));
+        samples.next = world.now.plus(Duration::from_micros(MIN_INTERVAL.as_micros() << doublings));
 
         let busy = world.nodes.values().filter(|host| host.queue.len() > 0);
         let event =
@@ -167,7 +167,7 @@ fn if_new(last: Option<RecordedEvent>, event: RecordedEvent) -> Option<RecordedE
 /// 40 KB in ten minutes, after the burst.
 const MICROS_PER_BYTE: u64 = 15_000;
 const BURST_BYTES: u64 = 30_000;
-const MIN_INTERVAL: Time = Time(20_000);
+const MIN_INTERVAL: Duration = Duration::from_millis(20);
 const MAX_FORCED_BYTES: u64 = 500_000;
 /// The queues have a sample every 20 ms for two busy seconds, and about a thousand samples in ten busy minutes.
 const SAMPLES_PER_DOUBLING: u64 = 100;

@@ -7,7 +7,7 @@ fn network() -> Network {
     Network::new(Latency::NETWORK, &RngStreams::new(1))
 }
 
-fn delay(fate: MessageFate) -> Time {
+fn delay(fate: MessageFate) -> Duration {
     match fate {
         MessageFate::InFlight { delay, .. } => delay,
         lost => panic!("{lost:?}"),
@@ -17,8 +17,8 @@ fn delay(fate: MessageFate) -> Time {
 #[test]
 fn every_message_is_accounted_for() {
     let mut network = network();
-    let delays: Vec<Time> = (0..3).map(|_| delay(network.send(A, B, Traffic::Data))).collect();
-    assert!(delays.iter().all(|delay| *delay >= Time(300)));
+    let delays: Vec<Duration> = (0..3).map(|_| delay(network.send(A, B, Traffic::Data))).collect();
+    assert!(delays.iter().all(|delay| *delay >= Duration::from_micros(300)));
     network.arrived(true);
     network.arrived(false);
     let counts = network.counts();
@@ -53,8 +53,9 @@ fn drop_and_duplicate_rates_match_settings() {
 
 #[test]
 fn faults_do_not_perturb_delays() {
-    let delays =
-        |network: &mut Network| -> Vec<Time> { (0..50).map(|_| delay(network.send(A, B, Traffic::Data))).collect() };
+    let delays = |network: &mut Network| -> Vec<Duration> {
+        (0..50).map(|_| delay(network.send(A, B, Traffic::Data))).collect()
+    };
     let plain = delays(&mut network());
     let mut faulty = network();
     faulty.duplicate.probability = 0.5;
@@ -71,14 +72,14 @@ fn faults_do_not_perturb_delays() {
 fn slow_factor_applies_both_ways() {
     let mut network = network();
     network.set_latency(Some(Latency::Constant { ms: 2.0 }));
-    assert_eq!(delay(network.send(A, B, Traffic::Data)), Time(2_000));
+    assert_eq!(delay(network.send(A, B, Traffic::Data)), Duration::from_millis(2));
     network.set_slow(A, 10.0);
     network.set_slow(B, 1.5);
-    assert_eq!(delay(network.send(A, B, Traffic::Data)), Time(20_000));
-    assert_eq!(delay(network.send(B, A, Traffic::Data)), Time(20_000));
-    assert_eq!(delay(network.send(B, NodeId(3), Traffic::Data)), Time(3_000));
+    assert_eq!(delay(network.send(A, B, Traffic::Data)), Duration::from_millis(20));
+    assert_eq!(delay(network.send(B, A, Traffic::Data)), Duration::from_millis(20));
+    assert_eq!(delay(network.send(B, NodeId(3), Traffic::Data)), Duration::from_millis(3));
     network.set_slow(A, 1.0);
-    assert_eq!(delay(network.send(A, B, Traffic::Data)), Time(3_000));
+    assert_eq!(delay(network.send(A, B, Traffic::Data)), Duration::from_millis(3));
     network.set_latency(None);
     assert_eq!(*network.latency(), Latency::NETWORK);
 }

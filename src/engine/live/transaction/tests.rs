@@ -13,7 +13,11 @@ fn request_and_response_survive_encoding() {
     let transaction = Transaction {
         conditions: (b'a'..).map(|name| key(&[name])).zip(conditions).collect(),
         reads: vec![key(b"\xfe"), key(b"a")],
-        writes: [(key(b"a"), KeyWrite::put(binary.clone(), Some(Time(5)))), (key(b"\xfe"), KeyWrite::DELETE)].into(),
+        writes: [
+            (key(b"a"), KeyWrite::put(binary.clone(), Some(Duration::from_micros(5)))),
+            (key(b"\xfe"), KeyWrite::DELETE),
+        ]
+        .into(),
     };
     assert_eq!(decode_request(&encode_request(&transaction).unwrap()).unwrap(), transaction);
 

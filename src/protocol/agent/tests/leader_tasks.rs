@@ -12,7 +12,7 @@ impl World {
         self.with(node, |agent, _, _, _| agent.set_condition(condition));
     }
 
-    fn run(&mut self, time: Time) {
+    fn run(&mut self, time: Duration) {
         let end = self.now.plus(time);
         while self.now < end {
             self.step();
@@ -40,7 +40,7 @@ fn foreign_data_triggers_one_handoff() {
     let node = world.other_than(leader);
     let seen = world.events.len();
     world.says(node, OWING);
-    world.run(Time(3 * BACKOFF.0));
+    world.run(BACKOFF.times(3));
     assert_eq!(world.begun(seen), [(leader, LeaderTask::HandOff(node))]);
     assert_eq!(world.agents[&leader].membership().self_report(node).condition, DataHealth::default());
 }
@@ -54,7 +54,7 @@ fn restore_waits_for_handoffs() {
     world.says(lost, RECOVERING);
     world.says(owing, OWING);
     world.until(|world| world.agents[&leader].membership().self_report(lost).condition == RECOVERING);
-    world.run(Time::SECOND);
+    world.run(Duration::SECOND);
     assert_eq!(world.begun(seen), [(leader, LeaderTask::HandOff(owing)), (leader, LeaderTask::Restore(lost))]);
 }
 
@@ -68,7 +68,7 @@ fn restore_waits_for_down_replicas() {
     world.until(|world| !world.agents[&leader].membership().is_up(dead));
     let seen = world.events.len();
     world.says(lost, RECOVERING);
-    world.run(Time(3 * BACKOFF.0));
+    world.run(BACKOFF.times(3));
     assert_eq!(world.begun(seen), []);
     assert_eq!(world.agents[&leader].awaited_by(lost), [dead]);
     world.cut = None;
@@ -131,11 +131,11 @@ fn idle_leader_repairs_periodically() {
     let every = AgentOptions::default().repair_every;
     world.until(|world| !world.begun(0).is_empty());
     assert_eq!(world.begun(0), [(leader, LeaderTask::Repair)]);
-    assert!(world.now >= elected.plus(every) && world.now < elected.plus(every).plus(Time::SECOND));
+    assert!(world.now >= elected.plus(every) && world.now < elected.plus(every).plus(Duration::SECOND));
     let node = world.other_than(leader);
-    world.run(Time(every.0 - 5 * Time::SECOND.0));
+    world.run(every.minus(Duration::from_secs(5)));
     world.says(node, OWING);
-    world.run(Time(10 * Time::SECOND.0));
+    world.run(Duration::from_secs(10));
     let begun = [LeaderTask::Repair, LeaderTask::HandOff(node), LeaderTask::Repair];
     assert_eq!(world.begun(0), begun.map(|task| (leader, task)));
 }
@@ -144,7 +144,7 @@ fn idle_leader_repairs_periodically() {
 fn single_node_skips_repair() {
     let mut world = World::new(1);
     world.leader();
-    world.run(Time(3 * AgentOptions::default().repair_every.0));
+    world.run(AgentOptions::default().repair_every.times(3));
     assert_eq!(world.begun(0), []);
 }
 

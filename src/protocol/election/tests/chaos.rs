@@ -76,15 +76,16 @@ fn election_is_safe_and_live_under_chaos() {
         heal(&mut world);
         let healed = world.now;
         // Timeouts are random, so one more split vote is always possible.
-        let elected = world.run_until(ELECTION_BOUND.0 + Time::SECOND.0, |world| world.followed().is_some());
+        let elected = world
+            .run_until(ELECTION_BOUND.as_micros() + Duration::SECOND.as_micros(), |world| world.followed().is_some());
         assert!(elected, "seed {seed}: no leader in time");
         late += u64::from(world.now.since(healed) > ELECTION_BOUND);
-        slowest = slowest.max(world.now.since(healed).0);
+        slowest = slowest.max(world.now.since(healed).as_micros());
         let newest = *world.checker.committed.keys().last().unwrap();
         let leader = world.followed().expect("it was there");
         assert!(world.propose(leader, 1, None), "seed {seed}");
         let followed = |world: &World| world.checker.committed.contains_key(&Epoch(newest.0 + 1));
-        assert!(world.run_until(ELECTION_BOUND.0, followed), "seed {seed}: nothing gets through");
+        assert!(world.run_until(ELECTION_BOUND.as_micros(), followed), "seed {seed}: nothing gets through");
         assert_sound(&world, seed);
         committed += newest.0;
     }

@@ -93,7 +93,7 @@ impl Scripted for Cluster {
             Command::Cluster { nodes, voters } => self.start(nodes, voters.unwrap_or(nodes)),
             Command::Timer(id) => {
                 let at = self.nodes[&id].wake_at();
-                self.now = self.now.max(if at == Time::NEVER { self.now.plus(Time(3_600 * SECOND)) } else { at });
+                self.now = self.now.max(if at == Time::NEVER { self.now.plus(Duration::from_secs(3_600)) } else { at });
                 self.output.push(format!("the time is {}", millis(self.now)));
                 self.act(id, |node, now, out| node.on_time(now, &mut || 0, out));
             }

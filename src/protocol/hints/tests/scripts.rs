@@ -38,11 +38,7 @@ struct Keeper {
 impl Default for Keeper {
     fn default() -> Keeper {
         Keeper {
-            hints: Hints::new(HintOptions {
-                capacity: 1_000,
-                ttl: Time(10 * Time::SECOND.0),
-                ..HintOptions::default()
-            }),
+            hints: Hints::new(HintOptions { capacity: 1_000, ttl: Duration::from_secs(10), ..HintOptions::default() }),
             now: Time(0),
         }
     }
@@ -76,7 +72,7 @@ impl Scripted for Keeper {
                 }));
             }
             Command::Advance(millis) => {
-                self.now = self.now.plus(Time(millis * 1_000));
+                self.now = self.now.plus(Duration::from_millis(millis));
                 for id in hints.expired(self.now) {
                     output.push(format!("expired {}", describe(id, &hints.end(id, HintOutcome::Expired).unwrap())));
                 }

@@ -74,14 +74,14 @@ impl Scripted for Cluster {
             Command::Cluster(nodes) => {
                 *self = Cluster::default();
                 (1..=nodes).for_each(|node| self.start(node, 1, 0));
-                self.run_silently(Time(2 * SECOND));
+                self.run_silently(Duration::from_secs(2));
             }
             Command::Start { node, contact, incarnation } => self.start(node, contact, incarnation),
             Command::Kill(node) => _ = self.nodes.remove(&node),
             Command::Sync(node) => self.sync(node),
             Command::Round { node, times } => (0..times.unwrap_or(1)).for_each(|_| self.round(node)),
             Command::Deliver => self.deliver(),
-            Command::Run(millis) => self.run_silently(Time(millis * MS)),
+            Command::Run(millis) => self.run_silently(Duration::from_millis(millis)),
             Command::Tell { from, to, about, state, incarnation } => {
                 let state = MemberState::ALL.into_iter().find(|it| it.name() == state).expect("a member state");
                 let record = MemberRecord { state, incarnation, ..MemberRecord::default() };
@@ -126,7 +126,7 @@ impl Cluster {
         self.act(to, |node, now, _, out| node.on_gossip(now, NodeId(from), bytes, out));
     }
 
-    fn run_silently(&mut self, time: Time) {
+    fn run_silently(&mut self, time: Duration) {
         let end = self.now.plus(time);
         while let Some((&id, _)) = self.nodes.iter().find(|(_, node)| node.wake_at() == self.next_round().min(end)) {
             self.round(id);

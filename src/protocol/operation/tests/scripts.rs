@@ -46,7 +46,7 @@ scripts!(
     ]
 );
 
-const DEADLINE: Time = Time::SECOND;
+const DEADLINE: Time = Time::after_start(Duration::SECOND);
 
 #[derive(goldenscript::Command)]
 enum Command {

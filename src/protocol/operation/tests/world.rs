@@ -20,7 +20,7 @@ const COPYING: u64 = 2;
 const READ_BOTH: u64 = 3;
 const RETIRING: u64 = 4;
 /// What an operation has, in microseconds.
-const TIMEOUT: Time = Time(300_000);
+const TIMEOUT: Duration = Duration::from_millis(300);
 
 /// What may go wrong in a world.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -191,7 +191,7 @@ impl World {
             65..=68 if faulty => self.lose_one(),
             60..=68 => self.deliver_one(false),
             69..=73 if faulty => {
-                let by = Time(1_000 << self.rng.roll(7));
+                let by = Duration::from_millis(1 << self.rng.roll(7));
                 self.pass(by);
             }
             69..=73 => self.deliver_all(),

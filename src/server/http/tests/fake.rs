@@ -5,7 +5,6 @@ use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
-use std::time::Duration;
 
 use tokio::sync::{oneshot, watch};
 
@@ -17,7 +16,7 @@ use crate::engine::live::messages::{
     ClearReply, MembersPage, RemovalReply, RingPage, RpcResponse, StatusPage, tests as samples,
 };
 use crate::server::service::{ClientConnection, KeyListing};
-use crate::types::{Entry, Epoch, Key, NodeId, Time, Value, Version};
+use crate::types::{Duration, Entry, Epoch, Key, NodeId, Time, Value, Version};
 
 /// A node of which everything is known.
 #[derive(Clone)]
@@ -64,7 +63,7 @@ impl Service for Fake {
     async fn request(
         &self,
         KeyRequest { key, action, options }: KeyRequest,
-        timeout: Option<Time>,
+        timeout: Option<Duration>,
         _: ClientConnection,
     ) -> Result<OpReport, Error> {
         let asked = format!("{:?}{}", options.level, timeout.map_or(String::new(), |timeout| format!(" {timeout:?}")));
@@ -118,7 +117,7 @@ impl Service for Fake {
             KeyAction::Transaction(transaction) => {
                 self.note(format!("transaction {asked}"));
                 let values = transaction.reads.iter().map(|key| self.held.lock().unwrap().get(key).cloned()).collect();
-                return Ok(OpReport::Committed(crate::api::TransactionReport { values, took: Time(0) }));
+                return Ok(OpReport::Committed(crate::api::TransactionReport { values, took: Duration::ZERO }));
             }
             KeyAction::Delete => {
                 let existed = self.held.lock().unwrap().remove(&key).is_some();
@@ -351,7 +350,7 @@ impl Client {
     }
 
     /// Whether an answer, or the end, comes within `span`.
-    pub(super) fn hears(&mut self, span: Duration) -> bool {
+    pub(super) fn hears(&mut self, span: std::time::Duration) -> bool {
         self.stream.set_read_timeout(Some(span)).unwrap();
         let answer = self.stream.peek(&mut [0]);
         self.stream.set_read_timeout(Some(TIMEOUT)).unwrap();
@@ -374,4 +373,4 @@ impl Client {
 }
 
 /// After this nothing will come any more.
-const TIMEOUT: Duration = Duration::from_secs(20);
+const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(20);

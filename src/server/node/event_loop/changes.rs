@@ -16,7 +16,7 @@ use crate::protocol::agent::{AgentEvent, ChangeId, LeaderTask};
 use crate::protocol::ring_change::{Change, ChangeOutcome, RepairStats, TransferStats};
 use crate::protocol::wire::PeerAddr;
 use crate::server::service::ClientConnection;
-use crate::types::{NodeId, Time};
+use crate::types::{Duration, NodeId, Time};
 
 pub enum RpcReply {
     Done(RpcResponse),
@@ -273,5 +273,5 @@ const FORCED_REMOVAL_NOTES: [&str; 2] = [
     "never start a removed node again: until it reaches a member, it may acknowledge writes that are then lost",
 ];
 /// The longest wait of an RPC for an election, or for the leader's own task to end.
-const QUEUE_TIMEOUT: Time = Time(10_000_000);
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_QUEUED: usize = 16;

@@ -14,13 +14,13 @@ use crate::protocol::envelope::OperationId;
 use crate::protocol::operation::Outcome;
 use crate::protocol::transaction::Conclusion;
 use crate::server::service::ClientConnection;
-use crate::types::{Entry, NodeId, Time};
+use crate::types::{Duration, Entry, NodeId};
 
 /// A client's request, on its way to the event loop.
 pub struct QueuedRequest {
     pub request: KeyRequest,
     /// The timeout, if the client has given one.
-    pub timeout: Option<Time>,
+    pub timeout: Option<Duration>,
     pub client: ClientConnection,
     pub reply: ReplySender,
 }
@@ -76,7 +76,7 @@ impl NodeLoop {
     }
 
     pub fn on_conclusion(&mut self, operation: OperationId, conclusion: Conclusion) {
-        let report = conclusion.map(|values| OpReport::Committed(TransactionReport { values, took: Time(0) }));
+        let report = conclusion.map(|values| OpReport::Committed(TransactionReport { values, took: Duration::ZERO }));
         self.finish(operation, report.map_err(|error| outcome::transaction_error(error, self.me(), self)));
     }
 

@@ -29,7 +29,7 @@ fn append_until_crash(disk: Arc<FaultyDisk>, policy: SyncPolicy, count: u64) -> 
             }
             progress.committed = number;
         }
-        if number.is_multiple_of(7) && log.maintain(Time(number * Time::SECOND.0)).is_err() {
+        if number.is_multiple_of(7) && log.maintain(Time::after_start(Duration::from_secs(number))).is_err() {
             break;
         }
         progress.synced = progress.synced.max(log.synced_sequence());

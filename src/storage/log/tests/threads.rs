@@ -37,10 +37,10 @@ fn concurrent_commits_lose_nothing() {
                 .collect();
             scope.spawn(|| {
                 start.wait();
-                let mut time = Time::SECOND;
+                let mut time = Time::after_start(Duration::SECOND);
                 while !done.load(Ordering::Acquire) {
                     log.maintain(time).unwrap();
-                    time = time.plus(Time::SECOND);
+                    time = time.plus(Duration::SECOND);
                     thread::yield_now();
                 }
             });
@@ -75,7 +75,7 @@ fn syncs_never_overlap() {
         scope.spawn(|| {
             start.wait();
             for second in 0..300 {
-                log.maintain(Time(second * Time::SECOND.0)).unwrap();
+                log.maintain(Time::after_start(Duration::from_secs(second))).unwrap();
             }
         });
         scope.spawn(|| {

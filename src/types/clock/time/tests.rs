@@ -69,21 +69,21 @@ fn versions_are_unique_across_threads() {
 
 #[test]
 fn time_advances_after_step_back() {
-    let (clock, second, hour) = (ProcessClock::new(), Time::SECOND, Time(3_600_000_000));
+    let (clock, second, hour) = (ProcessClock::new(), Duration::SECOND, Duration::from_secs(3_600));
     let before = wall_clock().plus(hour);
     assert_eq!(clock.now_at(before, || second), before);
-    let set_back = before.since(hour).plus(second);
+    let set_back = before.minus(hour).plus(second);
     assert_eq!(clock.now_at(set_back, || second.plus(second)), before.plus(second));
 }
 
 /// A thread sleeps for a second after it has read the monotonic clock, and another thread writes meanwhile.
 #[test]
 fn descheduled_thread_does_not_skew_clock() {
-    let (clock, second) = (ProcessClock::new(), Time::SECOND);
+    let (clock, second) = (ProcessClock::new(), Duration::SECOND);
     let start = Time(clock.started.load(Ordering::Relaxed));
     clock.now_at(start, || {
         clock.version_at(start.plus(second));
-        Time(0)
+        Duration::ZERO
     });
     assert_eq!(clock.now_at(start.plus(second), || second), start.plus(second));
 }
@@ -91,9 +91,9 @@ fn descheduled_thread_does_not_skew_clock() {
 /// A store that is opened after the clock was set back finds such a version in its log.
 #[test]
 fn time_advances_from_future_version() {
-    let (clock, ahead) = (ProcessClock::new(), wall_clock().plus(Time(3_600_000_000)));
+    let (clock, ahead) = (ProcessClock::new(), wall_clock().plus(Duration::from_secs(3_600)));
     clock.observe(Version { time: ahead, ..Version::ZERO });
-    assert!(clock.now_at(wall_clock(), || clock.elapsed().plus(Time::SECOND)) >= ahead.plus(Time::SECOND));
+    assert!(clock.now_at(wall_clock(), || clock.elapsed().plus(Duration::SECOND)) >= ahead.plus(Duration::SECOND));
 }
 
 #[test]
@@ -101,5 +101,5 @@ fn versions_rise_after_clock_overflow() {
     let clock = ProcessClock::new();
     let versions: Vec<Version> = (0..10_000).map(|_| clock.version_at(Time::NEVER)).collect();
     assert!(versions.is_sorted_by(|one, next| one < next));
-    assert!(clock.now_at(Time::NEVER, || Time::SECOND) < Time(TIME_MAX));
+    assert!(clock.now_at(Time::NEVER, || Duration::SECOND) < Time(TIME_MAX));
 }

@@ -100,7 +100,7 @@ fn later_lower_version_is_lost_to_skew() {
     assert_eq!(counts(&acks), (1, 0));
     let loss = &acks.lost_to_skew.newest[0];
     assert_eq!((loss.lost.version.coordinator, loss.winner.version.coordinator), (NodeId(3), NodeId(2)));
-    assert_eq!((loss.before(), loss.ahead()), (Time(500), Time(399_500)));
+    assert_eq!((loss.before(), loss.ahead()), (Duration::from_micros(500), Duration::from_micros(399_500)));
 }
 
 #[test]
@@ -130,6 +130,9 @@ fn stored_indeterminate_write_causes_skew_loss() {
         acks.on_stored(&key(), acknowledged, start, newer, Time(21));
         assert_eq!(counts(&acks), (lost, 0), "{newer:?}");
         let loss = acks.lost_to_skew.newest.front();
-        assert_eq!(loss.map(|loss| (loss.before(), loss.ahead())), (lost > 0).then_some((Time(5), Time(480))));
+        assert_eq!(
+            loss.map(|loss| (loss.before(), loss.ahead())),
+            (lost > 0).then_some((Duration::from_micros(5), Duration::from_micros(480)))
+        );
     }
 }

@@ -1,6 +1,7 @@
 //! Each rule broken once.
 
 use super::*;
+use crate::types::Time;
 
 const A: NodeId = NodeId(1);
 
@@ -47,8 +48,11 @@ fn read_may_miss_concurrent_write() {
 #[test]
 fn answer_must_meet_deadline() {
     let mut checker = ValueChecker::default();
-    assert_eq!(checker.on_answered(1, A, Time(10), Time(10)), None);
-    assert_eq!(checker.on_answered(2, A, Time(11), Time(10)).unwrap().invariant.name(), "KV-11");
+    assert_eq!(checker.on_answered(1, A, Duration::from_micros(10), Duration::from_micros(10)), None);
+    assert_eq!(
+        checker.on_answered(2, A, Duration::from_micros(11), Duration::from_micros(10)).unwrap().invariant.name(),
+        "KV-11"
+    );
 }
 
 #[test]

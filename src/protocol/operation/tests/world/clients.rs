@@ -124,7 +124,7 @@ impl World {
         let old = self.running[index].machine.version_of_put();
         self.forbid(index, old);
         self.running[index].round += 1;
-        let time = self.now.max(above.time).plus(Time(1));
+        let time = self.now.max(above.time).plus(Duration::from_micros(1));
         self.running[index].machine.set_version(Version { time, coordinator: NodeId(index as u32), counter: 1 });
     }
 

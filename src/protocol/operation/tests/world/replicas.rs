@@ -121,7 +121,7 @@ impl World {
     }
 
     /// Time passes: every machine is woken that wants to be.
-    pub(super) fn pass(&mut self, by: Time) {
+    pub(super) fn pass(&mut self, by: Duration) {
         let until = self.now.plus(by);
         while let Some(at) = self.next_wake().filter(|at| *at <= until) {
             self.now = self.now.max(at);
