@@ -2,8 +2,8 @@
 //!
 //! For a report, all nodes are asked for their pages at once, and a node that does not answer counts as down.
 
-use super::messages::{BadField, MembersPage, StatusPage};
-use super::{LiveClient, NodeAddr, NodeResponse};
+use super::messages::{MembersPage, StatusPage};
+use super::{LiveClient, NodeAddr};
 use crate::api::summary::outage_note;
 use crate::api::{
     Error, Inspection, LeaderReport, LeaderView, MemberViewReport, MembersReport, MetricsView, NoLeaderReason,
@@ -190,13 +190,12 @@ impl LiveClient {
 
     /// Returns the counters of each node that answers.
     fn counters(&mut self) -> Result<Vec<NodeCounters>, Error> {
-        // A silent node is reported only once. The requests below add to `silent`, hence the copy.
+        // A silent node is reported only once. The request below adds to `silent`, hence the copy.
         let was_silent = self.silent.clone();
-        let metrics = self.get_each(&self.routing.nodes(), "/metrics");
 
         let mut all = Vec::new();
-        for ((node, status), metrics) in self.all_pages::<StatusPage>("/status")?.into_iter().zip(metrics) {
-            let (Some(status), Some(metrics)) = (status, metrics) else {
+        for (node, status) in self.all_pages::<StatusPage>("/status")? {
+            let Some(status) = status else {
                 if !was_silent.contains_key(&node.address) {
                     self.notes.push(format!("{node} does not answer"));
                 }
@@ -206,8 +205,8 @@ impl LiveClient {
             all.push(NodeCounters {
                 id: node.label,
                 operations: status.operation_counts(),
-                cache_hits: replica_reads(&metrics, "cache")?,
-                cache_misses: replica_reads(&metrics, "log")?,
+                cache_hits: status.cache_hits,
+                cache_misses: status.cache_misses,
                 hints: status.hints,
                 tombstones: status.tombstones,
                 log_bytes: status.log_bytes,
@@ -219,13 +218,4 @@ impl LiveClient {
 
 fn leader_view(node: &NodeAddr, status: &StatusPage) -> LeaderView {
     LeaderView { node: node.label.clone(), leader: status.leader.clone(), term: status.term }
-}
-
-/// Finds the number of reads from `source` in a node's metrics.
-fn replica_reads(metrics: &NodeResponse, source: &str) -> Result<u64, Error> {
-    let name = format!("kvsim_replica_reads_total{{from=\"{source}\"}}");
-    let text = String::from_utf8_lossy(&metrics.body);
-    let value = text.lines().find_map(|line| line.strip_prefix(&name));
-    let value = value.ok_or_else(|| metrics.malformed(BadField::missing(&name)))?;
-    value.trim().parse().map_err(|_| metrics.malformed(BadField::invalid(&name)))
 }

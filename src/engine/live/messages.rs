@@ -40,6 +40,9 @@ pub struct StatusPage {
     pub keys: u64,
     pub tombstones: u64,
     pub log_bytes: u64,
+    /// The values that its replica has read from the cache, and from the log.
+    pub cache_hits: u64,
+    pub cache_misses: u64,
     pub in_flight: u64,
     /// The hints that wait for unreachable replicas.
     pub hints: u64,

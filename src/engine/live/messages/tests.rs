@@ -8,7 +8,7 @@ pub fn status() -> Json {
     json!({
         "node": "a", "number": 1, "address": "127.0.0.1:1", "state": "serving", "outage": null,
         "cluster": "00000000000000c1", "epoch": 3, "copies": 3, "ring_change": "reading both", "leader": "a", "term": 1,
-        "keys": 4, "tombstones": 5, "log_bytes": 6, "in_flight": 0, "hints": 0,
+        "keys": 4, "tombstones": 5, "log_bytes": 6, "cache_hits": 7, "cache_misses": 8, "in_flight": 0, "hints": 0,
         "operations": { "ok": 7, "failed": 8, "indeterminate": 9 },
     })
 }

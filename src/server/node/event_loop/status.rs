@@ -34,6 +34,8 @@ impl NodeLoop {
             keys: stats.keys,
             tombstones: stats.tombstones,
             log_bytes: stats.log_bytes,
+            cache_hits: stats.hits,
+            cache_misses: stats.misses,
             in_flight: self.node.tasks().count() as u64,
             hints: self.node.hints().counts().pending,
             operations: EndedOperations { ok: counts.ok, failed: counts.failed, indeterminate: counts.indeterminate },
