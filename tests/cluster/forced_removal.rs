@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use kvsim::internals::api::{AdminCommand, NodeState};
+use kvsim::internals::api::{AdminCommand, DiskCorruption, NodeState};
 use kvsim::internals::cluster::{Backing, Rig};
 use kvsim::internals::storage::{Disk, MemoryDisk};
 use kvsim::internals::types::{NodeId, Rng};
@@ -368,4 +368,23 @@ fn rejected_removal_keeps_voters() {
         assert_filled(&mut cluster, 20);
         assert_sound(&mut cluster);
     }
+}
+
+/// Its log no longer says that the keys were cleared, and no other node can tell it.
+#[test]
+fn only_node_that_has_lost_a_clear_needs_a_reopening() {
+    let disk: Arc<dyn Disk> = Arc::new(MemoryDisk::new());
+    let config = ClusterConfig { nodes: 1, recover_prefix: true, ..small(5) };
+    let open = || Cluster::open(config.clone(), Backing::Disk(Arc::clone(&disk))).unwrap().0;
+    let mut cluster = open();
+    fill(&mut cluster, 10);
+    cluster.clear_data().unwrap();
+    cluster.damage_disk("node1", DiskCorruption::Wiped).unwrap();
+    let error = cluster.restart("node1").unwrap_err();
+    assert!(error.to_string().ends_with("reopen the directory with --recover prefix"), "{error}");
+    drop(cluster);
+
+    let mut cluster = open();
+    fill(&mut cluster, 10);
+    assert_filled(&mut cluster, 10);
 }
