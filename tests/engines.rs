@@ -213,9 +213,11 @@ fn own_engine_has_the_commands_of_the_client() {
 #[test]
 #[ignore = "slow"]
 fn own_engine_removes_a_lost_majority() {
-    let lose = "put a 1 --consistency all; kill node1; kill node2; advance 5s";
-    let run = Run::new("kvsim", &format!("{lose}; removenode node1 node2 --force; nodes; get a"));
-    assert!(run.errors.is_empty(), "{:?}", run.errors);
+    // The survivor has not heard of the deaths yet.
+    let lose = "put a 1 --consistency all; kill node1; kill node2\nremovenode node1 --force";
+    let run = Run::new("kvsim", &format!("{lose}\nremovenode node1 node2 --force; nodes; get a"));
+    let [refused] = &run.errors[..] else { panic!("{:?}", run.errors) };
+    assert!(refused.to_string().contains("removenode node1 node2 --force"), "{refused}");
     assert_eq!((run.last("nodes")["nodes"].as_array().unwrap().len(), &run.last("get")["value"]), (1, &json!("1")));
 }
 

@@ -417,6 +417,7 @@ impl EngineCluster {
 
     /// Removes a node, after it has handed its keys over. A node that is down needs `force`.
     fn remove_node(&mut self, name: &str, force: bool) -> Result<ServerChangeReport, Error> {
+        let kind = self.kind;
         let local = self.local()?;
         let members = local.sites();
         let mut others = members.clone();
@@ -428,6 +429,16 @@ impl EngineCluster {
         if others.is_empty() {
             let hint = if self.kind == EngineKind::Redis { "exit ends the cluster" } else { "add another node first" };
             return Err(error(ErrorCode::LastNode, format!("'{name}' is the last node"), hint));
+        }
+        // kvsim's nodes can remove several dead nodes at once, and may have no leader until they do.
+        let names = members.iter().map(|site| site.name.clone());
+        let down = Vec::from_iter(names.filter(|it| local.state(it) == NodeState::Down));
+        if kind == EngineKind::Kvsim
+            && is_down
+            && down.len() < members.len()
+            && let Some(other) = down.iter().find(|it| *it != name)
+        {
+            return Err(Error::ReceiverDown { label: other.clone(), leavers: down });
         }
         let before = self.prepare_change(if is_down { &others } else { &members })?;
         let followers = self.take_followers(&site, &mut others)?;

@@ -4,10 +4,11 @@
 
 use super::http::{NoResponse, NodeRequest, NodeResponse};
 use super::keys::percent_encoded;
-use super::messages::{ClearReply, RemovalReply, RepairReply, StatusPage};
+use super::messages::{ClearReply, GossipMember, MembersPage, RemovalReply, RepairReply, StatusPage};
 use super::{LiveClient, NodeAddr, undelivered};
 use crate::api::movement::MoveTracker;
 use crate::api::{AdminResult, Diagnostic, Error, RepairReport, RingChangeReport};
+use crate::protocol::membership::MemberState;
 use crate::protocol::ring_change::{Change, RepairStats};
 use crate::ring::topology::{Topology, TopologyRecord};
 use crate::types::{Duration, Time};
@@ -20,10 +21,10 @@ impl LiveClient {
         for label in &labels {
             self.select(Some(label.as_str()))?;
         }
-        if labels.len() != 1
-            && let Some(node) = self.reachable()?.into_iter().find(|node| labels.contains(&node.label))
-        {
-            return Err(Error::LeavingNodeUp { label: node.label });
+        match self.reachable()?.into_iter().find(|node| labels.contains(&node.label)) {
+            Some(node) if labels.len() != 1 => return Err(Error::LeavingNodeUp { label: node.label }),
+            None if force => self.await_detection(&labels)?,
+            _ => {}
         }
 
         // A failed count must not keep a node in the ring.
@@ -50,6 +51,25 @@ impl LiveClient {
         let mut report = RingChangeReport { is_remote: true, ..tracker.report(&topology(rest), pairs, &[], took) };
         report.notes.extend(notes);
         Ok(AdminResult::Removed(report))
+    }
+
+    /// Waits for a while until the other nodes have declared the silent nodes `labels` dead. The leader judges a removal by
+    /// its gossip, and would take a node that has just died for one that can hand over its data.
+    fn await_detection(&mut self, labels: &[String]) -> Result<(), Error> {
+        let deadline = self.http.now().plus(DETECTION_TIMEOUT);
+        let others = self.reachable()?;
+        loop {
+            let pages = self.pages::<MembersPage>(&others, "/members")?.into_iter().filter_map(|(_, page)| page);
+            let is_undetected =
+                |member: GossipMember| labels.contains(&member.node) && member.state < MemberState::Down;
+            if !pages.flat_map(|page| page.members).any(is_undetected) || self.http.now() >= deadline {
+                return Ok(());
+            }
+            if self.http.is_interrupted() {
+                return Err(Error::LeavingNodeSuspect { label: labels.join(", ") });
+            }
+            std::thread::sleep(DETECTION_POLL.into());
+        }
     }
 
     /// Runs anti-entropy: the replicas of every range are compared and made equal.
@@ -128,5 +148,9 @@ fn confirm_cleared(response: NodeResponse) -> Result<ClearReply, Error> {
     response.into_success()?.parse()
 }
 
+/// The longest wait for gossip to report a death: about twice what it takes.
+const DETECTION_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time between two looks at the gossip: one of its rounds.
+const DETECTION_POLL: Duration = Duration::from_millis(100);
 /// The longest wait for a ring change.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(125);

@@ -156,7 +156,9 @@ impl NodeViews for LiveClient {
 
         let absence = leader.is_none().then(|| NoLeaderReason {
             why: "no reachable node knows a leader".to_owned(),
-            remedy: "restart nodes until a majority of the voters is up".to_owned(),
+            remedy: "restart nodes until a majority of the voters is up, or name all that are permanently lost in one \
+                     removenode --force"
+                .to_owned(),
         });
         let epoch = self.routing.epoch;
         let known_to = agreeing.into_iter().map(|view| view.node).collect();
