@@ -191,7 +191,7 @@ pub struct Log {
     synced: AtomicU64,
     /// The last sequence number that the disk has.
     synced_sequence: AtomicU64,
-    /// The [`Time`] of the last sync of the policy `interval`.
+    /// The time of the last sync of the policy `interval`.
     last_sync: AtomicU64,
     failure: OnceLock<StorageError>,
 }

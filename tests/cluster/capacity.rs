@@ -319,7 +319,7 @@ fn operations_in_flight_count_per_coordinator() {
 #[test]
 fn read_asks_further_replicas_at_its_hedge() {
     let took = |hedge: Option<u64>| {
-        let resends = ResendOptions { hedge: hedge.map(|ms| Duration::from_millis(ms)), ..ResendOptions::default() };
+        let resends = ResendOptions { hedge: hedge.map(Duration::from_millis), ..ResendOptions::default() };
         let mut cluster = cluster_of(3, ClusterConfig { resends, ..small(1) });
         let second = cluster.locate(b"k").unwrap().replicas.swap_remove(1);
         cluster.pause(&second).unwrap();

@@ -55,6 +55,7 @@ impl LiveClient {
 
     /// Waits for a while until the other nodes have declared the silent nodes `labels` dead. The leader judges a removal by
     /// its gossip, and would take a node that has just died for one that can hand over its data.
+    #[expect(clippy::disallowed_methods, reason = "only asking again can find out what another program knows")]
     fn await_detection(&mut self, labels: &[String]) -> Result<(), Error> {
         let deadline = self.http.now().plus(DETECTION_TIMEOUT);
         let others = self.reachable()?;
