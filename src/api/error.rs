@@ -157,6 +157,8 @@ pub enum Error {
     LastCopy { label: String, keys: u64 },
     /// E136: a ring change was rolled back, because a node that it needs does not answer.
     ChangeAborted { label: String },
+    /// E136: nothing was cleared, because some keys have no quorum without this node.
+    ClearLacksQuorum { label: String },
     /// E136: a join or a removal has had no effect, because `leader` stopped leading and its successor found nothing to
     /// resume.
     ChangeLost { leader: String },
@@ -210,6 +212,7 @@ impl Error {
             | Error::NodePaused { .. }
             | Error::NotPaused { .. }
             | Error::ChangeAborted { .. }
+            | Error::ClearLacksQuorum { .. }
             | Error::ChangeLost { .. }
             | Error::ChangeOverloaded { .. }
             | Error::ReceiverRecovering { .. }
@@ -400,13 +403,16 @@ impl Error {
                 error(format!("{asked}: the write may or may not take effect")).hint(format!("{READ_PROVES_NOTHING}: write it again"))
             }
             Self::NoLeader { why, remedy } => error(format!("no leader: {why}")).unchanged().hint(remedy.to_owned()),
-            Self::ChangeForgotten { gone } => match gone.first() {
-                Some(first) => error("no remaining node has heard of the last addnode, removenode or clear".to_owned())
-                    .unchanged()
-                    .hint(format!("start a node that has, so that they learn it (at the prompt: restart {first}; advance 5s)")),
-                None => error("the log of the only node has lost the last addnode, removenode or clear".to_owned())
-                    .hint("exit, and reopen the directory with --recover prefix"),
-            },
+            Self::ChangeForgotten { gone } if gone.is_empty() => {
+                error("the log of the only node has lost the last addnode, removenode or clear".to_owned())
+                    .hint("exit, and reopen the directory with --recover prefix")
+            }
+            Self::ChangeForgotten { gone } => {
+                let each = |verb| Vec::from_iter(gone.iter().map(|label| format!("{verb} {label}"))).join("; ");
+                error("no remaining node has heard of the last addnode, removenode or clear".to_owned()).unchanged().hint(
+                    format!("let them learn it first (at the prompt: {}; advance 5s; {})", each("restart"), each("kill")),
+                )
+            }
             Self::LeaderSteppedDown => {
                 error("the leader has stepped down: the next one resumes the change, or rolls it back".to_owned())
                     .hint("check /ring")
@@ -462,6 +468,11 @@ impl Error {
             ))
             .hint("it must serve a page of up to 256 KiB within 500 ms: lower the load, or start kvsim with more --capacity \
                      or --bandwidth"),
+            Self::ClearLacksQuorum { label } => {
+                error(format!("node '{label}' does not answer, and some keys have no quorum without it")).unchanged().hint(
+                    format!("bring it back first (at the prompt: heal, then restart {label} if it is down), or remove it"),
+                )
+            }
             Self::ChangeAborted { label } => {
                 error(format!("node '{label}' does not answer, so the ring change was rolled back")).hint(format!(
                     "bring the node back first (at the prompt: heal, then restart {label} if it is down or its \
@@ -483,7 +494,7 @@ impl Error {
             ))
             .hint("try again in a few seconds (at the prompt: advance 10s)"),
             Self::ReceiverDown { label, leavers } => {
-                error(format!("node '{label}' does not answer, so the ring change was rolled back"))
+                error(format!("node '{label}' does not answer either, so the ring stays as it was"))
                     .hint(format!("restart {label} first, or remove it too: removenode {} --force", leavers.join(" ")))
             }
             Self::Setting { setting, given, least, most } => {

@@ -24,7 +24,7 @@ use crate::protocol::agent::{ChangeId, LeaderTask};
 use crate::protocol::envelope::{Body, Envelope, RequestId};
 use crate::protocol::ring_change::{Change, ChangeOutcome, RingChange, TransferStats};
 use crate::ring::topology::Stage;
-use crate::types::{Key, NodeId, Time};
+use crate::types::{Key, NodeId, Time, Version};
 
 /// The change in progress, and the outcomes of earlier ones.
 #[derive(Debug, Default)]
@@ -67,6 +67,8 @@ pub(super) struct ChangeWaiter {
     pub(super) command: AdminCommand,
     /// The number of keys that were visible when a clearing was submitted.
     pub(super) cleared_keys: u64,
+    /// The newest version that existed then.
+    pub(super) newest: Version,
     pub(super) reply: Sender<Result<AdminResult, Error>>,
 }
 
@@ -128,9 +130,9 @@ impl ChangeLog {
         self.running.as_ref().or(self.retiring.as_ref().map(|(change, _)| change))
     }
 
-    /// Returns true if no change is in progress or waiting to be retried.
+    /// Returns true if no change is in progress or waiting to be retried, and no node has yet to be stopped.
     pub(super) fn is_idle(&self) -> bool {
-        self.current().is_none() && self.retry.is_none()
+        self.current().is_none() && self.retry.is_none() && !self.has_former_members
     }
 
     pub(super) fn on_task_begun(&mut self, world: &World, leader: NodeId, id: ChangeId, task: LeaderTask) {
@@ -308,7 +310,9 @@ impl Cluster {
         let nodes = change.nodes();
         let Some(tracker) = &mut change.tracker else {
             if let (Change::Clear(_), Some(waiter)) = (asked, &change.waiter) {
-                return AdminResult::Cleared(waiter.cleared_keys);
+                return AdminResult::Cleared(
+                    waiter.cleared_keys.saturating_sub(missed_keys(&self.world, waiter.newest)),
+                );
             }
             let took = self.world.now.since(change.started);
             return AdminResult::Repaired(RepairReport::of(moved, |node| self.world.label(node), took));
@@ -388,6 +392,16 @@ impl Cluster {
 pub(super) fn machine<'a>(world: &'a World, change: &ObservedChange) -> Option<&'a RingChange> {
     let (id, machine) = world.agent(change.leader)?.change()?;
     (id == change.id).then_some(machine)
+}
+
+/// Counts the keys with a version up to `newest` that the last clear has missed. Only silent nodes knew those versions.
+fn missed_keys(world: &World, newest: Version) -> u64 {
+    // Listing the keys takes long.
+    if newest <= world.topology.record().cleared_before {
+        return 0;
+    }
+    let (keys, _) = world.list(None, usize::MAX);
+    keys.iter().filter(|key| key.visible && key.version <= newest).count() as u64
 }
 
 /// Starts tracking a change, if nodes join or leave in it.

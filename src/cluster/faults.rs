@@ -193,7 +193,8 @@ impl FaultInjection for Cluster {
             notes.extend(self.world.nodes.keys().filter_map(|id| self.world.stopped_log_note(*id)));
         }
         if scope == HealScope::All {
-            for label in self.world.down_nodes() {
+            let given_up = self.world.given_up();
+            for label in self.world.down_nodes().into_iter().filter(|label| !given_up.contains(label)) {
                 notes.push(format!("{label} is down: restart {label} brings it back"));
             }
         }

@@ -82,7 +82,7 @@ pub enum Rejection {
     Up(NodeId),
     /// The node is down, and the removal is not forced.
     Down(NodeId),
-    /// `node` would stay, but is down too. `leavers` includes it.
+    /// `node` would stay, but is down too. `leavers` includes it, and all others that are down.
     SurvivorDown { node: NodeId, leavers: BTreeSet<NodeId> },
     /// All members are down.
     AllDown(NodeId),
@@ -201,8 +201,9 @@ pub fn appointment(
 ) -> Result<Vec<NodeId>, Rejection> {
     let record = topology.record();
     let survivors = || record.members.iter().filter(|member| !gone.contains(&member.id));
-    if let Some(node) = survivors().map(|member| member.id).find(|node| !health(*node).is_up) {
-        return Err(Rejection::SurvivorDown { node, leavers: gone.iter().copied().chain([node]).collect() });
+    let down = || survivors().map(|member| member.id).filter(|node| !health(*node).is_up);
+    if let Some(node) = down().next() {
+        return Err(Rejection::SurvivorDown { node, leavers: gone.iter().copied().chain(down()).collect() });
     }
 
     let candidates: Vec<Member> = survivors().filter(|member| !health(member.id).has_lost_vote).cloned().collect();
@@ -306,7 +307,7 @@ impl Node {
     /// Prepares the forced removal of `leavers`. If most voters are missing, the first voter of the [`appointment`]
     /// proposes it. The survivors then elect a leader, which can remove the nodes.
     ///
-    /// It does nothing during a ring change, or while a survivor is suspected or at another epoch: that survivor may be
+    /// It does nothing if a ring change can no longer abort, or while a survivor is suspected or at another epoch: that survivor may be
     /// dead, or know a newer topology. The caller tries again until there is a leader.
     ///
     /// # Errors
@@ -315,7 +316,7 @@ impl Node {
     pub(super) fn appoint_voters(&mut self, now: &Now, leavers: &BTreeSet<NodeId>) -> Result<(), Rejection> {
         let committed = self.agent.election().committed();
         let is_forced = matches!(self.removal(now, leavers, true)?, Change::ForceRemove(_));
-        if !is_forced || committed.stage().is_some() || self.missing_voters().is_empty() {
+        if !is_forced || !committed.record().can_abort() || self.missing_voters().is_empty() {
             return Ok(());
         }
 

@@ -304,7 +304,7 @@ impl Election {
     }
 
     /// Makes [an appointment](self#an-appointment): the committed topology with these `voters`, this node among them.
-    /// The node then campaigns as usual. Repeating the call changes nothing.
+    /// A ring change under way is aborted. The node then campaigns as usual. Repeating the call changes nothing.
     pub fn appoint(&mut self, now: Time, voters: Vec<NodeId>, rng: &mut dyn FnMut() -> u64, out: &mut ElectionOutbox) {
         if self.has_lost_vote || self.appointment().is_some_and(|open| open.record().voters == voters) {
             return;
@@ -314,7 +314,9 @@ impl Election {
         let gap = APPOINTMENT_GAP * u64::from(self.me.0);
         let term = self.term() + gap;
         let epoch = Epoch(self.newest().epoch.max(self.committed.epoch()).0 + gap);
-        let topology = Arc::new(Topology::new(TopologyRecord { epoch, voters, ..self.committed.record().clone() }));
+        let record =
+            TopologyRecord { epoch, voters, change: None, dead: Vec::new(), ..self.committed.record().clone() };
+        let topology = Arc::new(Topology::new(record));
 
         self.step_down(out);
         self.state.accepted = Some(AcceptedTopology { term, topology, former: Vec::new() });

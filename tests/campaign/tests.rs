@@ -158,12 +158,12 @@ fn few_seeds_of_transactions_are_clean() {
 /// virtual seconds. A node can get worse in all of these and violate no invariant. Find out why one has changed before you
 /// change it here.
 const SERVICE: [[u64; 5]; 6] = [
-    [6_978, 33_634, 84_342, 50, 164],
-    [9_163, 30_262, 84_506, 28, 158],
-    [5_348, 21_472, 77_355, 77, 182],
-    [8_099, 19_597, 84_094, 55, 196],
-    [9_039, 27_326, 90_702, 61, 198],
-    [6_590, 12_194, 96_040, 103, 179],
+    [7_098, 34_024, 85_126, 49, 166],
+    [9_163, 30_262, 84_607, 28, 159],
+    [5_336, 20_103, 78_128, 65, 190],
+    [8_047, 24_674, 86_463, 59, 213],
+    [8_934, 26_279, 91_121, 60, 200],
+    [6_658, 12_125, 99_473, 105, 190],
 ];
 /// The changes of [`SERVICE`] that are accepted, in percent. Other random delays alone move the counts a little.
 const TOLERANCE: [u64; 5] = [3, 20, 10, 20, 10];

@@ -215,3 +215,26 @@ fn clear_covers_versions_that_the_leader_has_not_seen() {
         assert_eq!(cluster.get(&key, &at(Level::All)).unwrap().value, None, "{ahead} us ahead");
     }
 }
+
+/// node4 and node5 are a quorum for some keys. They would acknowledge writes below a clear that they have not heard of.
+#[test]
+fn clear_needs_a_quorum_of_every_range() {
+    let mut cluster = cluster_of(5, small(1));
+    fill(&mut cluster, 10);
+    let sides = [&["node1", "node2", "node3"][..], &["node4", "node5"]];
+    cluster.partition(&sides.map(|side| Vec::from_iter(side.iter().map(|it| it.to_string()))), false).unwrap();
+    let error = cluster.clear_data().unwrap_err();
+    assert!(error.to_string().contains("some keys have no quorum without it: nothing was changed"), "{error}");
+    cluster.heal(HealScope::All);
+    assert_eq!(cluster.clear_data().unwrap(), 10);
+}
+
+#[test]
+fn clear_does_not_count_a_key_that_it_misses() {
+    let mut cluster = cluster_of(3, small(1));
+    fill(&mut cluster, 10);
+    cluster.skew("node3", HOUR_US).unwrap();
+    cluster.partition(&[vec!["node1".to_owned(), "node2".to_owned()], vec!["node3".to_owned()]], false).unwrap();
+    cluster.put(b"ahead", b"1", &via("node3", Level::One)).unwrap();
+    assert_eq!((cluster.clear_data().unwrap(), cluster.count()), (10, 1));
+}

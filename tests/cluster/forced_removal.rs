@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use kvsim::internals::api::{AdminCommand, DiskCorruption, NodeState};
+use kvsim::internals::api::{AdminCommand, DiskCorruption, FaultInjection, NodeState};
 use kvsim::internals::cluster::{Backing, Rig};
 use kvsim::internals::storage::{Disk, MemoryDisk};
 use kvsim::internals::types::{NodeId, Rng};
@@ -67,11 +67,9 @@ fn replaced_voter_is_not_started_again() {
     appoint_without(&mut cluster, "node1");
     let error = cluster.restart("node1").unwrap_err();
     assert!(error.to_string().ends_with("finish its removal: removenode node1 --force"), "{error}");
-    let error = cluster.repair().unwrap_err();
-    assert!(
-        error.to_string().ends_with("removenode node1 --force)") && !error.to_string().contains("restart"),
-        "{error}"
-    );
+    assert_eq!(cluster.add_node("node3", 1.0).unwrap_err().to_string(), error.to_string());
+    assert!(cluster.leader().absence.unwrap().remedy.starts_with("finish the forced removal"));
+    assert_eq!(cluster.heal_faults(HealScope::All).notes, [""; 0]);
 
     cluster.remove_node("node1", true).unwrap();
     assert_filled(&mut cluster, 10);
@@ -153,20 +151,43 @@ fn appointment_is_above_all_that_the_dead_have_done() {
 /// The keys would come back. The operator's rule forbids that, and the hint is the way out.
 #[test]
 fn survivors_must_know_the_last_clear() {
+    let mut cluster = cluster_of(3, copies(3, 5));
+    fill(&mut cluster, 10);
+    cluster.kill("node3").unwrap();
+    cluster.clear_data().unwrap();
+    let dead = killed(&mut cluster, &[1, 2]);
+    cluster.restart("node3").unwrap();
+    let error = cluster.remove_nodes(&dead, true).unwrap_err();
+    assert!(
+        error.to_string().ends_with("restart node1; restart node2; advance 5s; kill node1; kill node2)"),
+        "{error}"
+    );
+
+    dead.iter().for_each(|node| drop(cluster.restart(node).unwrap()));
+    cluster.advance(Duration::from_secs(5));
+    killed(&mut cluster, &[1, 2]);
+    cluster.remove_nodes(&dead, true).unwrap();
+    assert_eq!(cluster.count(), 0);
+    assert_sound(&mut cluster);
+}
+
+#[test]
+fn appointment_aborts_a_change_whose_end_the_survivor_has_missed() {
     let mut cluster = cluster_of(2, copies(3, 5));
     fill(&mut cluster, 10);
+    cluster.start_add_node("node3", 1.0).unwrap();
+    while cluster.world_view().topology_at(NodeId(2)).unwrap().stage().is_none() {
+        cluster.step();
+    }
+    cluster.advance(Duration::from_millis(2));
     cluster.kill("node2").unwrap();
-    cluster.clear_data().unwrap();
-    cluster.kill("node1").unwrap();
-    cluster.restart("node2").unwrap();
-    let error = cluster.remove_node("node1", true).unwrap_err();
-    assert!(error.to_string().ends_with("restart node1; advance 5s)"), "{error}");
-
-    cluster.restart("node1").unwrap();
     cluster.advance(Duration::from_secs(5));
     cluster.kill("node1").unwrap();
+    cluster.restart("node2").unwrap();
+    assert!(cluster.world_view().topology_at(NodeId(2)).unwrap().stage().is_some() && cluster.ring_change().is_none());
+
     cluster.remove_node("node1", true).unwrap();
-    assert_eq!(cluster.count(), 0);
+    assert_filled(&mut cluster, 10);
     assert_sound(&mut cluster);
 }
 
@@ -220,6 +241,14 @@ fn error_names_other_dead_nodes() {
     assert_eq!(cluster.nodes().len(), 5);
     cluster.remove_nodes(&both, true).unwrap();
     assert_sound(&mut cluster);
+}
+
+#[test]
+fn error_names_a_whole_lost_majority() {
+    let mut cluster = cluster_of(5, copies(3, 9));
+    killed(&mut cluster, &[1, 2, 3]);
+    let error = cluster.remove_node("node1", true).unwrap_err();
+    assert!(error.to_string().ends_with("removenode node1 node2 node3 --force"), "{error}");
 }
 
 /// Several nodes can be removed together only by force, and only if they are down. At least one node must remain.
@@ -387,4 +416,24 @@ fn only_node_that_has_lost_a_clear_needs_a_reopening() {
     let mut cluster = open();
     fill(&mut cluster, 10);
     assert_filled(&mut cluster, 10);
+}
+
+/// No node notices the backup, because node2 has restarted too. It must tell node1 of the terms that node1 has lost.
+#[test]
+fn non_voter_corrects_a_leader_that_has_lost_its_terms() {
+    let mut cluster = cluster_of(2, copies(3, 5));
+    cluster.advance(Duration::SECOND);
+    cluster.back_up("node1").unwrap();
+    for _ in 0..3 {
+        cluster.kill("node1").unwrap();
+        cluster.restart("node1").unwrap();
+        cluster.advance(Duration::SECOND);
+    }
+    cluster.kill("node2").unwrap();
+    cluster.damage_disk("node1", DiskCorruption::Backup).unwrap();
+    cluster.restart("node1").unwrap();
+    cluster.restart("node2").unwrap();
+    cluster.advance(Duration::from_secs(10));
+    assert_eq!(cluster.leader().known_to, ["node1", "node2"]);
+    assert!(cluster.world_view().term_of(NodeId(1)) > 4);
 }

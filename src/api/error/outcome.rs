@@ -217,6 +217,9 @@ pub(crate) fn aborted(
     if matches!(change, Change::Repair) {
         return Error::NodeDown { label };
     }
+    if matches!(change, Change::Clear(_)) {
+        return Error::ClearLacksQuorum { label };
+    }
     if silent.keys > 0 && matches!(members, [last] if last.id == silent.id) {
         return Error::LastCopy { label, keys: silent.keys };
     }

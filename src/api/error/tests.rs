@@ -29,6 +29,7 @@ fn messages_match_snapshot() {
         Error::NodeGivenUp { label: label(), leavers: vec![label(), "node2".to_owned()] },
         Error::ChangeForgotten { gone: vec![label()] },
         Error::ChangeForgotten { gone: Vec::new() },
+        Error::ClearLacksQuorum { label: label() },
         Error::NodeUp { label: label() },
         Error::NodePaused { label: label() },
         Error::NotPaused { label: label() },

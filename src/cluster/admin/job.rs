@@ -7,7 +7,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::task::{Poll, ready};
 
 use super::settle::poll_settled;
-use super::validate::{check_ready, check_restart, joiner, removal};
+use super::validate::{check_none_given_up, check_ready, check_restart, joiner, removal};
 use super::voters::{check_survivors, follow_only_node, poll_appointment};
 use super::wait::{WaitTimer, poll_change, poll_gossip, poll_idle_leader};
 use crate::api::{AdminCommand, AdminResult, Error, RestartReport, RingChangeReport};
@@ -62,6 +62,7 @@ impl AdminJob {
         // A restart stays possible on full disks, because only a restart makes a stopped log take writes again.
         if !matches!(command, AdminCommand::Restart { .. }) {
             cluster.world.check_room()?;
+            check_none_given_up(&cluster.world, &command)?;
         }
 
         let started = cluster.world.now;
@@ -200,7 +201,7 @@ impl AdminJob {
         let (reply, submitted) = channel();
         self.submitted = Some(submitted);
         let cleared_keys = if matches!(command, AdminCommand::ClearData) { cluster.world.count() } else { 0 };
-        cluster.begin_change(leader, ChangeWaiter { command, cleared_keys, reply });
+        cluster.begin_change(leader, ChangeWaiter { command, cleared_keys, newest: cluster.world.newest, reply });
         Poll::Ready(Ok(()))
     }
 

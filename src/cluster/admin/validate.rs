@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::api::Error;
+use crate::api::{AdminCommand, Error};
 use crate::cluster::change::ChangeLog;
 use crate::cluster::world::World;
 use crate::node;
@@ -60,4 +60,15 @@ pub(super) fn check_restart(world: &World, label: &str) -> Result<(), Error> {
         _ => return Ok(()),
     };
     Err(Error::NodeGivenUp { label: label.to_owned(), leavers })
+}
+
+/// Checks that no node was given up, unless `command` removes all that were. Other commands would ask for their restart.
+pub(super) fn check_none_given_up(world: &World, command: &AdminCommand) -> Result<(), Error> {
+    let leavers = world.given_up();
+    let is_removed =
+        |label| matches!(command, AdminCommand::RemoveNodes { labels, force: true } if labels.contains(label));
+    match leavers.iter().find(|label| !is_removed(label)) {
+        Some(label) => Err(Error::NodeGivenUp { label: label.clone(), leavers: leavers.clone() }),
+        None => Ok(()),
+    }
 }

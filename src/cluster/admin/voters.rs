@@ -94,10 +94,10 @@ pub(super) fn check_survivors(world: &World, gone: &BTreeSet<NodeId>) -> Result<
     }
 
     if !survivors().any(|id| knows_last_change(world, id)) {
-        // The voters are the likeliest to know it.
-        let mut gone = Vec::from_iter(gone.iter().copied());
-        gone.sort_by_key(|id| !world.topology.record().voters.contains(id));
-        return Err(Error::ChangeForgotten { gone: world.labels_of(&gone) });
+        // A node that was given up may not start, so the hint names it only if there is no other.
+        let (given_up, others): (Vec<_>, _) =
+            world.labels_of(gone).into_iter().partition(|it| world.given_up().contains(it));
+        return Err(Error::ChangeForgotten { gone: if others.is_empty() { given_up } else { others } });
     }
     voters.first().copied().ok_or(Error::NoNodes)
 }
@@ -118,7 +118,7 @@ pub(super) fn follow_only_node(cluster: &mut Cluster, id: NodeId) -> Result<(), 
     if has_newest && world.term_of(id) >= world.ready_term {
         return Ok(());
     }
-    if !has_newest && !knows_last_change(world, id) {
+    if !has_newest && (own.stage().is_some() || !knows_last_change(world, id)) {
         cluster.kill(&world.label(id))?;
         return Err(Error::ChangeForgotten { gone: Vec::new() });
     }
@@ -132,12 +132,13 @@ pub(super) fn follow_only_node(cluster: &mut Cluster, id: NodeId) -> Result<(), 
     Ok(())
 }
 
-/// Returns true if a node's topology has the true members and the last clear. Its epoch and its voters may be older.
+/// Returns true if a node's topology has the true members and the last clear. Its epoch and its voters may be older, and
+/// it may have missed the end of a change that was aborted.
 fn knows_last_change(world: &World, id: NodeId) -> bool {
     let Some(own) = world.agent(id).map(|agent| agent.election().committed().record()) else { return false };
     let newest = world.topology.record();
     own.members.iter().map(|member| member.id).eq(newest.members.iter().map(|member| member.id))
-        && own.change.is_none()
+        && own.can_abort()
         && newest.change.is_none()
         && own.cleared_before == newest.cleared_before
 }

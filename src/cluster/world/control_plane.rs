@@ -101,7 +101,7 @@ impl World {
 
     /// Returns the labels of the nodes for whose removal voters were appointed.
     pub(crate) fn given_up(&self) -> Vec<String> {
-        self.labels_of(&self.ids_where(|_, host| host.is_given_up))
+        self.labels_of(&self.ids_where(|_, host| host.is_given_up && !host.is_retiring))
     }
 
     /// Returns true if the log of a member that is up has the current topology on its disk.

@@ -156,9 +156,10 @@ impl NodeViews for LiveClient {
 
         let absence = leader.is_none().then(|| NoLeaderReason {
             why: "no reachable node knows a leader".to_owned(),
-            remedy: "restart nodes until a majority of the voters is up, or name all that are permanently lost in one \
-                     removenode --force"
-                .to_owned(),
+            remedy:
+                "restart nodes until a majority of the voters is up, but none that a removenode --force has named; \
+                     or remove all lost nodes with one such command"
+                    .to_owned(),
         });
         let epoch = self.routing.epoch;
         let known_to = agreeing.into_iter().map(|view| view.node).collect();

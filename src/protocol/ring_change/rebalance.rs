@@ -108,7 +108,7 @@ impl Rebalance {
             (Some(Stage::Retiring), ChangePhase::Sync) => discard_lost_ranges(run),
             (Some(Stage::Retiring), ChangePhase::Finish) => publish_new_ring(run),
             (None, ChangePhase::Fence) => match self.clears.take() {
-                Some(before) => publish_clear(run, before),
+                Some(before) => clear(run, before),
                 None => self.finish(run),
             },
             _ => return false,
@@ -354,7 +354,17 @@ fn publish_stage(run: &mut ChangeRun, stage: Stage) {
     run.publish(TopologyRecord { change: Some((stage, record.next_members().to_vec())), ..record });
 }
 
-fn publish_clear(run: &mut ChangeRun, before: Version) {
+/// Publishes a clear, if a majority of the owners of every range has answered the fence.
+///
+/// Those know every version that a quorum has stored. And silent nodes must not be a quorum by themselves: they would
+/// acknowledge later writes below the version of the clear, which may be ahead of their clocks.
+fn clear(run: &mut ChangeRun, before: Version) {
+    let short = run.topology.ring().ranges().map(|(_, owners)| *owners).find(|owners| !run.has_majority(owners));
+    if let Some(silent) = short.and_then(|owners| owners.as_slice().iter().copied().find(|it| run.silent.contains(it)))
+    {
+        return run.give_up(silent);
+    }
+
     let record = run.topology.next_record();
     run.publish(TopologyRecord { cleared_before: record.cleared_before.max(before).max(run.newest), ..record });
 }

@@ -7,7 +7,7 @@
 //! Caveat: a voter that is merely down is not replaced. It may return, and is not missed while a majority lives. A voter
 //! that has lost its vote is replaced, because it does not vote until it is restored.
 
-use super::{Member, TopologyRecord};
+use super::{Member, Stage, TopologyRecord};
 use crate::types::NodeId;
 
 /// The largest number of voters; two of them may fail. With more, each topology would wait for more disks.
@@ -24,6 +24,11 @@ pub fn founding_voters(members: &[Member]) -> Vec<NodeId> {
 type NodeTest<'a> = &'a dyn Fn(NodeId) -> bool;
 
 impl TopologyRecord {
+    /// Returns true if the members' ring is whole: no change is under way, or no read has asked the next ring yet.
+    pub fn can_abort(&self) -> bool {
+        self.change.as_ref().is_none_or(|(stage, _)| *stage < Stage::ReadBoth)
+    }
+
     /// Returns the voters that the next topology should have, or `None` if they are the present ones.
     ///
     /// Voters that leave the ring or have lost their vote are dropped. Live members of both rings fill up, lowest number

@@ -125,9 +125,10 @@ impl NodeLoop {
         let down: Vec<&str> = down.map(|member| &*member.label).collect();
         let missing: Vec<String> = self.node.missing_voters().into_iter().map(|voter| self.name(voter)).collect();
 
-        // A removal cannot begin while another change is in progress.
-        let may_remove = topology.stage().is_none();
-        let start = format!("start {} again", down.join(", "));
+        // A removal cannot begin while another change has to go on.
+        let may_remove = topology.record().can_abort();
+        // This node may not have heard of an appointment that another has made.
+        let start = format!("start {} again, but none that a removenode --force has named", down.join(", "));
         let remedy = match missing.first() {
             // The former voters must not run beside the appointed ones.
             Some(_) if self.node.agent().election().appointment().is_some() => {
@@ -135,7 +136,7 @@ impl NodeLoop {
             }
             Some(_) if !down.is_empty() && may_remove => {
                 let all_down = down.join(" ");
-                format!("{start}, or remove nodes that are permanently lost: removenode {all_down} --force")
+                format!("{start}; or remove nodes that are permanently lost: removenode {all_down} --force")
             }
             Some(_) if !down.is_empty() => start,
             // These voters are up, but have lost their votes. Any forced removal appoints others.
