@@ -1,7 +1,7 @@
 //! Keeps nodes that were removed from changing anything here.
 //!
 //! Nodes that were removed by force and started again may have formed a second cluster. Its epoch can be the higher one,
-//! so its topology would replace the true one, and could clear all keys. A node that leaves in order is still heard for a
+//! so its topology would replace the true one, and could clear all keys. A node that has just left is still heard for a
 //! while: it has clients to answer, and may lead the change that removes it.
 
 use super::{Node, Now};
@@ -10,7 +10,7 @@ use crate::protocol::envelope::{Body, Envelope};
 use crate::ring::topology::Topology;
 use crate::types::{Duration, NodeId};
 
-/// The time for which a node that has left in order may finish its work.
+/// The time for which a node that has left the ring may finish its work.
 pub const MAX_LINGER: Duration = Duration::from_secs(15);
 
 impl Node {
@@ -34,7 +34,7 @@ impl Node {
         }
     }
 
-    /// Notes the nodes that leave in order with the `next` topology, which the agent has not adopted yet.
+    /// Notes the nodes that leave with the `next` topology, which the agent has not adopted yet.
     pub(super) fn note_leavers(&mut self, now: &Now, next: &Topology) {
         let last = self.agent.adopted();
         if next.epoch() <= last.epoch() {
@@ -43,7 +43,7 @@ impl Node {
 
         self.lingering.retain(|_, until| now.monotonic < *until);
         let nodes = last.nodes().into_iter().map(|member| member.id);
-        let leavers = nodes.filter(|node| next.has_removed(*node) && !last.record().dead.contains(node));
+        let leavers = nodes.filter(|node| next.has_removed(*node));
         self.lingering.extend(leavers.map(|node| (node, now.monotonic.plus(MAX_LINGER))));
     }
 }

@@ -107,6 +107,9 @@ fn removed_node_cannot_replace_the_topology() {
     let now = net.now();
     net.node(leader).administer(&now, &remove(&[&format!("node{removed}")], true)).unwrap();
     net.advance(Duration::SECOND);
+    let (now, fetch) = (net.now(), message(removed, leader, RequestId::Agent, Body::Agent(AgentMessage::Fetch)));
+    assert!(!net.node(leader).ignores(&now, &fetch), "it may still have clients");
+    net.advance(MAX_LINGER);
 
     let (now, own) = (net.now(), net.node(leader).replica().topology());
     let topology = Arc::new(Topology::new(own.next_record()));
