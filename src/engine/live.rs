@@ -106,9 +106,11 @@ impl LiveClient {
         LiveClient::with_routing(config, routing)
     }
 
-    /// Returns another client of the same cluster, with connections of its own.
+    /// Returns another client of the same cluster, with connections of its own. Only a timeout ends its requests.
     pub fn fork(&self) -> LiveClient {
-        LiveClient::with_routing(self.config.clone(), Arc::clone(&self.routing))
+        let mut fork = LiveClient::with_routing(self.config.clone(), Arc::clone(&self.routing));
+        fork.http.blocks = true;
+        fork
     }
 
     fn with_routing(config: ClientSettings, routing: Arc<RoutingTable>) -> LiveClient {

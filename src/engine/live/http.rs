@@ -4,6 +4,7 @@
 //! It then closes the connection. That ends the thread, and tells a node that is late not to begin the request.
 //!
 //! Otherwise the thread stays for the next request. Starting one for each would cost a fifth of a cluster's throughput.
+//! Handing it over still costs a few percent, so the clients of a load, which nothing interrupts, send their own.
 
 use std::cell::RefCell;
 use std::io::ErrorKind;
@@ -36,12 +37,22 @@ pub struct NodeRequest {
     pub condition: Option<(&'static str, String)>,
     /// True if it changes nothing. Only such a request may be sent again after a node may have received it.
     pub is_repeatable: bool,
+    /// The limit of each step of the request, in place of the agent's.
+    pub step_timeout: Option<Duration>,
 }
 
 impl NodeRequest {
     /// Returns a request without a body.
     pub fn new(method: &'static str, path: &str) -> NodeRequest {
-        NodeRequest { method, path: path.to_owned(), body: Vec::new(), condition: None, is_repeatable: method == "GET" }
+        let is_repeatable = method == "GET";
+        NodeRequest {
+            method,
+            path: path.to_owned(),
+            body: Vec::new(),
+            condition: None,
+            is_repeatable,
+            step_timeout: None,
+        }
     }
 
     /// Sends the request for `node` to `address`, and blocks until the response is there.
@@ -56,7 +67,15 @@ impl NodeRequest {
             }
         }
 
-        let (head, mut body) = agent.run(request.body(&self.body)?)?.into_parts();
+        let mut request = request.body(&self.body)?;
+        if let Some(timeout) = self.step_timeout {
+            let timeout = Some(timeout.into());
+            let sending = agent.configure_request(request).timeout_connect(timeout).timeout_send_request(timeout);
+            request =
+                sending.timeout_send_body(timeout).timeout_recv_response(timeout).timeout_recv_body(timeout).build();
+        }
+
+        let (head, mut body) = agent.run(request)?.into_parts();
         let body = body.with_config().limit(MAX_RESPONSE_BYTES).read_to_vec()?;
         let sender = format!("the node at {address}");
         Ok(NodeResponse {
@@ -143,11 +162,14 @@ pub struct HttpClient {
     workers: RefCell<Workers>,
     clock: MonotonicClock,
     pub interrupt: Arc<AtomicBool>,
+    /// True if a single request blocks the caller, and does not see the `interrupt`.
+    pub blocks: bool,
 }
 
 impl HttpClient {
     pub fn new() -> HttpClient {
-        HttpClient { workers: RefCell::new(Workers::new()), clock: MonotonicClock::start(), interrupt: Arc::default() }
+        let workers = RefCell::new(Workers::new());
+        HttpClient { workers, clock: MonotonicClock::start(), interrupt: Arc::default(), blocks: false }
     }
 
     pub fn is_interrupted(&self) -> bool {
@@ -160,6 +182,11 @@ impl HttpClient {
     }
 
     pub fn send(&self, node: &NodeAddr, request: NodeRequest, timeout: Duration) -> Result<NodeResponse, NoResponse> {
+        if self.blocks {
+            // ureq closes the connection after a timeout.
+            let request = NodeRequest { step_timeout: Some(timeout), ..request };
+            return send_once(&self.workers.borrow().agent, node, &request);
+        }
         self.send_all(vec![(node, request, timeout)]).swap_remove(0)
     }
 
@@ -303,6 +330,16 @@ mod tests {
     use std::thread::ThreadId;
 
     use super::*;
+
+    #[test]
+    fn blocking_client_times_out_without_a_thread() {
+        let client = HttpClient { blocks: true, ..HttpClient::new() };
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let node = node_at(&listener.local_addr().unwrap().to_string());
+        let result = client.send(&node, NodeRequest::new("PUT", "/kv/k"), Duration::from_millis(50));
+        assert!(matches!(result, Err(NoResponse::Unsure(why)) if why == TOO_LATE));
+        assert!(client.workers.borrow().threads.is_empty());
+    }
 
     #[test]
     fn requests_share_one_thread() {
