@@ -437,3 +437,18 @@ fn non_voter_corrects_a_leader_that_has_lost_its_terms() {
     assert_eq!(cluster.leader().known_to, ["node1", "node2"]);
     assert!(cluster.world_view().term_of(NodeId(1)) > 4);
 }
+
+/// The new node has the id of one that has left, and none of its duties.
+#[test]
+fn only_node_may_forget_a_former_member() {
+    let mut cluster = cluster_of(1, ClusterConfig { recover_prefix: true, ..small(5) });
+    cluster.add_node("node2", 1.0).unwrap();
+    fill(&mut cluster, 10);
+    cluster.advance(Duration::from_secs(2));
+    cluster.remove_node("node2", false).unwrap();
+    cluster.damage_disk("node1", DiskCorruption::Wiped).unwrap();
+    cluster.restart("node1").unwrap();
+    cluster.add_node("node3", 1.0).unwrap();
+    assert_eq!(cluster.world_view().nodes(), [NodeId(1), NodeId(2)]);
+    assert_sound(&mut cluster);
+}

@@ -55,7 +55,7 @@ impl Watcher {
                 return;
             }
             Ok(Outcome::Contended { .. }) => return,
-            _ if self.is_contended(answer.operation) => return,
+            _ if self.is_contended(answer.operation) || self.has_missed_its_turn(answer) => return,
             Ok(Outcome::Indeterminate(_)) if began_with_read(answer) && !hedges_in_time => return,
             Ok(Outcome::Indeterminate(_)) if is_overtaken() || was_held_up() => return,
             Ok(Outcome::Indeterminate(_)) => "does not complete",

@@ -66,8 +66,9 @@ impl Watcher {
             Observation::Answered { id, .. } => self.end_exchange(id),
 
             Observation::HostAdded(node) => {
-                // Its id may have belonged to a node that never joined.
+                // Its id may have belonged to a node that never joined, or one that the only log has forgotten.
                 self.gossip.on_created(node);
+                self.confirmed.remove(&node);
                 self.on_faults_changed(world);
             }
             Observation::HostRemoving(node) => self.before_removal(world, node),

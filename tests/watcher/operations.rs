@@ -38,6 +38,7 @@ pub(super) struct Exchange {
     answered_at: Time,
     /// True if [all was well](is_all_well) at the start.
     began_well: bool,
+    had_rare_branches: bool,
     /// The coordinator's epoch at the start.
     epoch: Epoch,
     /// The time of the last prepare that began an attempt of an update.
@@ -68,6 +69,7 @@ impl Watcher {
     pub fn begin_exchange(&mut self, world: &WorldView, id: OperationId, client: &PendingClient) {
         let exchange = Exchange {
             began_well: is_all_well(world, client),
+            had_rare_branches: world.config.rare_branches,
             epoch: client.epoch,
             started: world.now,
             has_steps: matches!(client.request.op, ClientOp::Transaction(_)),
@@ -197,6 +199,13 @@ impl Watcher {
     pub(super) fn is_contended(&self, operation: OperationId) -> bool {
         let is_late = |exchange: &Exchange| exchange.prepared > Some(exchange.started) || exchange.has_steps;
         self.exchanges.get(&operation).is_some_and(is_late)
+    }
+
+    /// Returns true if an update has had its turn only just before its deadline, and rare branches have then made the
+    /// coordinator take all replicas for dead. It has sent nothing, so [`Watcher::is_contended`] cannot tell.
+    pub(super) fn has_missed_its_turn(&self, answer: &ClientAnswer) -> bool {
+        let is_unsent = |exchange: &Exchange| exchange.had_rare_branches && exchange.requests.is_empty();
+        answer.is_update && answer.outcome.is_ok() && self.exchanges.get(&answer.operation).is_some_and(is_unsent)
     }
 
     fn wrong_update(&self, exchange: &Exchange, answer: &ClientAnswer) -> Option<Mismatch> {
