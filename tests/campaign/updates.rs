@@ -20,6 +20,10 @@ use crate::watcher::Watch;
 
 /// Turns most requests of a plan into requests for hot keys.
 pub(super) fn add_to(plan: &mut SeedPlan, rng: &mut Rng) {
+    // A frame must have room for a page of versions, and these keys are longer than the others.
+    let limits = &mut plan.config.limits;
+    limits.frame_bytes = limits.frame_bytes.max(limits.page_keys * MAX_KEY_BYTES);
+
     let keys = 1 + rng.below(3);
     let routed = [0, 30, 100][rng.below(3) as usize];
     // Each seed leaves out some kinds. Without plain writes, for example, fewer outcomes are indeterminate.
@@ -182,6 +186,9 @@ impl HotClients {
         judge_keys(Invariant::Kv14, &self.history.history().operations)
     }
 }
+
+/// A hot key with the number of its period is no longer than this.
+const MAX_KEY_BYTES: usize = 12;
 
 #[cfg(test)]
 mod tests;
