@@ -16,7 +16,7 @@ pub use clients::*;
 pub use faults::*;
 pub use message_kind::MessageKind;
 pub use metrics::*;
-pub use node_state::NodeState;
+pub use node_state::{NodeState, stage_name};
 pub use servers::*;
 
 use serde::{Deserialize, Serialize};

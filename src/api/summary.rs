@@ -8,7 +8,7 @@ use super::report::{
     StatusReport, TokenReport,
 };
 use crate::node::Replica;
-use crate::ring::topology::{Stage, Topology};
+use crate::ring::topology::Topology;
 use crate::ring::{Member, Ring};
 use crate::types::{Entry, Epoch, Key, NodeId, Time};
 
@@ -195,9 +195,4 @@ pub(super) fn balance(nodes: impl Iterator<Item = (u64, u16)>) -> (f64, f64) {
 
     // Without nodes or without keys, both ratios would divide by zero.
     if mean <= 0.0 { (0.0, 0.0) } else { (variance.sqrt() / mean, max / mean) }
-}
-
-/// Returns the name of a stage, or `settled` if the ring is not changing.
-pub fn stage_name(stage: Option<Stage>) -> &'static str {
-    stage.map_or("settled", Stage::name)
 }

@@ -7,7 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Serialize, Serializer};
 
-use crate::api::summary::stage_name;
+use super::node_state::stage_name;
 use crate::ring::topology::Stage;
 
 /// An object with one field: these bytes as text under this name, or null. Bytes that are not UTF-8 go into

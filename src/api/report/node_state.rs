@@ -1,8 +1,9 @@
-//! The state of a node, for every backend.
+//! The state of a node and the stage of the ring, for every backend.
 
 use std::fmt;
 
 use crate::protocol::membership::MemberState;
+use crate::ring::topology::Stage;
 use crate::storage::StorageError;
 use crate::types::{named_enum, serde_by_name};
 
@@ -78,4 +79,9 @@ impl fmt::Display for NodeState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
     }
+}
+
+/// Returns the name of a stage, or `settled` if the ring is not changing.
+pub fn stage_name(stage: Option<Stage>) -> &'static str {
+    stage.map_or("settled", Stage::name)
 }

@@ -1,7 +1,7 @@
 //! `nodes` and `stats`: tables with a row for each node.
 
 use super::{TextWriter, TimeBase};
-use crate::api::summary::stage_name;
+use crate::api::stage_name;
 use crate::api::{ChangeUnderWay, Fault, NodeReport, NodeState, OperationCounts, StatsReport, StatusReport};
 use crate::command::numbers::{bytes, counted, grouped, percent, share};
 

@@ -3,8 +3,8 @@
 use super::EventTopic::{self, Words};
 use super::{EventKind, Trace, TraceEvent};
 use crate::api::OperationKind;
+use crate::api::stage_name;
 use crate::api::stats::OpStatus;
-use crate::api::summary::stage_name;
 use crate::cluster::world::World;
 use crate::cluster::world::observation::{ChangeOrigin, Crash, FaultUnit, LossCause, Observation, Sink};
 use crate::node::{Durability, NodeEvent};
