@@ -35,10 +35,10 @@ mod updates;
 mod views;
 mod workload;
 
-use kvsim::internals::api::{Fault, KillStage};
-use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
-use kvsim::simulator::RequestOptions;
-use kvsim::{Cluster, Level};
+use kvsim::internals::api::{AdminCommand, Fault, KillStage, MessageKind};
+use kvsim::internals::cluster::{Backing, ClusterConfig, Rig, Trap, TrapEffect, TrapEvent};
+use kvsim::simulator::{Error, RequestOptions};
+use kvsim::{Cluster, Duration, Level};
 
 use crate::watcher::Watch;
 
@@ -74,6 +74,29 @@ fn fill(cluster: &mut Cluster, keys: u64) {
     for key in 0..keys {
         cluster.put(format!("key{key}").as_bytes(), format!("value{key}").as_bytes(), &at(Level::All)).unwrap();
     }
+}
+
+/// Clears the data, and kills `node` after it has told its newest version. It never confirms the clear, and stays down.
+#[track_caller]
+fn clear_unknown_to(cluster: &mut Cluster, node: &str) {
+    cluster.advance(Duration::SECOND);
+    let proposal = TrapEvent::Message(MessageKind::Propose);
+    let is_leader = cluster.leader().leader.as_deref() == Some(node);
+    if !is_leader {
+        cluster.set_trap(Trap { node: node.to_owned(), event: proposal, nth: 1, effect: TrapEffect::Lose }).unwrap();
+    }
+
+    let before = cluster.world_view().topology.epoch();
+    let mut job = cluster.start_admin(AdminCommand::ClearData).unwrap();
+    while cluster.world_view().topology.epoch() == before {
+        assert!(cluster.poll_admin(&mut job).is_none());
+        cluster.advance(Duration::from_micros(20));
+    }
+    cluster.kill(node).unwrap();
+    cluster.advance(Duration::from_secs(3));
+    let error = cluster.poll_admin(&mut job).unwrap().err().unwrap();
+    assert!(matches!(&error, Error::ClearUnconfirmed { label } if label == node), "{error}");
+    assert!(error.is_indeterminate());
 }
 
 #[track_caller]

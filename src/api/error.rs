@@ -157,8 +157,11 @@ pub enum Error {
     LastCopy { label: String, keys: u64 },
     /// E136: a ring change was rolled back, because a node that it needs does not answer.
     ChangeAborted { label: String },
-    /// E136: nothing was cleared, because some keys have no quorum without this node.
-    ClearLacksQuorum { label: String },
+    /// E136: nothing was cleared, because this node does not answer.
+    ClearNeedsNode { label: String },
+    /// E202: this node fell silent during a clear, or stopped leading it. **The clear may still take effect**, also on
+    /// writes that come later.
+    ClearUnconfirmed { label: String },
     /// E136: a join or a removal has had no effect, because `leader` stopped leading and its successor found nothing to
     /// resume.
     ChangeLost { leader: String },
@@ -212,7 +215,7 @@ impl Error {
             | Error::NodePaused { .. }
             | Error::NotPaused { .. }
             | Error::ChangeAborted { .. }
-            | Error::ClearLacksQuorum { .. }
+            | Error::ClearNeedsNode { .. }
             | Error::ChangeLost { .. }
             | Error::ChangeOverloaded { .. }
             | Error::ReceiverRecovering { .. }
@@ -226,7 +229,7 @@ impl Error {
             Error::ReplicaDisks { is_full: false, .. } => ErrorCode::WriteFailed,
             Error::NoMajority { is_disk_full: true, .. } => ErrorCode::DiskFull,
             Error::NoQuorum { .. } | Error::NoMajority { .. } => ErrorCode::NoQuorum,
-            Error::CommitUnknown { .. } => ErrorCode::Timeout,
+            Error::CommitUnknown { .. } | Error::ClearUnconfirmed { .. } => ErrorCode::Timeout,
             Error::WriteTimeout { .. } | Error::ReadTimeout { .. } | Error::WriteUnanswered { .. } => {
                 ErrorCode::Timeout
             }
@@ -259,6 +262,7 @@ impl Error {
             Error::Contended { may_have_written } => *may_have_written,
             // The ring change has begun.
             Error::LeaderSteppedDown
+            | Error::ClearUnconfirmed { .. }
             | Error::ChangeUnfinished { .. }
             | Error::ChangeBlocked { .. }
             | Error::ChangeNeeds { .. }
@@ -468,11 +472,13 @@ impl Error {
             ))
             .hint("it must serve a page of up to 256 KiB within 500 ms: lower the load, or start kvsim with more --capacity \
                      or --bandwidth"),
-            Self::ClearLacksQuorum { label } => {
-                error(format!("node '{label}' does not answer, and some keys have no quorum without it")).unchanged().hint(
-                    format!("bring it back first (at the prompt: heal, then restart {label} if it is down), or remove it"),
-                )
+            Self::ClearNeedsNode { label } => {
+                error(format!("node '{label}' does not answer, and a clear needs every node")).unchanged().hint(before_clear(label))
             }
+            Self::ClearUnconfirmed { label } => error(format!(
+                "node '{label}' has not confirmed the clear: it may take effect, and delete later writes too"
+            ))
+            .hint(before_clear(label)),
             Self::ChangeAborted { label } => {
                 error(format!("node '{label}' does not answer, so the ring change was rolled back")).hint(format!(
                     "bring the node back first (at the prompt: heal, then restart {label} if it is down or its \
@@ -544,6 +550,14 @@ fn too_few(acks: &[String], needed: usize, missing: &[(String, Absence)]) -> Str
 fn disk_remedy(is_full: bool, failed: &[String]) -> String {
     let mend = if is_full { "free some space" } else { "check the disk" };
     format!("{mend}, kill and restart {}", failed.join(", "))
+}
+
+/// Returns the remedy for a clear that the node `label` has not answered.
+fn before_clear(label: &str) -> String {
+    format!(
+        "bring it back (at the prompt: heal, then restart {label} if it is down or its disk has failed) or remove it, \
+         then clear again"
+    )
 }
 
 fn answers(needed: usize) -> &'static str {

@@ -17,6 +17,7 @@ use self::progress::aborted;
 use super::Cluster;
 use super::world::World;
 use super::world::observation::{ChangeOrigin, Observation, Sink};
+use crate::api::error::outcome;
 use crate::api::movement::MoveTracker;
 use crate::api::{AdminCommand, AdminResult, ChangeUnderWay, Error, PairReport, RepairReport, RingChangeReport};
 use crate::node::{Node, Rejection};
@@ -24,7 +25,7 @@ use crate::protocol::agent::{ChangeId, LeaderTask};
 use crate::protocol::envelope::{Body, Envelope, RequestId};
 use crate::protocol::ring_change::{Change, ChangeOutcome, RingChange, TransferStats};
 use crate::ring::topology::Stage;
-use crate::types::{Key, NodeId, Time, Version};
+use crate::types::{Key, NodeId, Time};
 
 /// The change in progress, and the outcomes of earlier ones.
 #[derive(Debug, Default)]
@@ -32,7 +33,7 @@ pub(super) struct ChangeLog {
     running: Option<ObservedChange>,
     /// A completed removal whose nodes still have clients, with its report.
     retiring: Option<(ObservedChange, RingChangeReport)>,
-    /// A repair or clearing that was lost with its leader. The next idle leader starts it again.
+    /// A repair that was lost with its leader. The next idle leader starts it again.
     retry: Option<ChangeWaiter>,
     /// True while nodes that are out of the ring have to go on running: see [`Cluster::stop_former_members`].
     has_former_members: bool,
@@ -67,8 +68,6 @@ pub(super) struct ChangeWaiter {
     pub(super) command: AdminCommand,
     /// The number of keys that were visible when a clearing was submitted.
     pub(super) cleared_keys: u64,
-    /// The newest version that existed then.
-    pub(super) newest: Version,
     pub(super) reply: Sender<Result<AdminResult, Error>>,
 }
 
@@ -201,7 +200,7 @@ impl Cluster {
         self.handle_outputs(leader);
     }
 
-    /// Starts the repair or clearing that was lost with its leader, if the present leader is idle.
+    /// Starts the repair that was lost with its leader, if the present leader is idle.
     pub(super) fn retry_change(&mut self) {
         let is_free = self.changes.running.is_none() && self.world.topology.stage().is_none();
         if is_free
@@ -249,8 +248,12 @@ impl Cluster {
         let joins = matches!(change.origin, ChangeOrigin::Operator(Change::Add(_)));
         let is_done = |node: &NodeId| self.world.ring_members().iter().any(|member| member.id == *node) == joins;
         match (&change.origin, resumed) {
-            // The topology names no stage for a clearing or a repair, so these begin again.
-            (ChangeOrigin::Operator(Change::Clear(_) | Change::Repair), _) => self.changes.retry = change.waiter,
+            // The topology names no stage for a repair, so it begins again.
+            (ChangeOrigin::Operator(Change::Repair), _) => self.changes.retry = change.waiter,
+            // A clear does not: if the second try were refused, its error would deny what the first may have done.
+            (ChangeOrigin::Operator(Change::Clear(_)), _) => {
+                self.changes.deliver(change, Err(Error::ClearUnconfirmed { label: self.world.label(former) }));
+            }
             (_, Some(id)) => self.changes.running = Some(ObservedChange { id, ..change }),
             // The leader has found nothing to resume, so the members of the ring tell how the change has ended.
             _ if change.nodes().iter().all(is_done) => {
@@ -290,13 +293,14 @@ impl Cluster {
                 self.changes.deliver(change, Err(error));
             }
             (ChangeOrigin::Operator(asked), ChangeOutcome::Complete(moved)) => {
-                match self.complete(&mut change, asked, &moved) {
+                let confirmed = outcome::check_confirmed(asked, &moved, &|node| self.world.label(node));
+                match confirmed.map(|()| self.complete(&mut change, asked, &moved)) {
                     // A removal ends only when the leaving nodes have answered their clients.
-                    AdminResult::Removed(report) => {
+                    Ok(AdminResult::Removed(report)) => {
                         self.changes.retiring = Some((change, report));
                         return self.finish_retirement();
                     }
-                    result => self.changes.deliver(change, Ok(result)),
+                    result => self.changes.deliver(change, result),
                 }
             }
         }
@@ -310,9 +314,7 @@ impl Cluster {
         let nodes = change.nodes();
         let Some(tracker) = &mut change.tracker else {
             if let (Change::Clear(_), Some(waiter)) = (asked, &change.waiter) {
-                return AdminResult::Cleared(
-                    waiter.cleared_keys.saturating_sub(missed_keys(&self.world, waiter.newest)),
-                );
+                return AdminResult::Cleared(waiter.cleared_keys);
             }
             let took = self.world.now.since(change.started);
             return AdminResult::Repaired(RepairReport::of(moved, |node| self.world.label(node), took));
@@ -392,16 +394,6 @@ impl Cluster {
 pub(super) fn machine<'a>(world: &'a World, change: &ObservedChange) -> Option<&'a RingChange> {
     let (id, machine) = world.agent(change.leader)?.change()?;
     (id == change.id).then_some(machine)
-}
-
-/// Counts the keys with a version up to `newest` that the last clear has missed. Only silent nodes knew those versions.
-fn missed_keys(world: &World, newest: Version) -> u64 {
-    // Listing the keys takes long.
-    if newest <= world.topology.record().cleared_before {
-        return 0;
-    }
-    let (keys, _) = world.list(None, usize::MAX);
-    keys.iter().filter(|key| key.visible && key.version <= newest).count() as u64
 }
 
 /// Starts tracking a change, if nodes join or leave in it.

@@ -37,6 +37,8 @@ pub struct HybridClock {
     /// The newest version that was issued or seen.
     last: Version,
     has_issued_last: bool,
+    /// Like `last`, with the versions from the future. It never falls.
+    newest: Version,
     /// See [`HybridClock::future`].
     future: Option<Time>,
     /// Counts the versions issued above those from the future.
@@ -52,6 +54,7 @@ impl HybridClock {
             highest_counter: 0,
             last: Version::ZERO,
             has_issued_last: false,
+            newest: Version::ZERO,
             future: None,
             above_future: 0,
         }
@@ -88,6 +91,7 @@ impl HybridClock {
         };
         self.has_issued_last = true;
         self.highest_counter = self.highest_counter.max(self.last.counter);
+        self.newest = self.newest.max(self.last);
         self.last
     }
 
@@ -102,13 +106,16 @@ impl HybridClock {
         self.above_future = self.above_future.wrapping_add(1);
         let time = version.time.plus(Duration::from_micros(1));
         self.observe_time(now, time);
-        Version { time, coordinator: self.coordinator, counter: self.above_future | ABOVE_FUTURE }
+        let above = Version { time, coordinator: self.coordinator, counter: self.above_future | ABOVE_FUTURE };
+        self.newest = self.newest.max(above);
+        above
     }
 
     /// Records a version seen in a request, a reply or a log.
     pub fn observe(&mut self, now: Time, version: Version) {
         self.fall_back(now);
         self.observe_time(now, version.time);
+        self.newest = self.newest.max(version);
         if version > self.last && !is_from_future(version, now) {
             self.last = version;
             self.has_issued_last = false;
@@ -128,10 +135,9 @@ impl HybridClock {
         self.future
     }
 
-    /// Returns a version at or above all that the clock has issued or seen, also those from the future.
+    /// Returns the newest version that the clock has issued or seen, also if it is from the future.
     pub fn newest(&self) -> Version {
-        let future = self.future.map(|time| Version { time: time.plus(Duration::from_micros(1)), ..Version::ZERO });
-        self.last.max(future.unwrap_or(Version::ZERO))
+        self.newest
     }
 
     /// Returns the time after which a version must not hide a write.

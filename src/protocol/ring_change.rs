@@ -88,7 +88,7 @@ pub enum ChangeOutcome {
 pub struct TransferStats {
     /// The data moved, by (donor, receiver).
     pub pairs: BTreeMap<(NodeId, NodeId), PairStats>,
-    /// The nodes that a repair left out because they did not answer.
+    /// The nodes that a repair or a clear left out because they did not answer.
     pub left_out: BTreeSet<NodeId>,
     /// The counters of a repair.
     pub compared: RepairStats,

@@ -185,11 +185,8 @@ fn value_expires_after_ttl() {
 fn clear_deletes_all_keys() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 20);
-    cluster.kill("node2").unwrap();
     assert_eq!(cluster.clear_data().unwrap(), 20);
     assert_eq!((cluster.count(), cluster.clear_data().unwrap()), (0, 0));
-    cluster.restart("node2").unwrap();
-    assert_eq!(cluster.count(), 0, "a node that was down has cleared too");
     cluster.put(b"key1", b"new", &PLAIN).unwrap();
     assert_eq!(cluster.get(b"key1", &at(Level::All)).unwrap().value, Some((*b"new").into()));
     assert_eq!(cluster.get(b"key2", &at(Level::All)).unwrap().value, None);
@@ -197,12 +194,12 @@ fn clear_deletes_all_keys() {
 }
 
 #[test]
-fn clear_hides_keys_of_partitioned_node() {
+fn clear_hides_keys_of_a_node_that_has_missed_it() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 2);
-    let sides = [vec!["node3".to_owned()], vec!["node1".to_owned(), "node2".to_owned()]];
-    cluster.partition(&sides, false).unwrap();
-    cluster.clear_data().unwrap();
+    super::clear_unknown_to(&mut cluster, "node3");
+    cluster.partition(&[vec!["node1", "node2"], vec!["node3"]], false).unwrap();
+    cluster.restart("node3").unwrap();
     assert_eq!(cluster.count(), 0);
 }
 

@@ -5,7 +5,7 @@ use kvsim::simulator::{HealScope, RequestOptions};
 use kvsim::{Cluster, Duration, Level};
 
 use super::workload::assert_sound;
-use super::{at, cluster_of, fill, small};
+use super::{at, clear_unknown_to, cluster_of, fill, small};
 
 const HOUR_US: i64 = 3_600_000_000;
 
@@ -216,25 +216,48 @@ fn clear_covers_versions_that_the_leader_has_not_seen() {
     }
 }
 
-/// node4 and node5 are a quorum for some keys. They would acknowledge writes below a clear that they have not heard of.
+/// Only node3 has the version from the future, so a clear without it would miss that key.
 #[test]
-fn clear_needs_a_quorum_of_every_range() {
-    let mut cluster = cluster_of(5, small(1));
-    fill(&mut cluster, 10);
-    let sides = [&["node1", "node2", "node3"][..], &["node4", "node5"]];
-    cluster.partition(&sides.map(|side| Vec::from_iter(side.iter().map(|it| it.to_string()))), false).unwrap();
-    let error = cluster.clear_data().unwrap_err();
-    assert!(error.to_string().contains("some keys have no quorum without it: nothing was changed"), "{error}");
-    cluster.heal(HealScope::All);
-    assert_eq!(cluster.clear_data().unwrap(), 10);
-}
-
-#[test]
-fn clear_does_not_count_a_key_that_it_misses() {
+fn clear_needs_every_node() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 10);
     cluster.skew("node3", HOUR_US).unwrap();
-    cluster.partition(&[vec!["node1".to_owned(), "node2".to_owned()], vec!["node3".to_owned()]], false).unwrap();
+    cluster.partition(&[vec!["node1", "node2"], vec!["node3"]], false).unwrap();
     cluster.put(b"ahead", b"1", &via("node3", Level::One)).unwrap();
-    assert_eq!((cluster.clear_data().unwrap(), cluster.count()), (10, 1));
+    let error = cluster.clear_data().unwrap_err();
+    assert!(error.to_string().contains("a clear needs every node: nothing was changed"), "{error}");
+    assert_eq!(cluster.count(), 11);
+
+    cluster.heal(HealScope::Network);
+    assert_eq!((cluster.clear_data().unwrap(), cluster.count()), (11, 0));
+    assert_sound(&mut cluster);
+}
+
+/// The clear is far ahead of node3's clock. Had it succeeded without node3, it would delete what node3 acknowledges next.
+#[test]
+fn write_after_a_successful_clear_is_kept() {
+    let mut cluster = cluster_of(3, small(1));
+    cluster.skew("node2", HOUR_US).unwrap();
+    cluster.put(b"ahead", b"1", &via("node2", Level::One)).unwrap();
+    cluster.skew("node2", 0).unwrap();
+    clear_unknown_to(&mut cluster, "node3");
+    cluster.restart("node3").unwrap();
+    cluster.clear_data().unwrap();
+
+    cluster.partition(&[vec!["node1", "node2"], vec!["node3"]], false).unwrap();
+    cluster.put(b"later", b"1", &via("node3", Level::One)).unwrap();
+    cluster.heal(HealScope::All);
+    cluster.advance(Duration::from_secs(10));
+    assert_eq!(value(&mut cluster, "later").as_deref(), Some("1"));
+    assert_sound(&mut cluster);
+}
+
+/// The next leader cannot tell the operator that nothing was changed.
+#[test]
+fn clear_that_loses_its_leader_is_indeterminate() {
+    let mut cluster = cluster_of(3, small(1));
+    fill(&mut cluster, 10);
+    let leader = cluster.leader().leader.unwrap();
+    clear_unknown_to(&mut cluster, &leader);
+    assert_eq!(cluster.count(), 0);
 }

@@ -153,8 +153,7 @@ fn appointment_is_above_all_that_the_dead_have_done() {
 fn survivors_must_know_the_last_clear() {
     let mut cluster = cluster_of(3, copies(3, 5));
     fill(&mut cluster, 10);
-    cluster.kill("node3").unwrap();
-    cluster.clear_data().unwrap();
+    super::clear_unknown_to(&mut cluster, "node3");
     let dead = killed(&mut cluster, &[1, 2]);
     cluster.restart("node3").unwrap();
     let error = cluster.remove_nodes(&dead, true).unwrap_err();

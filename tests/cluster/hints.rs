@@ -124,8 +124,9 @@ fn hints_are_bounded_and_expire() {
 #[test]
 fn clear_invalidates_hints() {
     let mut cluster = missed(small(7));
-    cluster.clear_data().unwrap();
+    // The hints wait until gossip has told their holders that node2 is back.
     cluster.restart("node2").unwrap();
+    cluster.clear_data().unwrap();
     cluster.advance(Duration::from_secs(3));
     assert_eq!(hints(&cluster).ended(HintOutcome::TooOld), 5);
     assert_eq!(cluster.get(b"key1", &RequestOptions::default()).unwrap().value, None);

@@ -490,10 +490,8 @@ fn unlisted_dead_receiver_aborts_removal() {
 fn clear_drops_keys_and_older_writes() {
     let mut world = World::with_nodes(3, 3);
     world.write(0..100, 1);
-    world.down.insert(NodeId(2));
     let before = entry(5).version;
     assert!(matches!(world.change(Change::Clear(before)), ChangeOutcome::Complete(_)));
-    world.down.remove(&NodeId(2));
     world.write(0..100, 4);
     for node in [1, 2, 3].map(NodeId) {
         assert!((0..100).all(|n| world.held(node, &key(n)).is_none()), "{node:?}");

@@ -4,13 +4,14 @@
 //! |---|---|---|
 //! | the next stage, or the new ring | a majority of the old and of the new owners of each moving range has confirmed the fence | MOVE-4 |
 //! | giving up on a node, or leaving it out | it has refused a request, or left one unanswered for the timeout; some fault has hit it, the leader or the network | AV-2 |
+//! | the success of a clear | it covers every write that was acknowledged before it; every member has confirmed it | KV-7 |
 //! | sending a request again | the last try is as old as the resend interval | AV-3 |
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use kvsim::Time;
 use kvsim::internals::api::Latency;
-use kvsim::internals::cluster::WorldView;
+use kvsim::internals::cluster::{WorldView, shown};
 use kvsim::internals::protocol::{ChangeId, ChangeOutcome, Envelope, RESEND_AFTER, Refusal, Reply, RequestId};
 use kvsim::internals::types::{Epoch, NodeId};
 use kvsim::simulator::{Invariant, Violation};
@@ -109,6 +110,23 @@ impl Watcher {
             Violation::new(Invariant::Move4, format!("ends the stage of epoch {}", epoch.0), found, expected)
                 .by(&[leader]),
         )
+    }
+
+    /// Checks that a clear has deleted all that was acknowledged before it `started`.
+    pub fn check_clear_covers(&self, world: &WorldView, started: Time) -> Option<Violation> {
+        let cleared = world.topology.record().cleared_before;
+        world.newest_versions(&[]).into_iter().find_map(|(key, held)| {
+            world.acks.newest(&key).filter(|write| write.version == held && write.at() < started && held > cleared)?;
+            let subject = format!("a clear up to version {cleared}");
+            Some(Violation::new(Invariant::Kv7, subject, format!("an earlier write of {}", shown(&key)), "none"))
+        })
+    }
+
+    /// Checks that no member can acknowledge a write below the clear that has just succeeded.
+    pub fn check_clear_is_known(&self, world: &WorldView) -> Option<Violation> {
+        let mut members = world.topology.record().members.iter().map(|member| member.id);
+        let node = members.find(|node| self.fenced.get(node) < Some(&world.topology.epoch()))?;
+        Some(Violation::new(Invariant::Kv7, "a clear that has succeeded", "no confirmation", "one").by(&[node]))
     }
 
     /// Checks the nodes that `leader` has called silent in a change that began at the time `started`.

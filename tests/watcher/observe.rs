@@ -1,10 +1,11 @@
 //! Reads the observations of the world, and gives each to the checks that need it.
 
 use kvsim::internals::api::HintOutcome;
-use kvsim::internals::cluster::{Crash, HostProcess, Observation, SimEvent, WorldView};
+use kvsim::internals::cluster::{ChangeOrigin, Crash, HostProcess, Observation, SimEvent, WorldView};
 use kvsim::internals::node::{ClientAnswer, CommitResult, NodeEvent};
 use kvsim::internals::protocol::{
-    AgentEvent, Body, Envelope, MembershipEvent, Outcome, Reply, Request, RequestId, is_from_future,
+    AgentEvent, Body, Change, ChangeOutcome, Envelope, MembershipEvent, Outcome, Reply, Request, RequestId,
+    is_from_future,
 };
 use kvsim::internals::types::{Key, NodeId, Version};
 use kvsim::simulator::{Error, ErrorCode};
@@ -107,8 +108,13 @@ impl Watcher {
                 self.probe_copying(world);
                 self.on_topology_changed(world, before);
             }
-            Observation::ChangeEnded { leader, outcome, started, .. } => {
-                self.check_silence(world, leader, outcome, started)
+            Observation::ChangeEnded { leader, origin, outcome, started } => {
+                self.check_silence(world, leader, outcome, started);
+                if let (ChangeOrigin::Operator(Change::Clear(_)), ChangeOutcome::Complete(moved)) = (origin, outcome) {
+                    let missed = self.check_clear_covers(world, started);
+                    let unknown = self.check_clear_is_known(world).filter(|_| moved.left_out.is_empty());
+                    self.findings.extend(missed.or(unknown));
+                }
             }
             Observation::WritingOff(dead) => self.on_forced_removal(world, dead, &world.newest_versions(dead)),
             _ => {}

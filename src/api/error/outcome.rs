@@ -4,7 +4,7 @@
 use super::{Absence, Error};
 use crate::node::Rejection;
 use crate::protocol::operation::{FailureReason, MissingReplicas, Outcome, Unavailable};
-use crate::protocol::ring_change::Change;
+use crate::protocol::ring_change::{Change, TransferStats};
 use crate::protocol::transaction::{StepFailure, TransactionError};
 use crate::ring::Member;
 use crate::ring::topology::NoPlan;
@@ -218,7 +218,7 @@ pub(crate) fn aborted(
         return Error::NodeDown { label };
     }
     if matches!(change, Change::Clear(_)) {
-        return Error::ClearLacksQuorum { label };
+        return Error::ClearNeedsNode { label };
     }
     if silent.keys > 0 && matches!(members, [last] if last.id == silent.id) {
         return Error::LastCopy { label, keys: silent.keys };
@@ -242,6 +242,18 @@ pub(crate) fn aborted(
         Error::ChangeOverloaded { label }
     } else {
         Error::ChangeAborted { label }
+    }
+}
+
+/// Returns the error for a change that is complete, if it is a clear that has left a node out.
+pub(crate) fn check_confirmed(
+    change: &Change,
+    moved: &TransferStats,
+    name: &impl Fn(NodeId) -> String,
+) -> Result<(), Error> {
+    match (change, moved.left_out.first()) {
+        (Change::Clear(_), Some(&silent)) => Err(Error::ClearUnconfirmed { label: name(silent) }),
+        _ => Ok(()),
     }
 }
 

@@ -201,7 +201,7 @@ impl AdminJob {
         let (reply, submitted) = channel();
         self.submitted = Some(submitted);
         let cleared_keys = if matches!(command, AdminCommand::ClearData) { cluster.world.count() } else { 0 };
-        cluster.begin_change(leader, ChangeWaiter { command, cleared_keys, newest: cluster.world.newest, reply });
+        cluster.begin_change(leader, ChangeWaiter { command, cleared_keys, reply });
         Poll::Ready(Ok(()))
     }
 

@@ -165,3 +165,15 @@ fn known_future_disables_skew_allowance() {
     clock.observe(Time(HOUR), Version::ZERO);
     assert_eq!((clock.future(), clock.horizon(Time(HOUR))), (None, Time(HOUR).plus(MAX_AHEAD)));
 }
+
+/// A clear asks for it, and would miss the version.
+#[test]
+fn newest_outlives_a_clock_that_passes_it_and_returns() {
+    let at = |seconds| Time::after_start(Duration::from_secs(seconds));
+    let ahead = Version { time: at(100), ..Version::ZERO };
+    let mut clock = HybridClock::new(NodeId(1));
+    clock.observe(at(1), ahead);
+    clock.observe(at(200), Version::ZERO);
+    clock.next(at(2));
+    assert_eq!(clock.newest(), ahead);
+}

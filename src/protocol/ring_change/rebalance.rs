@@ -9,8 +9,12 @@
 //!
 //! Each stage is a topology with the next epoch. It is published, then sent to every node as a fence, and only then acted
 //! on. The last topology has no stage, and only needs to be announced. Clearing the data and replacing voters consist of
-//! that last step alone, after a fence of the present topology. A clear learns there which versions it must cover: the
-//! clock of another node may be ahead of the leader's.
+//! that last step alone, after a fence of the present topology.
+//!
+//! A clear needs every member, as Cassandra's `TRUNCATE` does, because clocks may differ by any amount. At the first fence
+//! it learns which versions it must cover, and a write at level ONE may exist on any single node. At the second, each
+//! node learns the version above which it must write. A node that misses that could acknowledge a write below it, so it
+//! is reported as [left out](super::TransferStats::left_out), and the clear counts as indeterminate.
 //!
 //! A confirmation names every key, so for small values it takes more bytes than the copy did. If more than a page has
 //! moved, Retiring therefore compares digests first, and an old owner pushes only the ranges that differ. Those include the
@@ -46,6 +50,8 @@ pub struct Rebalance {
     aborted_by: Option<NodeId>,
     /// The least version of a clear, until its topology is published.
     clears: Option<Version>,
+    /// True once that topology is published.
+    has_cleared: bool,
     /// The digests that old and new owners have sent since the fence of [`Stage::Retiring`].
     digests: BTreeMap<NodeId, BTreeMap<TokenRange, RangeDigest>>,
 }
@@ -108,7 +114,7 @@ impl Rebalance {
             (Some(Stage::Retiring), ChangePhase::Sync) => discard_lost_ranges(run),
             (Some(Stage::Retiring), ChangePhase::Finish) => publish_new_ring(run),
             (None, ChangePhase::Fence) => match self.clears.take() {
-                Some(before) => clear(run, before),
+                Some(before) => self.clear(run, before),
                 None => self.finish(run),
             },
             _ => return false,
@@ -227,8 +233,21 @@ impl Rebalance {
         run.sync(self.digests.keys().map(|&node| (node, sync.clone())).collect());
     }
 
+    /// Publishes a clear, if every member has told its newest version.
+    fn clear(&mut self, run: &mut ChangeRun, before: Version) {
+        if let Some(&silent) = run.silent.first() {
+            return run.give_up(silent);
+        }
+        self.has_cleared = true;
+        let record = run.topology.next_record();
+        run.publish(TopologyRecord { cleared_before: record.cleared_before.max(before).max(run.newest), ..record });
+    }
+
     /// Ends the change, once its last topology is announced. The new ring may need other voters first.
     fn finish(&self, run: &mut ChangeRun) {
+        if self.has_cleared {
+            run.moved.left_out = run.silent.clone();
+        }
         let record = run.topology.next_record();
         match (self.aborted_by, next_voters(run, &record)) {
             (Some(silent), _) => run.give_up(silent),
@@ -352,21 +371,6 @@ fn discard_lost_ranges(run: &mut ChangeRun) {
 fn publish_stage(run: &mut ChangeRun, stage: Stage) {
     let record = run.topology.next_record();
     run.publish(TopologyRecord { change: Some((stage, record.next_members().to_vec())), ..record });
-}
-
-/// Publishes a clear, if a majority of the owners of every range has answered the fence.
-///
-/// Those know every version that a quorum has stored. And silent nodes must not be a quorum by themselves: they would
-/// acknowledge later writes below the version of the clear, which may be ahead of their clocks.
-fn clear(run: &mut ChangeRun, before: Version) {
-    let short = run.topology.ring().ranges().map(|(_, owners)| *owners).find(|owners| !run.has_majority(owners));
-    if let Some(silent) = short.and_then(|owners| owners.as_slice().iter().copied().find(|it| run.silent.contains(it)))
-    {
-        return run.give_up(silent);
-    }
-
-    let record = run.topology.next_record();
-    run.publish(TopologyRecord { cleared_before: record.cleared_before.max(before).max(run.newest), ..record });
 }
 
 fn publish_new_ring(run: &mut ChangeRun) {

@@ -195,6 +195,9 @@ impl NodeLoop {
                 Some(Ok(self.join_response(member.id)))
             }
             (AgentEvent::ChangeEnded { change, ended }, _) if *change == id => Some(self.final_answer(ended, rpc)),
+            (AgentEvent::ChangeAbandoned { change, .. }, Change::Clear(_)) if *change == id => {
+                Some(Err(Error::ClearUnconfirmed { label: self.name(self.me()) }))
+            }
             (AgentEvent::ChangeAbandoned { change, .. }, _) if *change == id => Some(Err(Error::LeaderSteppedDown)),
             _ => None,
         }
@@ -204,7 +207,10 @@ impl NodeLoop {
     fn final_answer(&self, ended: &ChangeOutcome, rpc: &RunningRpc) -> Result<RpcResponse, Error> {
         match (ended, &rpc.change) {
             (ChangeOutcome::Complete(_), Change::Add(member)) => Ok(self.join_response(member.id)),
-            (ChangeOutcome::Complete(moved), _) => Ok(self.report(&rpc.command, moved)),
+            (ChangeOutcome::Complete(moved), change) => {
+                outcome::check_confirmed(change, moved, &|node| self.name(node))?;
+                Ok(self.report(&rpc.command, moved))
+            }
             (ChangeOutcome::Aborted { silent }, change) => Err(self.aborted(change, *silent)),
         }
     }
