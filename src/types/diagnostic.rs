@@ -179,24 +179,6 @@ impl Diagnostic {
         }
     }
 
-    /// Rebuilds the description that a node has sent: the name of its `code`, its [`text`](Self::without_code), and
-    /// the `hint` with which the text ends.
-    ///
-    /// A newer node may send a code that is unknown here. That becomes E199, and the message names the node's code.
-    pub(crate) fn received(code: Option<&str>, text: &str, hint: Option<&str>, is_indeterminate: bool) -> Diagnostic {
-        let before_hint = hint.and_then(|hint| text.strip_suffix(hint)?.strip_suffix("; "));
-        let hint = before_hint.and(hint).map(str::to_owned);
-        let sentence = before_hint.unwrap_or(text);
-        let says_unchanged = sentence.ends_with(UNCHANGED);
-        let message = sentence.strip_suffix(UNCHANGED).unwrap_or(sentence);
-        let known = code.and_then(ErrorCode::from_name);
-        let message = match code {
-            Some(unknown) if known.is_none() => format!("the node reports {unknown}: {message}"),
-            _ => message.to_owned(),
-        };
-        Diagnostic { code: known.or(Some(ErrorCode::Unknown)), message, hint, says_unchanged, is_indeterminate }
-    }
-
     /// Returns the text without the code and the hint.
     pub(crate) fn sentence(&self) -> String {
         format!("{}{}", self.message, if self.says_unchanged { UNCHANGED } else { "" })
@@ -245,21 +227,3 @@ macro_rules! error_with_diagnostic {
 pub(crate) use error_with_diagnostic;
 
 const UNCHANGED: &str = ": nothing was changed";
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn parts_survive_the_network() {
-        let error = Diagnostic::new(ErrorCode::NoLeader, "a is down; b is down");
-        let with_semicolon = error.clone().unchanged().hint("heal; restart a");
-        let indeterminate = Diagnostic { is_indeterminate: true, ..error.clone() };
-        for sent in [error, with_semicolon, indeterminate] {
-            let code = sent.code.map(ErrorCode::name);
-            let received =
-                Diagnostic::received(code, &sent.without_code(), sent.hint.as_deref(), sent.is_indeterminate);
-            assert_eq!(received, sent);
-        }
-    }
-}

@@ -40,7 +40,7 @@ impl EngineCluster {
             }
         }
         let Some(first) = views.first() else {
-            return Err(silent.into_iter().next().map_or(Error::NoNodes, |(_, failure)| with_advice(failure)));
+            return Err(silent.into_iter().next().map_or(Error::NoNodes, |(_, failure)| with_advice(failure, url)));
         };
 
         let mut members = merged_members(&views)?;
@@ -128,16 +128,16 @@ fn merged_members(views: &[NodeView]) -> Result<Vec<Endpoint>, Error> {
     Ok(members)
 }
 
-fn with_advice(failure: Error) -> Error {
-    let hint = match failure.code() {
-        _ if failure.diagnostic().message.contains("certificate") => {
-            "use the host that its certificate names, and set SSL_CERT_FILE to that of its authority"
-        }
-        ErrorCode::NoAnswer | ErrorCode::Timeout | ErrorCode::Unavailable => {
-            "check the URL, and that the server is running"
-        }
-        _ => return failure,
-    };
+/// Adds the hint to the failure of a first request.
+fn with_advice(failure: Error, url: &EngineUrl) -> Error {
+    if !matches!(failure.code(), ErrorCode::NoAnswer | ErrorCode::Timeout | ErrorCode::Unavailable) {
+        return failure;
+    }
+
+    let mut hint = "check the URL, and that the server is running".to_owned();
+    if url.uses_tls {
+        hint += "; use the host that its certificate names, and set SSL_CERT_FILE to that of its authority";
+    }
     Error::Relayed(failure.diagnostic().hint(hint))
 }
 

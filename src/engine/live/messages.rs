@@ -11,7 +11,7 @@ use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::identity::cluster_number;
-use crate::api::{AdminCommand, Diagnostic, MemberState, NodeState, OperationCounts, PairReport};
+use crate::api::{AdminCommand, Diagnostic, ErrorCode, MemberState, NodeState, OperationCounts, PairReport};
 use crate::protocol::wire::PeerAddr;
 use crate::ring::topology::Stage;
 use crate::storage::store::KeyListing;
@@ -207,7 +207,7 @@ impl Quorum {
     }
 }
 
-/// The body of a response that reports an error: the JSON that the prompt prints for errors, with two more fields.
+/// The body of a response that reports an error: the JSON that the prompt prints for errors, and its parts.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ErrorReply {
     /// Null, since there is no command of the prompt. It is left out beside the report of a repair.
@@ -218,8 +218,12 @@ pub struct ErrorReply {
     /// Null if a key was not found.
     #[serde(deserialize_with = "Option::deserialize")]
     pub code: Option<String>,
-    /// The whole text, which ends with the hint.
+    /// The whole text, for people. Programs read the fields after it.
+    #[serde(skip_deserializing)]
     message: String,
+    problem: String,
+    /// True if the text says that nothing was changed.
+    unchanged: bool,
     #[serde(deserialize_with = "Option::deserialize")]
     hint: Option<String>,
     indeterminate: bool,
@@ -232,13 +236,27 @@ impl ErrorReply {
             ok: false,
             code: error.code.map(|code| code.name().to_owned()),
             message: error.without_code(),
+            problem: error.message.clone(),
+            unchanged: error.says_unchanged,
             hint: error.hint.clone(),
             indeterminate: error.is_indeterminate,
         }
     }
 
+    /// A newer node may send a code that is unknown here. That becomes E199, and the message names the node's code.
     pub fn diagnostic(&self) -> Diagnostic {
-        Diagnostic::received(self.code.as_deref(), &self.message, self.hint.as_deref(), self.indeterminate)
+        let known = self.code.as_deref().and_then(ErrorCode::from_name);
+        let message = match &self.code {
+            Some(unknown) if known.is_none() => format!("the node reports {unknown}: {}", self.problem),
+            _ => self.problem.clone(),
+        };
+        Diagnostic {
+            code: known.or(Some(ErrorCode::Unknown)),
+            message,
+            hint: self.hint.clone(),
+            says_unchanged: self.unchanged,
+            is_indeterminate: self.indeterminate,
+        }
     }
 }
 

@@ -96,7 +96,7 @@ fn page_for(request: &str, ring: &str) -> Option<(u16, String, String)> {
 
 /// The body of an error that rules out an effect.
 fn refusal(code: Option<&str>, message: &str) -> String {
-    json!({ "code": code, "message": message, "hint": null, "indeterminate": false }).to_string()
+    json!({ "code": code, "problem": message, "unchanged": false, "hint": null, "indeterminate": false }).to_string()
 }
 
 const CLUSTER: &str = "00000000000000c1";
@@ -386,7 +386,7 @@ fn ctrl_c_interrupts_pending_request() {
 #[test]
 fn declined_write_goes_on_only_if_it_had_no_effect() {
     for is_indeterminate in [false, true] {
-        let busy = json!({ "code": "KV-E203", "message": "busy", "hint": null, "indeterminate": is_indeterminate })
+        let busy = json!({ "code": "KV-E203", "problem": "busy", "unchanged": false, "hint": null, "indeterminate": is_indeterminate })
             .to_string();
         let (mut client, a, _b) = pair(move |_| Some((503, String::new(), busy.clone())));
         let written = client.write(&Key::new(key_of(&client, "b")).unwrap(), Some(b"v"), &RequestOptions::default());

@@ -219,7 +219,7 @@ fn e199_unknown_code_keeps_its_message_and_hint() {
             let (status, body) = match head.first() {
                 Some(line) if line.contains("/kv/") => (
                     500,
-                    r#"{"code":"KV-E777","message":"too warm; wait; retry","hint":"wait; retry","indeterminate":false}"#,
+                    r#"{"code":"KV-E777","problem":"too warm","unchanged":false,"hint":"wait; retry","indeterminate":false}"#,
                 ),
                 Some(line) if line.contains("/ring") => {
                     (200, r#"{"cluster":"00000000000000c1","epoch":0,"copies":1,"ring_change":null,"members":[]}"#)

@@ -95,3 +95,14 @@ fn key_listing_drops_nothing_silently() {
         assert!(problem.contains(&format!("field `{field}`")), "{page}: {problem}");
     }
 }
+
+#[test]
+fn parts_of_an_error_survive_the_network() {
+    let error = Diagnostic::new(ErrorCode::NoLeader, "a is down; b is down");
+    let with_semicolon = error.clone().unchanged().hint("heal; restart a");
+    let indeterminate = Diagnostic { is_indeterminate: true, ..error.clone() };
+    for sent in [error, with_semicolon, indeterminate] {
+        let received: ErrorReply = serde_json::from_value(encode(&ErrorReply::new(&sent))).unwrap();
+        assert_eq!(received.diagnostic(), sent);
+    }
+}
