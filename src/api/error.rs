@@ -8,6 +8,7 @@
 
 mod absence;
 mod change;
+pub(crate) mod leader;
 pub(crate) mod outcome;
 
 use std::borrow::Borrow;

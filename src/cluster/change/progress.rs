@@ -1,6 +1,7 @@
 //! Describes the change in progress: how far it is, and why it cannot go on.
 
 use super::{ChangeLog, ObservedChange, machine};
+use crate::api::error::leader::LostMajority;
 use crate::api::error::outcome::{self, SilentNode};
 use crate::api::{Absence, ChangeUnderWay, Error, NoLeaderReason};
 use crate::cluster::world::World;
@@ -155,8 +156,15 @@ impl ChangeLog {
 
         let members = world.ring_members();
         let nobody_votes = !members.is_empty() && members.iter().all(|member| world.has_lost_vote(member.id));
-        let down = world.labels_of(missing.iter().filter(|id| world.is_down(**id)));
         let given_up = world.given_up();
+        let down = world.labels_of(missing.iter().filter(|id| world.is_down(**id)));
+        let has_appointment = down.iter().any(|label| given_up.contains(label));
+        let lost = LostMajority {
+            down: if has_appointment { given_up } else { down },
+            without_vote: world.labels_of(missing.iter().filter(|id| world.has_lost_vote(**id))),
+            has_appointment,
+            may_remove: self.progress(world).is_none(),
+        };
         let stopped = world.topology.record().voters.iter().find(|id| world.log_error(**id).is_some());
 
         if nobody_votes && let [alone] = &world.members()[..] {
@@ -164,17 +172,9 @@ impl ChangeLog {
         } else if nobody_votes {
             "exit and reopen the directory: all members have lost their votes, and must start together to vote again"
                 .to_owned()
-        } else if down.iter().any(|label| given_up.contains(label)) {
-            advice("finish the forced removal", &format!("removenode {} --force", given_up.join(" ")))
-        } else if let Some(first) = down.first() {
-            let restart = advice("restart voters until a majority is up", &format!("restart {first}"));
-            // A removal cannot begin while another change is in progress.
-            let remove = format!(", or if they are permanently lost: removenode {} --force", down.join(" "));
-            if self.progress(world).is_some() { restart } else { restart + &remove }
-        } else if let Some(&id) = missing.iter().find(|id| world.has_lost_vote(**id)) {
-            let commands = format!("kill {0}; removenode {0} --force", world.label(id));
-            advice("remove the voter that lost its log: no leader can restore its vote", &commands)
-        } else if let Some(&paused) = missing.first() {
+        } else if let Some(remedy) = lost.remedy() {
+            remedy
+        } else if let Some(&paused) = missing.iter().find(|id| world.faults.is_paused(**id)) {
             advice("resume the paused voters", &format!("resume {}", world.label(paused)))
         } else if let Some(&id) = stopped {
             let room = if world.check_room().is_err() { "free some space, then " } else { "" };

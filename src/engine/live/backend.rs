@@ -4,6 +4,7 @@
 
 use super::messages::{MembersPage, StatusPage};
 use super::{LiveClient, NodeAddr};
+use crate::api::error::leader::LostMajority;
 use crate::api::summary::outage_note;
 use crate::api::{
     Error, Inspection, LeaderReport, LeaderView, MemberViewReport, MembersReport, MetricsView, NoLeaderReason,
@@ -154,12 +155,11 @@ impl NodeViews for LiveClient {
         let voters = members.into_iter().flat_map(|page| page.members).filter(|member| member.voter);
         let voters = voters.map(|voter| VoterReport { id: voter.node, state: voter.state.into() }).collect();
 
+        let down = pages.iter().filter(|(_, status)| status.is_none()).map(|(node, _)| node.label.clone()).collect();
+        let lost = LostMajority { down, may_remove: self.routing.change.is_none(), ..LostMajority::default() };
         let absence = leader.is_none().then(|| NoLeaderReason {
             why: "no reachable node knows a leader".to_owned(),
-            remedy:
-                "restart nodes until a majority of the voters is up, but none that a removenode --force has named; \
-                     or remove all lost nodes with one such command"
-                    .to_owned(),
+            remedy: lost.remedy().unwrap_or_else(|| "try again in a few seconds, when an election is over".to_owned()),
         });
         let epoch = self.routing.epoch;
         let known_to = agreeing.into_iter().map(|view| view.node).collect();

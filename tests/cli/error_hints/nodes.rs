@@ -195,7 +195,7 @@ fn e204_only_voter_is_replaced() {
     let (_, reason) = world.until("it answers", || Client::new().ask(nodes[0], "GET", "/kv/apple", b""));
     assert!(reason.contains("has lost part of its log"), "{reason}");
     let removal = format!("removenode {} --force", nodes[0].port);
-    let advice = format!("stop {}, run {removal}", nodes[0].port);
+    let advice = format!("kill {}; {removal}", nodes[0].port);
     world.until("it advises a removal", || {
         text(&client(nodes[1], "repair", &[]).stderr).contains(&advice).then_some(())
     });

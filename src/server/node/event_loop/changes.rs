@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use tokio::sync::oneshot;
 
 use super::NodeLoop;
+use crate::api::error::leader::LostMajority;
 use crate::api::error::outcome::{self, NodeFacts, SilentNode};
 use crate::api::{AdminCommand, Error, PairReport};
 use crate::engine::live::is_node_address;
@@ -121,31 +122,25 @@ impl NodeLoop {
     /// Returns the error for an RPC while this node knows no leader.
     fn leaderless(&self) -> Error {
         let topology = self.topology();
-        let down = topology.record().members.iter().filter(|member| !self.is_alive(member.id));
-        let down: Vec<&str> = down.map(|member| &*member.label).collect();
-        let missing: Vec<String> = self.node.missing_voters().into_iter().map(|voter| self.name(voter)).collect();
+        let missing = self.node.missing_voters();
+        let members = topology.record().members.iter().map(|member| member.id);
+        let mut down = Vec::from_iter(members.filter(|node| !self.is_alive(*node)));
+        down.sort_by_key(|node| !missing.contains(node));
 
-        // A removal cannot begin while another change has to go on.
-        let may_remove = topology.record().can_abort();
-        // This node may not have heard of an appointment that another has made.
-        let start = format!("start {} again, but none that a removenode --force has named", down.join(", "));
-        let remedy = match missing.first() {
-            // The former voters must not run beside the appointed ones.
-            Some(_) if self.node.agent().election().appointment().is_some() => {
-                "start the nodes that are to stay, and repeat removenode --force for the others".to_owned()
-            }
-            Some(_) if !down.is_empty() && may_remove => {
-                let all_down = down.join(" ");
-                format!("{start}; or remove nodes that are permanently lost: removenode {all_down} --force")
-            }
-            Some(_) if !down.is_empty() => start,
-            // These voters are up, but have lost their votes. Any forced removal appoints others.
-            Some(voter) if may_remove => {
-                format!("stop {voter}, run removenode {voter} --force, and let it join with a new directory")
-            }
-            _ => return self.rejected(Rejection::Electing),
+        let names = |nodes: &mut dyn Iterator<Item = &NodeId>| Vec::from_iter(nodes.map(|node| self.name(*node)));
+        let lost = LostMajority {
+            down: names(&mut down.iter()),
+            without_vote: names(&mut missing.iter().filter(|node| self.is_alive(**node))),
+            has_appointment: self.node.agent().election().appointment().is_some(),
+            may_remove: topology.record().can_abort(),
         };
-        no_leader(&format!("{} cannot vote, and the other voters are not a majority", missing.join(", ")), &remedy)
+        match lost.remedy().filter(|_| !missing.is_empty()) {
+            Some(remedy) => {
+                let missing = names(&mut missing.iter()).join(", ");
+                no_leader(&format!("{missing} cannot vote, and the other voters are not a majority"), &remedy)
+            }
+            None => self.rejected(Rejection::Electing),
+        }
     }
 
     fn rejected(&self, rejection: Rejection) -> Error {

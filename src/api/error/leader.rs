@@ -1,0 +1,38 @@
+//! The advice for a cluster that has lost the majority of its voters. It is the same on every backend.
+
+/// What the operator, or the node that was asked, knows about the nodes that keep a cluster from electing a leader.
+#[derive(Debug, Default)]
+pub(crate) struct LostMajority {
+    /// The members that are down, voters first.
+    pub(crate) down: Vec<String>,
+    /// The voters that are up, but have lost their votes with a part of their logs.
+    pub(crate) without_vote: Vec<String>,
+    /// True if a forced removal has appointed other voters. The former ones must not run beside them.
+    pub(crate) has_appointment: bool,
+    /// False while a ring change has to go on, and no removal can begin.
+    pub(crate) may_remove: bool,
+}
+
+impl LostMajority {
+    /// Returns the step that gives a majority again; `None` if neither a restart nor a removal does.
+    pub(crate) fn remedy(&self) -> Option<String> {
+        let removal = format!("removenode {} --force", self.down.join(" "));
+        let Some(first) = self.down.first() else {
+            let voter = self.without_vote.first().filter(|_| self.may_remove)?;
+            return Some(format!(
+                "no leader can restore the vote of {voter}: stop it, remove it, and let it join with a new directory (at \
+                 the prompt: kill {voter}; removenode {voter} --force)"
+            ));
+        };
+        if self.has_appointment {
+            return Some(format!("finish the forced removal: start the nodes that are to stay, or else {removal}"));
+        }
+
+        // A live node may not have heard of an appointment that another has made.
+        let restart = format!(
+            "restart voters until a majority is up (at the prompt: restart {first}), but none that a removenode --force \
+             has named"
+        );
+        Some(if self.may_remove { format!("{restart}; or if they are permanently lost: {removal}") } else { restart })
+    }
+}
