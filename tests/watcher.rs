@@ -43,6 +43,7 @@ mod votes;
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 
+use kvsim::internals::api::MessageKind;
 use kvsim::internals::cluster::{MemberBelief, MembershipChecker, Observation, Observer, Rig, WorldView};
 use kvsim::internals::protocol::is_from_future;
 use kvsim::internals::types::{Epoch, Key, NodeId, Version};
@@ -78,6 +79,9 @@ pub trait Watch {
     /// Returns the number of hits of each probe. Probes without a hit are left out, and all are without the watcher.
     fn probes(&self) -> BTreeMap<Probe, u64>;
 
+    /// Returns the number of requests that replicas were sent, by type, without those of ring changes and repairs.
+    fn replica_requests(&self) -> BTreeMap<MessageKind, u64>;
+
     /// KV-5: returns the time since which quorum operations must be linearizable, if they leave older writes aside.
     /// Returns [`Time::NEVER`] while a fault suspends that promise, and without the watcher.
     fn linearizable_since(&self) -> Time;
@@ -95,6 +99,10 @@ impl Watch for Cluster {
 
     fn probes(&self) -> BTreeMap<Probe, u64> {
         watcher_of(self).map(|watcher| watcher.all_probes(&self.world_view())).unwrap_or_default()
+    }
+
+    fn replica_requests(&self) -> BTreeMap<MessageKind, u64> {
+        watcher_of(self).map(|watcher| watcher.replica_requests.clone()).unwrap_or_default()
     }
 
     fn linearizable_since(&self) -> Time {
@@ -119,6 +127,8 @@ struct Watcher {
     versions: VersionChecker,
     /// The number of hits of each probe.
     probes: BTreeMap<Probe, u64>,
+    /// See [`Watch::replica_requests`].
+    replica_requests: BTreeMap<MessageKind, u64>,
     impairments: Impairments,
     election_history: ElectionHistory,
     floor_history: FloorHistory,

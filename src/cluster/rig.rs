@@ -9,7 +9,7 @@ use super::admin::job::AdminJob;
 use super::observers::Observer;
 use super::view::WorldView;
 use super::world::trap::Trap;
-use super::{Backing, Cluster, ClusterConfig, ReplayPoint};
+use super::{Backing, Capacity, Cluster, ClusterConfig, ReplayPoint};
 use crate::api::recording::RecordedEvent;
 use crate::api::{
     AdminCommand, AdminResult, ClientsReport, DiskCorruption, Error, Fault, LeaderReport, MetricsReport, NodeReport,
@@ -44,6 +44,9 @@ pub trait Rig {
 
     /// Ends the faults that [`Cluster::heal`] leaves on: traps, rare branches, overload and corrupt gossip.
     fn end_campaign_faults(&mut self);
+
+    /// Gives all nodes this capacity from now on.
+    fn set_capacity(&mut self, capacity: Capacity);
 
     /// Syncs and closes every log that has not failed. The nodes keep running.
     fn seal_logs(&mut self) -> Result<(), Error>;
@@ -143,6 +146,10 @@ impl Rig for Cluster {
 
     fn poll_admin(&mut self, job: &mut AdminJob) -> Option<Result<AdminResult, Error>> {
         Cluster::poll_admin(self, job)
+    }
+
+    fn set_capacity(&mut self, capacity: Capacity) {
+        self.world.config.capacity = Some(capacity);
     }
 
     fn end_campaign_faults(&mut self) {

@@ -151,6 +151,8 @@ named_enum! {
         Av2 = "AV-2",
         /// Without faults an operation is fast.
         Av3 = "AV-3",
+        /// After the last fault and conflict, a load below the capacity is served again at the usual cost.
+        Av4 = "AV-4",
         /// The same seed gives the same run.
         Det1 = "DET-1",
         /// A repair never lowers a version.

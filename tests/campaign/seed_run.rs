@@ -4,6 +4,7 @@ mod damage;
 mod healing;
 mod mechanisms;
 mod operators;
+mod progress;
 
 use std::any::Any;
 use std::collections::BTreeMap;

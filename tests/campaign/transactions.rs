@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use kvsim::internals::api::{Backend, Condition, KeyAction, KeyChange, KeyRequest, KeyWrite, Transaction};
-use kvsim::internals::types::{Key, Rng, parse_integer};
+use kvsim::internals::types::{Key, Limits, Rng, parse_integer};
 use kvsim::simulator::{Error, Invariant, OpReport, OperationId, RequestOptions, Violation};
 use kvsim::{Cluster, Level, Time, Value};
 
@@ -39,6 +39,11 @@ pub(super) fn add_to(plan: &mut SeedPlan, rng: &mut Rng) {
             *request = PlanRequest { via, ..plan_request(kinds[rng.below(kinds.len() as u64) as usize], number) };
         }
     }
+}
+
+/// Returns true if a frame has room for the messages of transactions.
+pub(super) fn has_room_for_intents(limits: &Limits) -> bool {
+    limits.frame_bytes >= MAX_ENTRY_BYTES.max(limits.page_keys * MAX_KEY_BYTES)
 }
 
 /// Returns the step of a plan for a request. `number` chooses its keys, and the value that it writes.

@@ -149,6 +149,9 @@ impl Watcher {
 
     fn on_outgoing(&mut self, world: &WorldView, envelope: &Envelope) {
         match &envelope.body {
+            Body::Request(_) if !matches!(envelope.request_id, RequestId::Change { .. }) => {
+                *self.replica_requests.entry(envelope.kind()).or_default() += 1;
+            }
             Body::Answer(Err(refusal)) => self.probe_refusal(refusal),
             Body::Answer(Ok(Reply::Page { more, .. } | Reply::Versions { more, .. })) => {
                 self.hit(Probe::SecondPage, u64::from(*more));

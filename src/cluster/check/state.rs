@@ -262,9 +262,10 @@ fn failed_log(label: &str) -> String {
 }
 
 /// Invariants that only an observer of every event can check.
-const NEED_EVERY_EVENT: [(&str, &str); 12] = [
+const NEED_EVERY_EVENT: [(&str, &str); 13] = [
     ("AV-1", "an operation with enough replicas succeeds"),
     ("AV-3", "without faults an operation is fast"),
+    ("AV-4", "a steady load is served again after a fault"),
     ("KV-2", "a replica keeps what it confirms"),
     ("KV-9", "a replica's version never decreases"),
     ("KV-13", "an answer agrees with what the replicas said"),

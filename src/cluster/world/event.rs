@@ -68,7 +68,7 @@ impl Envelope {
     }
 
     /// Returns the type of the message.
-    pub(crate) fn kind(&self) -> MessageKind {
+    pub fn kind(&self) -> MessageKind {
         match &self.body {
             Body::Agent(AgentMessage::Gossip { .. }) => MessageKind::Gossip,
             Body::Agent(AgentMessage::Fetch) => MessageKind::FetchTopology,

@@ -97,6 +97,7 @@ impl SeedRun<'_> {
         let candidates = [Level::Quorum, Level::All, Level::One, Level::Two, Level::Three];
         let levels = (1..=copies).filter_map(|need| candidates.into_iter().find(|level| level.need(copies) == need));
         self.use_keys(&self.clients.keys.clone(), levels, true)?;
+        self.check_progress()?;
 
         if self.plan.damages_all {
             self.damage_all_logs()?;

@@ -1,0 +1,280 @@
+//! AV-4: some time after the last fault and the last conflicting write, a load below the capacity is served as before.
+//!
+//! A cluster that is left alone often recovers from what it never recovers from under load, because the load itself keeps
+//! the trouble alive (Bronson et al., "Metastable Failures in Distributed Systems", 2021). So this load never pauses. It
+//! gets a hot key and puts other keys, and no client retries.
+//!
+//! The requests are judged in windows. The first window without an error gives the usual cost. Then come some updates or
+//! transactions of the hot key, and a fault. Within [`RECOVERY_BOUND`] of its end, a window must be as good as the first.
+
+use std::collections::BTreeMap;
+
+use kvsim::internals::api::{Fault, Latency, MessageKind};
+use kvsim::internals::cluster::{Capacity, Rig};
+use kvsim::internals::types::{Rng, RngStreams};
+use kvsim::simulator::{HealScope, Invariant, Violation};
+use kvsim::{Duration, Level};
+
+use super::healing::TIMEOUT;
+use super::{RunResult, SeedRun};
+use crate::campaign::draw::pick;
+use crate::campaign::plan::{HotOp, NemesisOp, PlanOp, PlanRequest, PlanStep, TransactionOp};
+use crate::campaign::transactions::has_room_for_intents;
+use crate::watcher::probes::Probe;
+use crate::watcher::{Watch, convergence};
+
+/// A load that goes on, and the healthy cluster that serves it.
+struct SteadyLoad {
+    rng: Rng,
+    /// The time between two requests.
+    gap: Duration,
+    /// The number of puts among four requests.
+    puts: u64,
+    /// True if transactions write the hot keys, and false if increments do.
+    has_transactions: bool,
+    members: Vec<String>,
+    /// The number of requests so far.
+    sent: u64,
+}
+
+/// What the cluster has done during [`WINDOW`] requests.
+struct Window {
+    successes: u64,
+    errors: u64,
+    /// The requests to replicas, except those of ring changes and repairs.
+    requests: BTreeMap<MessageKind, u64>,
+    /// The growth of all logs, if the load only reads.
+    log_bytes: u64,
+}
+
+impl SeedRun<'_> {
+    /// Runs the load on a cluster that has healed, and leaves it at rest.
+    pub(super) fn check_progress(&mut self) -> RunResult {
+        // These clients have a history of their own, and their answers are not those of the plan.
+        let planned = std::mem::take(&mut self.clients);
+        let result = self.serve_steady_load();
+        let steady = std::mem::replace(&mut self.clients, planned);
+        self.clients.keys.extend(steady.keys);
+        result
+    }
+
+    fn serve_steady_load(&mut self) -> RunResult {
+        let load = &mut self.begin_load();
+        let usual = self.await_window(load, None)?;
+        self.disturb(load)?;
+        self.await_window(load, Some(&usual))?;
+
+        self.say("the load ends".to_owned());
+        self.cluster.end_campaign_faults();
+        self.operate(NemesisOp::Heal(HealScope::All));
+        self.await_end_of(TIMEOUT, |cluster| convergence::unfinished_tasks(cluster, &[]))?;
+        self.outcome.is_undecided |= self.clients.check_history()? > 0;
+        self.check()
+    }
+
+    /// Draws the load, and gives the cluster the network and the capacity for it.
+    fn begin_load(&mut self) -> SteadyLoad {
+        let mut rng = RngStreams::new(self.plan.config.seed).stream("steady load");
+        let has_transactions = has_room_for_intents(&self.plan.config.limits) && rng.below(4) > 0;
+        let members = self.labels().collect();
+        let mut load = SteadyLoad { rng, gap: Duration::ZERO, puts: 0, has_transactions, members, sent: 0 };
+
+        if load.rng.below(8) == 0 {
+            load.puts = pick(&mut load.rng, &[1, 4, 4]);
+            let percent = pick(&mut load.rng, &[60, 80]);
+            load.gap = self.gap_at(&load, percent);
+            self.say(format!("nodes now serve {CAPACITY} requests per second, and get up to {percent} % of that"));
+            self.cluster.set_capacity(Capacity::new(CAPACITY));
+            self.outcome.probes.insert(Probe::LoadNearCapacity, 1);
+        } else {
+            load.puts = load.rng.below(2);
+            let ms = pick(&mut load.rng, &LATENCIES_MS);
+            // Two gets come in each round trip, so that every get overlaps with others.
+            load.gap = Duration::from_millis(ms.max(1));
+            if ms > 0 {
+                self.operate(NemesisOp::Fault(Fault::Latency(Latency::Constant { ms: ms as f64 })));
+            }
+        }
+
+        let (gap, puts) = (load.gap.as_micros(), load.puts);
+        self.say(format!("a request every {gap} us: {puts} in 4 put other keys, and the rest get a hot key"));
+        load
+    }
+
+    /// Returns the gap at which the busiest node works for at most this `percent` of the time.
+    fn gap_at(&self, load: &SteadyLoad, percent: u64) -> Duration {
+        let mut owned: BTreeMap<String, u64> = BTreeMap::new();
+        let placements = (0..PUT_KEYS).filter_map(|number| self.cluster.locate(put_key(number).as_bytes()).ok());
+        for node in placements.flat_map(|placement| placement.replicas) {
+            *owned.entry(node).or_default() += 1;
+        }
+
+        // At worst, that node is also asked by every get.
+        let puts = owned.into_values().max().unwrap_or(PUT_KEYS) as f64 / PUT_KEYS as f64;
+        let share = (load.puts as f64 * puts + (4 - load.puts) as f64) / 4.0;
+        let service_us = Duration::SECOND.as_micros() as f64 / CAPACITY as f64;
+        Duration::from_micros((service_us * share * 100.0 / percent as f64) as u64)
+    }
+
+    /// Writes the hot key through some nodes at once. Most of the time a fault then strikes, and ends again.
+    fn disturb(&mut self, load: &mut SteadyLoad) -> RunResult {
+        let first = load.rng.below(load.members.len() as u64) as usize;
+        load.members.rotate_left(first);
+        let writers = 1 + load.rng.below(2) as usize;
+        for via in load.members.clone().into_iter().take(writers) {
+            let request = load.hot_request(via, HotOp::Increment, TransactionOp::WriteAll);
+            self.say(PlanStep::Request(request.clone()).to_string());
+            self.clients.start(&mut self.cluster, &request);
+        }
+        // The fault comes at any step of these writes.
+        let before_fault = load.rng.below(16);
+        self.send(load, before_fault)?;
+
+        let (fault, end) = load.draw_fault();
+        if !fault.is_empty() {
+            fault.into_iter().for_each(|op| _ = self.operate(op));
+            // Long enough for timeouts, unless that would take too many requests.
+            let requests = LONGEST_FAULT.as_micros() / load.gap.as_micros();
+            self.send(load, if requests <= MAX_FAULT_REQUESTS { requests } else { WINDOW })?;
+            end.into_iter().for_each(|op| _ = self.operate(op));
+        }
+        Ok(())
+    }
+
+    /// Keeps up the load until a window is served, at the `usual` cost if that is known. Returns that window.
+    fn await_window(&mut self, load: &mut SteadyLoad, usual: Option<&Window>) -> RunResult<Window> {
+        let deadline = self.cluster.now().plus(RECOVERY_BOUND);
+        loop {
+            let window = self.measure(load)?;
+            let Some((found, expected)) = window.shortfall(usual) else { return Ok(window) };
+            if self.cluster.now() >= deadline {
+                let since = if usual.is_some() { "the last fault and conflict" } else { "its start" };
+                let seconds = RECOVERY_BOUND.as_micros() / Duration::SECOND.as_micros();
+                let subject = format!("{WINDOW} requests of a steady load, {seconds} s after {since}");
+                return Err(Violation::new(Invariant::Av4, subject, found, expected));
+            }
+        }
+    }
+
+    fn measure(&mut self, load: &mut SteadyLoad) -> RunResult<Window> {
+        let before = self.totals();
+        self.send(load, WINDOW)?;
+        let mut after = self.totals();
+
+        for (kind, count) in &mut after.requests {
+            *count -= before.requests.get(kind).unwrap_or(&0);
+        }
+        Ok(Window {
+            successes: after.successes - before.successes,
+            errors: after.errors - before.errors,
+            requests: after.requests,
+            log_bytes: if load.puts == 0 { after.log_bytes.saturating_sub(before.log_bytes) } else { 0 },
+        })
+    }
+
+    /// Returns the counts since the start of the run.
+    fn totals(&self) -> Window {
+        let successes = self.clients.answers.get("ok").copied().unwrap_or(0);
+        let world = self.cluster.world_view();
+        Window {
+            successes,
+            errors: self.clients.answers.values().sum::<u64>() - successes,
+            requests: self.cluster.replica_requests(),
+            log_bytes: world.processes().map(|(_, process)| process.replica().store().stats().log_bytes).sum(),
+        }
+    }
+
+    fn send(&mut self, load: &mut SteadyLoad, requests: u64) -> RunResult {
+        for _ in 0..requests {
+            self.clients.start(&mut self.cluster, &load.next_request());
+            self.cluster.advance_part(self.cluster.now().plus(load.gap));
+            self.collect()?;
+        }
+        Ok(())
+    }
+}
+
+impl SteadyLoad {
+    fn next_request(&mut self) -> PlanRequest {
+        let via = self.members[self.rng.below(self.members.len() as u64) as usize].clone();
+        if self.sent % 4 >= self.puts {
+            return self.hot_request(via, HotOp::Get, TransactionOp::Get);
+        }
+
+        // The keys take turns, so that two puts of one key do not conflict.
+        let key = put_key((self.sent / 4 * self.puts + self.sent % 4) % PUT_KEYS);
+        self.sent += 1;
+        PlanRequest { key, level: Level::Quorum, via: Some(via), op: PlanOp::Put(self.sent, None) }
+    }
+
+    fn hot_request(&mut self, via: String, of_counter: HotOp, of_registers: TransactionOp) -> PlanRequest {
+        self.sent += 1;
+        let op = if self.has_transactions {
+            PlanOp::Transaction(of_registers, self.sent)
+        } else {
+            PlanOp::Hot(of_counter, self.sent)
+        };
+        PlanRequest { key: HOT_KEY.to_owned(), level: Level::Quorum, via: Some(via), op }
+    }
+
+    /// Returns the steps that begin a fault, and those that end it. It hits the first member, which has written last.
+    fn draw_fault(&mut self) -> (Vec<NemesisOp>, Vec<NemesisOp>) {
+        let (first, others) = (self.members[0].clone(), self.members[1..].to_vec());
+        match self.rng.below(6) {
+            0 => (vec![NemesisOp::Kill { node: first.clone(), power_loss: false }], vec![NemesisOp::Restart(first)]),
+            1 => {
+                let drop = |percent| vec![NemesisOp::Fault(Fault::Drop { percent })];
+                (drop(40.0), drop(0.0))
+            }
+            2 | 3 => {
+                let pause =
+                    |node: String| (NemesisOp::Fault(Fault::Pause { node: node.clone() }), NemesisOp::Resume(node));
+                [first].into_iter().chain(others).take(2).map(pause).unzip()
+            }
+            _ => (Vec::new(), Vec::new()),
+        }
+    }
+}
+
+impl Window {
+    /// Returns what was found and what was expected, unless the window is as good as the promise.
+    fn shortfall(&self, usual: Option<&Window>) -> Option<(String, String)> {
+        // A few answers may still be on their way.
+        if self.errors > 0 || self.successes < WINDOW * 9 / 10 {
+            return Some((format!("{} successes and {} errors", self.successes, self.errors), "only successes".into()));
+        }
+        if self.log_bytes > 0 {
+            return Some((format!("{} more bytes in the logs", self.log_bytes), "none, since it only reads".into()));
+        }
+
+        self.requests.iter().find_map(|(kind, count)| {
+            let most = match usual {
+                Some(usual) => MARGIN * usual.requests.get(kind).unwrap_or(&0),
+                None if matches!(kind, MessageKind::Get | MessageKind::GetVersion | MessageKind::Put) => u64::MAX,
+                None => 0,
+            };
+            (*count > most).then(|| (format!("{count} messages '{}'", kind.name()), format!("at most {most}")))
+        })
+    }
+}
+
+fn put_key(number: u64) -> String {
+    format!("load{number}")
+}
+
+/// The time in which the load must be served again.
+const RECOVERY_BOUND: Duration = Duration::from_secs(60);
+/// The number of requests that are judged together.
+const WINDOW: u64 = 40;
+/// A window may have this many times the usual messages of a type. Hedges and resends depend on chance.
+const MARGIN: u64 = 2;
+/// The requests per second of a busy node. A low rate gives the same backlog, in seconds, with fewer requests.
+const CAPACITY: u64 = 50;
+/// The latencies of a healthy network; 0 stands for the default. The slow ones take much virtual time, and are rare.
+const LATENCIES_MS: [u64; 12] = [0, 0, 0, 5, 5, 5, 5, 5, 20, 20, 75, 200];
+/// Three times the clients' timeout.
+const LONGEST_FAULT: Duration = Duration::from_secs(3);
+const MAX_FAULT_REQUESTS: u64 = 300;
+const PUT_KEYS: u64 = 16;
+/// The name of the counter, or of the registers.
+const HOT_KEY: &str = "hotlast";
