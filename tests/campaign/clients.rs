@@ -25,7 +25,7 @@ pub(super) struct PlanClients {
     history: PeriodHistory,
     /// The requests for hot keys, which have checks of their own.
     hot: HotClients,
-    transactions: TransactionClients,
+    pub transactions: TransactionClients,
     /// Every key of a request.
     pub keys: BTreeSet<String>,
     /// The sum of the latencies of the operations that succeeded.

@@ -9,7 +9,7 @@ use kvsim::simulator::{DiskFault, HealScope};
 use kvsim::{Duration, Level, SyncPolicy};
 
 use super::plan::{LastingFault, NemesisOp, PlanOp, PlanRequest, PlanStep, SeedPlan};
-use super::profile::{NemesisKind, Profile};
+use super::profile::{NemesisKind, Profile, RequestMix};
 
 impl SeedPlan {
     /// Like [`SeedPlan::draw`], without the [variations](super::variations).
@@ -35,6 +35,10 @@ impl SeedPlan {
         let joins = if nodes.is_none() { draw_size(&mut streams.stream("size"), &mut config) } else { 0 };
 
         let mut generator = PlanGenerator::new(rng, profile, &config, joins);
+        // A transaction takes many round trips. Under frequent faults, or among many others, hardly any commits.
+        if profile.requests(seed) == RequestMix::Transactions && streams.stream("calm").below(4) > 0 {
+            (generator.calm, generator.gap) = (64, 20_000);
+        }
         let steps = generator.steps(ops);
 
         // These draws have their own stream, so they do not depend on the number of steps. The limits are tiny so that

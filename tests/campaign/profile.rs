@@ -1,6 +1,6 @@
 //! Profiles: the faults that a campaign may turn on, and how often each is drawn.
 
-use kvsim::internals::types::{Rng, named_enum};
+use kvsim::internals::types::{Rng, RngStreams, named_enum};
 
 named_enum! {
     /// A set of faults for a campaign.
@@ -25,6 +25,14 @@ named_enum! {
         /// The default faults, while clients mix transactions, conditional writes and plain requests on a few keys
         Transactions = "transactions",
     }
+}
+
+/// The requests that the clients of a seed send, beside plain ones.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum RequestMix {
+    Plain,
+    Updates,
+    Transactions,
 }
 
 /// A kind of [`NemesisOp`](super::plan::NemesisOp), before its node and parameters are drawn.
@@ -63,6 +71,15 @@ pub(super) enum NemesisKind {
 }
 
 impl Profile {
+    /// Draws the requests of a seed.
+    pub(super) fn requests(self, seed: u64) -> RequestMix {
+        match (self, RngStreams::new(seed).stream("requests").below(12)) {
+            (Profile::Updates, _) | (Profile::Default, 0) => RequestMix::Updates,
+            (Profile::Transactions, _) | (Profile::Default, 1) => RequestMix::Transactions,
+            _ => RequestMix::Plain,
+        }
+    }
+
     /// Draws the kinds that one seed turns on, each with its weight. Those that end a fault are always among them.
     pub(super) fn swarm(self, rng: &mut Rng) -> Vec<(NemesisKind, u64)> {
         let kinds: &[_] = match self {

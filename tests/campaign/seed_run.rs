@@ -238,6 +238,8 @@ impl<'a> SeedRun<'a> {
         let hits = cluster.world_view().message_faults();
         outcome.faults.extend(["message lost", "message repeated", "message damaged"].into_iter().zip(hits));
         outcome.probes.extend(cluster.probes());
+        let commits = clients.transactions.judged_commits;
+        outcome.probes.extend((commits > 0).then_some((Probe::JudgedCommit, commits)));
 
         SeedOutcome {
             answers: clients.answers,

@@ -12,11 +12,11 @@ use std::collections::BTreeMap;
 use kvsim::internals::api::{Backend, Condition, KeyAction, KeyChange, KeyRequest, KeyWrite, Transaction};
 use kvsim::internals::types::{Key, Limits, Rng, parse_integer};
 use kvsim::simulator::{Error, Invariant, OpReport, OperationId, RequestOptions, Violation};
-use kvsim::{Cluster, Level, Time, Value};
+use kvsim::{Cluster, Duration, Level, Time, Value};
 
 use super::dependencies::{ObservedTransaction, find_isolation_anomaly};
 use super::plan::{PlanOp, PlanRequest, PlanStep, SeedPlan, TransactionOp, number_of, value_of};
-use super::updates::Periods;
+use super::updates::{EXPIRING, Periods, expires, ttl_of};
 use crate::watcher::Watch;
 
 /// Turns many requests of a plan into requests for registers and accounts.
@@ -30,13 +30,18 @@ pub(super) fn add_to(plan: &mut SeedPlan, rng: &mut Rng) {
     let is_kept = |kind: &TransactionOp| matches!(kind, TransactionOp::ReadWrite | TransactionOp::Audit);
     let kinds = Vec::from_iter(TransactionOp::ALL.into_iter().filter(|kind| is_kept(kind) || rng.below(3) > 0));
 
+    let has_ttls = rng.below(2) == 0;
     let nodes = plan.config.nodes as u64;
     for (number, step) in (1..).zip(&mut plan.steps) {
         if let PlanStep::Request(request) = step
             && rng.below(100) < share
         {
             let via = (rng.below(100) < routed).then(|| format!("node{}", 1 + rng.below(nodes)));
-            *request = PlanRequest { via, ..plan_request(kinds[rng.below(kinds.len() as u64) as usize], number) };
+            let kind = kinds[rng.below(kinds.len() as u64) as usize];
+            *request = PlanRequest { via, ..plan_request(kind, number) };
+            if has_ttls && !kind.is_on_accounts() && rng.below(4) == 0 {
+                request.key = EXPIRING.to_owned();
+            }
         }
     }
 }
@@ -68,6 +73,8 @@ pub(super) struct TransactionClients {
     periods: Periods,
     /// The first audit that has found a wrong sum.
     wrong_sum: Option<(Time, i64)>,
+    /// The number of acknowledged transactions that have written one key, used another, and are judged.
+    pub judged_commits: u64,
 }
 
 #[derive(Debug)]
@@ -79,6 +86,7 @@ struct SentRequest {
     keys: Vec<Key>,
     start: Time,
     period: Time,
+    is_judged: bool,
 }
 
 impl TransactionClients {
@@ -95,9 +103,13 @@ impl TransactionClients {
         (kind, number): (TransactionOp, u64),
         options: &RequestOptions,
     ) -> Result<OperationId, Error> {
+        let is_judged = !keys.iter().any(|key| expires(key));
+        let ttl = keys.first().and_then(|key| ttl_of(key, number));
         let keys = keys.iter().map(Key::new).collect::<Result<Vec<_>, _>>()?;
-        let transaction = self.draw(&keys, kind, number);
+        let transaction = self.draw(&keys, (kind, number), ttl);
         let mut request = KeyRequest::transaction(transaction.clone(), options).ok_or(Error::NoNodes)?;
+        // A plain request has its time to live among its options.
+        request.options.ttl = ttl.filter(|_| matches!(kind, TransactionOp::Put | TransactionOp::PutIf));
         let value = || transaction.writes.values().find_map(|write| write.value.clone());
         match (kind, transaction.conditions.values().next()) {
             (TransactionOp::Get, _) => request.action = KeyAction::Get,
@@ -110,11 +122,11 @@ impl TransactionClients {
 
         let period = cluster.linearizable_since();
         let id = cluster.start(request)?;
-        self.open.insert(id, SentRequest { kind, transaction, keys, start: cluster.now(), period });
+        self.open.insert(id, SentRequest { kind, transaction, keys, start: cluster.now(), period, is_judged });
         Ok(id)
     }
 
-    fn draw(&self, keys: &[Key], kind: TransactionOp, number: u64) -> Transaction {
+    fn draw(&self, keys: &[Key], (kind, number): (TransactionOp, u64), ttl: Option<Duration>) -> Transaction {
         let mut rng = Rng::from_seed(number);
         let first = rng.below(KEYS);
         let one = &keys[first as usize];
@@ -122,7 +134,7 @@ impl TransactionClients {
         let some_more = Vec::from_iter(keys.iter().filter(|key| *key == other || rng.below(3) == 0).cloned());
         let as_seen =
             |key: &Key| (key.clone(), self.seen.get(key).cloned().map_or(Condition::Absent, Condition::Value));
-        let put = |key: &Key| (key.clone(), KeyWrite::put(value_of(number).as_bytes().into(), None));
+        let put = |key: &Key| (key.clone(), KeyWrite::put(value_of(number).as_bytes().into(), ttl));
         let add = |key: &Key, amount: i64| match balance(self.seen.get(key)) + amount {
             0 => (key.clone(), KeyWrite::DELETE),
             sum => (key.clone(), KeyWrite::put(sum.to_string().as_bytes().into(), None)),
@@ -177,8 +189,14 @@ impl TransactionClients {
 
     /// Enters a request in the history of its period. It has `found` the values of its reads.
     fn record(&mut self, request: &SentRequest, found: &[Option<Value>], end: Option<Time>) {
+        if !request.is_judged || request.period > request.start {
+            return;
+        }
+
+        let transaction = &request.transaction;
+        self.judged_commits +=
+            u64::from(end.is_some() && !transaction.writes.is_empty() && transaction.keys().len() > 1);
         match (request.kind, end) {
-            _ if request.period > request.start => {}
             (TransactionOp::Audit, Some(end)) => {
                 let sum: i64 = found.iter().map(|value| balance(value.as_ref())).sum();
                 self.wrong_sum = self.wrong_sum.or((sum != 0).then_some((end, sum)));
@@ -196,7 +214,8 @@ impl TransactionClients {
             );
         }
         self.histories.iter().find_map(|(period, ended)| {
-            let open = self.open.values().filter(|request| request.period == *period && !request.kind.is_on_accounts());
+            let open = self.open.values().filter(|request| request.is_judged && request.period == *period);
+            let open = open.filter(|request| !request.kind.is_on_accounts());
             let history = Vec::from_iter(ended.iter().cloned().chain(open.map(|request| observed(request, &[], None))));
             let anomaly = find_isolation_anomaly(&history)?;
             let times =

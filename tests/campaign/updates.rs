@@ -12,7 +12,7 @@ use kvsim::internals::api::{Backend, Condition, KeyAction, KeyChange, KeyRequest
 use kvsim::internals::history::{HistoryRecorder, Ownership, Ticket};
 use kvsim::internals::types::{Key, Rng, Version};
 use kvsim::simulator::{Error, Invariant, OpReport, OperationId, RequestOptions, Violation};
-use kvsim::{Cluster, Level, Time, Value};
+use kvsim::{Cluster, Duration, Level, Time, Value};
 
 use super::history::judge_keys;
 use super::plan::{HotOp, PlanOp, PlanStep, SeedPlan, value_of};
@@ -29,6 +29,7 @@ pub(super) fn add_to(plan: &mut SeedPlan, rng: &mut Rng) {
     // Each seed leaves out some kinds. Without plain writes, for example, fewer outcomes are indeterminate.
     let kinds: Vec<HotOp> = HotOp::ALL.into_iter().filter(|kind| *kind == HotOp::IfValue || rng.below(3) > 0).collect();
 
+    let has_ttls = rng.below(2) == 0;
     let nodes = plan.config.nodes as u64;
     for (number, step) in (1..).zip(&mut plan.steps) {
         let PlanStep::Request(request) = step else { continue };
@@ -36,7 +37,12 @@ pub(super) fn add_to(plan: &mut SeedPlan, rng: &mut Rng) {
             continue;
         }
         let kind = kinds[rng.below(kinds.len() as u64) as usize];
-        request.key = format!("{}{}", if kind == HotOp::Increment { "counter" } else { "hot" }, rng.below(keys));
+        let name = match kind {
+            _ if has_ttls && rng.below(4) == 0 => EXPIRING,
+            HotOp::Increment => "counter",
+            _ => "hot",
+        };
+        request.key = format!("{name}{}", rng.below(keys));
         request.level = Level::Quorum;
         request.op = PlanOp::Hot(kind, number);
         request.via = (rng.below(100) < routed).then(|| format!("node{}", 1 + rng.below(nodes)));
@@ -46,6 +52,18 @@ pub(super) fn add_to(plan: &mut SeedPlan, rng: &mut Rng) {
 /// Returns true for a key that may have a ballot: one of this profile, or of the profile `transactions`.
 pub(super) fn is_hot(key: &str) -> bool {
     key.starts_with("hot") || key.starts_with("counter")
+}
+
+/// Returns the time to live of the write with this number. Only the values of some keys expire, and no model judges the
+/// histories of those. The watcher still checks each of their messages, and the client their expiry.
+pub(super) fn ttl_of(key: &str, number: u64) -> Option<Duration> {
+    let ms = [1, 20, 300, 0][number as usize % 4];
+    (expires(key) && ms > 0).then(|| Duration::from_millis(ms))
+}
+
+/// Returns true for a key whose values may expire.
+pub(super) fn expires(key: &str) -> bool {
+    key.starts_with(EXPIRING)
 }
 
 /// The requests for hot keys so far.
@@ -133,6 +151,8 @@ impl HotClients {
             _ => action.clone(),
         };
         let period = cluster.linearizable_since();
+        let ttl = ttl_of(&key, number).filter(|_| action.value().is_some());
+        let options = &RequestOptions { ttl, ..options.clone() };
         let id = cluster.start(KeyRequest::new(key.as_bytes(), action, options)?)?;
         self.on_start(id, key, &recorded, (cluster.now(), period))?;
         Ok(id)
@@ -150,7 +170,8 @@ impl HotClients {
             KeyAction::Change(KeyChange::Write { .. }) => Some(None),
             _ => None,
         };
-        let ticket = if period <= now { self.history.begin(&Key::new(&key)?, action, None, now) } else { None };
+        let is_judged = period <= now && !expires(&key);
+        let ticket = if is_judged { self.history.begin(&Key::new(&key)?, action, None, now) } else { None };
         self.open.insert(id, HotRequest { key, expected, ticket, period });
         Ok(())
     }
@@ -187,6 +208,8 @@ impl HotClients {
     }
 }
 
+/// The prefix of the keys whose values expire.
+pub(super) const EXPIRING: &str = "hotttl";
 /// A hot key with the number of its period is no longer than this.
 const MAX_KEY_BYTES: usize = 12;
 

@@ -6,14 +6,14 @@
 use std::collections::BTreeSet;
 
 use kvsim::Duration;
-use kvsim::internals::api::{Fault, MessageKind};
+use kvsim::internals::api::{Fault, Latency, MessageKind};
 use kvsim::internals::cluster::{Capacity, ServiceTime, Trap, TrapEffect, TrapEvent};
 use kvsim::internals::types::{Rng, RngStreams};
 use kvsim::simulator::HealScope;
 
 use super::draw::{ENTRY_BYTES, pick, tiny};
 use super::plan::{Mechanism, NemesisOp, PlanOp, PlanRequest, PlanStep, SeedPlan};
-use super::profile::Profile;
+use super::profile::{Profile, RequestMix};
 use super::{transactions, updates};
 
 impl SeedPlan {
@@ -38,11 +38,12 @@ fn vary(plan: &mut SeedPlan, profile: Profile) {
         plan.config.hints.max_bytes = 2 * tiny(rng) * ENTRY_BYTES;
     }
 
-    if profile == Profile::Updates {
-        updates::add_to(plan, rng);
-    }
-    if profile == Profile::Transactions {
-        transactions::add_to(plan, rng);
+    let requests = profile.requests(plan.config.seed);
+    match requests {
+        RequestMix::Updates => updates::add_to(plan, rng),
+        RequestMix::Transactions => transactions::add_to(plan, rng),
+        RequestMix::Plain if rng.below(8) == 0 => heat_one_key(plan, rng),
+        RequestMix::Plain => {}
     }
 
     if matches!(profile, Profile::Default | Profile::Membership | Profile::Updates | Profile::Transactions) {
@@ -63,12 +64,56 @@ fn vary(plan: &mut SeedPlan, profile: Profile) {
     // A hint can reach an old owner after its range was copied. So hints alone are enough only while the ring stays.
     let has_fixed_ring = plan.config.nodes > 1 && !plan.steps.iter().any(is_ring_change);
     let suits_hints = has_fixed_ring && matches!(profile, Profile::Default | Profile::Network);
+    // Only repair brings a ballot to a replica that has missed it.
+    let has_ballots = requests != RequestMix::Plain;
     match rng.below(8) {
-        // Only repair brings a ballot to a replica that has missed it.
-        0 if !matches!(profile, Profile::Updates | Profile::Transactions) => rely_on(plan, Mechanism::ReadRepair),
+        0 if !has_ballots => rely_on(plan, Mechanism::ReadRepair),
         1 => rely_on(plan, Mechanism::Repair),
-        2..=4 if suits_hints => rely_on(plan, Mechanism::Hints),
+        2..=4 if suits_hints && !has_ballots => rely_on(plan, Mechanism::Hints),
         _ => {}
+    }
+
+    if rng.below(16) == 0 {
+        slow_down_network(plan, rng);
+    }
+}
+
+/// Sends most requests to the key of the first one.
+fn heat_one_key(plan: &mut SeedPlan, rng: &mut Rng) {
+    let mut requests =
+        plan.steps.iter_mut().filter_map(|step| if let PlanStep::Request(it) = step { Some(it) } else { None });
+    let Some(hot) = requests.next() else { return };
+    // Only some keys may be deleted or expire.
+    let suits = |request: &PlanRequest| matches!(request.op, PlanOp::Get | PlanOp::Put(_, None));
+    for request in requests.filter(|request| suits(request) && rng.below(8) > 0) {
+        (request.key, request.level) = (hot.key.clone(), hot.level);
+    }
+}
+
+/// Gives the network a long latency from the start, and again after each step that heals it.
+fn slow_down_network(plan: &mut SeedPlan, rng: &mut Rng) {
+    let latency = Latency::Constant { ms: pick(rng, &[20.0, 75.0, 200.0]) };
+    let slow = PlanStep::Nemesis(NemesisOp::Fault(Fault::Latency(latency)));
+    let mut steps = vec![slow.clone()];
+    for step in plan.steps.drain(..) {
+        let heals = matches!(step, PlanStep::Nemesis(NemesisOp::Heal(HealScope::All | HealScope::Network)));
+        steps.push(step);
+        steps.extend(heals.then(|| slow.clone()));
+    }
+    plan.steps = steps;
+}
+
+/// Stretches or shortens the gaps between the requests, so that a node that gets them all is 80 % busy.
+fn load_near_capacity(plan: &mut SeedPlan, rate: u64) {
+    let wanted_us = plan.ops() as u64 * Duration::SECOND.as_micros() * 100 / (80 * rate);
+    let gaps = plan.steps.iter_mut().filter_map(|step| match step {
+        PlanStep::Advance(gap) if *gap < LONGEST_GAP => Some(gap),
+        _ => None,
+    });
+    let gaps = Vec::from_iter(gaps);
+    let planned_us: u64 = gaps.iter().map(|gap| gap.as_micros()).sum();
+    for gap in gaps {
+        *gap = Duration::from_micros(gap.as_micros() * wanted_us / planned_us.max(1));
     }
 }
 
@@ -85,6 +130,9 @@ fn limit_capacity(plan: &mut SeedPlan, rng: &mut Rng) {
         shed: pick(rng, &[None, None, Some(ms(20)), Some(ms(900))]),
         ..usual
     });
+    if rng.below(3) == 0 {
+        load_near_capacity(plan, usual.rate);
+    }
 
     let resends = &mut plan.config.resends;
     resends.hedge = pick(rng, &[resends.hedge, resends.hedge, resends.hedge, Some(ms(1)), Some(ms(200)), None]);
@@ -241,6 +289,8 @@ fn next_ring_change(steps: &[PlanStep], from: usize) -> Option<usize> {
 
 /// The time in which most elections are over.
 const ELECTION_TIME: Duration = Duration::from_secs(2);
+/// A longer time between two requests of a plain plan is a pause.
+const LONGEST_GAP: Duration = Duration::from_millis(40);
 /// Longer than a leader waits for a silent node.
 const STALL_TIME: Duration = Duration::from_millis(700);
 /// Each takes as much virtual time as many requests.

@@ -101,6 +101,8 @@ named_enum! {
         QueueFull = "queue full",
         /// A queued request was dropped because its operation was too old.
         RequestShed = "request shed",
+        /// A transaction on several keys has committed, and its history is judged.
+        JudgedCommit = "judged commit of several keys",
         /// The steady load at the end of a seed kept the nodes busy.
         LoadNearCapacity = "steady load near capacity",
     }
