@@ -289,19 +289,6 @@ fn refused_write_back_reads_from_the_new_ring() {
     assert_eq!(seed_run::play(&SeedPlan::draw(9_964, Profile::Default, None, 1_000)).violation, None);
 }
 
-/// A get repairs a replica, which leaves the ring before the get answers.
-#[test]
-fn removed_replica_counts_as_repaired() {
-    assert_eq!(seed_run::play(&SeedPlan::draw(17_618, Profile::Default, None, 1_000)).violation, None);
-}
-
-/// A get gives up on a replica that owes it a value. It then finds a newer one, and writes that back to all replicas.
-#[test]
-#[ignore = "slow"]
-fn forgotten_replica_does_not_count_as_repaired() {
-    assert_eq!(seed_run::play(&SeedPlan::draw(47_966, Profile::Default, None, 1_000)).violation, None);
-}
-
 /// A node restarts while `--force` removes it. It still runs, with its data, when a repair raises a floor.
 #[test]
 fn floor_ignores_a_node_removed_by_force() {

@@ -1,13 +1,17 @@
 //! Compares each answer to a client with the messages of its operation (KV-13), and checks what an operation may cost (AV-3).
 //!
+//! It checks what safety or cost rests on. Fields that only explain an answer, such as the repaired replicas or the
+//! reason why one is missing, are shown by the scripts in `src/protocol/operation/scripts`. To derive them here would
+//! take a second copy of each operation.
+//!
 //! | step | precondition | invariant |
 //! |---|---|---|
 //! | a first request | the coordinator believes that its receiver, and enough replicas, are alive | KV-6 |
 //! | a request that no answer has caused | the operation has waited for [`WIDEN_AFTER`]; if all is well, an answer is due | AV-3 |
 //! | any outcome | it has the client's key and level, and the replicas and the quorum of its epoch | KV-13 |
-//! | stored | each replica in it has confirmed this version; each other one was asked, or has a hint; `newer` was reported | KV-13 |
-//! | found | each replica in it has answered; a repaired one was stale, and has confirmed; `existed` agrees with the read | KV-13 |
-//! | failed or indeterminate | each reason is one that the replica gave; before the deadline, some replica has refused | KV-13 |
+//! | stored | each replica in it has confirmed this version; each other one was asked, or has a hint | KV-13 |
+//! | found | each replica in it has answered; `existed` agrees with the read | KV-13 |
+//! | failed or indeterminate | before the deadline, some replica has refused | KV-13 |
 //! | an accept | a majority of each replica set has voted for its ballot, and it follows their newest entry | KV-14 |
 //! | the success of an update | a majority of each replica set has voted for its accept | KV-14 |
 //! | stored or found, at a majority | a majority has replied with no ballot above the version | KV-14 |
@@ -20,10 +24,9 @@ use kvsim::internals::api::Latency;
 use kvsim::internals::cluster::{PendingClient, WorldView, is_majority, needed, shortfall, shown, shown_version};
 use kvsim::internals::node::{ClientAnswer, ClientOp};
 use kvsim::internals::protocol::{
-    Envelope, FailureReason, MissingReplicas, NodeList, Origin, Outcome, Refusal, Reply, Request, RequestId, TaskId,
-    Unavailable, WIDEN_AFTER,
+    Envelope, NodeList, Origin, Outcome, Refusal, Reply, Request, RequestId, TaskId, Unavailable, WIDEN_AFTER,
 };
-use kvsim::internals::types::{Entry, Epoch, NodeId, Replicas, Version};
+use kvsim::internals::types::{Entry, NodeId, Replicas, Version};
 use kvsim::simulator::{Invariant, OperationId, Violation};
 use kvsim::{Duration, Level, Time};
 
@@ -39,8 +42,6 @@ pub(super) struct Exchange {
     /// True if [all was well](is_all_well) at the start.
     began_well: bool,
     had_rare_branches: bool,
-    /// The coordinator's epoch at the start.
-    epoch: Epoch,
     /// The time of the last prepare that began an attempt of an update.
     prepared: Option<Time>,
     started: Time,
@@ -70,7 +71,6 @@ impl Watcher {
         let exchange = Exchange {
             began_well: is_all_well(world, client),
             had_rare_branches: world.config.rare_branches,
-            epoch: client.epoch,
             started: world.now,
             has_steps: matches!(client.request.op, ClientOp::Transaction(_)),
             ..Exchange::default()
@@ -114,13 +114,9 @@ impl Watcher {
         }
 
         let wrong_field = || match &answer.outcome {
-            Ok(Outcome::Stored { version, acks, newer }) => exchange.wrong_stored(answer, *version, acks, *newer),
-            Ok(Outcome::Found { entry, acks, repaired }) => {
-                exchange.wrong_found(answer, entry.as_ref(), acks, repaired)
-            }
-            Ok(Outcome::Failed(missing) | Outcome::Indeterminate(missing)) => {
-                exchange.wrong_missing(world, client, missing)
-            }
+            Ok(Outcome::Stored { version, acks, .. }) => exchange.wrong_stored(answer, *version, acks),
+            Ok(Outcome::Found { acks, .. }) => exchange.wrong_found(acks),
+            Ok(Outcome::Failed(_) | Outcome::Indeterminate(_)) => exchange.wrong_error(world, client),
             Ok(Outcome::Contended { .. }) => mismatch("the outcome of an update", "that of a put or a get"),
             Err(_) => None,
         };
@@ -267,12 +263,11 @@ impl Exchange {
         self.requests.iter().map(|(_, round, _)| *round).max()
     }
 
-    /// Returns the confirmations in the rounds that `counts` accepts: each replica, and its newer version.
-    fn confirmations(&self, counts: impl Fn(Round) -> bool) -> impl Iterator<Item = (NodeId, Option<Version>)> {
-        self.answers.iter().filter_map(move |(node, round, answer)| match answer {
-            Ok(Reply::Stored { newer, .. }) if counts(*round) => Some((*node, *newer)),
-            _ => None,
-        })
+    /// Returns the replicas that have confirmed the write of the last round.
+    fn confirmed(&self) -> NodeList {
+        let last = self.round();
+        let answers = self.answers.iter().filter(|(_, round, _)| Some(*round) == last);
+        answers.filter(|(.., answer)| matches!(answer, Ok(Reply::Stored { .. }))).map(|(node, ..)| *node).collect()
     }
 
     /// Returns the answers to reads: each replica, and its version.
@@ -285,9 +280,9 @@ impl Exchange {
     }
 
     /// Returns the entries that replicas have sent.
-    fn entries(&self) -> impl Iterator<Item = (NodeId, &Entry)> {
-        self.answers.iter().filter_map(|(node, _, answer)| match answer {
-            Ok(Reply::Value { entry: Some(entry), .. }) => Some((*node, entry)),
+    fn entries(&self) -> impl Iterator<Item = &Entry> {
+        self.answers.iter().filter_map(|(.., answer)| match answer {
+            Ok(Reply::Value { entry, .. }) => entry.as_ref(),
             _ => None,
         })
     }
@@ -336,26 +331,14 @@ impl Exchange {
         too_few_votes(&voters.map(|(node, _)| node).collect(), std::iter::once(answer.planned.replicas))
     }
 
-    /// Returns true if a replica has named a ballot. Its answer may be no vote.
-    fn has_ballot(&self) -> bool {
-        self.answers.iter().any(|(.., answer)| answer.as_ref().is_ok_and(|reply| reply.ballot() > Some(Version::ZERO)))
-    }
-
-    fn wrong_stored(
-        &self,
-        answer: &ClientAnswer,
-        version: Version,
-        acks: &NodeList,
-        newer: Option<Version>,
-    ) -> Option<Mismatch> {
+    fn wrong_stored(&self, answer: &ClientAnswer, version: Version, acks: &NodeList) -> Option<Mismatch> {
         let written = answer.written.as_ref().map(|entry| entry.version);
         if written != Some(version) {
             return mismatch(shown_version(Some(version)), shown_version(written));
         }
 
         let last = self.round();
-        let in_last_round = || self.confirmations(|round| Some(round) == last);
-        let confirmed: NodeList = in_last_round().map(|(node, _)| node).collect();
+        let confirmed = self.confirmed();
         if !is_subset(acks, &confirmed) || !is_subset(&answer.confirmed, &confirmed) {
             return mismatch("a replica that has not confirmed this version", "only those that have");
         }
@@ -374,72 +357,20 @@ impl Exchange {
         if answer.hinted.as_slice().iter().any(|node| acks.contains(*node)) {
             return mismatch("a hint for a replica that has confirmed", "none");
         }
-
-        // A version from an earlier round may still be the newest.
-        let votes = self.answers.iter().filter(|(node, round, _)| acks.contains(*node) && Some(*round) == last);
-        let reported = votes.filter_map(|(.., answer)| match answer {
-            Ok(Reply::Stored { newer, ballot, .. }) if *ballot <= version => *newer,
-            _ => None,
-        });
-        let reported = reported.max();
-        let is_known =
-            newer.is_none_or(|newer| newer > version && self.confirmations(|_| true).any(|(_, it)| it == Some(newer)));
-        (newer < reported || !is_known)
-            .then(|| (format!("{} as the newer one", shown_version(newer)), shown_version(reported)))
+        None
     }
 
-    fn wrong_found(
-        &self,
-        answer: &ClientAnswer,
-        entry: Option<&Entry>,
-        acks: &NodeList,
-        repaired: &NodeList,
-    ) -> Option<Mismatch> {
-        let version = entry.map(|entry| entry.version);
-        if !is_subset(acks, &self.versions().map(|(node, _)| node).collect()) {
-            return mismatch("a replica that has not answered", "only those that have");
-        }
-        let confirmed: NodeList = self.confirmations(|_| true).map(|(node, _)| node).collect();
-        let seen: BTreeSet<Version> = self.versions().filter_map(|(_, version)| version).collect();
-        if !is_subset(repaired, &confirmed) || answer.versions_seen > seen.len() {
-            return mismatch("a repair or a version that no replica has reported", "none");
-        }
-
-        // After a refusal, or if a replica has changed its answer, some answers no longer count.
-        let is_steady = self.versions().all(|(node, it)| self.versions().all(|other| other.0 != node || other.1 == it));
-        let is_simple = is_steady
-            && !self.has_refusal()
-            && !self.has_ballot()
-            && self.round().is_some_and(|(_, attempt)| attempt == 0);
-        if !is_simple || self.versions().any(|(node, it)| it > version && !acks.contains(node)) {
+    fn wrong_found(&self, acks: &NodeList) -> Option<Mismatch> {
+        if is_subset(acks, &self.versions().map(|(node, _)| node).collect()) {
             return None;
         }
-        // A get forgets the version of a replica that does not send its value.
-        let is_forgotten = |node: NodeId| {
-            let was_asked = self.requests.iter().any(|(to, _, question)| *to == node && *question == Question::Value);
-            was_asked && !acks.contains(node)
-        };
-        let repairs = self.versions().filter(|(node, it)| *it < version && confirmed.contains(*node));
-        let stale: NodeList = repairs.map(|(node, _)| node).filter(|node| !is_forgotten(*node)).collect();
-        let has_sent = |node: &NodeId| self.entries().any(|(from, it)| from == *node && Some(it) == entry);
-        if !is_subset(repaired, &stale) || !is_subset(&stale, repaired) {
-            mismatch(format!("{} repaired replicas", repaired.len()), format!("the {} that were stale", stale.len()))
-        } else if entry.is_some()
-            && answer.planned.epoch == self.epoch
-            && !acks.as_slice().first().is_some_and(has_sent)
-        {
-            mismatch("another replica first", "the one that sent the value")
-        } else if entry.is_some() && answer.versions_seen == 0 {
-            mismatch("no version seen", "at least the one that it returns")
-        } else {
-            None
-        }
+        mismatch("a replica that has not answered", "only those that have")
     }
 
     fn wrong_existed(&self, answer: &ClientAnswer, client: &PendingClient) -> Option<Mismatch> {
         let is_delete = matches!(client.request.op, ClientOp::Delete);
         if answer.existed {
-            let has_value = is_delete && self.entries().any(|(_, entry)| entry.value.is_some());
+            let has_value = is_delete && self.entries().any(|entry| entry.value.is_some());
             return if has_value {
                 None
             } else {
@@ -449,7 +380,7 @@ impl Exchange {
 
         let is_on_all = |entry: &Entry| self.versions().all(|(_, version)| version == Some(entry.version));
         let has_value =
-            self.entries().any(|(_, entry)| entry.value.is_some() && entry.expires.is_none() && is_on_all(entry));
+            self.entries().any(|entry| entry.value.is_some() && entry.expires.is_none() && is_on_all(entry));
         let is_wrong = is_delete && answer.is_write && has_value && !self.has_refusal();
         if is_wrong {
             mismatch("that the key did not exist", "that it did, since all replicas had a value")
@@ -458,25 +389,12 @@ impl Exchange {
         }
     }
 
-    fn wrong_missing(&self, world: &WorldView, client: &PendingClient, missing: &MissingReplicas) -> Option<Mismatch> {
-        let has_given = |node: NodeId, reason: FailureReason| {
-            self.answers.iter().any(|(from, _, answer)| *from == node && reason_in(answer) == Some(reason))
-        };
-        let replied: NodeList =
-            self.answers.iter().filter(|(.., answer)| answer.is_ok()).map(|(node, ..)| *node).collect();
-        let invented = missing
-            .missing
-            .iter()
-            .find(|(node, reason)| *reason != FailureReason::NoAnswer && !has_given(*node, *reason));
+    fn wrong_error(&self, world: &WorldView, client: &PendingClient) -> Option<Mismatch> {
         // A node that learns of its rollback ends all its operations. So does the last node when it leaves.
         let has_stopped = world.has_lost_vote(client.coordinator) || world.topology.record().next_members().is_empty();
         let is_early = !world.has_passed(client.started, world.config.timeout) && !has_stopped;
 
-        if let Some((node, reason)) = invented {
-            mismatch(format!("the reason {reason:?} for {}", world.label(*node)), "one that the replica gave")
-        } else if !is_subset(&missing.acks, &replied) && !self.has_refusal() {
-            mismatch("a replica that has not answered", "only those that have")
-        } else if is_early && !self.answers.iter().any(|(.., answer)| reason_in(answer).is_some()) {
+        if is_early && !self.answers.iter().any(|(.., answer)| counts_as_refusal(answer)) {
             mismatch("an error before the deadline", "none, since no replica has refused")
         } else {
             None
@@ -500,19 +418,16 @@ impl Exchange {
             return None;
         }
 
-        let count = |wanted| self.requests.iter().filter(|(.., question)| *question == wanted).count();
+        let puts = self.requests.iter().filter(|(.., question)| *question == Question::Put).count();
         let asked: NodeList = self.requests.iter().filter(|it| it.2 != Question::Put).map(|(node, ..)| *node).collect();
         let agree = self.versions().all(|(_, it)| self.versions().all(|(_, other)| other == it));
-        let (things, found, expected) = match client.request.op {
-            ClientOp::Put { .. } => ("puts", count(Question::Put), answer.planned.replicas.len()),
-            ClientOp::Get if asked.len() != usize::from(answer.planned.needed) => {
-                ("replicas asked", asked.len(), answer.planned.needed.into())
-            }
-            ClientOp::Get if agree && count(Question::Put) > 0 => ("repairs", count(Question::Put), 0),
-            ClientOp::Get if agree => ("requests for the value", count(Question::Value), 1),
+        let (things, found, most) = match client.request.op {
+            ClientOp::Put { .. } => ("puts", puts, answer.planned.replicas.len()),
+            ClientOp::Get if agree && puts > 0 => ("repairs", puts, 0),
+            ClientOp::Get => ("replicas asked", asked.len(), answer.planned.needed.into()),
             _ => return None,
         };
-        (found != expected).then(|| (format!("{found} {things}"), expected.to_string()))
+        (found > most).then(|| (format!("{found} {things}"), format!("at most {most}")))
     }
 }
 
@@ -551,16 +466,13 @@ fn wrong_refusal(world: &WorldView, answer: &ClientAnswer, client: &PendingClien
         .then(|| (format!("{alive} live replicas in its view"), format!("fewer than {}", set.need)))
 }
 
-/// Returns the reason for which an answer may keep its replica from counting.
-fn reason_in(answer: &Result<Reply, Refusal>) -> Option<FailureReason> {
+/// Returns true if an answer may keep its replica from counting.
+fn counts_as_refusal(answer: &Result<Reply, Refusal>) -> bool {
     match answer {
-        Err(Refusal::ReadOnly) => Some(FailureReason::ReadOnly),
-        Err(Refusal::Stopped) => Some(FailureReason::Stopped),
-        Err(Refusal::Recovering) => Some(FailureReason::Recovering),
         // A newer version from the future counts as a refusal, and so does a ballot.
-        Ok(Reply::Stored { ballot, .. }) if *ballot > Version::ZERO => Some(FailureReason::Refused),
-        Err(_) | Ok(Reply::Stored { newer: Some(_), .. }) => Some(FailureReason::Refused),
-        Ok(_) => None,
+        Ok(Reply::Stored { newer, ballot, .. }) => newer.is_some() || *ballot > Version::ZERO,
+        Ok(_) => false,
+        Err(_) => true,
     }
 }
 

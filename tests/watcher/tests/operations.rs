@@ -107,15 +107,19 @@ fn stranger() -> NodeList {
     [NodeId(9)].into_iter().collect()
 }
 
-fn failed(reason: FailureReason) -> Result<Outcome, Unavailable> {
-    Ok(Outcome::Indeterminate(MissingReplicas { needed: 2, acks: NodeList::NONE, missing: vec![(B, reason)] }))
+fn timed_out() -> Result<Outcome, Unavailable> {
+    Ok(Outcome::Indeterminate(MissingReplicas {
+        needed: 2,
+        acks: NodeList::NONE,
+        missing: vec![(B, FailureReason::NoAnswer)],
+    }))
 }
 
 #[test]
 fn answer_to_a_put_agrees_with_the_replicas() {
-    fn stored(answer: &mut ClientAnswer) -> (&mut Version, &mut NodeList, &mut Option<Version>) {
-        let Ok(Outcome::Stored { version, acks, newer }) = &mut answer.outcome else { panic!("another outcome") };
-        (version, acks, newer)
+    fn stored(answer: &mut ClientAnswer) -> (&mut Version, &mut NodeList) {
+        let Ok(Outcome::Stored { version, acks, .. }) = &mut answer.outcome else { panic!("another outcome") };
+        (version, acks)
     }
     assert_finds(
         put(),
@@ -128,10 +132,8 @@ fn answer_to_a_put_agrees_with_the_replicas() {
             (|it| it.confirmed = NodeList::NONE, "found 0 confirmations"),
             (|it| it.planned.all_replicas = stranger(), "without the write and without a hint"),
             (|it| it.hinted = it.confirmed, "a hint for a replica that has confirmed"),
-            (|it| *stored(it).2 = Some(Version::ZERO), "as the newer one, expected no version"),
             (|it| it.existed = true, "found that the key existed"),
-            (|it| it.outcome = failed(FailureReason::ReadOnly), "found the reason ReadOnly for b"),
-            (|it| it.outcome = failed(FailureReason::NoAnswer), "an error before the deadline"),
+            (|it| it.outcome = timed_out(), "an error before the deadline"),
             (|it| it.outcome = Err(Unavailable::TooFewAlive(Need { replicas: it.planned.replicas, need: 2 })), "KV-6"),
         ],
     );
@@ -139,23 +141,11 @@ fn answer_to_a_put_agrees_with_the_replicas() {
 
 #[test]
 fn answer_to_a_read_agrees_with_the_replicas() {
-    fn found(answer: &mut ClientAnswer) -> (&mut NodeList, &mut NodeList) {
-        let Ok(Outcome::Found { acks, repaired, .. }) = &mut answer.outcome else { panic!("another outcome") };
-        (acks, repaired)
+    fn acks(answer: &mut ClientAnswer) -> &mut NodeList {
+        let Ok(Outcome::Found { acks, .. }) = &mut answer.outcome else { panic!("another outcome") };
+        acks
     }
-    fn reverse(nodes: &mut NodeList) {
-        *nodes = nodes.as_slice().iter().rev().copied().collect();
-    }
-    assert_finds(
-        ClientOp::Get,
-        &[
-            (|it| *found(it).0 = stranger(), "a replica that has not answered"),
-            (|it| *found(it).1 = stranger(), "a repair or a version that no replica has reported"),
-            (|it| it.versions_seen = 2, "a repair or a version that no replica has reported"),
-            (|it| it.versions_seen = 0, "found no version seen"),
-            (|it| reverse(found(it).0), "expected the one that sent the value"),
-        ],
-    );
+    assert_finds(ClientOp::Get, &[(|it| *acks(it) = stranger(), "a replica that has not answered")]);
     assert_finds(ClientOp::Delete, &[(|it| it.existed = false, "found that the key did not exist")]);
 }
 
@@ -175,7 +165,7 @@ fn operation_without_faults_is_fast_and_asks_once() {
     decided(put(), |watcher, world, answer| {
         let world = &later(world, Duration::from_micros(1));
         assert!(repeat(watcher, world, answer).contains("found a retry after"));
-        assert!(check(watcher, world, answer).contains("found 3 puts, expected 2"));
+        assert!(check(watcher, world, answer).contains("found 3 puts, expected at most 2"));
         assert!(check(watcher, &later(world, Duration::from_millis(25)), answer).contains("found a latency of"));
     });
     decided(put(), |watcher, world, answer| {
@@ -188,7 +178,7 @@ fn operation_without_faults_is_fast_and_asks_once() {
 fn short_fault_excuses_no_timeout() {
     let is_excused = |fault: fn(&mut Cluster), lasts: Duration| {
         let (mut cluster, mut answer) = decided(put(), |_, _, _| {});
-        answer.outcome = failed(FailureReason::NoAnswer);
+        answer.outcome = timed_out();
         fault(&mut cluster);
         let started = cluster.now();
         cluster.advance(lasts);

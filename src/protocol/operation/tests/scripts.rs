@@ -22,6 +22,7 @@ scripts!(
         get_outvoted,
         get_quorum,
         get_refused,
+        get_report,
         get_timeout,
         get_two_rings,
         put_below_floor,
@@ -128,6 +129,8 @@ enum Command {
     Poll,
     /// Polls exactly once.
     Step,
+    /// Shows the number of distinct versions that a get has seen.
+    VersionsSeen,
 }
 
 #[derive(Default)]
@@ -143,6 +146,9 @@ impl Scripted for Driver {
     fn run(&mut self, command: Command, context: &Context) -> Vec<String> {
         if let Command::Step = command {
             return vec![describe(&self.operation().poll())];
+        }
+        if let Command::VersionsSeen = command {
+            return vec![self.operation().versions_seen().to_string()];
         }
         self.apply(command);
         if context.tags.contains("no_poll") { vec!["(not polled)".to_owned()] } else { vec![self.poll()] }
@@ -209,7 +215,7 @@ impl Driver {
                 self.operation().on_time(at);
             }
             Command::Deadline => self.operation().on_time(DEADLINE),
-            Command::Poll | Command::Step => {}
+            Command::Poll | Command::Step | Command::VersionsSeen => {}
         }
     }
 
