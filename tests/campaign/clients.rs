@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kvsim::internals::api::KeyAction;
+use kvsim::internals::api::{KeyAction, TracedMessage};
 use kvsim::internals::cluster::Rig;
 use kvsim::internals::types::Key;
 use kvsim::simulator::{
@@ -113,6 +113,18 @@ impl PlanClients {
         })
     }
 
+    /// Returns the key of the last message that was sent `until` a time, with its messages until then.
+    ///
+    /// Shrinking leaves only the keys that a violation needs, and that is mostly one.
+    pub fn last_used_key(&self, cluster: &Cluster, until: Time) -> Option<(String, Vec<TracedMessage>)> {
+        let used = self.keys.iter().filter_map(|key| {
+            let mut messages = cluster.messages_about(key.as_bytes());
+            messages.retain(|message| message.sent <= until);
+            Some((messages.last()?.sent, key, messages))
+        });
+        used.max_by_key(|(sent, ..)| *sent).map(|(_, key, messages)| (key.clone(), messages))
+    }
+
     /// KV-5, KV-14 and KV-15: checks that the history is linearizable. Returns the number of keys that stay undecided.
     ///
     /// # Errors
@@ -135,3 +147,30 @@ fn ignores_expiry(cluster: &Cluster, read: &ReadReport, start: Time) -> bool {
 
 /// A client whose coordinator has died learns of that shortly after its deadline.
 const GRACE: Duration = Duration::SECOND;
+
+#[cfg(test)]
+mod tests {
+    use kvsim::Level;
+    use kvsim::internals::cluster::{Backing, ClusterConfig};
+
+    use super::*;
+
+    #[test]
+    fn last_used_key_ignores_later_messages() {
+        let config = ClusterConfig { nodes: 3, vnodes: 4, ..ClusterConfig::default() };
+        let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
+        let mut clients = PlanClients::default();
+        let starts = ["c", "a", "b", "a"].map(|key| {
+            let request = PlanRequest { key: key.to_owned(), level: Level::All, via: None, op: PlanOp::Get };
+            cluster.advance(Duration::from_millis(100));
+            clients.start(&mut cluster, &request);
+            cluster.now()
+        });
+
+        assert!(clients.last_used_key(&cluster, Time(0)).is_none());
+        let until = starts[1].plus(Duration::from_millis(50));
+        let (key, messages) = clients.last_used_key(&cluster, until).unwrap();
+        assert_eq!(key, "a");
+        assert!(messages.iter().all(|message| (starts[1]..until).contains(&message.sent)), "{messages:?}");
+    }
+}

@@ -124,7 +124,7 @@ fn command(config: &CampaignConfig, seed: u64, story: Option<&Story>) -> String 
     format!("cargo simulate --seed {seed} --profile {}{nodes} --ops {}{story}", config.profile.name(), config.ops)
 }
 
-/// Writes the steps that lead to a violation, and the last messages about its key before it. `plans` are the seed's own
+/// Writes the steps that lead to a violation, and the last messages about the key that was used last. `plans` are the seed's own
 /// and the shrunk one, and `run` is the outcome of the latter.
 pub(super) fn story(page: &mut TextWriter, width: usize, plans: [&SeedPlan; 2], run: &SeedOutcome) {
     let Some(violation) = &run.violation else { return };
@@ -160,13 +160,11 @@ pub(super) fn story(page: &mut TextWriter, width: usize, plans: [&SeedPlan; 2], 
         }
     }
 
-    let Some((key, messages)) = &run.messages_about else { return };
-    let before = Vec::from_iter(messages.iter().filter(|message| message.sent <= happened).cloned());
-    if !before.is_empty() {
+    if let Some((key, messages)) = &run.messages_about {
         page.line("");
         page.line(&format!("the last messages about {key}:"));
         page.line("");
-        let last = &before[before.len().saturating_sub(MAX_MESSAGES)..];
+        let last = &messages[messages.len().saturating_sub(MAX_MESSAGES)..];
         let nodes: BTreeSet<&str> = last.iter().flat_map(|message| [&*message.from, &*message.to]).collect();
         diagram(page, &Vec::from_iter(nodes), last, Time(0), width);
     }

@@ -58,13 +58,9 @@ pub struct SeedOutcome {
     pub steps: usize,
     /// The violation that ended the run. If it has no time, it was found at the end.
     pub violation: Option<Violation>,
-    /// The key that the violation names, and the messages about it that are still in the [trace](play_with_trace).
+    /// The key that was used last before the violation, and its messages until then that are still in the
+    /// [trace](play_with_trace).
     pub messages_about: Option<(String, Vec<TracedMessage>)>,
-}
-
-/// Returns the first of `keys` that a violation names.
-pub(super) fn key_of<'a>(violation: &Violation, keys: impl IntoIterator<Item = &'a String>) -> Option<&'a String> {
-    keys.into_iter().find(|key| violation.what.split(|c: char| !c.is_alphanumeric()).any(|word| word == *key))
 }
 
 /// Plays a plan to its end, or to the first violation. A panic counts as a violation.
@@ -232,8 +228,8 @@ impl<'a> SeedRun<'a> {
 
     fn into_outcome(self) -> SeedOutcome {
         let SeedRun { cluster, clients, mut outcome, .. } = self;
-        let key = outcome.violation.as_ref().and_then(|violation| key_of(violation, &clients.keys));
-        let messages_about = key.map(|key| (key.clone(), cluster.messages_about(key.as_bytes())));
+        let happened = outcome.violation.as_ref().map(|violation| violation.at.unwrap_or(cluster.now()));
+        let messages_about = happened.and_then(|at| clients.last_used_key(&cluster, at));
 
         let hits = cluster.world_view().message_faults();
         outcome.faults.extend(["message lost", "message repeated", "message damaged"].into_iter().zip(hits));

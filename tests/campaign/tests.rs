@@ -542,8 +542,7 @@ fn failure_report_matches_snapshot() {
         kind: MessageKind::Put,
         version: None,
     };
-    let after_violation = TracedMessage { sent: Time(2_000_000), ..message.clone() };
-    outcome.messages_about = Some(("quorum1".to_owned(), vec![message, after_violation]));
+    outcome.messages_about = Some(("quorum1".to_owned(), vec![message]));
     let mut page = TextWriter::new(TextStyle::default());
     let settings = settings((1, 9), Profile::Network, 30, 1);
     report::violation(&mut page, &settings, 5, outcome.violation.as_ref().unwrap());
@@ -573,15 +572,6 @@ fn failure_report_matches_snapshot() {
     to play only these steps (add --save FILE.html to watch them):
       cargo simulate --seed 5 --profile network --ops 30 --story nodes=3,end=4,outage,0,2,3
     ");
-}
-
-#[test]
-fn violation_names_its_key() {
-    let keys = ["one1", "one11", "quorum1"].map(str::to_owned);
-    let key = |what: &str| seed_run::key_of(&Violation::described(Invariant::Kv1, what), &keys).cloned();
-    assert_eq!(key("one11: acknowledged version 5.1.0 is gone"), Some("one11".to_owned()));
-    assert_eq!(key("\"quorum1\": read 3, which nobody wrote"), Some("quorum1".to_owned()));
-    assert_eq!(key("no node can join"), None);
 }
 
 /// An interrupt would end the replay of so many records, and leave the node down.
