@@ -157,12 +157,14 @@ impl CampaignConfig {
 /// The result of a campaign.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CampaignStatus {
-    /// No seed failed.
+    /// No seed failed, and few have an unchecked history.
     Clean,
     /// A seed violated an invariant.
     Violated,
     /// No seed failed, but the campaign did less than its gate requires.
     BelowFloor,
+    /// No seed failed, but too many have an unchecked history.
+    Undecided,
     /// No seed failed, but the campaign was interrupted.
     Stopped,
 }

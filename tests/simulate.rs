@@ -100,6 +100,7 @@ fn simulate(config: &CampaignConfig) -> io::Result<SessionStatus> {
 
     match campaign::run(config, stdout_style(), &INTERRUPTED, &mut io::stdout(), &mut io::stderr())? {
         CampaignStatus::Stopped => Ok(SessionStatus::Interrupted),
+        CampaignStatus::Undecided => Ok(SessionStatus::Undecided),
         status => Ok(SessionStatus::of(status == CampaignStatus::Clean)),
     }
 }

@@ -14,6 +14,8 @@ PROFILES = ["default", "network", "disk", "membership", "skew", "beyond-budget",
 MODULE_OF_TESTS = {"ring_change": "protocol", "library": "embedded"}
 SEEDS_PER_PROFILE = 50
 OPS_PER_SEED = 1000
+# The exit code of a campaign whose histories are unchecked.
+UNDECIDED = 3
 MAX_MEMORY_BYTES = 3 << 30
 # Only a deadlock should meet this limit. CPU time limits loops, because it does not depend on the machine's load.
 MAX_WALL_SECONDS_PER_CPU_SECOND = 20
@@ -80,4 +82,5 @@ def run(command, variables, max_cpu_seconds):
         with subprocess.Popen(timeout + limits + command, cwd=COPY, env=environment, **pipes) as child:
             output = child.stdout.read().decode(errors="replace")
             _, status, usage = os.wait4(child.pid, 0)
-    return status == 0, usage.ru_utime + usage.ru_stime, output
+    # An undecided seed has caught no mutant.
+    return os.waitstatus_to_exitcode(status) in (0, UNDECIDED), usage.ru_utime + usage.ru_stime, output

@@ -57,6 +57,12 @@ impl Totals {
         self.faults.values().sum()
     }
 
+    /// Returns true if so many histories are unchecked that the campaign does not pass. An undecided key may hide a
+    /// violation, but updates give about one such seed in a hundred.
+    pub fn is_undecided(&self) -> bool {
+        self.undecided * 100 > self.seeds * MAX_UNDECIDED_PERCENT
+    }
+
     /// Returns the names of the probes without a hit.
     pub fn unmet(&self) -> Vec<&'static str> {
         Probe::ALL.into_iter().filter(|probe| !self.probes.contains_key(probe)).map(Probe::name).collect()
@@ -99,12 +105,6 @@ impl CoverageGate {
             short("faults", totals.faults(), faults),
             // A seed that ends without a leader skips the checks of the healing.
             short("seeds that healed", totals.seeds - totals.stranded, totals.seeds - totals.seeds / 100),
-            // An undecided key would hide a violation. Updates give about one such seed in a hundred.
-            short(
-                "seeds with decided histories",
-                totals.seeds - totals.undecided,
-                totals.seeds - totals.seeds * 3 / 100,
-            ),
             probes.map(|probes| format!("{probes}; never hit: {}", totals.unmet().join(", "))),
         ];
         lacks.into_iter().flatten().collect()
@@ -112,6 +112,8 @@ impl CoverageGate {
 }
 
 const OPS_PER_SEED: u64 = 1_000;
+/// The share of the seeds that may have an unchecked history.
+pub(super) const MAX_UNDECIDED_PERCENT: u64 = 3;
 
 #[cfg(test)]
 mod tests;

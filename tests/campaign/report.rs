@@ -9,6 +9,7 @@ use kvsim::simulator::Violation;
 use kvsim::{Duration, Time};
 use serde_json::{Value, json};
 
+use super::gate::MAX_UNDECIDED_PERCENT;
 use super::plan::{Mechanism, PlanStep, SeedPlan};
 use super::seed_run::SeedOutcome;
 use super::story::Story;
@@ -49,9 +50,9 @@ pub(super) fn text(page: &mut TextWriter, config: &CampaignConfig, campaign: &Ca
         let why = "an election or a ring change needed nodes whose logs were damaged";
         page.line(&format!("{} could not be healed: {why}", grouped(totals.stranded)));
     }
-    if totals.undecided > 0 {
+    if let Some(first) = campaign.first_undecided {
         let seeds = counted(totals.undecided, "seed");
-        page.line(&format!("unchecked: in {seeds} the search for an order gave up on the history of a key"));
+        page.line(&format!("unchecked: in {seeds} the search for an order gave up on a key, first in seed {first}"));
     }
 
     let rate = totals.seeds as f64 / campaign.elapsed.as_secs_f64().max(f64::EPSILON);
@@ -61,8 +62,13 @@ pub(super) fn text(page: &mut TextWriter, config: &CampaignConfig, campaign: &Ca
     page.line(&format!("{simulated} virtual, {wall} wall-clock on {threads}, {rate:.1} seeds per second"));
     page.line(&format!("campaign hash {:016x}", totals.hash));
 
+    let unchecked = format!("{} of {} unchecked", grouped(totals.undecided), counted(totals.seeds, "seed"));
     match &campaign.failed {
         None if campaign.is_stopped => page.lead("stopped: no violation so far"),
+        None if totals.is_undecided() => {
+            page.lead(&format!("undecided: {unchecked}; a campaign passes with at most {MAX_UNDECIDED_PERCENT} %"))
+        }
+        None if totals.undecided > 0 => page.lead(&format!("no violation found; {unchecked}")),
         None => page.lead("no violation"),
         Some(FailedSeed { seed, .. }) => page.error(&format!("seed {seed} violates an invariant")),
     }
@@ -97,7 +103,7 @@ json!({ "seed": seed, "invariant": violation.invariant.name(), "what": violation
         "messages": totals.messages, "checks": totals.checks,
         "terms": totals.terms, "total_latency_us": totals.latency_us,
         "probes": probes, "stranded": totals.stranded, "undecided": totals.undecided,
-        "probes_unmet": totals.unmet(),
+        "first_undecided": campaign.first_undecided, "probes_unmet": totals.unmet(),
         "below_floor": campaign.lacks, "violations": violation.as_slice(),
         "campaign_hash": format!("{:016x}", totals.hash),
         "virtual_us": totals.virtual_us, "elapsed_us": campaign.elapsed.as_micros() as u64,

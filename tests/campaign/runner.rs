@@ -21,6 +21,8 @@ pub(super) struct Campaign {
     pub totals: Totals,
     /// The first seed that failed.
     pub failed: Option<FailedSeed>,
+    /// The first seed with an [unchecked history](SeedOutcome::is_undecided).
+    pub first_undecided: Option<u64>,
     /// The time that it took, by the wall clock.
     pub elapsed: Duration,
     /// True if it was interrupted.
@@ -39,11 +41,19 @@ pub(super) struct FailedSeed {
 }
 
 impl Campaign {
+    /// Adds the outcome of the next seed.
+    pub fn add(&mut self, seed: u64, outcome: SeedOutcome) {
+        self.totals.add(&outcome);
+        self.first_undecided = self.first_undecided.or(outcome.is_undecided.then_some(seed));
+        self.failed = outcome.violation.map(|violation| FailedSeed { seed, violation, steps: outcome.steps });
+    }
+
     pub fn status(&self) -> CampaignStatus {
         match self.failed {
             Some(_) => CampaignStatus::Violated,
             None if self.is_stopped => CampaignStatus::Stopped,
             None if !self.lacks.is_empty() => CampaignStatus::BelowFloor,
+            None if self.totals.is_undecided() => CampaignStatus::Undecided,
             None => CampaignStatus::Clean,
         }
     }
@@ -91,9 +101,7 @@ pub(super) fn play_all(config: &CampaignConfig, stop: &AtomicBool, progress: imp
             while let Some(outcome) = early.remove(&next)
                 && campaign.failed.is_none()
             {
-                campaign.totals.add(&outcome);
-                campaign.failed =
-                    outcome.violation.map(|violation| FailedSeed { seed: next, violation, steps: outcome.steps });
+                campaign.add(next, outcome);
                 next = next.saturating_add(1);
             }
             progress(&campaign.totals);

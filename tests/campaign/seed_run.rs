@@ -96,6 +96,7 @@ pub(super) fn record(plan: &SeedPlan) -> Option<Cluster> {
     run.cluster.start_recording();
     let (text, ok) = match run.play() {
         Some(violation) => (violation.to_string(), false),
+        None if run.outcome.is_undecided => ("undecided: the history of a key is unchecked".to_owned(), false),
         None => ("every invariant holds".to_owned(), true),
     };
     run.cluster.narrate(|| RecordedEvent::Answer { text, ok, plots: Vec::new() });

@@ -382,6 +382,30 @@ fn stopped_campaign_reports_progress() {
     assert!(String::from_utf8(told).unwrap().contains("stopped: no violation so far"));
 }
 
+#[test]
+fn undecided_seed_does_not_count_as_passed() {
+    let ending = |seeds: u64, undecided: &[u64]| {
+        let mut campaign = Campaign::default();
+        for seed in 1..=seeds {
+            campaign.add(seed, seed_run::SeedOutcome { is_undecided: undecided.contains(&seed), ..Default::default() });
+        }
+        let settings = settings((1, seeds + 1), Profile::Updates, 1, 1);
+        let json: serde_json::Value = serde_json::from_slice(&report::json(&settings, &campaign)).unwrap();
+        let mut page = TextWriter::new(TextStyle::default());
+        report::text(&mut page, &settings, &campaign);
+        let text = String::from_utf8(page.into_bytes()).unwrap();
+        let [ok, first] = [&json["ok"], &json["first_undecided"]];
+        format!("{:?}, ok {ok}, first {first}: {}", campaign.status(), text.lines().last().unwrap())
+    };
+    let endings = [ending(100, &[]), ending(100, &[7, 8, 9]), ending(100, &[6, 7, 8, 9]), ending(1, &[1])];
+    insta::assert_snapshot!(endings.join("\n"), @"
+    Clean, ok true, first null: no violation
+    Clean, ok true, first 7: no violation found; 3 of 100 seeds unchecked
+    Undecided, ok false, first 6: undecided: 4 of 100 seeds unchecked; a campaign passes with at most 3 %
+    Undecided, ok false, first 1: undecided: 1 of 1 seed unchecked; a campaign passes with at most 3 %
+    ");
+}
+
 /// Nothing comes after the last number there is.
 #[test]
 fn max_seed_does_not_overflow() {

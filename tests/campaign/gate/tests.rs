@@ -46,16 +46,6 @@ fn gate_limits_leaderless_seeds() {
 }
 
 #[test]
-fn gate_limits_undecided_seeds() {
-    let mut totals = totals(2_000_000, 300_000, &Probe::ALL);
-    (totals.seeds, totals.undecided) = (1_999, 60);
-    totals.add(&SeedOutcome::default());
-    assert_eq!(CoverageGate::Ci.lacks(&totals), [""; 0]);
-    totals.add(&SeedOutcome { is_undecided: true, ..SeedOutcome::default() });
-    assert_eq!(CoverageGate::Ci.lacks(&totals), ["seeds with decided histories: 1940 of 1941"]);
-}
-
-#[test]
 fn leaderless_seed_may_lack_operations() {
     let mut totals = totals(1_999_000, 300_000, &Probe::ALL);
     (totals.seeds, totals.stranded) = (2_000, 1);

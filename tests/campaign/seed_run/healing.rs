@@ -43,12 +43,14 @@ impl SeedRun<'_> {
         }
         if damaged.len() == self.labels().count() {
             // The only node has a damaged log, and may not recover a prefix. Refusing is all that it can do.
-            return self.check();
+            self.check()?;
+            return self.check_history();
         }
         if self.cluster.change_needs_any_of(&damaged) {
             // This is outside the promise: such a node cannot be removed before the change has ended.
             self.outcome.is_stranded = true;
-            return self.check();
+            self.check()?;
+            return self.check_history();
         }
 
         if let Some(outage) = self.plan.outage
