@@ -69,6 +69,7 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
         tables: vec![table("rows", &title, 2, rows), table("costs", "costs, for uniform keys", 2, costs)],
         plots,
         remarks,
+        ..Findings::default()
     })
 }
 

@@ -76,6 +76,7 @@ pub fn answer(context: &QueryContext<'_>, cluster: &Cluster) -> Result<Findings,
         ],
         plots: vec![bar_plot("mean bytes of the busiest pair", samples.iter().map(bar).collect(), None)],
         remarks,
+        ..Findings::default()
     })
 }
 

@@ -17,6 +17,8 @@ pub struct Findings {
     pub plots: Vec<Plot>,
     /// Sentences on how to read the figures, and where they come from.
     pub remarks: Vec<String>,
+    /// True if the figures come from checks, and one of those has not passed.
+    pub has_failed: bool,
 }
 
 /// A table whose rows all have the same columns.

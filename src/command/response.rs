@@ -264,6 +264,7 @@ impl Response {
             Response::GetMany(results) => results.iter().all(|keyed| keyed.result.is_ok()),
             Response::Checked { report, .. } => report.violations.is_empty(),
             Response::Judged { verdict, .. } => verdict.is_linearizable() == Some(true),
+            Response::Findings(findings) => !findings.has_failed,
             Response::Explained { explanation, .. } => explanation.answer.is_ok(),
             Response::ClientsEnded(report) => !report.has_only_failures() && report.stopped_by.is_none(),
             Response::Marked { solved, exercises, .. } => solved == exercises,

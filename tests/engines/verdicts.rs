@@ -100,6 +100,15 @@ fn comparison_checks_once_and_saves_each_history() {
     let run = Run::of(kvsim(directory.path()).args(["run", "a.kvsim", "--engine", "sim,kvsim", "--timeout", PATIENT]));
     assert_eq!((run.codes(), run.field("check", "done")), (vec![], vec![Value::from(2); 2]));
     assert!(["sim-h.edn", "kvsim-h.edn"].iter().all(|name| directory.path().join(name).exists()));
+    assert_eq!(run.last("run")["ok"], true);
+}
+
+#[test]
+fn comparison_with_undecided_verdict_is_not_ok() {
+    let directory = tempfile::tempdir().unwrap();
+    fs::write(directory.path().join("a.kvsim"), "put a 1 --ttl 1h\n").unwrap();
+    let run = Run::of(kvsim(directory.path()).args(["run", "a.kvsim", "--engine", "sim,kvsim", "--timeout", PATIENT]));
+    assert_eq!((run.codes(), &run.last("run")["ok"]), (vec![], &Value::from(false)));
 }
 
 #[test]

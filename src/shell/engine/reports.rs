@@ -115,7 +115,8 @@ pub fn comparison(runs: &[(&str, String, Verdict)], left_out: &[(&str, String)])
     remarks.extend(left_out.iter().map(|(engine, why)| format!("{engine} is left out: {why}")));
     let fields = vec![("left_out", left_out.iter().map(|(engine, _)| *engine).collect())];
     let findings = with_table(headline, runs.iter().map(row).collect(), remarks);
-    Response::Findings(Box::new(Findings { fields, ..findings }))
+    let has_failed = !left_out.is_empty() || runs.iter().any(|(.., verdict)| verdict.is_linearizable() != Some(true));
+    Response::Findings(Box::new(Findings { fields, has_failed, ..findings }))
 }
 
 fn with_table(headline: String, rows: Vec<Vec<Figure>>, remarks: Vec<String>) -> Findings {
