@@ -20,6 +20,7 @@ mod inspection;
 mod interruptions;
 mod late_effects;
 mod leader_failover;
+mod legal_states;
 mod long_commands;
 mod long_load;
 mod node_failures;

@@ -5,16 +5,16 @@
 
 use NemesisOp::{BackUp, Join, Repair, Restart, Together};
 use PlanStep::{Advance, Nemesis};
-use kvsim::internals::api::{DiskCorruption, MessageKind};
+use kvsim::internals::api::{DiskCorruption, Fault, KillStage, MessageKind};
 use kvsim::internals::cluster::{Backing, ClusterConfig, Rig, Trap, TrapEffect, TrapEvent};
 use kvsim::internals::types::Limits;
 use kvsim::simulator::{HealScope, RequestOptions};
 use kvsim::{Cluster, Duration, Level, SyncPolicy};
 
 use crate::campaign::plan::{NemesisOp, PlanOp, PlanRequest, PlanStep, SeedPlan};
-use crate::campaign::profile::Profile;
 use crate::campaign::seed_run::{SeedOutcome, play};
 use crate::watcher::Watch;
+use crate::watcher::probes::Probe;
 
 /// Plays the steps and the healing on a cluster of `nodes`. No invariant may be violated.
 #[track_caller]
@@ -23,7 +23,7 @@ fn play_clean(nodes: usize, config: ClusterConfig, steps: Vec<PlanStep>) -> Seed
     // The healing waits for a repair.
     config.agents.repair_every = Duration::from_secs(3);
     let outcome = play(&SeedPlan { config, steps, outage: None, damages_all: false, only: None });
-    assert_eq!(outcome.violation, None);
+    assert_eq!((&outcome.violation, outcome.is_undecided), (&None, false));
     outcome
 }
 
@@ -165,38 +165,7 @@ fn destroyed_write_is_not_copied() {
     play_clean(1, recovering(), steps);
 }
 
-/// Seed 10005775. Damage takes back the discards of a former owner, after the owners have purged the tombstones.
-#[test]
-#[ignore = "slow"]
-fn rolled_back_former_owner_revives_no_deleted_key() {
-    for seed in 1..=6 {
-        let config = ClusterConfig { sync: SyncPolicy::Always, recover_prefix: true, ..super::small(seed) };
-        let mut cluster = super::cluster_of(3, config);
-        let keys: Vec<Vec<u8>> = (0..40).map(|key| format!("key{key}").into_bytes()).collect();
-        for key in &keys {
-            cluster.put(key, &[b'v'; 500], &RequestOptions::default()).unwrap();
-        }
-        for node in ["node4", "node5", "node6"] {
-            cluster.add_node(node, 1.0).unwrap();
-        }
-        for key in &keys {
-            cluster.delete(key, &RequestOptions::default()).unwrap();
-        }
-        for _ in 0..3 {
-            cluster.repair().unwrap();
-            cluster.advance(Duration::SECOND);
-        }
-
-        cluster.damage_disk("node1", DiskCorruption::Rot).unwrap();
-        cluster.restart("node1").unwrap();
-        assert_eq!(cluster.check().violations, [], "seed {seed}");
-        cluster.advance(Duration::from_secs(10));
-        assert_eq!(cluster.count(), 0, "seed {seed}");
-        assert_eq!(cluster.check().violations, [], "seed {seed}");
-    }
-}
-
-/// Seed 19081117. A put with a TTL times out while the coordinator's clock is ahead. Its TTL starts over on each replica,
+/// A put with a TTL times out while the coordinator's clock is ahead. Its TTL starts over on each replica,
 /// so one owner has purged it when the other hands it over.
 #[test]
 fn owner_may_have_purged_unacknowledged_put() {
@@ -230,12 +199,53 @@ fn owner_may_have_purged_unacknowledged_put() {
 /// The change has a leader, but one of two replicas is wiped while it retires.
 #[test]
 fn change_may_need_a_wiped_replica() {
-    let outcome = play(&SeedPlan::draw(3_478, Profile::Transactions, None, 1_000));
-    assert_eq!((outcome.violation, outcome.is_stranded), (None, true));
+    let steps = vec![
+        Advance(Duration::SECOND),
+        // The leader's next process has to fence the owners again.
+        Nemesis(NemesisOp::Fault(Fault::ScheduledKill { node: node(1), at: KillStage::Retiring, power_loss: false })),
+        Nemesis(Join(node(3), 1.0)),
+        Advance(Duration::from_millis(100)),
+        damage(2, DiskCorruption::Wiped),
+    ];
+    let outcome = play_clean(2, ClusterConfig { replicas: 2, ..ClusterConfig::default() }, steps);
+    assert_eq!(outcome.probes.get(&Probe::CrashAtRetiring), Some(&2), "{outcome:?}");
 }
 
-/// A power loss has left the only copy of a write on a node that is still joining.
+/// Otherwise this run fails AV-2, and the shrinker takes it for the cause of any other violation of AV-2.
 #[test]
-fn copy_on_a_joiner_counts() {
-    assert_eq!(play(&SeedPlan::draw(507, Profile::Default, None, 1_000)).violation, None);
+fn empty_cluster_needs_no_leader() {
+    let steps = vec![Advance(Duration::SECOND), Nemesis(NemesisOp::Leave { nodes: vec![node(1)], force: false })];
+    let outcome = play_clean(1, ClusterConfig::default(), steps);
+    assert_eq!(outcome.messages, 0, "the healing has found a node that another could join");
+}
+
+/// A trap waits for a sync that takes seconds. It must not kill its node later, when no fault is allowed any more.
+#[test]
+fn healing_waits_for_slow_trap() {
+    let effect = TrapEffect::Kill { power_loss: false, down_for: Duration::from_millis(10) };
+    let steps = vec![
+        Advance(Duration::SECOND),
+        Nemesis(NemesisOp::Fault(Fault::Slow { node: node(1), factor: 10_000.0 })),
+        Nemesis(NemesisOp::Trap(Trap { node: node(1), event: TrapEvent::DiskSync, nth: 1, effect })),
+        request("all0", PlanOp::Put(1, None)),
+        Advance(Duration::from_millis(10)),
+    ];
+    let outcome = play_clean(1, recovering(), steps);
+    assert!(outcome.probes.contains_key(&Probe::CrashBeforeSync));
+    let [(healed, _), (next, _), ..] = outcome.healing[..] else { panic!("{:?}", outcome.healing) };
+    assert!(next.since(healed) > Duration::from_secs(2), "{:?}", outcome.healing);
+}
+
+/// The only voter takes bit rot for a torn tail. It loses its vote a moment after its start, when node2 notices.
+#[test]
+fn healing_waits_for_witness_of_bit_rot() {
+    // These puts share the last sync and are most of the log, so the bit is likely to be one of theirs.
+    let mut steps = vec![Advance(Duration::SECOND)];
+    steps.extend((1..=40).map(|number| request("all0", PlanOp::Put(number, None))));
+    steps.extend([Advance(Duration::from_millis(300)), damage(1, DiskCorruption::Rot)]);
+    let is_noticed = |seed| {
+        let outcome = play_clean(2, ClusterConfig { seed, ..recovering() }, steps.clone());
+        outcome.probes.contains_key(&Probe::RollbackNoticed)
+    };
+    assert!((1..10).any(is_noticed));
 }

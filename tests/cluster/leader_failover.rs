@@ -430,7 +430,7 @@ fn kill_at_fires_once_unless_healed() {
     assert_sound(&mut cluster);
 }
 
-/// Seed 9033917: the terms of the earlier cluster hid the leaders of the new one, so a lost repair ran for ever.
+/// The terms of the earlier cluster hid the leaders of the new one, so a lost repair ran for ever.
 #[test]
 fn refounded_cluster_resumes_changes() {
     let mut cluster = cluster_of(1, small(1));

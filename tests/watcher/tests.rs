@@ -2,6 +2,7 @@
 //!
 //! A test plants it by showing the watcher what has not happened, or by writing to a store behind the back of its node.
 
+mod excuses;
 mod operations;
 mod preconditions;
 

@@ -92,6 +92,9 @@ fn stale_epoch_requests_are_refused() {
         Request::Drop { epoch, deleted: Vec::new() },
         Request::Absorb { epoch, floors: Vec::new(), entries: vec![(key.clone(), entry)] },
         Request::Confirm { epoch, versions: vec![(key, version)] },
+        // The store checks the epoch of each key, which is not enough for these two.
+        Request::Absorb { epoch, floors: Vec::new(), entries: Vec::new() },
+        Request::Confirm { epoch, versions: Vec::new() },
         Request::Sync { epoch, floors: Vec::new() },
         Request::Digest { epoch, groups: Vec::new() },
         Request::Promise { epoch, ranges: ranges(), version },
@@ -153,6 +156,19 @@ fn recovering_replica_does_not_infer_deletes() {
     assert_eq!([5, 6].map(|time| replica.knows_deleted(&key, version_at(time))), [Some(version_at(5)), None]);
     replica.mark_recovering().unwrap();
     assert_eq!(replica.knows_deleted(&key, version_at(5)), None);
+}
+
+/// A full disk cannot record that the log was rolled back. The replica may have lost a newer topology with it.
+#[test]
+fn recovering_replica_with_full_disk_confirms_nothing() {
+    let (replica, (key, entry)) = (owner(), keyed_entry("apple", Some("red"), 5));
+    replica.put(Epoch(1), &key, &entry, Origin::Client).unwrap();
+    replica.commit(Durability::Synced).unwrap();
+    replica.store.stop("node1", &std::io::ErrorKind::StorageFull.into());
+    assert!(replica.put(Epoch(1), &key, &entry, Origin::Client).is_ok(), "it has this version already");
+
+    drop(replica.mark_recovering());
+    assert!(matches!(replica.put(Epoch(1), &key, &entry, Origin::Client), Err(Refusal::ReadOnly)));
 }
 
 #[test]

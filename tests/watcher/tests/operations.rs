@@ -5,7 +5,9 @@ use std::fmt;
 use kvsim::internals::api::{Fault, FaultInjection, Latency};
 use kvsim::internals::cluster::Rig;
 use kvsim::internals::node::{ClientAnswer, ClientOp};
-use kvsim::internals::protocol::{FailureReason, MissingReplicas, NodeList, Outcome, TaskId, Unavailable};
+use kvsim::internals::protocol::{
+    FailureReason, MAX_NEW_VERSIONS, MissingReplicas, NodeList, Outcome, TaskId, Unavailable,
+};
 use kvsim::internals::ring::Need;
 use kvsim::simulator::{HealScope, Violation};
 
@@ -203,6 +205,44 @@ fn short_fault_excuses_no_timeout() {
     ));
     assert!(!is_excused(|cluster| _ = cluster.slow("a", 20.0), Duration::from_millis(900)));
     assert!(is_excused(|cluster| _ = cluster.slow("a", 21.0), Duration::from_millis(900)));
+}
+
+/// Returns true if AV-1 reports a put that ends now, and of which a floor has just `refused` these versions.
+fn is_unavailable(cluster: &mut Cluster, answer: &ClientAnswer, started: Time, refused: &[Version]) -> bool {
+    with_watcher(cluster, |watcher, world| {
+        watcher.overtaken.insert(answer.operation, refused.iter().map(|version| (*version, world.now)).collect());
+        watcher.check_available(world, A, answer, (started, answer.planned.epoch));
+        watcher.findings.drain(..).any(|finding| finding.invariant == Invariant::Av1)
+    })
+}
+
+/// On a single node, repairs and clears can follow each other so fast that they overtake all versions of one put.
+#[test]
+fn put_may_fail_if_each_of_its_versions_is_overtaken() {
+    let (mut cluster, mut answer) = decided(put(), |_, _, _| {});
+    answer.outcome = Ok(Outcome::Failed(MissingReplicas { needed: 2, acks: NodeList::NONE, missing: Vec::new() }));
+    let last = answer.written.as_ref().unwrap().version;
+    let earlier = (0..MAX_NEW_VERSIONS).map(|time| Version { time: Time(time.into()), ..last });
+    let versions = Vec::from_iter(earlier.chain([last]));
+
+    let started = cluster.now();
+    assert!(!is_unavailable(&mut cluster, &answer, started, &versions));
+    assert!(is_unavailable(&mut cluster, &answer, started, &versions[1..]), "it could have taken another version");
+}
+
+/// A floor overtakes a put. The clocks step back just before its deadline, so its new version has no time for a retry.
+#[test]
+fn overtaken_put_may_time_out_if_clocks_step_back() {
+    let (mut cluster, mut answer) = decided(put(), |_, _, _| {});
+    answer.outcome = timed_out();
+    let started = cluster.now();
+    cluster.skew_all(1_000_000);
+    cluster.advance(cluster.config().timeout);
+    assert!(is_unavailable(&mut cluster, &answer, started, &[Version::ZERO]));
+
+    cluster.skew_all(0);
+    assert!(!is_unavailable(&mut cluster, &answer, started, &[Version::ZERO]));
+    assert!(is_unavailable(&mut cluster, &answer, started, &[]), "no floor has held it up");
 }
 
 #[test]

@@ -230,6 +230,18 @@ fn change_needs_the_leader_of_the_newest_term() {
     }
 }
 
+/// A leader is deposed after the last commit of its change, and goes on fencing the nodes.
+#[test]
+fn deposed_leader_may_announce_a_final_ring() {
+    let mut scene = Scene::new();
+    let change = ChangeId { term: scene.term - 1, number: 0 };
+    let request_id = RequestId::Change { run: RunId(0), change, id: 0, receiver: None };
+    let fence = Request::Fence { topology: Arc::clone(scene.cluster.world_view().topology) };
+    let envelope = Envelope { request_id, ..envelope(scene.leader, scene.follower, Body::Request(fence)) };
+    scene.observe(Observation::Sent { envelope: &envelope, number: 0 });
+    assert_eq!(scene.with_watcher(take_findings), [""; 0]);
+}
+
 #[test]
 fn floor_needs_equal_owners() {
     let mut scene = Scene::new();
@@ -453,17 +465,31 @@ fn hints_obey_limits_and_leave_promptly() {
     scene.finds("HINT-3", "keeps hints: found 1, expected at most 0");
 }
 
-#[test]
-fn floor_needs_former_owners_to_hand_over() {
-    let mut scene = Scene::new();
-    let Scene { leader, epoch, owner, stranger, .. } = scene;
+/// Raises a floor while a former owner has a version below it.
+fn raise_floor_above_former_owner(scene: &mut Scene) {
+    let Scene { leader, epoch, owner, stranger, .. } = *scene;
     let ranges: Arc<[TokenRange]> = [TokenRange::single(scene.key.token())].into();
     let tombstone = Entry::new(None, FUTURE, None);
     scene.cluster.world_view().store(stranger).unwrap().put(epoch, &scene.key, &tombstone).unwrap();
     scene.promise(1, &ranges, &Ok(Reply::Done));
     scene.promise(2, &ranges, &Ok(Reply::Done));
     scene.send(leader, owner, Body::Request(Request::RaiseFloor { epoch, ranges, version: FUTURE }));
+}
+
+#[test]
+fn floor_needs_former_owners_to_hand_over() {
+    let mut scene = Scene::new();
+    raise_floor_above_former_owner(&mut scene);
     scene.finds("KV-7", "a former owner");
+}
+
+/// Such a node hands nothing over, although it may still run.
+#[test]
+fn floor_ignores_a_node_removed_by_force() {
+    let mut scene = Scene::new();
+    scene.observe(Observation::WritingOff(&[scene.stranger]));
+    raise_floor_above_former_owner(&mut scene);
+    assert_eq!(scene.with_watcher(take_findings), [""; 0]);
 }
 
 #[test]

@@ -216,3 +216,14 @@ fn former_replica_loses_its_confirmation() {
     acks.on_aborted(|_| Some(replicas(&[2])));
     assert_eq!(due(&acks), 2);
 }
+
+/// The only owner loses a write and gives its key away. It is to get the key back, in a change that aborts.
+#[test]
+fn aborted_change_keeps_earlier_power_loss() {
+    let (mut acks, write) = (AckHistory::default(), entry(5, Some("5")));
+    acks.acknowledged(&key("a"), AckedWrite::new(&write, nodes(&[1]), nodes(&[1])));
+    acks.on_power_loss(key("a"), UnsyncedLoss { quorum: 1, ..loss(1, write.version, Version::ZERO) });
+    acks.on_moved(|_| Some(replicas(&[1])));
+    acks.on_aborted(|_| Some(replicas(&[1])));
+    assert!(acks.has_lost_majority(&key("a"), acks.newest(&key("a")).unwrap(), write.version));
+}

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crate::api::stats::OpStatus;
 use crate::api::{HealScope, MessageKind, OperationKind, RequestOptions};
 use crate::cluster::check::ack_history::AckedWrite;
-use crate::cluster::check::truth::is_gone;
+use crate::cluster::check::truth::{is_gone, is_well};
 use crate::cluster::world::network::Traffic;
 use crate::cluster::world::observation::{Observation, Sink};
 use crate::cluster::{Backing, Cluster, ClusterConfig, Trap, TrapEffect, TrapEvent};
@@ -533,4 +533,18 @@ fn check_waits_for_slow_write_after_heal() {
     cluster.advance(Duration::from_secs(60));
     assert!(cluster.leader().leader.is_some());
     assert_eq!(cluster.check().violations, []);
+}
+
+/// MEM-2: a joiner whose join has aborted runs on if no leader ends that change. It gets no gossip.
+#[test]
+fn removed_node_may_keep_old_view() {
+    let mut cluster = cluster();
+    cluster.advance(Duration::from_secs(30));
+    let (removed, member) = (NodeId(3), NodeId(1));
+    assert!(is_well(&cluster.world, removed, member));
+
+    let mut record = cluster.world.topology.record().clone();
+    record.members.retain(|it| it.id != removed);
+    cluster.world.topology = Arc::new(Topology::new(record));
+    assert!(!is_well(&cluster.world, removed, member));
 }
