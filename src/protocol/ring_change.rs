@@ -9,8 +9,9 @@
 //! | `repair` | anti-entropy, tombstone collection | fence, compare digests, stream, sync, raise floors |
 //!
 //! A machine only decides what follows a finished phase, and what a silent node means. `run` holds what they share:
-//! the requests in flight, the fence, and the streams of pages (`stream`). A stream merges by version, so it races
-//! harmlessly with writes and can be restarted at any time. If a node restarts, the stage is repeated from its fence.
+//! the requests in flight, the fence, and the streams of pages (`stream`), a few on each node (`stream_queue`). A stream
+//! merges by version, so it races harmlessly with writes and can be restarted at any time. If a node restarts, the stage is
+//! repeated from its fence.
 //!
 //! Caveats: the driver must run one change at a time. A request is resent for ever, but a silent node delays a phase
 //! only for [`SILENCE_TIMEOUT`], unless no majority remains without it.
@@ -24,6 +25,7 @@ mod rejoin;
 mod repair;
 mod run;
 mod stream;
+mod stream_queue;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -100,7 +100,8 @@ pub struct Limits {
     /// Bytes of keys and values in one message: at least a page, and at least the largest entry. The simulated network
     /// loses a longer message, and a frame on a socket has room for the default.
     pub frame_bytes: usize,
-    /// Transfers that a leader runs at once, at least 1: enough to hide the network's delay, few enough to bound its memory.
+    /// Transfers that one node sends or receives at once, at least 1: enough to hide the network's delay, few enough
+    /// that clients do not wait long behind their pages.
     pub streams: usize,
     /// Hints under way to one replica, at least 1: few enough not to bury a node that has just come back.
     pub hint_window: usize,
@@ -125,7 +126,7 @@ impl Limits {
         read_ahead_bytes: 32 << 20,
         // An entry with an intent has two values.
         frame_bytes: MAX_KEY_BYTES + 2 * MAX_VALUE_CAP,
-        streams: 16,
+        streams: 4,
         hint_window: 16,
         repair_parts: 16,
         repair_versions: 64,

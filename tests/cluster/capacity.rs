@@ -305,6 +305,19 @@ fn join_needs_its_bytes_over_the_bandwidth() {
     assert_sound(&mut cluster);
 }
 
+/// With many virtual nodes each survivor has a part of the data, and all of them send and receive at once.
+#[test]
+#[ignore = "slow"]
+fn forced_removal_uses_all_donors_at_once() {
+    let mut cluster = busy(20, Capacity { bandwidth: Some(1_000_000), ..Capacity::new(10_000) });
+    run(&mut cluster, ClientsOptions { value_size: 10_000, ..ClientsOptions::of_ycsb(Load::Clients(8), Ycsb::Load) });
+    cluster.kill("node20").unwrap();
+    cluster.advance(seconds(10));
+    let report = cluster.remove_node("node20", true).unwrap();
+    let one_by_one = Duration::from_micros(report.copied * 10_000);
+    assert!(report.copied > 100 && report.took < one_by_one.divided_by(2), "{report:?}");
+}
+
 #[test]
 fn operations_in_flight_count_per_coordinator() {
     let mut cluster = busy(2, fixed());

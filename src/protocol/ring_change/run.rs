@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::stream::{Stream, StreamPlan};
+use super::stream_queue::StreamQueue;
 use super::{ChangeOutcome, ChangeStep, SILENCE_TIMEOUT, TransferStats};
 use crate::protocol::message::{Reply, Request};
 use crate::ring::topology::{Topology, TopologyRecord};
@@ -81,9 +82,9 @@ pub struct ChangeRun {
     pub has_foreign_data: bool,
     /// The newest version that a node reported at a fence.
     pub newest: Version,
-    /// The streams of the last `Stream` phase. The first `started` have begun, and `finished` have ended.
+    /// The streams of the last `Stream` phase. Of these, `finished` have ended.
     pub streams: Vec<Stream>,
-    started: usize,
+    stream_queue: StreamQueue,
     pub finished: usize,
 }
 
@@ -108,7 +109,7 @@ impl ChangeRun {
             has_foreign_data: false,
             newest: Version::ZERO,
             streams: Vec::new(),
-            started: 0,
+            stream_queue: StreamQueue::default(),
             finished: 0,
         }
     }
@@ -116,10 +117,8 @@ impl ChangeRun {
     /// Returns the driver's next action, if this phase has one. Starts streams while the limit allows.
     pub fn poll(&mut self) -> Option<ChangeStep> {
         while self.phase == ChangePhase::Stream
-            && self.started < self.streams.len().min(self.finished.saturating_add(self.limits.streams))
+            && let Some(index) = self.stream_queue.start(&self.streams, self.limits.streams)
         {
-            let index = self.started;
-            self.started += 1;
             let first_request = self.streams[index].start();
             self.continue_stream(index, first_request);
         }
@@ -191,7 +190,7 @@ impl ChangeRun {
     pub fn stream(&mut self, plan: StreamPlan) {
         let answers = |stream: &Stream| !self.silent.contains(&stream.donor) && !self.silent.contains(&stream.receiver);
         self.streams = plan.into_streams(self.topology.epoch()).filter(answers).collect();
-        self.started = 0;
+        self.stream_queue = StreamQueue::new(self.streams.len());
         self.finished = 0;
         self.enter(ChangePhase::Stream, []);
     }
@@ -305,30 +304,34 @@ impl ChangeRun {
     fn continue_stream(&mut self, index: usize, next: Option<(NodeId, Request)>) {
         match next {
             Some((to, request)) => self.send(to, request, Some(index)),
-            None => self.finished += 1,
+            None => {
+                self.stream_queue.end(&self.streams[index]);
+                self.finished += 1;
+            }
         }
     }
 
     /// Returns the streams that are running or have yet to start.
     pub fn unfinished_streams(&self) -> impl Iterator<Item = &Stream> {
         let running = self.inflight.values().filter_map(|sent| self.streams.get(sent.stream?));
-        running.chain(&self.streams[self.started..])
+        running.chain(self.stream_queue.unstarted().map(|index| &self.streams[index]))
     }
 
     /// Goes on without `node`: withdraws its requests and ends its streams.
     pub fn leave_out(&mut self, node: NodeId) {
         self.inflight.retain(|_, sent| {
-            let ends_stream = sent.stream.is_some_and(|index| self.streams[index].involves(node));
-            if ends_stream {
+            let ended = sent.stream.map(|index| &self.streams[index]).filter(|stream| stream.involves(node));
+            if let Some(stream) = ended {
+                self.stream_queue.end(stream);
                 self.finished += 1;
             }
-            sent.to != node && !ends_stream
+            sent.to != node && ended.is_none()
         });
 
         // A cancelled stream has no first request, so it counts as finished when its turn comes.
-        for stream in &mut self.streams[self.started..] {
-            if stream.involves(node) {
-                stream.cancel();
+        for index in self.stream_queue.unstarted() {
+            if self.streams[index].involves(node) {
+                self.streams[index].cancel();
             }
         }
     }
