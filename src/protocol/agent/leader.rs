@@ -180,8 +180,8 @@ impl Agent {
         }
 
         let record = self.election.committed().record();
-        // A single node is equal to itself.
-        let needs_repair = now >= self.repair_at && record.change.is_none() && record.members.len() > 1;
+        // A single node is equal to itself, but only a repair purges its tombstones.
+        let needs_repair = now >= self.repair_at && record.change.is_none() && !record.members.is_empty();
         let repair = needs_repair.then_some(LeaderTask::Repair);
         let Some(task) = self.next_task(now).or(repair) else { return };
 

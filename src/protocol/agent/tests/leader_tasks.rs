@@ -140,12 +140,13 @@ fn idle_leader_repairs_periodically() {
     assert_eq!(world.begun(0), begun.map(|task| (leader, task)));
 }
 
+/// Otherwise it would keep its tombstones for ever.
 #[test]
-fn single_node_skips_repair() {
+fn single_node_repairs_too() {
     let mut world = World::new(1);
-    world.leader();
-    world.run(AgentOptions::default().repair_every.times(3));
-    assert_eq!(world.begun(0), []);
+    let leader = world.leader();
+    world.run(AgentOptions::default().repair_every.plus(Duration::SECOND));
+    assert_eq!(world.begun(0), [(leader, LeaderTask::Repair)]);
 }
 
 #[test]
