@@ -84,7 +84,8 @@ fn maintain_logs(inner: &StoreInner) {
     let now = inner.now();
     for replica in inner.driver.nodes().iter() {
         for _ in 0..MAINTENANCE_STEPS {
-            if replica.store().maintain(now).is_err() {
+            // A search for work locks every shard, so it is not repeated.
+            if replica.store().maintain(now).is_err() || !replica.store().is_merging() {
                 break;
             }
         }

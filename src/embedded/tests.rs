@@ -237,7 +237,7 @@ impl Process {
             Call::Maintain { merge_steps, ends_interval } => {
                 for replica in inner.driver.nodes().iter() {
                     for _ in 0..*merge_steps {
-                        replica.store().maintain_by_timer(inner.now(), *ends_interval)?;
+                        replica.store().maintain_by_timer(*ends_interval)?;
                     }
                 }
                 Ok(Answer::Done)

@@ -139,7 +139,7 @@ impl Node {
         let was_merging = store.is_merging();
         let is_sync_due = self.commits.sync_at.take_if(|at| *at <= now.monotonic).is_some();
         // The error is not lost: a failed log refuses every later request.
-        let is_done = store.maintain_by_timer(now.wall, is_sync_due).is_ok();
+        let is_done = store.maintain_by_timer(is_sync_due).is_ok();
 
         let merge_at = if was_merging || store.is_merging() { now.monotonic.plus(MERGE_EVERY) } else { Time::NEVER };
         self.maintenance_at = merge_at.min(self.commits.sync_at.unwrap_or(Time::NEVER));

@@ -358,17 +358,17 @@ impl Store {
     /// has. [`Store::failure`] tells whether the log has stopped.
     pub fn maintain(&self, now: Time) -> Result<(), StorageError> {
         self.log.maintain(now)?;
-        self.merge_step(now)
+        self.merge_step()
     }
 
     /// Like [`Store::maintain`], for a caller that knows when the periodic sync `is_due`.
-    pub fn maintain_by_timer(&self, now: Time, is_due: bool) -> Result<(), StorageError> {
+    pub fn maintain_by_timer(&self, is_due: bool) -> Result<(), StorageError> {
         if is_due {
             self.log.end_interval()?;
         } else {
             self.log.check()?;
         }
-        self.merge_step(now)
+        self.merge_step()
     }
 
     /// Stops the log: see [`Log::stop`].

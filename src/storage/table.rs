@@ -184,6 +184,11 @@ impl Table {
         total_usage(self.lock_each())
     }
 
+    /// Returns the bytes of the entries that every merge keeps.
+    pub fn kept_bytes(&self) -> u64 {
+        self.lock_each().map(|shard| shard.usage.0.iter().map(|(_, usage)| usage.kept).sum::<u64>()).sum()
+    }
+
     /// Returns the number of entries, and the sum of `count` over all shards.
     pub fn len_and(&self, count: impl Fn(&Shard) -> u64) -> (u64, u64) {
         let mut len = 0;

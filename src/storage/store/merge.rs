@@ -36,12 +36,14 @@ pub struct MergeState {
     /// The state at the last search for a run: the segments, [`ControlRecords::changes`], and the open segment's size in
     /// coarse steps. While it stays the same, another search would find nearly the same.
     last_search: Option<(Vec<u32>, u64, u64)>,
+    /// The live bytes of entries at that search. Deletes make much garbage and hardly any log, so they show only here.
+    last_live: u64,
 }
 
 impl MergeState {
     pub fn new(segment_bytes: u32) -> MergeState {
         let room = u64::from(segment_bytes).saturating_sub(HEADER_BYTES as u64);
-        MergeState { running: None, room, last_search: None }
+        MergeState { running: None, room, last_search: None, last_live: 0 }
     }
 }
 
@@ -100,10 +102,10 @@ impl Store {
     }
 
     /// Does one bounded step of a merge, unless another thread is doing one.
-    pub(super) fn merge_step(&self, now: Time) -> Result<(), StorageError> {
+    pub(super) fn merge_step(&self) -> Result<(), StorageError> {
         let Some(mut merging) = try_lock(&self.merging) else { return Ok(()) };
         if merging.running.is_none() {
-            merging.running = self.start_merge(&mut merging, now)?;
+            merging.running = self.start_merge(&mut merging)?;
         }
 
         // Taken out, so that an error abandons the merge.
@@ -117,29 +119,34 @@ impl Store {
         Ok(())
     }
 
-    fn start_merge(&self, merging: &mut MergeState, now: Time) -> Result<Option<Merge>, StorageError> {
-        let Some(segments) = self.segment_usage(merging) else { return Ok(None) };
-        let (entries, droppable) = self.table.len_and(|shard| shard.droppable);
-        let is_cluttered = droppable > (entries - droppable) / CLUTTER_PARTS + merging.room / CLUTTER_ROOM;
+    fn start_merge(&self, merging: &mut MergeState) -> Result<Option<Merge>, StorageError> {
+        // The second search follows a close. The caller may not come back before the next write, and none may come.
+        for _ in 0..2 {
+            let Some(segments) = self.segment_usage(merging) else { break };
+            let (entries, droppable) = self.table.len_and(|shard| shard.droppable);
+            let is_cluttered = droppable > (entries - droppable) / CLUTTER_PARTS + merging.room / CLUTTER_ROOM;
 
-        match choose(&segments, merging.room, is_cluttered) {
-            MergeChoice::Merge { run, is_clean_before } => Ok(Some(Merge {
-                writer: self.log.start_merge(&run)?,
-                run: run[0]..=run[run.len() - 1],
-                drops_entries: is_clean_before,
-                drops_discards: run[0] == segments[0].segment,
-                records: MergeRecords::default(),
-            })),
-            MergeChoice::Close => {
-                // The next record begins a new segment. This clock record is one, in case no other comes.
-                self.log.close_segment();
-                self.log_time(now)?;
-                // The segment counts as closed only when its successor is written.
-                self.log.write()?;
-                Ok(None)
+            match choose(&segments, merging.room, is_cluttered) {
+                MergeChoice::Merge { run, is_clean_before } => {
+                    return Ok(Some(Merge {
+                        writer: self.log.start_merge(&run)?,
+                        run: run[0]..=run[run.len() - 1],
+                        drops_entries: is_clean_before,
+                        drops_discards: run[0] == segments[0].segment,
+                        records: MergeRecords::default(),
+                    }));
+                }
+                MergeChoice::Close => {
+                    // The next record begins a new segment. This is one, in case no other comes.
+                    self.log.close_segment();
+                    self.log_noop()?;
+                    // The segment counts as closed only when its successor is written.
+                    self.log.write()?;
+                }
+                MergeChoice::Wait => break,
             }
-            MergeChoice::Wait => Ok(None),
         }
+        Ok(None)
     }
 
     /// Returns the usage of each segment, oldest first, or `None` if little has changed since the last call.
@@ -149,9 +156,12 @@ impl Store {
         let grown = segments.last().map_or(0, |open| u64::from(open.bytes) / (merging.room / SEARCHES).max(1));
         let ordinals = segments.iter().map(|info| info.segment).collect();
         let last = merging.last_search.replace((ordinals, changes, grown));
-        if last == merging.last_search {
+        let live = self.table.kept_bytes();
+        let has_shrunk = live < merging.last_live - merging.last_live / SHRINK_PARTS;
+        if last == merging.last_search && !has_shrunk {
             return None;
         }
+        merging.last_live = live;
 
         let entries = self.table.usage();
         let mut control = self.control();
@@ -303,6 +313,8 @@ const STEP_BYTES: u32 = 1 << 20;
 const PREFETCH_DISTANCE: usize = 32;
 /// The number of searches for a run while the open segment fills up.
 const SEARCHES: u64 = 16;
+/// Another search is due when the live bytes have lost one part in so many.
+const SHRINK_PARTS: u64 = 8;
 /// The table is *cluttered* if it has more than one droppable entry for every so many others,
 const CLUTTER_PARTS: u64 = 8;
 /// plus one for every so many bytes of a segment: a thousand for segments of 64 MiB.

@@ -3,6 +3,9 @@
 //! Normally it chooses the run that frees the most bytes, if half of the run is garbage. But droppable entries also take
 //! memory, and can lie among many live ones. If there are too many, the segments that hold them or keep them from being
 //! dropped are rewritten regardless, oldest first.
+//!
+//! The two youngest segments are left alone, unless the log is *wasteful*: several times as large as its live records. That
+//! is the state after a clear or many deletes, and no later write may come to make those segments old.
 
 use std::cmp::Reverse;
 
@@ -42,7 +45,14 @@ pub fn choose(segments: &[SegmentUsage], room: u64, is_cluttered: bool) -> Merge
     let closed_count = segments.iter().take_while(|usage| usage.closed).count();
     let (closed, open) = segments.split_at(closed_count);
 
-    let mut chosen = most_garbage(closed, room);
+    let live: u64 = segments.iter().map(|usage| usage.kept).sum();
+    let payload: u64 = segments.iter().map(|usage| usage.payload).sum();
+    let is_wasteful = payload > (room / SMALL_PARTS).max(live * WASTEFUL_TIMES_LIVE);
+
+    // The records of the youngest closed segment are often the next to be overwritten (Rosenblum and Ousterhout, "The
+    // Design and Implementation of a Log-Structured File System", 1992).
+    let settled = if is_wasteful { closed } else { &closed[..closed_count.saturating_sub(1)] };
+    let mut chosen = most_garbage(settled, room);
     if chosen.is_none() && is_cluttered {
         chosen = oldest_clutter(closed, room);
     }
@@ -52,11 +62,11 @@ pub fn choose(segments: &[SegmentUsage], room: u64, is_cluttered: bool) -> Merge
     }
 
     // Only closed segments are merged, so garbage in the open one stays until it is closed.
-    let live: u64 = segments.iter().map(|usage| usage.kept).sum();
     let is_worth_closing = |open: &SegmentUsage| {
         let holds_clutter = is_cluttered && open.droppable > 0;
-        let is_wasteful = open.payload > (room / OPEN_PARTS).max(live * OPEN_TIMES_LIVE);
-        holds_clutter || is_wasteful
+        // At twice the live bytes it is half garbage, so the merge that follows will take it.
+        let holds_waste = is_wasteful && open.payload > (room / SMALL_PARTS).max(live * 2);
+        holds_clutter || holds_waste
     };
     if open.iter().any(is_worth_closing) { MergeChoice::Close } else { MergeChoice::Wait }
 }
@@ -67,11 +77,8 @@ fn is_clean(older: &[SegmentUsage]) -> bool {
 
 /// Returns the run with the most garbage, among those that are half garbage and whose live records fit one segment.
 ///
-/// Each such merge at least halves its input, so merging comes to an end. The youngest closed segment is left alone:
-/// its records are often the next to be overwritten (Rosenblum and Ousterhout, "The Design and Implementation of a
-/// Log-Structured File System", 1992).
-fn most_garbage(closed: &[SegmentUsage], room: u64) -> Option<(usize, usize)> {
-    let settled = closed.split_last().map_or(closed, |(_youngest, settled)| settled);
+/// Each such merge at least halves its input, so merging comes to an end.
+fn most_garbage(settled: &[SegmentUsage], room: u64) -> Option<(usize, usize)> {
     let mut best = None;
     for start in 0..settled.len() {
         let is_clean_before = is_clean(&settled[..start]);
@@ -127,10 +134,10 @@ fn oldest_clutter(closed: &[SegmentUsage], room: u64) -> Option<(usize, usize)> 
 const RUN_SEGMENTS: usize = 64;
 /// The largest run, in bytes of records. With the headers it stays below the size limit of a segment.
 const RUN_BYTES: u64 = 2 << 30;
-/// The open segment is closed early if it holds this many times the live bytes of the whole log, and more than
-/// 1 / `OPEN_PARTS` of a segment. So a small store has a small log.
-const OPEN_TIMES_LIVE: u64 = 4;
-const OPEN_PARTS: u64 = 8;
+/// A log is wasteful if it holds this many times its live bytes, and more than 1 / `SMALL_PARTS` of a segment. So a small
+/// store has a small log.
+const WASTEFUL_TIMES_LIVE: u64 = 4;
+const SMALL_PARTS: u64 = 8;
 
 #[cfg(test)]
 mod tests {
@@ -161,11 +168,14 @@ mod tests {
     #[test]
     fn chooses_run_with_most_garbage() {
         let run = |closed| run(closed, false);
-        // The open segment is never in it, nor the youngest of the closed ones, whatever they waste.
+        // The open segment is never in it, nor the youngest of the closed ones.
         assert_eq!(run(&[(1_000, 501, 0), (1_000, 0, 0)]), None);
         assert_eq!(run(&[(1_000, 500, 0), (1_000, 0, 0)]), Some(vec![0]));
+        // Unless the whole log is wasteful.
+        assert_eq!(run(&[(1_000, 250, 0)]), None);
+        assert_eq!(run(&[(1_000, 249, 0)]), Some(vec![0]));
         // Only where nothing is hidden before it does what is droppable count as garbage.
-        assert_eq!(run(&[(1_000, 400, 600), (1_000, 0, 0)]), Some(vec![0]));
+        assert_eq!(run(&[(1_000, 400, 600), (500, 0, 0)]), Some(vec![0]));
         assert_eq!(run(&[(1_000, 1_000, 0), (1_000, 400, 600), (9, 9, 0)]), Some(vec![1]));
         assert_eq!(run(&[(1_000, 900, 0), (1_000, 400, 600), (9, 9, 0)]), None);
         // What is live must fit one segment, and the run is adjacent.
@@ -174,7 +184,7 @@ mod tests {
         assert_eq!(run(&[(1_000, 100, 0), (1_000, 999, 0), (1_000, 100, 0), (9, 9, 0)]), Some(vec![0]));
         // Nothing is copied without need, and empty segments go with their neighbours, but never alone.
         assert_eq!(run(&[(500, 500, 0), (1_000, 0, 0), (500, 500, 0), (9, 9, 0)]), Some(vec![1]));
-        assert_eq!(run(&[(0, 0, 0), (1_000, 0, 0), (0, 0, 0), (9, 9, 0)]), Some(vec![0, 1, 2]));
+        assert_eq!(run(&[(0, 0, 0), (1_000, 0, 0), (0, 0, 0), (900, 900, 0)]), Some(vec![0, 1, 2]));
         assert_eq!(run(&[(0, 0, 0), (0, 0, 0), (9, 9, 0)]), None);
     }
 

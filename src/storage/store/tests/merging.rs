@@ -421,3 +421,44 @@ fn damage_after_merge_is_noticed() {
     let opened = open_on(Arc::new(disk.clone()), options(SEGMENT)).map(|(_, recovered)| recovered.log);
     assert!(matches!(opened, Err(StorageError::Damaged { .. })), "{opened:?}");
 }
+
+/// Returns a store with 100 values of 1,000 bytes in its first segment, which is open and has been searched.
+fn tenth_of_a_segment(disk: &MemoryDisk) -> Store {
+    let (store, _) = open(disk, 700_000);
+    for number in 0..100 {
+        commit(&store, put(&store, number, &Entry::new(Some(value(number, 1_000)), version(1), None)));
+    }
+    assert_eq!(merge_all(&store), 0);
+    store
+}
+
+/// Maintains the store as a node does after its last write: once, and then only while a merge runs.
+fn maintain_once(store: &Store) {
+    store.maintain(Time(0)).unwrap();
+    while store.is_merging() {
+        store.maintain(Time(0)).unwrap();
+    }
+}
+
+#[test]
+fn clear_frees_space_without_further_writes() {
+    let disk = MemoryDisk::new();
+    let store = tenth_of_a_segment(&disk);
+    store.commit(store.raise_epoch(store.epoch().next(), b"ring", &[], version(1)).unwrap()).unwrap();
+    maintain_once(&store);
+    assert!(store.stats().log_bytes < 1_000, "{} bytes are left", store.stats().log_bytes);
+    assert_eq!(contents(&reopened(&disk)), []);
+}
+
+/// The tombstones are too small to make the log grow by much.
+#[test]
+fn deletes_free_space_without_further_writes() {
+    let disk = MemoryDisk::new();
+    let store = tenth_of_a_segment(&disk);
+    (0..90).for_each(|number| commit(&store, put(&store, number, &tombstone(2))));
+    let before = contents(&store);
+    maintain_once(&store);
+    assert!(store.stats().log_bytes < 20_000, "{} bytes are left", store.stats().log_bytes);
+    assert_sound(&store);
+    assert_eq!(contents(&reopened(&disk)), before);
+}
