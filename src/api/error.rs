@@ -316,8 +316,8 @@ impl Error {
             Self::NodeGivenUp { label, leavers } if leavers.is_empty() => error(format!("node '{label}' has left the ring"))
                 .hint(format!("let it join anew (at the prompt: advance 20s; addnode {label})")),
             Self::NodeGivenUp { label, leavers } => error(format!(
-                "node '{label}' must not run again: removenode --force has appointed other voters, and it could elect a \
-                 second leader"
+                "node '{label}' must not run again: removenode --force has given it up, and it could elect a second \
+                 leader or serve old data"
             ))
             .hint(format!("finish its removal: removenode {} --force", leavers.join(" "))),
             Self::NodeUp { label } => error(format!("node '{label}' is already up"))
@@ -443,7 +443,10 @@ impl Error {
             Self::ChangeBlocked { label, percent } => error(format!(
                 "the ring change ({percent} %) is waiting for node '{label}', which is down or has stopped"
             ))
-            .hint(format!("restart the node to continue (at the prompt: restart {label})")),
+            .hint(format!(
+                "restart the node to continue (at the prompt: restart {label}), or if it is down for good: removenode \
+                 {label} --force"
+            )),
             Self::ChangeNeeds { nodes, percent, remedy } => error(format!(
                 "the ring change ({percent} %) is waiting for nodes that do not answer{}",
                 reasons(nodes)

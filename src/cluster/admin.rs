@@ -45,7 +45,7 @@ impl Cluster {
     /// it lost meanwhile.
     ///
     /// # Errors
-    /// E136 if the node is up, or a forced removal has given its vote away. E101, E102 and others if its log is damaged or missing; then it stays down.
+    /// E136 if the node is up, or a forced removal has given it up. E101, E102 and others if its log is damaged or missing; then it stays down.
     pub fn restart(&mut self, label: &str) -> Result<RestartReport, Error> {
         let result = self.run_admin(AdminCommand::Restart { label: label.to_owned() })?;
         if let AdminResult::Restarted(report) = result { Ok(report) } else { unreachable!("{result:?}") }

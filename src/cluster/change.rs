@@ -170,12 +170,6 @@ impl Cluster {
         self.changes.describe(&self.world)
     }
 
-    /// Returns true if a ring change is in progress, and cannot get a leader without one of these nodes.
-    pub(crate) fn change_needs_any_of(&self, labels: &[String]) -> bool {
-        !self.changes.is_idle()
-            && self.world.missing_voters().iter().any(|voter| labels.contains(&self.world.label(*voter)))
-    }
-
     /// Gives a job's command to an idle leader, which decides what change to make of it.
     pub(super) fn begin_change(&mut self, leader: NodeId, waiter: ChangeWaiter) {
         let answer = self.world.step_node(leader, |node, now| node.administer(now, &waiter.command));

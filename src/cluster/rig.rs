@@ -51,9 +51,6 @@ pub trait Rig {
     /// Syncs and closes every log that has not failed. The nodes keep running.
     fn seal_logs(&mut self) -> Result<(), Error>;
 
-    /// Returns true if a ring change is in progress, and cannot get a leader without one of these nodes.
-    fn change_needs_any_of(&self, labels: &[String]) -> bool;
-
     /// Returns true if a change is in progress, or is about to be tried again.
     fn is_changing(&self) -> bool;
 
@@ -158,10 +155,6 @@ impl Rig for Cluster {
 
     fn seal_logs(&mut self) -> Result<(), Error> {
         self.world.seal_logs().map(drop)
-    }
-
-    fn change_needs_any_of(&self, labels: &[String]) -> bool {
-        Cluster::change_needs_any_of(self, labels)
     }
 
     fn is_changing(&self) -> bool {

@@ -122,6 +122,11 @@ impl<'a> WorldView<'a> {
         self.world.processes()
     }
 
+    /// Returns true if a forced removal has let the cluster go on without a node, which never runs again.
+    pub fn is_given_up(&self, node: NodeId) -> bool {
+        self.world.nodes.get(&node).is_some_and(|host| host.is_given_up)
+    }
+
     /// Returns true if a node has no process.
     pub fn is_down(&self, node: NodeId) -> bool {
         self.world.is_down(node)

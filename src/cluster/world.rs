@@ -53,7 +53,7 @@ pub(crate) const BOOTED_BEFORE: Duration = Duration::from_secs(1_000);
 /// - `now` never decreases. Only a played event, an advance and the opening of a directory move it.
 /// - Events are played in the order of their times, and in the order of scheduling if the times are equal.
 /// - Every host in `nodes` has an entry in `labels`, and that entry stays when the host is removed.
-/// - `newest`, `terms_led` and `last_message` never decrease. `ready_term` does: it starts over at 0 when later
+/// - `newest`, `terms_led` and `last_message` never decrease. `ready_term` does: it goes back when later
 ///   leaders may have earlier terms, as when the only node has lost its log.
 /// - A client gets at most one answer: the answer takes it out of `clients`, and a later one is dropped.
 /// - All randomness comes from `streams`, one stream for each purpose, so a draw for one purpose shifts no other.

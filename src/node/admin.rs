@@ -53,6 +53,16 @@ pub enum AdminCommand {
     ClearData,
 }
 
+impl AdminCommand {
+    /// Takes the nodes that `topology` no longer has out of a forced removal. The change that it has waited for may have
+    /// ended without them. Returns true if none is left.
+    pub(crate) fn drop_removed(&mut self, topology: &Topology) -> bool {
+        let AdminCommand::RemoveNodes { labels, force: true } = self else { return false };
+        labels.retain(|label| topology.find(label).is_some());
+        labels.is_empty()
+    }
+}
+
 /// The reason why a ring change was not started.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Rejection {
@@ -146,8 +156,7 @@ pub fn removal(
     health: &dyn Fn(NodeId) -> MemberHealth,
     keys: impl FnOnce() -> u64,
 ) -> Result<Change, Rejection> {
-    let members = topology.record().members.iter().map(|member| member.id);
-    let staying: Vec<NodeId> = members.filter(|member| !leavers.contains(member)).collect();
+    let staying: Vec<NodeId> = topology.record().survivors(leavers).iter().map(|member| member.id).collect();
     if !staying.is_empty() && staying.iter().all(|node| health(*node).has_lost_vote) {
         return Err(Rejection::NoVoterStays(staying));
     }
@@ -188,7 +197,7 @@ pub fn missing_voters(voters: &[NodeId], can_vote: impl Fn(NodeId) -> bool) -> B
 }
 
 /// Returns the voters that take the place of a majority that is gone for good: the first members outside `gone` that
-/// have not lost their vote.
+/// have not lost their vote. If a change can no longer abort, they are from its next ring, as long as that has a survivor.
 ///
 /// The former voters have no say in this, which is safe only if they never return. So every dead member must be in `gone`.
 ///
@@ -200,15 +209,18 @@ pub fn appointment(
     health: &dyn Fn(NodeId) -> MemberHealth,
 ) -> Result<Vec<NodeId>, Rejection> {
     let record = topology.record();
-    let survivors = || record.members.iter().filter(|member| !gone.contains(&member.id));
-    let down = || survivors().map(|member| member.id).filter(|node| !health(*node).is_up);
+    let mut survivors = record.survivors(gone);
+    let down = || survivors.iter().map(|member| member.id).filter(|node| !health(*node).is_up);
     if let Some(node) = down().next() {
         return Err(Rejection::SurvivorDown { node, leavers: gone.iter().copied().chain(down()).collect() });
     }
 
-    let candidates: Vec<Member> = survivors().filter(|member| !health(member.id).has_lost_vote).cloned().collect();
-    if candidates.is_empty() && survivors().next().is_some() {
-        return Err(Rejection::NoVoterStays(survivors().map(|member| member.id).collect()));
+    if !record.can_abort() && !record.loses_next_ring(gone) {
+        survivors.retain(|member| record.next_members().contains(member));
+    }
+    let candidates: Vec<Member> = survivors.iter().filter(|member| !health(member.id).has_lost_vote).cloned().collect();
+    if candidates.is_empty() && !survivors.is_empty() {
+        return Err(Rejection::NoVoterStays(survivors.iter().map(|member| member.id).collect()));
     }
     Ok(founding_voters(&candidates))
 }
@@ -220,7 +232,7 @@ impl Node {
     /// # Errors
     /// After [`Rejection::NotLeader`] the caller may ask the leader. After [`Rejection::Electing`] and
     /// [`Rejection::ChangeInProgress`] it may ask again. Only a forced removal can have had an effect: see
-    /// [`Node::appoint_voters`].
+    /// [`Node::appoint_voters`] and [`Node::unblock_change`].
     pub fn administer(&mut self, now: &Now, command: &AdminCommand) -> Result<(ChangeId, Change), Rejection> {
         self.require_leadership(now, command)?;
 
@@ -232,7 +244,23 @@ impl Node {
             AdminCommand::ClearData => Change::Clear(self.clear_version(now)),
             AdminCommand::Restart { .. } => return Err(Rejection::NeedsHost),
         };
+        if let Change::ForceRemove(dead) = &change
+            && !self.agent.election().committed().record().can_abort()
+        {
+            return Err(self.unblock_change(now, dead));
+        }
         Ok((self.change_ring(now, change.clone())?, change))
+    }
+
+    /// Lets a change that can no longer abort end without the `dead` nodes. Returns the reason why their removal cannot
+    /// begin yet.
+    fn unblock_change(&mut self, now: &Now, dead: &BTreeSet<NodeId>) -> Rejection {
+        if self.agent.election().committed().record().loses_next_ring(dead) {
+            // This node is all that is left. Only an appointment can take it back to the old ring.
+            return self.appoint_voters(now, dead).err().unwrap_or(Rejection::Electing);
+        }
+        self.with_agent(now, |agent, now, _, out| agent.give_up_on(now, dead, out));
+        Rejection::ChangeInProgress { percent: self.agent.change().map_or(0, |(_, running)| running.percent()) }
     }
 
     /// Checks that this node leads. If no node does, a forced removal prepares the election of one.
@@ -240,7 +268,8 @@ impl Node {
         if self.agent.election().is_leader() {
             return Ok(());
         }
-        if let Some(leader) = self.leader() {
+        // A node without a vote may know from old gossip a leader that has stepped down for lack of a majority.
+        if let Some(leader) = self.leader().filter(|_| self.missing_voters().is_empty()) {
             return Err(Rejection::NotLeader(Some(leader)));
         }
 
@@ -259,9 +288,9 @@ impl Node {
         self.agent.leader().filter(|leader| !self.agent.has_lost_vote(*leader))
     }
 
-    /// Returns the members with these names: at least one.
+    /// Returns the members or joiners with these names: at least one.
     fn members_named(&self, labels: &[String]) -> Result<BTreeSet<NodeId>, Rejection> {
-        let members = &self.agent.election().committed().record().members;
+        let members = self.agent.election().committed().nodes();
         let unknown = |label: &str| Rejection::UnknownNode {
             label: label.to_owned(),
             members: members.iter().map(|member| member.label.to_string()).collect(),
@@ -307,8 +336,8 @@ impl Node {
     /// Prepares the forced removal of `leavers`. If most voters are missing, the first voter of the [`appointment`]
     /// proposes it. The survivors then elect a leader, which can remove the nodes.
     ///
-    /// It does nothing if a ring change can no longer abort, or while a survivor is suspected or at another epoch: that survivor may be
-    /// dead, or know a newer topology. The caller tries again until there is a leader.
+    /// It does nothing while a survivor is suspected or at another epoch: that survivor may be dead, or know a newer
+    /// topology. The caller tries again until there is a leader.
     ///
     /// # Errors
     /// Those of [`removal`] and [`appointment`], and [`Rejection::NotLeader`] with the node to ask. The voters are
@@ -316,7 +345,8 @@ impl Node {
     pub(super) fn appoint_voters(&mut self, now: &Now, leavers: &BTreeSet<NodeId>) -> Result<(), Rejection> {
         let committed = self.agent.election().committed();
         let is_forced = matches!(self.removal(now, leavers, true)?, Change::ForceRemove(_));
-        if !is_forced || !committed.record().can_abort() || self.missing_voters().is_empty() {
+        let has_voters = self.missing_voters().is_empty() && !committed.record().loses_next_ring(leavers);
+        if !is_forced || has_voters {
             return Ok(());
         }
 
@@ -324,7 +354,7 @@ impl Node {
         let voters = appointment(committed, leavers, &health)?;
         let is_in_step =
             |node| !health(node).is_suspect && self.agent.membership().self_report(node).epoch == committed.epoch();
-        if !committed.record().members.iter().all(|member| leavers.contains(&member.id) || is_in_step(member.id)) {
+        if !committed.record().survivors(leavers).iter().all(|member| is_in_step(member.id)) {
             return Ok(());
         }
 

@@ -304,7 +304,10 @@ impl Election {
     }
 
     /// Makes [an appointment](self#an-appointment): the committed topology with these `voters`, this node among them.
-    /// A ring change under way is aborted. The node then campaigns as usual. Repeating the call changes nothing.
+    /// The node then campaigns as usual. Repeating the call changes nothing.
+    ///
+    /// A ring change under way is aborted if it can be. Otherwise it goes on, unless the voters are outside its next ring:
+    /// they are only if no node of that ring is left.
     pub fn appoint(&mut self, now: Time, voters: Vec<NodeId>, rng: &mut dyn FnMut() -> u64, out: &mut ElectionOutbox) {
         if self.has_lost_vote || self.appointment().is_some_and(|open| open.record().voters == voters) {
             return;
@@ -314,8 +317,11 @@ impl Election {
         let gap = APPOINTMENT_GAP * u64::from(self.me.0);
         let term = self.term() + gap;
         let epoch = Epoch(self.newest().epoch.max(self.committed.epoch()).0 + gap);
-        let record =
-            TopologyRecord { epoch, voters, change: None, dead: Vec::new(), ..self.committed.record().clone() };
+        let mut record = TopologyRecord { epoch, voters, ..self.committed.record().clone() };
+        if record.can_abort() || !record.next_members().iter().any(|member| record.voters.contains(&member.id)) {
+            record.change = None;
+            record.dead.clear();
+        }
         let topology = Arc::new(Topology::new(record));
 
         self.step_down(out);

@@ -339,6 +339,22 @@ impl RingChange {
         }
     }
 
+    /// Stops waiting for `nodes`, which the operator has stopped for good. Does nothing unless the change can no longer
+    /// abort and [waits](RingChange::waits_for) for one of them.
+    pub fn give_up_on(&mut self, nodes: &BTreeSet<NodeId>) {
+        if !self.run.topology.record().can_abort() && !self.waits_for().is_disjoint(nodes) {
+            self.run.given_up.extend(nodes);
+            self.run.silent.extend(nodes);
+            // The stage begins again, so that it has no request left for them.
+            self.run.fence_all();
+        }
+    }
+
+    /// Returns the nodes that the change has [given up on](RingChange::give_up_on).
+    pub fn given_up(&self) -> &BTreeSet<NodeId> {
+        &self.run.given_up
+    }
+
     /// Returns what has moved so far.
     pub fn moved(&self) -> &TransferStats {
         &self.run.moved

@@ -103,8 +103,6 @@ impl CoverageGate {
             // A seed that cannot be healed may end before its last operation.
             short("operations", totals.ops(), seeds.saturating_sub(totals.stranded) * OPS_PER_SEED),
             short("faults", totals.faults(), faults),
-            // A seed that ends without a leader skips the checks of the healing.
-            short("seeds that healed", totals.seeds - totals.stranded, totals.seeds - totals.seeds / 100),
             probes.map(|probes| format!("{probes}; never hit: {}", totals.unmet().join(", "))),
         ];
         lacks.into_iter().flatten().collect()

@@ -47,7 +47,7 @@ pub(super) fn text(page: &mut TextWriter, config: &CampaignConfig, campaign: &Ca
     let work = [counted(totals.messages, "message"), counted(totals.terms, "term"), counted(totals.checks, "check")];
     page.line(&work.join(", "));
     if totals.stranded > 0 {
-        let why = "an election or a ring change needed nodes whose logs were damaged";
+        let why = "no member with an intact log knew the ring";
         page.line(&format!("{} could not be healed: {why}", grouped(totals.stranded)));
     }
     if let Some(first) = campaign.first_undecided {

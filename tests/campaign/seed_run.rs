@@ -44,7 +44,7 @@ pub struct SeedOutcome {
     pub terms: u64,
     /// The virtual time at the end.
     pub took: Time,
-    /// True if an election or a ring change needed nodes whose logs were damaged, so that these could not be removed.
+    /// True if no member with an intact log knew the ring, so that no forced removal could go on from it.
     pub is_stranded: bool,
     /// True if the history of some key is unchecked, because the search for its order gave up.
     pub is_undecided: bool,

@@ -324,11 +324,10 @@ fn invalid_config_is_violation() {
     assert!(outcome.violation.is_some(), "{outcome:?}");
 }
 
-/// A documented limitation: a ring change stays blocked if a future voter loses its hard state while it becomes a
-/// voter. At any other point, another node votes in its place, or the node votes again once it is started alone.
+/// A future voter loses its hard state at any moment of a removal, also while it becomes a voter.
 #[test]
 #[ignore = "slow"]
-fn stranded_ring_change_is_not_violation() {
+fn wiped_future_voter_leaves_a_way_out() {
     let stranded = |nodes| {
         let played = (0..40).map(|moment| {
             let steps = vec![
@@ -348,7 +347,7 @@ fn stranded_ring_change_is_not_violation() {
     };
     for nodes in [2, 3] {
         let count = stranded(nodes);
-        assert!((1..20).contains(&count), "{nodes} nodes: {count}");
+        assert_eq!(count, 0, "{nodes} nodes");
     }
 }
 

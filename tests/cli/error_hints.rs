@@ -313,12 +313,18 @@ fn e301_restarted_node_unblocks_change() {
     advised(BLOCKED_CHANGE, "KV-E301", advice, "restart node2; advance 10s; addnode node5");
 }
 
+#[test]
+fn e301_forced_removal_unblocks_change() {
+    let advice = "removenode node2 --force";
+    advised(BLOCKED_CHANGE, "KV-E301", advice, &format!("{advice}; addnode node5; check"));
+}
+
 /// No command pauses a node during a change. So the test blocks the change first, and then pauses the node.
 #[test]
 fn e301_resumed_node_unblocks_change() {
     let failing = format!("{BLOCKED_CHANGE}; pause node1; restart node2; addnode node5");
     let stderr = text(&run(&format!("{failing}\nresume node1; advance 10s; addnode node5"), &[]).stderr);
-    let (_, after_first) = stderr.split_once("(at the prompt: restart node2)\n").unwrap();
+    let (_, after_first) = stderr.split_once("removenode node2 --force\n").unwrap();
     assert_advises(after_first, "KV-E301", "resume the node to continue (at the prompt: resume node1)");
     assert!(after_first.starts_with("KV-E301 line 1:"), "{stderr}");
 }

@@ -95,19 +95,21 @@ fn wiped_disk_loses_its_floor() {
     play_clean(1, recovering(), steps);
 }
 
-/// The only voter refuses its log in the middle of a join, and cannot be removed before that has ended.
+/// The only voter refuses its log in the middle of a join. It can be removed once the joiner knows that it has all data.
 #[test]
-fn damaged_founder_strands_join() {
-    let stranded = (0..20).filter(|moment| {
+fn damaged_founder_strands_only_early_join() {
+    let stranded = (0..12).map(|moment| {
         let steps = vec![
             Advance(Duration::SECOND),
             Nemesis(Join(node(2), 1.0)),
-            Advance(Duration::from_micros(500 * moment)),
+            Advance(Duration::from_millis(2 * moment)),
             damage(1, DiskCorruption::Wiped),
         ];
         play_clean(1, ClusterConfig::default(), steps).is_stranded
     });
-    assert!(stranded.count() > 0);
+    let mut stranded: Vec<bool> = stranded.collect();
+    stranded.dedup();
+    assert!(stranded.ends_with(&[true, false]), "{stranded:?}");
 }
 
 /// The only voter loses its vote only when the other node has noticed the backup.

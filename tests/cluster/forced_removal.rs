@@ -6,6 +6,7 @@ use std::sync::atomic::AtomicBool;
 
 use kvsim::internals::api::{AdminCommand, DiskCorruption, FaultInjection, NodeState};
 use kvsim::internals::cluster::{Backing, Rig};
+use kvsim::internals::ring::Stage;
 use kvsim::internals::storage::{Disk, MemoryDisk};
 use kvsim::internals::types::{NodeId, Rng};
 use kvsim::simulator::{DiskFault, Error, HealScope, RequestOptions, RingChangeReport};
@@ -188,6 +189,96 @@ fn appointment_aborts_a_change_whose_end_the_survivor_has_missed() {
     cluster.remove_node("node1", true).unwrap();
     assert_filled(&mut cluster, 10);
     assert_sound(&mut cluster);
+}
+
+/// Returns a cluster with 20 keys in which a node joins or `leaver` leaves, and the `dead` have died at the stage `at`.
+fn stuck(nodes: u32, replicas: u8, leaver: Option<&str>, dead: &[&str], at: Stage) -> Cluster {
+    let mut cluster = cluster_of(nodes, ClusterConfig { vnodes: 4, ..copies(replicas, 5) });
+    fill(&mut cluster, 20);
+    cluster.advance(Duration::SECOND);
+    match leaver {
+        Some(leaver) => cluster.start_remove_node(leaver, false).unwrap(),
+        None => cluster.start_add_node("new", 1.0).unwrap(),
+    }
+    while cluster.world_view().topology.stage() != Some(at) {
+        assert!(cluster.step());
+    }
+    dead.iter().for_each(|node| cluster.kill(node).unwrap());
+    cluster.advance(Duration::SECOND);
+    assert_eq!(cluster.world_view().topology.stage(), Some(at), "the change is stuck");
+    cluster
+}
+
+/// Removes the `dead` by force. Then the cluster must have these `members` and all keys, and take another change.
+#[track_caller]
+fn assert_way_out(mut cluster: Cluster, dead: &[&str], members: &[&str]) {
+    cluster.remove_nodes(dead, true).unwrap();
+    assert_eq!(cluster.members(), members);
+    assert_filled(&mut cluster, 20);
+    cluster.add_node("last", 1.0).unwrap();
+    assert_sound(&mut cluster);
+}
+
+#[test]
+fn forced_removal_aborts_leaderless_join() {
+    let dead = ["node1", "node2"];
+    assert_way_out(stuck(3, 3, None, &dead, Stage::Copying), &dead, &["node3"]);
+}
+
+#[test]
+fn forced_removal_ends_change_that_waits() {
+    assert_way_out(stuck(2, 3, None, &["node2"], Stage::ReadBoth), &["node2"], &["new", "node1"]);
+    assert_way_out(stuck(3, 3, Some("node3"), &["node2"], Stage::Retiring), &["node2"], &["node1"]);
+}
+
+/// The survivors have not heard of the stage at which the leader has died.
+#[test]
+fn forced_removal_resumes_leaderless_change() {
+    let dead = ["node1", "node2"];
+    assert_way_out(stuck(2, 3, None, &dead, Stage::Retiring), &dead, &["new"]);
+    assert_way_out(stuck(2, 3, Some("node1"), &["node1"], Stage::Retiring), &["node1"], &["node2"]);
+}
+
+/// node4 has no vote, and still believes that the leaving node leads.
+#[test]
+fn appointment_ignores_leader_without_majority() {
+    let dead = ["node2", "node3"];
+    assert_way_out(stuck(4, 3, Some("node1"), &dead, Stage::ReadBoth), &dead, &["node4"]);
+}
+
+/// The founder has taken its term from its clock, and dies before the joiner has heard of that term.
+#[test]
+fn appointed_leader_may_have_a_lower_term() {
+    let mut cluster = cluster_of(1, ClusterConfig { recover_prefix: true, ..copies(3, 5) });
+    cluster.advance(Duration::SECOND);
+    cluster.damage_disk("node1", DiskCorruption::Wiped).unwrap();
+    cluster.restart("node1").unwrap();
+    fill(&mut cluster, 20);
+    cluster.inject(kill_at("node1", KillStage::Retiring, false)).unwrap();
+    cluster.add_node("new", 1.0).unwrap_err();
+    assert!(cluster.world_view().agents().all(|(_, agent)| agent.election().term() == 0));
+    assert_way_out(cluster, &["node1"], &["new"]);
+}
+
+#[test]
+fn old_owner_keeps_keys_of_dead_joiner() {
+    assert_way_out(stuck(2, 1, None, &["new"], Stage::Retiring), &["new"], &["node1", "node2"]);
+}
+
+#[test]
+fn leaver_stays_if_no_other_node_survives() {
+    assert_way_out(stuck(2, 3, Some("node1"), &["node2"], Stage::Retiring), &["node2"], &["node1"]);
+}
+
+#[test]
+fn node_that_a_change_gave_up_is_not_started_again() {
+    let mut cluster = stuck(2, 3, None, &["node2"], Stage::ReadBoth);
+    let removal = AdminCommand::RemoveNodes { labels: vec!["node2".to_owned()], force: true };
+    let mut job = cluster.start_admin(removal).unwrap();
+    while cluster.world_view().topology.stage() == Some(Stage::ReadBoth) {
+        assert!(cluster.step() && cluster.poll_admin(&mut job).is_none());
+    }
+    assert!(matches!(cluster.restart("node2"), Err(Error::NodeGivenUp { .. })));
 }
 
 /// The leader takes it for dead, and would remove it with all the writes that only it has.

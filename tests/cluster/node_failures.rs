@@ -404,8 +404,7 @@ fn restart_reports_blocking_ring_change() {
         let percent = cluster.ring_change().unwrap().1;
         let waits = format!(
             "node3 is serving; its recovery waits for a ring change ({percent} %) that needs node1 and node2: restart \
-             node1, \
-             restart node2"
+             node1, restart node2, or if they are permanently lost: removenode node1 node2 --force"
         );
         assert_eq!(cluster.restart("node3").unwrap().notes, [waits], "{stage:?}");
         assert!(cluster.now().since(before) < Duration::SECOND, "{stage:?}: nobody can help meanwhile");

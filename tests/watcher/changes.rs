@@ -104,7 +104,9 @@ impl Watcher {
         let is_forced = !topology.record().dead.is_empty();
         let sets = topology.moves().iter().flat_map(|moved| [Some(&moved.new), (!is_forced).then_some(&moved.old)]);
         let has_confirmed = |node| self.fenced.get(&node).is_some_and(|fenced| *fenced >= epoch);
-        let mut sets = sets.flatten().filter(|owners| !owners.is_empty());
+        // If owners were given up, all others are enough.
+        let is_settled = |node: &NodeId| has_confirmed(*node) || world.is_given_up(*node);
+        let mut sets = sets.flatten().filter(|owners| !owners.as_slice().iter().all(is_settled));
         let (found, expected) = sets.find_map(|owners| minority(owners.as_slice(), "owners fenced", has_confirmed))?;
         Some(
             Violation::new(Invariant::Move4, format!("ends the stage of epoch {}", epoch.0), found, expected)

@@ -152,8 +152,10 @@ impl Watcher {
                 is_gone
                     && world.sound_replica(node).is_some_and(|owner| owner.knows_deleted(key, copy.version).is_some())
             };
-            let counts =
+            let has_it =
                 |node| (has_confirmed(node) && holds(node)) || was_durable(node, copy.version) || has_purged(node);
+            // An owner that a forced removal has given up gets nothing.
+            let counts = |node| has_it(node) || world.is_given_up(node);
             return self.moves.on_dropped(&copy, counts);
         }
 

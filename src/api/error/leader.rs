@@ -9,8 +9,6 @@ pub(crate) struct LostMajority {
     pub(crate) without_vote: Vec<String>,
     /// True if a forced removal has appointed other voters. The former ones must not run beside them.
     pub(crate) has_appointment: bool,
-    /// False while a ring change has to go on, and no removal can begin.
-    pub(crate) may_remove: bool,
 }
 
 impl LostMajority {
@@ -18,7 +16,7 @@ impl LostMajority {
     pub(crate) fn remedy(&self) -> Option<String> {
         let removal = format!("removenode {} --force", self.down.join(" "));
         let Some(first) = self.down.first() else {
-            let voter = self.without_vote.first().filter(|_| self.may_remove)?;
+            let voter = self.without_vote.first()?;
             return Some(format!(
                 "no leader can restore the vote of {voter}: stop it, remove it, and let it join with a new directory (at \
                  the prompt: kill {voter}; removenode {voter} --force)"
@@ -29,10 +27,9 @@ impl LostMajority {
         }
 
         // A live node may not have heard of an appointment that another has made.
-        let restart = format!(
+        Some(format!(
             "restart voters until a majority is up (at the prompt: restart {first}), but none that a removenode --force \
-             has named"
-        );
-        Some(if self.may_remove { format!("{restart}; or if they are permanently lost: {removal}") } else { restart })
+             has named; or if they are permanently lost: {removal}"
+        ))
     }
 }

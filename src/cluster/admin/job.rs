@@ -3,12 +3,13 @@
 //! This is the simulated operator. It sees the true state of every node, but acts only as a real one can: it starts and
 //! stops processes, and calls [`Node::administer`](crate::node::Node::administer).
 
+use std::collections::BTreeSet;
 use std::sync::mpsc::{Receiver, channel};
 use std::task::{Poll, ready};
 
 use super::settle::poll_settled;
-use super::validate::{check_none_given_up, check_ready, check_restart, joiner, removal};
-use super::voters::{check_survivors, follow_only_node, poll_appointment};
+use super::validate::{check_none_given_up, check_ready, check_restart, joiner, nodes_named, removal};
+use super::voters::{follow_only_node, is_stuck_without, poll_unstuck};
 use super::wait::{WaitTimer, poll_change, poll_gossip, poll_idle_leader};
 use crate::api::{AdminCommand, AdminResult, Error, RestartReport, RingChangeReport};
 use crate::cluster::Cluster;
@@ -46,10 +47,10 @@ struct RestartedNode {
 }
 
 /// The states of a job, in order. A job may skip the first ones.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 enum AdminState {
-    /// Most voters are gone, and the job waits for the survivors to appoint others.
-    Appointing,
+    /// These nodes are gone, and the job waits for the survivors to appoint other voters, or to end a change without them.
+    Stuck(BTreeSet<NodeId>),
     /// The job waits for a leader that runs no other change.
     Queued,
     /// The cluster carries on by itself, and the job waits for the end.
@@ -87,11 +88,11 @@ impl AdminJob {
                 }
             }
             AdminCommand::RemoveNodes { labels, force } => {
-                let (nodes, change) = removal(&cluster.world, &cluster.changes, &labels, force)?;
-                // Without a majority of the voters, no leader can be elected to run the removal.
-                if matches!(change, Change::ForceRemove(_)) && !cluster.world.missing_voters().is_empty() {
-                    check_survivors(&cluster.world, &nodes)?;
-                    job.state = AdminState::Appointing;
+                let nodes = nodes_named(&cluster.world, &labels)?;
+                if force && is_stuck_without(cluster, &nodes)? {
+                    job.state = AdminState::Stuck(nodes);
+                } else {
+                    removal(&cluster.world, &cluster.changes, &labels, force)?;
                 }
             }
             AdminCommand::Restart { label } => {
@@ -160,10 +161,19 @@ impl AdminJob {
 
     /// Advances a job until it is [running](AdminState::Running).
     fn poll_running(&mut self, cluster: &mut Cluster) -> Poll<Result<(), Error>> {
-        if let (AdminState::Appointing, AdminCommand::RemoveNodes { labels, .. }) = (self.state, &self.command) {
-            ready!(poll_appointment(cluster, labels, &mut self.timer))?;
+        if let AdminState::Stuck(gone) = &self.state {
+            ready!(poll_unstuck(cluster, gone, &mut self.timer))?;
+            let nodes = cluster.world.labels_of(gone);
             self.state = AdminState::Queued;
             self.timer = WaitTimer::new(cluster.world.now);
+
+            if self.command.drop_removed(&cluster.world.topology) {
+                let notes = vec![format!("the change that was in progress has ended without {}", nodes.join(" and "))];
+                let took = cluster.world.now.since(self.started);
+                let report = RingChangeReport { nodes, notes, took, ..RingChangeReport::default() };
+                self.result = Some(Ok(AdminResult::Removed(report)));
+                self.state = AdminState::Running;
+            }
         }
 
         if self.state == AdminState::Queued {

@@ -30,14 +30,22 @@ pub(super) fn removal(
     labels: &[impl AsRef<str>],
     force: bool,
 ) -> Result<(BTreeSet<NodeId>, Change), Error> {
-    let nodes = labels.iter().map(|label| world.find(label.as_ref())).collect::<Result<BTreeSet<_>, _>>()?;
+    let nodes = nodes_named(world, labels)?;
     changes.check_no_change(world)?;
+    let change = removal_of(world, &nodes, force)?;
+    Ok((nodes, change))
+}
 
+pub(super) fn nodes_named(world: &World, labels: &[impl AsRef<str>]) -> Result<BTreeSet<NodeId>, Error> {
+    labels.iter().map(|label| world.find(label.as_ref())).collect()
+}
+
+/// Returns the change that removes `nodes`, whether or not another change is in progress.
+pub(super) fn removal_of(world: &World, nodes: &BTreeSet<NodeId>, force: bool) -> Result<Change, Error> {
     let first = *nodes.first().ok_or(Error::NoNodes)?;
     let health = |id| world.health_of(id);
-    let change = node::removal(&world.topology, &nodes, force, &health, || world.live_keys(first).len() as u64)
-        .map_err(|why| world.rejected(why))?;
-    Ok((nodes, change))
+    node::removal(&world.topology, nodes, force, &health, || world.live_keys(first).len() as u64)
+        .map_err(|why| world.rejected(why))
 }
 
 /// Checks that no change is in progress, and that not all nodes are down: then no log could record the command.

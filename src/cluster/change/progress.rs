@@ -93,7 +93,12 @@ impl ChangeLog {
                 }
                 // All partitioned nodes have the same remedy.
                 remedies.dedup();
-                Error::ChangeNeeds { nodes, percent, remedy: remedies.join(", ") }
+                let mut remedy = remedies.join(", ");
+                if awaited.iter().all(|id| world.is_down(*id)) {
+                    let labels = world.labels_of(awaited).join(" ");
+                    remedy += &format!(", or if they are permanently lost: removenode {labels} --force");
+                }
+                Error::ChangeNeeds { nodes, percent, remedy }
             }
         })
     }
@@ -163,7 +168,6 @@ impl ChangeLog {
             down: if has_appointment { given_up } else { down },
             without_vote: world.labels_of(missing.iter().filter(|id| world.has_lost_vote(**id))),
             has_appointment,
-            may_remove: self.progress(world).is_none(),
         };
         let stopped = world.topology.record().voters.iter().find(|id| world.log_error(**id).is_some());
 

@@ -99,7 +99,7 @@ impl World {
         node::missing_voters(voters, |voter| self.is_responsive(voter) && !self.has_lost_vote(voter))
     }
 
-    /// Returns the labels of the nodes for whose removal voters were appointed.
+    /// Returns the labels of the nodes that a forced removal has given up, and not removed yet.
     pub(crate) fn given_up(&self) -> Vec<String> {
         self.labels_of(&self.ids_where(|_, host| host.is_given_up && !host.is_retiring))
     }

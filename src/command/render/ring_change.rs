@@ -13,6 +13,10 @@ pub(super) fn added(out: &mut TextWriter, report: &RingChangeReport) {
 }
 
 pub(super) fn removed(out: &mut TextWriter, report: &RingChangeReport) {
+    // An earlier change has taken the nodes out of the ring, and a note says so.
+    if report.tokens == 0 {
+        return out.lead(&nodes_removed(&report.nodes));
+    }
     out.lead(&format!("{} ({})", nodes_removed(&report.nodes), counted(report.tokens.into(), "virtual node")));
     movement(out, report, ["moved", "got"]);
 }

@@ -17,8 +17,9 @@ impl LiveClient {
     /// Removes nodes from the ring in one change. Several can be removed only if all of them are down.
     pub fn remove(&mut self, labels: Vec<String>, force: bool) -> Result<AdminResult, Error> {
         let started = self.http.now();
-        // An unknown name fails here, before anything is sent.
-        for label in &labels {
+        // An unknown name fails here, before anything is sent. But the client's ring lacks a joiner, which may have died.
+        let follows_change = force && self.is_ring_changing()?;
+        for label in labels.iter().filter(|_| !follows_change) {
             self.select(Some(label.as_str()))?;
         }
         match self.reachable()?.into_iter().find(|node| labels.contains(&node.label)) {
@@ -27,8 +28,8 @@ impl LiveClient {
             _ => {}
         }
 
-        // A failed count must not keep a node in the ring.
-        let stored = self.stored_keys().ok();
+        // A failed count must not keep a node in the ring. A count from before the end of another change would mislead.
+        let stored = if follows_change { None } else { self.stored_keys().ok() };
         let encoded: Vec<String> = labels.iter().map(|label| percent_encoded(label.as_bytes())).collect();
         let path = format!("/members/{}/remove?force={force}", encoded.join(","));
         let response = self.post_to_any(&path, labels.first().map(String::as_str))?;
@@ -104,6 +105,11 @@ impl LiveClient {
             self.post(peer, "/clear").and_then(confirm_cleared).map_err(|error| after(&self.nodes()[..done], error))?;
         }
         Ok(cleared)
+    }
+
+    fn is_ring_changing(&mut self) -> Result<bool, Error> {
+        let pages = self.all_pages::<StatusPage>("/status")?;
+        Ok(pages.into_iter().filter_map(|(_, page)| page).any(|page| page.ring_change.is_some()))
     }
 
     /// Returns the nodes that answer now, at least one.

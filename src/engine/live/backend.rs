@@ -156,7 +156,7 @@ impl NodeViews for LiveClient {
         let voters = voters.map(|voter| VoterReport { id: voter.node, state: voter.state.into() }).collect();
 
         let down = pages.iter().filter(|(_, status)| status.is_none()).map(|(node, _)| node.label.clone()).collect();
-        let lost = LostMajority { down, may_remove: self.routing.change.is_none(), ..LostMajority::default() };
+        let lost = LostMajority { down, ..LostMajority::default() };
         let absence = leader.is_none().then(|| NoLeaderReason {
             why: "no reachable node knows a leader".to_owned(),
             remedy: lost.remedy().unwrap_or_else(|| "try again in a few seconds, when an election is over".to_owned()),

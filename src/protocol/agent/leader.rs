@@ -129,6 +129,14 @@ impl Agent {
         self.drive(now, out);
     }
 
+    /// Lets the change that this node runs go on without `nodes`. See [`RingChange::give_up_on`].
+    pub fn give_up_on(&mut self, now: Time, nodes: &BTreeSet<NodeId>, out: &mut AgentOutbox) {
+        if let Some(active) = &mut self.active {
+            active.machine.give_up_on(nodes);
+            self.drive(now, out);
+        }
+    }
+
     /// Returns the next task that the cluster needs, as far as this node knows. Takes O(members), and O(ranges) for
     /// each recovering member.
     pub fn next_task(&self, now: Time) -> Option<LeaderTask> {

@@ -28,6 +28,12 @@
 //! new owner merges from all survivors, and the survivors merge from each other. Afterwards every quorum holds the
 //! newest version that survived.
 //!
+//! A change that only goes forward may lack a majority for ever. The operator then names the dead nodes in a forced
+//! removal, and the change gives up on them: a set of owners is also enough if all its other nodes answer. No node that
+//! runs is then left behind a fence, and every new owner that runs gets what the old ones hold. The new ring has had all
+//! acknowledged writes since ReadBoth, so it loses no more than if the nodes had died after the change. The removal
+//! follows as a change of its own. Only the leader knows whom it has given up: the next one waits until it is told again.
+//!
 //! The last node leaves only if it holds no value. It is checked behind the last fence, and otherwise the old ring
 //! returns. No other node can have served a read meanwhile, so this is the one safe abort after ReadBoth.
 
@@ -353,14 +359,21 @@ pub fn probe_silent_nodes(run: &mut ChangeRun) {
     }
 }
 
-/// Returns true if a majority of the new owners of every moving range answers, so that the old ones may discard.
+/// Returns true if enough new owners of every moving range answer, so that the old ones may discard: a majority, or all
+/// that were not given up.
 fn new_owners_answer(run: &ChangeRun) -> bool {
-    run.topology.moves().iter().all(|moved| run.has_majority(&moved.new))
+    let is_awaited = |node: &NodeId| run.silent.contains(node) && !run.given_up.contains(node);
+    run.topology
+        .moves()
+        .iter()
+        .all(|moved| run.has_majority(&moved.new) || !moved.new.as_slice().iter().any(is_awaited))
 }
 
 fn discard_lost_ranges(run: &mut ChangeRun) {
     let mut lost: BTreeMap<NodeId, Vec<TokenRange>> = BTreeMap::new();
-    for moved in run.topology.moves() {
+    // If all new owners were given up, the old ones have the only copies. They keep them for the ring that follows.
+    let is_handed_over = |new: &Replicas| new.is_empty() || !run.answering(new).is_empty();
+    for moved in run.topology.moves().iter().filter(|moved| is_handed_over(&moved.new)) {
         for &loser in moved.old.without(&moved.new).as_slice() {
             lost.entry(loser).or_default().push(moved.range);
         }

@@ -74,6 +74,8 @@ pub struct ChangeRun {
     pub fenced: BTreeSet<NodeId>,
     /// The nodes that have timed out or refused and not answered since, and those that are removed by force.
     pub silent: BTreeSet<NodeId>,
+    /// The silent nodes that a forced removal has named while the change was waiting for them.
+    pub given_up: BTreeSet<NodeId>,
     /// The nodes that reported at a fence that they lost data.
     pub recovering: BTreeSet<NodeId>,
     /// The nodes that reported at a fence that they lost their vote.
@@ -104,6 +106,7 @@ impl ChangeRun {
             next_id: 0,
             fence_targets: Vec::new(),
             fenced: BTreeSet::new(),
+            given_up: BTreeSet::new(),
             recovering: BTreeSet::new(),
             lost_vote: BTreeSet::new(),
             has_foreign_data: false,
@@ -183,7 +186,8 @@ impl ChangeRun {
     /// Sends the topology to all nodes, except those that are removed by force.
     pub fn fence_all(&mut self) {
         let nodes = self.topology.nodes().into_iter().map(|member| member.id);
-        self.fence(nodes.filter(|node| !self.topology.record().dead.contains(node)).collect());
+        let is_gone = |node: &NodeId| self.topology.record().dead.contains(node) || self.given_up.contains(node);
+        self.fence(nodes.filter(|node| !is_gone(node)).collect());
     }
 
     /// Starts the streams of `plan`, except those from or to a silent node.

@@ -7,6 +7,8 @@
 //! Caveat: a voter that is merely down is not replaced. It may return, and is not missed while a majority lives. A voter
 //! that has lost its vote is replaced, because it does not vote until it is restored.
 
+use std::collections::BTreeSet;
+
 use super::{Member, Stage, TopologyRecord};
 use crate::types::NodeId;
 
@@ -27,6 +29,19 @@ impl TopologyRecord {
     /// Returns true if the members' ring is whole: no change is under way, or no read has asked the next ring yet.
     pub fn can_abort(&self) -> bool {
         self.change.as_ref().is_none_or(|(stage, _)| *stage < Stage::ReadBoth)
+    }
+
+    /// Returns the nodes outside `gone` that the cluster can go on with, by number: the members, and a joiner once its
+    /// change can no longer abort.
+    pub fn survivors(&self, gone: &BTreeSet<NodeId>) -> Vec<Member> {
+        let next = if self.can_abort() { &[] } else { self.next_members() };
+        let joiners = next.iter().filter(|member| !self.members.contains(member));
+        self.members.iter().chain(joiners).filter(|member| !gone.contains(&member.id)).cloned().collect()
+    }
+
+    /// Returns true if a change can no longer abort, and has no node of its next ring left without those that are `gone`.
+    pub fn loses_next_ring(&self, gone: &BTreeSet<NodeId>) -> bool {
+        !self.can_abort() && self.next_members().iter().all(|member| gone.contains(&member.id))
     }
 
     /// Returns the voters that the next topology should have, or `None` if they are the present ones.

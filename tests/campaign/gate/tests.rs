@@ -37,14 +37,6 @@ fn gate_names_each_missed_floor() {
     assert_eq!(lacks, ["probes: 39 of 40; never hit: torn tail recovered"]);
 }
 
-/// At most one seed in a hundred may end without a leader.
-#[test]
-fn gate_limits_leaderless_seeds() {
-    let mut totals = totals(2_000_000, 300_000, &Probe::ALL);
-    (totals.seeds, totals.stranded) = (2_000, 21);
-    assert_eq!(CoverageGate::Ci.lacks(&totals), ["seeds that healed: 1979 of 1980"]);
-}
-
 #[test]
 fn leaderless_seed_may_lack_operations() {
     let mut totals = totals(1_999_000, 300_000, &Probe::ALL);

@@ -46,12 +46,6 @@ impl SeedRun<'_> {
             self.check()?;
             return self.check_history();
         }
-        if self.cluster.change_needs_any_of(&damaged) {
-            // This is outside the promise: such a node cannot be removed before the change has ended.
-            self.outcome.is_stranded = true;
-            self.check()?;
-            return self.check_history();
-        }
 
         if let Some(outage) = self.plan.outage
             && !absent.is_empty()
@@ -59,7 +53,9 @@ impl SeedRun<'_> {
             self.go_on_without(&absent, outage)?;
         }
         self.remove_or_fail(&damaged)?;
-        self.remove_voters_without_votes()?;
+        if !self.outcome.is_stranded {
+            self.remove_voters_without_votes()?;
+        }
         if self.outcome.is_stranded {
             self.check()?;
             return self.check_history();
@@ -167,7 +163,7 @@ impl SeedRun<'_> {
     }
 
     /// Restarts the nodes that are down or whose logs have failed. Returns those that may not start: their logs are damaged,
-    /// or their removal has appointed other voters.
+    /// or a forced removal has given them up.
     fn restart_all_but(&mut self, absent: &[String]) -> Vec<String> {
         let mut damaged = Vec::new();
         for node in self.cluster.nodes() {
@@ -245,20 +241,18 @@ impl SeedRun<'_> {
             for node in voters {
                 self.operate(NemesisOp::Restart(node));
             }
-        } else {
-            // This is outside the fault contract: only a restart of all nodes at once would give a leader again.
-            self.outcome.is_stranded = self.remove_by_force(&voters)?.is_some();
+            return Ok(());
         }
-        Ok(())
+        self.remove_or_fail(&voters)
     }
 
     fn remove_or_fail(&mut self, dead: &[String]) -> RunResult {
         let Some(error) = self.remove_by_force(dead)? else { return Ok(()) };
-        // An earlier change has a leader, but without these nodes some of its keys have no quorum.
-        let lacks_quorum = matches!(&error, Error::ChangeBlocked { label, .. } if dead.contains(label))
-            && !convergence::has_quorum_without(&self.cluster.world_view(), dead);
-        // Or only these nodes know how the last change has ended.
-        if lacks_quorum || matches!(error, Error::ChangeForgotten { .. }) {
+        // No member with an intact log is left, or none that knows the ring. `guide membership` names both cases.
+        let world = self.cluster.world_view();
+        let mut members = world.topology.record().survivors(&BTreeSet::new()).into_iter();
+        let has_intact_log = members.any(|member| !world.is_down(member.id) && !world.has_lost_vote(member.id));
+        if !has_intact_log || matches!(error, Error::ChangeForgotten { .. }) {
             self.outcome.is_stranded = true;
             return Ok(());
         }

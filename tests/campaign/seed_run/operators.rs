@@ -60,8 +60,10 @@ impl SeedRun<'_> {
 fn is_result_of(op: &NemesisOp, result: &AdminResult) -> bool {
     match (op, result) {
         (NemesisOp::Join(node, _), AdminResult::Added(report)) => report.nodes == [node.as_str()],
-        (NemesisOp::Leave { nodes, .. }, AdminResult::Removed(report)) => {
-            BTreeSet::from_iter(&report.nodes) == BTreeSet::from_iter(nodes)
+        (NemesisOp::Leave { nodes, force }, AdminResult::Removed(report)) => {
+            let (removed, named) = (BTreeSet::from_iter(&report.nodes), BTreeSet::from_iter(nodes));
+            // A forced removal may have ended a change that took some of its nodes out.
+            removed == named || (*force && !removed.is_empty() && removed.is_subset(&named))
         }
         (NemesisOp::Repair, AdminResult::Repaired(_)) | (NemesisOp::Clear, AdminResult::Cleared(_)) => true,
         _ => false,

@@ -10,7 +10,7 @@ pub fn wrong_step(last: &TopologyRecord, next: &TopologyRecord) -> Option<Violat
         Some(Violation::new(invariant, format!("the topology after epoch {}", last.epoch.0), found, expected))
     };
     // An appointment of voters leaves out epochs. It is made from an earlier topology, perhaps from before an aborted join.
-    let is_appointment = next.epoch.0 > last.epoch.0 + APPOINTMENT_GAP / 2 && next.change.is_none();
+    let is_appointment = next.epoch.0 > last.epoch.0 + APPOINTMENT_GAP / 2;
     if next.epoch.0 != last.epoch.0 + 1 && !is_appointment {
         return wrong(Invariant::Elect1, &format!("epoch {}", next.epoch.0), &(last.epoch.0 + 1).to_string());
     }
@@ -41,12 +41,23 @@ pub fn wrong_step(last: &TopologyRecord, next: &TopologyRecord) -> Option<Violat
             wrong(Invariant::Move5, "a second ring change", "the first one to end before it")
         }
         (Some((from, _)), Some((to, _))) if from == to || STAGES.windows(2).any(|pair| pair == [*from, *to]) => None,
+        // No survivor has heard of the last stage.
+        (Some((Stage::Retiring, _)), Some((Stage::ReadBoth, _))) if is_appointment => None,
         (Some((from, _)), Some((to, _))) => {
             wrong(Invariant::Move4, &format!("stage {}", to.name()), &format!("stage {} or the next one", from.name()))
         }
         (Some((Stage::Retiring, coming)), None) if next.members == *coming => None,
         // A change may be aborted before reads ask the new owners, and at any stage if it would leave no node.
         (Some((stage, coming)), None) if same_ring && (*stage < Stage::ReadBoth || coming.is_empty()) => None,
+        // An appointment also aborts it if no survivor has heard of ReadBoth, or if the new ring has no survivor. Then
+        // that ring has none of the voters.
+        (Some((stage, coming)), None)
+            if same_ring
+                && is_appointment
+                && (*stage == Stage::ReadBoth || coming.iter().all(|member| !next.voters.contains(&member.id))) =>
+        {
+            None
+        }
         (Some((stage, _)), None) => {
             let found = format!("a change that ends at stage {}", stage.name());
             let expected = "the new ring after the last stage, or the old ring before reads ask the new replicas";

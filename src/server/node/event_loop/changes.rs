@@ -2,7 +2,7 @@
 //!
 //! The node decides. This file keeps an RPC that has to wait, names the leader's address, and answers when a change ends.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::sync::oneshot;
 
@@ -45,6 +45,8 @@ pub struct QueuedRpc {
     reply: RpcResponder,
     /// The monotonic time until which it may wait.
     deadline: Time,
+    /// True if the node has taken its command for valid, and put it off.
+    has_waited: bool,
 }
 
 /// An RPC whose command has begun, as `change`.
@@ -57,7 +59,7 @@ struct RunningRpc {
 impl NodeLoop {
     pub fn on_rpc(&mut self, request: RpcRequest, client: ClientConnection, reply: RpcResponder) {
         let deadline = self.now().monotonic.plus(QUEUE_TIMEOUT);
-        self.try_rpc(QueuedRpc { request, client, reply, deadline });
+        self.try_rpc(QueuedRpc { request, client, reply, deadline, has_waited: false });
     }
 
     pub fn retry_rpcs(&mut self) {
@@ -92,13 +94,21 @@ impl NodeLoop {
     }
 
     /// Begins the command of an RPC. If the node rejects it, the RPC is queued, redirected or answered.
-    fn administer(&mut self, command: AdminCommand, rpc: QueuedRpc) {
+    fn administer(&mut self, mut command: AdminCommand, rpc: QueuedRpc) {
+        if rpc.has_waited && command.drop_removed(self.node.agent().election().committed()) {
+            let RpcRequest::Change(asked) = &rpc.request else { return };
+            return drop(rpc.reply.send(Ok(RpcReply::Done(self.report(asked, &TransferStats::default())))));
+        }
+
         let now = self.now();
         let changes = &self.changes;
-        // The leader's own tasks end soon, so it is worth waiting for them.
-        let may_wait = changes.running.is_empty() && changes.queued.len() < MAX_QUEUED && now.monotonic < rpc.deadline;
+        // The leader's own tasks end soon, so it is worth waiting for them. A forced removal may end any change.
+        let is_forced = matches!(command, AdminCommand::RemoveNodes { force: true, .. });
+        let may_wait = (changes.running.is_empty() || is_forced)
+            && changes.queued.len() < MAX_QUEUED
+            && now.monotonic < rpc.deadline;
         // A forced removal that cannot wait for an election must not appoint voters.
-        if !may_wait && self.node.leader().is_none() {
+        if !may_wait && (self.node.leader().is_none() || !self.node.missing_voters().is_empty()) {
             return drop(rpc.reply.send(Err(self.leaderless())));
         }
 
@@ -110,7 +120,9 @@ impl NodeLoop {
                 }
                 self.changes.running.insert(id, RunningRpc { command, change, reply: rpc.reply });
             }
-            Err(Rejection::Electing | Rejection::ChangeInProgress { .. }) if may_wait => self.changes.queued.push(rpc),
+            Err(Rejection::Electing | Rejection::ChangeInProgress { .. }) if may_wait => {
+                self.changes.queued.push(QueuedRpc { has_waited: true, ..rpc });
+            }
             Err(Rejection::NotLeader(leader)) => {
                 let leader = leader.and_then(|leader| self.addresses.get(leader)).cloned();
                 _ = rpc.reply.send(leader.map(RpcReply::Redirect).ok_or_else(|| self.leaderless()));
@@ -123,8 +135,8 @@ impl NodeLoop {
     fn leaderless(&self) -> Error {
         let topology = self.topology();
         let missing = self.node.missing_voters();
-        let members = topology.record().members.iter().map(|member| member.id);
-        let mut down = Vec::from_iter(members.filter(|node| !self.is_alive(*node)));
+        let members = topology.record().survivors(&BTreeSet::new());
+        let mut down = Vec::from_iter(members.iter().map(|member| member.id).filter(|node| !self.is_alive(*node)));
         down.sort_by_key(|node| !missing.contains(node));
 
         let names = |nodes: &mut dyn Iterator<Item = &NodeId>| Vec::from_iter(nodes.map(|node| self.name(*node)));
@@ -132,7 +144,6 @@ impl NodeLoop {
             down: names(&mut down.iter()),
             without_vote: names(&mut missing.iter().filter(|node| self.is_alive(**node))),
             has_appointment: self.node.agent().election().appointment().is_some(),
-            may_remove: topology.record().can_abort(),
         };
         match lost.remedy().filter(|_| !missing.is_empty()) {
             Some(remedy) => {
@@ -144,7 +155,19 @@ impl NodeLoop {
     }
 
     fn rejected(&self, rejection: Rejection) -> Error {
-        outcome::rejected(rejection, &|node| self.name(node))
+        let is_busy = matches!(rejection, Rejection::ChangeInProgress { .. });
+        let error = outcome::rejected(rejection, &|node| self.name(node));
+
+        let awaited = self.node.agent().change().map(|(_, running)| running.waits_for()).unwrap_or_default();
+        let down: Vec<String> = awaited.into_iter().filter(|id| !self.is_alive(*id)).map(|id| self.name(id)).collect();
+        if !is_busy || down.is_empty() {
+            return error;
+        }
+        Error::Relayed(error.diagnostic().hint(format!(
+            "it waits for {}: start what is down again, or remove nodes that are permanently lost: removenode {} --force",
+            down.join(", "),
+            down.join(" ")
+        )))
     }
 
     /// Answers the RPCs that the event decides.
