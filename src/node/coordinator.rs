@@ -282,7 +282,6 @@ impl Node {
         let absent = self.absent(&plan.current, plan.next.as_ref())?;
         task.planned = PlanSummary::new(plan.epoch, &plan.current, plan.next.as_ref());
         let mut get = Box::new(Operation::get(plan, repair, key, absent, now.monotonic, deadline));
-        get.repair_in_background();
         get.hedge_after(now.monotonic, self.hedge);
         if self.asks_all_once {
             get.ask_all();

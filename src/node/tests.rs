@@ -612,16 +612,6 @@ fn start_fails_if_boot_record_fails() {
 }
 
 #[test]
-fn read_at_one_repairs_in_background() {
-    let mut net = Net::of(3, 1);
-    let (key, entry) = net.apple();
-    net.node(2).replica().store().put(Epoch(1), &key, &entry).unwrap();
-    net.get(1, "apple", Level::One);
-    net.advance(MOMENT);
-    assert!((1..=3).all(|node| net.value(node, "apple").is_some()));
-}
-
-#[test]
 fn hint_is_sent_when_replica_returns() {
     let mut net = Net::of(3, 1);
     net.kill(2);

@@ -345,3 +345,16 @@ fn read_asks_further_replicas_at_its_hedge() {
     // The third replica was not asked, so it is not to blame.
     assert!(took(None).unwrap_err().contains("(second: paused)"));
 }
+
+#[test]
+fn read_asks_as_many_replicas_as_its_level() {
+    let mut cluster = busy(3, fixed());
+    cluster.put(b"k", b"v", &at(Level::All)).unwrap();
+    let requests = [Level::One, Level::Quorum, Level::All].map(|level| {
+        let before = cluster.metrics().queues.unwrap().arrived;
+        cluster.get(b"k", &at(level)).unwrap();
+        cluster.advance(Duration::SECOND);
+        cluster.metrics().queues.unwrap().arrived - before
+    });
+    assert_eq!(requests, [1, 2, 3]);
+}

@@ -258,7 +258,7 @@ impl Exchange {
         self.answers.iter().any(|(.., answer)| answer.is_err())
     }
 
-    /// Returns the last round. A delete's read may go on in the background, but its task is the earlier one.
+    /// Returns the last round. A delete's read may still repair a replica, but its task is the earlier one.
     fn round(&self) -> Option<Round> {
         self.requests.iter().map(|(_, round, _)| *round).max()
     }

@@ -15,9 +15,9 @@
 //! If a replica has prepared a ballot above the winner, an update may be about to write without having seen the winner.
 //! The get then continues as an update itself: see `update.rs`.
 //!
-//! Below a majority there is no such guarantee, and the client does not wait for repairs. If the driver wants it, the
-//! other replicas are asked for their versions after the answer, and the stale ones get the newest entry (DeCandia et
-//! al., "Dynamo", 2007, section 5).
+//! Below a majority there is no such guarantee, and the client does not wait for the write-back. It goes to the stale
+//! replicas among those that were read. No replica is asked only to be compared, so a read at `one` costs one request and
+//! repairs nothing: hints and anti-entropy bring the replicas together.
 
 use std::collections::BTreeSet;
 
@@ -45,8 +45,6 @@ pub struct Get {
     written_back: NodeList,
     /// Set if the answer waits until a write quorum has the winner.
     is_blocking: bool,
-    /// See [`Operation::repair_in_background`].
-    in_background: bool,
     /// See [`Operation::heed_ballots`].
     pub(super) heeds_ballots: bool,
     /// The highest ballot in the answers to the read.
@@ -66,8 +64,6 @@ pub struct Get {
 enum GetState {
     /// The client has no answer yet: the get reads, or writes back if it has a `repair`.
     Open,
-    /// The client has its answer. The other replicas are being asked for their versions.
-    Comparing,
     /// The client has its answer. Replies may still arrive.
     Answered,
     /// The winner lacks votes, and the driver has not been told yet.
@@ -88,7 +84,6 @@ impl Operation {
             newer_plan: None,
             written_back: NodeList::NONE,
             is_blocking: plan.blocking_repair,
-            in_background: false,
             heeds_ballots: false,
             ballot: Version::ZERO,
             state: GetState::Open,
@@ -99,12 +94,6 @@ impl Operation {
             hedge_at: now.plus(WIDEN_AFTER),
             deadline,
         })
-    }
-
-    /// Makes a get below a majority compare all replicas after its answer, and repair the stale ones. For drivers that
-    /// can do so without delaying the client.
-    pub fn repair_in_background(&mut self) {
-        self.as_get().in_background = true;
     }
 
     /// Sets the time after which a get that starts `now` asks further replicas. With `None` it waits for the first ones.
@@ -176,8 +165,6 @@ impl Get {
             if let Some(topology) = self.replan.topology.take() {
                 return Step::Replan(topology);
             }
-        } else if self.state == GetState::Comparing && self.read.progress.is_quiet() {
-            self.compare();
         }
 
         if self.state == GetState::Outvoted {
@@ -237,7 +224,7 @@ impl Get {
         // While the key moves, the replicas that were read may agree on an entry that the new owners lack.
         let is_moving = self.is_blocking && self.repair_plan.next.is_some();
         let needs_repair = is_moving || self.read.versions().any(|(_, version)| version != newest);
-        if needs_repair && !self.compares_later() { self.read_repair() } else { VoteResult::Won }
+        if needs_repair { self.read_repair() } else { VoteResult::Won }
     }
 
     /// Sends the winner to stale replicas.
@@ -272,28 +259,8 @@ impl Get {
         repair
     }
 
-    /// Returns `true` if all replicas are compared after the answer.
-    fn compares_later(&self) -> bool {
-        self.in_background && !self.is_blocking
-    }
-
-    /// Ends the comparison: repairs the stale replicas as soon as the newest value is here, or nobody can send it.
-    fn compare(&mut self) {
-        self.read.ensure_value();
-        if self.read.progress.is_quiet() {
-            self.state = GetState::Answered;
-            self.winner = self.read.finish();
-            self.read_repair();
-        }
-    }
-
     fn answer(&mut self) -> Step<'static> {
         self.state = GetState::Answered;
-        if self.compares_later() {
-            self.read.ask_rest();
-            self.state = GetState::Comparing;
-            self.retry_at = self.retry_at.plus(RETRY_EVERY);
-        }
 
         // A replica that was slow to answer the read gets the write-back too, whether or not it lacked the winner.
         let was_stale = |node: &NodeId| {
@@ -416,10 +383,6 @@ impl Get {
             (GetState::Open, None) => widened = self.read.widen(),
             (GetState::Open, Some(repair)) if repair.is_outvoted() => self.state = GetState::Outvoted,
             (GetState::Open, Some(repair)) => repair.retry(),
-            // The client has its answer, so the comparison goes on without the silent replicas.
-            (GetState::Comparing, _) => {
-                self.read.progress.set_state(ProgressState::Idle, |replica| replica.is_pending())
-            }
             _ => {}
         }
 

@@ -113,16 +113,6 @@ impl QuorumRead {
         }
     }
 
-    /// Asks the idle replicas for their versions, except those believed dead.
-    pub fn ask_rest(&mut self) {
-        let absent = self.progress.absent;
-        for replica in self.progress.iter_mut() {
-            if replica.state == Idle && !absent.contains(replica.node) {
-                replica.ask(false);
-            }
-        }
-    }
-
     /// Asks all replicas for their values.
     pub fn ask_all(&mut self) {
         for replica in self.progress.iter_mut() {

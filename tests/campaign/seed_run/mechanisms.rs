@@ -61,14 +61,12 @@ impl SeedRun<'_> {
         Ok(())
     }
 
-    /// Reads half of the keys at ONE, which repairs after the answer, and the others at ALL.
+    /// Reads every key at ALL, because a read repairs only the replicas that it asks.
     fn read_every_key(&mut self) -> RunResult {
-        for (half, level) in [Level::One, Level::All].into_iter().enumerate() {
-            let keys: BTreeSet<String> = self.clients.keys.iter().skip(half).step_by(2).cloned().collect();
-            self.say(format!("get every other key --consistency {}", level.name()));
-            let options = RequestOptions { level: Some(level), ..RequestOptions::default() };
-            self.on_every_key(&keys, &|cluster, key| cluster.start_get(key, &options))?;
-        }
+        let keys: BTreeSet<String> = self.clients.keys.iter().cloned().collect();
+        self.say("get every key --consistency all".to_owned());
+        let options = RequestOptions { level: Some(Level::All), ..RequestOptions::default() };
+        self.on_every_key(&keys, &|cluster, key| cluster.start_get(key, &options))?;
         self.await_end_of(TIMEOUT, |cluster| convergence::unfinished_tasks(cluster, &[]))
     }
 }

@@ -76,8 +76,6 @@ enum Command {
         write_next: Option<ReplicaSet>,
         #[arg(key)]
         blocking: Option<bool>,
-        #[arg(key, optional)]
-        background: bool,
     },
     /// Starts an update: `update incr "2 of 1,2,3"`. The goal is `incr`, `get`, `put` (of v10), or `if_absent`.
     Update { goal: String, current: ReplicaSet, next: Option<ReplicaSet> },
@@ -167,13 +165,10 @@ impl Driver {
                 let plan = write_plan(epoch.unwrap_or(1), current.0, set(next));
                 self.operation = Some(Operation::put(plan, key(), entry(10), dead.list(), Time(0), DEADLINE));
             }
-            Command::Get { current, next, epoch, dead, write, write_next, blocking, background } => {
+            Command::Get { current, next, epoch, dead, write, write_next, blocking } => {
                 let plan = read_plan(epoch.unwrap_or(1), current.0, set(next), blocking.unwrap_or(true));
                 let repair = write_plan(plan.epoch.0, write.unwrap_or(current).0, set(write_next.or(next)));
                 self.operation = Some(Operation::get(plan, repair, key(), dead.list(), Time(0), DEADLINE));
-                if background {
-                    self.operation().repair_in_background();
-                }
             }
             Command::Update { goal, current, next } => {
                 let plan = *self.plan.insert(write_plan(1, current.0, set(next)));

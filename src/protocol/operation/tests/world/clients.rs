@@ -22,10 +22,7 @@ impl World {
         let epoch = self.some_epoch();
         let (plan, repair) = (self.read_plan(epoch), self.write_plan(epoch));
         let absent = self.some_absent();
-        let mut machine = Operation::get(plan, repair, key(), absent, self.now, self.now.plus(TIMEOUT));
-        if self.rng.roll(2) == 1 {
-            machine.repair_in_background();
-        }
+        let machine = Operation::get(plan, repair, key(), absent, self.now, self.now.plus(TIMEOUT));
         self.start(machine, false, repair, self.reported);
     }
 
