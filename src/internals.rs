@@ -97,6 +97,7 @@ pub mod protocol {
     pub use crate::protocol::operation::{
         FailureReason, MAX_NEW_VERSIONS, MissingReplicas, NodeList, Operation, Outcome, Step, Unavailable, WIDEN_AFTER,
     };
+    pub use crate::protocol::pacing::{MAX_PAUSE, QUICK_ANSWER};
     pub use crate::protocol::ring_change::{
         Change, ChangeOutcome, ChangeStep, RESEND_AFTER, RingChange, SILENCE_TIMEOUT, TransferStats,
     };

@@ -465,9 +465,12 @@ impl Node {
             (Body::Answer(_), _) if is_of_earlier_run => self.late_answers += 1,
             (Body::Answer(answer), RequestId::Task { task, attempt, sent, .. }) => {
                 self.resends.on_answer(now.monotonic, from, sent);
+                self.on_late_confirmation(from, request_id, &answer);
                 self.on_task_answer(now, from, (task, attempt), answer);
             }
-            (Body::Answer(answer), RequestId::Hint { id, .. }) => self.on_hint_answer(now, from, id, answer),
+            (Body::Answer(answer), RequestId::Hint { id, sent, .. }) => {
+                self.on_hint_answer(now, from, (id, sent), answer)
+            }
             (Body::Answer(answer), RequestId::Change { change, id, .. }) => {
                 self.with_agent(now, |agent, now, _, out| agent.on_answer(now, (from, run), (change, id), answer, out));
             }

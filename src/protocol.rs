@@ -7,6 +7,7 @@
 //! |---|---|
 //! | how a put or a get runs, with retries and read repair | [`operation`] |
 //! | which retries and hedged reads a busy replica is spared | [`resends`] |
+//! | how hints and copies yield to clients | [`pacing`] |
 //! | how several keys change atomically | [`transaction`] |
 //! | when enough replicas have answered | [`quorum`] |
 //! | how a write gets its version | [`hlc`] |
@@ -32,6 +33,7 @@ pub mod hlc;
 pub mod membership;
 pub mod message;
 pub mod operation;
+pub mod pacing;
 pub mod quorum;
 pub mod resends;
 pub mod ring_change;

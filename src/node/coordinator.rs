@@ -374,7 +374,7 @@ impl Node {
                 Step::Hint { target } => {
                     task.hinted.push(target);
                     let Some(entry) = task.written.clone() else { continue };
-                    self.keep_hint(now, task.operation, target, task.key().clone(), entry);
+                    self.keep_hint(now, (task.operation, (task.id, task.attempt)), target, task.key().clone(), entry);
                 }
                 Step::Outvoted(goal) => {
                     *operation = self.continue_as_update(&mut task, goal);

@@ -629,7 +629,7 @@ fn hint_is_sent_when_replica_returns() {
 fn periodic_hint_delivery_survives_epoch_change() {
     let mut net = Net::of(3, 1);
     let (now, (key, entry)) = (net.now(), net.apple());
-    net.node(1).keep_hint(&now, OperationId(1), NodeId(2), key, entry);
+    net.node(1).keep_hint(&now, (OperationId(1), (TaskId(1), 0)), NodeId(2), key, entry);
     net.advance(Hints::CHECK_EVERY.minus(Duration::from_micros(1)));
     let (now, mut record) = (net.now(), net.node(2).replica.topology().record().clone());
     record.epoch = Epoch(2);

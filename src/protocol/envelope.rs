@@ -92,8 +92,8 @@ pub enum RequestId {
     /// stop counting, as when a put takes a new version. `sent` is the coordinator's monotonic time, from which it learns
     /// [how busy the replica is](super::resends).
     Task { run: RunId, task: TaskId, operation: OperationId, attempt: u8, sent: Time },
-    /// The sender's hint number `id`.
-    Hint { run: RunId, id: u64 },
+    /// The sender's hint number `id`. `sent` is its monotonic time, by which it [paces](super::pacing) its hints.
+    Hint { run: RunId, id: u64, sent: Time },
     /// Request number `id` of the leader's ring change. Once a run of the receiver has answered this change, it is the
     /// `receiver`, and any other run refuses: a restart may have taken what the earlier run received.
     Change { run: RunId, change: ChangeId, id: u64, receiver: Option<RunId> },

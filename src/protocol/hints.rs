@@ -5,9 +5,13 @@
 //! A hint never counts towards a quorum, and is never read. Every hint has exactly one [outcome](HintOutcome), which is
 //! counted (HINT-1). Hints are limited in number, in bytes and in age. Per replica and key, only the newest entry is kept.
 //!
+//! Hints do not keep an overload alive. They are [paced](super::pacing), and a replica that was merely late needs none: its
+//! answer to the put itself [ends the hint](Hints::answered_by).
+//!
 //! # Driving it
 //! Call [`Hints::keep`] when an operation asks for a hint. Call [`Hints::due`] when a member is back, when an answer
-//! has made room, and every [`Hints::CHECK_EVERY`] while there are hints. A hint is sent again until [`Hints::end`].
+//! has made room, and at [`Hints::next_check`]. Pass each answer to [`Hints::on_answer`]. A hint is sent again until
+//! [`Hints::end`].
 //!
 //! # Caveats
 //! Unlike in Dynamo, there is no sloppy quorum. Hints are in memory: they die with their node, and anti-entropy has to
@@ -15,6 +19,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::envelope::{RequestId, TaskId};
+use super::pacing::HintPace;
 use crate::ring::topology::Topology;
 use crate::types::{Duration, Entry, Key, Limits, NodeId, Time, Version, named_enum};
 
@@ -95,7 +101,12 @@ pub struct Hint {
     pub key: Key,
     pub entry: Entry,
     expires: Time,
+    /// The put that the replica may still answer.
+    put: Option<PutAttempt>,
 }
+
+/// A coordinator's task, and the attempt in which it has sent the hint's entry.
+pub type PutAttempt = (TaskId, u8);
 
 impl Hint {
     /// Returns the size of its key and value.
@@ -112,6 +123,7 @@ pub struct Hints {
     options: HintOptions,
     by_id: BTreeMap<u64, Hint>,
     by_key: BTreeMap<(NodeId, Key), u64>,
+    by_put: BTreeMap<(NodeId, PutAttempt), u64>,
     queues: BTreeMap<NodeId, HintQueue>,
     counts: HintCounts,
 }
@@ -124,6 +136,7 @@ struct HintQueue {
     in_flight: BTreeMap<u64, Time>,
     /// The size of all these hints.
     bytes: usize,
+    pace: HintPace,
 }
 
 impl Hints {
@@ -136,14 +149,15 @@ impl Hints {
             options,
             by_id: BTreeMap::new(),
             by_key: BTreeMap::new(),
+            by_put: BTreeMap::new(),
             queues: BTreeMap::new(),
             counts: HintCounts::default(),
         }
     }
 
-    /// Keeps `entry` for `target`. Returns the hint's outcome if it ends at once. O(log hints + replicas).
-    pub fn keep(&mut self, target: NodeId, key: Key, entry: Entry, now: Time) -> Option<HintOutcome> {
-        self.insert(Hint { target, key, entry, expires: now.plus(self.options.ttl) })
+    /// Keeps the `entry` of `put` for `target`. Returns the hint's outcome if it ends at once. O(log hints + replicas).
+    pub fn keep(&mut self, target: NodeId, key: Key, entry: Entry, put: PutAttempt, now: Time) -> Option<HintOutcome> {
+        self.insert(Hint { target, key, entry, expires: now.plus(self.options.ttl), put: Some(put) })
     }
 
     fn insert(&mut self, hint: Hint) -> Option<HintOutcome> {
@@ -165,6 +179,9 @@ impl Hints {
         }
 
         self.by_key.insert(place, id);
+        if let Some(put) = hint.put {
+            self.by_put.insert((hint.target, put), id);
+        }
         let queue = self.queues.entry(hint.target).or_default();
         queue.waiting.insert(id);
         queue.bytes += hint.bytes();
@@ -187,15 +204,19 @@ impl Hints {
         self.by_id.iter().filter(|(_, hint)| hint.expires <= now).map(|(id, _)| *id).collect()
     }
 
-    /// Returns the hints to send now, with their ids: for each replica that is up the oldest ones, until its window is
-    /// full. A hint without an answer for [`Hints::CHECK_EVERY`] is sent again. O(replicas + hints in flight).
+    /// Returns the hints to send now, with their ids: for each replica that is up the oldest ones, as many as its
+    /// pace allows. A hint without an answer for [`Hints::CHECK_EVERY`] is sent again. O(replicas + hints in flight).
     pub fn due(&mut self, now: Time, is_up: impl Fn(NodeId) -> bool) -> Vec<(u64, Hint)> {
         let mut due = Vec::new();
         for (_, queue) in self.queues.iter_mut().filter(|(target, _)| is_up(**target)) {
             let lost = queue.in_flight.extract_if(.., |_, sent| now.since(*sent) >= Hints::CHECK_EVERY);
-            queue.waiting.extend(lost.map(|(id, _)| id));
+            for (id, _) in lost {
+                queue.waiting.insert(id);
+                queue.pace.on_silence();
+            }
 
-            while queue.in_flight.len() < self.window
+            let window = queue.pace.window(now);
+            while queue.in_flight.len() < window
                 && let Some(id) = queue.waiting.pop_first()
             {
                 queue.in_flight.insert(id, now);
@@ -207,6 +228,29 @@ impl Hints {
             }
         }
         due
+    }
+
+    /// Returns the time at which hints may be due without an answer or a return. O(replicas).
+    pub fn next_check(&self, now: Time) -> Time {
+        let ends_of_pauses = self.queues.values().map(|queue| queue.pace.resume_at()).filter(|at| *at > now);
+        ends_of_pauses.fold(now.plus(Hints::CHECK_EVERY), Time::min)
+    }
+
+    /// Notes an answer to a hint that was `sent` at that time. The hint may have ended.
+    pub fn on_answer(&mut self, now: Time, from: NodeId, sent: Time) {
+        if let Some(queue) = self.queues.get_mut(&from) {
+            queue.pace.on_answer(now, now.since(sent), self.window);
+        }
+    }
+
+    /// Returns the id of the hint that an answer to `request` is about: the hint that was sent, or the one that a put has
+    /// left for the replica `from`. Both requests have the same entry, so either answer proves that the replica has it.
+    pub fn answered_by(&self, from: NodeId, request: RequestId) -> Option<u64> {
+        match request {
+            RequestId::Hint { id, .. } => Some(id),
+            RequestId::Task { task, attempt, .. } => self.by_put.get(&(from, (task, attempt))).copied(),
+            RequestId::Change { .. } | RequestId::Agent => None,
+        }
     }
 
     /// Makes a hint that is in flight due again at once.
@@ -222,6 +266,9 @@ impl Hints {
         let hint = self.by_id.remove(&id)?;
         self.count(outcome);
         self.by_key.remove(&(hint.target, hint.key.clone()));
+        if let Some(put) = hint.put {
+            self.by_put.remove(&(hint.target, put));
+        }
 
         let queue = self.queues.entry(hint.target).or_default();
         queue.waiting.remove(&id);
@@ -244,7 +291,8 @@ impl Hints {
         for id in misdirected {
             let Some(hint) = self.end(id, HintOutcome::Redirected) else { continue };
             for &target in topology.replicas(hint.key.token()).as_slice() {
-                self.insert(Hint { target, ..hint.clone() });
+                // An answer from before the ring change does not prove what the replica has now.
+                self.insert(Hint { target, put: None, ..hint.clone() });
             }
         }
     }

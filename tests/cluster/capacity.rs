@@ -1,7 +1,8 @@
 //! Nodes that get busy. The expected figures come from queueing theory; a client's way there and back adds 1 ms.
 
 use kvsim::internals::api::{
-    ClientsOptions, ClientsReport, Fault, FaultInjection, Latency, Load, LoadInterval, ResendOptions, Simulator, Ycsb,
+    ClientsOptions, ClientsReport, Fault, FaultInjection, HintOutcome, Latency, Load, LoadInterval, ResendOptions,
+    Simulator, Ycsb,
 };
 use kvsim::internals::cluster::{Backing, Capacity, ClusterConfig, MAX_IN_FLIGHT, Rig, ServiceTime};
 use kvsim::simulator::RequestOptions;
@@ -344,6 +345,46 @@ fn read_asks_further_replicas_at_its_hedge() {
     assert_eq!([Some(5), Some(120)].map(took), [Ok(5), Ok(120)]);
     // The third replica was not asked, so it is not to blame.
     assert!(took(None).unwrap_err().contains("(second: paused)"));
+}
+
+fn puts(rate: usize, duration: Duration) -> ClientsOptions {
+    ClientsOptions { reads: 0.0, ..reads(rate, duration) }
+}
+
+/// Every put times out until the queues have drained, and leaves hints for replicas that are about to store it.
+#[test]
+fn late_puts_cause_no_hint_storm() {
+    let mut cluster = busy(3, Capacity::new(100));
+    cluster.start_workload(ClientsOptions { every: Some(seconds(5)), ..puts(60, seconds(15)) }).unwrap();
+    cluster.advance(seconds(1));
+    for node in ["node2", "node3"] {
+        cluster.pause(node).unwrap();
+    }
+    cluster.advance(seconds(3));
+    for node in ["node2", "node3"] {
+        cluster.resume(node).unwrap();
+    }
+
+    let last = finish(&mut cluster).intervals.pop().unwrap();
+    assert!(last.failures == 0 && last.busiest.as_ref().unwrap().utilisation < 0.75, "{last:?}");
+    let hints = cluster.metrics().hints;
+    assert!(hints.created > 200 && hints.pending == 0, "{hints:?}");
+}
+
+#[test]
+fn hints_yield_to_clients_and_end() {
+    let mut cluster = busy(3, Capacity::new(100));
+    cluster.kill("node2").unwrap();
+    run(&mut cluster, puts(50, seconds(4)));
+    cluster.restart("node2").unwrap();
+    while cluster.metrics().hints.ended(HintOutcome::Delivered) == 0 {
+        cluster.advance(Duration::from_millis(10));
+    }
+    assert!(cluster.metrics().hints.pending > 100);
+
+    let total = run(&mut cluster, ClientsOptions { level: Some(Level::All), ..puts(75, seconds(15)) }).total;
+    assert!(total.failures == 0 && total.p99 < Some(Duration::from_millis(250)), "{total:?}");
+    assert_eq!(cluster.metrics().hints.pending, 0);
 }
 
 #[test]

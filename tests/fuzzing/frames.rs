@@ -81,7 +81,7 @@ fn frame(supply: &mut Supply<'_>) -> Vec<u8> {
             attempt: 0,
             sent: Time(0),
         },
-        1 => RequestId::Hint { run: RunId(supply.number()), id: supply.number() },
+        1 => RequestId::Hint { run: RunId(supply.number()), id: supply.number(), sent: Time(supply.number()) },
         _ => RequestId::Agent,
     };
     let envelope = Envelope {

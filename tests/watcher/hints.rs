@@ -4,7 +4,7 @@
 //! |---|---|
 //! | a hint is kept | its node has no more hints than it may keep |
 //! | a hint is sent | its target is believed alive, and has no more hints in flight than the window |
-//! | a target is back, has taken a hint, or has caught up | a hint is in flight, if there is one for it |
+//! | a target is back, has taken a hint, or has caught up | a hint is in flight, if there is one for it and the target's last answer was quick or is old |
 //! | a target names a newer topology | the keeper adopts it |
 //!
 //! A timer sends hints every second, so without these rules a late hint would show only as a slow recovery.
@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 use kvsim::Time;
 use kvsim::internals::cluster::WorldView;
-use kvsim::internals::protocol::{Envelope, Hints, Refusal, Reply, Request, RequestId};
+use kvsim::internals::protocol::{Envelope, Hints, MAX_PAUSE, QUICK_ANSWER, Refusal, Reply, Request, RequestId};
 use kvsim::internals::types::{Epoch, NodeId};
 use kvsim::simulator::{Invariant, Violation};
 
@@ -24,6 +24,8 @@ pub(super) struct HintTraffic {
     in_flight: BTreeMap<u64, Time>,
     /// The targets that must have a hint in flight at the end of this event, each with the epoch that it has named.
     due: Vec<(NodeId, Epoch)>,
+    /// The targets whose last answer was slow, each with the time of that answer. The keeper may pause their hints.
+    slow: BTreeMap<NodeId, Time>,
 }
 
 impl HintTraffic {
@@ -49,10 +51,19 @@ impl HintTraffic {
 
     /// Notes an answer that the keeper is about to handle.
     pub fn on_answer(&mut self, world: &WorldView, envelope: &Envelope, answer: &Result<Reply, Refusal>) {
-        let (RequestId::Hint { run, id }, Some(process)) = (envelope.request_id, world.process(envelope.to)) else {
+        let (RequestId::Hint { run, id, sent }, Some(process)) = (envelope.request_id, world.process(envelope.to))
+        else {
             return;
         };
-        if run != process.node.run() || process.node.hints().kept(id).is_none() {
+        if run != process.node.run() {
+            return;
+        }
+        if world.monotonic().since(sent) > QUICK_ANSWER {
+            self.slow.insert(envelope.from, world.now);
+        } else {
+            self.slow.remove(&envelope.from);
+        }
+        if process.node.hints().kept(id).is_none() {
             return;
         }
         let named = match answer {
@@ -85,7 +96,8 @@ impl HintTraffic {
             // During a ring change, hints for former owners may fill the window.
             let may_send = topology.stage().is_none() && world.is_believed_alive(keeper, target);
             let has_hint = hints.iter().any(|(to, key)| to == target && topology.is_replica(to, key.token()));
-            let is_idle = may_send && has_hint && self.sent_to(hints, target).next().is_none();
+            let may_pause = self.slow.get(&target).is_some_and(|at| !world.has_passed(*at, MAX_PAUSE));
+            let is_idle = may_send && !may_pause && has_hint && self.sent_to(hints, target).next().is_none();
             is_idle.then(|| {
                 Violation::new(Invariant::Hint3, "keeps hints", "none in flight", "the next one").by(&[keeper, target])
             })

@@ -181,8 +181,8 @@ impl Watcher {
                 self.check_sent_value(world, envelope);
 
                 // The node forgets a hint once it is delivered, so the hint is copied before the node sees the answer.
-                if let RequestId::Hint { id, .. } = envelope.request_id
-                    && let Some(process) = world.process(node)
+                if let Some(process) = world.process(node)
+                    && let Some(id) = process.node.hints().answered_by(envelope.from, envelope.request_id)
                     && let Some((target, key, version)) = process.node.hints().kept(id)
                 {
                     let hint = (target, key.clone(), version);

@@ -6,7 +6,7 @@ use super::{Checkers, HasHeld};
 use crate::api::Error;
 use crate::cluster::world::World;
 use crate::node::{ClientAnswer, ClientOp};
-use crate::protocol::envelope::{Body, Envelope, OperationId, RequestId};
+use crate::protocol::envelope::{Body, Envelope, OperationId};
 use crate::protocol::hlc::MAX_AHEAD;
 use crate::protocol::message::Reply;
 use crate::protocol::operation::{Effect, NodeList, Outcome};
@@ -101,24 +101,19 @@ impl Checkers {
         let Envelope { from, to, request_id, body: Body::Answer(Ok(ref reply)), .. } = *envelope else { return };
         let Some(process) = world.process(to).filter(|process| !process.is_late(request_id)) else { return };
 
-        match (reply, request_id) {
-            (Reply::Stored { .. }, RequestId::Task { .. }) => {
-                let Some(task) = process.node.task_of(&request_id) else { return };
-                // The write was recorded when its client got the answer, so a later confirmation is added here.
-                if let Some((key, version)) = task.write()
-                    && task.is_answered()
-                    && world.keeps_confirmed(from, key)
-                {
-                    self.acks.on_confirmed(key, version, from);
-                }
-            }
-            (Reply::Stored { .. }, RequestId::Hint { id, .. }) => {
-                let Some((target, key, version)) = process.node.hints().kept(id) else { return };
-                if target == from && world.keeps_confirmed(from, key) {
-                    self.acks.on_confirmed(key, version, from);
-                }
-            }
-            _ => {}
+        if !matches!(reply, Reply::Stored { .. }) {
+            return;
+        }
+
+        // The write was recorded when its client got the answer, so a later confirmation is added here.
+        let of_task = process.node.task_of(&request_id).filter(|task| task.is_answered()).and_then(|task| task.write());
+        let hints = process.node.hints();
+        let hint = hints.answered_by(from, request_id).and_then(|id| hints.kept(id));
+        let of_hint = hint.filter(|(target, ..)| *target == from).map(|(_, key, version)| (key, version));
+        if let Some((key, version)) = of_task.or(of_hint)
+            && world.keeps_confirmed(from, key)
+        {
+            self.acks.on_confirmed(key, version, from);
         }
     }
 

@@ -171,6 +171,9 @@ impl World {
             // The last replica of a write may get it just after the client has its answer.
             began = Some(self.clients.open.get(operation).map_or(self.now, |client| client.started));
         }
+        if let RequestId::Hint { sent, .. } = &mut id {
+            *sent = Time(0);
+        }
         let identity = (envelope.from, id, envelope.kind(), request.epoch());
 
         let node = envelope.to;

@@ -206,16 +206,40 @@ fn only_its_target_ends_a_hint() {
     let mut net = Net::of(3, 1);
     let (now, (key, entry)) = (net.now(), net.apple());
     let node = net.node(1);
-    node.keep_hint(&now, OperationId(1), NodeId(2), key.clone(), entry);
+    node.keep_hint(&now, (OperationId(1), (TaskId(1), 0)), NodeId(2), key.clone(), entry);
     let id = node.hints().counts().created;
     let mut is_kept_after = |from, answer: Result<Reply, Refusal>| {
-        node.receive(&now, message(from, 1, RequestId::Hint { run: node.run(), id }, Body::Answer(answer)));
+        node.receive(
+            &now,
+            message(from, 1, RequestId::Hint { run: node.run(), id, sent: now.monotonic }, Body::Answer(answer)),
+        );
         node.hints().kept(id).is_some()
     };
     let stored = |key: &Key| Ok(Reply::Stored { token: key.token(), newer: None, ballot: Version::ZERO });
     assert!(is_kept_after(3, stored(&key)));
     assert!(is_kept_after(2, stored(&Key::new("pear").unwrap())));
     assert!(!is_kept_after(2, stored(&key)));
+}
+
+#[test]
+fn late_confirmation_ends_the_hint_of_its_put() {
+    let mut net = Net::of(3, 1);
+    let (now, (key, entry)) = (net.now(), net.apple());
+    let node = net.node(1);
+    node.keep_hint(&now, (OperationId(1), (TaskId(7), 1)), NodeId(2), key.clone(), entry);
+    let mut is_kept_after = |from, task, attempt, answer: Result<Reply, Refusal>| {
+        let id =
+            RequestId::Task { run: node.run(), task: TaskId(task), operation: OperationId(1), attempt, sent: Time(0) };
+        node.receive(&now, message(from, 1, id, Body::Answer(answer)));
+        !node.hints().is_empty()
+    };
+    let stored = |key: &Key| Ok(Reply::Stored { token: key.token(), newer: None, ballot: Version::ZERO });
+    assert!(is_kept_after(3, 7, 1, stored(&key)));
+    assert!(is_kept_after(2, 6, 1, stored(&key)));
+    assert!(is_kept_after(2, 7, 0, stored(&key)), "an earlier attempt had another version");
+    assert!(is_kept_after(2, 7, 1, stored(&Key::new("pear").unwrap())));
+    assert!(is_kept_after(2, 7, 1, Err(Refusal::ReadOnly)));
+    assert!(!is_kept_after(2, 7, 1, stored(&key)));
 }
 
 #[test]

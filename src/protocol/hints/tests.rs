@@ -10,6 +10,7 @@ use crate::ring::topology::TopologyRecord;
 
 const TARGETS: u32 = 3;
 const KEYS: u8 = 4;
+const PUT: PutAttempt = (TaskId(1), 0);
 
 fn key(key: u8) -> Key {
     Key::new(&[b'k', key][..]).unwrap()
@@ -47,7 +48,7 @@ proptest! {
             match action {
                 Action::Keep(to, k, time) => {
                     let known = newest.get(&(to, k)).copied();
-                    let end = hints.keep(NodeId(to), key(k), entry(time), now);
+                    let end = hints.keep(NodeId(to), key(k), entry(time), PUT, now);
                     let expected = match known {
                         Some(known) if known >= time => Some(HintOutcome::Superseded),
                         None if newest.len() >= 6 => Some(HintOutcome::NoRoom),
@@ -88,15 +89,15 @@ proptest! {
 #[test]
 fn empty_queue_is_removed() {
     let mut hints = hints(6);
-    hints.keep(NodeId(1), key(0), entry(1), Time(0));
+    hints.keep(NodeId(1), key(0), entry(1), PUT, Time(0));
     hints.end(1, HintOutcome::Delivered).unwrap();
-    assert!(hints.queues.is_empty());
+    assert!(hints.queues.is_empty() && hints.by_put.is_empty());
 }
 
 #[test]
 fn empty_ring_redirects_no_hints() {
     let mut hints = hints(6);
-    hints.keep(NodeId(1), key(0), entry(1), Time(0));
+    hints.keep(NodeId(1), key(0), entry(1), PUT, Time(0));
     hints.redirect(&Topology::empty(3, 8));
     assert_eq!(hints.iter().collect::<Vec<_>>(), [(NodeId(1), &key(0))]);
 }
@@ -106,7 +107,7 @@ fn hint_bytes_are_limited() {
     let mut hints = Hints::new(HintOptions { max_bytes: 300, max_bytes_per_target: 200, ..HintOptions::default() });
     // With its key, such a hint has `bytes` bytes.
     let sized = |time, bytes: usize| Entry { value: Some(vec![0; bytes - 2].into()), ..entry(time) };
-    let mut keep = |target, name, entry| hints.keep(NodeId(target), key(name), entry, Time(0));
+    let mut keep = |target, name, entry| hints.keep(NodeId(target), key(name), entry, PUT, Time(0));
     let no_room = Some(HintOutcome::NoRoom);
     assert_eq!([keep(1, 0, sized(1, 100)), keep(1, 1, sized(1, 100)), keep(1, 2, sized(1, 2))], [None, None, no_room]);
     assert_eq!(
@@ -116,5 +117,5 @@ fn hint_bytes_are_limited() {
     // A newer entry may use the room of the one that it replaces, and no more.
     assert_eq!([keep(1, 0, sized(2, 101)), keep(1, 0, sized(2, 50)), keep(3, 0, sized(1, 50))], [no_room, None, None]);
     hints.end(2, HintOutcome::Delivered).unwrap();
-    assert_eq!(hints.keep(NodeId(1), key(2), sized(1, 100), Time(0)), None);
+    assert_eq!(hints.keep(NodeId(1), key(2), sized(1, 100), PUT, Time(0)), None);
 }

@@ -93,7 +93,7 @@ fn wire_encoding_is_pinned() {
     });
     let shown: Vec<String> = short.iter().map(|byte| format!("{byte:02x}")).collect();
     insta::assert_snapshot!(shown.concat(), @"4b565709010900000001010000ac0203020289cd09fc88e1089c");
-    insta::assert_snapshot!(format!("{:016x}", xxh3_64(&frames().concat())), @"2f6f6bcabeec6772");
+    insta::assert_snapshot!(format!("{:016x}", xxh3_64(&frames().concat())), @"86a8b568bac8e8b8");
 }
 
 #[test]
@@ -215,7 +215,7 @@ fn size_limit_allows_largest_page() {
             log: None,
             future: None,
             to: NodeId(2),
-            request_id: RequestId::Hint { run: RunId(1), id: 1 },
+            request_id: RequestId::Hint { run: RunId(1), id: 1, sent: crate::types::Time(1) },
             body,
         }
     };
@@ -274,7 +274,7 @@ fn invalid_messages_fail_encode_and_decode() {
             log: None,
             future: None,
             to: NodeId(2),
-            request_id: RequestId::Hint { run: RunId(1), id: 1 },
+            request_id: RequestId::Hint { run: RunId(1), id: 1, sent: crate::types::Time(1) },
             body,
         };
         assert_eq!(envelope.encode(&mut bytes), Err(FrameError::Unsound), "{envelope:?}");

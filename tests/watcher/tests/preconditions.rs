@@ -445,7 +445,9 @@ fn hints_obey_limits_and_leave_promptly() {
     let node = &scene.cluster.world_view().process(keeper).unwrap().node;
     let (run, id) = (node.run(), node.hints().counts().created);
     let entry = scene.cluster.world_view().entry_at(A, &key).flatten().unwrap();
-    let message = |from, to, body| Envelope { request_id: RequestId::Hint { run, id }, ..envelope(from, to, body) };
+    let sent = scene.cluster.world_view().monotonic();
+    let message =
+        |from, to, body| Envelope { request_id: RequestId::Hint { run, id, sent }, ..envelope(from, to, body) };
 
     let topology = Arc::clone(scene.cluster.world_view().topology);
     for (topology, words) in

@@ -512,7 +512,13 @@ fn detects_misdirected_and_miscounted_hints() {
     let (entry, stranger) = (entry(&cluster, "kept"), stranger(&cluster));
     let keeper = owners(&cluster)[0];
     let now = cluster.world.now;
-    cluster.world.process_mut(keeper).unwrap().node.hints_mut().keep(stranger, key(), entry, now);
+    cluster.world.process_mut(keeper).unwrap().node.hints_mut().keep(
+        stranger,
+        key(),
+        entry,
+        (crate::protocol::envelope::TaskId(0), 0),
+        now,
+    );
     assert_eq!(found(&mut cluster), ["HINT-2"]);
     cluster.observers.metrics.hints_of_gone.created += 1;
     assert_eq!(found(&mut cluster), ["HINT-1", "HINT-2"]);

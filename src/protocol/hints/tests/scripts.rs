@@ -8,7 +8,7 @@ use super::*;
 use crate::protocol::testing::{Scripted, scripts};
 use crate::ring::Member;
 
-scripts!(Keeper, "hints", [redirect, superseded, window]);
+scripts!(Keeper, "hints", [pace, redirect, superseded, window]);
 
 #[derive(goldenscript::Command)]
 enum Command {
@@ -18,7 +18,7 @@ enum Command {
     Keep(u32, String, u64),
     /// Sends the hints that are due. All replicas are up.
     Due,
-    /// Reports that the hint with this id was delivered.
+    /// Reports that the hint with this id was delivered, in answer to its last sending.
     Delivered(u64),
     /// Reports that the replica would now accept the hint with this id.
     Retry(u64),
@@ -26,6 +26,8 @@ enum Command {
     Ring(Vec<u32>),
     /// Advances the clock by that many milliseconds, and ends the expired hints.
     Advance(u64),
+    /// Prints the time until the driver has to call again.
+    NextCheck,
     /// Prints all hints, and the counts.
     Status,
 }
@@ -52,7 +54,7 @@ impl Scripted for Keeper {
         match command {
             Command::Window(window) => hints.window = window,
             Command::Keep(target, key, time) => {
-                let outcome = hints.keep(NodeId(target), Key::new(key.as_bytes()).unwrap(), entry(time), self.now);
+                let outcome = hints.keep(NodeId(target), Key::new(key.as_bytes()).unwrap(), entry(time), PUT, self.now);
                 output.push(outcome.map_or(format!("kept as #{}", hints.counts.created), |it| it.name().to_owned()));
             }
             Command::Due => {
@@ -60,7 +62,16 @@ impl Scripted for Keeper {
                 output.extend(due.iter().map(|(id, hint)| format!("send {}", describe(*id, hint))));
                 output.extend(due.is_empty().then(|| "nothing".to_owned()));
             }
-            Command::Delivered(id) => _ = hints.end(id, HintOutcome::Delivered),
+            Command::Delivered(id) => {
+                let sending = |(target, queue): (&NodeId, &HintQueue)| Some((*target, *queue.in_flight.get(&id)?));
+                if let Some((target, sent)) = hints.queues.iter().find_map(sending) {
+                    hints.on_answer(self.now, target, sent);
+                }
+                hints.end(id, HintOutcome::Delivered);
+            }
+            Command::NextCheck => {
+                output.push(format!("in {} ms", hints.next_check(self.now).since(self.now).as_micros() / 1_000))
+            }
             Command::Retry(id) => hints.retry(id),
             Command::Ring(nodes) => {
                 let member = |id: &u32| Member { id: NodeId(*id), label: format!("n{id}").into(), vnodes: 8 };

@@ -97,7 +97,7 @@ fn abouts() -> [RequestId; 4] {
             attempt: 2,
             sent: Time(7),
         },
-        RequestId::Hint { run: RunId(1), id: 1 << 40 },
+        RequestId::Hint { run: RunId(1), id: 1 << 40, sent: Time(7) },
         RequestId::Change { run: RunId(2), change: ChangeId { term: 5, number: 6 }, id: 7, receiver: Some(RunId(3)) },
         RequestId::Agent,
     ]
