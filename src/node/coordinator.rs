@@ -357,6 +357,8 @@ impl Node {
                 Step::Send { to, request } => {
                     if self.resends.admit(now.monotonic, &mut task.sent, to, request, is_retry) {
                         self.send(to, id, Body::Request(request.clone()));
+                    } else {
+                        operation.withhold(to, task.sent.next_try(now.monotonic));
                     }
                 }
                 Step::SendTopology { to } => self.send_topology(to, id),

@@ -19,8 +19,8 @@
 //!
 //! Until the answer, a silent replica gets the request again every [`RETRY_EVERY`]. A read first asks further replicas,
 //! after [`WIDEN_AFTER`]. Replicas that are believed dead are asked only when others are silent. The driver keeps hints
-//! for the replicas that a put did not reach. It may leave out any request that a timer has caused: see
-//! [`resends`](super::resends).
+//! for the replicas that a put did not reach. It may [withhold](Operation::withhold) any request that a timer has
+//! caused: see [`resends`](super::resends).
 //!
 //! A replica in another epoch refuses. If the replica is behind, the driver sends it the topology, and it is asked
 //! again. If the plan is behind, the driver calls [`Operation::replan_put`] or [`Operation::replan_get`].

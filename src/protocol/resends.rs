@@ -14,14 +14,22 @@
 //! The delay of an answer is its time above the replica's fastest answer, as in TCP Vegas, so a slow network does not look
 //! like a queue. A network that has become slower does. The second row lets operations succeed there all the same.
 //!
+//! A coordinator that starts during an overload makes the opposite error: it takes the queue for a slow network. So a
+//! replica that answers gets no extra request before the operation has waited as long as its fastest answer took. The only
+//! exception is a hedge in place of a replica that has not answered within [`RECENT`].
+//!
 //! Any other extra request takes a token of that replica. Each first request earns a share of a token, as in Finagle's
 //! retry budget. Without a token the request is not sent. To the operation that is a lost message, so no guarantee
-//! depends on the budget, and the operation's next timer tries again.
+//! depends on the budget. The operation's next timer tries again, and a hedge is [tried sooner](SentRequests::next_try).
+//!
+//! Tokens alone would keep an overload alive in a cluster that has less spare capacity than that share. So a replica that
+//! answers gets such a request only if the operation has waited [`TOKEN_FACTOR`] times as long as the answer was delayed.
+//! The replica with the longest queue then gets next to none, and its queue drains.
 //!
 //! A request carries the time of its sending, and its answer returns it, like a TCP timestamp (RFC 7323). Otherwise a late
 //! answer to the first copy would look like a quick answer to the last.
 //!
-//! Hints and ring changes need no budget, because their windows bound them.
+//! Hints and ring changes have no budget. They are [paced](super::pacing).
 
 use std::collections::BTreeMap;
 
@@ -87,12 +95,17 @@ impl ResendBudget {
     pub fn admit(&mut self, now: Time, sent: &mut SentRequests, to: NodeId, request: &Request, is_retry: bool) -> bool {
         let Some(share) = self.share else { return true };
         let unknown = ReplicaLoad { tokens: MAX_TOKENS, last_sent: Time(0), answered: None, fastest: Duration::MAX };
+        let replaces_silent = is_retry && !sent.asked.contains(to) && self.has_silent(now, sent.asked);
         let replica = self.replicas.entry(to).or_insert(unknown);
 
         // Every replica needs a write once, also one that was believed dead at first.
         if is_retry && (sent.asked.contains(to) || !matches!(request, Request::Put { .. })) {
-            if !replica.is_free(now, now.since(sent.last_to(to)), sent) {
-                if replica.tokens < 1.0 {
+            let waited = now.since(sent.last_to(to));
+            if replica.is_early(now, waited) && !replaces_silent {
+                return false;
+            }
+            if !replica.is_free(now, waited, sent) {
+                if replica.tokens < 1.0 || !replica.is_worth_a_token(now, waited) {
                     return false;
                 }
                 replica.tokens -= 1.0;
@@ -111,6 +124,12 @@ impl ResendBudget {
         true
     }
 
+    /// Returns true if one of `replicas` has not answered within [`RECENT`].
+    fn has_silent(&self, now: Time, replicas: NodeList) -> bool {
+        let is_silent = |node| self.replicas.get(node).is_none_or(|replica| replica.recent_answer(now).is_none());
+        replicas.as_slice().iter().any(is_silent)
+    }
+
     /// Notes the answer to a request that was `sent` at that time. Its operation may have ended.
     #[inline]
     pub fn on_answer(&mut self, now: Time, from: NodeId, sent: Time) {
@@ -127,16 +146,31 @@ impl ResendBudget {
 impl ReplicaLoad {
     /// Returns true if an operation that has `waited` so long since its last request needs no token for another.
     fn is_free(&self, now: Time, waited: Duration, operation: &SentRequests) -> bool {
-        let Some((sent, at)) = self.answered.filter(|(_, at)| now.since(*at) < RECENT) else {
+        let Some(took) = self.recent_answer(now) else {
             return now.since(self.last_sent) >= RETRY_EVERY;
         };
-        let took = at.since(sent);
         let is_idle = waited.divided_by(IDLE_FACTOR) >= took.minus(self.fastest);
 
         // Under overload this is rare: an operation waits so long only if the answers take longer than the time left.
         let left = operation.deadline.since(now);
         let is_last_chance = left <= now.since(operation.started) && took <= waited && took < left;
         is_idle || is_last_chance
+    }
+
+    /// Returns true if the replica answers, but has never done so within the time that an operation has `waited`.
+    fn is_early(&self, now: Time, waited: Duration) -> bool {
+        waited < self.fastest && self.recent_answer(now).is_some()
+    }
+
+    /// Returns false if an extra request would wait in the queue for much of the time that the operation has `waited`.
+    fn is_worth_a_token(&self, now: Time, waited: Duration) -> bool {
+        self.recent_answer(now).is_none_or(|took| waited.divided_by(TOKEN_FACTOR) >= took.minus(self.fastest))
+    }
+
+    /// Returns the time that the newest answer took, if it has come within [`RECENT`].
+    fn recent_answer(&self, now: Time) -> Option<Duration> {
+        let (sent, at) = self.answered?;
+        (now.since(at) < RECENT).then(|| at.since(sent))
     }
 }
 
@@ -151,6 +185,12 @@ impl SentRequests {
         self.asked = NodeList::NONE;
     }
 
+    /// Returns the time at which to try again with a hedge that was not admitted `now`. The gaps grow with the wait, so
+    /// an operation needs few timers.
+    pub fn next_try(&self, now: Time) -> Time {
+        now.plus(now.since(self.asked_at).divided_by(NEXT_TRY_DIVISOR).max(Duration::MILLISECOND))
+    }
+
     fn last_to(&self, replica: NodeId) -> Time {
         self.extra.iter().find(|(node, _)| *node == replica).map_or(self.asked_at, |(_, at)| *at)
     }
@@ -160,6 +200,10 @@ impl SentRequests {
 const MAX_TOKENS: f64 = 10.0;
 /// Waits in a queue vary widely. With a smaller factor, hedges make the queues of a nearly full cluster longer.
 pub const IDLE_FACTOR: u64 = 4;
+/// The last answer understates a queue that grows. With a factor of 1, extra requests would keep it growing.
+pub const TOKEN_FACTOR: u64 = 2;
+/// A hedge leaves at most a quarter of its operation's wait later than the budget allows.
+const NEXT_TRY_DIVISOR: u64 = 4;
 /// The time for which an answer tells how busy its replica is: a quarter of the default timeout.
 pub const RECENT: Duration = Duration::from_millis(250);
 

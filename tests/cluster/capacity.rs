@@ -387,6 +387,20 @@ fn hints_yield_to_clients_and_end() {
     assert_eq!(cluster.metrics().hints.pending, 0);
 }
 
+/// The restarted node has never seen a quick answer of the others, whose queues have grown while it was down.
+#[test]
+#[ignore = "slow"]
+fn restarted_coordinator_prolongs_no_overload() {
+    let mut cluster = busy(3, Capacity::new(100));
+    cluster.start_workload(ClientsOptions { every: Some(seconds(10)), ..reads(127, seconds(60)) }).unwrap();
+    cluster.advance(seconds(5));
+    cluster.kill("node2").unwrap();
+    cluster.advance(seconds(10));
+    cluster.restart("node2").unwrap();
+    let last = finish(&mut cluster).intervals.pop().unwrap();
+    assert_eq!(last.failures, 0, "{last:?}");
+}
+
 #[test]
 fn read_asks_as_many_replicas_as_its_level() {
     let mut cluster = busy(3, fixed());
@@ -398,4 +412,19 @@ fn read_asks_as_many_replicas_as_its_level() {
         cluster.metrics().queues.unwrap().arrived - before
     });
     assert_eq!(requests, [1, 2, 3]);
+}
+
+/// The budget refuses most hedges at 2 ms, because the network alone varies by as much.
+#[test]
+fn early_hedge_is_not_slower() {
+    let p99 = |hedge| {
+        let resends = ResendOptions { hedge: Some(Duration::from_millis(hedge)), ..ResendOptions::default() };
+        let latency = Latency::Uniform { from: 1.0, to: 3.0 };
+        let config = ClusterConfig { nodes: 3, latency, resends, ..ClusterConfig::default() };
+        let mut cluster = Cluster::open(config, Backing::Memory).unwrap().0;
+        cluster.kill("node2").unwrap();
+        ms(run(&mut cluster, reads(500, seconds(2))).total.p99.unwrap())
+    };
+    let (early, late) = (p99(2), p99(10));
+    assert!(early < 1.2 * late, "{early} {late}");
 }

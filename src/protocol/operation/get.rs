@@ -57,6 +57,11 @@ pub struct Get {
     /// The time after which further replicas are asked, and the moment at which that first happens.
     hedge: Duration,
     hedge_at: Time,
+    /// The replicas that the last timer has asked in place of silent ones.
+    hedged: NodeList,
+    /// Those of them whose requests the driver has [withheld](Operation::withhold), and the time of the next try.
+    withheld: NodeList,
+    withheld_until: Time,
     deadline: Time,
 }
 
@@ -92,6 +97,9 @@ impl Operation {
             retry_at: now.plus(WIDEN_AFTER),
             hedge: WIDEN_AFTER,
             hedge_at: now.plus(WIDEN_AFTER),
+            hedged: NodeList::NONE,
+            withheld: NodeList::NONE,
+            withheld_until: Time::NEVER,
             deadline,
         })
     }
@@ -102,6 +110,17 @@ impl Operation {
         get.hedge = hedge.unwrap_or(Duration::MAX);
         get.hedge_at = now.plus(get.hedge);
         get.retry_at = get.hedge_at.min(now.plus(RETRY_EVERY));
+    }
+
+    /// Reports that the driver has not sent the last request to `node`. If that was a hedge, the get tries again at the
+    /// time `until`. As a lost message it would wait for [`RETRY_EVERY`], and an early hedge would be slower than a late one.
+    pub fn withhold(&mut self, node: NodeId, until: Time) {
+        if let Operation::Get(get) = self
+            && get.hedged.contains(node)
+        {
+            get.withheld.push(node);
+            get.withheld_until = until;
+        }
     }
 
     /// Makes a get ask all replicas for their values at once, and repair only after its answer.
@@ -366,21 +385,42 @@ impl Get {
         }
     }
 
+    /// Asks further replicas, and notes them as hedges. Returns `true` if the read tries something new.
+    fn widen(&mut self) -> bool {
+        let silent = self.read.progress.nodes(|replica| replica.is_pending());
+        let widened = self.read.widen();
+        let asked = self.read.progress.nodes(|replica| replica.is_pending() && !silent.contains(replica.node));
+        self.hedged.extend(asked.as_slice().iter().copied());
+        widened
+    }
+
     pub(super) fn wake_at(&self) -> Time {
-        let is_waiting = matches!(self.state, GetState::Open | GetState::Comparing);
-        if is_waiting { self.retry_at.min(self.deadline) } else { self.deadline }
+        if self.state == GetState::Open {
+            self.retry_at.min(self.withheld_until).min(self.deadline)
+        } else {
+            self.deadline
+        }
     }
 
     pub(super) fn on_time(&mut self, now: Time) {
         self.timed_out |= now >= self.deadline;
-        if self.timed_out || now < self.retry_at {
+        if self.timed_out || now < self.retry_at.min(self.withheld_until) {
+            return;
+        }
+
+        self.hedged = std::mem::replace(&mut self.withheld, NodeList::NONE);
+        self.withheld_until = Time::NEVER;
+        if self.state == GetState::Open && self.repair.is_none() {
+            self.read.ask_again(self.hedged);
+        }
+        if now < self.retry_at {
             return;
         }
 
         let mut widened = false;
         match (self.state, &mut self.repair) {
             (GetState::Open, None) if now < self.hedge_at => self.read.progress.retry(),
-            (GetState::Open, None) => widened = self.read.widen(),
+            (GetState::Open, None) => widened = self.widen(),
             (GetState::Open, Some(repair)) if repair.is_outvoted() => self.state = GetState::Outvoted,
             (GetState::Open, Some(repair)) => repair.retry(),
             _ => {}

@@ -120,6 +120,11 @@ impl QuorumRead {
         }
     }
 
+    /// Asks those of `nodes` again that have not answered.
+    pub fn ask_again(&mut self, nodes: NodeList) {
+        self.progress.set_state(Due, |replica| replica.state == Sent && nodes.contains(replica.node));
+    }
+
     /// Asks the silent replicas again, and all idle ones. Returns `true` if the read tries something new.
     pub fn widen(&mut self) -> bool {
         self.progress.retry();

@@ -37,7 +37,8 @@ fn busy_replica_gets_only_its_share() {
     let mut budget = on_fast_network(0.25);
     let mut waiting = ask(&mut budget, 100);
     budget.on_answer(ms(40), REPLICA, ms(0));
-    assert_eq!(retry(&mut budget, &mut waiting, ms(50)), 10);
+    assert_eq!(retry(&mut budget, &mut waiting, ms(79)), 0, "they would only wait in the same queue");
+    assert_eq!(retry(&mut budget, &mut waiting, ms(80)), 10);
     assert_eq!(retry(&mut budget, &mut waiting, ms(100)), 0);
     ask(&mut budget, 20);
     assert_eq!(retry(&mut budget, &mut waiting, ms(150)), 5);
@@ -71,10 +72,29 @@ fn slow_network_is_no_queue() {
     assert_eq!(retry(&mut budget, &mut waiting, ms(210)), 100);
 }
 
+/// The coordinator may have started during an overload, and never have seen a quick answer.
+#[test]
+fn extra_request_waits_for_the_fastest_answer() {
+    let (other, mut budget) = (NodeId(3), ResendBudget::new(Some(0.1)));
+    let mut waiting = ask(&mut budget, 100);
+    assert!(budget.admit(ms(0), &mut SentRequests::new(ms(0), ms(1_000)), other, &get(), false));
+    let answer = |budget: &mut ResendBudget, from, now| {
+        budget.on_answer(ms(now), from, ms(now).minus(Duration::from_millis(800)));
+    };
+    answer(&mut budget, REPLICA, 10);
+    answer(&mut budget, other, 10);
+    assert_eq!(retry(&mut budget, &mut waiting, ms(50)), 0);
+    assert!(!budget.admit(ms(50), &mut waiting[0], other, &get(), true));
+
+    // Only the other replica still answers.
+    answer(&mut budget, other, 300);
+    assert!(budget.admit(ms(300), &mut waiting[0], other, &get(), true));
+}
+
 #[test]
 fn last_chance_needs_time_for_its_answer() {
     // The ten operations that have taken the tokens wait 200 ms from then.
-    for (took, expected) in [(200, [10, 90, 10]), (600, [10, 0, 0])] {
+    for (took, expected) in [(200, [10, 90, 10]), (600, [0, 0, 0])] {
         let mut budget = on_fast_network(0.1);
         let mut waiting = ask(&mut budget, 100);
         let sent = [450, 620, 660].map(|now| {
