@@ -465,6 +465,7 @@ impl Node {
             (Body::Answer(_), _) if is_of_earlier_run => self.late_answers += 1,
             (Body::Answer(answer), RequestId::Task { task, attempt, sent, .. }) => {
                 self.resends.on_answer(now.monotonic, from, sent);
+                self.agent.on_client_answer(now.monotonic, from, sent);
                 self.on_late_confirmation(from, request_id, &answer);
                 self.on_task_answer(now, from, (task, attempt), answer);
             }

@@ -10,7 +10,9 @@
 //!
 //! Pacing only delays requests, as the network may. No guarantee about data depends on it.
 
-use crate::types::{Duration, Time};
+use std::collections::BTreeMap;
+
+use crate::types::{Duration, NodeId, Time};
 
 /// Returns the pause after a request to a busy replica whose answer `took` so long.
 fn pause_after(took: Duration) -> Duration {
@@ -64,6 +66,63 @@ impl HintPace {
     }
 }
 
+/// The pace of the streams of one ring change or repair.
+///
+/// A large page is slow on an idle node too, so here the sign of a queue is a slow answer to a client's request. Without
+/// clients, streams run at full speed. The leader sees only the requests that it coordinates itself.
+#[derive(Debug, Default)]
+pub struct StreamPace {
+    nodes: BTreeMap<NodeId, NodePace>,
+}
+
+#[derive(Debug)]
+struct NodePace {
+    /// The shortest time that an answer has taken during the change.
+    fastest: Duration,
+    /// The time until which the node counts as busy.
+    busy_until: Time,
+    /// The time of its next request, if it is busy.
+    resume_at: Time,
+}
+
+impl StreamPace {
+    /// Returns true if a stream may send a new request to `node`, and notes it as sent.
+    pub fn admit(&mut self, now: Time, node: NodeId) -> bool {
+        let Some(pace) = self.nodes.get_mut(&node) else { return true };
+        if now < pace.busy_until && now < pace.resume_at {
+            return false;
+        }
+        // The answer will set the real pause. Until then, no other request goes to a busy node.
+        pace.resume_at = now.plus(MAX_PAUSE);
+        true
+    }
+
+    /// Notes the answer to a request of the change, which `took` so long.
+    pub fn on_answer(&mut self, now: Time, node: NodeId, took: Duration) {
+        self.measure(node, took).resume_at = now.plus(pause_after(took));
+    }
+
+    /// Notes the answer to a client's request, which `took` so long.
+    pub fn on_client_answer(&mut self, now: Time, node: NodeId, took: Duration) {
+        let pace = self.measure(node, took);
+        // A slow network also varies more.
+        if took.minus(pace.fastest) > MAX_CLIENT_DELAY.max(pace.fastest) {
+            pace.busy_until = now.plus(BUSY_FOR);
+        }
+    }
+
+    fn measure(&mut self, node: NodeId, took: Duration) -> &mut NodePace {
+        let pace =
+            self.nodes.entry(node).or_insert(NodePace { fastest: took, busy_until: Time(0), resume_at: Time(0) });
+        pace.fastest = pace.fastest.min(took);
+        pace
+    }
+}
+
+/// Streams yield once a client's request has waited so long: a tenth of the default timeout, and the time of a few pages.
+const MAX_CLIENT_DELAY: Duration = Duration::from_millis(100);
+/// The time for which streams yield after that. It lets the queue drain before they try full speed again.
+const BUSY_FOR: Duration = Duration::SECOND;
 /// An answer within this time causes no pause. It allows for a round trip and a sync.
 pub const QUICK_ANSWER: Duration = Duration::from_millis(25);
 /// The longest pause: that after an answer which took a client's default timeout.
@@ -72,3 +131,6 @@ pub const MAX_PAUSE: Duration = Duration::SECOND.times(PAUSE_FACTOR);
 const PAUSE_FACTOR: u64 = 4;
 /// An answer that takes up to a quarter longer than the fastest one shows no queue.
 const JITTER_DIVISOR: u64 = 4;
+
+#[cfg(test)]
+mod tests;

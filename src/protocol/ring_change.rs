@@ -285,6 +285,7 @@ impl RingChange {
             return;
         }
         let Some(sent) = run.inflight.remove(&id) else { return };
+        run.pace.on_answer(run.now, from, run.now.since(sent.first_sent));
         let Ok(reply) = answer else {
             // The node is behind, and needs the topology first.
             run.send_again(sent, true);
@@ -309,6 +310,12 @@ impl RingChange {
             }
             (reply, ..) => run.on_fenced(from, reply),
         }
+    }
+
+    /// Reports that `node` has answered a client's request, which `took` so long. Streams [yield](super::pacing) to clients
+    /// that wait.
+    pub fn on_client_answer(&mut self, now: Time, node: NodeId, took: Duration) {
+        self.run.pace.on_client_answer(now, node, took);
     }
 
     /// Returns the latest time at which [`RingChange::on_time`] must be called.

@@ -319,6 +319,22 @@ fn forced_removal_uses_all_donors_at_once() {
     assert!(report.copied > 100 && report.took < one_by_one.divided_by(2), "{report:?}");
 }
 
+/// Clients keep the old owners 80 % busy. At full speed, the pages would take the rest and fill the queues.
+#[test]
+#[ignore = "slow"]
+fn join_yields_to_clients() {
+    let mut cluster = busy(4, Capacity { bandwidth: Some(3_000_000), ..Capacity::new(500) });
+    run(&mut cluster, ClientsOptions { keys: 10_000, ..ClientsOptions::of_ycsb(Load::Clients(8), Ycsb::Load) });
+    let load = ClientsOptions::of_ycsb(Load::Rate(720), Ycsb::B);
+    cluster.start_workload(ClientsOptions { keys: 10_000, duration: seconds(16), ..load }).unwrap();
+    cluster.advance(Duration::SECOND);
+    let before = cluster.now();
+    cluster.add_node("node5", 1.0).unwrap();
+    assert!(cluster.now().since(before) < seconds(15), "the join ends under the load");
+    let total = finish(&mut cluster).total;
+    assert!(total.failures == 0 && total.p99 < Some(Duration::from_millis(400)), "{total:?}");
+}
+
 #[test]
 fn operations_in_flight_count_per_coordinator() {
     let mut cluster = busy(2, fixed());

@@ -124,6 +124,7 @@ impl Agent {
         if has_restarted {
             active.machine.on_restart(from);
         } else {
+            active.machine.set_time(now);
             active.machine.on_reply(from, id, answer);
         }
         self.drive(now, out);
@@ -134,6 +135,14 @@ impl Agent {
         if let Some(active) = &mut self.active {
             active.machine.give_up_on(nodes);
             self.drive(now, out);
+        }
+    }
+
+    /// Notes the answer to a client's request that this node has `sent` at that time.
+    #[inline]
+    pub fn on_client_answer(&mut self, now: Time, from: NodeId, sent: Time) {
+        if let Some(active) = &mut self.active {
+            active.machine.on_client_answer(now, from, now.since(sent));
         }
     }
 

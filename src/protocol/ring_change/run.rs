@@ -10,6 +10,7 @@ use super::stream::{Stream, StreamPlan};
 use super::stream_queue::StreamQueue;
 use super::{ChangeOutcome, ChangeStep, SILENCE_TIMEOUT, TransferStats};
 use crate::protocol::message::{Reply, Request};
+use crate::protocol::pacing::StreamPace;
 use crate::ring::topology::{Topology, TopologyRecord};
 use crate::types::{Duration, Level, Limits, NodeId, Replicas, Time, TokenRange, Version};
 
@@ -49,7 +50,7 @@ pub struct InflightRequest {
     /// True if the node refused it for lack of the topology. A fence is then sent in its place, until that is answered.
     pub is_behind: bool,
     /// [`Time::NEVER`] until the driver has taken it.
-    first_sent: Time,
+    pub first_sent: Time,
     last_sent: Time,
 }
 
@@ -63,6 +64,7 @@ pub struct ChangeRun {
     pub now: Time,
     pub timeout: Duration,
     pub limits: Limits,
+    pub pace: StreamPace,
     /// The unanswered requests of this phase, by id.
     pub inflight: BTreeMap<u64, InflightRequest>,
     /// The ids of those that the driver has to send, or to send again.
@@ -101,6 +103,7 @@ impl ChangeRun {
             now,
             timeout: SILENCE_TIMEOUT,
             limits: Limits::DEFAULT,
+            pace: StreamPace::default(),
             inflight: BTreeMap::new(),
             due: BTreeSet::new(),
             next_id: 0,
@@ -129,8 +132,12 @@ impl ChangeRun {
         while let Some(id) = self.due.pop_first() {
             // The request may have been answered or withdrawn since it became due.
             let Some(sent) = self.inflight.get_mut(&id) else { continue };
-            sent.first_sent = sent.first_sent.min(self.now);
             sent.last_sent = self.now;
+            // A request that yields to clients is due again like a lost one, but its timeout has not begun.
+            if sent.stream.is_some() && sent.first_sent == Time::NEVER && !self.pace.admit(self.now, sent.to) {
+                continue;
+            }
+            sent.first_sent = sent.first_sent.min(self.now);
             let request = if sent.is_behind { fence_request(&self.topology) } else { sent.request.clone() };
             return Some(ChangeStep::Send { to: sent.to, id, request });
         }
