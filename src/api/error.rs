@@ -275,6 +275,21 @@ impl Error {
         }
     }
 
+    /// Rewords the error of a forced removal that has had to wait. Meanwhile the cluster may have given up on its nodes.
+    pub(crate) fn after_giving_up(self) -> Error {
+        if !matches!(self.code(), ErrorCode::NoLeader | ErrorCode::ChangeInProgress)
+            || matches!(self, Error::ChangeForgotten { .. })
+            || !self.diagnostic().says_unchanged
+        {
+            return self;
+        }
+
+        let cause = self.diagnostic();
+        let message = format!("{}: the removal may have begun, so do not start its nodes again", cause.message);
+        let hint = "start any other node that is down, then repeat the removal with all nodes that are lost";
+        Error::Relayed(Diagnostic { message, says_unchanged: false, is_indeterminate: true, ..cause }.hint(hint))
+    }
+
     /// Returns true if an interrupt has ended the request before it had any effect.
     pub fn is_interrupt(&self) -> bool {
         matches!(self, Error::Storage(StorageError::Interrupted))

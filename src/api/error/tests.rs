@@ -94,3 +94,14 @@ fn messages_match_snapshot() {
     }
     insta::assert_snapshot!(all.map(|error| error.to_string()).join("\n"));
 }
+
+#[test]
+fn removal_that_has_given_up_on_nodes_does_not_deny_it() {
+    let no_leader = Error::NoLeader { why: "node1 cannot vote".to_owned(), remedy: "restart node1".to_owned() };
+    for error in [no_leader, Error::ChangeInProgress { percent: 80 }] {
+        let code = error.code();
+        let error = error.after_giving_up();
+        assert!(error.is_indeterminate() && error.code() == code, "{error}");
+        assert!(!error.to_string().contains("nothing was changed"), "{error}");
+    }
+}

@@ -137,7 +137,11 @@ impl AdminJob {
 
     /// Advances the job until it is done.
     pub(super) fn poll(&mut self, cluster: &mut Cluster) -> Poll<Result<AdminResult, Error>> {
-        ready!(self.poll_running(cluster))?;
+        if let Err(error) = ready!(self.poll_running(cluster)) {
+            let is_forced = matches!(self.command, AdminCommand::RemoveNodes { force: true, .. });
+            let has_begun = is_forced && !cluster.world.given_up().is_empty();
+            return Poll::Ready(Err(if has_begun { error.after_giving_up() } else { error }));
+        }
 
         if let Some(RestartedNode { id, report, tasks_before }) = &mut self.restarted {
             report.notes.extend(ready!(poll_settled(cluster, &[*id], *tasks_before, &mut self.timer))?);

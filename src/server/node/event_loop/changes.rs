@@ -107,9 +107,11 @@ impl NodeLoop {
         let may_wait = (changes.running.is_empty() || is_forced)
             && changes.queued.len() < MAX_QUEUED
             && now.monotonic < rpc.deadline;
+        let has_begun = is_forced && rpc.has_waited;
+        let reword = |error: Error| if has_begun { error.after_giving_up() } else { error };
         // A forced removal that cannot wait for an election must not appoint voters.
         if !may_wait && (self.node.leader().is_none() || !self.node.missing_voters().is_empty()) {
-            return drop(rpc.reply.send(Err(self.leaderless())));
+            return drop(rpc.reply.send(Err(reword(self.leaderless()))));
         }
 
         match self.node.administer(&now, &command) {
@@ -125,9 +127,9 @@ impl NodeLoop {
             }
             Err(Rejection::NotLeader(leader)) => {
                 let leader = leader.and_then(|leader| self.addresses.get(leader)).cloned();
-                _ = rpc.reply.send(leader.map(RpcReply::Redirect).ok_or_else(|| self.leaderless()));
+                _ = rpc.reply.send(leader.map(RpcReply::Redirect).ok_or_else(|| reword(self.leaderless())));
             }
-            Err(rejection) => _ = rpc.reply.send(Err(self.rejected(rejection))),
+            Err(rejection) => _ = rpc.reply.send(Err(reword(self.rejected(rejection)))),
         }
     }
 
