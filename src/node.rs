@@ -31,6 +31,7 @@ mod outage;
 mod removed;
 mod replica;
 mod rollback;
+mod shared_reads;
 #[cfg(test)]
 mod tests;
 mod transactions;
@@ -69,6 +70,7 @@ use crate::types::rng::Rng;
 use crate::types::sync::Arc;
 use crate::types::{Duration, Entry, Epoch, Key, Limits, NodeId, RunId, Time, Version};
 use commit::{Deferred, GroupCommit};
+use shared_reads::SharedReads;
 use transactions::Procedures;
 use wall_clock::ClockWatch;
 
@@ -110,7 +112,7 @@ pub enum NodeEvent {
     /// this entry. During a ring change `replicas` has the replicas of both rings.
     /// Emitted only after [`Node::observe`].
     Versioned { operation: OperationId, key: Key, entry: Entry, replicas: NodeList },
-    /// A request has met an intent. It starts again when that is resolved.
+    /// A request has met an intent or a ballot. It waits for work that it shares with other requests.
     Blocked(OperationId),
     /// A transaction, a blocked request or a sweep begins steps that take so many round trips.
     /// Emitted only after [`Node::observe`].
@@ -201,6 +203,7 @@ pub struct Node {
     timers: BTreeSet<(Time, TaskId)>,
     /// The updates of each key that have no answer yet. Only the first one runs.
     update_queues: BTreeMap<Key, VecDeque<TaskId>>,
+    shared_reads: SharedReads,
     procedures: Procedures,
     next_task: u64,
     late_answers: u64,
@@ -292,6 +295,7 @@ impl Node {
             tasks: BTreeMap::new(),
             timers: BTreeSet::new(),
             update_queues: BTreeMap::new(),
+            shared_reads: SharedReads::default(),
             procedures: Procedures::default(),
             next_task: 0,
             late_answers: 0,
@@ -401,7 +405,8 @@ impl Node {
 
     /// Returns the monotonic time at which [`Node::on_time`] is due.
     pub fn wake_at(&self) -> Time {
-        let task_at = self.timers.first().map_or(Time::NEVER, |(at, _)| *at).min(self.procedures.wake_at());
+        let task_at = self.timers.first().map_or(Time::NEVER, |(at, _)| *at);
+        let task_at = task_at.min(self.shared_reads.wake_at()).min(self.procedures.wake_at());
         self.agent_at.min(task_at).min(self.hint_check_at).min(self.maintenance_at).min(self.clock_watch.wake_at())
     }
 
@@ -418,6 +423,7 @@ impl Node {
         }
 
         self.wake_tasks(now);
+        self.wake_shared_reads(now);
         self.wake_procedures(now);
         if self.hint_check_at <= now.monotonic {
             self.check_hints(now);

@@ -16,6 +16,7 @@ mod faults;
 mod forced_removal;
 mod growth;
 mod hints;
+mod hot_keys;
 mod inspection;
 mod interruptions;
 mod late_effects;

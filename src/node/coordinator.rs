@@ -6,7 +6,9 @@
 use super::{Node, NodeEvent, NodeOutput, Now};
 use crate::protocol::envelope::{Body, OperationId, RequestId, TaskId};
 use crate::protocol::message::{Refusal, Reply};
-use crate::protocol::operation::{Effect, Goal, NodeList, Operation, Outcome, Step, Unavailable, believed_dead};
+use crate::protocol::operation::{
+    Effect, Goal, MissingReplicas, NodeList, Operation, Outcome, RETRY_EVERY, Step, Unavailable, believed_dead,
+};
 use crate::protocol::resends::SentRequests;
 use crate::protocol::transaction::{StepFailure, StepSuccess};
 use crate::ring::topology::Need;
@@ -67,7 +69,7 @@ pub struct ClientAnswer {
     pub level: Level,
     /// Set for a put, a change, and a delete whose read has succeeded.
     pub is_write: bool,
-    /// Set for a change, and for a put or a get that has continued as an update.
+    /// Set for a change, and for a put or a get that a ballot has outvoted.
     pub is_update: bool,
     /// The effect of an update that has succeeded.
     pub effect: Option<Effect>,
@@ -113,6 +115,8 @@ pub(super) enum TaskOwner {
     ClientOfExisting,
     /// The procedure of the task's operation, which knows the step by this number.
     Step(usize),
+    /// The requests that wait for the [shared read](super::shared_reads) of the task's key.
+    SharedRead,
 }
 
 /// The coordinator's record of one running operation. The fields that it shares with [`ClientAnswer`] end up there.
@@ -122,11 +126,14 @@ pub struct Task {
     operation: OperationId,
     owner: TaskOwner,
     pub(super) request: ClientRequest,
+    pub(super) started: Time,
     pub(super) is_update: bool,
-    written: Option<Entry>,
+    /// Set while a get or a put waits for a shared read.
+    pub(super) is_waiting: bool,
+    pub(super) written: Option<Entry>,
     existed: bool,
     pub(super) planned: PlanSummary,
-    confirmed: NodeList,
+    pub(super) confirmed: NodeList,
     hinted: NodeList,
     /// Rises with each new version, and whenever a new plan drops the answers so far. Replies to an earlier attempt do
     /// not count.
@@ -161,6 +168,11 @@ impl Task {
     /// Returns `true` if `node` has stored the write, or the read's repair.
     pub fn has_confirmed(&self, node: NodeId) -> bool {
         self.confirmed.contains(node)
+    }
+
+    /// Returns `true` if it does not end with the request that has caused it.
+    pub(super) fn is_clean_up(&self) -> bool {
+        self.owner == TaskOwner::SharedRead
     }
 
     /// Starts a new attempt, for which the replies so far do not count.
@@ -233,7 +245,9 @@ impl Node {
             owner,
             sent: SentRequests::new(now.monotonic, request.deadline),
             request,
+            started: now.monotonic,
             is_update: false,
+            is_waiting: false,
             written: None,
             existed: owner == TaskOwner::ClientOfExisting,
             planned: PlanSummary { epoch: Epoch(0), replicas: Replicas::NONE, needed: 0, all_replicas: NodeList::NONE },
@@ -255,8 +269,16 @@ impl Node {
                 operation.heed_ballots();
                 self.drive(now, task, operation, false);
             }
-            Err(unavailable) => self.deliver(now, task.owner, task.answer(Err(unavailable), None, 0), Version::ZERO),
+            Err(unavailable) => self.refuse(now, &task, unavailable),
         }
+    }
+
+    /// Ends a task for which there is no plan.
+    pub(super) fn refuse(&mut self, now: &Now, task: &Task, unavailable: Unavailable) {
+        if task.owner == TaskOwner::SharedRead {
+            return self.share_refusal(now, task, unavailable);
+        }
+        self.deliver(now, task.owner, task.answer(Err(unavailable), None, 0), Version::ZERO);
     }
 
     /// Plans the task with this node's topology, and creates its operation.
@@ -328,7 +350,7 @@ impl Node {
         if self.is_observed {
             self.emit(NodeEvent::Versioned {
                 // The entry of a step is not the one that the client has asked for.
-                operation: if matches!(task.owner, TaskOwner::Step(_)) {
+                operation: if matches!(task.owner, TaskOwner::Step(_) | TaskOwner::SharedRead) {
                     OperationId::BACKGROUND
                 } else {
                     task.operation
@@ -344,7 +366,7 @@ impl Node {
     /// Carries out the operation's steps. If it has to wait, puts the task (back) into `self.tasks`.
     ///
     /// `is_retry` says that its timer has fired for lack of an answer. The budget then decides which requests leave.
-    fn drive(&mut self, now: &Now, mut task: Box<Task>, mut operation: Box<Operation>, mut is_retry: bool) {
+    pub(super) fn drive(&mut self, now: &Now, mut task: Box<Task>, mut operation: Box<Operation>, mut is_retry: bool) {
         operation.set_clocks(now.monotonic, now.wall);
         loop {
             let run = self.run;
@@ -378,6 +400,11 @@ impl Node {
                     let Some(entry) = task.written.clone() else { continue };
                     self.keep_hint(now, (task.operation, (task.id, task.attempt)), target, task.key().clone(), entry);
                 }
+                Step::Outvoted(goal) if task.owner != TaskOwner::SharedRead => {
+                    *operation = self.await_shared_read(now, &mut task, goal);
+                    operation.set_clocks(now.monotonic, now.wall);
+                }
+                Step::Outvoted(_) if self.read_again(now, &task) => return self.forget(&task),
                 Step::Outvoted(goal) => {
                     *operation = self.continue_as_update(&mut task, goal);
                     operation.set_clocks(now.monotonic, now.wall);
@@ -386,11 +413,7 @@ impl Node {
                 Step::Propose(entry) => self.note_entry(&mut task, entry),
                 Step::Answer(outcome) => self.on_outcome(now, &mut task, outcome, &operation),
                 Step::Wait => break,
-                Step::Drained => {
-                    self.timers.remove(&(task.wake_at, task.id));
-                    self.tasks.remove(&task.id);
-                    return;
-                }
+                Step::Drained => return self.forget(&task),
             }
         }
 
@@ -405,6 +428,19 @@ impl Node {
             task.wake_at = wake_at;
         }
         self.tasks.insert(task.id, Some((task, operation)));
+    }
+
+    /// Removes the timer and the place of a task that has ended.
+    pub(super) fn forget(&mut self, task: &Task) {
+        self.timers.remove(&(task.wake_at, task.id));
+        self.tasks.remove(&task.id);
+    }
+
+    /// Returns the key of a running task and the replicas that it lacks, if it has waited for them for a while.
+    pub(super) fn stall_of(&self, now: &Now, id: TaskId) -> Option<(&Key, MissingReplicas)> {
+        let (task, operation) = self.tasks.get(&id)?.as_ref()?;
+        let missing = operation.missing().filter(|_| now.monotonic.since(task.started) >= RETRY_EVERY)?;
+        Some((task.key(), missing))
     }
 
     /// Runs the tasks whose timers are due.
@@ -458,7 +494,7 @@ impl Node {
     }
 
     /// Passes a task's result on; or unblocks its request; or, after the read of a delete, starts to write its tombstone.
-    fn on_outcome(&mut self, now: &Now, task: &mut Task, mut outcome: Outcome, operation: &Operation) {
+    pub(super) fn on_outcome(&mut self, now: &Now, task: &mut Task, mut outcome: Outcome, operation: &Operation) {
         task.is_answered = true;
         if task.is_update {
             self.dequeue(now, task);
@@ -471,10 +507,17 @@ impl Node {
                 Outcome::Stored { acks, .. } if operation.effect() == Some(&Effect::Read) => {
                     outcome = Outcome::Found { entry: task.written.clone(), acks, repaired: NodeList::NONE };
                 }
+                Outcome::Contended { .. } if task.is_waiting => {
+                    outcome = self.stall_of_shared_read(now, task).map_or(outcome, Outcome::Indeterminate);
+                }
                 // The entries that it has sent only repeat the writes of others.
                 Outcome::Failed(_) | Outcome::Contended { may_have_written: false } => task.written = None,
                 _ => {}
             }
+        }
+
+        if task.owner == TaskOwner::SharedRead {
+            return self.share_outcome(now, task, &outcome, operation);
         }
 
         // A read below a majority promises no order, so it returns the old value.
@@ -524,6 +567,9 @@ impl Node {
         if task.is_update {
             // Its next attempt takes the new plan.
             task.planned.epoch = topology.epoch();
+            if task.is_waiting {
+                task.next_attempt();
+            }
             operation.replan_update();
             return self.emit(NodeEvent::Replanned(topology.epoch()));
         }

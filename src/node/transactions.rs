@@ -55,13 +55,14 @@ impl Node {
     /// Returns the requests that have a task or a procedure, some more than once. A sweep is
     /// [`OperationId::BACKGROUND`].
     pub fn operations(&self) -> impl Iterator<Item = OperationId> {
-        self.tasks().map(Task::operation).chain(self.procedures.running.keys().copied())
+        let client = |task: &Task| if task.is_clean_up() { OperationId::BACKGROUND } else { task.operation() };
+        self.tasks().map(client).chain(self.procedures.running.keys().copied())
     }
 
     /// Returns `true` if the client of `operation` is still to get its answer.
     pub fn owes_answer(&self, operation: OperationId) -> bool {
         self.procedures.running.contains_key(&operation)
-            || self.tasks().any(|task| task.operation() == operation && !task.is_answered())
+            || self.tasks().any(|task| task.operation() == operation && !task.is_answered() && !task.is_clean_up())
     }
 
     pub(super) fn start_transaction(

@@ -21,7 +21,7 @@ impl Node {
         Ok(self.enqueue(task, plan, goal, absent))
     }
 
-    /// Returns the update by which an outvoted put or get continues.
+    /// Returns the update by which an outvoted put or shared read continues.
     pub(super) fn continue_as_update(&mut self, task: &mut Task, goal: Goal) -> Operation {
         task.next_attempt();
         let plan = self.majority_plan(task);
@@ -31,6 +31,9 @@ impl Node {
     fn enqueue(&mut self, task: &mut Task, plan: WritePlan, goal: Goal, absent: NodeList) -> Operation {
         task.is_update = true;
         let mut operation = Operation::update(plan, task.key().clone(), goal, absent, task.request.deadline);
+        if task.is_clean_up() {
+            operation.give_way();
+        }
         let queue = self.update_queues.entry(task.key().clone()).or_default();
         if queue.is_empty() {
             operation.begin();
@@ -69,7 +72,7 @@ impl Node {
     }
 
     /// Plans a round at the task's level, or at quorum if that level is no majority.
-    fn majority_plan(&self, task: &mut Task) -> WritePlan {
+    pub(super) fn majority_plan(&self, task: &mut Task) -> WritePlan {
         let topology = self.replica.topology();
         let plan_at = |level| topology.next_write_plan(task.key().token(), level);
         let plan = Some(plan_at(task.request.level)).filter(WritePlan::is_majority);

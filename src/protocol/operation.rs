@@ -113,6 +113,15 @@ impl Operation {
         }
     }
 
+    /// Returns the replicas for which a get or an update is waiting, unless it is held up by a rival.
+    pub fn missing(&self) -> Option<MissingReplicas> {
+        match self {
+            Operation::Put(_) => None,
+            Operation::Get(get) => get.is_open().then(|| get.missing()),
+            Operation::Update(update) => update.missing(),
+        }
+    }
+
     /// Returns the time at which [`Operation::on_time`] is due.
     pub fn wake_at(&self) -> Time {
         match self {
@@ -149,7 +158,7 @@ pub enum Step<'a> {
     /// [`Operation::set_version`] with a version `above` that one.
     NewVersion { above: Version },
     /// The ballot of an update keeps the put or get from its majority. Replace it by an [update](Operation::update) with
-    /// this goal, and drop the answers to earlier sends.
+    /// this goal, and drop the answers to earlier sends. Or wait for that update, and read.
     Outvoted(Goal),
     /// An update begins an attempt. Call [`Operation::prepare`] with a new version `above` that one.
     NewBallot { above: Version },

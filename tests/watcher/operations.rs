@@ -45,8 +45,8 @@ pub(super) struct Exchange {
     /// The time of the last prepare that began an attempt of an update.
     prepared: Option<Time>,
     started: Time,
-    /// True for a transaction, and for a request that has met an intent. Their messages are about several keys, so only
-    /// the history of the clients judges them (KV-15).
+    /// True for a transaction, and for a request that has met an intent or a ballot. Their messages are about several keys
+    /// or serve several requests, so only the history of the clients judges them (KV-15).
     has_steps: bool,
 }
 
@@ -78,7 +78,7 @@ impl Watcher {
         self.exchanges.insert(id, exchange);
     }
 
-    /// Notes that a request has met an intent.
+    /// Notes that a request has met an intent or a ballot.
     pub fn on_blocked(&mut self, id: OperationId) {
         if let Some(exchange) = self.exchanges.get_mut(&id) {
             exchange.has_steps = true;
@@ -191,7 +191,7 @@ impl Watcher {
         Some(Violation::new(Invariant::Av3, subject(), found, expected).by(&[sent.from]))
     }
 
-    /// Returns true if an update did not begin at once, or has needed a second ballot, or if a request has met an intent.
+    /// Returns true if an update did not begin at once, or has needed a second ballot, or if a request was blocked.
     pub(super) fn is_contended(&self, operation: OperationId) -> bool {
         let is_late = |exchange: &Exchange| exchange.prepared > Some(exchange.started) || exchange.has_steps;
         self.exchanges.get(&operation).is_some_and(is_late)

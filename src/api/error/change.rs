@@ -4,7 +4,7 @@
 //!
 //! An increment has no condition, so its first attempt must be settled instead. A coordinator sends an accept only after
 //! a majority has stored its ballot, and only before its deadline. So a get at a majority that begins after the deadline
-//! meets that ballot, continues as an update, and either adopts the increment or outvotes it for good. The deadline has
+//! meets that ballot, and answers only when the increment is accepted or outvoted for good. The deadline has
 //! passed if the coordinator has answered; otherwise it is at most one timeout after the client has closed its connection.
 //!
 //! Tests: `tests/cluster/late_effects.rs` and `tests/processes/late_effects.rs` follow the hints.

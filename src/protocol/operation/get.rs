@@ -13,7 +13,7 @@
 //! count for another version.
 //!
 //! If a replica has prepared a ballot above the winner, an update may be about to write without having seen the winner.
-//! The get then continues as an update itself: see `update.rs`.
+//! The get is then outvoted: its driver reads again later, or continues it as an update (`update.rs`).
 //!
 //! Below a majority there is no such guarantee, and the client does not wait for the write-back. It goes to the stale
 //! replicas among those that were read. No replica is asked only to be compared, so a read at `one` costs one request and
@@ -47,7 +47,7 @@ pub struct Get {
     is_blocking: bool,
     /// See [`Operation::heed_ballots`].
     pub(super) heeds_ballots: bool,
-    /// The highest ballot in the answers to the read.
+    /// The highest ballot in the answers.
     ballot: Version,
     state: GetState,
     replan: PendingReplan,
@@ -188,7 +188,7 @@ impl Get {
 
         if self.state == GetState::Outvoted {
             self.state = GetState::Closed;
-            return Step::Outvoted(Goal::Get);
+            return Step::Outvoted(Goal::Get { ballot: self.ballot });
         }
 
         if self.timed_out || (self.state == GetState::Answered && self.is_quiet()) {
@@ -293,11 +293,18 @@ impl Get {
     /// Answers without a quorum. Repairs stop too.
     fn give_up(&mut self, outcome: fn(MissingReplicas) -> Outcome) -> Step<'static> {
         self.state = GetState::Closed;
-        let missing = match &self.repair {
+        Step::Answer(outcome(self.missing()))
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        self.state == GetState::Open
+    }
+
+    pub(super) fn missing(&self) -> MissingReplicas {
+        match &self.repair {
             Some(repair) => MissingReplicas { acks: repair.progress.nodes(is_done), ..repair.missing(true) },
             None => self.read.missing(),
-        };
-        Step::Answer(outcome(missing))
+        }
     }
 
     fn is_quiet(&self) -> bool {
@@ -319,6 +326,7 @@ impl Get {
                 self.read.on_version(from, version, floor, false);
             }
             (Ok(reply), Some(repair)) => {
+                self.ballot = self.ballot.max(reply.ballot().unwrap_or(Version::ZERO));
                 if was_asked && matches!(reply, Reply::Stored { .. }) {
                     self.written_back.push(from);
                 }

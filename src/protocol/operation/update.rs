@@ -9,22 +9,23 @@
 //!
 //! Replicas merge by version as always, and name their ballot in every reply. One rule makes updates, puts and gets
 //! linearizable together: **a reply is a vote for a version only if its ballot is not above that version.** A put or a get
-//! that lacks votes for this reason is [outvoted](Step::Outvoted), and continues as an update.
+//! that lacks votes for this reason is [outvoted](Step::Outvoted), and may continue as an update.
 //!
 //! # Retries
 //! An accept that fails may still be adopted by another update, and must not take effect twice. So the next attempt looks
 //! for its earlier ballots in the entry's [`Lineage`]. If that is too short to tell, the outcome is indeterminate.
 //!
 //! # Caveats
-//! Two coordinators can outvote each other until their deadlines. They wait a random time between attempts, and a node
-//! runs the updates of one key in turn. A plain put has no lineage, so it can make a concurrent update indeterminate.
+//! Two coordinators can outvote each other until their deadlines. They wait a random time between attempts, longer
+//! on a slow network, and a node runs the updates of one key in turn. A plain put has no lineage, so it can make a
+//! concurrent update indeterminate.
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::FailureReason::{NoAnswer, ReadOnly, Recovering, Refused, Stopped, TimedOut};
 use super::progress::ProgressState::{Done, Due, Failed, Idle, Outdated, Outvoted};
 use super::progress::{PendingReplan, ProgressTracker};
-use super::{NodeList, Operation, Outcome, RETRY_EVERY, Step};
+use super::{MissingReplicas, NodeList, Operation, Outcome, RETRY_EVERY, Step};
 use crate::protocol::message::{Origin, Refusal, Reply, Request};
 use crate::protocol::quorum::VoteResult;
 use crate::ring::topology::WritePlan;
@@ -39,8 +40,8 @@ pub enum Goal {
     Put(Entry),
     /// A step of a transaction. It may be repeated, so it is never indeterminate for lack of a lineage.
     Intent(IntentChange),
-    /// A get that was outvoted.
-    Get,
+    /// A get that this `ballot` has outvoted.
+    Get { ballot: Version },
 }
 
 /// The result of an update that a majority has accepted.
@@ -67,6 +68,11 @@ pub struct Update {
     highest: Version,
     /// The number of attempts that were outvoted.
     defeats: u32,
+    /// See [`Operation::give_way`].
+    gives_way: bool,
+    /// The start of the last prepare, and the shortest time in which one has got its majority.
+    prepared_at: Time,
+    round_trip: Option<Duration>,
     progress: ProgressTracker,
     /// The request of the present round.
     request: Option<Request>,
@@ -108,14 +114,23 @@ impl Operation {
     /// are `absent` (believed dead) are asked only if the others are silent.
     pub fn update(plan: WritePlan, key: Key, goal: Goal, absent: NodeList, deadline: Time) -> Operation {
         let sent = if let Goal::Put(entry) = &goal { vec![(entry.version, entry.value.clone())] } else { Vec::new() };
+        let highest = match &goal {
+            Goal::Put(entry) => entry.version,
+            // If only a minority has that ballot, a lower one could win, and the next get would be outvoted again.
+            Goal::Get { ballot } => *ballot,
+            Goal::Change { .. } | Goal::Intent(_) => Version::ZERO,
+        };
         Operation::Update(Box::new(Update {
             key,
             goal,
-            highest: sent.first().map_or(Version::ZERO, |(id, _)| *id),
+            highest,
             sent,
             round: Round::Queued,
             ballot: Version::ZERO,
             defeats: 0,
+            gives_way: false,
+            prepared_at: Time(0),
+            round_trip: None,
             progress: ProgressTracker::new(plan, absent, ()),
             request: None,
             replan: PendingReplan::default(),
@@ -136,6 +151,14 @@ impl Operation {
         }
     }
 
+    /// Makes an update end as [`Outcome::Contended`] when it has met a rival. This is for clean-up: the rival is a client,
+    /// or does the same work.
+    pub fn give_way(&mut self) {
+        if let Operation::Update(update) = self {
+            update.gives_way = true;
+        }
+    }
+
     /// Tells an update the monotonic time, and the time by which values expire. Call it before each poll.
     #[inline]
     pub fn set_clocks(&mut self, monotonic: Time, expiry_clock: Time) {
@@ -151,6 +174,7 @@ impl Operation {
     pub fn prepare(&mut self, plan: WritePlan, ballot: Version) {
         let Operation::Update(update) = self else { unreachable!("only an update asks for a ballot") };
         update.ballot = ballot;
+        update.prepared_at = update.now;
         update.highest = update.highest.max(ballot);
         update.replan.adopt(plan.epoch);
         update.round = Round::Prepare { newest: None, floor: Version::ZERO };
@@ -199,6 +223,8 @@ impl Update {
                     self.round = Round::Closed;
                     return Step::Answer(Outcome::Contended { may_have_written: true });
                 };
+                let took = self.now.since(self.prepared_at);
+                self.round_trip = Some(self.round_trip.map_or(took, |shortest| shortest.min(took)));
                 let plan = self.progress.plan;
                 let key = self.key.clone();
                 self.allow_time_for(&entry);
@@ -217,6 +243,7 @@ impl Update {
 
         match &mut self.round {
             Round::NeedsBallot => Step::NewBallot { above: self.highest },
+            Round::BackingOff if self.gives_way => self.give_up(),
             Round::Accept { is_announced: is_announced @ false, .. } => {
                 *is_announced = true;
                 let Some(Request::Put { entry, .. }) = &self.request else { unreachable!("an accept is a put") };
@@ -281,7 +308,7 @@ impl Update {
             Goal::Intent(change) => return Some((change.apply(&old, self.ballot).unwrap_or(kept), Effect::Read)),
             Goal::Change { change, expires } => change.apply(Some(&old), self.expiry_clock, *expires),
             Goal::Put(entry) => Ok((entry.value.clone(), entry.expires)),
-            Goal::Get => return Some((kept, Effect::Read)),
+            Goal::Get { .. } => return Some((kept, Effect::Read)),
         };
         Some(match next {
             Ok((value, expires)) => {
@@ -302,9 +329,10 @@ impl Update {
         // No two coordinators have the same ballot, so its hash is as good as a random number.
         let Version { time, coordinator, .. } = self.ballot;
         let random = xxh3_64_with_seed(&time.0.to_le_bytes(), coordinator.0.into());
-        self.retry_at = self
-            .now
-            .plus(Duration::from_micros(1 + random % (FIRST_BACKOFF.as_micros() << self.defeats.min(MAX_DOUBLINGS))));
+        // A rival needs two round trips without a new ballot. With shorter waits neither would ever get them.
+        let round_trips = self.round_trip.unwrap_or(Duration::ZERO).times(1 << self.defeats.min(MAX_SLOW_DOUBLINGS));
+        let limit = FIRST_BACKOFF.times(1 << self.defeats.min(MAX_DOUBLINGS)).max(round_trips);
+        self.retry_at = self.now.plus(Duration::from_micros(1 + random % limit.as_micros()));
     }
 
     fn give_up(&mut self) -> Step<'static> {
@@ -318,13 +346,18 @@ impl Update {
         }
 
         let mut missing = self.progress.missing(|replica| replica.state != Done);
-        if may_have_written || matches!(self.goal, Goal::Get) && !is_refused {
+        if may_have_written || matches!(self.goal, Goal::Get { .. }) && !is_refused {
             return Step::Answer(Outcome::Indeterminate(missing));
         }
         for (_, reason) in missing.missing.iter_mut().filter(|(_, reason)| *reason == NoAnswer && !is_refused) {
             *reason = TimedOut;
         }
         Step::Answer(Outcome::Failed(missing))
+    }
+
+    pub(super) fn missing(&self) -> Option<MissingReplicas> {
+        let is_asking = matches!(self.round, Round::Prepare { .. } | Round::Accept { .. });
+        (is_asking && !self.is_outvoted()).then(|| self.progress.missing(|replica| replica.state != Done))
     }
 
     fn is_outvoted(&self) -> bool {
@@ -417,5 +450,7 @@ impl Update {
 const FIRST_BACKOFF: Duration = Duration::from_millis(2);
 /// The limit stops at 64 ms, so that an update has about thirty attempts in a second.
 const MAX_DOUBLINGS: u32 = 5;
+/// On a slow network the limit starts at a round trip instead, and stops at eight.
+const MAX_SLOW_DOUBLINGS: u32 = 3;
 /// The bytes of values that a slow replica handles in [`RETRY_EVERY`]: about 5 MB/s.
 const BYTES_PER_RETRY: usize = 256 << 10;

@@ -250,7 +250,7 @@ impl Driver {
 
 fn goal_of(name: &str) -> Goal {
     let change = match name {
-        "get" => return Goal::Get,
+        "get" => return Goal::Get { ballot: Version::ZERO },
         "put" => return Goal::Put(Entry::new(Some(b"mine"[..].into()), version(10), None)),
         "incr" => KeyChange::Increment(1),
         "if_absent" => KeyChange::Write { value: Some(b"mine"[..].into()), condition: Condition::Absent },

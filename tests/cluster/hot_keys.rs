@@ -1,0 +1,159 @@
+//! A busy key returns to plain requests after an update or a transaction, whatever became of its coordinator.
+
+use kvsim::internals::api::{Backend, Fault, FaultInjection, KeyAction, KeyChange, KeyRequest, Latency};
+use kvsim::internals::cluster::{ClusterConfig, Rig};
+use kvsim::simulator::RequestOptions;
+use kvsim::{Cluster, Duration, Level};
+
+use super::workload::assert_sound;
+use super::{at, cluster_of, small};
+
+const KEY: &[u8] = b"hot";
+
+/// Requests for one key, which arrive at a fixed rate and go to the live nodes in turn.
+pub(super) struct Load {
+    pub key: &'static [u8],
+    pub level: Level,
+    pub every: Duration,
+    pub is_write: bool,
+    pub nodes: std::ops::RangeInclusive<u32>,
+}
+
+impl Load {
+    pub fn reads(key: &'static [u8], every_ms: u64) -> Load {
+        Load { key, level: Level::Quorum, every: Duration::from_millis(every_ms), is_write: false, nodes: 2..=5 }
+    }
+
+    /// Sends `count` requests, and returns the number of errors that have arrived meanwhile.
+    pub fn run(&self, cluster: &mut Cluster, count: usize) -> usize {
+        let mut errors = 0;
+        for node in self.nodes.clone().cycle().take(count) {
+            let options = RequestOptions { via: Some(format!("node{node}")), ..at(self.level) };
+            match self.is_write {
+                true => cluster.start_put(self.key, b"7", &options).unwrap(),
+                false => cluster.start_get(self.key, &options).unwrap(),
+            };
+            cluster.advance(self.every);
+            errors += cluster.take_answers().values().filter(|answer| answer.is_err()).count();
+        }
+        errors
+    }
+
+    /// Checks that `count` further requests succeed, and that none takes a ballot.
+    #[track_caller]
+    pub fn assert_plain(&self, cluster: &mut Cluster, count: usize) {
+        let before = log_bytes(cluster);
+        let since = cluster.now();
+        assert_eq!(self.run(cluster, count), 0);
+        let messages = cluster.messages_about(self.key);
+        assert!(!messages.iter().any(|message| message.sent >= since && message.kind.name() == "prepare"));
+        assert!(self.is_write || log_bytes(cluster) == before, "a read has written to a log");
+        assert_sound(cluster);
+    }
+}
+
+fn log_bytes(cluster: &Cluster) -> u64 {
+    cluster.nodes().iter().map(|node| node.log_bytes).sum()
+}
+
+pub(super) fn set_latency(cluster: &mut Cluster, ms: f64) {
+    cluster.inject(Fault::Latency(Latency::Constant { ms })).unwrap();
+}
+
+/// Returns five nodes, and a key of which node1 is no replica.
+fn cluster_with_key() -> Cluster {
+    let mut clusters = (1..).map(|seed| cluster_of(5, small(seed)));
+    let mut cluster = clusters.find(|it| !it.locate(KEY).unwrap().replicas.contains(&"node1".to_owned())).unwrap();
+    cluster.put(KEY, b"1", &at(Level::All)).unwrap();
+    cluster
+}
+
+fn increment(via: &str) -> KeyRequest {
+    let options = RequestOptions { via: Some(via.to_owned()), ..RequestOptions::default() };
+    KeyRequest::new(KEY, KeyAction::Change(KeyChange::Increment(1)), &options).unwrap()
+}
+
+/// Leaves the ballot of an increment on the replicas.
+fn kill_after_prepare(cluster: &mut Cluster, latency_ms: u64) {
+    set_latency(cluster, latency_ms as f64);
+    cluster.start(increment("node1")).unwrap();
+    cluster.advance(Duration::from_millis(latency_ms + 1));
+    cluster.kill("node1").unwrap();
+}
+
+#[test]
+fn reads_recover_from_one_increment() {
+    let mut cluster = cluster_with_key();
+    let load = Load::reads(KEY, 1);
+    load.run(&mut cluster, 10);
+    cluster.start(increment("node1")).unwrap();
+    assert_eq!(load.run(&mut cluster, 50), 0);
+    load.assert_plain(&mut cluster, 50);
+    assert_eq!(cluster.get(KEY, &at(Level::Quorum)).unwrap().value.as_deref(), Some(&b"2"[..]));
+}
+
+#[test]
+fn reads_recover_from_a_dead_updater() {
+    for level in [Level::Quorum, Level::All] {
+        let mut cluster = cluster_with_key();
+        kill_after_prepare(&mut cluster, 2);
+        let load = Load { level, ..Load::reads(KEY, 2) };
+        assert_eq!(load.run(&mut cluster, 100), 0);
+        load.assert_plain(&mut cluster, 30);
+    }
+}
+
+/// No get lives long enough to read, prepare and accept.
+#[test]
+fn slow_reads_recover_from_a_dead_updater() {
+    let mut cluster = cluster_with_key();
+    kill_after_prepare(&mut cluster, 300);
+    cluster.take_answers();
+    let load = Load::reads(KEY, 100);
+    assert!(load.run(&mut cluster, 70) > 0);
+    load.assert_plain(&mut cluster, 15);
+}
+
+/// A ballot overtakes many puts that are in flight.
+#[test]
+fn puts_recover_from_one_increment() {
+    let mut cluster = cluster_with_key();
+    cluster.inject(Fault::Latency(Latency::Uniform { from: 1.0, to: 30.0 })).unwrap();
+    let load = Load { is_write: true, ..Load::reads(KEY, 1) };
+    load.run(&mut cluster, 30);
+    cluster.start(increment("node1")).unwrap();
+    load.run(&mut cluster, 30);
+    cluster.kill("node1").unwrap();
+    load.run(&mut cluster, 300);
+    load.assert_plain(&mut cluster, 60);
+}
+
+#[test]
+#[ignore = "slow"]
+fn rival_updaters_starve_no_reader() {
+    let mut cluster = cluster_with_key();
+    let start = |cluster: &mut Cluster, client: usize| cluster.start(increment(&format!("node{}", 1 + client % 5)));
+    let mut pending = Vec::from_iter((0..10).map(|client| start(&mut cluster, client).unwrap()));
+    let mut gets = Vec::new();
+    for tick in 0..3_000 {
+        if tick % 20 == 0 && tick < 2_000 {
+            gets.push(cluster.start_get(KEY, &at(Level::Quorum)).unwrap());
+        }
+        cluster.advance(Duration::MILLISECOND);
+        for (client, id) in pending.iter_mut().enumerate() {
+            if cluster.poll(id).is_some() {
+                *id = start(&mut cluster, client).unwrap();
+            }
+        }
+    }
+    assert!(gets.into_iter().all(|id| cluster.take_answer(id).unwrap().is_ok()));
+}
+
+#[test]
+fn rival_updates_end_on_a_slow_network() {
+    let mut cluster = cluster_of(3, ClusterConfig { timeout: Duration::from_secs(20), ..small(1) });
+    set_latency(&mut cluster, 150.0);
+    let mut pending = ["node1", "node2", "node3"].map(|via| cluster.start(increment(via)).unwrap());
+    cluster.advance(Duration::from_secs(10));
+    assert!(pending.iter_mut().all(|id| cluster.poll(id).is_some_and(|answer| answer.is_ok())));
+}
