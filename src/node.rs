@@ -114,7 +114,7 @@ pub enum NodeEvent {
     Versioned { operation: OperationId, key: Key, entry: Entry, replicas: NodeList },
     /// A request has met an intent or a ballot. It waits for work that it shares with other requests.
     Blocked(OperationId),
-    /// A transaction, a blocked request or a sweep begins steps that take so many round trips.
+    /// A transaction or a clean-up begins steps that take so many round trips.
     /// Emitted only after [`Node::observe`].
     Phase { operation: OperationId, phase: Phase, round_trips: u8 },
     /// A majority has stored a value that a transaction has committed. Emitted only after [`Node::observe`].

@@ -16,7 +16,7 @@ use crate::api::Error as ClusterError;
 use crate::api::error::outcome::{self, ReadOrWrite};
 use crate::protocol::operation::{Outcome, Unavailable};
 use crate::protocol::transaction::{
-    Clocks, Demand, KeyStep, Procedure, StepFailure, StepResult, StepSuccess, TransactionError,
+    Blocker, Clocks, Demand, KeyStep, Procedure, StepFailure, StepResult, StepSuccess, TransactionError,
 };
 use crate::types::sync::{Arc, PoisonError};
 use crate::types::{
@@ -306,7 +306,9 @@ impl StoreInner {
             let version = self.driver.clock().version();
             results = match procedure.resume(Clocks { now: self.now(), version }, results) {
                 Demand::Run(_, steps) => self.run_steps(&steps),
-                Demand::Pause(_) => Vec::new(),
+                Demand::Unblock(blocker) => Blocker::results(&self.run_procedure(Procedure::unblock(blocker))),
+                // Clean-up is left over only if a disk has failed. Opening the store finishes it.
+                Demand::Pause(_) | Demand::Defer(_) => Vec::new(),
                 Demand::Done(output) => return output,
             };
         }

@@ -14,7 +14,7 @@ use crate::protocol::transaction::{StepFailure, StepSuccess};
 use crate::ring::topology::Need;
 use crate::types::sync::Arc;
 use crate::types::{
-    Duration, Entry, Epoch, Key, KeyChange, Level, NodeId, Replicas, Time, Transaction, Value, Version,
+    Duration, Entry, Epoch, Key, KeyChange, Level, NodeId, Replicas, Time, Transaction, TransactionId, Value, Version,
 };
 
 /// A client's request to a node.
@@ -108,15 +108,35 @@ impl PlanSummary {
 }
 
 /// The receiver of a task's result.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum TaskOwner {
     Client,
     /// The client of a delete whose read has found a value.
     ClientOfExisting,
-    /// The procedure of the task's operation, which knows the step by this number.
-    Step(usize),
+    /// A procedure. Boxed, because most tasks have none.
+    Step(Box<StepId>),
     /// The requests that wait for the [shared read](super::shared_reads) of the task's key.
     SharedRead,
+}
+
+/// A procedure, and the number by which it knows one of its present steps.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct StepId {
+    pub procedure: ProcedureId,
+    pub number: usize,
+}
+
+/// The purpose of a procedure. At most one runs for each.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum ProcedureId {
+    Client(OperationId),
+    /// `key` is the first on which requests have met an intent. An older transaction must not share a procedure that `is_patient`.
+    Unblock {
+        transaction: TransactionId,
+        key: Key,
+        is_patient: bool,
+    },
+    Background,
 }
 
 /// The coordinator's record of one running operation. The fields that it shares with [`ClientAnswer`] end up there.
@@ -172,7 +192,11 @@ impl Task {
 
     /// Returns `true` if it does not end with the request that has caused it.
     pub(super) fn is_clean_up(&self) -> bool {
-        self.owner == TaskOwner::SharedRead
+        match &self.owner {
+            TaskOwner::Client | TaskOwner::ClientOfExisting => false,
+            TaskOwner::Step(step) => !matches!(step.procedure, ProcedureId::Client(_)),
+            TaskOwner::SharedRead => true,
+        }
     }
 
     /// Starts a new attempt, for which the replies so far do not count.
@@ -214,7 +238,7 @@ impl Node {
             ClientOp::Transaction(transaction) => {
                 self.start_transaction(now, operation, Arc::clone(transaction), &request);
             }
-            _ => self.start_task(now, operation, request, TaskOwner::Client, None),
+            _ => _ = self.start_task(now, operation, request, TaskOwner::Client, None),
         }
     }
 
@@ -230,7 +254,7 @@ impl Node {
         (*run == self.run && *attempt == task.attempt).then_some(task)
     }
 
-    /// Starts a task. With a `goal` it is an update, whatever its request says.
+    /// Starts a task. With a `goal` it is an update, whatever its request says. Returns `None` if it has no plan.
     pub(super) fn start_task(
         &mut self,
         now: &Now,
@@ -238,9 +262,11 @@ impl Node {
         request: ClientRequest,
         owner: TaskOwner,
         goal: Option<Goal>,
-    ) {
+    ) -> Option<TaskId> {
+        let id = TaskId(self.next_task);
+        let existed = owner == TaskOwner::ClientOfExisting;
         let mut task = Box::new(Task {
-            id: TaskId(self.next_task),
+            id,
             operation,
             owner,
             sent: SentRequests::new(now.monotonic, request.deadline),
@@ -249,7 +275,7 @@ impl Node {
             is_update: false,
             is_waiting: false,
             written: None,
-            existed: owner == TaskOwner::ClientOfExisting,
+            existed,
             planned: PlanSummary { epoch: Epoch(0), replicas: Replicas::NONE, needed: 0, all_replicas: NodeList::NONE },
             confirmed: NodeList::NONE,
             hinted: NodeList::NONE,
@@ -268,8 +294,12 @@ impl Node {
                 self.next_task += 1;
                 operation.heed_ballots();
                 self.drive(now, task, operation, false);
+                Some(id)
             }
-            Err(unavailable) => self.refuse(now, &task, unavailable),
+            Err(unavailable) => {
+                self.refuse(now, &task, unavailable);
+                None
+            }
         }
     }
 
@@ -278,7 +308,7 @@ impl Node {
         if task.owner == TaskOwner::SharedRead {
             return self.share_refusal(now, task, unavailable);
         }
-        self.deliver(now, task.owner, task.answer(Err(unavailable), None, 0), Version::ZERO);
+        self.deliver(now, &task.owner, task.answer(Err(unavailable), None, 0), Version::ZERO);
     }
 
     /// Plans the task with this node's topology, and creates its operation.
@@ -439,6 +469,9 @@ impl Node {
     /// Returns the key of a running task and the replicas that it lacks, if it has waited for them for a while.
     pub(super) fn stall_of(&self, now: &Now, id: TaskId) -> Option<(&Key, MissingReplicas)> {
         let (task, operation) = self.tasks.get(&id)?.as_ref()?;
+        if task.is_waiting {
+            return Some((task.key(), self.stall_of_shared_read(now, task)?));
+        }
         let missing = operation.missing().filter(|_| now.monotonic.since(task.started) >= RETRY_EVERY)?;
         Some((task.key(), missing))
     }
@@ -526,7 +559,7 @@ impl Node {
             && task.owner == TaskOwner::Client
             && 2 * usize::from(task.planned.needed) > task.planned.replicas.len()
         {
-            return self.unblock(now, task.operation, task.request.clone(), intent.transaction);
+            return self.unblock(now, task.operation, &task.request, intent.transaction);
         }
 
         if let (ClientOp::Delete, Outcome::Found { entry, .. }) = (&task.request.op, &outcome) {
@@ -534,15 +567,16 @@ impl Node {
             let tombstone = ClientRequest { op: ClientOp::Put { value: None, expires: None }, ..task.request.clone() };
             // The new task answers the client. It keeps the request's level and deadline.
             let owner = if existed { TaskOwner::ClientOfExisting } else { TaskOwner::Client };
-            return self.start_task(now, task.operation, tombstone, owner, None);
+            self.start_task(now, task.operation, tombstone, owner, None);
+            return;
         }
         let answer = task.answer(Ok(outcome), operation.effect().cloned(), operation.versions_seen());
-        self.deliver(now, task.owner, answer, operation.floor());
+        self.deliver(now, &task.owner, answer, operation.floor());
     }
 
     /// Gives a task's answer to its owner. `floor` is that of a get that has found nothing.
-    fn deliver(&mut self, now: &Now, owner: TaskOwner, answer: Box<ClientAnswer>, floor: Version) {
-        let TaskOwner::Step(number) = owner else { return self.outputs.push(NodeOutput::Answer(answer)) };
+    fn deliver(&mut self, now: &Now, owner: &TaskOwner, answer: Box<ClientAnswer>, floor: Version) {
+        let TaskOwner::Step(step) = owner else { return self.outputs.push(NodeOutput::Answer(answer)) };
         let or_missing = |entry: &Option<Entry>| entry.clone().unwrap_or(Entry::new(None, floor, None));
         let result = match &answer.outcome {
             Ok(Outcome::Found { entry, .. }) => Ok(StepSuccess { entry: or_missing(entry), has_written: false }),
@@ -553,12 +587,11 @@ impl Node {
             outcome => Err(Box::new(StepFailure { key: answer.key.clone(), outcome: outcome.clone() })),
         };
 
-        let operation = answer.operation;
         let is_new_value = answer.written.as_ref().is_some_and(|entry| entry.id() == entry.version);
         if self.is_observed && result.is_ok() && is_new_value && !answer.key.is_hidden() {
             self.emit(NodeEvent::Applied(answer));
         }
-        self.on_step_result(now, operation, number, result);
+        self.on_step_result(now, step, result);
     }
 
     /// Continues an operation under this node's topology.

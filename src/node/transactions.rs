@@ -1,30 +1,35 @@
 //! Runs the [procedures](crate::protocol::transaction) of transactions, each step as a task of this node.
 //!
-//! A procedure commits a client's transaction, unblocks a request that has met an intent, or *sweeps*: it finishes the
-//! transactions whose intents or records have lain unchanged in this node's store for a while.
+//! A procedure serves a client, or cleans up. Clean-up has no deadline, and its steps give way to rivals. It has two kinds:
+//!
+//! - It *unblocks* a key on which requests have met an intent. They share one procedure, and wait until their deadlines.
+//! - In the background it finishes what a commit has left, or *sweeps*: it finishes the transactions whose intents or records
+//!   have lain unchanged in this node's store for a while. One such procedure runs at a time.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::coordinator::{ClientOp, ClientRequest, Task, TaskOwner};
+use super::coordinator::{ClientOp, ClientRequest, ProcedureId, StepId, Task, TaskOwner};
 use super::{Node, NodeEvent, NodeOutput, Now};
-use crate::protocol::envelope::OperationId;
+use crate::protocol::envelope::{OperationId, TaskId};
 use crate::protocol::operation::{Goal, Outcome};
 use crate::protocol::transaction::{
-    Clocks, Conclusion, Demand, KeyStep, Phase, Procedure, StepFailure, StepResult, max_wait,
+    Blocker, Clocks, Conclusion, Demand, KeyStep, Phase, Procedure, StepFailure, StepResult, max_wait,
 };
 use crate::types::sync::Arc;
 use crate::types::{Duration, Key, Level, Time, Transaction, TransactionId, Version};
 
-/// The time between two sweeps. A transaction is aborted if it is pending at both, so this exceeds what the largest needs.
+/// The time between two sweeps. It is also the time for one step of clean-up, unless a client that waits allows more.
 pub const SWEEP_EVERY: Duration = Duration::from_secs(10);
 
 /// The running procedures of a node.
 #[derive(Debug, Default)]
 pub(super) struct Procedures {
-    /// Each by the request that it serves; a sweep by [`OperationId::BACKGROUND`].
-    running: BTreeMap<OperationId, RunningProcedure>,
+    running: BTreeMap<ProcedureId, RunningProcedure>,
     /// The time at which each procedure that waits for no step goes on.
-    timers: BTreeSet<(Time, OperationId)>,
+    timers: BTreeSet<(Time, ProcedureId)>,
+    /// The procedures that wait for their turn in the background: the newest sweep, then the clean-up of commits.
+    next_sweep: Option<Procedure<Conclusion>>,
+    deferred: VecDeque<Procedure<Conclusion>>,
     /// The time of the next sweep; `None` while the store has nothing of a transaction.
     sweep_at: Option<Time>,
     /// The intents and records that the last sweep has seen, with their versions.
@@ -34,14 +39,37 @@ pub(super) struct Procedures {
 #[derive(Debug)]
 struct RunningProcedure {
     procedure: Procedure<Conclusion>,
+    /// The request under which its steps are traced.
+    operation: OperationId,
     /// The request that starts again when the procedure has succeeded.
     blocked: Option<ClientRequest>,
     level: Level,
-    /// The monotonic time from which no step begins.
+    /// The monotonic time from which no step begins, and the most time for one step.
     deadline: Time,
+    step_timeout: Duration,
     /// The results of the present steps, by their numbers.
     results: BTreeMap<usize, StepResult>,
-    steps: usize,
+    /// The tasks of the present steps.
+    tasks: Vec<Option<TaskId>>,
+    /// The procedure for whose end it waits.
+    awaited: Option<ProcedureId>,
+}
+
+impl RunningProcedure {
+    /// Returns a procedure without a client.
+    fn new(procedure: Procedure<Conclusion>, operation: OperationId) -> RunningProcedure {
+        RunningProcedure {
+            procedure,
+            operation,
+            blocked: None,
+            level: Level::Quorum,
+            deadline: Time::NEVER,
+            step_timeout: SWEEP_EVERY,
+            results: BTreeMap::new(),
+            tasks: Vec::new(),
+            awaited: None,
+        }
+    }
 }
 
 impl Procedures {
@@ -49,19 +77,68 @@ impl Procedures {
         let timer = self.timers.first().map_or(Time::NEVER, |(at, _)| *at);
         timer.min(self.sweep_at.unwrap_or(Time::NEVER))
     }
+
+    /// A timer resumes it, because the caller is in the middle of a task or of another procedure.
+    fn resume_soon(&mut self, now: &Now, id: ProcedureId) {
+        self.timers.insert((now.monotonic.plus(Duration::from_micros(1)), id));
+    }
+
+    /// Starts the next procedure in the background, unless one is running.
+    fn start_deferred(&mut self, now: &Now) {
+        if !self.running.contains_key(&ProcedureId::Background)
+            && let Some(procedure) = self.next_sweep.take().or_else(|| self.deferred.pop_front())
+        {
+            self.running.insert(ProcedureId::Background, RunningProcedure::new(procedure, OperationId::BACKGROUND));
+            self.resume_soon(now, ProcedureId::Background);
+        }
+    }
+
+    /// Makes the procedure `id` wait until `blocker` is out of its way, or until its deadline.
+    fn await_unblocking(&mut self, now: &Now, id: ProcedureId, mut running: RunningProcedure, blocker: Blocker) {
+        let Some(key) = blocker.keys.first().cloned() else { unreachable!("a blocker was met on a key") };
+        let is_patient = blocker.max_wait > Duration::ZERO;
+        let shared = ProcedureId::Unblock { transaction: blocker.transaction, key, is_patient };
+        if !self.running.contains_key(&shared) && self.running.len() < MAX_PROCEDURES {
+            let step_timeout = running.deadline.since(now.monotonic).max(SWEEP_EVERY);
+            let unblock = RunningProcedure::new(Procedure::unblock(blocker), running.operation);
+            self.running.insert(shared.clone(), RunningProcedure { step_timeout, ..unblock });
+            self.resume_soon(now, shared.clone());
+        }
+
+        running.awaited = Some(shared);
+        self.timers.insert((running.deadline, id.clone()));
+        self.running.insert(id, running);
+    }
+
+    /// Resumes the procedures that wait for the one that has `ended`.
+    fn release(&mut self, now: &Now, ended: &ProcedureId, conclusion: &Conclusion) {
+        let mut released = Vec::new();
+        for (id, running) in &mut self.running {
+            if running.awaited.take_if(|awaited| awaited == ended).is_some() {
+                running.results = Blocker::results(conclusion).into_iter().enumerate().collect();
+                self.timers.remove(&(running.deadline, id.clone()));
+                released.push(id.clone());
+            }
+        }
+        for id in released {
+            self.resume_soon(now, id);
+        }
+    }
 }
 
 impl Node {
-    /// Returns the requests that have a task or a procedure, some more than once. A sweep is
-    /// [`OperationId::BACKGROUND`].
+    /// Returns the requests that have a task or a procedure, some more than once. Clean-up is [`OperationId::BACKGROUND`].
     pub fn operations(&self) -> impl Iterator<Item = OperationId> {
-        let client = |task: &Task| if task.is_clean_up() { OperationId::BACKGROUND } else { task.operation() };
-        self.tasks().map(client).chain(self.procedures.running.keys().copied())
+        let of_task = |task: &Task| if task.is_clean_up() { OperationId::BACKGROUND } else { task.operation() };
+        let of_procedure = |id: &ProcedureId| {
+            if let ProcedureId::Client(operation) = id { *operation } else { OperationId::BACKGROUND }
+        };
+        self.tasks().map(of_task).chain(self.procedures.running.keys().map(of_procedure))
     }
 
     /// Returns `true` if the client of `operation` is still to get its answer.
     pub fn owes_answer(&self, operation: OperationId) -> bool {
-        self.procedures.running.contains_key(&operation)
+        self.procedures.running.contains_key(&ProcedureId::Client(operation))
             || self.tasks().any(|task| task.operation() == operation && !task.is_answered() && !task.is_clean_up())
     }
 
@@ -73,59 +150,58 @@ impl Node {
         request: &ClientRequest,
     ) {
         let procedure = Procedure::commit(transaction, max_wait(request.deadline.since(now.monotonic)));
-        self.add_procedure(operation, procedure, None, (request.level, request.deadline));
-        self.resume(now, operation);
+        self.add_client(operation, procedure, request, None);
+        self.resume(now, ProcedureId::Client(operation));
     }
 
-    /// Removes the intent of `transaction` that a request has met, and then starts the request again.
+    /// Has the intent of `transaction` removed that a request has met, and then starts the request again.
     pub(super) fn unblock(
         &mut self,
         now: &Now,
         operation: OperationId,
-        request: ClientRequest,
+        request: &ClientRequest,
         transaction: TransactionId,
     ) {
         self.emit(NodeEvent::Blocked(operation));
-        let limits = (request.level, request.deadline);
-        let max_wait = max_wait(request.deadline.since(now.monotonic));
-        let procedure = Procedure::unblock(transaction, request.key.clone(), max_wait);
-        self.add_procedure(operation, procedure, Some(request), limits);
-        self.resume_soon(now, operation);
+        // A request whose time is nearly over has no more right to abort the transaction.
+        let max_wait = max_wait(request.deadline.since(now.monotonic)).max(Duration::from_micros(1));
+        let procedure = Procedure::wait_for(Blocker { transaction, keys: vec![request.key.clone()], max_wait });
+        self.add_client(operation, procedure, request, Some(request.clone()));
+        self.procedures.resume_soon(now, ProcedureId::Client(operation));
     }
 
-    fn add_procedure(
+    fn add_client(
         &mut self,
         operation: OperationId,
         procedure: Procedure<Conclusion>,
+        request: &ClientRequest,
         blocked: Option<ClientRequest>,
-        (level, deadline): (Level, Time),
     ) {
-        let level = level.or_quorum(self.replica.topology().record().copies);
-        let running = RunningProcedure { procedure, blocked, level, deadline, results: BTreeMap::new(), steps: 0 };
-        self.procedures.running.insert(operation, running);
+        let running = RunningProcedure {
+            blocked,
+            level: request.level.or_quorum(self.replica.topology().record().copies),
+            deadline: request.deadline,
+            step_timeout: Duration::MAX,
+            ..RunningProcedure::new(procedure, operation)
+        };
+        self.procedures.running.insert(ProcedureId::Client(operation), running);
     }
 
     /// Takes the result of a procedure's step.
-    pub(super) fn on_step_result(&mut self, now: &Now, operation: OperationId, number: usize, result: StepResult) {
-        let Some(running) = self.procedures.running.get_mut(&operation) else { return };
-        running.results.insert(number, result);
-        if running.results.len() == running.steps {
-            self.resume_soon(now, operation);
+    pub(super) fn on_step_result(&mut self, now: &Now, step: &StepId, result: StepResult) {
+        let Some(running) = self.procedures.running.get_mut(&step.procedure) else { return };
+        running.results.insert(step.number, result);
+        if running.results.len() == running.tasks.len() {
+            self.procedures.resume_soon(now, step.procedure.clone());
         }
-    }
-
-    /// A timer resumes it, because the caller is in the middle of a task.
-    fn resume_soon(&mut self, now: &Now, operation: OperationId) {
-        self.procedures.timers.insert((now.monotonic.plus(Duration::from_micros(1)), operation));
     }
 
     /// Resumes the procedures whose timers are due, and sweeps if that is due.
     pub(super) fn wake_procedures(&mut self, now: &Now) {
-        while let Some(&(at, operation)) = self.procedures.timers.first()
-            && at <= now.monotonic
+        while self.procedures.timers.first().is_some_and(|(at, _)| *at <= now.monotonic)
+            && let Some((_, id)) = self.procedures.timers.pop_first()
         {
-            self.procedures.timers.pop_first();
-            self.resume(now, operation);
+            self.resume(now, id);
         }
         if self.procedures.sweep_at.take_if(|at| *at <= now.monotonic).is_some() {
             self.sweep(now);
@@ -133,9 +209,14 @@ impl Node {
     }
 
     /// Runs a procedure until it waits. After its deadline all steps fail at once, so it ends.
-    fn resume(&mut self, now: &Now, operation: OperationId) {
-        let Some(mut running) = self.procedures.running.remove(&operation) else { return };
+    fn resume(&mut self, now: &Now, id: ProcedureId) {
+        let Some(mut running) = self.procedures.running.remove(&id) else { return };
         let mut results: Vec<StepResult> = std::mem::take(&mut running.results).into_values().collect();
+        if let Some(awaited) = running.awaited.take() {
+            results.extend(self.failure_of_waiting(now, &awaited).map(Err));
+        }
+        running.tasks.clear();
+
         let is_late = now.monotonic >= running.deadline;
         loop {
             // An intent at or below the last clear would count as deleted.
@@ -143,39 +224,56 @@ impl Node {
             let clocks = Clocks { now: now.wall, version: self.clock.next_above(now.wall, above) };
             match running.procedure.resume(clocks, std::mem::take(&mut results)) {
                 Demand::Run(_, steps) if is_late => {
-                    let outcome = Ok(Outcome::Contended { may_have_written: false });
-                    let too_late = |(key, _)| Err(Box::new(StepFailure { key, outcome: outcome.clone() }));
-                    results = steps.into_iter().map(too_late).collect();
+                    results = steps.into_iter().map(|(key, _)| Err(StepFailure::too_late(key))).collect();
                 }
                 Demand::Pause(_) if is_late => {}
-                Demand::Run(phase, steps) => return self.start_steps(now, operation, running, phase, steps),
+                Demand::Run(phase, steps) => return self.start_steps(now, id, running, phase, steps),
                 Demand::Pause(time) => {
-                    self.procedures.timers.insert((now.monotonic.plus(time).min(running.deadline), operation));
-                    self.procedures.running.insert(operation, running);
+                    self.procedures.timers.insert((now.monotonic.plus(time).min(running.deadline), id.clone()));
+                    self.procedures.running.insert(id, running);
                     return;
                 }
-                Demand::Done(conclusion) => return self.conclude(now, operation, running.blocked, conclusion),
+                Demand::Unblock(blocker) => return self.procedures.await_unblocking(now, id, running, blocker),
+                Demand::Defer(clean_up) if self.procedures.deferred.len() < MAX_DEFERRED => {
+                    self.procedures.deferred.push_back(clean_up);
+                    self.procedures.start_deferred(now);
+                }
+                Demand::Defer(_) => {}
+                Demand::Done(conclusion) => return self.conclude(now, &id, running.blocked, conclusion),
             }
         }
+    }
+
+    /// Returns the failure of a request whose deadline has come while it `awaited` the removal of an intent. It names the
+    /// replicas that keep that waiting, if there are any.
+    fn failure_of_waiting(&self, now: &Now, awaited: &ProcedureId) -> Option<Box<StepFailure>> {
+        let ProcedureId::Unblock { key, .. } = awaited else { return None };
+        let tasks = self.procedures.running.get(awaited).into_iter().flat_map(|running| running.tasks.iter().flatten());
+        Some(match tasks.filter_map(|task| self.stall_of(now, *task)).next() {
+            Some((key, missing)) => {
+                Box::new(StepFailure { key: key.clone(), outcome: Ok(Outcome::Indeterminate(missing)) })
+            }
+            None => StepFailure::too_late(key.clone()),
+        })
     }
 
     fn start_steps(
         &mut self,
         now: &Now,
-        operation: OperationId,
+        id: ProcedureId,
         running: RunningProcedure,
         phase: Phase,
         steps: Vec<(Key, KeyStep)>,
     ) {
+        let RunningProcedure { operation, level, .. } = running;
         if self.is_observed {
             let round_trips = steps.first().map_or(0, |(_, step)| step.round_trips());
             self.emit(NodeEvent::Phase { operation, phase, round_trips });
         }
-        let level = running.level;
-        // A sweep has no deadline, but each of its steps must end.
-        let deadline = running.deadline.min(now.monotonic.plus(SWEEP_EVERY));
-        self.procedures.running.insert(operation, RunningProcedure { steps: steps.len(), ..running });
+        let deadline = running.deadline.min(now.monotonic.plus(running.step_timeout));
+        self.procedures.running.insert(id.clone(), RunningProcedure { tasks: vec![None; steps.len()], ..running });
 
+        let mut tasks = Vec::with_capacity(steps.len());
         for (number, (key, step)) in steps.into_iter().enumerate() {
             let (op, goal) = match step {
                 KeyStep::Get => (ClientOp::Get, None),
@@ -184,15 +282,24 @@ impl Node {
                 // Like a get, it ends with the key's entry.
                 KeyStep::Intent(change) => (ClientOp::Get, Some(Goal::Intent(change))),
             };
-            self.start_task(now, operation, ClientRequest { key, op, level, deadline }, TaskOwner::Step(number), goal);
+            let owner = TaskOwner::Step(Box::new(StepId { procedure: id.clone(), number }));
+            tasks.push(self.start_task(now, operation, ClientRequest { key, op, level, deadline }, owner, goal));
+        }
+        if let Some(running) = self.procedures.running.get_mut(&id) {
+            running.tasks = tasks;
         }
     }
 
-    fn conclude(&mut self, now: &Now, operation: OperationId, blocked: Option<ClientRequest>, conclusion: Conclusion) {
-        match blocked {
-            _ if operation == OperationId::BACKGROUND => {}
-            Some(request) if conclusion.is_ok() => self.request(now, operation, request),
-            _ => self.outputs.push(NodeOutput::Conclusion(operation, Box::new(conclusion))),
+    fn conclude(&mut self, now: &Now, id: &ProcedureId, blocked: Option<ClientRequest>, conclusion: Conclusion) {
+        match (id, blocked) {
+            (ProcedureId::Background, _) => self.procedures.start_deferred(now),
+            (ProcedureId::Unblock { .. }, _) => self.procedures.release(now, id, &conclusion),
+            (ProcedureId::Client(operation), Some(request)) if conclusion.is_ok() => {
+                self.request(now, *operation, request)
+            }
+            (ProcedureId::Client(operation), _) => {
+                self.outputs.push(NodeOutput::Conclusion(*operation, Box::new(conclusion)))
+            }
         }
     }
 
@@ -217,10 +324,12 @@ impl Node {
         // A log that cannot be read refuses requests too, which reports the error.
         let transactions = store.transactions_of(old).unwrap_or_default();
         self.procedures.swept = seen;
-        if !transactions.is_empty() && !self.procedures.running.contains_key(&OperationId::BACKGROUND) {
-            let procedure = Procedure::finish(transactions);
-            self.add_procedure(OperationId::BACKGROUND, procedure, None, (Level::Quorum, Time::NEVER));
-            self.resume(now, OperationId::BACKGROUND);
-        }
+        self.procedures.next_sweep = (!transactions.is_empty()).then(|| Procedure::sweep(transactions));
+        self.procedures.start_deferred(now);
     }
 }
+
+/// The number of procedures from which no further key is unblocked. Its requests then wait until their deadlines.
+const MAX_PROCEDURES: usize = 16_384;
+/// The most commits whose clean-up waits for its turn. The sweeps finish the others.
+const MAX_DEFERRED: usize = 64;

@@ -16,9 +16,15 @@
 //! A transaction that only reads needs steps 1 and 4. One that names a single key needs step 1 and one write.
 //!
 //! # Dead coordinators
-//! A request that meets an intent reads the record. If that is pending, it waits briefly, and then aborts the transaction.
-//! It resolves the intent, and reads the key again. An older transaction that has intents of its own does not wait, so
-//! there is no deadlock ("wound-wait", Rosenkrantz et al., 1978). Replicas [finish](Procedure::finish) the other transactions.
+//! A request that meets an intent has it [removed](Procedure::unblock), and reads the key again. If the record is pending, its
+//! transaction gets the time that its round trips take, and is then aborted. An older transaction that has intents of its
+//! own does not wait, so there is no deadlock ("wound-wait", Rosenkrantz et al., 1978). Replicas [sweep](Procedure::sweep)
+//! the other transactions. Safety depends on no wait: the record alone decides.
+//!
+//! # Clean-up
+//! No clean-up ends with a request. On a slow network it takes longer than a request may, so each would start it over. A
+//! request only waits for it ([`Demand::Unblock`]), and a commit that runs out of time hands the rest on ([`Demand::Defer`]).
+//! Several nodes may clean up the same keys. A step that meets a rival waits, and then looks whether it is still needed.
 //!
 //! # Driving it
 //! A [`Procedure`] does no I/O. Call [`Procedure::resume`], carry out its [`Demand`], and resume it with the results.
@@ -33,7 +39,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use xxhash_rust::xxh3::xxh3_64;
 
 use self::coroutine::Context;
-pub use self::coroutine::{Clocks, Demand, KeyStep, Phase, Procedure, StepFailure, StepResult, StepSuccess};
+pub use self::coroutine::{Blocker, Clocks, Demand, KeyStep, Phase, Procedure, StepFailure, StepResult, StepSuccess};
 use self::record::Record;
 pub use self::record::is_committed;
 use crate::types::sync::Arc;
@@ -67,40 +73,66 @@ impl From<Box<StepFailure>> for TransactionError {
 }
 
 impl Procedure<Conclusion> {
-    /// Runs a transaction, and repeats it after a conflict. It waits up to `max_wait` for another that is pending.
+    /// Runs a transaction, and repeats it after a conflict. For `max_wait` see [`Blocker`].
     pub fn commit(transaction: Arc<Transaction>, max_wait: Duration) -> Self {
-        Procedure::new(|context| async move { Coordinator { context, max_wait }.run(&transaction).await })
+        Procedure::new(|context| async move { Coordinator::new(context, max_wait).run(&transaction).await })
     }
 
-    /// Removes the intent of `transaction` from `key`, so that a request can go on.
-    pub fn unblock(transaction: TransactionId, key: Key, max_wait: Duration) -> Self {
+    /// Waits until a blocker is out of the way, so that a request can go on.
+    pub fn wait_for(blocker: Blocker) -> Self {
+        Procedure::new(|context| async move { conclusion(context.unblock(blocker).await) })
+    }
+
+    /// Decides a blocker, and resolves its intents. The keys must be read again: if the record is missing, the transaction
+    /// may also have committed and cleaned up meanwhile.
+    pub fn unblock(Blocker { transaction, keys, max_wait }: Blocker) -> Self {
         Procedure::new(|context| async move {
-            Coordinator { context, max_wait }.unblock(transaction, &[key], max_wait).await?;
-            Ok(Vec::new())
+            let coordinator = Coordinator::new(context, max_wait);
+            let record = coordinator.decide(transaction, max_wait).await?;
+            conclusion(coordinator.resolve(transaction, record.is_committed, &keys).await)
         })
     }
 
     /// Ends transactions that their coordinators have left. Each comes with keys that are known to have its intent.
     pub fn finish(transactions: BTreeMap<TransactionId, Vec<Key>>) -> Self {
+        Procedure::new(
+            |context| async move { Coordinator::new(context, Duration::ZERO).finish_all(transactions).await },
+        )
+    }
+
+    /// Like [`Procedure::finish`], beside clients. It takes a few keys at a time, and a transaction that is only slow gets
+    /// its time.
+    pub fn sweep(transactions: BTreeMap<TransactionId, Vec<Key>>) -> Self {
         Procedure::new(|context| async move {
-            let coordinator = Coordinator { context, max_wait: Duration::ZERO };
-            let mut conclusion = Ok(Vec::new());
-            // One that lacks a quorum must not hold up the others.
-            for (transaction, keys) in transactions {
-                if let Err(failure) = coordinator.finish(transaction, keys).await {
-                    conclusion = Err(failure.into());
-                }
-            }
-            conclusion
+            Coordinator::in_background(context, max_wait(Duration::MAX)).finish_all(transactions).await
         })
     }
+
+    /// Decides a transaction that has written `keys`, and whose commit was indeterminate. Then it cleans up.
+    fn settle(id: TransactionId, keys: Vec<Key>) -> Self {
+        Procedure::new(|context| async move {
+            conclusion(Coordinator::in_background(context, Duration::ZERO).finish(id, keys).await)
+        })
+    }
+
+    /// Cleans up after a transaction whose `record` is final.
+    fn clean_up(id: TransactionId, record: Record) -> Self {
+        Procedure::new(|context| async move {
+            conclusion(Coordinator::in_background(context, Duration::ZERO).clean_up(id, &record, &record.keys).await)
+        })
+    }
+}
+
+/// Returns the conclusion of a procedure that reads nothing for a client.
+fn conclusion(result: Result<(), Box<StepFailure>>) -> Conclusion {
+    result.map(|()| Vec::new()).map_err(TransactionError::Failed)
 }
 
 impl Procedure<Result<bool, Box<StepFailure>>> {
     /// Returns whether a transaction has committed. One that is pending is aborted.
     pub fn decide(transaction: TransactionId) -> Self {
         Procedure::new(|context| async move {
-            let record = Coordinator { context, max_wait: Duration::ZERO }.decide(transaction, Duration::ZERO).await?;
+            let record = Coordinator::new(context, Duration::ZERO).decide(transaction, Duration::ZERO).await?;
             Ok(record.is_committed)
         })
     }
@@ -109,8 +141,10 @@ impl Procedure<Result<bool, Box<StepFailure>>> {
 /// The steps of the protocol.
 struct Coordinator {
     context: Context,
-    /// The longest wait for a pending transaction.
+    /// See [`Blocker::max_wait`].
     max_wait: Duration,
+    /// The most intents that are resolved at once.
+    window: usize,
 }
 
 /// The state of a key that validation compares: its id, and whether it has a value. A missing key's id is its floor, so
@@ -118,6 +152,15 @@ struct Coordinator {
 type KeyState = (Version, bool);
 
 impl Coordinator {
+    fn new(context: Context, max_wait: Duration) -> Coordinator {
+        Coordinator { context, max_wait, window: WINDOW }
+    }
+
+    /// Returns a coordinator for work that no client waits for.
+    fn in_background(context: Context, max_wait: Duration) -> Coordinator {
+        Coordinator { context, max_wait, window: BACKGROUND_WINDOW }
+    }
+
     async fn run(&self, transaction: &Transaction) -> Conclusion {
         let Some(first_key) = transaction.first_key() else { return Ok(Vec::new()) };
         for conflicts in 0..MAX_ATTEMPTS {
@@ -191,7 +234,9 @@ impl Coordinator {
         seen: &BTreeMap<Key, KeyState>,
     ) -> Result<(), TransactionError> {
         let record_key = Key::record(id);
-        let mut record = Record { is_committed: false, keys: transaction.writes.keys().cloned().collect() };
+        let keys = transaction.writes.keys().cloned().collect();
+        let read_windows = u16::try_from(seen.len() / WINDOW).unwrap_or(u16::MAX);
+        let mut record = Record { is_committed: false, keys, read_windows };
         // The record comes first: a request that finds none removes the intent.
         let create = KeyStep::Put { value: Some(record.encode()), expires: None };
         self.context.run_one(Phase::CreateRecord, &record_key, create).await?;
@@ -205,12 +250,15 @@ impl Coordinator {
             result = self.take_effect(&record_key, record.commit()).await;
         }
         if let Err(TransactionError::Indeterminate(_)) = result {
+            self.context.defer(Procedure::settle(id, record.keys)).await;
             return result;
         }
 
-        // The outcome is certain now. If the rest fails, the replicas finish it.
+        // The outcome is certain now, whatever becomes of the rest.
         record.is_committed = result.is_ok();
-        let _ = self.clean_up(id, &record, &record.keys).await;
+        if self.clean_up(id, &record, &record.keys).await.is_err() {
+            self.context.defer(Procedure::clean_up(id, record)).await;
+        }
         result
     }
 
@@ -269,15 +317,57 @@ impl Coordinator {
 
     /// Resolves as many of the intents on `keys` as it can.
     async fn resolve(&self, id: TransactionId, is_committed: bool, keys: &[Key]) -> Result<(), Box<StepFailure>> {
+        let mut result = Ok(());
+        for window in keys.chunks(self.window) {
+            result = result.and(self.resolve_window(id, is_committed, window.to_vec()).await);
+        }
+        result
+    }
+
+    async fn resolve_window(
+        &self,
+        id: TransactionId,
+        is_committed: bool,
+        mut keys: Vec<Key>,
+    ) -> Result<(), Box<StepFailure>> {
         let step = KeyStep::Intent(IntentChange::Resolve { transaction: id, is_committed });
         let phase = if is_committed { Phase::ApplyIntents } else { Phase::RemoveIntents };
-        let mut failure = None;
-        for window in keys.chunks(WINDOW) {
-            let steps = window.iter().map(|key| (key.clone(), step.clone())).collect();
-            let results = self.context.run(phase, steps).await;
-            failure = failure.or(results.into_iter().find_map(Result::err));
+        let mut defeats = 0;
+        while !keys.is_empty() {
+            let started = self.context.clocks().now;
+            let steps = keys.drain(..).map(|key| (key, step.clone())).collect();
+            let mut contended = Vec::new();
+            for failure in self.context.run(phase, steps).await.into_iter().filter_map(Result::err) {
+                if !failure.is_contended() || defeats == MAX_DEFEATS {
+                    return Err(failure);
+                }
+                contended.push(failure.key);
+            }
+            if contended.is_empty() {
+                break;
+            }
+
+            self.give_way(started, defeats).await;
+            defeats += 1;
+            // The rival may have resolved them. A get finds that out without disturbing it.
+            let gets = contended.iter().map(|key| (key.clone(), KeyStep::Get)).collect();
+            for (key, result) in contended.into_iter().zip(self.context.run(Phase::Read, gets).await) {
+                if result?.entry.intent().is_some_and(|intent| intent.transaction == id) {
+                    keys.push(key);
+                }
+            }
         }
-        failure.map_or(Ok(()), Err)
+        Ok(())
+    }
+
+    /// Waits after a step that has met a rival. The limit of the wait is the time since the step `started`, doubled for each
+    /// of the earlier `defeats`.
+    async fn give_way(&self, started: Time, defeats: u32) {
+        let Clocks { now, version } = self.context.clocks();
+        let limit = now.since(started).max(FIRST_PAUSE).times(1 << defeats).min(MAX_RIVAL_PAUSE);
+        // No other node has this version, so its hash is as good as a random number.
+        let random = xxh3_64(version.to_string().as_bytes());
+        self.context.pause(Duration::from_micros(1 + random % limit.as_micros())).await;
     }
 
     /// Runs a `step` on each key, and passes its entry and the time to `visit`. If an entry has an intent that is not its
@@ -307,7 +397,8 @@ impl Coordinator {
                 }
                 for (other, keys) in blocked {
                     let is_older = own.is_some_and(|own| own < other);
-                    self.unblock(other, &keys, if is_older { Duration::ZERO } else { self.max_wait }).await?;
+                    let max_wait = if is_older { Duration::ZERO } else { self.max_wait };
+                    self.context.unblock(Blocker { transaction: other, keys: keys.clone(), max_wait }).await?;
                     open.extend(keys);
                 }
             }
@@ -315,44 +406,59 @@ impl Coordinator {
         Ok(())
     }
 
-    /// Decides a transaction, and resolves its intents on `keys`. The caller must read them again: if the record is
-    /// missing, the transaction may also have committed and cleaned up meanwhile.
-    async fn unblock(&self, id: TransactionId, keys: &[Key], max_wait: Duration) -> Result<(), Box<StepFailure>> {
-        let record = self.decide(id, max_wait).await?;
-        self.resolve(id, record.is_committed, keys).await
+    async fn finish_all(&self, transactions: BTreeMap<TransactionId, Vec<Key>>) -> Conclusion {
+        let mut result = Ok(());
+        // One that lacks a quorum must not hold up the others.
+        for (transaction, keys) in transactions {
+            result = result.and(self.finish(transaction, keys).await);
+        }
+        conclusion(result)
     }
 
     /// Decides a transaction, and cleans up after it. `known` are keys that have its intent.
     async fn finish(&self, id: TransactionId, known: Vec<Key>) -> Result<(), Box<StepFailure>> {
-        let record = self.decide(id, Duration::ZERO).await?;
+        let record = self.decide(id, self.max_wait).await?;
         let keys: BTreeSet<Key> = record.keys.iter().cloned().chain(known).collect();
         self.clean_up(id, &record, &Vec::from_iter(keys)).await
     }
 
-    /// Returns the final record of a transaction. Aborts it if it is still pending at the age of `max_wait`.
+    /// Returns the final record of a transaction. Aborts it if it is still pending at the end of its [`patience`].
     async fn decide(&self, id: TransactionId, max_wait: Duration) -> Result<Record, Box<StepFailure>> {
         let key = Key::record(id);
-        // The other coordinator's clock may be ahead.
-        let mut left = max_wait.min(id.version.time.plus(max_wait).since(self.context.clocks().now));
+        // The other coordinator's clock may be ahead, so from here on the age is the sum of the waits.
+        let mut age = self.context.clocks().now.since(id.version.time);
         let mut pause = FIRST_PAUSE;
+        let (mut reads, mut read_time) = (0, Duration::ZERO);
+        let mut defeats = 0;
         loop {
+            let started = self.context.clocks().now;
             let entry = self.context.run_one(Phase::ReadRecord, &key, KeyStep::Get).await?.entry;
             let Some(record) = entry.value.as_deref().and_then(Record::decode) else { return Ok(Record::default()) };
             if record.is_committed {
                 return Ok(record);
             }
 
+            let now = self.context.clocks().now;
+            reads += 1;
+            read_time = read_time.plus(now.since(started));
+            age = age.plus(now.since(started));
+            let left = patience(max_wait, read_time.divided_by(reads), &record).minus(age);
             if left > Duration::ZERO {
                 self.context.pause(pause.min(left)).await;
-                left = left.minus(pause);
+                age = age.plus(pause.min(left));
                 pause = pause.plus(pause).min(MAX_PAUSE);
                 continue;
             }
+
             // The condition fails if the transaction has just committed. The next read tells, also after a lost answer.
             match self.context.run_one(Phase::Abort, &key, record.delete()).await {
                 Ok(StepSuccess { has_written: true, .. }) => return Ok(record),
-                Err(failure) if !failure.is_contended() => return Err(failure),
-                _ => {}
+                Ok(_) => {}
+                Err(failure) if !failure.is_contended() || defeats == MAX_DEFEATS => return Err(failure),
+                Err(_) => {
+                    self.give_way(now, defeats).await;
+                    defeats += 1;
+                }
             }
         }
     }
@@ -370,13 +476,32 @@ fn backoff(id: TransactionId, conflicts: u32) -> Duration {
     Duration::from_micros(1 + xxh3_64(&id.token.0.to_le_bytes()) % limit)
 }
 
-/// Returns the time for which a request with this `timeout` waits for a pending transaction: a quarter, at most 250 ms.
+/// Returns the age up to which a transaction may stay pending, if a read of its record takes `round_trip`.
+fn patience(max_wait: Duration, round_trip: Duration, record: &Record) -> Duration {
+    if max_wait == Duration::ZERO {
+        return Duration::ZERO;
+    }
+    let windows = (record.keys.len() / WINDOW) as u64 + u64::from(record.read_windows);
+    max_wait.max(round_trip.times(PATIENCE_ROUND_TRIPS + windows * ROUND_TRIPS_PER_WINDOW))
+}
+
+/// Returns the [`Blocker::max_wait`] of a request with this `timeout`: a quarter, at most 250 ms.
 pub fn max_wait(timeout: Duration) -> Duration {
     timeout.min(Duration::SECOND).divided_by(4)
 }
 
 /// The most keys whose steps run at once. It bounds the memory for their old values, and the burst of messages.
 const WINDOW: usize = 256;
+/// The same for clean-up in the background. Clients' requests queue behind it, and each replica may be sweeping.
+const BACKGROUND_WINDOW: usize = 8;
+/// A commit is decided after seven round trips. Some may have to be repeated.
+const PATIENCE_ROUND_TRIPS: u64 = 10;
+/// A further window of written keys takes three, and one of read keys two.
+const ROUND_TRIPS_PER_WINDOW: u64 = 4;
+/// The most rivals after which a step of clean-up is tried again. The next request or sweep starts anew.
+const MAX_DEFEATS: u32 = 6;
+/// The longest wait after such a rival: half the time between two sweeps.
+const MAX_RIVAL_PAUSE: Duration = Duration::from_secs(5);
 /// The first wait for another transaction: about the time of one of its steps.
 const FIRST_PAUSE: Duration = Duration::from_millis(4);
 /// The longest time between two looks at a pending record.

@@ -83,10 +83,14 @@ impl Transaction {
         self.writes.keys().any(|key| matches!(self.conditions.get(key), Some(Condition::Version(_))))
     }
 
-    /// Returns the time that it may take: the `timeout` of a request, and as much again for every thousand keys.
+    /// Returns the time that it may take: the `timeout` of a request, as much again if it needs a record, and as much again
+    /// for every thousand keys.
     pub fn timeout(&self, timeout: Duration) -> Duration {
         let keys = self.conditions.len() + self.reads.len() + self.writes.len();
-        timeout.times(1 + keys as u64 / 1_000)
+        // A write and any other key take eleven round trips, and every other request about five at most.
+        let mut named = self.conditions.keys().chain(&self.reads).chain(self.writes.keys());
+        let needs_record = self.writes.keys().next().is_some_and(|written| named.any(|key| key != written));
+        timeout.times(1 + u64::from(needs_record) + keys as u64 / 1_000)
     }
 
     /// Checks its size, and that no value has more than `max_value` bytes.

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use kvsim::internals::api::{Backend, Condition, KeyAction, KeyChange, KeyRequest, KeyWrite, Simulator, Transaction};
-use kvsim::internals::cluster::{Backing, Rig};
+use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
 use kvsim::internals::storage::MemoryDisk;
 use kvsim::internals::types::{Key, Rng};
 use kvsim::simulator::{ErrorCode, RequestOptions};
 use kvsim::{Cluster, Duration, Time};
 
+use super::hot_keys::{Load, set_latency};
 use super::workload::assert_sound;
 use super::{cluster_of, cluster_on, small};
 use crate::campaign::plan::SeedPlan;
@@ -174,6 +175,128 @@ fn transaction_is_atomic_across_a_reopening() {
         cluster.add_node("node4", 1.0).unwrap();
         first_two(&mut cluster)
     });
+}
+
+/// Returns `nodes` nodes with accounts, on a network with this latency.
+fn slow_cluster(nodes: u32, latency_ms: f64, timeout: Duration) -> Cluster {
+    let mut cluster = cluster_of(nodes, ClusterConfig { timeout, ..small(1) });
+    open_accounts(&mut cluster);
+    set_latency(&mut cluster, latency_ms);
+    cluster
+}
+
+/// Returns a transfer that reads both of its accounts, and so takes all eleven round trips.
+fn checked_transfer() -> KeyRequest {
+    let conditions = [0, 1].map(|index| (account(index), Condition::Present)).into();
+    request(Transaction { conditions, ..set(&[(0, 90), (1, 110)]) }, Some("node1"))
+}
+
+#[test]
+fn commit_at_75_ms_fits_the_default_timeout() {
+    let mut cluster = slow_cluster(5, 75.0, Duration::SECOND);
+    for _ in 0..2 {
+        cluster.call(checked_transfer()).unwrap();
+    }
+}
+
+#[test]
+fn readers_spare_a_slow_commit() {
+    let mut cluster = slow_cluster(5, 300.0, Duration::from_secs(5));
+    let mut id = cluster.start(checked_transfer()).unwrap();
+    let mut answer = None;
+    while answer.is_none() {
+        cluster.start_get(b"account0", &RequestOptions::default()).unwrap();
+        cluster.advance(Duration::from_millis(100));
+        answer = cluster.poll(&mut id);
+    }
+    assert!(matches!(answer, Some(Ok(_))), "{answer:?}");
+}
+
+/// Each step takes longer than the time between two sweeps.
+#[test]
+#[ignore = "slow"]
+fn sweeps_spare_a_slow_commit() {
+    let mut cluster = slow_cluster(3, 2_500.0, Duration::from_secs(3_600));
+    cluster.call(checked_transfer()).unwrap();
+}
+
+/// The deadline comes before the commit step, in it, or after it. No request and no sweep helps.
+#[test]
+fn clean_up_outlives_its_commit() {
+    for (latency_ms, balances) in [(200.0, [100, 100]), (150.0, [90, 110]), (130.0, [90, 110])] {
+        let mut cluster = slow_cluster(3, latency_ms, Duration::SECOND);
+        drop(cluster.call(checked_transfer()));
+        assert!(has_intents(&mut cluster));
+        cluster.advance(Duration::from_secs(3));
+        assert!(!has_intents(&mut cluster), "{latency_ms} ms");
+        assert_eq!(first_two(&mut cluster), balances);
+    }
+}
+
+/// Kills the coordinator of a transfer when it has placed its intents.
+fn abandon_transfer(cluster: &mut Cluster) {
+    cluster.start(checked_transfer()).unwrap();
+    while !has_intents(cluster) {
+        cluster.step();
+    }
+    cluster.kill("node1").unwrap();
+    cluster.advance(Duration::from_secs(2));
+    cluster.take_answers();
+}
+
+/// No get lives long enough to read the key and the record, let alone to abort the transaction.
+#[test]
+fn clean_up_outlives_its_readers() {
+    let mut cluster = slow_cluster(5, 200.0, Duration::SECOND);
+    abandon_transfer(&mut cluster);
+    let load = Load::reads(b"account0", 100);
+    assert!(load.run(&mut cluster, 100) > 0);
+    load.assert_plain(&mut cluster, 10);
+}
+
+#[test]
+fn many_readers_share_one_clean_up() {
+    let mut cluster = slow_cluster(5, 1.0, Duration::SECOND);
+    abandon_transfer(&mut cluster);
+    let load = Load { every: Duration::from_micros(200), ..Load::reads(b"account0", 1) };
+    assert_eq!(load.run(&mut cluster, 400), 0);
+    load.assert_plain(&mut cluster, 20);
+}
+
+/// All replicas sweep at once.
+#[test]
+#[ignore = "slow"]
+fn rival_sweeps_end_on_a_slow_network() {
+    for latency_ms in [150.0, 300.0] {
+        let mut cluster = slow_cluster(5, latency_ms, Duration::from_secs(5));
+        abandon_transfer(&mut cluster);
+        cluster.advance(Duration::from_secs(30));
+        assert!(!has_intents(&mut cluster), "{latency_ms} ms");
+    }
+}
+
+#[test]
+fn sweep_takes_few_keys_at_a_time() {
+    let mut cluster = cluster_of(3, small(1));
+    cluster.start(request(set(&Vec::from_iter((0..40).map(|index| (index, 1)))), Some("node1"))).unwrap();
+    while !has_intents(&mut cluster) {
+        cluster.step();
+    }
+    cluster.advance(Duration::MILLISECOND);
+    cluster.kill("node1").unwrap();
+    cluster.advance(Duration::from_secs(19));
+
+    let mut most = 0;
+    while has_intents(&mut cluster) {
+        cluster.step();
+        let tasks = cluster
+            .world_view()
+            .processes()
+            .map(|(_, it)| it.node.tasks().filter(|task| !task.is_answered()).count())
+            .max();
+        most = most.max(tasks.unwrap());
+    }
+    assert!((1..=16).contains(&most), "{most}");
 }
 
 #[test]

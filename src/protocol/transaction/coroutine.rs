@@ -8,9 +8,10 @@ use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::{self, Poll, Waker};
 
+use super::{Conclusion, TransactionError};
 use crate::protocol::operation::{Outcome, Unavailable};
 use crate::types::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use crate::types::{Duration, Entry, IntentChange, Key, KeyChange, Time, Value, Version, named_enum};
+use crate::types::{Duration, Entry, IntentChange, Key, KeyChange, Time, TransactionId, Value, Version, named_enum};
 
 /// A procedure that ends with a `T`. Equal inputs give equal demands.
 pub struct Procedure<T> {
@@ -25,8 +26,30 @@ pub enum Demand<T> {
     Run(Phase, Vec<(Key, KeyStep)>),
     /// Resume after this time, without results.
     Pause(Duration),
+    /// Run [`Procedure::unblock`], and resume with its [results](Blocker::results). One run may serve several procedures, and
+    /// go on after they have ended.
+    Unblock(Blocker),
+    /// Resume at once, without results, and run this clean-up in the background. It may be dropped: a sweep does the same.
+    Defer(Procedure<Conclusion>),
     /// The procedure has ended. Do not resume it.
     Done(T),
+}
+
+/// A transaction whose intents are in the way of a request.
+#[derive(Clone, Debug)]
+pub struct Blocker {
+    pub transaction: TransactionId,
+    /// The keys on which the request has met them.
+    pub keys: Vec<Key>,
+    /// The wait for the transaction on a fast network, if it is pending. With zero it is aborted at once on any network.
+    pub max_wait: Duration,
+}
+
+impl Blocker {
+    /// Returns the answer to a [`Demand::Unblock`] whose procedure has ended so: nothing, or the step that has failed.
+    pub fn results(conclusion: &Conclusion) -> Vec<StepResult> {
+        if let Err(TransactionError::Failed(failure)) = conclusion { vec![Err(failure.clone())] } else { Vec::new() }
+    }
 }
 
 /// An operation on one key.
@@ -89,6 +112,11 @@ pub struct StepFailure {
 }
 
 impl StepFailure {
+    /// Returns the failure of a step for which no time was left.
+    pub fn too_late(key: Key) -> Box<StepFailure> {
+        Box::new(StepFailure { key, outcome: Ok(Outcome::Contended { may_have_written: false }) })
+    }
+
     /// Returns `true` if a step that writes may still take effect.
     pub fn may_have_written(&self) -> bool {
         matches!(self.outcome, Ok(Outcome::Indeterminate(_) | Outcome::Contended { may_have_written: true }))
@@ -125,6 +153,8 @@ impl<T> Procedure<T> {
         match self.context.mailbox().demand.take() {
             Some(Demand::Run(phase, steps)) => Demand::Run(phase, steps),
             Some(Demand::Pause(time)) => Demand::Pause(time),
+            Some(Demand::Unblock(blocker)) => Demand::Unblock(blocker),
+            Some(Demand::Defer(clean_up)) => Demand::Defer(clean_up),
             _ => unreachable!("a procedure waits only for its driver"),
         }
     }
@@ -162,6 +192,16 @@ impl Context {
 
     pub async fn pause(&self, time: Duration) {
         self.wait_for(Demand::Pause(time)).await;
+    }
+
+    pub async fn unblock(&self, blocker: Blocker) -> Result<(), Box<StepFailure>> {
+        self.wait_for(Demand::Unblock(blocker)).await;
+        let failure = self.mailbox().results.pop().and_then(Result::err);
+        failure.map_or(Ok(()), Err)
+    }
+
+    pub async fn defer(&self, clean_up: Procedure<Conclusion>) {
+        self.wait_for(Demand::Defer(clean_up)).await;
     }
 
     async fn wait_for(&self, demand: Demand<()>) {

@@ -11,15 +11,22 @@ pub(super) struct Record {
     pub is_committed: bool,
     /// The written keys, in order.
     pub keys: Vec<Key>,
+    /// The number of full windows of keys that the transaction reads. Others wait that much longer while it is pending.
+    pub read_windows: u16,
 }
 
 impl Record {
-    /// Returns its bytes: 0 for pending or 1 for committed, then each key after its length in two bytes.
+    /// Returns its bytes: 0 for pending or 1 for committed, then each key after its length in two bytes. A pending
+    /// record with `read_windows` ends with the length 0 and their number.
     pub fn encode(&self) -> Value {
         let mut bytes = vec![u8::from(self.is_committed)];
         for key in &self.keys {
             bytes.put_u16_le(key.bytes().len() as u16);
             bytes.put_slice(key.bytes());
+        }
+        if !self.is_committed && self.read_windows > 0 {
+            bytes.put_u16_le(0);
+            bytes.put_u16_le(self.read_windows);
         }
         bytes.into()
     }
@@ -30,15 +37,18 @@ impl Record {
         let mut rest = rest;
         let mut keys = Vec::new();
         while !rest.is_empty() {
+            if let (0, &[0, 0, low, high]) = (state, rest) {
+                return Some(Record { is_committed: false, keys, read_windows: u16::from_le_bytes([low, high]) });
+            }
             let length = usize::from(rest.try_get_u16_le().ok()?);
             keys.push(Key::new(rest.split_off(..length)?).ok()?);
         }
-        Some(Record { is_committed: *state == 1, keys })
+        Some(Record { is_committed: *state == 1, keys, read_windows: 0 })
     }
 
     /// Returns the step that commits, if the record is still this pending one.
     pub fn commit(&self) -> KeyStep {
-        let committed = Record { is_committed: true, keys: self.keys.clone() };
+        let committed = Record { is_committed: true, ..self.clone() };
         self.replace_by(Some(committed.encode()))
     }
 

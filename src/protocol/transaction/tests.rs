@@ -61,7 +61,8 @@ impl Keys {
                     phases.push((phase, steps[0].1.round_trips()));
                     steps.iter().map(|(key, step)| Ok(self.run(key, step))).collect()
                 }
-                Demand::Pause(_) => Vec::new(),
+                Demand::Unblock(blocker) => Blocker::results(&self.run_alone(Procedure::unblock(blocker)).0),
+                Demand::Pause(_) | Demand::Defer(_) => Vec::new(),
                 Demand::Done(conclusion) => return (conclusion, phases),
             };
         }
@@ -88,6 +89,10 @@ struct Client {
     transaction: Transaction,
     /// `None` once it has ended or died.
     procedure: Option<Procedure<Conclusion>>,
+    /// The procedure that waits for the running one to unblock it.
+    blocked: Option<Procedure<Conclusion>>,
+    /// The clean-up that it has handed on.
+    deferred: Option<Procedure<Conclusion>>,
     /// The steps that have not run, with their numbers. Those of a dead client still arrive.
     due: Vec<(usize, Key, KeyStep)>,
     results: BTreeMap<usize, StepResult>,
@@ -101,6 +106,8 @@ impl Client {
         Client {
             transaction,
             procedure: Some(procedure),
+            blocked: None,
+            deferred: None,
             due: Vec::new(),
             results: BTreeMap::new(),
             priority,
@@ -129,6 +136,12 @@ impl Client {
             match procedure.resume(keys.tick(), std::mem::take(&mut self.results).into_values().collect()) {
                 Demand::Run(_, steps) => self.due = (0..).zip(steps).map(|(at, (key, step))| (at, key, step)).collect(),
                 Demand::Pause(_) => self.priority = rng.below(PRIORITIES),
+                Demand::Unblock(blocker) => self.blocked = self.procedure.replace(Procedure::unblock(blocker)),
+                Demand::Defer(clean_up) => self.deferred = Some(clean_up),
+                Demand::Done(conclusion) if self.blocked.is_some() => {
+                    self.results = Blocker::results(&conclusion).into_iter().enumerate().collect();
+                    self.procedure = self.blocked.take();
+                }
                 Demand::Done(conclusion) => {
                     self.end = Some((keys.now, conclusion));
                     self.procedure = None;
@@ -223,12 +236,14 @@ fn run_schedule(seed: u64) -> Vec<Client> {
         if rng.below(switch_odds) == 0 {
             client.priority = rng.below(client.priority + 1);
         }
+        let deferred = client.deferred.take();
         match rng.below(200) {
             0 => client.procedure = None,
             1 | 2 => keys.purge(),
             3 => clients.push(Client::new(Transaction::default(), Procedure::finish(keys.unfinished()), PRIORITIES)),
             _ => {}
         }
+        clients.extend(deferred.map(|clean_up| Client::new(Transaction::default(), clean_up, rng.below(PRIORITIES))));
     }
 
     keys.run_alone(Procedure::finish(keys.unfinished())).0.unwrap();
@@ -288,11 +303,21 @@ fn repeated_reads_count_towards_the_limit() {
 
 #[test]
 fn record_survives_encoding_and_rejects_truncation() {
-    let record = Record { is_committed: true, keys: vec![key("x"), key("apple")] };
+    let record = Record { is_committed: true, keys: vec![key("x"), key("apple")], read_windows: 0 };
     let bytes = record.encode();
     assert_eq!(&bytes[..], b"\x01\x01\x00x\x05\x00apple");
     assert_eq!(Record::decode(&bytes), Some(record));
     assert!([&bytes[..0], &bytes[..2], &bytes[..8], b"\x02"].iter().all(|bytes| Record::decode(bytes).is_none()));
+}
+
+#[test]
+fn only_a_pending_record_counts_its_reads() {
+    let pending = Record { is_committed: false, keys: vec![key("x")], read_windows: 3 };
+    assert_eq!(Record::decode(&pending.encode()).as_ref(), Some(&pending));
+    let round_trip = Duration::SECOND;
+    assert_eq!(patience(FIRST_PAUSE, round_trip, &pending), round_trip.times(22));
+    assert_eq!(patience(Duration::ZERO, round_trip, &pending), Duration::ZERO);
+    assert_eq!(&Record { is_committed: true, ..pending }.encode()[..], b"\x01\x01\x00x");
 }
 
 #[test]
