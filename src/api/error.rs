@@ -369,13 +369,13 @@ impl Error {
             Self::Contended { may_have_written: false } => {
                 error("busy: the request waited for other updates of the key until its deadline".to_owned())
                     .unchanged()
-                    .hint("try again, with fewer clients on this key")
+                    .hint("try again, with fewer clients on this key; on a slow network, raise --timeout")
             }
             Self::NoMajority { of, needed, reachable, missing, is_disk_full, restore } => {
                 let votes = format!("{needed} {} needed, {reachable} reachable", answers(*needed));
                 let remedy = match is_disk_full {
                     true => format!("{}try again", first_remedy(missing, restore.as_deref())),
-                    false => format!("{}, or start with a higher --timeout if they are only slow", node_remedy(missing, restore.as_deref())),
+                    false => step_remedy(missing, restore.as_deref()),
                 };
                 error(format!("no quorum for {of}: {votes}{}", reasons(missing)))
                     .unchanged()
@@ -624,6 +624,9 @@ fn first_remedy(missing: &[(String, Absence)], restore: Option<&str>) -> String 
 /// Returns the remedies for a read that got too few `answers`. Without any, a lower level would not help.
 fn read_timeout_hint(answers: usize, missing: &[(String, Absence)], restore: Option<&str>) -> String {
     match answers {
+        0 if restore.is_none() && !missing.is_empty() && missing.iter().all(|(_, why)| *why == Absence::NoAnswer) => {
+            format!("{}, or try through another node (at the prompt: --via NODE)", node_remedy(missing, restore))
+        }
         0 if restore.is_none() && missing.iter().all(|(_, why)| *why != Absence::Overloaded) => {
             "try again, or through another node (at the prompt: --via NODE)".to_owned()
         }
@@ -633,15 +636,47 @@ fn read_timeout_hint(answers: usize, missing: &[(String, Absence)], restore: Opt
 }
 
 /// Returns the remedy that makes the `missing` nodes answer again. The step to `restore` replicas counts first.
-pub(crate) fn node_remedy<'a>(missing: &[(String, Absence)], restore: Option<&'a str>) -> &'a str {
+pub(crate) fn node_remedy(missing: &[(String, Absence)], restore: Option<&str>) -> String {
     if let Some(restore) = restore {
-        return restore;
+        return restore.to_owned();
     }
-    match missing.iter().filter(|(_, why)| *why == Absence::Overloaded).count() {
-        0 => "bring nodes back",
-        overloaded if overloaded == missing.len() => "lower the load until the queues drain",
-        _ => "bring nodes back and lower the load",
+    let nodes = |has_cause: fn(&Absence) -> bool| -> Vec<String> {
+        missing.iter().filter(|(_, why)| has_cause(why)).map(|(node, _)| node.clone()).collect()
+    };
+    let if_any = |has_cause, remedy: &str| (!nodes(has_cause).is_empty()).then(|| remedy.to_owned());
+    let of_disks = |is_full, failed: Vec<String>| (!failed.is_empty()).then(|| disk_remedy(is_full, &failed));
+
+    let for_known_causes = [
+        if_any(|why| matches!(why, Absence::Down | Absence::CoordinatorDied), "bring nodes back"),
+        if_any(|why| matches!(why, Absence::Paused | Absence::CoordinatorPaused), "resume the paused nodes"),
+        if_any(|why| matches!(why, Absence::PartitionedFrom(_)), "heal the partition"),
+        of_disks(true, nodes(|why| matches!(why, Absence::DiskFull | Absence::ReadOnly))),
+        of_disks(false, nodes(|why| matches!(why, Absence::Stopped | Absence::DiskFailed))),
+        if_any(|why| *why == Absence::Overloaded, "lower the load until the queues drain"),
+    ];
+    let remedies: Vec<String> = for_known_causes.into_iter().flatten().collect();
+    if !remedies.is_empty() {
+        return remedies.join(" and ");
     }
+
+    // A silent node may well be up.
+    let is_believed_down = |why: &Absence| matches!(why, Absence::BelievedDownBy(_));
+    if_any(is_believed_down, "wait until the coordinator hears the nodes (restart any that are down)")
+        .or_else(|| {
+            if_any(|why| *why == Absence::NoAnswer, "raise --timeout if the nodes are slow (restart any that are down)")
+        })
+        .unwrap_or_else(|| "wait a moment".to_owned())
+}
+
+/// Returns the remedy for a step of a transaction. Its coordinator may be the node that is cut off.
+fn step_remedy(missing: &[(String, Absence)], restore: Option<&str>) -> String {
+    let may_be_cut_off =
+        |why: &Absence| matches!(why, Absence::PartitionedFrom(_) | Absence::BelievedDownBy(_) | Absence::NoAnswer);
+    let remedy = node_remedy(missing, restore);
+    if missing.iter().any(|(_, why)| may_be_cut_off(why)) {
+        return format!("{remedy}, or use another coordinator if this one is cut off (--via NODE)");
+    }
+    remedy
 }
 
 /// Formats nodes with their reasons: ` (node2: down, node3: recovering)`.

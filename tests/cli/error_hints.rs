@@ -241,6 +241,32 @@ fn e201_lower_level_or_restart_succeeds() {
     advised(failing, "KV-E201", "bring nodes back", "restart node1; advance 5s; put a 1");
 }
 
+const COMMIT: &str = "begin; mput a 1 b 1; commit";
+
+#[test]
+fn e201_partitioned_commit_succeeds_via_another_node() {
+    for wait in ["1ms", "10s"] {
+        let failing = format!("partition node1 | node2 node3; advance {wait}; {COMMIT} --via node1");
+        advised(&failing, "KV-E201", "(--via NODE)", &format!("{COMMIT} --via node2"));
+        advised(&failing, "KV-E201", "heal the partition", &format!("heal; advance 5s; {COMMIT} --via node1"));
+    }
+}
+
+#[test]
+fn e201_slow_commit_succeeds_with_higher_timeout() {
+    let slow = format!("latency 300ms; {COMMIT}");
+    let stderr = text(&run(&slow, &[]).stderr).to_string();
+    assert_advises(&stderr, "KV-E201", "raise --timeout");
+    assert!(!stderr.contains("bring"), "{stderr}");
+    assert!(run(&slow, &["--timeout", "2s"]).status.success());
+}
+
+#[test]
+fn e202_paused_nodes_are_to_be_resumed() {
+    let failing = "pause node2; pause node3; put a 1 --via node1";
+    advised(failing, "KV-E202", "resume the paused nodes", "resume node2; resume node3; put a 1");
+}
+
 /// All three nodes have lost power, and node1 is back.
 const AFTER_POWER_LOSS: &str = "put a 1 --consistency all; advance 1s; kill node1 --power-loss; kill node2 --power-loss; \
                                 kill node3 --power-loss; restart node1";
