@@ -107,7 +107,8 @@ impl PlanClients {
 
         // The oldest request is the first to be overdue.
         let (oldest, start) = self.open.values().next()?;
-        let is_overdue = start.plus(cluster.config().timeout).plus(GRACE) < now;
+        let timeouts = if matches!(oldest.op, PlanOp::Transaction(..)) { 2 } else { 1 };
+        let is_overdue = start.plus(cluster.config().timeout.times(timeouts)).plus(GRACE) < now;
         is_overdue.then(|| {
             Violation::new(Invariant::Kv11, format!("a client of {}", oldest.key), "no answer", "one by its deadline")
         })

@@ -246,7 +246,7 @@ const COMMIT: &str = "begin; mput a 1 b 1; commit";
 #[test]
 fn e201_partitioned_commit_succeeds_via_another_node() {
     for wait in ["1ms", "10s"] {
-        let failing = format!("partition node1 | node2 node3; advance {wait}; {COMMIT} --via node1");
+        let failing = format!("partition node1 | node2,node3; advance {wait}; {COMMIT} --via node1");
         advised(&failing, "KV-E201", "(--via NODE)", &format!("{COMMIT} --via node2"));
         advised(&failing, "KV-E201", "heal the partition", &format!("heal; advance 5s; {COMMIT} --via node1"));
     }

@@ -4,6 +4,7 @@
 use super::rules::{asked, shown};
 use super::{Checkers, HasHeld};
 use crate::cluster::world::World;
+use crate::cluster::world::clients::PendingClient;
 use crate::node::ClientAnswer;
 use crate::protocol::envelope::OperationId;
 use crate::protocol::hlc::is_from_future;
@@ -81,10 +82,10 @@ impl Checkers {
     }
 
     /// KV-11: checks that a client was answered in time.
-    pub(super) fn on_answered(&mut self, world: &World, id: OperationId, coordinator: NodeId, took: Duration) {
+    pub(super) fn on_answered(&mut self, world: &World, id: OperationId, client: &PendingClient) {
         // A timer that is already due fires in the next microsecond.
-        let timeout = world.config.timeout.plus(Duration::from_micros(1));
-        let late = self.values.on_answered(id.0, coordinator, took, timeout);
+        let timeout = client.request.op.timeout(world.config.timeout).plus(Duration::from_micros(1));
+        let late = self.values.on_answered(id.0, client.coordinator, world.now.since(client.started), timeout);
         self.report(world, late);
     }
 }

@@ -53,9 +53,7 @@ impl Checkers {
                 }
             }
             Observation::Decided { node, answer } => self.on_decided(world, node, answer, has_held),
-            Observation::Answered { id, client, .. } => {
-                self.on_answered(world, id, client.coordinator, world.now.since(client.started))
-            }
+            Observation::Answered { id, client, .. } => self.on_answered(world, id, client),
 
             Observation::HostRemoving(node) => self.before_removal(world, node),
             Observation::ProcessStarted { node, .. } => _ = self.processes.insert(node, ProcessNotes::default()),
