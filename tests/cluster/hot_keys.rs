@@ -2,6 +2,7 @@
 
 use kvsim::internals::api::{Backend, Fault, FaultInjection, KeyAction, KeyChange, KeyRequest, Latency};
 use kvsim::internals::cluster::{ClusterConfig, Rig};
+use kvsim::internals::types::{Key, Version};
 use kvsim::simulator::RequestOptions;
 use kvsim::{Cluster, Duration, Level};
 
@@ -42,18 +43,21 @@ impl Load {
     /// Checks that `count` further requests succeed, and that none takes a ballot.
     #[track_caller]
     pub fn assert_plain(&self, cluster: &mut Cluster, count: usize) {
-        let before = log_bytes(cluster);
+        let before = stored(cluster, self.key);
         let since = cluster.now();
         assert_eq!(self.run(cluster, count), 0);
         let messages = cluster.messages_about(self.key);
         assert!(!messages.iter().any(|message| message.sent >= since && message.kind.name() == "prepare"));
-        assert!(self.is_write || log_bytes(cluster) == before, "a read has written to a log");
+        assert!(self.is_write || stored(cluster, self.key) == before, "a read has written");
         assert_sound(cluster);
     }
 }
 
-fn log_bytes(cluster: &Cluster) -> u64 {
-    cluster.nodes().iter().map(|node| node.log_bytes).sum()
+/// Returns the version and the ballot of `key` at each node. The sizes of the logs would also count the records of the clocks.
+fn stored(cluster: &Cluster, key: &[u8]) -> Vec<(Option<Version>, Version)> {
+    let (world, key) = (cluster.world_view(), Key::new(key).unwrap());
+    let at_node = |&node| Some((world.version_at(node, &key), world.store(node)?.key_ballot(&key)));
+    world.nodes().iter().filter_map(at_node).collect()
 }
 
 pub(super) fn set_latency(cluster: &mut Cluster, ms: f64) {
