@@ -16,7 +16,7 @@ use crate::api::Error as ClusterError;
 use crate::api::error::outcome::{self, ReadOrWrite};
 use crate::protocol::operation::{Outcome, Unavailable};
 use crate::protocol::transaction::{
-    Blocker, Clocks, Demand, KeyStep, Procedure, StepFailure, StepResult, StepSuccess, TransactionError,
+    Blocker, Clocks, Demand, KeyStep, Procedure, StepFailure, StepResult, StepSuccess, TransactionError, WINDOW,
 };
 use crate::types::sync::{Arc, PoisonError};
 use crate::types::{
@@ -252,7 +252,7 @@ impl StoreInner {
         transaction.check_limits(self.settings.max_value)?;
         let _running = self.commits.read().unwrap_or_else(PoisonError::into_inner);
         // An intent on a key of this transaction was left by one that has failed, so waiting would not help.
-        let conclusion = self.run_procedure(Procedure::commit(Arc::new(transaction), Duration::ZERO));
+        let conclusion = self.run_procedure(Procedure::commit(Arc::new(transaction), Duration::ZERO, WINDOW));
         conclusion.map_err(|error| self.transaction_error(error))
     }
 

@@ -143,6 +143,10 @@ impl Replica {
         Ok(())
     }
 
+    pub(super) fn limits(&self) -> &Limits {
+        &self.limits
+    }
+
     pub(super) fn set_limits(&mut self, limits: Limits) {
         self.limits = limits;
         self.store.set_merge_step(limits.merge_records);

@@ -149,7 +149,8 @@ impl Node {
         transaction: Arc<Transaction>,
         request: &ClientRequest,
     ) {
-        let procedure = Procedure::commit(transaction, max_wait(request.deadline.since(now.monotonic)));
+        let max_wait = max_wait(request.deadline.since(now.monotonic));
+        let procedure = Procedure::commit(transaction, max_wait, self.replica.limits().transaction_window);
         self.add_client(operation, procedure, request, None);
         self.resume(now, ProcedureId::Client(operation));
     }
@@ -324,7 +325,8 @@ impl Node {
         // A log that cannot be read refuses requests too, which reports the error.
         let transactions = store.transactions_of(old).unwrap_or_default();
         self.procedures.swept = seen;
-        self.procedures.next_sweep = (!transactions.is_empty()).then(|| Procedure::sweep(transactions));
+        self.procedures.next_sweep = (!transactions.is_empty())
+            .then(|| Procedure::sweep(transactions, self.replica.limits().transaction_window));
         self.procedures.start_deferred(now);
     }
 }

@@ -44,7 +44,7 @@ use self::record::Record;
 pub use self::record::is_committed;
 use crate::types::sync::Arc;
 use crate::types::{
-    Condition, Duration, Entry, Found, Intent, IntentChange, Key, KeyChange, KeyWrite, LimitError,
+    Condition, Duration, Entry, Found, Intent, IntentChange, Key, KeyChange, KeyWrite, LimitError, Limits,
     MAX_TRANSACTION_READ_BYTES, Time, Transaction, TransactionId, Version,
 };
 
@@ -73,9 +73,10 @@ impl From<Box<StepFailure>> for TransactionError {
 }
 
 impl Procedure<Conclusion> {
-    /// Runs a transaction, and repeats it after a conflict. For `max_wait` see [`Blocker`].
-    pub fn commit(transaction: Arc<Transaction>, max_wait: Duration) -> Self {
-        Procedure::new(|context| async move { Coordinator::new(context, max_wait).run(&transaction).await })
+    /// Runs a transaction, and repeats it after a conflict. It takes `window` keys at a time. For `max_wait` see
+    /// [`Blocker`].
+    pub fn commit(transaction: Arc<Transaction>, max_wait: Duration, window: usize) -> Self {
+        Procedure::new(|context| async move { Coordinator { context, max_wait, window }.run(&transaction).await })
     }
 
     /// Waits until a blocker is out of the way, so that a request can go on.
@@ -102,23 +103,25 @@ impl Procedure<Conclusion> {
 
     /// Like [`Procedure::finish`], beside clients. It takes a few keys at a time, and a transaction that is only slow gets
     /// its time.
-    pub fn sweep(transactions: BTreeMap<TransactionId, Vec<Key>>) -> Self {
+    pub fn sweep(transactions: BTreeMap<TransactionId, Vec<Key>>, window: usize) -> Self {
         Procedure::new(|context| async move {
-            Coordinator::in_background(context, max_wait(Duration::MAX)).finish_all(transactions).await
+            Coordinator::in_background(context, max_wait(Duration::MAX), window).finish_all(transactions).await
         })
     }
 
     /// Decides a transaction that has written `keys`, and whose commit was indeterminate. Then it cleans up.
-    fn settle(id: TransactionId, keys: Vec<Key>) -> Self {
+    fn settle(id: TransactionId, keys: Vec<Key>, window: usize) -> Self {
         Procedure::new(|context| async move {
-            conclusion(Coordinator::in_background(context, Duration::ZERO).finish(id, keys).await)
+            conclusion(Coordinator::in_background(context, Duration::ZERO, window).finish(id, keys).await)
         })
     }
 
     /// Cleans up after a transaction whose `record` is final.
-    fn clean_up(id: TransactionId, record: Record) -> Self {
+    fn clean_up(id: TransactionId, record: Record, window: usize) -> Self {
         Procedure::new(|context| async move {
-            conclusion(Coordinator::in_background(context, Duration::ZERO).clean_up(id, &record, &record.keys).await)
+            conclusion(
+                Coordinator::in_background(context, Duration::ZERO, window).clean_up(id, &record, &record.keys).await,
+            )
         })
     }
 }
@@ -143,7 +146,7 @@ struct Coordinator {
     context: Context,
     /// See [`Blocker::max_wait`].
     max_wait: Duration,
-    /// The most intents that are resolved at once.
+    /// The most keys whose steps run at once.
     window: usize,
 }
 
@@ -157,8 +160,8 @@ impl Coordinator {
     }
 
     /// Returns a coordinator for work that no client waits for.
-    fn in_background(context: Context, max_wait: Duration) -> Coordinator {
-        Coordinator { context, max_wait, window: BACKGROUND_WINDOW }
+    fn in_background(context: Context, max_wait: Duration, window: usize) -> Coordinator {
+        Coordinator { context, max_wait, window: window.min(BACKGROUND_WINDOW) }
     }
 
     async fn run(&self, transaction: &Transaction) -> Conclusion {
@@ -235,7 +238,7 @@ impl Coordinator {
     ) -> Result<(), TransactionError> {
         let record_key = Key::record(id);
         let keys = transaction.writes.keys().cloned().collect();
-        let read_windows = u16::try_from(seen.len() / WINDOW).unwrap_or(u16::MAX);
+        let read_windows = u16::try_from(seen.len() / self.window).unwrap_or(u16::MAX);
         let mut record = Record { is_committed: false, keys, read_windows };
         // The record comes first: a request that finds none removes the intent.
         let create = KeyStep::Put { value: Some(record.encode()), expires: None };
@@ -250,14 +253,14 @@ impl Coordinator {
             result = self.take_effect(&record_key, record.commit()).await;
         }
         if let Err(TransactionError::Indeterminate(_)) = result {
-            self.context.defer(Procedure::settle(id, record.keys)).await;
+            self.context.defer(Procedure::settle(id, record.keys, self.window)).await;
             return result;
         }
 
         // The outcome is certain now, whatever becomes of the rest.
         record.is_committed = result.is_ok();
         if self.clean_up(id, &record, &record.keys).await.is_err() {
-            self.context.defer(Procedure::clean_up(id, record)).await;
+            self.context.defer(Procedure::clean_up(id, record, self.window)).await;
         }
         result
     }
@@ -380,7 +383,7 @@ impl Coordinator {
         step: impl Fn(&Key) -> KeyStep,
         mut visit: impl FnMut(&Key, &Entry, Time) -> Result<(), TransactionError>,
     ) -> Result<(), TransactionError> {
-        for window in keys.chunks(WINDOW) {
+        for window in keys.chunks(self.window) {
             let mut open = window.to_vec();
             while !open.is_empty() {
                 let steps = open.iter().map(|key| (key.clone(), step(key))).collect();
@@ -490,8 +493,8 @@ pub fn max_wait(timeout: Duration) -> Duration {
     timeout.min(Duration::SECOND).divided_by(4)
 }
 
-/// The most keys whose steps run at once. It bounds the memory for their old values, and the burst of messages.
-const WINDOW: usize = 256;
+/// The most keys whose steps run at once, outside a campaign.
+pub const WINDOW: usize = Limits::DEFAULT.transaction_window;
 /// The same for clean-up in the background. Clients' requests queue behind it, and each replica may be sweeping.
 const BACKGROUND_WINDOW: usize = 8;
 /// A commit is decided after seven round trips. Some may have to be repeated.

@@ -105,6 +105,9 @@ pub struct Limits {
     pub streams: usize,
     /// Hints under way to one replica, at least 1: few enough not to bury a node that has just come back.
     pub hint_window: usize,
+    /// Keys of a transaction whose steps run at once, at least 1. It bounds the memory for their old values, and the burst
+    /// of messages.
+    pub transaction_window: usize,
     /// Parts into which a repair cuts a range that differs, at least 2. With 16, three rounds find one version among 250,000.
     pub repair_parts: usize,
     /// A repair lists the versions of a part that has at most this many, instead of cutting it further.
@@ -128,6 +131,7 @@ impl Limits {
         frame_bytes: MAX_KEY_BYTES + 2 * MAX_VALUE_CAP,
         streams: 4,
         hint_window: 16,
+        transaction_window: 256,
         repair_parts: 16,
         repair_versions: 64,
         digest_ranges: 1_024,

@@ -53,6 +53,7 @@ impl SeedPlan {
             frame_bytes: MAX_ENTRY_BYTES + streams.stream("frames").below(ENTRY_BYTES as u64) as usize,
             streams: tiny(rng),
             hint_window: tiny(rng),
+            transaction_window: tiny(&mut streams.stream("transaction window")),
             repair_parts: tiny(rng).max(2),
             repair_versions: tiny(rng) as u64,
             // A node owns about three ranges for each of its tokens.

@@ -69,7 +69,7 @@ impl Keys {
     }
 
     fn commit(&mut self, transaction: Transaction) -> (Conclusion, Vec<(Phase, u8)>) {
-        self.run_alone(Procedure::commit(Arc::new(transaction), Duration::ZERO))
+        self.run_alone(Procedure::commit(Arc::new(transaction), Duration::ZERO, WINDOW))
     }
 
     fn unfinished(&self) -> BTreeMap<TransactionId, Vec<Key>> {
@@ -227,7 +227,11 @@ fn run_schedule(seed: u64) -> Vec<Client> {
     let switch_odds = 3 + rng.below(12);
     let mut clients = Vec::from_iter((0..3 + rng.below(2)).map(|number| {
         let transaction = draw_transaction(&mut rng, number);
-        Client::new(transaction.clone(), Procedure::commit(Arc::new(transaction), max_wait), rng.below(PRIORITIES))
+        Client::new(
+            transaction.clone(),
+            Procedure::commit(Arc::new(transaction), max_wait, WINDOW),
+            rng.below(PRIORITIES),
+        )
     }));
 
     let is_running = |client: &&mut Client| client.procedure.is_some() || !client.due.is_empty();
@@ -249,7 +253,7 @@ fn run_schedule(seed: u64) -> Vec<Client> {
     keys.run_alone(Procedure::finish(keys.unfinished())).0.unwrap();
     assert_eq!(keys.unfinished(), BTreeMap::new(), "seed {seed}");
     let read_all = Transaction { reads: vec![key("x"), key("y")], ..Transaction::default() };
-    let mut last = Client::new(read_all.clone(), Procedure::commit(Arc::new(read_all), max_wait), 0);
+    let mut last = Client::new(read_all.clone(), Procedure::commit(Arc::new(read_all), max_wait, WINDOW), 0);
     while last.procedure.is_some() {
         last.advance(&mut keys, &mut rng, u64::MAX);
     }
