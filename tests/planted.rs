@@ -124,6 +124,9 @@ fn search(bug: Bug) -> Search {
         Bug::L70 | Bug::L71 | Bug::L72 | Bug::L74 | Bug::L75 | Bug::L76 | Bug::L77 | Bug::L78 | Bug::L79 | Bug::L80 => {
             Search::Test("protocol::transaction::tests::random_schedules_are_strictly_serializable")
         }
+        Bug::L81 => runs(Profile::Network, 20, 50),
+        Bug::L82 => runs(Profile::Transactions, 20, 600),
+        Bug::L83 => runs(Profile::Network, 20, 600),
         Bug::L23 => runs(Profile::Membership, 300, 200),
     }
 }

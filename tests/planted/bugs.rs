@@ -137,6 +137,9 @@ bugs! {
     L78 "KV-15" "the abort is unconditional"
     L79 "KV-15" "a key is not read again after a missing record"
     L80 "KV-15" "resolving ignores whose intent it is"
+    L81 "AV-4" "a get that meets a ballot takes one of its own"
+    L82 "AV-4" "the clean-up of an intent ends with the request that began it"
+    L83 "AV-4" "hints do not yield to clients"
 }
 
 /// The place of the chosen bug in [`Bug::ALL`], or one of the two below.

@@ -32,6 +32,7 @@ struct SteadyLoad {
     puts: u64,
     /// True if transactions write the hot keys, and false if increments do.
     has_transactions: bool,
+    is_near_capacity: bool,
     members: Vec<String>,
     /// The number of requests so far.
     sent: u64,
@@ -43,7 +44,7 @@ struct Window {
     errors: u64,
     /// The requests to replicas, except those of ring changes and repairs.
     requests: BTreeMap<MessageKind, u64>,
-    /// The growth of all logs, if the load only reads.
+    /// The growth of all logs beyond that of idle nodes, if the load only reads.
     log_bytes: u64,
 }
 
@@ -76,10 +77,12 @@ impl SeedRun<'_> {
     fn begin_load(&mut self) -> SteadyLoad {
         let mut rng = RngStreams::new(self.plan.config.seed).stream("steady load");
         let has_transactions = has_room_for_intents(&self.plan.config.limits) && rng.below(4) > 0;
+        let is_near_capacity = rng.below(8) == 0;
         let members = self.labels().collect();
-        let mut load = SteadyLoad { rng, gap: Duration::ZERO, puts: 0, has_transactions, members, sent: 0 };
+        let mut load =
+            SteadyLoad { rng, gap: Duration::ZERO, puts: 0, has_transactions, is_near_capacity, members, sent: 0 };
 
-        if load.rng.below(8) == 0 {
+        if is_near_capacity {
             load.puts = pick(&mut load.rng, &[1, 4, 4]);
             let percent = pick(&mut load.rng, &[60, 80]);
             load.gap = self.gap_at(&load, percent);
@@ -143,13 +146,16 @@ impl SeedRun<'_> {
 
     /// Keeps up the load until a window is served, at the `usual` cost if that is known. Returns that window.
     fn await_window(&mut self, load: &mut SteadyLoad, usual: Option<&Window>) -> RunResult<Window> {
-        let deadline = self.cluster.now().plus(RECOVERY_BOUND);
+        let start = self.cluster.now();
         loop {
+            let waited = self.cluster.now().since(start);
             let window = self.measure(load)?;
             let Some((found, expected)) = window.shortfall(usual) else { return Ok(window) };
-            if self.cluster.now() >= deadline {
+            // Only busy nodes have a backlog. Hints and sweeps take longer, but must let the requests succeed meanwhile.
+            let bound = if window.errors > 0 && !load.is_near_capacity { SUCCESS_BOUND } else { RECOVERY_BOUND };
+            if waited >= bound {
                 let since = if usual.is_some() { "the last fault and conflict" } else { "its start" };
-                let seconds = RECOVERY_BOUND.as_micros() / Duration::SECOND.as_micros();
+                let seconds = waited.as_micros() / Duration::SECOND.as_micros();
                 let subject = format!("{WINDOW} requests of a steady load, {seconds} s after {since}");
                 return Err(Violation::new(Invariant::Av4, subject, found, expected));
             }
@@ -160,6 +166,8 @@ impl SeedRun<'_> {
         let before = self.totals();
         self.send(load, WINDOW)?;
         let mut after = self.totals();
+        let seconds = load.gap.times(WINDOW).as_micros() / Duration::SECOND.as_micros() + 1;
+        let idle_bytes = seconds * IDLE_BYTES_PER_SECOND * load.members.len() as u64;
 
         for (kind, count) in &mut after.requests {
             *count -= before.requests.get(kind).unwrap_or(&0);
@@ -168,7 +176,7 @@ impl SeedRun<'_> {
             successes: after.successes - before.successes,
             errors: after.errors - before.errors,
             requests: after.requests,
-            log_bytes: if load.puts == 0 { after.log_bytes.saturating_sub(before.log_bytes) } else { 0 },
+            log_bytes: if load.puts == 0 { after.log_bytes.saturating_sub(before.log_bytes + idle_bytes) } else { 0 },
         })
     }
 
@@ -262,7 +270,9 @@ fn put_key(number: u64) -> String {
     format!("load{number}")
 }
 
-/// The time in which the load must be served again.
+/// The time in which requests must succeed again, if the nodes are not busy.
+const SUCCESS_BOUND: Duration = Duration::from_secs(15);
+/// The time in which the load must be served again at the usual cost.
 const RECOVERY_BOUND: Duration = Duration::from_secs(60);
 /// The number of requests that are judged together.
 const WINDOW: u64 = 40;
@@ -274,6 +284,8 @@ const CAPACITY: u64 = 50;
 const LATENCIES_MS: [u64; 12] = [0, 0, 0, 5, 5, 5, 5, 5, 20, 20, 75, 200];
 /// Three times the clients' timeout.
 const LONGEST_FAULT: Duration = Duration::from_secs(3);
+/// An idle node logs the time once a second.
+const IDLE_BYTES_PER_SECOND: u64 = 45;
 const MAX_FAULT_REQUESTS: u64 = 300;
 const PUT_KEYS: u64 = 16;
 /// The name of the counter, or of the registers.
