@@ -92,7 +92,7 @@ fn wire_encoding_is_pinned() {
         body: fetch,
     });
     let shown: Vec<String> = short.iter().map(|byte| format!("{byte:02x}")).collect();
-    insta::assert_snapshot!(shown.concat(), @"4b565709010900000001010000ac0203020289cd09fc88e1089c");
+    insta::assert_snapshot!(shown.concat(), @"4b56570a010900000001010000ac02030202af8566c9b6fbcac3");
     insta::assert_snapshot!(format!("{:016x}", xxh3_64(&frames().concat())), @"86a8b568bac8e8b8");
 }
 
