@@ -301,6 +301,8 @@ impl Log {
 
     /// Stops the log because a write or sync of the file `name` has failed. Returns the log's error from now on.
     pub fn stop(&self, name: &str, error: &io::Error) -> StorageError {
+        // The marker comes first, because the process may end as soon as another thread sees the failure.
+        files::mark_unsynced(&*self.disk, &self.identity.directory);
         self.fail(StorageError::writing(name, error))
     }
 

@@ -69,7 +69,12 @@ impl FaultyDisk {
 
     /// Sets how syncs of files and directories fail from now on.
     pub fn fail_syncs(&self, fault: SyncFault) {
-        lock(&self.state).sync = fault;
+        self.fail_syncs_after(0, fault);
+    }
+
+    /// Sets how syncs fail after `good` more have succeeded.
+    pub fn fail_syncs_after(&self, good: u64, fault: SyncFault) {
+        lock(&self.state).sync = (good, fault);
     }
 
     /// Sets how reads fail from now on.
@@ -86,7 +91,7 @@ impl FaultyDisk {
     pub fn clear_faults(&self) {
         let mut state = lock(&self.state);
         state.room = None;
-        state.sync = SyncFault::None;
+        state.sync = (0, SyncFault::None);
         state.read = (0, ReadFault::None);
         for synced in state.files.values() {
             lock(synced).is_lying = false;
@@ -249,7 +254,8 @@ impl Disk for FaultyDisk {
 #[derive(Debug, Default)]
 struct FaultState {
     room: Option<u64>,
-    sync: SyncFault,
+    /// The number of syncs that still succeed, and the fault after them.
+    sync: (u64, SyncFault),
     /// The number of reads that still succeed, and the fault after them.
     read: (u64, ReadFault),
     crash: Option<(u64, CrashEffect)>,
@@ -298,9 +304,11 @@ impl FaultState {
     }
 
     fn next_sync(&mut self) -> io::Result<()> {
-        match self.sync {
+        let (good, fault) = self.sync;
+        self.sync.0 = good.saturating_sub(1);
+        match if good == 0 { fault } else { SyncFault::None } {
             SyncFault::None => return Ok(()),
-            SyncFault::OnceThenLie => self.sync = SyncFault::None,
+            SyncFault::OnceThenLie => self.sync.1 = SyncFault::None,
             SyncFault::Always => {}
         }
         Err(io::Error::other("injected sync failure"))

@@ -23,6 +23,8 @@ pub enum FileName {
     Marker(LossMarker),
     /// Marks a log that is being removed.
     Removed,
+    /// Says that a sync has failed, so the last segment may have bytes that no later sync writes.
+    Unsynced,
 }
 
 named_enum! {
@@ -43,6 +45,9 @@ impl FileName {
         let Some((digits, suffix)) = name.split_at_checked(DIGITS).filter(|(digits, _)| is_number(digits)) else {
             if name == REMOVED {
                 return Some(FileName::Removed);
+            }
+            if name == UNSYNCED {
+                return Some(FileName::Unsynced);
             }
             return LossMarker::ALL.into_iter().find(|loss| loss.name() == name).map(FileName::Marker);
         };
@@ -103,6 +108,19 @@ pub fn removal_name(directory: &str) -> String {
     format!("{directory}/{REMOVED}")
 }
 
+/// Returns the name of the file that marks a failed sync.
+pub fn unsynced_name(directory: &str) -> String {
+    format!("{directory}/{UNSYNCED}")
+}
+
+/// Tells the next start that a sync has failed.
+///
+/// The marker is not synced. It is about the cache of the operating system, and a reboot empties that.
+pub fn mark_unsynced(disk: &dyn Disk, directory: &str) {
+    // The marker may exist. If the disk refuses even an empty file, there is no other place for it.
+    let _ = disk.create(&unsynced_name(directory));
+}
+
 /// The files in a node's directory, sorted by role. Names include the directory.
 #[derive(Debug, Default)]
 pub struct LogFiles {
@@ -114,6 +132,8 @@ pub struct LogFiles {
     pub set_aside: Vec<String>,
     /// The worst loss that a marker reports.
     pub loss: Option<LossMarker>,
+    /// `true` if a marker reports a failed sync.
+    pub is_unsynced: bool,
     /// Files that no usable log has: foreign ones, and the marker of a removal.
     pub unexpected: Vec<String>,
 }
@@ -130,6 +150,7 @@ impl LogFiles {
                 Some(FileName::Temporary) => files.temporaries.push(format!("{directory}/{name}")),
                 Some(FileName::SetAside) => files.set_aside.push(format!("{directory}/{name}")),
                 Some(FileName::Marker(loss)) => files.loss = files.loss.max(Some(loss)),
+                Some(FileName::Unsynced) => files.is_unsynced = true,
                 Some(FileName::Removed) | None => files.unexpected.push(format!("{directory}/{name}")),
             }
         }
@@ -194,3 +215,4 @@ fn remove(disk: &dyn Disk, directory: &str) -> io::Result<()> {
 /// The digits of a sequence number in a file name. Every `u64` fits, so names sort like numbers.
 const DIGITS: usize = 20;
 const REMOVED: &str = "REMOVED";
+const UNSYNCED: &str = "UNSYNCED";

@@ -18,6 +18,10 @@
 //! Recovery syncs all that it keeps, so the node serves nothing that a power loss could still take. Every step can be
 //! repeated, so a crash during recovery is one more crash to recover from.
 //!
+//! After a failed sync, Linux keeps the bytes in its cache but never writes them (Rebello et al., "Can Applications
+//! Recover from fsync Failures?", 2020). So a start that finds the marker of such a failure copies the last segment to a
+//! new file. A process that is killed between the failure and its marker leaves none.
+//!
 //! Damage to the very last records looks like a crash, if no later record says that they were synced.
 
 mod prefix;
@@ -25,13 +29,13 @@ mod scan;
 
 use std::io;
 
-use super::files::{LogFiles, LossMarker, mark_newest};
+use super::files::{LogFiles, LossMarker, mark_newest, mark_unsynced, marker_name, temporary_name, unsynced_name};
 use super::segments::Segment;
 use super::writer::WrittenEnd;
-use super::{Location, Log, LogIdentity, LogOptions, LogRecovery, ordinal};
+use super::{Location, Log, LogIdentity, LogOptions, LogRecovery, SyncPolicy, ordinal};
 use crate::storage::StorageError;
 use crate::storage::disk::{Disk, DiskFile};
-use crate::storage::record::{self, Record, SegmentHeader};
+use crate::storage::record::{self, LostData, Record, RecordBody, SegmentHeader};
 use crate::types::sync::Arc;
 use scan::LogScan;
 
@@ -44,8 +48,14 @@ pub(super) fn recover(
 ) -> Result<(Vec<Segment>, WrittenEnd, LogRecovery), StorageError> {
     let directory = &identity.directory;
     let files = prepare_directory(disk, directory)?;
+    let mut known_loss = LostData::Nothing;
     let LogScan { mut segments, superseded, epoch, mut report, damage } =
-        LogScan::run(disk, identity, &files.segments, &options.interrupt, replay)?;
+        LogScan::run(disk, identity, &files.segments, &options.interrupt, &mut |at, record| {
+            if let RecordBody::Recovering { lost } = record.body {
+                known_loss = lost;
+            }
+            replay(at, record);
+        })?;
 
     // With a loss marker, an interrupted `--recover prefix` has set the newest segments aside.
     report.lacks_end = files.newest.last() > files.segments.last() && files.loss != Some(LossMarker::Promises);
@@ -61,6 +71,11 @@ pub(super) fn recover(
         Some(_) => Some(LossMarker::Promises),
         None => files.loss,
     };
+    // The cache may have dropped the bytes of a failed sync without a reboot, so the boot id would not show the loss.
+    let is_dropped = files.is_unsynced && report.torn.is_some() && options.sync != SyncPolicy::Always;
+    // A new record of a loss would replace one of a worse loss.
+    let has_lost_writes = is_dropped && known_loss == LostData::Nothing;
+    let loss = loss.max(has_lost_writes.then_some(LossMarker::Writes));
 
     // The log is accepted. Only from here on may files change.
     remove(disk, &files.temporaries)?;
@@ -68,15 +83,30 @@ pub(super) fn recover(
         report.set_aside = Some(prefix::set_aside(disk, directory, &files, damage)?);
     } else if report.lacks_end {
         Log::mark_lost(disk, directory)?;
+    } else if has_lost_writes && files.loss.is_none() {
+        // The torn end is the only evidence, and it is about to be cut off.
+        let name = marker_name(directory, LossMarker::Writes);
+        disk.create(&name).map_err(|error| StorageError::creating(&name, &error))?;
     }
 
     // The names must be durable before anything is removed or truncated because of them: the last crash may have come
     // between the rename of a merged segment and the sync of the directory.
     disk.sync_dir(directory).map_err(|error| StorageError::writing(directory, &error))?;
     remove(disk, &superseded)?;
+    if files.is_unsynced {
+        rewrite(disk, directory, segments.last())?;
+    }
 
+    let mark_failure = |error: &StorageError| {
+        if matches!(error, StorageError::FlushFailed { .. }) {
+            mark_unsynced(disk, directory);
+        }
+    };
     let last_file = match segments.last_mut() {
-        Some(last) => Some(truncate(disk, last).map_err(|error| StorageError::writing(&last.name, &error))?),
+        Some(last) => {
+            let file = truncate(disk, last).map_err(|error| StorageError::writing(&last.name, &error));
+            Some(file.inspect_err(mark_failure)?)
+        }
         None => None,
     };
     // A merged segment takes no appends.
@@ -100,7 +130,7 @@ pub(super) fn recover(
     if let Some(loss) = loss {
         // The marker of a segment that is gone must not outlive the loss marker.
         disk.sync_dir(directory).map_err(|error| StorageError::writing(directory, &error))?;
-        prefix::log_loss(&mut end, loss, epoch, replay)?;
+        prefix::log_loss(&mut end, loss, epoch, replay).inspect_err(mark_failure)?;
         prefix::remove_markers(disk, directory)?;
         report.last_sequence = end.last_sequence;
     }
@@ -117,6 +147,18 @@ fn prepare_directory(disk: &dyn Disk, directory: &str) -> Result<LogFiles, Stora
         return Err(StorageError::Foreign { file: file.clone() });
     }
     Ok(files)
+}
+
+/// Replaces the file of the `last` segment by a synced copy, and removes the marker of the failed sync.
+fn rewrite(disk: &dyn Disk, directory: &str, last: Option<&Segment>) -> Result<(), StorageError> {
+    if let Some(last) = last {
+        let copy = temporary_name(directory, last.header.first_sequence);
+        let replaced = prefix::copy_file(disk, &last.name, &copy)
+            .and_then(|()| disk.rename(&copy, &last.name))
+            .and_then(|()| disk.sync_dir(directory));
+        replaced.map_err(|error| StorageError::creating(&copy, &error))?;
+    }
+    remove(disk, &[unsynced_name(directory)])
 }
 
 /// Truncates a segment's file to its good part, and syncs it. The rest of a merged segment gets a new trailer.

@@ -300,6 +300,51 @@ fn failed_sync_is_never_retried() {
     }
 }
 
+/// Returns a disk whose log has synced the record `first`, and has failed to sync a second one.
+fn after_failed_sync(first: &RecordBody) -> (MemoryDisk, Arc<FaultyDisk>) {
+    let below = MemoryDisk::new();
+    let faulty = Arc::new(FaultyDisk::new(Arc::new(below.clone())));
+    let (log, ..) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SyncPolicy::Never, 1 << 20)).unwrap();
+    log.append(Epoch(1), first).unwrap();
+    log.sync().unwrap();
+    log.append(Epoch(1), &body(2)).unwrap();
+    faulty.fail_syncs(SyncFault::OnceThenLie);
+    log.sync().unwrap_err();
+    (below, faulty)
+}
+
+/// The next process reads the second record from the cache, and a sync of the same file would not write it.
+#[test]
+fn restart_after_failed_sync_is_durable() {
+    // Any sync of a start may fail too.
+    for good in 0..8 {
+        let (below, faulty) = after_failed_sync(&body(1));
+        faulty.fail_syncs_after(good, SyncFault::OnceThenLie);
+        let start = || open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SyncPolicy::Never, 1 << 20));
+        let (log, ..) = start().or_else(|_| start()).unwrap();
+        faulty.fail_syncs(SyncFault::None);
+        log.append(Epoch(1), &body(3)).unwrap();
+        log.sync().unwrap();
+
+        assert!(!below.dump().contains_key("node1/UNSYNCED"));
+        let (_, _, replayed) = open(&below.after_power_loss(), options(SyncPolicy::Never, 1 << 20)).unwrap();
+        assert_eq!(bodies(&replayed), all_bodies(3), "after {good} good syncs");
+    }
+}
+
+#[test]
+fn records_dropped_by_failed_sync_count_as_lost() {
+    use record::LostData::{Nothing, Synced, Unsynced};
+    for (before, after) in [(Nothing, Unsynced), (Synced, Synced)] {
+        let (below, _) = after_failed_sync(&RecordBody::Recovering { lost: before });
+        let file = below.open("node1/00000000000000000001.wal").unwrap();
+        file.truncate(file.size().unwrap() - 8).unwrap();
+        file.append(&[0xff; 8]).unwrap();
+        let (_, _, replayed) = open(&below, options(SyncPolicy::Never, 1 << 20)).unwrap();
+        assert_eq!(bodies(&replayed).pop(), Some(RecordBody::Recovering { lost: after }));
+    }
+}
+
 #[test]
 fn sync_error_during_roll_fails_log() {
     for (fault, code) in [(SyncFault::Always, "KV-E121"), (SyncFault::OnceThenLie, "KV-E121")] {
