@@ -40,6 +40,7 @@ pub mod cluster {
     pub use crate::cluster::rig::Rig;
     pub use crate::cluster::view::WorldView;
     pub use crate::cluster::world::clients::PendingClient;
+    pub use crate::cluster::world::disk_faults::DiskFailure;
     pub use crate::cluster::world::event::SimEvent;
     pub use crate::cluster::world::host::HostProcess;
     pub use crate::cluster::world::observation::{ChangeOrigin, Crash, Observation};

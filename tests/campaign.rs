@@ -24,6 +24,7 @@ mod clients;
 mod draw;
 mod gate;
 mod history;
+mod rare_faults;
 mod report;
 mod runner;
 mod transactions;

@@ -27,6 +27,7 @@ mod long_load;
 mod node_failures;
 mod power_loss;
 mod public_api;
+mod rare_faults;
 mod rebalancing;
 mod repairs;
 mod ring_change;

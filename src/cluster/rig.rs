@@ -8,6 +8,7 @@ use std::sync::atomic::AtomicBool;
 use super::admin::job::AdminJob;
 use super::observers::Observer;
 use super::view::WorldView;
+use super::world::disk_faults::DiskFailure;
 use super::world::trap::Trap;
 use super::{Backing, Capacity, Cluster, ClusterConfig, ReplayPoint};
 use crate::api::recording::RecordedEvent;
@@ -47,6 +48,9 @@ pub trait Rig {
 
     /// Gives all nodes this capacity from now on.
     fn set_capacity(&mut self, capacity: Capacity);
+
+    /// Makes the disk of a node fail in this way, until it is healed or gets another fault.
+    fn fail_disk(&mut self, label: &str, failure: DiskFailure) -> Result<(), Error>;
 
     /// Syncs and closes every log that has not failed. The nodes keep running.
     fn seal_logs(&mut self) -> Result<(), Error>;
@@ -151,6 +155,10 @@ impl Rig for Cluster {
 
     fn end_campaign_faults(&mut self) {
         Cluster::end_campaign_faults(self);
+    }
+
+    fn fail_disk(&mut self, label: &str, failure: DiskFailure) -> Result<(), Error> {
+        self.world.fail_disk(label, failure, &mut self.observers)
     }
 
     fn seal_logs(&mut self) -> Result<(), Error> {

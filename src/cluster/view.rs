@@ -14,6 +14,7 @@ use super::check::{Checkers, disks, truth};
 use super::record::metrics::Metrics;
 use super::world::World;
 use super::world::clients::PendingClient;
+use super::world::disk_faults::DiskFailure;
 use super::world::host::HostProcess;
 use crate::api::latency::Latency;
 use crate::api::{Fault, QueueCounts};
@@ -337,6 +338,11 @@ impl<'a> WorldView<'a> {
     /// Returns the faults of one node.
     pub fn faults_of(&self, node: NodeId) -> Vec<Fault> {
         self.world.faults_of(node)
+    }
+
+    /// Returns the way in which the disk of a node fails, unless it is sound or fails every sync.
+    pub fn disk_failure(&self, node: NodeId) -> Option<DiskFailure> {
+        self.world.faults.disk_failures.get(&node).copied()
     }
 
     /// Returns the last time at which a process started or ended, or the voters changed.

@@ -8,6 +8,7 @@ pub(crate) mod clients;
 pub(super) mod control_plane;
 pub(super) mod data;
 pub(crate) mod delays;
+pub(crate) mod disk_faults;
 pub(super) mod disks;
 pub(crate) mod event;
 pub(super) mod faults;

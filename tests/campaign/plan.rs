@@ -9,7 +9,7 @@
 use std::fmt;
 
 use kvsim::internals::api::{AdminCommand, DiskCorruption, Fault, FaultInjection};
-use kvsim::internals::cluster::{ClusterConfig, Rig, Trap, TrapEffect};
+use kvsim::internals::cluster::{ClusterConfig, DiskFailure, Rig, Trap, TrapEffect};
 use kvsim::internals::types::named_enum;
 use kvsim::simulator::{DiskFault, Error, HealScope};
 use kvsim::{Cluster, Duration, Level};
@@ -185,6 +185,8 @@ pub enum NemesisOp {
     Kill { node: String, power_loss: bool },
     /// Cuts the power of `node`, and does `damage` to its disk.
     Damage { node: String, damage: DiskCorruption },
+    /// Makes the disk of a node fail in a way that the prompt does not have.
+    FailDisk(String, DiskFailure),
     /// Copies the files of a node.
     BackUp(String),
     /// Starts a node again.
@@ -230,6 +232,7 @@ impl NemesisOp {
             NemesisOp::Kill { power_loss: true, .. } => "power loss",
             NemesisOp::Kill { .. } => "kill",
             NemesisOp::Damage { damage, .. } => damage.name(),
+            NemesisOp::FailDisk(_, failure) => failure.name(),
             NemesisOp::BackUp(_) => "backup",
             NemesisOp::Restart(_) => "restart",
             NemesisOp::Resume(_) => "resume",
@@ -280,6 +283,7 @@ impl NemesisOp {
                 cluster.kill(node)?
             }
             NemesisOp::Damage { node, damage } => cluster.damage_disk(node, *damage)?,
+            NemesisOp::FailDisk(node, failure) => cluster.fail_disk(node, *failure)?,
             NemesisOp::BackUp(node) => cluster.back_up(node)?,
             NemesisOp::Restart(node) => _ = cluster.restart(node)?,
             NemesisOp::Resume(node) => cluster.resume(node)?,
@@ -308,6 +312,7 @@ impl fmt::Display for NemesisOp {
                 DiskCorruption::Wiped => write!(f, "kill {node} --power-loss, and remove its files"),
                 DiskCorruption::Backup => write!(f, "kill {node}, and restore its backup unless its ring has changed"),
             },
+            NemesisOp::FailDisk(node, failure) => write!(f, "on the disk of {node}, {failure}"),
             NemesisOp::BackUp(node) => write!(f, "back up the files of {node}"),
             NemesisOp::Restart(node) => write!(f, "restart {node}"),
             NemesisOp::Resume(node) => write!(f, "resume {node}"),

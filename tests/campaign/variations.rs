@@ -21,6 +21,7 @@ impl SeedPlan {
     pub fn draw(seed: u64, profile: Profile, nodes: Option<u32>, ops: u64) -> SeedPlan {
         let mut plan = SeedPlan::draw_plain(seed, profile, nodes, ops);
         vary(&mut plan, profile);
+        super::rare_faults::add_to(&mut plan);
         let rng = &mut RngStreams::new(seed).stream("capacity");
         if rng.below(4) == 0 {
             limit_capacity(&mut plan, rng);

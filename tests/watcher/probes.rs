@@ -9,10 +9,11 @@
 use std::collections::BTreeMap;
 
 use kvsim::internals::api::HintOutcome;
-use kvsim::internals::cluster::{Trap, TrapEffect, TrapEvent, WorldView};
+use kvsim::internals::cluster::{DiskFailure, Trap, TrapEffect, TrapEvent, WorldView};
 use kvsim::internals::protocol::Refusal;
 use kvsim::internals::ring::Stage;
 use kvsim::internals::types::{Key, NodeId, Version, named_enum};
+use kvsim::simulator::ErrorCode;
 
 use super::Watcher;
 use super::convergence::stale_replica;
@@ -57,6 +58,8 @@ named_enum! {
         DiskFull = "disk full",
         /// A log stopped.
         SyncFailed = "sync failed",
+        /// A log had stopped on a disk whose later syncs lie, when its process ended.
+        LyingSync = "log stopped by a lying disk",
         /// A write was acknowledged by no more replicas than it needed.
         ExactQuorum = "write at exactly W",
         /// A read at ONE missed an acknowledged write.
@@ -136,6 +139,10 @@ impl Watcher {
     pub fn probe_crash(&mut self, world: &WorldView, node: NodeId) {
         let Some(process) = world.process(node) else { return };
         self.hit(Probe::CrashInRecovery, u64::from(process.replica().is_recovering()));
+        if let Some(error) = world.log_error(node) {
+            let lies = matches!(world.disk_failure(node), Some(DiskFailure::OneSync { .. }));
+            self.hit(Probe::LyingSync, u64::from(lies && error.code() == ErrorCode::WriteFailed));
+        }
         match world.topology.stage() {
             Some(Stage::Fencing) => self.hit(Probe::CrashAtFencing, 1),
             Some(Stage::Copying) => self.hit(Probe::CrashAtCopying, 1),

@@ -23,6 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::World;
 use super::capacity::Capacity;
+use super::disk_faults::DiskFailure;
 use super::event::SimEvent;
 use super::observation::{FaultUnit, LossCause, Observation, Sink};
 use super::trap::{Trap, TrapEffect, TrapEvent};
@@ -58,6 +59,8 @@ pub(crate) struct Faults {
     /// The last time at which a clock was set back.
     pub(crate) clock_set_back: Time,
     disks: BTreeMap<NodeId, DiskFault>,
+    /// The failing disks that do not simply fail every sync.
+    pub(crate) disk_failures: BTreeMap<NodeId, DiskFailure>,
     paused: BTreeMap<NodeId, PausedInbox>,
     /// The stage at which each node dies, and true if it loses power.
     kills: BTreeMap<NodeId, (KillStage, bool)>,
@@ -282,6 +285,7 @@ impl World {
         let id = self.find(label)?;
         let is_on = fault.is_some();
         set_or_remove(&mut self.faults.disks, id, fault);
+        self.faults.disk_failures.remove(&id);
         self.apply_disk_fault(id);
 
         let what = match fault {
@@ -303,6 +307,9 @@ impl World {
     pub(crate) fn apply_disk_fault(&mut self, id: NodeId) {
         let disk = self.dir.disk_of(&self.label(id));
         disk.clear_faults();
+        if let Some(failure) = self.faults.disk_failures.get(&id) {
+            return failure.apply(&disk);
+        }
         match self.faults.disks.get(&id) {
             Some(DiskFault::Full) => disk.set_room(Some(0)),
             Some(DiskFault::Failing) => disk.fail_syncs(SyncFault::Always),
@@ -508,6 +515,7 @@ impl World {
         self.faults.slow.remove(&id);
         self.faults.end_skew(id, self.now);
         self.faults.disks.remove(&id);
+        self.faults.disk_failures.remove(&id);
         self.faults.kills.remove(&id);
         self.faults.traps.retain(|(node, _)| *node != id);
         self.network.set_slow(id, 1.0);

@@ -1,0 +1,47 @@
+//! Faults that the prompt does not have, added to a drawn plan.
+//!
+//! Each takes the place of a plain fault, or goes along with one. So it stays within the profile and the fault budget of
+//! the plan. Each has a stream of its own, and is on in half of the seeds.
+
+use kvsim::internals::api::Fault;
+use kvsim::internals::cluster::DiskFailure;
+use kvsim::internals::types::{Rng, RngStreams};
+
+use super::draw::pick;
+use super::plan::{NemesisOp, PlanStep, SeedPlan};
+
+/// Draws the rare faults of a seed, and adds them to its plan.
+pub(super) fn add_to(plan: &mut SeedPlan) {
+    let streams = RngStreams::new(plan.config.seed);
+    let mut draw = |stream: &str, add: fn(&mut SeedPlan, &mut Rng)| {
+        let rng = &mut streams.stream(stream);
+        if rng.below(2) == 0 {
+            add(plan, rng);
+        }
+    };
+    draw("lying syncs", add_lying_syncs);
+}
+
+/// Lets a sync fail once, and restarts the node soon, while the disk still lies.
+fn add_lying_syncs(plan: &mut SeedPlan, rng: &mut Rng) {
+    for (index, node) in some_disk_faults(plan, rng) {
+        let failure = DiskFailure::OneSync { good: pick(rng, &[0, 0, 1, 2, 3, 5]) };
+        plan.steps[index] = PlanStep::Nemesis(NemesisOp::FailDisk(node.clone(), failure));
+        let later = (index + pick(rng, &[5, 20, 60])).min(plan.steps.len());
+        plan.steps.insert(later, PlanStep::Nemesis(NemesisOp::Restart(node)));
+    }
+}
+
+/// Draws a third of the steps that give a disk a fault, each with its node. The last comes first, so that a step which is
+/// inserted after one moves none of the others.
+fn some_disk_faults(plan: &SeedPlan, rng: &mut Rng) -> Vec<(usize, String)> {
+    let mut chosen = Vec::new();
+    for (index, step) in plan.steps.iter().enumerate().rev() {
+        if let PlanStep::Nemesis(NemesisOp::Fault(Fault::Disk { node, .. })) = step
+            && rng.below(3) == 0
+        {
+            chosen.push((index, node.clone()));
+        }
+    }
+    chosen
+}
