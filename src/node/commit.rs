@@ -6,11 +6,13 @@ use crate::protocol::agent::DurableWrite;
 use crate::protocol::envelope::RequestId;
 use crate::protocol::message::{Refusal, Reply};
 use crate::storage::log::SYNC_INTERVAL;
-use crate::types::{Duration, NodeId, Time};
+use crate::types::{Duration, ErrorCode, NodeId, Time};
 
 /// The pause between two merge steps of a thousand records each. The merge keeps up with the fastest writers, and no
 /// request waits long for it.
 const MERGE_EVERY: Duration = Duration::from_millis(5);
+/// The pause before background work is tried again, after a disk error that has not stopped the log.
+pub(super) const DISK_RETRY_AFTER: Duration = Duration::SECOND;
 
 /// An effect that waits for a commit.
 #[derive(Debug)]
@@ -138,11 +140,16 @@ impl Node {
         let store = self.replica.store();
         let was_merging = store.is_merging();
         let is_sync_due = self.commits.sync_at.take_if(|at| *at <= now.monotonic).is_some();
-        // The error is not lost: a failed log refuses every later request.
-        let is_done = store.maintain_by_timer(is_sync_due).is_ok();
+        let maintained = store.maintain_by_timer(is_sync_due);
+        let is_done = maintained.is_ok();
 
         let merge_at = if was_merging || store.is_merging() { now.monotonic.plus(MERGE_EVERY) } else { Time::NEVER };
         self.maintenance_at = merge_at.min(self.commits.sync_at.unwrap_or(Time::NEVER));
+        // A failed log refuses every later request. On a full disk, another try would only fill it again.
+        if maintained.is_err_and(|error| error.code() != ErrorCode::DiskFull) && store.failure().is_none() {
+            store.retry_merge();
+            self.maintenance_at = self.commits.sync_at.unwrap_or(now.monotonic.plus(DISK_RETRY_AFTER));
+        }
         self.update_claim();
         self.schedule_sweep(now);
         self.emit(NodeEvent::Maintained(is_done));

@@ -13,6 +13,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::commit::DISK_RETRY_AFTER;
 use super::{Durability, Node, Now};
 use crate::protocol::hlc::{MAX_AHEAD, is_above_future, is_from_future};
 use crate::protocol::message::Request;
@@ -124,9 +125,14 @@ impl Node {
             && let Some((_, key)) = self.clock_watch.timers.pop_first()
             && let Some((version, _)) = self.clock_watch.deadlines.remove(&key)
         {
-            // The error is not lost: a failed log refuses every later request.
-            if let Ok(Some(position)) = self.replica.store().expire_value(&key, version) {
-                self.commits.add(Durability::Policy(position), None);
+            let store = self.replica.store();
+            match store.expire_value(&key, version) {
+                Ok(Some(position)) => self.commits.add(Durability::Policy(position), None),
+                Err(_) if store.failure().is_none() => {
+                    self.clock_watch.set_deadline(&key, version, now.monotonic.plus(DISK_RETRY_AFTER));
+                }
+                // The error is not lost: a failed log refuses every later request.
+                Ok(None) | Err(_) => {}
             }
         }
     }

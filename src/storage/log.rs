@@ -368,10 +368,14 @@ impl Log {
     }
 
     /// Stops the log for good. The first failure is the one that is kept and returned.
-    fn fail(&self, failure: StorageError) -> StorageError {
+    pub(super) fn fail(&self, failure: StorageError) -> StorageError {
         let failure = match failure {
             // A running log stops on this as on any other failure. Advice about `--data-dir` would not help.
             StorageError::Permission { path, why } => StorageError::FlushFailed { file: path, why },
+            // Nor would another try, which is the advice for a failed read.
+            StorageError::Unreadable { path, why } => {
+                StorageError::FlushFailed { file: path, why: format!("it needed a read, which failed: {why}") }
+            }
             other => other,
         };
         self.failure.get_or_init(|| failure).clone()

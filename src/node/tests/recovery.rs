@@ -1,6 +1,7 @@
 //! Nodes that lose data while other nodes rely on them.
 
 use super::*;
+use crate::storage::disk::ReadFault;
 
 /// Long enough for gossip, an election and a restore.
 const SETTLED: Duration = Duration::from_secs(20);
@@ -285,4 +286,20 @@ fn node_with_lost_vote_is_not_appointed() {
     let topology = Net::of(3, 1).node(1).replica().topology();
     let health = |node| MemberHealth { is_up: node != NodeId(3), is_suspect: false, has_lost_vote: node == NodeId(1) };
     assert_eq!(appointment(&topology, &[NodeId(3)].into(), &health).unwrap(), [NodeId(2)]);
+}
+
+#[test]
+fn idle_node_retries_a_failed_merge() {
+    let mut net = Net::of(1, 1);
+    net.process_disks[&NodeId(1)].fail_reads(ReadFault::Error);
+    for _ in 0..40 {
+        assert!(net.put(1, "apple", &".".repeat(SEGMENT as usize / 4), Level::One));
+    }
+    net.advance(Duration::SECOND);
+    let log_bytes = |net: &mut Net| net.node(1).replica().store().stats().log_bytes;
+    let before = log_bytes(&mut net);
+
+    net.process_disks[&NodeId(1)].fail_reads(ReadFault::None);
+    net.advance(Duration::from_secs(2));
+    assert!(log_bytes(&mut net) < before / 2);
 }

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::protocol::message::Origin;
+use crate::storage::disk::ReadFault;
 use crate::types::{Intent, KeyChange, Lineage, RangeFloor, TransactionId};
 
 fn apple() -> Key {
@@ -142,6 +143,46 @@ fn clear_deletes_a_rewritten_value() {
     net.advance(Duration::from_millis(100));
     net.store(2, rewritten(10, 30), Origin::ReadRepair).unwrap();
     assert_eq!([1, 2].map(|id| net.value(id, "apple")), [None, None]);
+}
+
+#[test]
+fn failed_read_lets_no_value_outlive_a_clear() {
+    // The clear reads the value twice.
+    for good in 0..2 {
+        let mut net = Net::of(1, 1);
+        net.store(1, rewritten(10, 30), Origin::Accept).unwrap();
+        let known = net.node(1).replica().topology();
+        let mut record = known.next_record();
+        record.cleared_before = at(20);
+        let fence = Request::Fence { topology: Arc::new(Topology::new(record)) };
+
+        net.process_disks[&NodeId(1)].fail_reads_after(good, ReadFault::Error);
+        let first = net.node(1).replica().stage(Time(0), &fence).is_ok();
+        net.process_disks[&NodeId(1)].fail_reads(ReadFault::None);
+        let is_adopted = first || net.node(1).replica().stage(Time(0), &fence).is_ok();
+        assert!(!is_adopted || net.value(1, "apple").is_none(), "after {good} good reads");
+    }
+}
+
+#[test]
+fn deadline_outlasts_a_failed_read() {
+    let mut net = Net::of(1, 1);
+    let ahead = net.now().wall.plus(Duration::from_secs(3_600));
+    let entry = Entry {
+        version: Version { time: ahead, ..at(30) },
+        expires: Some(ahead.plus(Duration::from_millis(300))),
+        ..rewritten(10, 30)
+    };
+    net.store(1, entry, Origin::ReadRepair).unwrap();
+    // A start gives deadlines to the values from the future.
+    net.kill(1);
+    net.start(1, Arc::new(Topology::empty(3, 16)), None);
+    net.process_disks[&NodeId(1)].fail_reads(ReadFault::Error);
+    net.advance(Duration::SECOND);
+    net.process_disks[&NodeId(1)].fail_reads(ReadFault::None);
+    assert!(net.value(1, "apple").is_some());
+    net.advance(Duration::SECOND);
+    assert_eq!(net.value(1, "apple"), None);
 }
 
 #[test]

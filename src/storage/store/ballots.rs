@@ -47,6 +47,9 @@ impl Store {
 
     /// Deletes the values that were written up to `cleared_before`, and that an update has stored again above it.
     /// O(keys), if the store has seen an update.
+    ///
+    /// # Errors
+    /// Any error stops the log. The caller is halfway to a new topology, and only a restart goes back to the old one.
     pub fn clear_rewritten(&self, cleared_before: Version) -> StoreResult<()> {
         if !self.has_updates() {
             return Ok(());
@@ -61,8 +64,13 @@ impl Store {
         // The log must not depend on the order of a hash table.
         keys.sort_unstable();
         for key in keys {
-            if let Some(entry) = self.newest(&key)?.and_then(|entry| entry.after_clear(cleared_before)) {
-                self.absorb(self.epoch(), &key, &entry)?;
+            let held = self.newest(&key).map_err(|error| self.log.fail(error))?;
+            if let Some(entry) = held.and_then(|entry| entry.after_clear(cleared_before)) {
+                // It reads the old entry again, to break the tie.
+                match self.absorb(self.epoch(), &key, &entry) {
+                    Err(StoreRefusal::Log(error)) => return Err(self.log.fail(error).into()),
+                    absorbed => absorbed?,
+                };
             }
         }
         Ok(())

@@ -96,6 +96,11 @@ impl Store {
         self.log.close_segment();
     }
 
+    /// Lets the next maintenance look for a run, even if the log has not changed since a merge failed.
+    pub fn retry_merge(&self) {
+        lock(&self.merging).last_search = None;
+    }
+
     /// Returns `true` if a merge is running, which more calls of [`Store::maintain`] will finish.
     pub fn is_merging(&self) -> bool {
         self.merging.try_lock().is_ok_and(|merging| merging.running.is_some())
