@@ -12,9 +12,7 @@ mod faulty;
 mod memory;
 mod real;
 
-#[cfg(test)]
-pub use faulty::ReadFault;
-pub use faulty::{CrashEffect, FaultyDisk, SyncFault};
+pub use faulty::{CrashEffect, FaultyDisk, ReadFault, SyncFault};
 pub use memory::MemoryDisk;
 pub use real::RealDisk;
 

@@ -20,6 +20,7 @@ pub(super) fn add_to(plan: &mut SeedPlan) {
         }
     };
     draw("lying syncs", add_lying_syncs);
+    draw("failing reads", add_failing_reads);
 }
 
 /// Lets a sync fail once, and restarts the node soon, while the disk still lies.
@@ -29,6 +30,13 @@ fn add_lying_syncs(plan: &mut SeedPlan, rng: &mut Rng) {
         plan.steps[index] = PlanStep::Nemesis(NemesisOp::FailDisk(node.clone(), failure));
         let later = (index + pick(rng, &[5, 20, 60])).min(plan.steps.len());
         plan.steps.insert(later, PlanStep::Nemesis(NemesisOp::Restart(node)));
+    }
+}
+
+fn add_failing_reads(plan: &mut SeedPlan, rng: &mut Rng) {
+    for (index, node) in some_disk_faults(plan, rng) {
+        let failure = if rng.below(2) == 0 { DiskFailure::Reads } else { DiskFailure::OneRead { good: rng.below(8) } };
+        plan.steps[index] = PlanStep::Nemesis(NemesisOp::FailDisk(node, failure));
     }
 }
 

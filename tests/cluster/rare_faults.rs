@@ -1,6 +1,8 @@
 //! The faults that only campaigns have: each strikes, and the cluster survives it.
 
 use kvsim::internals::cluster::{ClusterConfig, DiskFailure, Rig};
+use kvsim::internals::types::Key;
+use kvsim::simulator::RequestOptions;
 use kvsim::{Cluster, Duration, Level, SyncPolicy};
 
 use super::workload::assert_sound;
@@ -14,6 +16,18 @@ fn three_nodes() -> Cluster {
     cluster.put(b"a", b"1", &at(Level::All)).unwrap();
     cluster.advance(Duration::from_millis(200));
     cluster
+}
+
+/// Returns the first replica of `a`, which a get asks for the value.
+fn first_replica(cluster: &Cluster) -> String {
+    let world = cluster.world_view();
+    world.label(world.topology.replicas(Key::new("a").unwrap().token()).as_slice()[0])
+}
+
+/// Returns true if all replicas answer a get of `a`.
+fn can_read(cluster: &mut Cluster) -> bool {
+    let via = Some(first_replica(cluster));
+    cluster.get(b"a", &RequestOptions { via, ..at(Level::All) }).is_ok()
 }
 
 #[track_caller]
@@ -34,4 +48,14 @@ fn lying_sync_takes_no_confirmed_write() {
     cluster.set_disk("node2", None).unwrap();
     cluster.restart("node2").unwrap();
     assert_hit(&mut cluster, Probe::LyingSync);
+}
+
+#[test]
+fn failed_read_fails_one_request() {
+    let mut cluster = three_nodes();
+    cluster.fail_disk(&first_replica(&cluster), DiskFailure::OneRead { good: 0 }).unwrap();
+    // The checkers read the same log, and do not use the fault up.
+    assert_sound(&mut cluster);
+    assert_eq!([(); 2].map(|()| can_read(&mut cluster)), [false, true]);
+    assert_hit(&mut cluster, Probe::ReadFailed);
 }

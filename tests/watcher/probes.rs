@@ -60,6 +60,8 @@ named_enum! {
         SyncFailed = "sync failed",
         /// A log had stopped on a disk whose later syncs lie, when its process ended.
         LyingSync = "log stopped by a lying disk",
+        /// A replica refused a request, because a read of its log had failed.
+        ReadFailed = "read failed",
         /// A write was acknowledged by no more replicas than it needed.
         ExactQuorum = "write at exactly W",
         /// A read at ONE missed an acknowledged write.

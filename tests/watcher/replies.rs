@@ -14,13 +14,14 @@
 //! [`durability`](super::durability) checks the versions that `Stored`, `Absorbed` and `Done` confirm,
 //! and [`transfers`](super::transfers) the content of the replies to a leader.
 
-use kvsim::internals::cluster::{WorldView, shown, shown_version};
+use kvsim::internals::cluster::{DiskFailure, WorldView, shown, shown_version};
 use kvsim::internals::protocol::{Envelope, Refusal, Reply, Request, RequestId};
 use kvsim::internals::types::{Epoch, Key, NodeId, TokenRange, Version};
 use kvsim::simulator::{ErrorCode, Invariant, Violation};
 
 use super::Watcher;
 use super::disks::epoch_on_disk;
+use super::probes::Probe;
 
 /// The request that a replica is serving, and the facts that decide its answer.
 #[derive(Debug)]
@@ -176,6 +177,10 @@ impl Watcher {
         });
         wrong.or_else(|| match answer {
             Ok(Reply::Fenced { epoch, .. }) => self.check_fenced(world, sent.from, *epoch),
+            Err(Refusal::Stopped) if fails_reads(world, sent.from) => {
+                self.hit(Probe::ReadFailed, 1);
+                None
+            }
             Err(refusal @ (Refusal::ReadOnly | Refusal::Stopped)) => check_log_refusal(world, sent.from, refusal),
             _ => None,
         })
@@ -191,6 +196,13 @@ impl Watcher {
         let found = || format!("epoch {} on its disk", on_disk.0);
         (on_disk < epoch).then(|| Violation::new(Invariant::Kv2, "confirms a topology", found(), epoch.0).by(&[node]))
     }
+}
+
+/// Returns true if reads of a node may fail although its log works.
+fn fails_reads(world: &WorldView, node: NodeId) -> bool {
+    let is_injected = matches!(world.disk_failure(node), Some(DiskFailure::OneRead { .. } | DiskFailure::Reads));
+    // A full log can still be read.
+    is_injected && world.log_error(node).is_none_or(|error| error.code() == ErrorCode::DiskFull)
 }
 
 fn check_log_refusal(world: &WorldView, node: NodeId, refusal: &Refusal) -> Option<Violation> {

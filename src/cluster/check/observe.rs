@@ -9,7 +9,7 @@ use crate::cluster::world::clients::PendingClient;
 use crate::cluster::world::observation::{LossCause, Observation};
 use crate::node::{ClientOp, NodeEvent};
 use crate::protocol::envelope::{Body, Envelope, OperationId};
-use crate::protocol::message::{Origin, Request};
+use crate::protocol::message::{Origin, Refusal, Request};
 use crate::protocol::ring_change::ChangeOutcome;
 use crate::types::{Invariant, Violation};
 
@@ -30,7 +30,9 @@ impl Checkers {
         match observation {
             Observation::Played => self.on_played(),
 
-            // A refused get has read no value.
+            // The store has counted a read that its disk has failed.
+            Observation::Sent { envelope: Envelope { body: Body::Answer(Err(Refusal::Stopped)), .. }, .. } => {}
+            // Any other refused get has read no value.
             Observation::Sent { envelope: Envelope { body: Body::Answer(Err(_)), .. }, .. } => self.reader = None,
             Observation::Duplicated(Envelope { body: Body::Request(Request::Put { entry, .. }), .. }) => {
                 self.values.duplicated.insert(entry.version);

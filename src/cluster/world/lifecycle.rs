@@ -222,7 +222,10 @@ impl World {
     ) -> Result<RecoveredState, Error> {
         let id = config.id;
         let now = self.now;
-        let (mut node, recovered) = Node::open(config, &self.time_at(id), cache)?;
+        self.expose_reads(id, true);
+        let opened = Node::open(config, &self.time_at(id), cache);
+        self.expose_reads(id, false);
+        let (mut node, recovered) = opened?;
         node.observe();
         node.set_limits(self.config.limits);
         node.set_rare_branches(self.config.rare_branches);

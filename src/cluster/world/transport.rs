@@ -16,7 +16,10 @@ impl World {
     /// Calls `act` on a node, and leaves its outputs queued. Returns `None` if the node is down.
     pub(crate) fn step_node<T>(&mut self, id: NodeId, act: impl FnOnce(&mut Node, &Now) -> T) -> Option<T> {
         let now = self.time_at(id);
-        self.process_mut(id).map(|process| act(&mut process.node, &now))
+        self.expose_reads(id, true);
+        let result = self.process_mut(id).map(|process| act(&mut process.node, &now));
+        self.expose_reads(id, false);
+        result
     }
 
     /// Schedules the next commit and the next timer of a node whose outputs have all been carried out.

@@ -32,6 +32,8 @@ pub enum ReadFault {
     /// Reads succeed.
     #[default]
     None,
+    /// The next read is an I/O error.
+    Once,
     /// Every read is an I/O error.
     Error,
     /// Every read fills half of its buffer and then fails.
@@ -85,6 +87,11 @@ impl FaultyDisk {
     /// Sets how reads fail after `good` more have succeeded.
     pub fn fail_reads_after(&self, good: u64, fault: ReadFault) {
         lock(&self.state).read = (good, fault);
+    }
+
+    /// Sets whether reads bypass their faults, and do not count towards them.
+    pub fn hide_read_faults(&self, are_hidden: bool) {
+        lock(&self.state).hides_read_faults = are_hidden;
     }
 
     /// Ends all faults of space, reads and syncs. Data that was lost stays lost.
@@ -258,6 +265,7 @@ struct FaultState {
     sync: (u64, SyncFault),
     /// The number of reads that still succeed, and the fault after them.
     read: (u64, ReadFault),
+    hides_read_faults: bool,
     crash: Option<(u64, CrashEffect)>,
     steps: u64,
     has_crashed: bool,
@@ -298,8 +306,14 @@ impl FaultState {
 
     fn next_read(&mut self) -> io::Result<ReadFault> {
         self.check_alive()?;
+        if self.hides_read_faults {
+            return Ok(ReadFault::None);
+        }
         let (good, fault) = self.read;
         self.read.0 = good.saturating_sub(1);
+        if (good, fault) == (0, ReadFault::Once) {
+            self.read.1 = ReadFault::None;
+        }
         Ok(if good == 0 { fault } else { ReadFault::None })
     }
 
@@ -359,7 +373,7 @@ impl DiskFile for FaultyFile {
         let fault = lock(&self.state).next_read()?;
         match fault {
             ReadFault::None => self.inner.read_at(offset, buffer),
-            ReadFault::Error => Err(io::Error::other("injected read failure")),
+            ReadFault::Once | ReadFault::Error => Err(io::Error::other("injected read failure")),
             ReadFault::Short => {
                 let half = buffer.len() / 2;
                 self.inner.read_at(offset, &mut buffer[..half])?;
