@@ -199,6 +199,6 @@ pub enum Refusal {
     /// The disk is full. The node answers reads, but takes no write until it restarts (E120).
     ReadOnly,
     /// A write or a sync failed. The state of the disk is unknown, so the node acknowledges nothing more (E121).
-    /// Or this request needed a read that has failed; a later one may succeed.
+    /// The same holds once it has found its log damaged. Or this request needed a read that has failed; a later one may succeed.
     Stopped,
 }

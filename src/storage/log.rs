@@ -306,6 +306,14 @@ impl Log {
         self.fail(StorageError::writing(name, error))
     }
 
+    /// Stops the log if `error` says that it is damaged. The next start would keep no record behind the damage.
+    #[cold]
+    pub(super) fn stop_if_damaged(&self, error: &StorageError) {
+        if matches!(error, StorageError::Damaged { .. }) {
+            self.fail(error.clone());
+        }
+    }
+
     /// Returns the error that stopped the log.
     pub fn failure(&self) -> Option<StorageError> {
         self.failure.get().cloned()

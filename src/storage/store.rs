@@ -18,6 +18,9 @@
 //! **A log that has lost synced records** may lack a key that was never deleted: a merge has dropped its old entry, and
 //! the new one is lost. Until such a store is restored, its floors refuse no entry of another replica.
 //!
+//! **Damage** that a request or a merge finds stops the log. The next start keeps no record behind it, so none may be
+//! acknowledged. The intact records can still be read.
+//!
 //! The lock order is: the records read ahead or the merge, the control records, shards ascending, then the cache's or the log's own locks.
 //!
 //! A read that misses the cache keeps its shard locked during the I/O, so that a merge cannot move the record. After a
@@ -464,7 +467,7 @@ impl Store {
 
     /// Reads a value from the log. The caller holds the shard's lock, so that a merge cannot move the record.
     fn read_value(&self, key: &Key, at: Location) -> Result<Value, StorageError> {
-        match self.log.read(at)?.body {
+        match self.read_record(at)?.body {
             RecordBody::Version { key: found, entry: Entry { value: Some(value), .. } } if found == *key => Ok(value),
             _ => misplaced(key, at),
         }
@@ -473,7 +476,12 @@ impl Store {
     /// Returns the whole entry in `slot`, and reads the log if the slot does not have all of it. The caller holds the
     /// shard's lock.
     fn read_entry(&self, key: &Key, slot: Slot) -> Result<Entry, StorageError> {
-        entry_in(key, slot, |at| self.log.read(at))
+        entry_in(key, slot, |at| self.read_record(at))
+    }
+
+    #[inline]
+    fn read_record(&self, at: Location) -> Result<Record, StorageError> {
+        self.log.read(at).inspect_err(|error| self.log.stop_if_damaged(error))
     }
 
     /// Returns the position to commit before an answer may depend on the record at `at`.

@@ -26,7 +26,7 @@ pub enum Absence {
     DiskFull,
     /// Its disk is known to be full, although it has not answered yet.
     ReadOnly,
-    /// It takes no writes, because one has failed.
+    /// It takes no writes, because one has failed or its log is damaged.
     Stopped,
     /// It has refused a read, because its disk has failed.
     DiskFailed,
@@ -56,7 +56,7 @@ impl fmt::Display for Absence {
             // Users search for the code.
             Self::DiskFull => "KV-E120 disk full",
             Self::ReadOnly => "read-only, its disk is full",
-            Self::Stopped => "stopped, a write to its disk failed",
+            Self::Stopped => "stopped, its disk has failed",
             Self::DiskFailed => "its disk has failed",
             Self::Recovering => "recovering",
             Self::Refused => "refused",

@@ -117,7 +117,7 @@ impl Store {
         let Some(mut merge) = merging.running.take() else { return Ok(()) };
         if merge.records.shards_asked < self.table.shards() {
             self.find_live_records(&mut merge);
-        } else if self.copy_records(&mut merge)? {
+        } else if self.copy_records(&mut merge).inspect_err(|error| self.log.stop_if_damaged(error))? {
             return self.finish_merge(merge);
         }
         merging.running = Some(merge);

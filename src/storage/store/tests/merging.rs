@@ -360,6 +360,33 @@ fn failed_merge_keeps_data_and_backs_off() {
 }
 
 #[test]
+fn damage_found_by_a_read_or_a_merge_stops_the_log() {
+    for is_read in [true, false] {
+        let disk = MemoryDisk::new();
+        let (store, _) = open(&disk, SEGMENT);
+        commit(&store, put(&store, 100, &entry(1)));
+        for time in 2..200 {
+            commit(&store, put(&store, time % 9, &entry(time)));
+        }
+        let file = disk.open("node1/00000000000000000001.wal").unwrap();
+        let mut bytes = file.read(0, file.size().unwrap()).unwrap();
+        bytes[HEADER_BYTES + 30] ^= 1;
+        file.truncate(0).unwrap();
+        file.append(&bytes).unwrap();
+
+        assert!(store.peek(&key(100)).is_err() && store.failure().is_none(), "looking changes nothing");
+        if is_read {
+            store.get(store.epoch(), &key(100)).unwrap_err();
+        } else {
+            assert!((0..100).any(|_| store.maintain(Time(0)).is_err()));
+        }
+        assert_eq!(store.failure().unwrap().code(), "KV-E101");
+        store.put(store.epoch(), &key(1), &entry(300)).unwrap_err();
+        assert!(get(&store, 1).is_some());
+    }
+}
+
+#[test]
 fn merge_drops_superseded_floors() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, SEGMENT);
