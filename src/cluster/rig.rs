@@ -52,6 +52,9 @@ pub trait Rig {
     /// Makes the disk of a node fail in this way, until it is healed or gets another fault.
     fn fail_disk(&mut self, label: &str, failure: DiskFailure) -> Result<(), Error>;
 
+    /// Flips a bit in a live record of a running node. Does nothing if the next start could miss that in all of them.
+    fn rot_record(&mut self, label: &str) -> Result<(), Error>;
+
     /// Syncs and closes every log that has not failed. The nodes keep running.
     fn seal_logs(&mut self) -> Result<(), Error>;
 
@@ -159,6 +162,10 @@ impl Rig for Cluster {
 
     fn fail_disk(&mut self, label: &str, failure: DiskFailure) -> Result<(), Error> {
         self.world.fail_disk(label, failure, &mut self.observers)
+    }
+
+    fn rot_record(&mut self, label: &str) -> Result<(), Error> {
+        self.world.rot_record(label, &mut self.observers)
     }
 
     fn seal_logs(&mut self) -> Result<(), Error> {

@@ -345,6 +345,11 @@ impl<'a> WorldView<'a> {
         self.world.faults.disk_failures.get(&node).copied()
     }
 
+    /// Returns true if a record has rotted under the running process of a node.
+    pub fn has_rotten_record(&self, node: NodeId) -> bool {
+        self.world.faults.rotten.contains(&node)
+    }
+
     /// Returns the last time at which a process started or ended, or the voters changed.
     pub fn last_disruption(&self) -> Time {
         self.world.faults.last_disruption

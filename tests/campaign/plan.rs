@@ -187,6 +187,8 @@ pub enum NemesisOp {
     Damage { node: String, damage: DiskCorruption },
     /// Makes the disk of a node fail in a way that the prompt does not have.
     FailDisk(String, DiskFailure),
+    /// Flips a bit in a live record of a node, which goes on running.
+    RotRecord(String),
     /// Copies the files of a node.
     BackUp(String),
     /// Starts a node again.
@@ -233,6 +235,7 @@ impl NemesisOp {
             NemesisOp::Kill { .. } => "kill",
             NemesisOp::Damage { damage, .. } => damage.name(),
             NemesisOp::FailDisk(_, failure) => failure.name(),
+            NemesisOp::RotRecord(_) => "rotten record",
             NemesisOp::BackUp(_) => "backup",
             NemesisOp::Restart(_) => "restart",
             NemesisOp::Resume(_) => "resume",
@@ -284,6 +287,7 @@ impl NemesisOp {
             }
             NemesisOp::Damage { node, damage } => cluster.damage_disk(node, *damage)?,
             NemesisOp::FailDisk(node, failure) => cluster.fail_disk(node, *failure)?,
+            NemesisOp::RotRecord(node) => cluster.rot_record(node)?,
             NemesisOp::BackUp(node) => cluster.back_up(node)?,
             NemesisOp::Restart(node) => _ = cluster.restart(node)?,
             NemesisOp::Resume(node) => cluster.resume(node)?,
@@ -313,6 +317,7 @@ impl fmt::Display for NemesisOp {
                 DiskCorruption::Backup => write!(f, "kill {node}, and restore its backup unless its ring has changed"),
             },
             NemesisOp::FailDisk(node, failure) => write!(f, "on the disk of {node}, {failure}"),
+            NemesisOp::RotRecord(node) => write!(f, "flip a bit in a live record of {node}, which goes on running"),
             NemesisOp::BackUp(node) => write!(f, "back up the files of {node}"),
             NemesisOp::Restart(node) => write!(f, "restart {node}"),
             NemesisOp::Resume(node) => write!(f, "resume {node}"),

@@ -3,7 +3,7 @@
 //! Each takes the place of a plain fault, or goes along with one. So it stays within the profile and the fault budget of
 //! the plan. Each has a stream of its own, and is on in half of the seeds.
 
-use kvsim::internals::api::Fault;
+use kvsim::internals::api::{DiskCorruption, Fault};
 use kvsim::internals::cluster::DiskFailure;
 use kvsim::internals::types::{Rng, RngStreams};
 
@@ -21,6 +21,7 @@ pub(super) fn add_to(plan: &mut SeedPlan) {
     };
     draw("lying syncs", add_lying_syncs);
     draw("failing reads", add_failing_reads);
+    draw("rotten records", rot_before_crash);
 }
 
 /// Lets a sync fail once, and restarts the node soon, while the disk still lies.
@@ -38,6 +39,26 @@ fn add_failing_reads(plan: &mut SeedPlan, rng: &mut Rng) {
         let failure = if rng.below(2) == 0 { DiskFailure::Reads } else { DiskFailure::OneRead { good: rng.below(8) } };
         plan.steps[index] = PlanStep::Nemesis(NemesisOp::FailDisk(node, failure));
     }
+}
+
+/// Lets the bit rot of a plan strike some time before its node dies.
+fn rot_before_crash(plan: &mut SeedPlan, rng: &mut Rng) {
+    let rot = plan.steps.iter().enumerate().find_map(|(index, step)| match step {
+        PlanStep::Nemesis(NemesisOp::Damage { node, damage: DiskCorruption::Rot }) => Some((index, node.clone())),
+        _ => None,
+    });
+    let Some((crash, node)) = rot else { return };
+
+    // The plan allows the damage only with the members that it has at the crash.
+    let is_barrier = |step: &PlanStep| match step {
+        PlanStep::Nemesis(NemesisOp::Restart(other)) => *other == node,
+        PlanStep::Nemesis(op) => matches!(op, NemesisOp::Join(..) | NemesisOp::Leave { .. } | NemesisOp::Together(_)),
+        _ => false,
+    };
+    let earliest = plan.steps[..crash].iter().rposition(is_barrier).map_or(0, |barrier| barrier + 1);
+    let start = crash.saturating_sub(pick(rng, &[30, 100, 200])).max(earliest.midpoint(crash));
+    plan.steps[crash] = PlanStep::Nemesis(NemesisOp::Kill { node: node.clone(), power_loss: rng.below(2) == 0 });
+    plan.steps.insert(start, PlanStep::Nemesis(NemesisOp::RotRecord(node)));
 }
 
 /// Draws a third of the steps that give a disk a fault, each with its node. The last comes first, so that a step which is

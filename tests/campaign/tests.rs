@@ -50,7 +50,7 @@ fn profile_selects_faults() {
         steps.filter_map(of).collect::<std::collections::BTreeSet<_>>()
     };
     let all = names(Profile::Default, 1..200);
-    assert_eq!(all.len(), 32, "{all:?}");
+    assert_eq!(all.len(), 33, "{all:?}");
     assert!(names(Profile::Default, 3..4).len() < all.len());
     assert!(!names(Profile::Network, 1..100).iter().any(|name| name.contains("kill") || name.contains("disk")));
     assert!(names(Profile::Skew, 1..50).contains("skew"));
@@ -168,7 +168,7 @@ const SERVICE: [[u64; 5]; 6] = [
 /// The changes of [`SERVICE`] that are accepted, in percent. Other random delays alone move the counts a little.
 const TOLERANCE: [u64; 5] = [3, 20, 10, 20, 10];
 
-/// Runs 24 seeds of each profile with all checkers on. Together they must hit every probe but two.
+/// Runs 24 seeds of each profile with all checkers on. Together they must hit every probe but three.
 #[test]
 #[ignore = "slow"]
 fn all_profiles_run_clean() {
@@ -194,7 +194,7 @@ fn all_profiles_run_clean() {
         "{service:?}"
     );
     // These take more seeds than there is time for here.
-    let rare = [Probe::StaleLeader, Probe::SeveralLeave];
+    let rare = [Probe::StaleLeader, Probe::SeveralLeave, Probe::RotNoticed];
     let wanted = Probe::ALL.into_iter().filter(|probe| !rare.contains(probe)).map(Probe::name);
     let unmet: Vec<_> = wanted.filter(|name| !met.contains(*name)).collect();
     assert_eq!(unmet, [""; 0]);

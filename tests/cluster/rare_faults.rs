@@ -12,7 +12,8 @@ use crate::watcher::probes::Probe;
 
 /// Returns three nodes that sync every write and cache no value. All have the key `a`.
 fn three_nodes() -> Cluster {
-    let mut cluster = cluster_of(3, ClusterConfig { sync: SyncPolicy::Always, cache_entries: 0, ..small(1) });
+    let config = ClusterConfig { sync: SyncPolicy::Always, cache_entries: 0, recover_prefix: true, ..small(1) };
+    let mut cluster = cluster_of(3, config);
     cluster.put(b"a", b"1", &at(Level::All)).unwrap();
     cluster.advance(Duration::from_millis(200));
     cluster
@@ -58,4 +59,23 @@ fn failed_read_fails_one_request() {
     assert_sound(&mut cluster);
     assert_eq!([(); 2].map(|()| can_read(&mut cluster)), [false, true]);
     assert_hit(&mut cluster, Probe::ReadFailed);
+}
+
+#[test]
+fn rotten_record_stops_its_node_until_it_is_rebuilt() {
+    let mut cluster = three_nodes();
+    // A later record shows that `a` was synced. The rot may hit the node's vote instead, which no get reads.
+    cluster.put(b"b", b"1", &at(Level::All)).unwrap();
+    let node = first_replica(&cluster);
+    let is_noticed = (0..20).any(|_| {
+        cluster.rot_record(&node).unwrap();
+        !can_read(&mut cluster)
+    });
+    assert!(is_noticed);
+    cluster.put(b"c", b"1", &at(Level::All)).unwrap_err();
+
+    cluster.restart(&node).unwrap();
+    cluster.advance(Duration::from_secs(2));
+    assert!(can_read(&mut cluster));
+    assert_hit(&mut cluster, Probe::RotNoticed);
 }

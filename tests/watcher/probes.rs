@@ -62,6 +62,8 @@ named_enum! {
         LyingSync = "log stopped by a lying disk",
         /// A replica refused a request, because a read of its log had failed.
         ReadFailed = "read failed",
+        /// A running node had found a damaged record and stopped, when its process ended.
+        RotNoticed = "rot noticed by a running node",
         /// A write was acknowledged by no more replicas than it needed.
         ExactQuorum = "write at exactly W",
         /// A read at ONE missed an acknowledged write.
@@ -144,6 +146,7 @@ impl Watcher {
         if let Some(error) = world.log_error(node) {
             let lies = matches!(world.disk_failure(node), Some(DiskFailure::OneSync { .. }));
             self.hit(Probe::LyingSync, u64::from(lies && error.code() == ErrorCode::WriteFailed));
+            self.hit(Probe::RotNoticed, u64::from(error.is_damage()));
         }
         match world.topology.stage() {
             Some(Stage::Fencing) => self.hit(Probe::CrashAtFencing, 1),

@@ -201,8 +201,11 @@ impl Watcher {
 /// Returns true if reads of a node may fail although its log works.
 fn fails_reads(world: &WorldView, node: NodeId) -> bool {
     let is_injected = matches!(world.disk_failure(node), Some(DiskFailure::OneRead { .. } | DiskFailure::Reads));
-    // A full log can still be read.
-    is_injected && world.log_error(node).is_none_or(|error| error.code() == ErrorCode::DiskFull)
+    // A full log can still be read. It keeps its first error, also if a read then finds a rotten record.
+    match world.log_error(node) {
+        Some(error) => error.code() == ErrorCode::DiskFull && (is_injected || world.has_rotten_record(node)),
+        None => is_injected,
+    }
 }
 
 fn check_log_refusal(world: &WorldView, node: NodeId, refusal: &Refusal) -> Option<Violation> {

@@ -4,7 +4,8 @@
 //! like those.
 //!
 //! Reads go wrong only while the node itself runs. The checkers read through the same store, and must neither fail nor
-//! use up a fault.
+//! use up a fault. For the same reason, a record that rots under a running node changes in its file only when the process
+//! ends. Until then the node must keep all that it has confirmed, and all checks of that stay on.
 
 use std::fmt;
 
@@ -12,6 +13,7 @@ use super::World;
 use super::observation::Sink;
 use crate::api::{DiskFault, Error};
 use crate::storage::disk::{FaultyDisk, ReadFault, SyncFault};
+use crate::storage::record::FRAME_BYTES;
 use crate::types::NodeId;
 
 /// A way in which a disk fails. It starts over after a power loss.
@@ -65,10 +67,47 @@ impl World {
         Ok(())
     }
 
+    /// Implements [`Rig::rot_record`](crate::cluster::rig::Rig::rot_record).
+    pub(crate) fn rot_record(&mut self, label: &str, sink: &mut impl Sink) -> Result<(), Error> {
+        let id = self.find_running(label)?;
+        let Some(store) = self.store(id) else { return Ok(()) };
+        let mut ends: Vec<_> = self.versions_at(id).keys().filter_map(|key| store.entry_end(key)).collect();
+        ends.extend(store.ballot_end());
+        ends.retain(|(file, end)| self.dir.synced(label, file) >= Some(*end));
+
+        while !ends.is_empty() {
+            let (file, end) = ends.swap_remove(self.crash_rng.below(ends.len() as u64) as usize);
+            // No record is shorter than its frame.
+            let offset = end - 1 - self.crash_rng.below(FRAME_BYTES as u64);
+            let bit = self.crash_rng.below(8);
+            // Damage to the records of the last sync looks like a torn tail, and is outside the fault contract.
+            if self.dir.would_notice(label, &file, offset, bit) {
+                self.dir.disk_of(label).set_rot(&file, offset, bit);
+                self.faults.rotten.insert(id);
+                self.expose_reads(id, false);
+                self.note_fault(Some(id), "rotten record", 0, None, true, sink);
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends the rot under a node. Returns its file, offset and bit, unless a merge has replaced that file.
+    pub(super) fn take_rot(&mut self, id: NodeId) -> Option<(String, u64, u64)> {
+        if self.faults.rotten.remove(&id) { self.dir.disk_of(&self.label(id)).take_rot() } else { None }
+    }
+
+    /// Ends the rot that has stopped no log yet. Otherwise it could strike when the faults are meant to be over.
+    pub(super) fn end_unnoticed_rot(&mut self) {
+        for id in self.ids_where(|id, _| self.is_readable(id)) {
+            self.take_rot(id);
+        }
+    }
+
     /// Lets the reads of a node meet the faults of its disk, or ends that.
     #[inline]
     pub(super) fn expose_reads(&mut self, id: NodeId, are_exposed: bool) {
-        if self.faults.disk_failures.contains_key(&id) {
+        if self.faults.disk_failures.contains_key(&id) || self.faults.rotten.contains(&id) {
             self.dir.disk_of(&self.label(id)).hide_read_faults(!are_exposed);
         }
     }

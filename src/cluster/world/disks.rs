@@ -7,8 +7,8 @@ use crate::api::Error;
 use crate::cluster::{Backing, ClusterConfig};
 use crate::storage::StorageError;
 use crate::storage::cache::CacheLimit;
-use crate::storage::directory::{ClockKind, Directory, Manifest, Note, log_identity};
-use crate::storage::disk::{Disk, FaultyDisk, MemoryDisk};
+use crate::storage::directory::{ClockKind, Directory, LogSummary, Manifest, Note, log_identity};
+use crate::storage::disk::{Disk, DiskFile, FaultyDisk, MemoryDisk};
 use crate::storage::log::LogOptions;
 use crate::storage::store::{RecoveredState, Store, StoreOptions};
 use crate::types::rng::RngStreams;
@@ -141,6 +141,16 @@ impl ClusterDir {
         self.disks.get(label)?.synced(file).ok()
     }
 
+    /// Returns true if every later start of a node would notice that this bit of a synced record is flipped.
+    pub(crate) fn would_notice(&self, label: &str, file: &str, offset: u64, bit: u64) -> bool {
+        let Some(Ok(image)) = self.disks.get(label).map(|disk| disk.durable_image(label)) else { return false };
+        if image.open(file).and_then(|file| flip_bit(&*file, offset, bit)).is_err() {
+            return false;
+        }
+        let log = LogSummary::read(Arc::new(image), self.directory.log_identity(label), LogOptions::default());
+        log.is_err_and(|error| error.is_damage())
+    }
+
     /// Returns the store that a node would recover if it lost power now, or `None` if it would refuse to start.
     pub(crate) fn after_power_loss(&self, label: &str, config: &ClusterConfig) -> Option<(Store, RecoveredState)> {
         let image = self.disks.get(label)?.durable_image(label).ok()?;
@@ -158,4 +168,16 @@ fn uid_of_seed(seed: u64) -> u64 {
 /// Returns the note for a node that has left, but whose files could not be deleted.
 pub(crate) fn files_remain(label: &str, why: &StorageError) -> String {
     format!("{label} has left, but its files could not be removed (the next start tries again): {why}")
+}
+
+/// Flips one bit of the byte at `offset`, which must be inside the file.
+pub(super) fn flip_bit(file: &dyn DiskFile, offset: u64, bit: u64) -> std::io::Result<()> {
+    let mut rest = vec![0; (file.size()? - offset) as usize];
+    file.read_at(offset, &mut rest)?;
+    rest[0] ^= 1 << bit;
+
+    // A file cannot be overwritten in place, so it is cut at the changed byte and the rest is appended again.
+    file.truncate(offset)?;
+    file.append(&rest)?;
+    file.sync()
 }

@@ -61,6 +61,8 @@ pub(crate) struct Faults {
     disks: BTreeMap<NodeId, DiskFault>,
     /// The failing disks that do not simply fail every sync.
     pub(crate) disk_failures: BTreeMap<NodeId, DiskFailure>,
+    /// The running nodes under which a record has rotted.
+    pub(crate) rotten: BTreeSet<NodeId>,
     paused: BTreeMap<NodeId, PausedInbox>,
     /// The stage at which each node dies, and true if it loses power.
     kills: BTreeMap<NodeId, (KillStage, bool)>,
@@ -89,7 +91,8 @@ impl Faults {
 
     /// Returns true if no fault loses or delays anything. Duplicates, wrong clocks and kills that are yet to come do not.
     pub(crate) fn delay_nothing(&self) -> bool {
-        self.is_network_reliable() && self.slow.is_empty() && self.disks.is_empty() && self.paused.is_empty()
+        let are_disks_sound = self.disks.is_empty() && self.rotten.is_empty();
+        self.is_network_reliable() && self.slow.is_empty() && are_disks_sound && self.paused.is_empty()
     }
 
     /// Like [`Faults::delay_nothing`], for the faults of one node.
@@ -482,6 +485,7 @@ impl World {
         for node in self.nodes.running_mut() {
             node.set_rare_branches(false);
         }
+        self.end_unnoticed_rot();
         self.corrupt_gossip(0.0, sink);
     }
 
@@ -516,12 +520,13 @@ impl World {
         self.faults.end_skew(id, self.now);
         self.faults.disks.remove(&id);
         self.faults.disk_failures.remove(&id);
+        self.faults.rotten.remove(&id);
         self.faults.kills.remove(&id);
         self.faults.traps.retain(|(node, _)| *node != id);
         self.network.set_slow(id, 1.0);
     }
 
-    fn note_fault(
+    pub(super) fn note_fault(
         &mut self,
         node: Option<NodeId>,
         name: &'static str,

@@ -12,7 +12,7 @@
 use std::sync::Arc;
 
 use super::World;
-use super::disks::files_remain;
+use super::disks::{files_remain, flip_bit};
 use super::host::Host;
 use super::observation::{Crash, Observation, Sink};
 use crate::api::{DiskCorruption, Error};
@@ -23,14 +23,30 @@ use crate::ring::Member;
 use crate::ring::topology::{Topology, TopologyCache};
 use crate::storage::StorageError;
 use crate::storage::directory::{self, Note};
-use crate::storage::disk::{Disk, DiskFile};
+use crate::storage::disk::Disk;
 use crate::storage::log::{Log, SyncPolicy};
 use crate::storage::store::RecoveredState;
 use crate::types::{Duration, NodeId, Version};
 
 impl World {
-    /// Ends the process of a node that is up. Its files stay as they are.
+    /// Ends the process of a node that is up. Its files stay as they are, apart from a record that has rotted under it.
     pub(crate) fn crash(&mut self, id: NodeId, crash: Crash, sink: &mut impl Sink) {
+        let Some((file, offset, bit)) = self.take_rot(id) else { return self.crash_process(id, crash, sink) };
+        self.begin_damage(id, sink);
+        self.crash_process(id, if crash == Crash::Kill { Crash::Rollback } else { crash }, sink);
+        // The shared disk has no injected faults. If it fails, the node has lost less than the checkers allow.
+        let _ = self.dir.disk().open(&file).and_then(|file| flip_bit(&*file, offset, bit));
+        sink.observe(self, Observation::Damaged { node: id, damage: DiskCorruption::Rot });
+    }
+
+    fn begin_damage(&mut self, id: NodeId, sink: &mut impl Sink) {
+        sink.observe(self, Observation::Damaging(id));
+        if let Some(host) = self.nodes.get_mut(&id) {
+            host.was_disk_damaged = true;
+        }
+    }
+
+    fn crash_process(&mut self, id: NodeId, crash: Crash, sink: &mut impl Sink) {
         sink.observe(self, Observation::Crashing { node: id, crash });
         self.end_process(id, sink);
         sink.observe(self, Observation::Crashed { node: id, crash });
@@ -84,10 +100,7 @@ impl World {
         sink: &mut impl Sink,
     ) -> Result<(), Error> {
         let label = &self.label(id);
-        sink.observe(self, Observation::Damaging(id));
-        if let Some(host) = self.nodes.get_mut(&id) {
-            host.was_disk_damaged = true;
-        }
+        self.begin_damage(id, sink);
 
         if damage == DiskCorruption::Backup {
             self.crash(id, Crash::Rollback, sink);
@@ -357,16 +370,4 @@ impl World {
     pub(crate) fn replace_log_if_missing(&self, label: &str) -> Result<Option<String>, Error> {
         if Log::exists(&*self.dir.disk(), label)? { Ok(None) } else { self.replace_log(label).map(Some) }
     }
-}
-
-/// Flips one bit of the byte at `offset`, which must be inside the file.
-fn flip_bit(file: &dyn DiskFile, offset: u64, bit: u64) -> std::io::Result<()> {
-    let mut rest = vec![0; (file.size()? - offset) as usize];
-    file.read_at(offset, &mut rest)?;
-    rest[0] ^= 1 << bit;
-
-    // A file cannot be overwritten in place, so it is cut at the changed byte and the rest is appended again.
-    file.truncate(offset)?;
-    file.append(&rest)?;
-    file.sync()
 }

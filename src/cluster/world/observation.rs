@@ -158,7 +158,7 @@ pub enum Crash {
     Kill,
     /// Its files lose bytes that were not synced.
     PowerLoss,
-    /// It is killed, and its files are replaced by a backup.
+    /// It is killed, and its files lose synced records: they are replaced by a backup, or have rotted.
     Rollback,
 }
 

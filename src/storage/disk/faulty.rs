@@ -89,6 +89,20 @@ impl FaultyDisk {
         lock(&self.state).read = (good, fault);
     }
 
+    /// Makes reads of an open file see one flipped bit. The file stays as it is.
+    pub fn set_rot(&self, name: &str, offset: u64, bit: u64) {
+        let mut state = lock(&self.state);
+        state.rot = state.files.get(name).map(|file| (Arc::clone(file), offset, bit));
+    }
+
+    /// Ends the rot. Returns its file, offset and bit, unless the file was removed or replaced meanwhile.
+    pub fn take_rot(&self) -> Option<(String, u64, u64)> {
+        let mut state = lock(&self.state);
+        let (rotten, offset, bit) = state.rot.take()?;
+        let (name, _) = state.files.iter().find(|(_, file)| Arc::ptr_eq(file, &rotten))?;
+        Some((name.clone(), offset, bit))
+    }
+
     /// Sets whether reads bypass their faults, and do not count towards them.
     pub fn hide_read_faults(&self, are_hidden: bool) {
         lock(&self.state).hides_read_faults = are_hidden;
@@ -265,6 +279,8 @@ struct FaultState {
     sync: (u64, SyncFault),
     /// The number of reads that still succeed, and the fault after them.
     read: (u64, ReadFault),
+    /// The file, the offset and the number of the bit that reads see flipped.
+    rot: Option<(Arc<Mutex<SyncState>>, u64, u64)>,
     hides_read_faults: bool,
     crash: Option<(u64, CrashEffect)>,
     steps: u64,
@@ -315,6 +331,12 @@ impl FaultState {
             self.read.1 = ReadFault::None;
         }
         Ok(if good == 0 { fault } else { ReadFault::None })
+    }
+
+    /// Returns the offset and the bit that a read of `file` sees flipped.
+    fn rot_in(&self, file: &Arc<Mutex<SyncState>>) -> Option<(u64, u64)> {
+        let (rotten, offset, bit) = self.rot.as_ref()?;
+        (!self.hides_read_faults && Arc::ptr_eq(rotten, file)).then_some((*offset, *bit))
     }
 
     fn next_sync(&mut self) -> io::Result<()> {
@@ -370,9 +392,21 @@ impl DiskFile for FaultyFile {
     }
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        let fault = lock(&self.state).next_read()?;
+        let mut state = lock(&self.state);
+        let fault = state.next_read()?;
+        let rot = state.rot_in(&self.synced);
+        drop(state);
+
         match fault {
-            ReadFault::None => self.inner.read_at(offset, buffer),
+            ReadFault::None => {
+                self.inner.read_at(offset, buffer)?;
+                if let Some((at, bit)) = rot
+                    && let Some(byte) = at.checked_sub(offset).and_then(|index| buffer.get_mut(index as usize))
+                {
+                    *byte ^= 1 << bit;
+                }
+                Ok(())
+            }
             ReadFault::Once | ReadFault::Error => Err(io::Error::other("injected read failure")),
             ReadFault::Short => {
                 let half = buffer.len() / 2;

@@ -244,6 +244,12 @@ impl Store {
         self.end_of(KIND_INCARNATION)
     }
 
+    /// Like [`Store::ballot_end`], for the entry of `key`.
+    pub fn entry_end(&self, key: &Key) -> Option<(Arc<str>, u64)> {
+        let at = self.table.lock(key.token()).current(key)?.at;
+        self.record_end(at)
+    }
+
     /// Returns `true` if the last ballot is empty: the node has lost its votes.
     pub fn is_ballot_lost(&self) -> bool {
         self.control().latest.is_ballot_lost
@@ -323,7 +329,10 @@ impl Store {
     }
 
     fn end_of(&self, kind: u8) -> Option<(Arc<str>, u64)> {
-        let at = self.latest(kind)?;
+        self.record_end(self.latest(kind)?)
+    }
+
+    fn record_end(&self, at: Location) -> Option<(Arc<str>, u64)> {
         Some((self.log.file_of(at)?, u64::from(at.offset) + u64::from(at.length)))
     }
 }
