@@ -55,6 +55,9 @@ pub trait Rig {
     /// Flips a bit in a live record of a running node. Does nothing if the next start could miss that in all of them.
     fn rot_record(&mut self, label: &str) -> Result<(), Error>;
 
+    /// Lets every later power loss undo changes of its node's directory that were not synced. It needs a disk in memory.
+    fn make_names_volatile(&mut self);
+
     /// Syncs and closes every log that has not failed. The nodes keep running.
     fn seal_logs(&mut self) -> Result<(), Error>;
 
@@ -166,6 +169,10 @@ impl Rig for Cluster {
 
     fn rot_record(&mut self, label: &str) -> Result<(), Error> {
         self.world.rot_record(label, &mut self.observers)
+    }
+
+    fn make_names_volatile(&mut self) {
+        self.world.faults.lost_names.get_or_insert(0);
     }
 
     fn seal_logs(&mut self) -> Result<(), Error> {

@@ -419,6 +419,11 @@ impl<'a> WorldView<'a> {
         [network.drop.hits, network.duplicate.hits, network.corrupt.hits]
     }
 
+    /// Returns the number of changes of directories that power losses have undone.
+    pub fn lost_names(&self) -> u64 {
+        self.world.faults.lost_names.unwrap_or(0)
+    }
+
     /// Returns the fates of all requests that have reached a queue.
     pub fn queue_counts(&self) -> QueueCounts {
         self.world.queue_counts()

@@ -4,6 +4,7 @@
 //! operation guarantees after a crash. [`MemoryDisk`] models exactly those guarantees, so a test can see everything
 //! that a power loss may leave behind.
 
+use std::any::Any;
 use std::io;
 
 use crate::types::sync::Arc;
@@ -20,7 +21,7 @@ pub use real::RealDisk;
 mod tests;
 
 /// The files below one data directory. Names are relative and use `/`: `node1/00000000000000000001.wal`.
-pub trait Disk: Send + Sync + std::fmt::Debug {
+pub trait Disk: Any + Send + Sync + std::fmt::Debug {
     /// Creates an empty file, or fails if the name is taken. The name is durable after `sync_dir` of its directory.
     fn create(&self, name: &str) -> io::Result<Arc<dyn DiskFile>>;
     /// Opens an existing file for reading and appending.

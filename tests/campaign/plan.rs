@@ -189,6 +189,8 @@ pub enum NemesisOp {
     FailDisk(String, DiskFailure),
     /// Flips a bit in a live record of a node, which goes on running.
     RotRecord(String),
+    /// Lets later power losses take directory entries that were not synced.
+    VolatileNames,
     /// Copies the files of a node.
     BackUp(String),
     /// Starts a node again.
@@ -236,6 +238,7 @@ impl NemesisOp {
             NemesisOp::Damage { damage, .. } => damage.name(),
             NemesisOp::FailDisk(_, failure) => failure.name(),
             NemesisOp::RotRecord(_) => "rotten record",
+            NemesisOp::VolatileNames => "volatile directory entries",
             NemesisOp::BackUp(_) => "backup",
             NemesisOp::Restart(_) => "restart",
             NemesisOp::Resume(_) => "resume",
@@ -288,6 +291,7 @@ impl NemesisOp {
             NemesisOp::Damage { node, damage } => cluster.damage_disk(node, *damage)?,
             NemesisOp::FailDisk(node, failure) => cluster.fail_disk(node, *failure)?,
             NemesisOp::RotRecord(node) => cluster.rot_record(node)?,
+            NemesisOp::VolatileNames => cluster.make_names_volatile(),
             NemesisOp::BackUp(node) => cluster.back_up(node)?,
             NemesisOp::Restart(node) => _ = cluster.restart(node)?,
             NemesisOp::Resume(node) => cluster.resume(node)?,
@@ -318,6 +322,7 @@ impl fmt::Display for NemesisOp {
             },
             NemesisOp::FailDisk(node, failure) => write!(f, "on the disk of {node}, {failure}"),
             NemesisOp::RotRecord(node) => write!(f, "flip a bit in a live record of {node}, which goes on running"),
+            NemesisOp::VolatileNames => write!(f, "from now on, a power loss may take unsynced directory entries"),
             NemesisOp::BackUp(node) => write!(f, "back up the files of {node}"),
             NemesisOp::Restart(node) => write!(f, "restart {node}"),
             NemesisOp::Resume(node) => write!(f, "resume {node}"),

@@ -22,6 +22,7 @@ pub(super) fn add_to(plan: &mut SeedPlan) {
     draw("lying syncs", add_lying_syncs);
     draw("failing reads", add_failing_reads);
     draw("rotten records", rot_before_crash);
+    draw("volatile names", |plan, _| add_volatile_names(plan));
 }
 
 /// Lets a sync fail once, and restarts the node soon, while the disk still lies.
@@ -59,6 +60,14 @@ fn rot_before_crash(plan: &mut SeedPlan, rng: &mut Rng) {
     let start = crash.saturating_sub(pick(rng, &[30, 100, 200])).max(earliest.midpoint(crash));
     plan.steps[crash] = PlanStep::Nemesis(NemesisOp::Kill { node: node.clone(), power_loss: rng.below(2) == 0 });
     plan.steps.insert(start, PlanStep::Nemesis(NemesisOp::RotRecord(node)));
+}
+
+/// Lets the power losses of a plan take directory entries too.
+fn add_volatile_names(plan: &mut SeedPlan) {
+    let first = plan.steps.iter().position(|step| matches!(step, PlanStep::Nemesis(op) if op.cuts_power()));
+    if let Some(first) = first {
+        plan.steps.insert(first, PlanStep::Nemesis(NemesisOp::VolatileNames));
+    }
 }
 
 /// Draws a third of the steps that give a disk a fault, each with its node. The last comes first, so that a step which is

@@ -50,7 +50,7 @@ fn profile_selects_faults() {
         steps.filter_map(of).collect::<std::collections::BTreeSet<_>>()
     };
     let all = names(Profile::Default, 1..200);
-    assert_eq!(all.len(), 33, "{all:?}");
+    assert_eq!(all.len(), 34, "{all:?}");
     assert!(names(Profile::Default, 3..4).len() < all.len());
     assert!(!names(Profile::Network, 1..100).iter().any(|name| name.contains("kill") || name.contains("disk")));
     assert!(names(Profile::Skew, 1..50).contains("skew"));

@@ -79,3 +79,17 @@ fn rotten_record_stops_its_node_until_it_is_rebuilt() {
     assert!(can_read(&mut cluster));
     assert_hit(&mut cluster, Probe::RotNoticed);
 }
+
+#[test]
+fn power_loss_takes_unsynced_names() {
+    let mut cluster = cluster_of(1, ClusterConfig { sync: SyncPolicy::Always, segment_bytes: 512, ..small(1) });
+    cluster.make_names_volatile();
+    for key in 0..8 {
+        // Each value begins a segment, whose marker is not synced.
+        cluster.put(&[key], &[0; 400], &at(Level::One)).unwrap();
+        cluster.power_loss("node1").unwrap();
+        cluster.restart("node1").unwrap();
+    }
+    assert_eq!(cluster.count(), 8);
+    assert_hit(&mut cluster, Probe::NameLost);
+}

@@ -24,6 +24,8 @@ named_enum! {
     pub enum Probe {
         /// A start found an incomplete last record, and cut it.
         TornTail = "torn tail recovered",
+        /// A power loss undid the creation, the renaming or the removal of a file.
+        NameLost = "directory entry lost",
         /// A read brought a replica up to date.
         ReadRepair = "read that repaired",
         /// The replicas that a read asked held three versions or more.
@@ -120,6 +122,7 @@ impl Watcher {
     pub fn all_probes(&self, world: &WorldView) -> BTreeMap<Probe, u64> {
         // The cluster counts these anyway, so they are not hit one by one.
         let counted = [
+            (Probe::NameLost, world.lost_names()),
             (Probe::ReadRepair, world.read_repairs()),
             (Probe::HintExpired, world.hint_counts().ended(HintOutcome::Expired)),
             (Probe::NoRoomForHint, world.hint_counts().ended(HintOutcome::NoRoom)),

@@ -7,12 +7,13 @@
 //! use up a fault. For the same reason, a record that rots under a running node changes in its file only when the process
 //! ends. Until then the node must keep all that it has confirmed, and all checks of that stay on.
 
+use std::any::Any;
 use std::fmt;
 
 use super::World;
 use super::observation::Sink;
 use crate::api::{DiskFault, Error};
-use crate::storage::disk::{FaultyDisk, ReadFault, SyncFault};
+use crate::storage::disk::{FaultyDisk, MemoryDisk, ReadFault, SyncFault};
 use crate::storage::record::FRAME_BYTES;
 use crate::types::NodeId;
 
@@ -101,6 +102,16 @@ impl World {
     pub(super) fn end_unnoticed_rot(&mut self) {
         for id in self.ids_where(|id, _| self.is_readable(id)) {
             self.take_rot(id);
+        }
+    }
+
+    /// Undoes some of the unsynced changes in the directory of a node that has lost power, if that fault is on.
+    pub(super) fn lose_unsynced_names(&mut self, label: &str) {
+        let disk: &dyn Any = &*self.dir.directory.disk;
+        if let Some(lost) = &mut self.faults.lost_names
+            && let Some(memory) = disk.downcast_ref::<MemoryDisk>()
+        {
+            *lost += memory.lose_unsynced_names(label, &mut || self.crash_rng.below(2) == 0);
         }
     }
 

@@ -63,6 +63,8 @@ pub(crate) struct Faults {
     pub(crate) disk_failures: BTreeMap<NodeId, DiskFailure>,
     /// The running nodes under which a record has rotted.
     pub(crate) rotten: BTreeSet<NodeId>,
+    /// The number of changes of directories that power losses have taken; `None` while they take none.
+    pub(crate) lost_names: Option<u64>,
     paused: BTreeMap<NodeId, PausedInbox>,
     /// The stage at which each node dies, and true if it loses power.
     kills: BTreeMap<NodeId, (KillStage, bool)>,

@@ -67,6 +67,7 @@ impl World {
         self.dir.count_power_loss(label)?;
         let cut = disk.power_loss_torn(&mut || self.crash_rng.next_u64());
         let unsynced_bytes = cut.map_err(|error| StorageError::writing(label, &error))?;
+        self.lose_unsynced_names(label);
 
         self.apply_disk_fault(id);
         Ok(unsynced_bytes)
@@ -113,7 +114,7 @@ impl World {
         disk.clear_faults();
         let damaged = match damage {
             DiskCorruption::Rot => self.rot(&*disk, label),
-            DiskCorruption::Wiped => disk.remove_dir_all(label),
+            DiskCorruption::Wiped => wipe(&*disk, label),
             DiskCorruption::Backup => self.put_back(&*disk, id),
         };
         self.apply_disk_fault(id);
@@ -125,8 +126,9 @@ impl World {
 
     fn put_back(&self, disk: &dyn Disk, id: NodeId) -> std::io::Result<()> {
         let label = self.label(id);
-        disk.remove_dir_all(&label)?;
+        wipe(disk, &label)?;
         disk.create_dir(&label)?;
+        disk.sync_dir("")?;
 
         if let Some((_, files)) = self.nodes.get(&id).and_then(|host| host.backup.as_ref()) {
             for (name, bytes) in files {
@@ -370,4 +372,11 @@ impl World {
     pub(crate) fn replace_log_if_missing(&self, label: &str) -> Result<Option<String>, Error> {
         if Log::exists(&*self.dir.disk(), label)? { Ok(None) } else { self.replace_log(label).map(Some) }
     }
+}
+
+/// Removes the directory of a node, so that no later power loss brings back any of its entries.
+fn wipe(disk: &dyn Disk, label: &str) -> std::io::Result<()> {
+    disk.sync_dir(label)?;
+    disk.remove_dir_all(label)?;
+    disk.sync_dir("")
 }

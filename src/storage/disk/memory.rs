@@ -78,6 +78,25 @@ impl MemoryDisk {
         image
     }
 
+    /// Cuts the power for the entries of `dir` alone, in place. Of its unsynced changes, those stay for which `choose`
+    /// returns `true`. Returns the number of the others.
+    pub fn lose_unsynced_names(&self, dir: &str, choose: &mut dyn FnMut() -> bool) -> u64 {
+        let DirTree { visible, durable, pending } = &mut *lock(&self.0);
+        let mut lost = 0;
+        for (name, change) in pending.extract_if(.., |(name, _)| parent(name) == dir) {
+            if choose() {
+                durable.apply(&name, &change);
+            } else {
+                lost += 1;
+            }
+        }
+
+        visible.0.retain(|name, _| parent(name) != dir);
+        let kept = durable.0.iter().filter(|(name, _)| parent(name) == dir);
+        visible.0.extend(kept.map(|(name, inode)| (name.clone(), inode.clone())));
+        lost
+    }
+
     /// Returns the bytes of all files, by name.
     pub fn dump(&self) -> BTreeMap<String, Vec<u8>> {
         let files = |(name, inode): (&String, &Inode)| Some((name.clone(), lock(inode.as_ref()?).bytes.clone()));
