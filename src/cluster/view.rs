@@ -424,6 +424,11 @@ impl<'a> WorldView<'a> {
         self.world.faults.lost_names.unwrap_or(0)
     }
 
+    /// Returns the number of messages that were held until their receivers had entered a later term.
+    pub fn released_by_term(&self) -> u64 {
+        self.world.faults.released_by_term
+    }
+
     /// Returns the fates of all requests that have reached a queue.
     pub fn queue_counts(&self) -> QueueCounts {
         self.world.queue_counts()

@@ -3,8 +3,9 @@
 //! Each takes the place of a plain fault, or goes along with one. So it stays within the profile and the fault budget of
 //! the plan. Each has a stream of its own, and is on in half of the seeds.
 
-use kvsim::internals::api::{DiskCorruption, Fault};
-use kvsim::internals::cluster::DiskFailure;
+use kvsim::Duration;
+use kvsim::internals::api::{DiskCorruption, Fault, MessageKind};
+use kvsim::internals::cluster::{DiskFailure, Trap, TrapEffect, TrapEvent};
 use kvsim::internals::types::{Rng, RngStreams};
 
 use super::draw::pick;
@@ -23,6 +24,7 @@ pub(super) fn add_to(plan: &mut SeedPlan) {
     draw("failing reads", add_failing_reads);
     draw("rotten records", rot_before_crash);
     draw("volatile names", |plan, _| add_volatile_names(plan));
+    draw("held messages", hold_messages);
 }
 
 /// Lets a sync fail once, and restarts the node soon, while the disk still lies.
@@ -70,6 +72,23 @@ fn add_volatile_names(plan: &mut SeedPlan) {
     }
 }
 
+/// Sets traps that hold a message back, before faults that may end a term.
+fn hold_messages(plan: &mut SeedPlan, rng: &mut Rng) {
+    for index in (0..plan.steps.len()).rev() {
+        let may_end_term = matches!(
+            plan.steps[index],
+            PlanStep::Nemesis(NemesisOp::Kill { .. } | NemesisOp::Fault(Fault::Partition { .. } | Fault::Pause { .. }))
+        );
+        if may_end_term && rng.below(2) == 0 {
+            let node = format!("node{}", 1 + rng.below(plan.config.nodes as u64));
+            // The receiver still campaigns, has just won, or has begun to lead.
+            let effect = TrapEffect::Hold(Duration::from_micros(pick(rng, &[1, 1, 2_000, 5_000, 20_000])));
+            let trap = Trap { node, event: TrapEvent::Message(pick(rng, &HELD)), nth: 1, effect };
+            plan.steps.insert(index, PlanStep::Nemesis(NemesisOp::Trap(trap)));
+        }
+    }
+}
+
 /// Draws a third of the steps that give a disk a fault, each with its node. The last comes first, so that a step which is
 /// inserted after one moves none of the others.
 fn some_disk_faults(plan: &SeedPlan, rng: &mut Rng) -> Vec<(usize, String)> {
@@ -83,3 +102,23 @@ fn some_disk_faults(plan: &SeedPlan, rng: &mut Rng) -> Vec<(usize, String)> {
     }
     chosen
 }
+
+/// The messages that belong to one term: those of elections, and those between a leader and the replicas.
+const HELD: [MessageKind; 16] = [
+    MessageKind::PreVote,
+    MessageKind::AskForVote,
+    MessageKind::Vote,
+    MessageKind::Heartbeat,
+    MessageKind::Propose,
+    MessageKind::Progress,
+    MessageKind::Fence,
+    MessageKind::Fenced,
+    MessageKind::Absorb,
+    MessageKind::Sync,
+    MessageKind::Done,
+    MessageKind::Restored,
+    MessageKind::Discard,
+    MessageKind::Digests,
+    MessageKind::Promise,
+    MessageKind::RaiseFloor,
+];

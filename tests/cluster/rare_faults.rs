@@ -1,6 +1,7 @@
 //! The faults that only campaigns have: each strikes, and the cluster survives it.
 
-use kvsim::internals::cluster::{ClusterConfig, DiskFailure, Rig};
+use kvsim::internals::api::MessageKind;
+use kvsim::internals::cluster::{ClusterConfig, DiskFailure, Rig, Trap, TrapEffect, TrapEvent};
 use kvsim::internals::types::Key;
 use kvsim::simulator::RequestOptions;
 use kvsim::{Cluster, Duration, Level, SyncPolicy};
@@ -92,4 +93,21 @@ fn power_loss_takes_unsynced_names() {
     }
     assert_eq!(cluster.count(), 8);
     assert_hit(&mut cluster, Probe::NameLost);
+}
+
+#[test]
+fn held_heartbeat_arrives_in_the_next_term() {
+    let mut cluster = three_nodes();
+    let leader = cluster.leader().leader.unwrap();
+    let effect = TrapEffect::Hold(Duration::from_micros(1));
+    let event = TrapEvent::Message(MessageKind::Heartbeat);
+    cluster.set_trap(Trap { node: leader.clone(), event, nth: 1, effect }).unwrap();
+    cluster.advance(Duration::SECOND);
+    assert_sound(&mut cluster);
+    assert!(!cluster.probes().contains_key(&Probe::HeldUntilNextTerm));
+
+    cluster.kill(&leader).unwrap();
+    cluster.advance(Duration::from_secs(5));
+    assert!(cluster.probes().contains_key(&Probe::StaleLeader));
+    assert_hit(&mut cluster, Probe::HeldUntilNextTerm);
 }

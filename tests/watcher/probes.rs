@@ -92,6 +92,8 @@ named_enum! {
         CrashAtMessage = "crash at a chosen message",
         /// A trap lost a message.
         ChosenMessageLost = "chosen message lost",
+        /// A trap held a message until its receiver had entered a later term.
+        HeldUntilNextTerm = "message held until the next term",
         /// A quorum recovered while the other nodes stayed out.
         QuorumAlone = "quorum recovered alone",
         /// Every log was damaged at once, and no key was lost.
@@ -123,6 +125,7 @@ impl Watcher {
         // The cluster counts these anyway, so they are not hit one by one.
         let counted = [
             (Probe::NameLost, world.lost_names()),
+            (Probe::HeldUntilNextTerm, world.released_by_term()),
             (Probe::ReadRepair, world.read_repairs()),
             (Probe::HintExpired, world.hint_counts().ended(HintOutcome::Expired)),
             (Probe::NoRoomForHint, world.hint_counts().ended(HintOutcome::NoRoom)),

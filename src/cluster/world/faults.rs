@@ -10,7 +10,7 @@
 //! | pause | a process stands still; its messages and timers wait in order, and are played when it resumes |
 //! | scheduled kill | a node dies when a ring change reaches a stage |
 //! | disk | full: appends fail; failing: syncs fail; slow: commits take a hundred times as long |
-//! | [trap](Trap) | one chosen message is lost, delayed or repeated, or its node is killed; or a node dies before a sync |
+//! | [trap](Trap) | one chosen message is lost, delayed, held or repeated, or its node is killed; or a node dies before a sync |
 //!
 //! This file keeps track of the faults. The [network](crate::cluster::world::network) and each node's
 //! [disk wrapper](crate::storage::disk::FaultyDisk) carry them out. Slowness, skew and disk faults belong to the host
@@ -26,7 +26,7 @@ use super::capacity::Capacity;
 use super::disk_faults::DiskFailure;
 use super::event::SimEvent;
 use super::observation::{FaultUnit, LossCause, Observation, Sink};
-use super::trap::{Trap, TrapEffect, TrapEvent};
+use super::trap::{Trap, TrapEffect, TrapEvent, TrapFate};
 use crate::api::latency::Latency;
 use crate::api::{DiskFault, Error, Fault, FaultReport, KillStage};
 use crate::protocol::envelope::Envelope;
@@ -69,6 +69,10 @@ pub(crate) struct Faults {
     /// The stage at which each node dies, and true if it loses power.
     kills: BTreeMap<NodeId, (KillStage, bool)>,
     traps: Vec<(NodeId, Trap)>,
+    /// The messages that traps hold back. A trap adds at most one.
+    held: Vec<HeldMessage>,
+    /// The number of those that their receivers' next terms have released.
+    pub(crate) released_by_term: u64,
     /// The last time at which a fault began or ended.
     changed: Time,
     /// The end of the last commit that a slow disk began. Healing the disk does not shorten that commit.
@@ -83,6 +87,15 @@ struct PausedInbox {
     events: Vec<SimEvent>,
     /// The number of network messages among them.
     messages: usize,
+}
+
+/// A message that arrives `delay` after its `receiver` has left `term`.
+#[derive(Debug)]
+struct HeldMessage {
+    receiver: NodeId,
+    term: u64,
+    delay: Duration,
+    arrival: SimEvent,
 }
 
 impl Faults {
@@ -145,9 +158,9 @@ impl Faults {
         !self.paused.is_empty() && event.node().is_some_and(|node| self.paused.contains_key(&node))
     }
 
-    /// Returns the events that wait for paused processes.
+    /// Returns the events that wait for paused processes, or for their receivers' next terms.
     pub(crate) fn waiting(&self) -> impl Iterator<Item = &SimEvent> {
-        self.paused.values().flat_map(|inbox| &inbox.events)
+        self.paused.values().flat_map(|inbox| &inbox.events).chain(self.held.iter().map(|held| &held.arrival))
     }
 
     pub(crate) fn is_partitioned(&self) -> bool {
@@ -411,37 +424,66 @@ impl World {
         Ok(())
     }
 
-    /// Shows a message to the traps, and springs the first one that waits for it. Returns the message's new delay, or
-    /// `None` if it is lost.
+    /// Shows a message to the traps, and springs the first one that waits for it.
     pub(crate) fn spring_trap(
         &mut self,
         envelope: &Envelope,
         delay: Duration,
         number: u64,
         sink: &mut impl Sink,
-    ) -> Option<Duration> {
+    ) -> TrapFate {
         let event = TrapEvent::Message(envelope.kind());
         let Some((node, trap)) = self.take_trap(&[envelope.from, envelope.to], event, sink) else {
-            return Some(delay);
+            return TrapFate::Arrives(delay);
         };
 
         match trap.effect {
-            TrapEffect::Lose => None,
-            TrapEffect::Delay(more) => Some(delay.plus(more)),
+            TrapEffect::Lose => TrapFate::Lost,
+            TrapEffect::Delay(more) => TrapFate::Arrives(delay.plus(more)),
+            // A node that is down has no term.
+            TrapEffect::Hold(_) if self.is_down(envelope.to) => TrapFate::Arrives(delay),
+            TrapEffect::Hold(more) => TrapFate::Held(more),
             TrapEffect::Repeat(more) => {
                 self.network.count_duplicate();
                 sink.observe(self, Observation::Duplicated(envelope));
                 let duplicate = SimEvent::Arrive { envelope: Box::new(envelope.clone()), is_damaged: false, number };
                 self.queue.schedule(self.now.plus(delay).plus(more), duplicate);
-                Some(delay)
+                TrapFate::Arrives(delay)
             }
             TrapEffect::Kill { power_loss, down_for } => {
                 // A sender dies at once. A receiver dies one microsecond after the arrival, so it gets the message.
                 let wait = if node == envelope.to { delay.plus(Duration::from_micros(1)) } else { Duration::ZERO };
                 self.queue.schedule(self.now.plus(wait), SimEvent::Crash { node, power_loss, down_for });
-                Some(delay)
+                TrapFate::Arrives(delay)
             }
         }
+    }
+
+    /// Keeps the `arrival` of a message until `delay` after its receiver has entered a later term.
+    pub(super) fn hold(&mut self, receiver: NodeId, delay: Duration, arrival: SimEvent) {
+        let term = self.term_of(receiver);
+        self.faults.held.push(HeldMessage { receiver, term, delay, arrival });
+    }
+
+    /// Lets the messages go that were held for a node in an earlier term.
+    #[inline]
+    pub(super) fn release_in_new_term(&mut self, id: NodeId) {
+        // This runs after every step of a node, and usually no message is held.
+        if !self.faults.held.is_empty() {
+            let term = self.term_of(id);
+            self.faults.released_by_term += self.release(|held| held.receiver == id && held.term < term);
+        }
+    }
+
+    /// Schedules the arrival of the held messages that are due, and returns their number.
+    fn release(&mut self, is_due: impl Fn(&HeldMessage) -> bool) -> u64 {
+        let mut released = 0;
+        for HeldMessage { delay, arrival, .. } in self.faults.held.extract_if(.., |held| is_due(held)) {
+            self.queue.schedule(self.now.plus(delay), arrival);
+            self.faults.changed = self.now;
+            released += 1;
+        }
+        released
     }
 
     /// Shows the traps a sync of `node` that would be done at `ends`.
@@ -481,6 +523,7 @@ impl World {
     /// Implements [`Cluster::end_campaign_faults`](crate::cluster::Cluster::end_campaign_faults).
     pub(crate) fn end_campaign_faults(&mut self, sink: &mut impl Sink) {
         self.faults.traps.clear();
+        self.release(|_| true);
         self.config.rare_branches = false;
         // Overload ends like any other fault. Requests still pass through the queues.
         self.config.capacity = self.config.capacity.map(|_| Capacity::new(AMPLE_CAPACITY));
@@ -525,6 +568,8 @@ impl World {
         self.faults.rotten.remove(&id);
         self.faults.kills.remove(&id);
         self.faults.traps.retain(|(node, _)| *node != id);
+        // Its id may be given to another node.
+        self.release(|held| held.receiver == id);
         self.network.set_slow(id, 1.0);
     }
 

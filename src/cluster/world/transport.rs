@@ -4,6 +4,7 @@ use super::event::SimEvent;
 use super::host::{Host, HostProcess};
 use super::network::{MessageFate, Traffic, times};
 use super::observation::{LossCause, Observation, Sink};
+use super::trap::TrapFate;
 use super::{BOOTED_BEFORE, World};
 use crate::api::latency::Latency;
 use crate::node::{Durability, Node, Now};
@@ -24,6 +25,7 @@ impl World {
 
     /// Schedules the next commit and the next timer of a node whose outputs have all been carried out.
     pub(crate) fn schedule_work(&mut self, id: NodeId, sink: &mut impl Sink) {
+        self.release_in_new_term(id);
         let Some(&mut Host { generation, process: Some(ref mut process), .. }) = self.nodes.get_mut(&id) else {
             return;
         };
@@ -149,8 +151,10 @@ impl World {
 
         #[cfg(test)]
         let delay = self.delays.as_mut().and_then(|delays| delays.of(&envelope)).unwrap_or(delay);
-        let Some(delay) = self.spring_trap(&envelope, leaves.since(self.now).plus(delay), number, sink) else {
-            return self.lose_message(&envelope, number, LossCause::Dropped, sink);
+        let delay = match self.spring_trap(&envelope, leaves.since(self.now).plus(delay), number, sink) {
+            TrapFate::Arrives(delay) => delay,
+            TrapFate::Lost => return self.lose_message(&envelope, number, LossCause::Dropped, sink),
+            TrapFate::Held(delay) => return self.hold(to, delay, SimEvent::Arrive { envelope, is_damaged, number }),
         };
         self.queue.schedule(self.now.plus(delay), SimEvent::Arrive { envelope, is_damaged, number });
     }

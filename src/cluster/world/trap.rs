@@ -36,6 +36,8 @@ pub enum TrapEffect {
     Lose,
     /// The message arrives this much later.
     Delay(Duration),
+    /// The message arrives this long after its receiver has entered a later term; or else when the faults end.
+    Hold(Duration),
     /// The message arrives a second time, this much later.
     Repeat(Duration),
     /// The node dies right after it has sent or received the message.
@@ -45,6 +47,16 @@ pub enum TrapEffect {
         /// The time until it restarts.
         down_for: Duration,
     },
+}
+
+/// The fate of a message that has passed the traps.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum TrapFate {
+    /// It arrives after this delay.
+    Arrives(Duration),
+    Lost,
+    /// See [`TrapEffect::Hold`].
+    Held(Duration),
 }
 
 impl fmt::Display for Trap {
@@ -58,6 +70,7 @@ impl fmt::Display for Trap {
         match effect {
             TrapEffect::Lose => write!(f, "lose it"),
             TrapEffect::Delay(time) => write!(f, "delay it by {} ms", time.as_micros() / 1_000),
+            TrapEffect::Hold(time) => write!(f, "hold it until {} us into its receiver's next term", time.as_micros()),
             TrapEffect::Repeat(time) => write!(f, "repeat it after {} ms", time.as_micros() / 1_000),
             TrapEffect::Kill { power_loss, down_for } => {
                 let how = if *power_loss { " --power-loss" } else { "" };
