@@ -186,6 +186,11 @@ impl Cache {
         self.limit
     }
 
+    /// Returns the running total of the values' [weights](CacheLimit::weight). For checkers.
+    pub fn weight(&self) -> usize {
+        self.shards.iter().map(|shard| lock(&shard.0).weight).sum()
+    }
+
     /// Returns the counters, in O(shards).
     pub fn stats(&self) -> CacheStats {
         let mut stats = CacheStats::default();

@@ -35,7 +35,7 @@ pub struct ControlRecords {
     /// The newest time of a discarded entry, by the segment of its record. The log may have that time nowhere else.
     discarded: BTreeMap<u32, Time>,
     /// The number of live floors and promises.
-    floors: u64,
+    pub floors: u64,
     /// The floors and promises that were still in force at the last check.
     floors_in_force: BTreeMap<Location, RecordBody>,
     /// The bytes of the others, by segment. They are part of `usage`, but a merge will drop them.

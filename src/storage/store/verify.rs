@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
-use super::control::{add_bytes, of_segment};
+use super::control::{add_bytes, is_floor, of_segment};
 use super::*;
 use crate::storage::cache::CacheStats;
 use crate::storage::key_map::KeyMap;
@@ -46,6 +46,7 @@ impl Store {
         check.entries(report);
         check.floors(report);
         check.counts(report);
+        check.totals(&control, report);
         check.control(&control, report);
         check.ties(report)?;
         check.cache(report)?;
@@ -269,6 +270,26 @@ impl StoreCheck<'_> {
         }
     }
 
+    /// Recounts the totals that only steer the store's own work, and show in no answer.
+    fn totals(&self, control: &ControlRecords, report: &mut dyn FnMut(Violation)) {
+        let mut compare = |what: &str, held: u64, counted: usize| {
+            if held != counted as u64 {
+                report(Violation::new(Invariant::Wal3, format!("the total of {what}"), held, counted));
+            }
+        };
+        for shard in self.shards {
+            let count = |select: &dyn Fn(&Key, &Slot) -> bool| {
+                shard.within(TokenRange::ALL).filter(|(key, slot)| select(key, slot)).count()
+            };
+            compare("droppable entries", shard.droppable, count(&|key, slot| shard.is_droppable(key, slot)));
+            compare("updated keys", shard.updated, count(&|key, slot| key.is_hidden() || slot.has_lineage));
+            compare("intents and records", shard.unfinished, count(&|key, slot| slot.is_unfinished(key)));
+        }
+
+        let floors = self.log.range_records.iter().filter(|(_, body)| is_floor(body));
+        compare("floors and promises", control.floors, floors.count());
+    }
+
     fn control(&self, control: &ControlRecords, report: &mut dyn FnMut(Violation)) {
         if (self.store.epoch(), &control.latest) != (self.log.epoch, &self.log.latest) {
             let what = "epoch, topology, clock, recovering, boot, ballot and incarnation";
@@ -367,6 +388,10 @@ impl StoreCheck<'_> {
                 format!("{weight} {unit}"),
                 format!("at most {capacity}"),
             ));
+        }
+        let total = self.store.cache.weight();
+        if reached == entries && total != weight {
+            report(Violation::new(Invariant::Cache1, "the total weight of the cache", total, weight));
         }
         if reached != entries {
             report(Violation::new(

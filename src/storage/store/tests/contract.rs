@@ -434,7 +434,7 @@ fn failed_log_refuses_writes() {
 #[test]
 fn verify_reports_each_inconsistency() {
     type Damage = fn(&Store);
-    let damages: [(&str, Damage); 10] = [
+    let damages: [(&str, Damage); 13] = [
         ("in the table: found no version", |store| {
             store.table.lock(key(1).token()).remove(&key(1));
         }),
@@ -459,6 +459,9 @@ fn verify_reports_each_inconsistency() {
             store.table.lock(key(1).token()).set_cached(&key(1), CacheIndex::NONE);
         }),
         ("misses, expected", |store| store.cache.count_miss(&key(1))),
+        ("updated keys", |store| store.table.lock(key(1).token()).updated += 1),
+        ("intents and records", |store| store.table.lock(key(1).token()).unfinished += 1),
+        ("floors and promises", |store| store.control().floors += 1),
         ("epoch, topology", |store| store.epoch.store(9, Ordering::Release)),
         ("the control records", |store| {
             let at = store.table.lock(key(1).token()).get(&key(1)).unwrap().at;
