@@ -9,6 +9,7 @@
 //! | [`observe`], [`messages`] | that the messages of a change are valid frames; they give each observation to the others |
 //! | [`control_plane`] | elections, gossip and topologies |
 //! | [`values`], [`durability`], [`moves`] | the versions on replicas |
+//! | [`restarts`] | the rest of the state that a node recovers |
 //! | [`availability`] | that operations succeed when they can |
 //! | [`votes`], [`peers`], [`changes`] | the precondition of each step of an agent |
 //! | [`requests`], [`replies`], [`transfers`], [`hints`] | the precondition of each message to or from a replica |
@@ -35,6 +36,7 @@ mod peers;
 pub mod probes;
 mod replies;
 mod requests;
+mod restarts;
 mod rules;
 mod transfers;
 mod values;
@@ -60,6 +62,7 @@ use self::peers::PeerKnowledge;
 use self::probes::Probe;
 use self::replies::Serving;
 use self::requests::FloorHistory;
+use self::restarts::Promises;
 use self::rules::election::ElectionChecker;
 use self::rules::gossip::GossipChecker;
 use self::rules::moves::RebalanceChecker;
@@ -162,6 +165,7 @@ struct Watcher {
     /// The versions of each operation that were refused for that reason, each with the time of its last refusal.
     overtaken: BTreeMap<OperationId, BTreeMap<Version, Time>>,
     confirmed: BTreeMap<NodeId, Confirmations>,
+    promises: BTreeMap<NodeId, Promises>,
     /// The newest term and epoch that each voter was checked to have accepted.
     accepted: BTreeMap<NodeId, (u64, Epoch)>,
     /// The versions that the ring change under way has to copy.

@@ -161,6 +161,7 @@ impl Watcher {
 
     /// Notes that the disk of a node without power was damaged.
     pub fn on_damage(&mut self, node: NodeId) {
+        self.promises.remove(&node);
         let confirmations = self.confirmations(node);
         (confirmations.was_damaged, confirmations.has_noticed_damage) = (true, false);
         for known in confirmations.keys.values_mut() {
@@ -189,6 +190,8 @@ impl Watcher {
     pub fn on_rollback_noticed(&mut self, world: &WorldView, node: NodeId) {
         self.on_faults_changed(world);
         self.hit(Probe::RollbackNoticed, 1);
+        // It gives up its vote.
+        self.promises.remove(&node);
         let confirmations = self.confirmations(node);
         confirmations.has_noticed_damage = true;
         if !confirmations.was_damaged {

@@ -70,6 +70,7 @@ impl Watcher {
                 // Its id may have belonged to a node that never joined, or one that the only log has forgotten.
                 self.gossip.on_created(node);
                 self.confirmed.remove(&node);
+                self.promises.remove(&node);
                 self.on_faults_changed(world);
             }
             Observation::HostRemoving(node) => self.before_removal(world, node),
@@ -90,6 +91,7 @@ impl Watcher {
 
             Observation::Crashing { node, crash } => {
                 self.probe_crash(world, node);
+                self.note_stored_state(world, node, crash);
                 self.before_crash(world, crash);
             }
             Observation::Crashed { node, crash: Crash::PowerLoss | Crash::Rollback } => self.on_power_loss(node),
@@ -159,6 +161,7 @@ impl Watcher {
             _ => {}
         }
 
+        self.promises.entry(envelope.from).or_default().on_sent(envelope);
         self.on_reply(world, envelope);
         self.on_send(world, envelope);
     }
@@ -168,6 +171,7 @@ impl Watcher {
         let node = envelope.to;
         match &envelope.body {
             Body::Request(request) => {
+                self.promises.entry(node).or_default().on_request(envelope, request);
                 self.before_serving(world, envelope, request);
                 self.before_request(world, node, request);
                 self.event.message = Some(MessageNotes::Request {
@@ -257,6 +261,7 @@ impl Watcher {
     }
 
     fn on_process_started(&mut self, world: &WorldView, node: NodeId, newest: Version) {
+        self.check_recovered_state(world, node);
         // The node's clock follows no version from the future.
         let is_followed = !is_from_future(newest, world.now_at(node));
         self.versions.on_started(node, if is_followed { newest } else { Version::ZERO });

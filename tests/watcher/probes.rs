@@ -26,6 +26,8 @@ named_enum! {
         TornTail = "torn tail recovered",
         /// A power loss undid the creation, the renaming or the removal of a file.
         NameLost = "directory entry lost",
+        /// A node restarted after a crash that could take nothing, and all its state was compared.
+        WholeStateCompared = "whole state compared after a restart",
         /// A read brought a replica up to date.
         ReadRepair = "read that repaired",
         /// The replicas that a read asked held three versions or more.

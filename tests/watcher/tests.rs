@@ -5,6 +5,7 @@
 mod excuses;
 mod operations;
 mod preconditions;
+mod restarts;
 
 use std::sync::Arc;
 

@@ -118,6 +118,14 @@ impl Log {
         self.committed() < LogPosition::from(at)
     }
 
+    /// Returns the last file and its length; `None` while records are staged, and after a failure.
+    pub fn written_end(&self) -> Option<(Arc<str>, u64)> {
+        self.with_staged(|parts| match parts {
+            [(segment, [])] => Some((Arc::clone(&segment.name), segment.bytes.into())),
+            _ => None,
+        })
+    }
+
     /// Writes all staged records, without a sync.
     pub fn write(&self) -> Result<(), StorageError> {
         self.write_staged(&mut lock(&self.writer))

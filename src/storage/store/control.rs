@@ -250,6 +250,11 @@ impl Store {
         self.record_end(at)
     }
 
+    /// Like [`Store::ballot_end`], for the whole log; `None` unless all of it is written.
+    pub fn written_end(&self) -> Option<(Arc<str>, u64)> {
+        self.log.written_end()
+    }
+
     /// Returns `true` if the last ballot is empty: the node has lost its votes.
     pub fn is_ballot_lost(&self) -> bool {
         self.control().latest.is_ballot_lost
