@@ -13,7 +13,9 @@ mod faulty;
 mod memory;
 mod real;
 
-pub use faulty::{CrashEffect, FaultyDisk, ReadFault, SyncFault};
+#[cfg(any(test, feature = "cli"))]
+pub use faulty::ReadFault;
+pub use faulty::{CrashEffect, FaultyDisk, SyncFault};
 pub use memory::MemoryDisk;
 pub use real::RealDisk;
 
