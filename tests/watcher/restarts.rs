@@ -107,7 +107,7 @@ impl Promises {
     }
 
     /// Returns the first promise that a node which has just started does not keep.
-    fn broken(&self, store: &Store, votes: VoterPromises) -> Option<Violation> {
+    fn broken(&self, store: &Store, votes: VoterPromises, cleared: Version) -> Option<Violation> {
         if let Some((term, candidate)) = self.vote
             && votes.term <= term
             && (votes.term, votes.vote) != (term, Some(candidate))
@@ -119,24 +119,27 @@ impl Promises {
             let expected = format!("the confirmed epoch {}", self.fenced.0);
             return Some(Violation::new(Invariant::Kv2, "restarts", format!("epoch {}", store.epoch().0), expected));
         }
-        let expected = self.confirmed.iter().find_map(|(_, bound)| bound.missing_in(store))?;
+        let expected = self.confirmed.iter().find_map(|(_, bound)| bound.missing_in(store, cleared))?;
         Some(Violation::new(Invariant::Kv2, "restarts", "a lower one or none", expected))
     }
 }
 
 impl Bound {
-    /// Describes the part of it that a store lacks.
-    fn missing_in(&self, store: &Store) -> Option<String> {
+    /// Describes the part of it that a store lacks. All data was `cleared` up to that version.
+    fn missing_in(&self, store: &Store, cleared: Version) -> Option<String> {
         match self {
             Bound::Floors(floors) => {
-                let RangeFloor { range, floor, promised } = floors.iter().find(|floor| !covers(store, floor))?;
+                // A clear refuses the same writes, so a store logs no promise below it.
+                let is_cleared = |due: &RangeFloor| due.floor == Version::ZERO && due.promised <= cleared;
+                let RangeFloor { range, floor, promised } =
+                    floors.iter().find(|due| !is_cleared(due) && !covers(store, due))?;
                 Some(format!("the confirmed floor {floor} and promise {promised} from token {}", range.first.0))
             }
             Bound::Ballot(key, ballot) => {
                 // A floor that has collected the ballot refuses the same writes.
                 let range = TokenRange::single(key.token());
                 let is_collected = || covers(store, &RangeFloor { range, floor: Version::ZERO, promised: *ballot });
-                (store.key_ballot(key) < *ballot && !is_collected())
+                (store.key_ballot(key).max(store.floor(key)) < *ballot && !is_collected())
                     .then(|| format!("the confirmed ballot {ballot} of {}", shown(key)))
             }
         }
@@ -217,7 +220,8 @@ impl Watcher {
         let (Some(process), Some(promises)) = (world.process(node), self.promises.get_mut(&node)) else { return };
         let votes = promises_in_memory(process.agent());
         let mut found = recount(world, node);
-        found.extend(promises.broken(process.replica().store(), votes).map(|it| it.by(&[node])));
+        let cleared = world.topology.record().cleared_before;
+        found.extend(promises.broken(process.replica().store(), votes, cleared).map(|it| it.by(&[node])));
 
         if let Some(before) = promises.whole.take()
             && let Some(after) = StoredState::of(world, node)

@@ -67,3 +67,18 @@ fn detects_forgotten_bounds() {
         assert!(restart(cluster, |_| {}).contains(expected), "{expected}");
     }
 }
+
+#[test]
+fn clear_stands_for_a_lower_promise() {
+    let cluster = &mut two_nodes();
+    cluster.clear_data().unwrap();
+    cluster.advance(Duration::SECOND);
+    let (epoch, version) = (cluster.world_view().topology.epoch(), Version { time: Time(5), ..Version::ZERO });
+    let request = Request::Promise { epoch, ranges: [TokenRange::ALL].into(), version };
+    with_watcher(cluster, |watcher, _| {
+        let promises = watcher.promises.entry(A).or_default();
+        promises.on_request(&envelope(B, A, Body::Request(request.clone())), &request);
+        promises.on_sent(&envelope(A, B, Body::Answer(Ok(Reply::Done))));
+    });
+    assert_eq!(restart(cluster, |_| {}), "");
+}
