@@ -442,6 +442,8 @@ impl Node {
                 Step::NewBallot { above } => self.prepare(now, &mut task, &mut operation, above),
                 Step::Propose(entry) => self.note_entry(&mut task, entry),
                 Step::Answer(outcome) => self.on_outcome(now, &mut task, outcome, &operation),
+                // Its deadline may be a minute away, and nobody needs the answers that are missing.
+                Step::Wait if task.is_answered && task.owner == TaskOwner::SharedRead => return self.forget(&task),
                 Step::Wait => break,
                 Step::Drained => return self.forget(&task),
             }
