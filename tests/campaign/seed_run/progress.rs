@@ -114,6 +114,9 @@ impl SeedRun<'_> {
 
         // At worst, that node is also asked by every get.
         let puts = owned.into_values().max().unwrap_or(PUT_KEYS) as f64 / PUT_KEYS as f64;
+        // While versions from the future are left, a put may meet one, and is then sent again above it.
+        let world = self.cluster.world_view();
+        let puts = if world.versions_right_since() > world.now { 2.0 * puts } else { puts };
         let share = (load.puts as f64 * puts + (4 - load.puts) as f64) / 4.0;
         let service_us = Duration::SECOND.as_micros() as f64 / CAPACITY as f64;
         Duration::from_micros((service_us * share * 100.0 / percent as f64) as u64)
