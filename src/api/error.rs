@@ -369,10 +369,13 @@ impl Error {
             Self::Contended { may_have_written: false } => {
                 error("busy: the request waited for other updates of the key until its deadline".to_owned())
                     .unchanged()
-                    .hint("try again, with fewer clients on this key; on a slow network, raise --timeout")
+                    .hint("try again, with fewer clients on this key; on a slow network, start kvsim with a higher --timeout")
             }
             Self::NoMajority { of, needed, reachable, missing, is_disk_full, restore } => {
-                let votes = format!("{needed} {} needed, {reachable} reachable", answers(*needed));
+                let mut votes = format!("{needed} {} needed, {reachable} reachable", answers(*needed));
+                if reachable >= needed {
+                    votes += &format!(", but {NOT_ALL_COUNT}");
+                }
                 let remedy = match is_disk_full {
                     true => format!("{}try again", first_remedy(missing, restore.as_deref())),
                     false => step_remedy(missing, restore.as_deref()),
@@ -430,7 +433,7 @@ impl Error {
             Self::ChangeForgotten { gone } => {
                 let each = |verb| Vec::from_iter(gone.iter().map(|label| format!("{verb} {label}"))).join("; ");
                 error("no remaining node has heard of the last addnode, removenode or clear".to_owned()).unchanged().hint(
-                    format!("let them learn it first (at the prompt: {}; advance 5s; {})", each("restart"), each("kill")),
+                    format!("try again in a few seconds; if that does not help, let them learn it first (at the prompt: {}; advance 5s; {})", each("restart"), each("kill")),
                 )
             }
             Self::LeaderSteppedDown => {
@@ -557,10 +560,7 @@ pub(crate) fn reword_for_plan(error: Error) -> Error {
 fn too_few(acks: &[String], needed: usize, missing: &[(String, Absence)]) -> String {
     if acks.len() >= needed {
         let got = format!("got {} {}", acks.len(), answers(acks.len()));
-        return format!(
-            "{got}, but a ring change needs {needed} from both the old and the new replicas{}",
-            reasons(missing)
-        );
+        return format!("{got}, but {NOT_ALL_COUNT}{}", reasons(missing));
     }
     format!("got {} of the {needed} {} needed{}", acks.len(), answers(needed), reasons(missing))
 }
@@ -574,8 +574,8 @@ fn disk_remedy(is_full: bool, failed: &[String]) -> String {
 /// Returns the remedy for a clear that the node `label` has not answered.
 fn before_clear(label: &str) -> String {
     format!(
-        "bring it back (at the prompt: heal, then restart {label} if it is down or its disk has failed) or remove it, \
-         then clear again"
+        "clear again once it answers within 500 ms (at the prompt: heal, then restart {label} if it is down or its disk \
+         has failed); if it is permanently lost, first: removenode {label} --force"
     )
 }
 
@@ -663,7 +663,10 @@ pub(crate) fn node_remedy(missing: &[(String, Absence)], restore: Option<&str>) 
     let is_believed_down = |why: &Absence| matches!(why, Absence::BelievedDownBy(_));
     if_any(is_believed_down, "wait until the coordinator hears the nodes (restart any that are down)")
         .or_else(|| {
-            if_any(|why| *why == Absence::NoAnswer, "raise --timeout if the nodes are slow (restart any that are down)")
+            if_any(
+                |why| *why == Absence::NoAnswer,
+                "start kvsim with a higher --timeout if the nodes are slow (restart any that are down)",
+            )
         })
         .unwrap_or_else(|| "wait a moment".to_owned())
 }
@@ -685,6 +688,8 @@ pub(crate) fn reasons(missing: &[(String, Absence)]) -> String {
     if each.is_empty() { String::new() } else { format!(" ({})", each.join(", ")) }
 }
 
+/// The reasons why enough answers are no quorum.
+const NOT_ALL_COUNT: &str = "a value is still missing, an update competes for the key, or a ring change needs more";
 const MAY_TAKE_EFFECT: &str = ": the write may or may not take effect";
 /// A hint or a single replica can bring a put or a delete to light at any time.
 const READ_PROVES_NOTHING: &str = "it can take effect even after a read";
