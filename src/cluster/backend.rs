@@ -82,11 +82,12 @@ impl Backend for Cluster {
 
 impl Administration for Cluster {
     fn administer(&mut self, command: AdminCommand, progress: &mut dyn FnMut(u8)) -> Result<AdminResult, Error> {
+        let is_clear = matches!(command, AdminCommand::ClearData);
         let mut job = self.start_admin(command)?;
         let mut events = 0_u64;
         let result = loop {
             if let Some(result) = self.poll_admin(&mut job) {
-                break result?;
+                break result;
             }
             self.pass_time();
             events += 1;
@@ -97,10 +98,11 @@ impl Administration for Cluster {
             }
         };
 
-        if let AdminResult::Cleared(_) = result {
+        // The nodes do not all drop their keys at the same moment, so the history begins after the last has.
+        if is_clear && result.as_ref().err().is_none_or(Error::is_indeterminate) {
             self.observers.history.recorder.restart();
         }
-        Ok(result)
+        result
     }
 
     fn addition_plan(&mut self, label: &str, weight: f64) -> Result<RingPlan, Error> {

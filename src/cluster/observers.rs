@@ -54,6 +54,12 @@ impl Sink for Observers {
                 faults.update(world.now, world.disturbances());
             }
         }
+        // A clear may take effect long after its command has ended with an error.
+        if let Observation::TopologyChanged { before, .. } = observation
+            && before.record().cleared_before < world.topology.record().cleared_before
+        {
+            self.history.recorder.restart();
+        }
         if let Some(recorder) = &mut self.recorder
             && !recorder.ignores(observation)
         {

@@ -140,3 +140,13 @@ fn saved_page_draws_the_proof() {
     assert_eq!(code, Some(1));
     assert!(page.contains("key apple: no order of these") && page.contains("A bar reaches from a request"));
 }
+
+#[test]
+fn unconfirmed_clear_is_no_lost_write() {
+    let script = "fill 3; disk node3 failing; clear --data --yes; heal; restart node3; advance 9s; check --history";
+    let output = kvsim(&std::env::temp_dir()).args(["--format", "json", "-c", script]).output().expect("kvsim runs");
+    let answers = [objects(&output.stdout), objects(&output.stderr)].concat();
+    let answer = |command: &str| answers.iter().find(|answer| answer["command"] == command).expect("it has answered");
+    assert_eq!(answer("clear")["code"], "KV-E202");
+    assert_eq!(answer("check")["lost_writes"], 0, "{}", answer("check"));
+}
