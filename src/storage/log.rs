@@ -299,11 +299,16 @@ impl Log {
         Some(self.segment(at.segment).ok()?.name)
     }
 
-    /// Stops the log because a write or sync of the file `name` has failed. Returns the log's error from now on.
+    /// Stops the log because the file `name` cannot be written. Returns the log's error from now on.
     pub fn stop(&self, name: &str, error: &io::Error) -> StorageError {
+        self.fail(StorageError::writing(name, error))
+    }
+
+    /// Like [`Log::stop`], after a sync has failed. The next start must then write the last segment anew.
+    pub fn stop_unsynced(&self, name: &str, error: &io::Error) -> StorageError {
         // The marker comes first, because the process may end as soon as another thread sees the failure.
         files::mark_unsynced(&*self.disk, &self.identity.directory);
-        self.fail(StorageError::writing(name, error))
+        self.stop(name, error)
     }
 
     /// Stops the log if `error` says that it is damaged. The next start would keep no record behind the damage.

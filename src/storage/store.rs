@@ -379,6 +379,11 @@ impl Store {
         self.log.stop(name, error)
     }
 
+    /// Stops the log after a failed sync: see [`Log::stop_unsynced`].
+    pub fn stop_unsynced(&self, name: &str, error: &std::io::Error) -> StorageError {
+        self.log.stop_unsynced(name, error)
+    }
+
     /// Returns the error that stopped the log.
     pub fn failure(&self) -> Option<StorageError> {
         self.log.failure()

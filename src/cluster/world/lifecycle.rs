@@ -309,7 +309,7 @@ impl World {
             let Some(process) = &host.process else { continue };
             if let Err((file, error)) = self.dir.disk_of(&host.label).sync_inner() {
                 // The log stops after a failed sync, because a later success would prove nothing.
-                return Err(process.replica().store().stop(&file, &error).into());
+                return Err(process.replica().store().stop_unsynced(&file, &error).into());
             }
         }
         Ok(())

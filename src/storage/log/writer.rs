@@ -286,7 +286,7 @@ impl Log {
         // Checked under the lock: after another thread's sync has failed, a success of this one would prove nothing.
         self.check()?;
         if self.synced.load(Ordering::Acquire) < end.segment.end().0 {
-            end.file.sync().map_err(|error| self.stop(&end.segment.name, &error))?;
+            end.file.sync().map_err(|error| self.stop_unsynced(&end.segment.name, &error))?;
             self.synced.store(end.segment.end().0, Ordering::Release);
             self.synced_sequence.store(end.last_sequence, Ordering::Release);
         }
