@@ -140,6 +140,8 @@ impl Scene {
     /// The ring is the old one or the new one, whole; nobody failed but who had the leader for a coordinator.
     #[track_caller]
     fn assert_whole(&mut self, case: &str, work: Work, subject: &str, ended: &Result<(), Error>) {
+        // A joiner whose change was lost is stopped only once some log has that on its disk.
+        self.cluster.advance(Duration::from_millis(200));
         let stayed = self.cluster.members().iter().any(|node| node == subject);
         assert_eq!(stayed, (work == Work::Add) == ended.is_ok(), "{case}: {ended:?}");
         if let Err(error) = ended {
