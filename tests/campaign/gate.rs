@@ -78,9 +78,9 @@ fn add_counts<K: Ord + Copy>(sums: &mut BTreeMap<K, u64>, counts: &BTreeMap<K, u
 /// The minimum that a campaign has to do.
 #[derive(clap::ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CoverageGate {
-    /// 2,000 seeds, 300,000 faults, 80% of the probes; takes minutes
+    /// 2,000 seeds, 300,000 faults, 4,000 commits, 80% of the probes; takes minutes
     Ci,
-    /// 80,000 seeds, 13,000,000 faults, every probe; takes most of an hour
+    /// 80,000 seeds, 13,000,000 faults, 160,000 commits, every probe; takes most of an hour
     Hour,
 }
 
@@ -99,10 +99,13 @@ impl CoverageGate {
         let (seeds, faults, percent) = self.minimum();
         let min_probes = (Probe::ALL.len() * percent).div_ceil(100) as u64;
         let probes = short("probes", totals.probes.len() as u64, min_probes);
+        let commits = totals.probes.get(&Probe::JudgedCommit).copied().unwrap_or(0);
         let lacks = [
             // A seed that cannot be healed may end before its last operation.
             short("operations", totals.ops(), seeds.saturating_sub(totals.stranded) * OPS_PER_SEED),
             short("faults", totals.faults(), faults),
+            // Only these can show a transaction that is not atomic, or not isolated.
+            short(Probe::JudgedCommit.name(), commits, seeds * COMMITS_PER_SEED),
             probes.map(|probes| format!("{probes}; never hit: {}", totals.unmet().join(", "))),
         ];
         lacks.into_iter().flatten().collect()
@@ -110,6 +113,8 @@ impl CoverageGate {
 }
 
 const OPS_PER_SEED: u64 = 1_000;
+/// One seed in twelve of the default profile has transactions.
+const COMMITS_PER_SEED: u64 = 2;
 /// The share of the seeds that may have an unchecked history.
 pub(super) const MAX_UNDECIDED_PERCENT: u64 = 3;
 

@@ -252,7 +252,7 @@ fn campaign_below_floor_fails() {
     };
     let (ending, summary, _) = summary(&CampaignConfig::new(&flags, None, Some(1), true));
     assert_eq!((ending, &summary["ok"], &summary["seeds"]), (CampaignStatus::BelowFloor, &false.into(), &2_000.into()));
-    assert_eq!(summary["below_floor"].as_array().unwrap().len(), 3, "{summary}");
+    assert_eq!(summary["below_floor"].as_array().unwrap().len(), 4, "{summary}");
 }
 
 #[test]
