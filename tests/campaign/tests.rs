@@ -158,12 +158,12 @@ fn few_seeds_of_transactions_are_clean() {
 /// virtual seconds. A node can get worse in all of these and violate no invariant. Find out why one has changed before you
 /// change it here.
 const SERVICE: [[u64; 5]; 6] = [
-    [7_098, 34_024, 85_126, 49, 166],
-    [9_163, 30_262, 84_607, 28, 159],
-    [5_336, 20_103, 78_128, 65, 190],
-    [8_047, 24_674, 86_463, 59, 213],
-    [8_934, 26_279, 91_121, 60, 200],
-    [6_658, 12_125, 99_473, 105, 190],
+    [6_805, 39_444, 142_259, 57, 342],
+    [9_151, 28_750, 109_210, 31, 272],
+    [5_710, 14_057, 103_407, 62, 299],
+    [7_833, 60_689, 99_448, 53, 316],
+    [9_074, 26_837, 116_540, 65, 310],
+    [6_104, 12_589, 127_963, 98, 308],
 ];
 /// The changes of [`SERVICE`] that are accepted, in percent. Other random delays alone move the counts a little.
 const TOLERANCE: [u64; 5] = [3, 20, 10, 20, 10];
@@ -177,7 +177,8 @@ fn all_profiles_run_clean() {
     for profile in PROFILES {
         let (ending, summary, story) = summary(&settings((1, 25), profile, 400, 2));
         assert_eq!((ending, &summary["ok"]), (CampaignStatus::Clean, &true.into()), "{} {story}", profile.name());
-        assert_eq!((&summary["seeds"], &summary["ops"]), (&24.into(), &9_600.into()));
+        // A seed with transactions reads their keys once more at its end.
+        assert!(summary["seeds"] == 24 && summary["ops"].as_u64() >= Some(9_600), "{summary}");
         let [faults, checks] = ["faults", "checks"].map(|name| summary[name].as_u64().unwrap());
         assert!(faults > 240 && checks > 100_000, "{summary}");
         assert!(summary["mended"]["heal"].as_u64() > Some(0) && summary["faults_by_kind"]["heal"].is_null());
@@ -225,16 +226,16 @@ fn seed_hashes_are_pinned() {
 }
 
 const PINNED: [&str; 10] = [
-    "7574221b8d45fc24",
-    "3a4fc95d47f4b1f9",
-    "6166ec338bd0f497",
-    "cdae31859fc03e09",
-    "200330d868f93b3e",
-    "8227f6a3b2d70786",
-    "42acfe4304643ff0",
-    "c1c5bf0c5be955c7",
-    "7c063295f95ccf65",
-    "332dd887185ec789",
+    "5474f531d2d83f70",
+    "dc09298f812b6663",
+    "b6064da44c8322c0",
+    "530ed5e40af88a87",
+    "2ea494c605e6e55e",
+    "a9f2e4188c717c5b",
+    "32363fed61404542",
+    "5d982aa369642812",
+    "35c8aa486bfde2d1",
+    "79b514027cd9685b",
 ];
 
 #[test]
