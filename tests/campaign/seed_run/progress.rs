@@ -115,11 +115,15 @@ impl SeedRun<'_> {
         // At worst, that node is also asked by every get.
         let puts = owned.into_values().max().unwrap_or(PUT_KEYS) as f64 / PUT_KEYS as f64;
         // While versions from the future are left, a put may meet one, and is then sent again above it.
-        let world = self.cluster.world_view();
-        let puts = if world.versions_right_since() > world.now { 2.0 * puts } else { puts };
+        let puts = if self.is_skewed() { 2.0 * puts } else { puts };
         let share = (load.puts as f64 * puts + (4 - load.puts) as f64) / 4.0;
         let service_us = Duration::SECOND.as_micros() as f64 / CAPACITY as f64;
         Duration::from_micros((service_us * share * 100.0 / percent as f64) as u64)
+    }
+
+    /// Returns true until the right clocks have passed all versions that a wrong one has left.
+    fn is_skewed(&self) -> bool {
+        self.cluster.world_view().versions_right_since() > self.cluster.now()
     }
 
     /// Writes the hot key through some nodes at once. Most of the time a fault then strikes, and ends again.
@@ -166,6 +170,8 @@ impl SeedRun<'_> {
     }
 
     fn measure(&mut self, load: &mut SteadyLoad) -> RunResult<Window> {
+        // Each repair logs its floors again while tombstones from the future are left.
+        let writes_nothing = load.puts == 0 && !self.is_skewed();
         let before = self.totals();
         self.send(load, WINDOW)?;
         let mut after = self.totals();
@@ -179,7 +185,7 @@ impl SeedRun<'_> {
             successes: after.successes - before.successes,
             errors: after.errors - before.errors,
             requests: after.requests,
-            log_bytes: if load.puts == 0 { after.log_bytes.saturating_sub(before.log_bytes + idle_bytes) } else { 0 },
+            log_bytes: if writes_nothing { after.log_bytes.saturating_sub(before.log_bytes + idle_bytes) } else { 0 },
         })
     }
 
