@@ -211,7 +211,8 @@ impl Observer for Watcher {
 
     fn check(&self, world: &WorldView, report: &mut CheckReport) {
         let losses = world.nodes().iter().flat_map(|node| self.losses_of(world, *node));
-        report.violations.extend(losses.map(|finding| finding.with_labels(|node| world.label(node))));
+        let totals = world.nodes().iter().filter_map(|node| hints::check_bytes(world, *node));
+        report.violations.extend(losses.chain(totals).map(|finding| finding.with_labels(|node| world.label(node))));
         report.checked.extend([
             ("watched", self.memberships.beliefs),
             ("watched ELECT-1", self.elections.promises),

@@ -318,6 +318,12 @@ impl Hints {
         self.by_id.is_empty()
     }
 
+    /// Returns each replica that has hints, with the running total of their bytes and a recount. O(replicas x hints).
+    pub fn recount(&self) -> impl Iterator<Item = (NodeId, usize, usize)> {
+        let bytes_for = |target| self.by_id.values().filter(|hint| hint.target == target).map(Hint::bytes).sum();
+        self.queues.iter().map(move |(target, queue)| (*target, queue.bytes, bytes_for(*target)))
+    }
+
     pub fn counts(&self) -> HintCounts {
         HintCounts { pending: self.by_id.len() as u64, ..self.counts.clone() }
     }

@@ -111,6 +111,13 @@ impl HintTraffic {
     }
 }
 
+/// Checks the running totals by which `keeper` limits the bytes of its hints.
+pub(super) fn check_bytes(world: &WorldView, keeper: NodeId) -> Option<Violation> {
+    let mut totals = world.process(keeper)?.node.hints().recount();
+    let (target, total, recount) = totals.find(|(_, total, recount)| total != recount)?;
+    Some(Violation::new(Invariant::Hint1, "the bytes of its hints", total, recount).by(&[keeper, target]))
+}
+
 /// Checks the number of hints that `keeper` has.
 pub(super) fn check_capacity(world: &WorldView, keeper: NodeId) -> Option<Violation> {
     let (kept, capacity) = (world.process(keeper)?.node.hints().counts().pending, world.config.hints.capacity);
