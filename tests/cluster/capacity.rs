@@ -292,6 +292,16 @@ fn overload_never_looks_like_death() {
     assert!(cluster.leader().term == term && cluster.last_events(1, None, Some("suspect")).unwrap().is_empty());
 }
 
+#[test]
+fn join_names_the_overload_that_rolls_it_back() {
+    let mut cluster = busy(3, Capacity { bandwidth: Some(10_000), ..Capacity::new(1_000) });
+    for key in 0..40_u8 {
+        cluster.put(&[key], &[b'x'; 2_000], &super::at(kvsim::Level::All)).unwrap();
+    }
+    let error = cluster.add_node("node4", 1.0).unwrap_err();
+    assert!(error.to_string().contains("is overloaded, so the ring change was rolled back"), "{error}");
+}
+
 /// The pages of all streams wait at the new node for longer than a leader waits for a silent one.
 #[test]
 #[ignore = "slow"]
