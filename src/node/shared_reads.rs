@@ -11,7 +11,8 @@
 //!
 //! A waiting put is done if that get finds the put, or a newer plain put, and enough replicas have merged its entry. The
 //! newer put needed no old value, so this one counts as overwritten by it. A majority has voted for the newer version, so
-//! the older cannot appear later. In every other case the put continues as an update.
+//! the older cannot appear later. In every other case the put continues as an update. That includes a version from the
+//! future, which may have been written long before the put.
 //!
 //! # Progress
 //! A node takes at most one ballot for all its gets of a key and a level, and gives way to rivals. So the last node that
@@ -189,6 +190,7 @@ impl Node {
 
         if let Some((_, version)) = task.write()
             && let Some(found) = found.filter(|found| found.lineage.is_none() && found.version >= version)
+            && found.version.time <= self.clock.horizon(now.wall)
             && holders.verdict() == VoteResult::Won
         {
             self.forget(&task);

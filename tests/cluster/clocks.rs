@@ -1,7 +1,8 @@
 //! Large clock skew: clocks that jump back, run ahead, and are corrected.
 
+use kvsim::internals::api::{Backend, KeyAction, KeyChange, KeyRequest};
 use kvsim::internals::cluster::Rig;
-use kvsim::simulator::{HealScope, RequestOptions};
+use kvsim::simulator::{Error, HealScope, RequestOptions};
 use kvsim::{Cluster, Duration, Level};
 
 use super::workload::assert_sound;
@@ -260,4 +261,25 @@ fn clear_that_loses_its_leader_is_indeterminate() {
     let leader = cluster.leader().leader.unwrap();
     clear_unknown_to(&mut cluster, &leader);
     assert_eq!(cluster.count(), 0);
+}
+
+/// node2 has a version from the future, and node3 a ballot that outvotes the put. That version is no later write.
+#[test]
+fn outvoted_put_is_not_acknowledged_below_a_version_from_the_future() {
+    let mut cluster = cluster_of(3, small(1));
+    cluster.skew("node1", HOUR_US).unwrap();
+    cluster.partition(&[vec!["node1", "node2"], vec!["node3"]], false).unwrap();
+    cluster.put(b"key", b"1", &via("node1", Level::Quorum)).unwrap();
+    cluster.kill("node1").unwrap();
+    cluster.skew("node3", 1_300_000).unwrap();
+    let increment = KeyAction::Change(KeyChange::Increment(1));
+    let prepare = cluster.start(KeyRequest::new(b"key", increment, &via("node3", Level::Quorum)).unwrap()).unwrap();
+    cluster.wait(prepare).unwrap_err();
+    cluster.heal(HealScope::All);
+
+    let error = cluster.put(b"key", b"2", &via("node2", Level::Quorum)).unwrap_err();
+    assert!(matches!(error, Error::Contended { may_have_written: true }), "{error}");
+    cluster.put(b"key", b"2", &via("node2", Level::Quorum)).unwrap();
+    assert_eq!(value(&mut cluster, "key").as_deref(), Some("2"));
+    assert_sound(&mut cluster);
 }

@@ -26,6 +26,7 @@ use super::FailureReason::{NoAnswer, ReadOnly, Recovering, Refused, Stopped, Tim
 use super::progress::ProgressState::{Done, Due, Failed, Idle, Outdated, Outvoted};
 use super::progress::{PendingReplan, ProgressTracker};
 use super::{MissingReplicas, NodeList, Operation, Outcome, RETRY_EVERY, Step};
+use crate::protocol::hlc::is_from_future;
 use crate::protocol::message::{Origin, Refusal, Reply, Request};
 use crate::protocol::quorum::VoteResult;
 use crate::ring::topology::WritePlan;
@@ -300,7 +301,9 @@ impl Update {
         }
         if let Some(first) = self.sent.first().filter(|(id, _)| !lineage.reaches(*id)) {
             // A put needs no old value, so it may count as overwritten by a newer put, which needed none either.
-            return (is_plain && matches!(self.goal, Goal::Put(_))).then(|| (kept, written(first)));
+            // But one from the future may have been acknowledged long before this put began.
+            let is_overwritten = is_plain && !is_from_future(old.version, self.expiry_clock);
+            return (is_overwritten && matches!(self.goal, Goal::Put(_))).then(|| (kept, written(first)));
         }
 
         let next = match &self.goal {
