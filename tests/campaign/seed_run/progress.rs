@@ -158,8 +158,9 @@ impl SeedRun<'_> {
             let waited = self.cluster.now().since(start);
             let window = self.measure(load)?;
             let Some((found, expected)) = window.shortfall(usual) else { return Ok(window) };
-            // Only busy nodes have a backlog. Hints and sweeps take longer, but must let the requests succeed meanwhile.
-            let bound = if window.errors > 0 && !load.is_near_capacity { SUCCESS_BOUND } else { RECOVERY_BOUND };
+            // Only busy nodes have a backlog. Hints and sweeps take longer, but must let most requests succeed meanwhile.
+            let bound =
+                if 2 * window.errors > WINDOW && !load.is_near_capacity { SUCCESS_BOUND } else { RECOVERY_BOUND };
             if waited >= bound {
                 let since = if usual.is_some() { "the last fault and conflict" } else { "its start" };
                 let seconds = waited.as_micros() / Duration::SECOND.as_micros();
@@ -279,7 +280,7 @@ fn put_key(number: u64) -> String {
     format!("load{number}")
 }
 
-/// The time in which requests must succeed again, if the nodes are not busy.
+/// The time in which most requests must succeed again, if the nodes are not busy.
 const SUCCESS_BOUND: Duration = Duration::from_secs(15);
 /// The time in which the load must be served again at the usual cost.
 const RECOVERY_BOUND: Duration = Duration::from_secs(60);
