@@ -82,15 +82,17 @@ impl SeedRun<'_> {
         let mut load =
             SteadyLoad { rng, gap: Duration::ZERO, puts: 0, has_transactions, is_near_capacity, members, sent: 0 };
 
+        // A skew that is not over is still a fault for puts: each may take several tries to get above the future.
+        let has_puts = !self.is_skewed();
         if is_near_capacity {
-            load.puts = pick(&mut load.rng, &[1, 4, 4]);
+            load.puts = pick(&mut load.rng, &[1, 4, 4]) * u64::from(has_puts);
             let percent = pick(&mut load.rng, &[60, 80]);
             load.gap = self.gap_at(&load, percent);
             self.say(format!("nodes now serve {CAPACITY} requests per second, and get up to {percent} % of that"));
             self.cluster.set_capacity(Capacity::new(CAPACITY));
             self.outcome.probes.insert(Probe::LoadNearCapacity, 1);
         } else {
-            load.puts = load.rng.below(2);
+            load.puts = load.rng.below(2) * u64::from(has_puts);
             let ms = pick(&mut load.rng, &LATENCIES_MS);
             // Two gets come in each round trip, so that every get overlaps with others.
             load.gap = Duration::from_millis(ms.max(1));
@@ -114,8 +116,6 @@ impl SeedRun<'_> {
 
         // At worst, that node is also asked by every get.
         let puts = owned.into_values().max().unwrap_or(PUT_KEYS) as f64 / PUT_KEYS as f64;
-        // While versions from the future are left, a put may meet one, and is then sent again above it.
-        let puts = if self.is_skewed() { 2.0 * puts } else { puts };
         let share = (load.puts as f64 * puts + (4 - load.puts) as f64) / 4.0;
         let service_us = Duration::SECOND.as_micros() as f64 / CAPACITY as f64;
         Duration::from_micros((service_us * share * 100.0 / percent as f64) as u64)
