@@ -536,10 +536,12 @@ fn forced_removal_replaces_lost_majority() {
     assert!(String::from_utf8_lossy(&removed.stdout).contains("never start a removed node again"), "{removed:?}");
     assert_eq!(world::get(nodes[2], "apple").as_deref(), Some("red"));
 
-    // The removed nodes run as a second cluster, but only until the survivor is back. Their clear must not reach it.
+    // The removed nodes run as a second cluster, but only until the survivor is back. Their write must not reach it.
     world.kill(nodes[2]);
     nodes[..2].iter().for_each(|node| world.restart(*node));
-    world.until("the second cluster has cleared its keys", || world::done(nodes[0], "/clear"));
+    world.until("the second cluster has taken a write", || {
+        (world::put(nodes[0], "apple", "green") == 200).then_some(())
+    });
     world.restart(nodes[2]);
     for node in &nodes[..2] {
         world.says(*node, "the node has left its cluster and is exiting");

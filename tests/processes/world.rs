@@ -450,13 +450,14 @@ pub(crate) fn delete(node: Node, path: &str) -> (u16, String) {
 }
 
 /// Posts an admin command and returns its result, or `None` if it is worth trying again: the leader is busy or was
-/// deposed, as by a stall of half a second, or a repair left nodes out.
+/// deposed, as by a stall of half a second, or a repair or a clear has not heard from every node.
 pub(crate) fn done(node: Node, path: &str) -> Option<Json> {
     let (_, body) = ask(node, "POST", path, b"")?;
     let answer: Json = serde_json::from_str(&body).unwrap();
     let message = answer["message"].as_str().unwrap_or_default();
     let is_deposed = message.contains("the leader has stepped down") || message.contains("the leader changed");
-    let may_retry = is_deposed || answer["code"] == "KV-E301" || answer["left_out"].is_array();
+    let is_unheard = message.contains("a clear needs every node") || message.contains("has not confirmed the clear");
+    let may_retry = is_deposed || is_unheard || answer["code"] == "KV-E301" || answer["left_out"].is_array();
     assert!(answer["code"].is_null() || may_retry, "{answer}");
     Some(answer).filter(|answer| answer["code"].is_null())
 }
