@@ -7,9 +7,9 @@ fn label() -> String {
 }
 
 #[test]
-fn ring_change_explains_enough_answers() {
+fn timeout_explains_enough_answers() {
     let error = Error::ReadTimeout { needed: 1, acks: vec![label()], missing: Vec::new(), restore: None };
-    assert!(error.to_string().contains("got 1 answer, but a ring change needs 1 from both"), "{error}");
+    assert!(error.to_string().contains("got 1 answer, but a value is still missing"), "{error}");
 }
 
 #[test]

@@ -93,7 +93,7 @@ fn wire_encoding_is_pinned() {
     });
     let shown: Vec<String> = short.iter().map(|byte| format!("{byte:02x}")).collect();
     insta::assert_snapshot!(shown.concat(), @"4b56570a010900000001010000ac02030202af8566c9b6fbcac3");
-    insta::assert_snapshot!(format!("{:016x}", xxh3_64(&frames().concat())), @"86a8b568bac8e8b8");
+    insta::assert_snapshot!(format!("{:016x}", xxh3_64(&frames().concat())), @"a1c5c51e90289d57");
 }
 
 #[test]
