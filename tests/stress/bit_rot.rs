@@ -117,11 +117,11 @@ fn rots_running(context: &str, disk: &MemoryDisk, name: &str, rot: impl Fn(&mut 
             assert_eq!(read.value, Some(value(key).into()), "{context}: key{key}");
         }
     }
+    // A node stops its log if it reads the damage. Otherwise `check` has to find it.
+    let has_stopped = cluster.nodes().iter().any(|node| node.id == "node2" && node.state.has_failed_log());
     let found = cluster.check().violations;
-    assert!(
-        found.iter().any(|found| found.to_string().starts_with("WAL-3 node2: rereads its log: found an error")),
-        "{context}: {found:?}"
-    );
+    let is_found = found.iter().any(|it| it.to_string().starts_with("WAL-3 node2: rereads its log: found an error"));
+    assert!(has_stopped || is_found, "{context}: {found:?}");
 }
 
 fn is_whole(context: &str, mut cluster: Cluster) {
