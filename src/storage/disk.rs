@@ -55,6 +55,9 @@ pub trait DiskFile: Send + Sync + std::fmt::Debug {
     fn size(&self) -> io::Result<u64>;
     /// Writes all of `bytes` at the end. On an error any prefix of them may have been written.
     fn append(&self, bytes: &[u8]) -> io::Result<()>;
+    /// Writes `bytes`, which the file has at `offset` already, once more. The next sync then covers them, even if an
+    /// earlier one has failed. A file system that copies on write needs room for them.
+    fn rewrite(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
     /// Fills `buffer` from `offset`. Fails with `UnexpectedEof` if the file is too short.
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()>;
     /// Makes all earlier appends and truncations durable.

@@ -132,6 +132,8 @@ pub struct LogRecovery {
     pub set_aside: Option<String>,
     /// `true` if the newest segment was missing, and `--recover prefix` has kept the others.
     pub lacks_end: bool,
+    /// The error of a full disk, if the log starts out stopped.
+    pub failure: Option<StorageError>,
 }
 
 /// The bytes that recovery cut off the end of a log.
@@ -197,7 +199,8 @@ pub struct Log {
 }
 
 impl Log {
-    /// Opens or creates the log, and passes every record to `replay` in order. They are durable when this returns.
+    /// Opens or creates the log, and passes every record to `replay` in order. They are durable when this returns,
+    /// unless [`LogRecovery::failure`] is set.
     ///
     /// # Errors
     /// If the log is refused, nothing on disk has changed, except that an empty directory may have been created. The
@@ -226,7 +229,7 @@ impl Log {
             writer: Mutex::new(LogWriter { end, spare: Vec::new() }),
             syncing: Mutex::new(()),
             last_sync: AtomicU64::new(0),
-            failure: OnceLock::new(),
+            failure: report.failure.clone().map_or_else(OnceLock::new, OnceLock::from),
         };
         Ok((log, report))
     }
@@ -304,7 +307,7 @@ impl Log {
         self.fail(StorageError::writing(name, error))
     }
 
-    /// Like [`Log::stop`], after a sync has failed. The next start must then write the last segment anew.
+    /// Like [`Log::stop`], after a sync has failed. The next start then takes a torn end for lost writes.
     pub fn stop_unsynced(&self, name: &str, error: &io::Error) -> StorageError {
         // The marker comes first, because the process may end as soon as another thread sees the failure.
         files::mark_unsynced(&*self.disk, &self.identity.directory);

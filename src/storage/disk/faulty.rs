@@ -368,7 +368,8 @@ fn step<T>(state: &Mutex<FaultState>, perform: impl FnOnce() -> io::Result<T>) -
 #[derive(Debug)]
 struct SyncState {
     bytes: u64,
-    /// Set when a sync of the file fails. Later syncs report success and do nothing.
+    /// Set when a sync of the file fails. Later syncs report success and do nothing, until all unsynced bytes are
+    /// written again.
     is_lying: bool,
 }
 
@@ -389,6 +390,20 @@ impl DiskFile for FaultyFile {
         let (length, result) = lock(&self.state).next_append(bytes.len())?;
         self.inner.append(&bytes[..length])?;
         result
+    }
+
+    fn rewrite(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        step(&self.state, || {
+            if lock(&self.state).room.is_some_and(|room| room < bytes.len() as u64) {
+                return Err(ErrorKind::StorageFull.into());
+            }
+            self.inner.rewrite(offset, bytes)?;
+            let mut synced = lock(&self.synced);
+            if offset <= synced.bytes && offset + bytes.len() as u64 == self.inner.size()? {
+                synced.is_lying = false;
+            }
+            Ok(())
+        })
     }
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {

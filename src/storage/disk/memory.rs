@@ -274,6 +274,12 @@ impl DiskFile for Mutex<FileContent> {
         Ok(())
     }
 
+    fn rewrite(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        // A sync of this disk never fails, so there is nothing to make up for.
+        debug_assert!(lock(self).bytes[offset as usize..].starts_with(bytes), "a rewrite changes the file");
+        Ok(())
+    }
+
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
         let content = lock(self);
         let bytes = usize::try_from(offset).ok().and_then(|start| content.bytes.get(start..)?.get(..buffer.len()));

@@ -23,7 +23,7 @@ pub enum FileName {
     Marker(LossMarker),
     /// Marks a log that is being removed.
     Removed,
-    /// Says that a sync has failed, so the last segment may have bytes that no later sync writes.
+    /// Says that a sync has failed, so the last segment may have lost written records without a reboot.
     Unsynced,
 }
 

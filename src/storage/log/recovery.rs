@@ -19,23 +19,25 @@
 //! repeated, so a crash during recovery is one more crash to recover from.
 //!
 //! After a failed sync, Linux keeps the bytes in its cache but never writes them (Rebello et al., "Can Applications
-//! Recover from fsync Failures?", 2020). So a start that finds the marker of such a failure copies the last segment to a
-//! new file. A process that is killed between the failure and its marker leaves none.
+//! Recover from fsync Failures?", 2020). A process may be killed before it can leave word of that. So every start writes
+//! the last records once more, in place: those of which no later record says that they were synced. If the cache has
+//! dropped some meanwhile, the log has a torn end, and the marker of the failed sync tells that apart from a kill.
 //!
 //! Damage to the very last records looks like a crash, if no later record says that they were synced.
 
 mod prefix;
 mod scan;
 
+use std::collections::VecDeque;
 use std::io;
 
-use super::files::{LogFiles, LossMarker, mark_newest, mark_unsynced, marker_name, temporary_name, unsynced_name};
+use super::files::{LogFiles, LossMarker, mark_newest, marker_name, unsynced_name};
 use super::segments::Segment;
 use super::writer::WrittenEnd;
 use super::{Location, Log, LogIdentity, LogOptions, LogRecovery, SyncPolicy, ordinal};
 use crate::storage::StorageError;
 use crate::storage::disk::{Disk, DiskFile};
-use crate::storage::record::{self, LostData, Record, RecordBody, SegmentHeader};
+use crate::storage::record::{self, LostData, Record, RecordBody, RecordHeader, SegmentHeader};
 use crate::types::sync::Arc;
 use scan::LogScan;
 
@@ -49,7 +51,7 @@ pub(super) fn recover(
     let directory = &identity.directory;
     let files = prepare_directory(disk, directory)?;
     let mut known_loss = LostData::Nothing;
-    let LogScan { mut segments, superseded, epoch, mut report, damage } =
+    let LogScan { mut segments, superseded, unproven, epoch, mut report, damage } =
         LogScan::run(disk, identity, &files.segments, &options.interrupt, &mut |at, record| {
             if let RecordBody::Recovering { lost } = record.body {
                 known_loss = lost;
@@ -76,6 +78,7 @@ pub(super) fn recover(
     // A new record of a loss would replace one of a worse loss.
     let has_lost_writes = is_dropped && known_loss == LostData::Nothing;
     let loss = loss.max(has_lost_writes.then_some(LossMarker::Writes));
+    let unproven = segments.last().map(|last| read_end(disk, last, &unproven)).transpose()?;
 
     // The log is accepted. Only from here on may files change.
     remove(disk, &files.temporaries)?;
@@ -93,22 +96,16 @@ pub(super) fn recover(
     // between the rename of a merged segment and the sync of the directory.
     disk.sync_dir(directory).map_err(|error| StorageError::writing(directory, &error))?;
     remove(disk, &superseded)?;
-    if files.is_unsynced {
-        rewrite(disk, directory, segments.last())?;
-    }
 
-    let mark_failure = |error: &StorageError| {
-        if matches!(error, StorageError::FlushFailed { .. }) {
-            mark_unsynced(disk, directory);
-        }
-    };
-    let last_file = match segments.last_mut() {
-        Some(last) => {
-            let file = truncate(disk, last).map_err(|error| StorageError::writing(&last.name, &error));
-            Some(file.inspect_err(mark_failure)?)
-        }
-        None => None,
-    };
+    let last = segments.last_mut().zip(unproven);
+    let last_file = last.map(|(last, end)| make_durable(disk, last, &end, &mut report)).transpose()?;
+    if let Some(full) = report.failure.take_if(|_| loss.is_some()) {
+        // The loss could not be logged.
+        return Err(full);
+    }
+    if files.is_unsynced && report.failure.is_none() {
+        remove(disk, &[unsynced_name(directory)])?;
+    }
     // A merged segment takes no appends.
     let open_segment = segments.pop_if(|last| last.header.merged_upto.is_none());
     let (file, segment) = match last_file.zip(open_segment) {
@@ -130,7 +127,7 @@ pub(super) fn recover(
     if let Some(loss) = loss {
         // The marker of a segment that is gone must not outlive the loss marker.
         disk.sync_dir(directory).map_err(|error| StorageError::writing(directory, &error))?;
-        prefix::log_loss(&mut end, loss, epoch, replay).inspect_err(mark_failure)?;
+        prefix::log_loss(&mut end, loss, epoch, replay)?;
         prefix::remove_markers(disk, directory)?;
         report.last_sequence = end.last_sequence;
     }
@@ -149,19 +146,45 @@ fn prepare_directory(disk: &dyn Disk, directory: &str) -> Result<LogFiles, Stora
     Ok(files)
 }
 
-/// Replaces the file of the `last` segment by a synced copy, and removes the marker of the failed sync.
-fn rewrite(disk: &dyn Disk, directory: &str, last: Option<&Segment>) -> Result<(), StorageError> {
-    if let Some(last) = last {
-        let copy = temporary_name(directory, last.header.first_sequence);
-        let replaced = prefix::copy_file(disk, &last.name, &copy)
-            .and_then(|()| disk.rename(&copy, &last.name))
-            .and_then(|()| disk.sync_dir(directory));
-        replaced.map_err(|error| StorageError::creating(&copy, &error))?;
+/// Returns the offset and the bytes of the `unproven` records of a segment, with its trailer if it has one.
+fn read_end(disk: &dyn Disk, segment: &Segment, unproven: &VecDeque<u32>) -> Result<(u32, Vec<u8>), StorageError> {
+    let offset = unproven.front().copied().unwrap_or(segment.bytes);
+    let end = segment.open(disk)?.read(offset.into(), (segment.bytes - offset).into());
+    let mut end = end.map_err(|error| StorageError::reading(&segment.name, offset, &error))?;
+
+    // The cache may have dropped some of these bytes since the scan.
+    let mut rest = &end[..];
+    while !rest.is_empty() {
+        let length = RecordHeader::read(rest).and_then(|header| header.verify(rest, segment.seed));
+        let damaged = |error| StorageError::damaged(&segment.name, segment.bytes - rest.len() as u32, error);
+        rest = &rest[length.map_err(damaged)?..];
     }
-    remove(disk, &[unsynced_name(directory)])
+    if segment.header.has_trailer {
+        end.extend(record::trailer(segment.seed, segment.bytes));
+    }
+    Ok((offset, end))
 }
 
-/// Truncates a segment's file to its good part, and syncs it. The rest of a merged segment gets a new trailer.
+/// Cuts the `last` segment to its good part, writes its unproven end once more, and syncs it.
+fn make_durable(
+    disk: &dyn Disk,
+    last: &mut Segment,
+    (offset, end): &(u32, Vec<u8>),
+    report: &mut LogRecovery,
+) -> Result<Arc<dyn DiskFile>, StorageError> {
+    let file = truncate(disk, last).map_err(|error| StorageError::writing(&last.name, &error))?;
+    let failed = |error| StorageError::writing(&last.name, &error);
+    match file.rewrite((*offset).into(), end).map_err(failed) {
+        // A node must start on a full disk. It serves reads then, as after any failed write.
+        Err(full @ StorageError::DiskFull { .. }) => report.failure = Some(full),
+        rewritten => rewritten?,
+    }
+    // Also if nothing was cut: after a kill, the last records may have reached only the operating system.
+    file.sync().map_err(failed)?;
+    Ok(file)
+}
+
+/// Truncates a segment's file to its good part. The rest of a merged segment gets a new trailer.
 fn truncate(disk: &dyn Disk, segment: &mut Segment) -> io::Result<Arc<dyn DiskFile>> {
     let file = disk.open(&segment.name)?;
     let keeps_trailer = segment.header.has_trailer && !segment.lacks_trailer;
@@ -172,8 +195,6 @@ fn truncate(disk: &dyn Disk, segment: &mut Segment) -> io::Result<Arc<dyn DiskFi
         file.append(&record::trailer(segment.seed, segment.bytes))?;
         segment.lacks_trailer = false;
     }
-    // Also if nothing was cut: after a kill, the last records may have reached only the operating system.
-    file.sync()?;
     Ok(file)
 }
 

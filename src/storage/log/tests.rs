@@ -317,8 +317,12 @@ fn after_failed_sync(first: &RecordBody) -> (MemoryDisk, Arc<FaultyDisk>) {
 #[test]
 fn restart_after_failed_sync_is_durable() {
     // Any sync of a start may fail too.
-    for good in 0..8 {
+    for (good, is_marked) in (0..8).flat_map(|good| [(good, true), (good, false)]) {
         let (below, faulty) = after_failed_sync(&body(1));
+        if !is_marked {
+            // The process was killed before it could leave the marker.
+            faulty.remove("node1/UNSYNCED").unwrap();
+        }
         faulty.fail_syncs_after(good, SyncFault::OnceThenLie);
         let start = || open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SyncPolicy::Never, 1 << 20));
         let (log, ..) = start().or_else(|_| start()).unwrap();
@@ -329,6 +333,35 @@ fn restart_after_failed_sync_is_durable() {
         assert!(!below.dump().contains_key("node1/UNSYNCED"));
         let (_, _, replayed) = open(&below.after_power_loss(), options(SyncPolicy::Never, 1 << 20)).unwrap();
         assert_eq!(bodies(&replayed), all_bodies(3), "after {good} good syncs");
+    }
+}
+
+#[test]
+fn start_without_room_to_rewrite_takes_no_writes() {
+    let (_, faulty) = after_failed_sync(&body(1));
+    faulty.set_room(Some(0));
+    let (log, _, replayed) =
+        open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SyncPolicy::Never, 1 << 20)).unwrap();
+    assert_eq!(bodies(&replayed), all_bodies(2));
+    faulty.set_room(None);
+    assert_eq!(log.append(Epoch(1), &body(3)).unwrap_err().code(), "KV-E120");
+}
+
+#[test]
+fn start_rewrites_only_unproven_records() {
+    let faulty = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
+    let start = || open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SyncPolicy::Never, 1 << 20)).unwrap().0;
+    let log = start();
+    log.append(Epoch(1), &body(1)).unwrap();
+    log.sync().unwrap();
+    let unproven = [2, 3].map(|number| u64::from(log.append(Epoch(1), &body(number)).unwrap().length));
+    log.write().unwrap();
+    drop(log);
+
+    let needed: u64 = unproven.iter().sum();
+    for (room, is_enough) in [(needed - 1, false), (needed, true)] {
+        faulty.set_room(Some(room));
+        assert_eq!(start().failure().is_none(), is_enough, "{room} bytes");
     }
 }
 

@@ -94,7 +94,7 @@ fn unused_name(log: &LogFiles, file: &str) -> String {
 }
 
 /// Copies a file and syncs the copy, but not its directory.
-pub fn copy_file(disk: &dyn Disk, from: &str, to: &str) -> io::Result<()> {
+fn copy_file(disk: &dyn Disk, from: &str, to: &str) -> io::Result<()> {
     let source = disk.open(from)?;
     let target = disk.create(to)?;
     let size = source.size()?;

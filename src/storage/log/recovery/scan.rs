@@ -1,5 +1,7 @@
 //! The first half of recovery: reads all segments and judges them, without changing anything.
 
+use std::collections::VecDeque;
+
 use crate::storage::StorageError;
 use crate::storage::disk::Disk;
 use crate::storage::log::reader::{ScanItem, SegmentReader};
@@ -20,6 +22,8 @@ pub struct LogScan {
     pub segments: Vec<Segment>,
     /// The names of merge inputs that lie inside a merged segment.
     pub superseded: Vec<String>,
+    /// The offsets of the last records of the last good segment: those of which no later one says that they were synced.
+    pub unproven: VecDeque<u32>,
     /// The epoch of the last record.
     pub epoch: Epoch,
     pub report: LogRecovery,
@@ -97,6 +101,7 @@ impl LogScan {
     ) -> Result<Option<StorageError>, StorageError> {
         let header = reader.segment.header;
         self.epoch = self.epoch.max(header.epoch);
+        self.unproven.clear();
 
         let (good_bytes, error) = loop {
             // A merged segment may skip sequence numbers.
@@ -110,6 +115,10 @@ impl LogScan {
                     self.report.last_sequence = record.sequence;
                     self.epoch = record.epoch;
                     self.report.records += 1;
+                    while self.unproven.len() as u64 >= record.sequence.saturating_sub(record.synced).max(1) {
+                        self.unproven.pop_front();
+                    }
+                    self.unproven.push_back(at.offset);
                     replay(at, record);
                 }
                 ScanItem::Record(at, _) => break (at.offset, Some(RecordError::Sequence)),

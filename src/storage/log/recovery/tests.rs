@@ -234,7 +234,7 @@ fn read_error_fails_open_without_changes() {
             refused += 1;
         }
         let segments = before.keys().filter(|name| name.ends_with(".wal")).count() as u64;
-        assert_eq!(refused, segments * 2 + 1, "headers, records, and the search behind the torn one");
+        assert_eq!(refused, segments * 2 + 2, "headers, records, the search behind the torn one, the unproven end");
         disk.plant(&last, &before[&last]);
     }
 }

@@ -128,6 +128,9 @@ impl DiskFile for OneSyncFile {
     fn append(&self, bytes: &[u8]) -> io::Result<()> {
         self.0.append(bytes)
     }
+    fn rewrite(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.0.rewrite(offset, bytes)
+    }
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
         self.0.read_at(offset, buffer)
     }
