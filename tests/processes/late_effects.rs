@@ -2,6 +2,7 @@
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
+use std::time::Duration;
 
 use super::client::Talk;
 use super::world::{self, Client, Node, World};
@@ -44,6 +45,21 @@ fn node_begins_no_abandoned_write() {
         assert!(response.contains(expected), "{line}: {response}");
     }
     assert_eq!(world::get(node, "ann").as_deref(), Some("100"));
+}
+
+#[test]
+fn change_does_not_wait_for_stopped_leader() {
+    let mut world = World::new();
+    let nodes = world.cluster(3);
+    world.await_rest(nodes[0]);
+    let leader = world.page(nodes[0], "status")["leader"].clone();
+    let (leaders, others): (Vec<Node>, Vec<Node>) =
+        nodes.iter().partition(|node| world.page(**node, "status")["node"] == leader);
+
+    world.signal(leaders[0], "STOP");
+    let (_, body) = Client::of(Duration::from_secs(60)).ask(others[0], "POST", "/clear", b"").unwrap();
+    // On a slow machine the others may have a new leader already, which refuses.
+    assert!(body.contains("has fallen silent") || body.contains("KV-E201"), "{body}");
 }
 
 /// The client stays, so only its own timeout closes its connections.

@@ -12,10 +12,11 @@ use crate::api::recording::Recording;
 use crate::api::{AdminCommand, Diagnostic, Error, ErrorCode, KeyRequest, OpReport};
 use crate::engine::live::Identity;
 use crate::engine::live::messages::{MembersPage, RingPage, Rpc, RpcRequest, RpcResponse, StatusPage, decode, encode};
+use crate::protocol::membership::MemberState;
 use crate::protocol::wire::Frames;
 use crate::server::limits::ByteBudget;
 use crate::server::service::{ClientConnection, KeyListing, Service};
-use crate::types::{Duration, Key};
+use crate::types::{Duration, Key, NodeId};
 
 /// The sending end of the event loop's queue.
 #[derive(Clone)]
@@ -73,8 +74,25 @@ impl NodeHandle {
         let identity = Identity { node: Some(leader.node), ..self.identity };
         let address = leader.address.clone();
         let forwarded = tokio::task::spawn_blocking(move || rpc.forward(&address, identity));
-        let answer = forwarded.await.map_err(|_| unanswered("forwarding to the leader was interrupted"))?;
+        // A change may take minutes, so its timeout says little about a leader that hangs.
+        let answer = tokio::select! {
+            answer = forwarded => answer.map_err(|_| unanswered("forwarding to the leader was interrupted"))?,
+            () = self.await_down(leader.node) => {
+                return Err(unanswered(&format!("the leader at {} has fallen silent", leader.address)));
+            }
+        };
         answer.map_err(|error| forwarding_error(error, &leader.address))
+    }
+
+    /// Returns when gossip says that `node` is down.
+    async fn await_down(&self, node: NodeId) {
+        loop {
+            tokio::time::sleep(LEADER_POLL).await;
+            let members = self.members().await.map(|page| page.members).unwrap_or_default();
+            if members.iter().any(|member| member.number == node && member.state == MemberState::Down) {
+                return;
+            }
+        }
     }
 }
 
@@ -176,6 +194,7 @@ impl Service for NodeHandle {
 }
 
 const OVERLOADED: Error = Error::NotServing { why: "it is overloaded or shutting down" };
+const LEADER_POLL: std::time::Duration = std::time::Duration::from_millis(500);
 const TRY_AGAIN: &str = "try again in a few seconds";
 
 #[cfg(test)]
