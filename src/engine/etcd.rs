@@ -9,6 +9,7 @@
 //!
 //! The gateway writes 64-bit numbers as strings, and omits fields that are zero or false.
 
+mod call;
 mod gateway;
 mod room;
 
@@ -17,8 +18,9 @@ use std::process::Command;
 use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use serde_json::{Value as Json, json};
+use serde_json::Value as Json;
 
+use self::call::{Bytes, Call, Compare, Delete, Id, Number, Put, Range, Write};
 use self::gateway::{Gateway, member_id};
 pub use self::room::FOOTPRINT;
 use super::adapter::{
@@ -92,19 +94,19 @@ impl Engine for Etcd {
     /// A learner does not vote, so the cluster keeps its quorum while the new node copies the keys.
     fn before_join(&self, node: &Site, members: &[Site], retry: &Retry) -> Result<(), Error> {
         change_member(node, members, retry, |member| match member {
-            None => Some(("add", json!({ "peerURLs": [peer_url(node)], "isLearner": true }))),
+            None => Some(Call::AddMember { peer_urls: [peer_url(node)], is_learner: true }),
             Some(_) => None,
         })
     }
 
     fn after_join(&self, node: &Site, members: &[Site], retry: &Retry) -> Result<(), Error> {
         change_member(node, members, retry, |member| {
-            member.filter(|member| member["isLearner"] == true).map(|member| ("promote", json!({ "ID": member["ID"] })))
+            member.filter(|member| member["isLearner"] == true).map(|member| Call::PromoteMember(id_of(member)))
         })
     }
 
     fn remove(&self, node: &Site, _is_down: bool, others: &[Site], retry: &Retry) -> Result<(), Error> {
-        change_member(node, others, retry, |member| member.map(|member| ("remove", json!({ "ID": member["ID"] }))))
+        change_member(node, others, retry, |member| member.map(|member| Call::RemoveMember(id_of(member))))
     }
 }
 
@@ -115,15 +117,15 @@ fn change_member(
     node: &Site,
     others: &[Site],
     retry: &Retry,
-    next: impl Fn(Option<&Json>) -> Option<(&'static str, Json)>,
+    next: impl Fn(Option<&Json>) -> Option<Call<'static>>,
 ) -> Result<(), Error> {
     let mut gateway = Gateway::new(Arc::new(Access::new(ADMIN_TIMEOUT)));
     let contact = others.first().ok_or(Error::NoNodes)?.endpoint();
     retry.until(|| {
-        let list = gateway.post(&contact, "cluster/member/list", &json!({}), false)?;
+        let list = gateway.post(&contact, &Call::ListMembers {})?;
         let member = items(&list["members"]).iter().find(|member| member["peerURLs"][0] == peer_url(node));
-        let Some((verb, body)) = next(member) else { return Ok(()) };
-        gateway.post(&contact, &format!("cluster/member/{verb}"), &body, false).map(drop)
+        let Some(call) = next(member) else { return Ok(()) };
+        gateway.post(&contact, &call).map(drop)
     })
 }
 
@@ -141,12 +143,12 @@ struct EtcdClient {
 }
 
 impl EtcdClient {
-    /// Sends the `body` of a request. Returns the reply, and an answer that only names the nodes.
-    fn send(&mut self, request: &Request, path: &str, body: &Json, is_write: bool) -> Result<(Json, Answer), Error> {
+    /// Sends a `call` for a request. Returns the reply, and an answer that only names the nodes.
+    fn send(&mut self, request: &Request, call: &Call) -> Result<(Json, Answer), Error> {
         let access = Arc::clone(&self.gateway.access);
         let (node, reply) = self.preferred.send(&access, request.via.as_ref(), |node| {
             request.note_node(node);
-            Ok((node.name.clone(), self.gateway.post(node, path, body, is_write)?))
+            Ok((node.name.clone(), self.gateway.post(node, call)?))
         })?;
         let replicas: Vec<String> = access.endpoints().into_iter().map(|endpoint| endpoint.name).collect();
         let needed = Level::Quorum.need(replicas.len());
@@ -157,41 +159,40 @@ impl EtcdClient {
     ///
     /// Its ids are not enough for a key: etcd derives them from the peer URLs, so clusters that were set up alike share them.
     fn prove(&mut self, node: &Endpoint) -> Result<(), Error> {
-        let lease = self.post("lease/grant", &json!({ "TTL": PROOF_SECONDS }))?;
-        let lease = json!({ "ID": lease["ID"] });
-        let seen = self.gateway.post(node, "lease/timetolive", &lease, false);
+        let lease = id_of(&self.post(&Call::GrantLease { seconds: PROOF_SECONDS })?);
+        let seen = self.gateway.post(node, &Call::ReadLease(lease));
         // If this fails, the lease still ends with its TTL.
-        let _ = self.post("lease/revoke", &lease);
+        let _ = self.post(&Call::RevokeLease(lease));
         match seen {
-            Ok(seen) if seen["grantedTTL"] == PROOF_SECONDS => Ok(()),
+            Ok(seen) if number(&seen["grantedTTL"]) == PROOF_SECONDS => Ok(()),
             Err(error) if error.code() == ErrorCode::NoAnswer => Err(error),
             _ => Err(unproven(node)),
         }
     }
 
     /// Sends a request that writes no key to the preferred member.
-    fn post(&mut self, path: &str, body: &Json) -> Result<Json, Error> {
+    fn post(&mut self, call: &Call) -> Result<Json, Error> {
         let access = Arc::clone(&self.gateway.access);
-        self.preferred.send(&access, None, |node| self.gateway.post(node, path, body, false))
+        self.preferred.send(&access, None, |node| self.gateway.post(node, call))
     }
 
     /// Carries out a request. A value that it writes is attached to `lease`.
-    fn run(&mut self, request: &Request, lease: &Json) -> Result<Answer, Error> {
-        let key = encoded(request.key.bytes());
+    fn run(&mut self, request: &Request, lease: Number) -> Result<Answer, Error> {
+        let key = Bytes(request.key.bytes());
         let is_serializable = !request.is_write() && request.level == Level::One;
-        let put = |value: &[u8]| json!({ "key": key, "value": encoded(value), "lease": lease });
-        let (path, body) = match request.action {
-            KeyAction::Get => ("kv/range", json!({ "key": key, "serializable": is_serializable })),
+        let put = |value| Put { key, value: Bytes(value), lease, ignore_lease: false };
+        let call = match request.action {
+            KeyAction::Get => Call::Range(Range { key, serializable: is_serializable, ..Range::default() }),
             KeyAction::Change(change) => return self.change(request, change, lease),
             KeyAction::Transaction(_) => return Err(no_transactions()),
-            KeyAction::Delete => ("kv/deleterange", json!({ "key": key })),
+            KeyAction::Delete => Call::Delete(Delete { key }),
             KeyAction::Put(value) if request.only_if_absent => {
-                ("kv/txn", json!({ "compare": [is_absent(&key)], "success": [{ "request_put": put(value) }] }))
+                Call::Transaction { compare: vec![Compare::is_absent(key)], success: vec![Write::Put(put(value))] }
             }
-            KeyAction::Put(value) => ("kv/put", put(value)),
+            KeyAction::Put(value) => Call::Put(put(value)),
         };
 
-        let (reply, answer) = self.send(request, path, &body, request.is_write())?;
+        let (reply, answer) = self.send(request, &call)?;
         let (value, version) = found_in(&reply).unzip();
         let answer = Answer {
             value,
@@ -200,15 +201,13 @@ impl EtcdClient {
             needed: if is_serializable { 1 } else { answer.needed },
             ..answer
         };
-        match reply["kvs"][0]["lease"].as_str() {
-            Some(lease) if request.reads_ttl && lease != NO_LEASE => self.with_ttl(request, lease, answer),
-            _ => Ok(answer),
-        }
+        let lease = wide_number(&reply["kvs"][0]["lease"]);
+        if request.reads_ttl && lease != NO_LEASE { self.with_ttl(request, lease, answer) } else { Ok(answer) }
     }
 
     /// Adds the time that the value's `lease` has left to the answer of a get.
-    fn with_ttl(&mut self, request: &Request, lease: &str, answer: Answer) -> Result<Answer, Error> {
-        let (reply, _) = self.send(request, "lease/timetolive", &json!({ "ID": lease }), false)?;
+    fn with_ttl(&mut self, request: &Request, lease: Number, answer: Answer) -> Result<Answer, Error> {
+        let (reply, _) = self.send(request, &Call::ReadLease(Id { id: lease }))?;
         // The lease has ended since the get, and the value with it.
         if reply["TTL"].as_str().is_some_and(|seconds| seconds.starts_with('-')) {
             return Ok(Answer { value: None, version: None, ..answer });
@@ -219,28 +218,19 @@ impl EtcdClient {
     }
 
     /// Reads a key, and writes what follows from it if its revision is still the same. Otherwise it starts over.
-    fn change(&mut self, request: &Request, change: &KeyChange, lease: &Json) -> Result<Answer, Error> {
-        let key = encoded(request.key.bytes());
+    fn change(&mut self, request: &Request, change: &KeyChange, lease: Number) -> Result<Answer, Error> {
+        let key = Bytes(request.key.bytes());
         for _ in 0..MAX_ATTEMPTS {
-            let (read, _) = self.send(request, "kv/range", &json!({ "key": key }), false)?;
+            let (read, _) = self.send(request, &Call::Range(Range { key, ..Range::default() }))?;
             let old = found_in(&read).map(|(value, version)| Entry::new(Some(value), version, None));
             let applied = change.apply(old.as_ref(), Time(0), None);
             let (value, _) = applied.map_err(|reason| Error::unchanged(request.key, reason))?;
 
-            // A missing key has the revision 0.
-            let revision = old.as_ref().map_or(0, |old| old.version.time.0).to_string();
-            let is_unchanged = json!({ "key": key, "target": "MOD", "mod_revision": revision });
+            let mod_revision = Number(old.as_ref().map_or(0, |old| old.version.time.0.into()));
             let keeps_lease = old.is_some() && matches!(change, KeyChange::Increment(_));
-            let write = match &value {
-                Some(value) => {
-                    let put =
-                        json!({ "key": key, "value": encoded(value), "lease": lease, "ignore_lease": keeps_lease });
-                    json!({ "request_put": put })
-                }
-                None => json!({ "request_delete_range": { "key": key } }),
-            };
-            let body = json!({ "compare": [is_unchanged], "success": [write] });
-            let (reply, answer) = self.send(request, "kv/txn", &body, true)?;
+            let compare = vec![Compare::Modified { key, mod_revision }];
+            let success = vec![Write::new(key, value.as_deref(), lease, keeps_lease)];
+            let (reply, answer) = self.send(request, &Call::Transaction { compare, success })?;
             if reply["succeeded"] == true {
                 let version = Some(version_of(&reply["header"]["revision"]));
                 return Ok(Answer { existed: old.is_some(), value, version, ..answer });
@@ -248,11 +238,6 @@ impl EtcdClient {
         }
         Err(Error::Contended { may_have_written: false })
     }
-}
-
-/// Returns the condition that an encoded key has no value.
-fn is_absent(key: &str) -> Json {
-    json!({ "key": key, "target": "CREATE", "create_revision": "0" })
 }
 
 /// Returns the first value in the reply to a range, with its version.
@@ -270,11 +255,12 @@ impl EtcdClient {
         if let Some(node) = request.via.as_ref().filter(|node| !node.is_named) {
             self.prove(node)?;
         }
-        let Some(ttl) = request.ttl else { return self.run(request, &json!(NO_LEASE)) };
+        let Some(ttl) = request.ttl else { return self.run(request, NO_LEASE) };
         // Rounded up, because a lock must not expire early.
-        let seconds = ttl.as_micros().div_ceil(Duration::SECOND.as_micros()).to_string();
-        let (lease, _) = self.send(request, "lease/grant", &json!({ "TTL": seconds }), false)?;
-        let result = self.run(request, &lease["ID"]);
+        let seconds = ttl.as_micros().div_ceil(Duration::SECOND.as_micros());
+        let (lease, _) = self.send(request, &Call::GrantLease { seconds })?;
+        let lease = id_of(&lease);
+        let result = self.run(request, lease.id);
 
         // Revoking deletes the lease's key, so it must be certain that nothing was written.
         let is_unused = match &result {
@@ -283,7 +269,7 @@ impl EtcdClient {
         };
         if is_unused {
             // If this fails, the lease still ends with its TTL.
-            let _ = self.send(request, "lease/revoke", &json!({ "ID": lease["ID"] }), false);
+            let _ = self.send(request, &Call::RevokeLease(lease));
         }
         result
     }
@@ -306,17 +292,14 @@ impl Client for EtcdClient {
         let mut compare = Vec::new();
         let mut success = Vec::new();
         for request in batch {
-            let key = encoded(request.key.bytes());
+            let key = Bytes(request.key.bytes());
             if request.only_if_absent {
-                compare.push(is_absent(&key));
+                compare.push(Compare::is_absent(key));
             }
-            success.push(match request.action.value() {
-                Some(value) => json!({ "request_put": { "key": key, "value": encoded(value) } }),
-                None => json!({ "request_delete_range": { "key": key } }),
-            });
+            success.push(Write::new(key, request.action.value().map(|value| &value[..]), NO_LEASE, false));
         }
 
-        let sent = self.send(first, "kv/txn", &json!({ "compare": compare, "success": success }), true);
+        let sent = self.send(first, &Call::Transaction { compare, success });
         let node = first.sent_to.take();
         batch.iter().for_each(|request| request.sent_to.set(node.clone()));
         match sent {
@@ -343,8 +326,8 @@ impl Client for EtcdClient {
         };
         let mut found = Vec::new();
         loop {
-            let body = json!({ "key": encoded(&from), "range_end": encoded(&end), "keys_only": true, "limit": PAGE });
-            let page = self.post("kv/range", &body)?;
+            let keys = Range { key: Bytes(&from), range_end: Bytes(&end), ..Range::default() };
+            let page = self.post(&Call::Range(Range { keys_only: true, limit: PAGE, ..keys }))?;
             let before = found.len();
             found.extend(items(&page["kvs"]).iter().map(|item| decoded(&item["key"])));
             match found[before..].last() {
@@ -355,13 +338,13 @@ impl Client for EtcdClient {
     }
 
     fn view(&mut self, node: &Endpoint) -> Result<NodeView, Error> {
-        let status = self.gateway.post_if_allowed(node, "maintenance/status", &json!({}))?;
+        let status = self.gateway.post_if_allowed(node, &Call::Status {})?;
         // Every user may send an empty transaction, so this tells a missing right from a wrong password.
-        let own = status.clone().map_or_else(|| self.gateway.post(node, "kv/txn", &json!({}), false), Ok)?;
-        let list = self.gateway.post_if_allowed(node, "cluster/member/list", &json!({}))?.unwrap_or_default();
-        let all = encoded(&[0]);
-        let count = json!({ "key": all, "range_end": all, "count_only": true, "serializable": true });
-        let count = self.gateway.post_if_allowed(node, "kv/range", &count)?;
+        let own = status.clone().map_or_else(|| self.gateway.post(node, &Call::IDENTIFY), Ok)?;
+        let list = self.gateway.post_if_allowed(node, &Call::ListMembers {})?.unwrap_or_default();
+        let all = Bytes(&[0]);
+        let count = Range { key: all, range_end: all, count_only: true, serializable: true, ..Range::default() };
+        let count = self.gateway.post_if_allowed(node, &Call::Range(count))?;
 
         let header = &own["header"];
         let itself = Endpoint { id: Some(member_id(header, &header["member_id"])), ..node.clone() };
@@ -402,8 +385,13 @@ impl Client for EtcdClient {
     }
 }
 
-fn encoded(bytes: &[u8]) -> String {
-    BASE64_STANDARD.encode(bytes)
+/// Returns the id of a lease or a member.
+fn id_of(object: &Json) -> Id {
+    Id { id: wide_number(&object["ID"]) }
+}
+
+fn wide_number(field: &Json) -> Number {
+    Number(field.as_str().and_then(|text| text.parse().ok()).unwrap_or(0))
 }
 
 fn decoded(field: &Json) -> Vec<u8> {
@@ -420,8 +408,8 @@ fn items(field: &Json) -> &[Json] {
 
 /// The most times that a change starts over, while other clients write its key.
 const MAX_ATTEMPTS: usize = 100;
-const NO_LEASE: &str = "0";
+const NO_LEASE: Number = Number(0);
 /// The TTL of the lease by which a member proves itself. It is revoked at once, unless kvsim is killed.
-const PROOF_SECONDS: &str = "60";
+const PROOF_SECONDS: u64 = 60;
 /// The number of keys in one page of a scan.
 const PAGE: u64 = 1_000;

@@ -5,9 +5,10 @@
 
 use std::sync::Arc;
 
-use serde_json::{Value as Json, json};
+use serde_json::Value as Json;
 use ureq::Agent;
 
+use super::call::Call;
 use super::number;
 use crate::api::{Error, ErrorCode};
 use crate::engine::adapter::{
@@ -36,30 +37,30 @@ impl Gateway {
     }
 
     /// Posts a request, after a login if there is a password.
-    pub fn post(&mut self, node: &Endpoint, path: &str, body: &Json, is_write: bool) -> Result<Json, Error> {
+    pub fn post(&mut self, node: &Endpoint, call: &Call) -> Result<Json, Error> {
         // The agent may open a new connection at any time, so the ids are checked before each request.
         if !node.is_named {
             self.check_ids(node)?;
         }
-        let Some(password) = &self.access.password else { return self.send(node, path, body, None, is_write) };
+        let Some(password) = &self.access.password else { return self.send(node, call, None) };
         if let Some(token) = &self.token {
-            match self.send(node, path, body, Some(token), is_write) {
+            match self.send(node, call, Some(token)) {
                 // A token expires. The request was refused, so it can be sent again.
                 Err(error) if error.code() == ErrorCode::AccessDenied => self.token = None,
                 result => return result,
             }
         }
 
-        let login = json!({ "name": self.access.user.as_deref().unwrap_or("root"), "password": password });
-        let log_in = |node: &Endpoint| self.send(node, LOGIN, &login, None, false);
+        let login = Call::LogIn { name: self.access.user.as_deref().unwrap_or("root"), password };
+        let log_in = |node: &Endpoint| self.send(node, &login, None);
         let reply = PreferredNode(0).send(&self.access, Some(node).filter(|node| node.is_named), log_in)?;
         self.token = reply["token"].as_str().map(str::to_owned);
-        self.send(node, path, body, self.token.as_deref(), is_write)
+        self.send(node, call, self.token.as_deref())
     }
 
     /// Posts a request that changes nothing. Returns `None` if a user is given, and is denied it.
-    pub fn post_if_allowed(&mut self, node: &Endpoint, path: &str, body: &Json) -> Result<Option<Json>, Error> {
-        match self.post(node, path, body, false) {
+    pub fn post_if_allowed(&mut self, node: &Endpoint, call: &Call) -> Result<Option<Json>, Error> {
+        match self.post(node, call) {
             Err(error) if error.code() == ErrorCode::AccessDenied && self.access.password.is_some() => Ok(None),
             result => result.map(Some),
         }
@@ -72,29 +73,24 @@ impl Gateway {
         response.into_body().with_config().limit(MAX_RESPONSE_BYTES).read_to_string().map_err(lost)
     }
 
-    /// An empty transaction needs neither a login nor a quorum, and its reply has the ids.
     fn check_ids(&self, node: &Endpoint) -> Result<(), Error> {
-        match self.send(node, "kv/txn", &json!({}), None, false) {
+        match self.send(node, &Call::IDENTIFY, None) {
             Ok(reply) if node.id == Some(member_id(&reply["header"], &reply["header"]["member_id"])) => Ok(()),
             Err(error) if error.code() != ErrorCode::AccessDenied => Err(error),
             _ => Err(unproven(node)),
         }
     }
 
-    fn send(
-        &self,
-        node: &Endpoint,
-        path: &str,
-        body: &Json,
-        token: Option<&str>,
-        is_write: bool,
-    ) -> Result<Json, Error> {
+    fn send(&self, node: &Endpoint, call: &Call, token: Option<&str>) -> Result<Json, Error> {
+        let (path, is_write) = (call.path(), call.is_write());
         let mut request = self.agent.post(format!("{}{}/v3/{path}", self.scheme(), node.address));
         if let Some(token) = token {
             request = request.header("authorization", token);
         }
         let lost = |failure| no_response(node, &failure, is_write);
-        let (head, mut body) = request.send(body.to_string()).map_err(lost)?.into_parts();
+        // Serializing to memory fails only for a map whose keys are not text.
+        let body = serde_json::to_string(call).unwrap_or_default();
+        let (head, mut body) = request.send(body).map_err(lost)?.into_parts();
         let bytes = body.with_config().limit(MAX_RESPONSE_BYTES).read_to_vec().map_err(lost)?;
 
         let reply: Json = serde_json::from_slice(&bytes).unwrap_or_default();
@@ -105,7 +101,9 @@ impl Gateway {
         // These gRPC codes rule out an effect. After any other, even after "database space exceeded", it may be stored.
         Err(match reply["code"].as_u64() {
             Some(PERMISSION_DENIED | UNAUTHENTICATED) => denied(node, why),
-            Some(INVALID_ARGUMENT) if path == LOGIN || why.ends_with("user name is empty") => denied(node, why),
+            Some(INVALID_ARGUMENT) if matches!(call, Call::LogIn { .. }) || why.ends_with("user name is empty") => {
+                denied(node, why)
+            }
             Some(INVALID_ARGUMENT) => refused(node, why),
             _ if why.ends_with("database space exceeded") => full(node, why, is_write),
             _ => unconfirmed(node, why, is_write),
@@ -118,7 +116,6 @@ pub fn member_id(header: &Json, member: &Json) -> String {
     format!("{:x} of {:x}", number(member), number(&header["cluster_id"]))
 }
 
-const LOGIN: &str = "auth/authenticate";
 const INVALID_ARGUMENT: u64 = 3;
 const PERMISSION_DENIED: u64 = 7;
 const UNAUTHENTICATED: u64 = 16;

@@ -5,8 +5,7 @@
 
 use std::sync::Arc;
 
-use serde_json::json;
-
+use super::call::Call;
 use super::gateway::Gateway;
 use super::{items, number};
 use crate::api::Error;
@@ -38,7 +37,7 @@ impl QuotaGauge {
 
 impl Gauge for QuotaGauge {
     fn measure(&mut self, node: &Endpoint) -> Result<Space, Error> {
-        let status = self.gateway.post(node, "maintenance/status", &json!({}), false)?;
+        let status = self.gateway.post(node, &Call::Status {})?;
         // The status has the quota since etcd 3.6.
         let limit = match number(&status["dbSizeQuota"]) {
             0 => self.quota_in_metrics(node)?,
