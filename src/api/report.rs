@@ -756,7 +756,7 @@ pub enum MetricsView {
 }
 
 /// The counters of a live node, since it was started.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize)]
 pub struct NodeCounters {
     /// The node's name.
     pub id: String,
@@ -767,6 +767,7 @@ pub struct NodeCounters {
     /// Values read from the log, or not found.
     pub cache_misses: u64,
     /// Hints that wait for unreachable replicas.
+    #[serde(rename = "hints_pending")]
     pub hints: u64,
     /// The number of its tombstones.
     pub tombstones: u64,

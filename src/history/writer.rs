@@ -41,6 +41,31 @@ pub fn write(history: &RecordedHistory, format: HistoryFormat) -> String {
     events.into_iter().map(line).collect()
 }
 
+impl OpStatus {
+    /// Returns the field `type` of the event that ends an operation.
+    pub(crate) fn event_type(self) -> &'static str {
+        match self {
+            OpStatus::Ok => "ok",
+            OpStatus::Failed => "fail",
+            OpStatus::Indeterminate => "info",
+        }
+    }
+}
+
+impl Action {
+    /// Returns the field `f` of an operation's events.
+    pub(crate) fn function(&self) -> &'static str {
+        match self {
+            Action::Read(_) => "read",
+            Action::Write(Some(_)) => "write",
+            Action::Write(None) => "delete",
+            Action::Initial(_) => "initial",
+            Action::Increment { .. } => "incr",
+            Action::CompareAndSet { .. } => "cas",
+        }
+    }
+}
+
 /// The thing that begins or ends on a line.
 enum Subject<'a> {
     RecordedOp(&'a RecordedOp),
@@ -49,22 +74,16 @@ enum Subject<'a> {
 }
 
 fn event(moment: Moment, operation: &RecordedOp, format: HistoryFormat) -> String {
-    let kind = match operation.outcome {
-        _ if moment == operation.start => "invoke",
-        OpStatus::Ok => "ok",
-        OpStatus::Failed => "fail",
-        OpStatus::Indeterminate => "info",
-    };
+    let kind = if moment == operation.start { "invoke" } else { operation.outcome.event_type() };
     let has_result = moment != operation.start && operation.outcome == OpStatus::Ok;
     let text = |value: &Option<Value>| literal(value.as_deref(), format);
-    let (function, value) = match &operation.action {
-        Action::Read(value) if has_result => ("read", text(value)),
-        Action::Read(_) => ("read", text(&None)),
-        Action::Write(value) => (if value.is_some() { "write" } else { "delete" }, text(value)),
-        Action::Initial(value) => ("initial", text(value)),
-        Action::Increment { sum: Some(sum), .. } if has_result => ("incr", sum.to_string()),
-        Action::Increment { by, .. } => ("incr", by.to_string()),
-        Action::CompareAndSet { expected, new } => ("cas", format!("[{}, {}]", text(expected), text(new))),
+    let function = operation.action.function();
+    let value = match &operation.action {
+        Action::Read(_) if !has_result => text(&None),
+        Action::Read(value) | Action::Write(value) | Action::Initial(value) => text(value),
+        Action::Increment { sum: Some(sum), .. } if has_result => sum.to_string(),
+        Action::Increment { by, .. } => by.to_string(),
+        Action::CompareAndSet { expected, new } => format!("[{}, {}]", text(expected), text(new)),
     };
 
     let (process, key) = (operation.client, text(&operation.key));

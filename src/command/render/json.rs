@@ -15,14 +15,14 @@ use super::{TimeBase, findings};
 use crate::api::fields::{Hex, NamedBytes};
 use crate::api::{
     AdminResult, CheckReport, ClientsOptions, ClientsReport, Diagnostic, DiskFault, Explanation, Fault, FaultReport,
-    MessageEnd, MetricsReport, NodeCounters, NodeReport, OpReport, OperationKind, PlannedTraffic, ReadReport,
-    RepairReport, RingChangeReport, RingPlan, StatusReport, TracedMessage, TracedPhase, WriteReport, Ycsb,
+    MessageEnd, MetricsReport, NodeReport, OpReport, OperationKind, PlannedTraffic, ReadReport, RepairReport,
+    RingChangeReport, RingPlan, StatusReport, TracedMessage, TracedPhase, WriteReport, Ycsb,
 };
 use crate::command::error::CommandError;
 use crate::command::escape;
 use crate::command::grammar::{HelpSubject, SPECS, Spec};
 use crate::command::response::{KeyResult, LoadProgress, Response, StoreResponse};
-use crate::history::{Action, Omissions, OpStatus, Outage, Proof, RecordedOp, Verdict};
+use crate::history::{Action, Omissions, Outage, Proof, RecordedOp, Verdict};
 use crate::protocol::hints::HintOutcome;
 use crate::types::{Level, Levels, Time, Version};
 
@@ -117,7 +117,7 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         Response::Ring { ring, tokens: false, .. } => json!(ring),
         Response::Ring { ring, tokens: true, .. } => merge([json!(ring), json!({ "tokens": ring.tokens })]),
         Response::Metrics(report) => metrics(report),
-        Response::NodeCounters(nodes) => json!({ "nodes": list(nodes, node_counters) }),
+        Response::NodeCounters(nodes) => json!({ "nodes": nodes }),
         Response::Killed { node, now } => merge([json!({ "node": node }), virtual_time(*now, base)]),
         Response::PowerLost { report, now } => json!({
             "node": report.node, "power_loss": true, "unsynced_bytes": report.unsynced_bytes, "virtual_us": now,
@@ -210,21 +210,13 @@ fn verdict(verdict: &Verdict) -> Value {
 }
 
 /// Describes an operation with the field names and words of a history's file.
-fn history_operation(operation: &RecordedOp) -> Value {
-    let (function, value) = match &operation.action {
-        Action::Read(value) => ("read", text_or_null(value)),
-        Action::Write(None) => ("delete", Value::Null),
-        Action::Write(value) => ("write", text_or_null(value)),
-        Action::Initial(value) => ("initial", text_or_null(value)),
-        Action::Increment { by, sum } => ("incr", json!([by, sum])),
-        Action::CompareAndSet { expected, new } => ("cas", json!([text_or_null(expected), text_or_null(new)])),
+fn history_operation(RecordedOp { line, client, outcome, action, .. }: &RecordedOp) -> Value {
+    let value = match action {
+        Action::Read(value) | Action::Write(value) | Action::Initial(value) => text_or_null(value),
+        Action::Increment { by, sum } => json!([by, sum]),
+        Action::CompareAndSet { expected, new } => json!([text_or_null(expected), text_or_null(new)]),
     };
-    let kind = match operation.outcome {
-        OpStatus::Ok => "ok",
-        OpStatus::Failed => "fail",
-        OpStatus::Indeterminate => "info",
-    };
-    json!({ "line": operation.line, "process": operation.client, "type": kind, "f": function, "value": value })
+    json!({ "line": line, "process": client, "type": outcome.event_type(), "f": action.function(), "value": value })
 }
 
 fn text_or_null(text: &Option<crate::types::Value>) -> Value {
@@ -399,18 +391,6 @@ fn metrics(report: &MetricsReport) -> Value {
         "cache_hits": report.cache_hits, "cache_misses": report.cache_misses,
     });
     merge([traffic, json!(repairs), data, optional("queues", report.queues)])
-}
-
-fn node_counters(node: &NodeCounters) -> Value {
-    let ops = node.operations;
-    json!({
-        "id": node.id,
-        "operations": {
-            "ok": ops.ok, "failed": ops.failed, "indeterminate": ops.indeterminate, "in_flight": ops.in_flight,
-        },
-        "cache_hits": node.cache_hits, "cache_misses": node.cache_misses,
-        "hints_pending": node.hints, "tombstones": node.tombstones, "log_bytes": node.log_bytes,
-    })
 }
 
 fn fault(report: &FaultReport) -> Value {
