@@ -118,6 +118,14 @@ impl World {
     /// Lets the reads of a node meet the faults of its disk, or ends that.
     #[inline]
     pub(super) fn expose_reads(&mut self, id: NodeId, are_exposed: bool) {
+        // This runs twice for every step of a node, and most runs have no such fault.
+        if !self.faults.disk_failures.is_empty() || !self.faults.rotten.is_empty() {
+            self.expose_faulty_reads(id, are_exposed);
+        }
+    }
+
+    #[cold]
+    fn expose_faulty_reads(&mut self, id: NodeId, are_exposed: bool) {
         if self.faults.disk_failures.contains_key(&id) || self.faults.rotten.contains(&id) {
             self.dir.disk_of(&self.label(id)).hide_read_faults(!are_exposed);
         }

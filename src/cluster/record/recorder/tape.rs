@@ -10,6 +10,7 @@
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::hash::{Hash, Hasher};
+use std::io;
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -313,7 +314,22 @@ impl Tape {
 
 /// Returns the size of an event in a file, with its time and a separator.
 fn json_len(event: &RecordedEvent) -> usize {
-    r#""virtual_us":600000000,,"#.len() + serde_json::to_vec(event).map_or(0, |json| json.len())
+    let mut counter = ByteCounter(r#""virtual_us":600000000,,"#.len());
+    serde_json::to_writer(&mut counter, event).map_or(0, |()| counter.0)
+}
+
+/// Counts the bytes that are written to it, and keeps none.
+struct ByteCounter(usize);
+
+impl io::Write for ByteCounter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0 += bytes.len();
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// The last operations that were typed are all kept; older ones only as samples.
