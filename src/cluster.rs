@@ -40,6 +40,7 @@ mod data_dir;
 mod dispatch;
 mod faults;
 mod history;
+mod in_flight;
 mod inspect;
 mod lifecycle;
 mod membership_view;
@@ -231,11 +232,13 @@ struct InterruptState {
     polls: Cell<u64>,
     /// The first poll that returned true.
     stopped_at: Cell<Option<u64>>,
+    /// True once the command has left a request in flight.
+    has_left_request: bool,
 }
 
 impl InterruptState {
     fn poll(&self, flag: &AtomicBool, now: Time) -> bool {
-        let InterruptState { planned, polls, stopped_at } = self;
+        let InterruptState { planned, polls, stopped_at, .. } = self;
         // The calls are counted, so that a replay can stop at the same one.
         let poll = polls.replace(polls.get() + 1);
         let is_planned = planned.is_some_and(|planned| match planned {
@@ -294,6 +297,7 @@ pub struct Cluster {
     changes: change::ChangeLog,
     /// The answers that their callers have not taken yet. Boxed, because a map moves its entries.
     answers: BTreeMap<OperationId, Box<Result<OpReport, Error>>>,
+    stopped_requests: in_flight::StoppedRequests,
     workload: workload::WorkloadState,
     transactions: crate::api::OpenTransactions,
     interrupt: InterruptState,
@@ -325,6 +329,7 @@ impl Cluster {
             observers: Observers::default(),
             changes: Default::default(),
             answers: BTreeMap::new(),
+            stopped_requests: Default::default(),
             workload: Default::default(),
             transactions: Default::default(),
             interrupt: InterruptState::default(),

@@ -42,7 +42,7 @@ pub mod wrap;
 
 pub use availability::RealCluster;
 pub use error::{CommandError, UsageError};
-pub use execute::{execute, repeat};
+pub use execute::{execute, repeat, take_ended};
 pub use files::FileAccess;
 pub use grammar::{Command, Effect, Query};
 pub use parse::{ParsedCommand, parse};

@@ -6,8 +6,9 @@ use super::error::Error;
 use super::open_transactions::OpenTransactions;
 use super::report::{
     ChangeUnderWay, CheckReport, ClientsOptions, EventReport, Explanation, FailoverReport, Fault, FaultReport,
-    HealReport, HealScope, LeaderReport, MembersReport, MetricsView, NodeReport, OpReport, Placement, PowerLossReport,
-    ReadReport, ReplicaCopy, RingPlan, RingReport, ServersReport, StatsReport, StatusReport,
+    HealReport, HealScope, InFlightReport, LeaderReport, MembersReport, MetricsView, NodeReport, OpReport, Placement,
+    PowerLossReport, ReadReport, ReplicaCopy, RingPlan, RingReport, ServersReport, StatsReport, StatusReport,
+    StoppedRequest,
 };
 use super::request::{AdminCommand, AdminResult, KeyRequest};
 use crate::types::{Duration, Levels, MAX_VALUE_CAP, Time};
@@ -279,6 +280,15 @@ pub trait Simulator<Pending> {
 
     /// Plays events until the trace has `count` more, and returns those.
     fn step_events(&mut self, count: u64) -> Vec<EventReport>;
+
+    /// Says that the request which was left in flight last commits the transaction `name`.
+    fn name_stopped_commit(&mut self, name: &str);
+
+    /// Describes the requests that `goto` has left in flight, and that have no answer yet.
+    fn in_flight(&self) -> Vec<InFlightReport>;
+
+    /// Takes the oldest of those requests that have ended since, with its reply.
+    fn take_ended_request(&mut self) -> Option<(StoppedRequest, Result<OpReport, Error>)>;
 
     /// Returns the mean time for which a request with so many bytes keeps a node busy. It is 0 without a capacity.
     fn request_cost(&self, bytes: usize) -> Duration;

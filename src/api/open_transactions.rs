@@ -14,6 +14,8 @@ pub struct OpenTransactions {
     /// The commits that were indeterminate, each with its name, the oldest first. They are not open: a further step would
     /// make the repeat another transaction.
     indeterminate: Vec<(String, Transaction)>,
+    /// The commits that `goto` has left in flight, each with its name and whether it is a repeat.
+    in_flight: Vec<(String, bool)>,
     /// The number of those that were begun without a name.
     unnamed: u64,
     changes: u64,
@@ -148,6 +150,20 @@ impl OpenTransactions {
         self.indeterminate.push((name, transaction));
     }
 
+    /// Notes a commit that goes on without its command. Its name stays taken, since the advice at its end may need it.
+    pub(crate) fn keep_in_flight(&mut self, name: String, is_repeat: bool) {
+        self.in_flight.push((name, is_repeat));
+    }
+
+    pub(crate) fn is_in_flight(&self, name: &str) -> bool {
+        self.in_flight.iter().any(|(kept, _)| kept == name)
+    }
+
+    /// Forgets a commit that is no longer in flight. Returns `true` if it was a repeat.
+    pub(crate) fn take_in_flight(&mut self, name: &str) -> bool {
+        self.in_flight.extract_if(.., |(kept, _)| kept == name).any(|(_, is_repeat)| is_repeat)
+    }
+
     /// Removes the indeterminate commit of this name, and returns it.
     pub(crate) fn take_indeterminate(&mut self, name: &str) -> Option<Transaction> {
         let position = self.indeterminate.iter().position(|(kept, _)| kept == name)?;
@@ -164,7 +180,8 @@ impl OpenTransactions {
         loop {
             self.unnamed += 1;
             let name = format!("t{}", self.unnamed);
-            if self.position(&name).is_none() && self.indeterminate.iter().all(|(kept, _)| *kept != name) {
+            let is_kept = self.is_in_flight(&name) || self.indeterminate.iter().any(|(kept, _)| *kept == name);
+            if self.position(&name).is_none() && !is_kept {
                 return name;
             }
         }

@@ -7,6 +7,7 @@
 mod clients;
 mod faults;
 pub(crate) mod fields;
+mod in_flight;
 mod message_kind;
 mod metrics;
 mod node_state;
@@ -14,6 +15,7 @@ mod servers;
 
 pub use clients::*;
 pub use faults::*;
+pub use in_flight::*;
 pub use message_kind::MessageKind;
 pub use metrics::*;
 pub use node_state::{NodeState, stage_name};

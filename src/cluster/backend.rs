@@ -1,12 +1,13 @@
 //! The simulated cluster as a [`Backend`]. It offers everything.
 
-use super::Cluster;
+use super::in_flight::STOPPED;
+use super::{Cluster, ReplayPoint};
 use crate::api::error::reword_for_plan;
 use crate::api::{
     AdminCommand, AdminResult, Administration, Backend, ChangeUnderWay, CheckReport, ClientsOptions, Error,
-    EventReport, Explanation, FaultInjection, Inspection, KeyRequest, LeaderReport, MembersReport, MetricsView,
-    NodeViews, OpReport, OpenTransactions, Placement, ReplicaCopy, RingPlan, RingReport, Scanned, Simulator,
-    StatsReport, StatusReport,
+    EventReport, Explanation, FaultInjection, InFlightReport, Inspection, KeyRequest, LeaderReport, MembersReport,
+    MetricsView, NodeViews, OpReport, OpenTransactions, Placement, ReplicaCopy, RingPlan, RingReport, Scanned,
+    Simulator, StatsReport, StatusReport, StoppedRequest,
 };
 use crate::protocol::envelope::OperationId;
 use crate::types::{Duration, Levels, Time};
@@ -19,6 +20,9 @@ impl Backend for Cluster {
     type Pending = OperationId;
 
     fn start(&mut self, KeyRequest { key, action, options }: KeyRequest) -> Result<OperationId, Error> {
+        if self.interrupt.has_left_request {
+            return Err(STOPPED);
+        }
         action.check_limits(self.world.config.max_value)?;
         self.start_recorded(key, action, &options)
     }
@@ -35,8 +39,24 @@ impl Backend for Cluster {
         Ok(Scanned { found: self.world.scan_keys()?.keys.len() as u64, skipped: self.world.down_nodes() })
     }
 
+    fn wait_for(&mut self, id: &mut OperationId) -> Result<OpReport, Error> {
+        loop {
+            if let Some(reply) = self.poll(id) {
+                return reply;
+            }
+            if !self.step_until_stop() {
+                self.leave_in_flight(*id);
+                return Err(STOPPED);
+            }
+        }
+    }
+
     fn pass_time(&mut self) {
-        assert!(self.step(), "a request without an answer has a timer or a message in the queue");
+        match self.interrupt.planned {
+            // A command that does not stop there is played on, beyond that time.
+            Some(ReplayPoint::Time(at)) if self.world.now < at => _ = self.step_until_stop(),
+            _ => assert!(self.step(), "a request without an answer has a timer or a message in the queue"),
+        }
     }
 
     fn finish_writes(&mut self) {
@@ -183,6 +203,18 @@ impl Simulator<OperationId> for Cluster {
 
     fn step_events(&mut self, count: u64) -> Vec<EventReport> {
         self.step_traced(count)
+    }
+
+    fn name_stopped_commit(&mut self, name: &str) {
+        self.name_last_stopped(name);
+    }
+
+    fn in_flight(&self) -> Vec<InFlightReport> {
+        self.requests_in_flight()
+    }
+
+    fn take_ended_request(&mut self) -> Option<(StoppedRequest, Result<OpReport, Error>)> {
+        self.stopped_requests.ended.pop_front()
     }
 
     fn request_cost(&self, bytes: usize) -> Duration {

@@ -56,9 +56,10 @@ impl Cluster {
     pub(crate) fn step_traced(&mut self, count: u64) -> Vec<EventReport> {
         let before = self.observers.trace.total();
         let until = self.world.now.plus(STEP_TIMEOUT);
-        while self.observers.trace.total() - before < count && self.world.has_event_by(until) && !self.is_interrupted()
-        {
-            self.step();
+        while self.observers.trace.total() - before < count && self.world.has_event_by(until) {
+            if self.is_interrupted() || !self.step_until_stop() {
+                break;
+            }
         }
         self.events((self.observers.trace.total() - before) as usize, None, None).unwrap_or_default()
     }

@@ -86,7 +86,7 @@ impl Cluster {
         // Operations that start later are not waited for. Simulated clients would keep starting new ones.
         let newest = running(self).into_iter().max();
         while running(self).into_iter().any(|operation| Some(operation) <= newest) {
-            if !self.step() {
+            if !self.step_until_stop() {
                 break;
             }
         }
@@ -308,7 +308,7 @@ impl Cluster {
         self.observers.observe(&self.world, Observation::Answered { id, client: &client, answer: &answer });
 
         if !self.on_workload_answer(id, &answer, took) {
-            self.answers.insert(id, Box::new(answer));
+            self.keep_answer(id, answer);
         }
 
         // This may have been the last client of a node that has left the ring.

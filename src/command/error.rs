@@ -56,6 +56,8 @@ pub enum UsageError {
     NoTransaction { name: Option<String>, open: Vec<String>, indeterminate: Option<String> },
     /// `begin` names a transaction that is open.
     TransactionExists { name: String },
+    /// The command names a transaction whose commit `goto` has left in flight.
+    CommitInFlight { name: String },
     /// `back` was asked to undo more changes than there are.
     NothingToUndo { asked: usize, there: usize },
     /// The weight gives a node no token, or too many. A node of weight 1 has `vnodes` tokens.
@@ -91,7 +93,7 @@ impl UsageError {
             Self::BadLatency { .. } => Some("latency"),
             Self::NoOtherSide => Some("partition"),
             Self::TransactionExists { .. } => Some("begin"),
-            Self::UnknownEscape { .. } | Self::NoTransaction { .. } => None,
+            Self::UnknownEscape { .. } | Self::NoTransaction { .. } | Self::CommitInFlight { .. } => None,
             Self::UnclosedQuote { .. }
             | Self::TextAfterQuote { .. }
             | Self::LineTooLong { .. }
@@ -156,6 +158,8 @@ impl UsageError {
             Self::NoTransaction { name, open, .. } => no_transaction(name.as_deref(), open),
             Self::TransactionExists { name } => error(format!("the transaction '{name}' is open already"))
                 .hint(format!("choose another name, or go on in it: switch {name}")),
+            Self::CommitInFlight { name } => error(format!("the commit of '{name}' is still in flight"))
+                .hint("let time pass until it reports how it has ended: advance 3s"),
             Self::NoOtherSide => {
                 error("partition: no node is left for the other side".to_owned()).hint("name fewer nodes")
             }

@@ -8,7 +8,7 @@ use super::{Command, CommandError, Response, UsageError, bulk, latency, transact
 use crate::api::backend::unsupported;
 use crate::api::{
     AdminCommand, Backend, ChangeUnderWay, Error, Explanation, Fault, Inspection, KeyAction, KeyRequest, MetricsView,
-    RealTime, RequestOptions, Scanned, WriteReport,
+    OpReport, RealTime, RequestOptions, Scanned, StoppedRequest, WriteReport,
 };
 use crate::types::{Duration, Key, KeyChange, Level, Levels, LimitError, Time};
 
@@ -66,6 +66,33 @@ pub fn repeat(backend: &mut impl Backend, command: Command, progress: ProgressFn
         Command::Bulk(BulkCommand::Dump { options, .. }) => bulk::read_all(backend, &options),
         command => drop(execute(backend, command, progress)),
     }
+}
+
+/// Takes a request that `goto` has left in flight, if it has ended since. Returns the name of its command, and the result
+/// that the command would have had.
+pub fn take_ended(backend: &mut impl Backend) -> Option<(&'static str, Result<Response, CommandError>)> {
+    let (StoppedRequest { operation, action, ttl, commit, .. }, reply) =
+        backend.simulator().ok()?.take_ended_request()?;
+    if let (KeyAction::Transaction(sent), Some(name)) = (&action, commit) {
+        return Some((operation.name(), transaction::conclude_stopped(backend, name, (**sent).clone(), reply)));
+    }
+
+    let response = reply.map_err(|error| action.with_own_hint(error).into()).map(|report| match report {
+        OpReport::Read(read) => Response::Get { read, quiet: false },
+        written => {
+            let report = written.into_written();
+            match action
+                .value()
+                .filter(|_| report.value.is_none())
+                .or(report.value.as_ref())
+                .map(|value| value.to_vec())
+            {
+                Some(value) => Response::Put(PutResponse { value, report, ttl }),
+                None => Response::Deleted(report),
+            }
+        }
+    });
+    Some((operation.name(), response))
 }
 
 fn access_keys(backend: &mut impl Backend, command: DataCommand) -> Result<Response, Error> {
@@ -239,7 +266,8 @@ fn simulate(
             return Err(CommandError::CannotUndo { why, remedy: "try it at the prompt" });
         }
         TimeCommand::Step { count } => {
-            Response::Stepped { events: simulator.step_events(count), now: simulator.virtual_time() }
+            let events = simulator.step_events(count);
+            Response::Stepped { events, now: simulator.virtual_time(), in_flight: simulator.in_flight() }
         }
         TimeCommand::Clients(options) => {
             simulator.start_workload(options)?;
@@ -297,12 +325,15 @@ fn resume(backend: &mut impl Backend, node: String) -> Result<Response, Error> {
 }
 
 fn kill(backend: &mut impl Backend, node: String, power_loss: bool) -> Result<Response, Error> {
+    let mut orphans = backend.simulator().map(|simulator| simulator.in_flight()).unwrap_or_default();
+    orphans.retain(|request| request.coordinator == node && !request.is_orphan);
+    orphans.iter_mut().for_each(|request| request.is_orphan = true);
     if power_loss {
         let report = backend.faults()?.cut_power(&node)?;
-        return Ok(Response::PowerLost { report, now: backend.time().unwrap_or_default() });
+        return Ok(Response::PowerLost { report, orphans, now: backend.time().unwrap_or_default() });
     }
     backend.faults()?.kill_node(&node)?;
-    Ok(Response::Killed { node, now: backend.time().unwrap_or_default() })
+    Ok(Response::Killed { node, orphans, now: backend.time().unwrap_or_default() })
 }
 
 /// Returns the nodes that are not on `side` of a partition, or E401 if there are none.
@@ -430,7 +461,8 @@ fn advance(backend: &mut impl Backend, duration: Duration, progress: ProgressFn<
         let holds = format!(" at virtual time {}: all earlier events have run", clock(now));
         return Err(CommandError::Stopped { command: "advance", holds });
     }
-    Ok(Response::Advanced { now, change: running_change(backend) })
+    let in_flight = simulator.in_flight();
+    Ok(Response::Advanced { now, in_flight, change: running_change(backend) })
 }
 
 fn check_invariants(

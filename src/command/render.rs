@@ -5,6 +5,7 @@ mod clients;
 mod explain;
 mod faults;
 mod findings;
+mod in_flight;
 pub mod json;
 mod membership;
 mod metrics;

@@ -5,9 +5,9 @@ use serde::Serialize;
 use super::grammar::HelpSubject;
 use crate::api::{
     AdminResult, ChangeUnderWay, CheckReport, ClientsOptions, ClientsReport, Error, EventReport, Explanation,
-    FailoverReport, FaultReport, HealReport, LeaderReport, MembersReport, MetricsReport, NodeCounters, OperationKind,
-    Placement, PowerLossReport, ReadReport, ReplicaCopy, RingPlan, RingReport, ServersReport, StatsReport,
-    StatusReport, WriteReport, fields,
+    FailoverReport, FaultReport, HealReport, InFlightReport, LeaderReport, MembersReport, MetricsReport, NodeCounters,
+    OperationKind, Placement, PowerLossReport, ReadReport, ReplicaCopy, RingPlan, RingReport, ServersReport,
+    StatsReport, StatusReport, WriteReport, fields,
 };
 use crate::history::Verdict;
 use crate::types::{Duration, Key, Levels, Time, Value};
@@ -79,21 +79,21 @@ pub enum Response {
     Metrics(MetricsReport),
     /// `metrics` on live nodes
     NodeCounters(Vec<NodeCounters>),
-    /// `kill`
-    Killed { node: String, now: Time },
+    /// `kill`, with the requests in flight that the node was coordinating
+    Killed { node: String, orphans: Vec<InFlightReport>, now: Time },
     /// `kill --power-loss`
-    PowerLost { report: PowerLossReport, now: Time },
+    PowerLost { report: PowerLossReport, orphans: Vec<InFlightReport>, now: Time },
     /// `partition`, `drop`, `slow`, `pause`, `resume` and the other fault commands
     Faulted(FaultReport),
     /// `heal`
     Healed(HealReport),
     /// `advance`
-    Advanced { now: Time, change: Option<ChangeUnderWay> },
+    Advanced { now: Time, in_flight: Vec<InFlightReport>, change: Option<ChangeUnderWay> },
     /// `step`
-    Stepped { events: Vec<EventReport>, now: Time },
+    Stepped { events: Vec<EventReport>, now: Time, in_flight: Vec<InFlightReport> },
     /// `back`, or `goto` into the past, with the undone commands as they were typed
     /// After them, `unlogged` more were undone, whose text was not kept.
-    WentBack { undone: Vec<String>, unlogged: usize, now: Time },
+    WentBack { undone: Vec<String>, unlogged: usize, now: Time, in_flight: Vec<InFlightReport> },
     /// `clients`, when they start. In real time, `until` counts from now.
     ClientsStarted { options: ClientsOptions, until: Time },
     /// `clients`, when they have ended

@@ -15,8 +15,8 @@ use super::response::{KeyAccess, TransactionResponse};
 use super::{Command, CommandError, Response, UsageError, escape};
 use crate::api::backend::unsupported;
 use crate::api::{
-    Backend, Diagnostic, Error, ErrorCode, FailedStep, KeyAction, KeyRequest, OpenTransaction, OpenTransactions,
-    OperationKind, RequestOptions, Spoils, TransactionReport,
+    Backend, Diagnostic, Error, ErrorCode, FailedStep, KeyAction, KeyRequest, OpReport, OpenTransaction,
+    OpenTransactions, OperationKind, RequestOptions, Spoils, StorageError, TransactionReport,
 };
 use crate::types::{Key, KeyChange, KeyWrite, Transaction, TransactionDraft, Value};
 
@@ -27,6 +27,16 @@ pub(super) fn control(backend: &mut impl Backend, command: TransactionCommand) -
     // Only the spoiled transaction that a refused `begin` has left can be ended.
     if !runs_transactions && (matches!(command, TransactionCommand::Begin { .. }) || open.names().is_empty()) {
         return Err(unsupported("a transaction").into());
+    }
+
+    if let TransactionCommand::Begin { name: Some(name) }
+    | TransactionCommand::Switch { name: Some(name) }
+    | TransactionCommand::Abort { name: Some(name) }
+    | TransactionCommand::Commit { name: Some(name), .. }
+    | TransactionCommand::Explain { name: Some(name), .. } = &command
+        && open.is_in_flight(name)
+    {
+        return Err(UsageError::CommitInFlight { name: name.clone() }.into());
     }
 
     let response = match command {
@@ -126,10 +136,30 @@ struct Commit {
 }
 
 fn commit(backend: &mut impl Backend, sent: Commit, options: &RequestOptions) -> Result<Response, CommandError> {
-    let report = match KeyRequest::transaction(sent.transaction.clone(), options) {
-        Some(request) => backend.call(request).map_err(|error| sent.on_error(backend, &error))?.into_committed(),
-        None => TransactionReport::default(),
+    let reply = match KeyRequest::transaction(sent.transaction.clone(), options) {
+        Some(request) => backend.call(request),
+        None => Ok(OpReport::Committed(TransactionReport::default())),
     };
+    conclude(backend, sent, reply)
+}
+
+/// Returns the response to a commit that `goto` had left in flight.
+pub(super) fn conclude_stopped(
+    backend: &mut impl Backend,
+    name: String,
+    transaction: Transaction,
+    reply: Result<OpReport, Error>,
+) -> Result<Response, CommandError> {
+    let is_repeat = backend.open_transactions()?.take_in_flight(&name);
+    conclude(backend, Commit { name, transaction, is_repeat }, reply)
+}
+
+fn conclude(
+    backend: &mut impl Backend,
+    sent: Commit,
+    reply: Result<OpReport, Error>,
+) -> Result<Response, CommandError> {
+    let report = reply.map_err(|error| sent.on_error(backend, &error))?.into_committed();
     let Commit { name, transaction, .. } = sent;
     let reads = transaction.conditions.len();
     let writes = transaction.writes.len();
@@ -159,6 +189,16 @@ impl Commit {
     /// Rewords the error of this attempt. Keeps the transaction if a repeat can still settle it.
     fn on_error(&self, backend: &mut impl Backend, error: &Error) -> Error {
         let name = &self.name;
+        if error.is_interrupt()
+            && let Ok(simulator) = backend.simulator()
+        {
+            simulator.name_stopped_commit(name);
+            if let Ok(open) = backend.open_transactions() {
+                open.keep_in_flight(name.clone(), self.is_repeat);
+            }
+            return StorageError::Interrupted.into();
+        }
+
         let cause = error.diagnostic();
         // A repeat that fails says nothing about the attempts before it, so it must not say that nothing was changed.
         let unknown =

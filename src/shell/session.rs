@@ -26,6 +26,7 @@ use crate::command::numbers::{plural, timespan};
 use crate::command::split::{self, Statement, Word};
 use crate::command::{
     Command, CommandError, Effect, FileAccess, ParsedCommand, RealCluster, Response, UsageError, escape, parse, paths,
+    take_ended,
 };
 use crate::engine::EngineCluster;
 use crate::history::Verdict;
@@ -480,6 +481,7 @@ impl Session {
             if context.is_quiet && !self.interrupt.is_set() {
                 // The report of clients that have ended would otherwise appear behind the next command.
                 drop(simulated.cluster.take_clients());
+                while take_ended(&mut simulated.cluster).is_some() {}
                 return Ok(Flow::Continue);
             }
             if is_recorded {
@@ -531,7 +533,10 @@ impl Session {
     /// Prints what has happened beside a command, and counts the clients that have failed.
     fn report_background(&mut self, origin: LineOrigin) -> io::Result<()> {
         match &mut self.subject {
-            Subject::Simulated(simulated) => simulated.report_ended_clients(&mut self.output)?,
+            Subject::Simulated(simulated) => {
+                simulated.report_ended_requests(&mut self.output)?;
+                simulated.report_ended_clients(&mut self.output)?;
+            }
             Subject::Engine(cluster) => {
                 for note in cluster.own_nodes().map(|own| own.take_notes()).unwrap_or_default() {
                     self.output.note(&note);

@@ -19,7 +19,7 @@ use crate::command::findings::Findings;
 use crate::command::grammar::{DataCommand, TimeCommand, TransactionCommand};
 use crate::command::numbers::duration_literal;
 use crate::command::render::{TextStyle, clients_with_plots, text};
-use crate::command::{Command, CommandError, Effect, ParsedCommand, Response, UsageError, escape, paths};
+use crate::command::{Command, CommandError, Effect, ParsedCommand, Response, UsageError, escape, paths, take_ended};
 use crate::page::{self, svg};
 use crate::types::{Duration, Key, Level, Levels, Time};
 
@@ -98,7 +98,7 @@ impl SimSession {
         self.script.push(text);
         // The rewind has cut the transcript, and with it the record of this command.
         self.record_command(text);
-        Response::WentBack { undone, unlogged, now: self.cluster.now() }
+        Response::WentBack { undone, unlogged, now: self.cluster.now(), in_flight: self.cluster.requests_in_flight() }
     }
 
     fn go_forward(&mut self, parsed: ParsedCommand, text: &str, out: &mut Printer) -> Result<Response, CommandError> {
@@ -185,6 +185,23 @@ impl SimSession {
     /// Makes the plots of a query the picture to save.
     pub fn draw_findings(&mut self, findings: &Findings) {
         self.picture = Picture::Svg(svg::findings(findings));
+    }
+
+    /// Prints the answers of the requests that `goto` has left in flight, if they have ended meanwhile.
+    pub fn report_ended_requests(&mut self, output: &mut Printer) -> io::Result<()> {
+        while let Some((name, answer)) = take_ended(&mut self.cluster) {
+            self.stop_time();
+            self.record_answer(answer.as_ref());
+            match answer {
+                Ok(response) => output.answer(name, &response)?,
+                Err(error) if self.script.is_lesson_typing => output.expected_failure(Some(name), &error)?,
+                Err(error) => {
+                    output.failed_clients += 1;
+                    output.failure(Some(name), &error, None);
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Prints the report of simulated clients, if they have ended meanwhile.

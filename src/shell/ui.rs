@@ -197,6 +197,7 @@ fn run_time(session: &mut Session, mut duration: Duration, is_in_time: impl Fn()
         duration = duration.minus(SLICE);
     }
 
+    simulated.report_ended_requests(&mut session.output)?;
     simulated.report_ended_clients(&mut session.output)?;
     // An error can only say that the lesson was stopped, and the page shows that.
     drop(session.check_exercise());

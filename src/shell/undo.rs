@@ -25,6 +25,7 @@ use crate::command::grammar::{BulkCommand, TimeCommand, TransactionCommand};
 use crate::command::numbers::{counted, duration_literal};
 use crate::command::{
     Command, CommandError, Effect, ProgressFn, Response, UsageError, escape, execute, paths, repeat, step_text,
+    take_ended,
 };
 use crate::storage::directory::{LockedDir, rewrite};
 use crate::storage::disk::Disk;
@@ -74,7 +75,7 @@ pub struct UndoEntry {
     /// The event hash at its end.
     hash: u64,
     /// Its position in the transcript of the recording.
-    position: u64,
+    pub position: u64,
 }
 
 /// What has come of a logged command, as `back` sees it.
@@ -233,7 +234,7 @@ impl UndoLog {
         self.rewind(cluster, *first, None, progress)
     }
 
-    /// Goes back to a past `time`. The command that was running then is stopped there.
+    /// Goes back to a past `time`. The command that was running then is stopped there, or undone if it cannot stop.
     pub fn go_to(&mut self, cluster: &mut Cluster, time: Time, progress: ProgressFn<'_>) -> Undone {
         if self.unlogged.is_some_and(|unlogged| unlogged.since < time) {
             self.check_complete()?;
@@ -296,20 +297,27 @@ impl UndoLog {
         Ok((self.config.clone(), self.entries.iter().zip(ends).map(command).collect()))
     }
 
-    /// Replaces `cluster` by one that has run the first `count` entries, the last of them only `until` that time.
+    /// Replaces `cluster` by one that has run the first `count` entries, the last of them only `until` that time. If that one
+    /// cannot stop there, it is undone too.
     pub fn rewind(&mut self, cluster: &mut Cluster, count: usize, until: Option<Time>, bar: ProgressFn<'_>) -> Undone {
         self.check_sound()?;
         self.check_only_own_logs(cluster)?;
 
         // An error must not return here: the old files may have been moved aside, and have to come back first.
         let replayed = self.reset().and_then(|backing| self.replay(backing, count, until, bar));
+        let is_late = replayed.as_ref().is_ok_and(|replayed| until.is_some_and(|time| replayed.now() > time));
+        let is_late = is_late && count > self.checkpoint;
         if let Some((locked, _)) = &self.directory {
-            let end = if replayed.is_ok() { rewrite::commit } else { rewrite::recover };
+            let end = if replayed.is_ok() && !is_late { rewrite::commit } else { rewrite::recover };
             self.failure = end(&*locked.disk).err().map(|error| error.to_string());
             self.check_sound()?;
         }
 
         let mut replayed = replayed?;
+        if is_late {
+            drop(replayed);
+            return self.rewind(cluster, count - 1, None, bar);
+        }
         let first_undone = self.entries.get(count).map_or(u64::MAX, |entry| entry.position);
         replayed.set_transcript(cluster.transcript(), first_undone);
         *cluster = replayed;
@@ -393,11 +401,14 @@ impl UndoLog {
             // Only the last command is cut short.
             let cut_at = if nth == count { until } else { None };
             let cut = cut_at.map(|time| (time, failed_disks(&cluster)));
-            cluster.begin_command(cut_at.map(ReplayPoint::Time).or(entry.stop));
+            // A step that stopped halfway would leave a transaction without it, and the commit would apply the rest.
+            let is_step = matches!(entry.command, Command::Data(_)) && cluster.transactions().current().is_some();
+            cluster.begin_command(cut_at.map(ReplayPoint::Time).or(entry.stop).filter(|_| !is_step));
             repeat(&mut cluster, entry.command.clone(), progress);
             cluster.begin_command(None);
-            // The clients were reported when they first ended.
+            // Clients and requests were reported when they first ended.
             drop(cluster.take_clients());
+            while take_ended(&mut cluster).is_some() {}
             self.check_interrupt()?;
 
             let is_exact = match cut {

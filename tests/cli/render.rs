@@ -312,7 +312,7 @@ fn answers() -> Vec<(&'static str, Response)> {
             "members",
             Response::Members(MembersReport { members: vec![], leaders: vec![], seen_by: None, notes: vec![] }),
         ),
-        ("kill", Response::Killed { node: "node2".to_owned(), now: Time(412_999) }),
+        ("kill", Response::Killed { node: "node2".to_owned(), orphans: Vec::new(), now: Time(412_999) }),
         (
             "restart",
             Response::Admin(AdminResult::Restarted(RestartReport {
@@ -343,7 +343,7 @@ fn answers() -> Vec<(&'static str, Response)> {
                 notes: vec!["node3 is down: restart node3 brings it back".to_owned()],
             }),
         ),
-        ("advance", Response::Advanced { now: Time(5_412_999), change: None }),
+        ("advance", Response::Advanced { now: Time(5_412_999), in_flight: Vec::new(), change: None }),
         ("clock", Response::Clock { now: Time(5_412_999), event_hash: 0x1234_5678_9abc_def0 }),
         (
             "events",

@@ -208,6 +208,18 @@ fn continued_session_saves_replayable_script() {
 }
 
 #[test]
+fn fault_on_paused_page_hits_the_commit() {
+    let mut ui = Ui::start(&["--save", "a.kvsim"]);
+    ui.run("begin; mput ann 90 bob 110; commit --via node1");
+    ui.post("/continue", r#"{"commands": 3, "virtual_us": 5000, "line": "kill node1"}"#);
+    ui.wait(|update| update["can_undo"] == true);
+    ui.run("advance 3s; mget ann bob");
+    assert_eq!([ui.count("it was the coordinator of t1"), ui.count("it can still commit")], [1, 1]);
+    assert_eq!(ui.count("[t1] COMMIT"), 0);
+    assert!(replayable_script(&mut ui).contains("goto 5ms\nkill node1\n"));
+}
+
+#[test]
 fn undo_restores_dropped_writes_in_data_directory() {
     let mut ui = Ui::start(&["--data-dir", "data", "--save", "a.kvsim"]);
     let hash = ui.run("put a 1; put b 2")["event_hash"].clone();

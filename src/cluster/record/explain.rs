@@ -30,13 +30,8 @@ impl Trace {
             was_never_asked && coordinator.zip(world.find(label).ok()).is_some_and(is_dead)
         };
         let hints = self.latest(usize::MAX, None, Some(Kind::Hint)).into_iter().filter(|event| event.number == id.0);
-        let phases = self.latest(usize::MAX, None, Some(Kind::Phase)).into_iter().filter(|event| event.number == id.0);
-        let phase = |event: &TraceEvent| match event.what {
-            EventTopic::Phase(phase) => Some(TracedPhase { phase, started: event.at, round_trips: event.digest }),
-            _ => None,
-        };
         Ok(Explanation {
-            phases: phases.filter_map(phase).collect(),
+            phases: self.phases(id),
             taken_for_dead: placement.replicas.iter().filter(was_skipped).cloned().collect(),
             hinted: world.labels_of(hints.flat_map(|event| &event.peer)),
             placement,
@@ -47,6 +42,16 @@ impl Trace {
             messages,
             answer,
         })
+    }
+
+    /// Returns the phases that a request has begun, as far as they are still in the trace.
+    pub(crate) fn phases(&self, id: OperationId) -> Vec<TracedPhase> {
+        let events = self.latest(usize::MAX, None, Some(Kind::Phase)).into_iter().filter(|event| event.number == id.0);
+        let phase = |event: &TraceEvent| match event.what {
+            EventTopic::Phase(phase) => Some(TracedPhase { phase, started: event.at, round_trips: event.digest }),
+            _ => None,
+        };
+        events.filter_map(phase).collect()
     }
 
     /// Returns the messages of all operations on `key` that are still in the trace, in the order of sending.

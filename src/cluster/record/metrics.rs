@@ -21,7 +21,7 @@ use crate::types::{Duration, KeyChange, NodeId};
 
 impl OperationKind {
     /// Returns the kind as which a simulated cluster counts a request. An increment counts as a put.
-    pub(super) fn of(op: &ClientOp) -> OperationKind {
+    pub(crate) fn of(op: &ClientOp) -> OperationKind {
         match op {
             ClientOp::Put { value: None, .. }
             | ClientOp::Change { change: KeyChange::Write { value: None, .. }, .. }

@@ -394,7 +394,7 @@ pub static SPECS: &[Spec] = &[
         .build(|args| Ok(Command::Session(SessionCommand::Back { count: args.optional(count).unwrap_or(1).max(1) }))),
     command(Time, "goto", Need::Time, Waits, "go forward or back to a point in time", &[required("TIME", ArgKind::Duration)])
         .on_engines(REAL_TIME)
-        .summary("Goes forward or back to a point in virtual time.")
+        .summary("Goes forward or back to a point in virtual time, even inside a request.")
         .example("advance 5s; goto 2s")
         .build(|args| Ok(Command::Time(TimeCommand::GoTo { time: args.value(units::time)? }))),
     command(Time, "clients", Need::Time, Writes, "start clients that read and write in the background", &[OPTIONAL_COUNT])

@@ -3,7 +3,7 @@
 use super::{TextWriter, metrics, ring};
 use crate::api::{Explanation, MessageEnd, MessageKind, OpReport, OperationKind, TracedMessage, TracedPhase};
 use crate::command::escape;
-use crate::command::numbers::{counted, timespan};
+use crate::command::numbers::{counted, duration_literal, timespan};
 use crate::protocol::transaction::Phase;
 use crate::types::{Duration, Time};
 
@@ -66,8 +66,12 @@ fn explained_commit(out: &mut TextWriter, trace: &Explanation, verbose: bool) {
     phases(out, trace);
     out.line("");
     outcome(out, trace, verbose);
-    if trace.phases.iter().any(|traced| traced.phase == Phase::PlaceIntents) {
+    if let Some(at) = trace.phases.iter().position(|traced| traced.phase == Phase::PlaceIntents) {
         out.dim("an intent is a new value beside the old one; the record decides whether the intents count");
+        if let Some(TracedPhase { phase, started, .. }) = trace.phases.get(at + 1) {
+            let moment = duration_literal(started.since_start());
+            out.dim(&format!("goto {moment} goes back into this commit, to the start of \"{}\"", phase.name()));
+        }
     } else if trace.answer.is_ok() {
         out.dim("only a transaction that writes, and names several keys, needs intents and a record");
     }

@@ -15,8 +15,8 @@ use super::{TimeBase, findings};
 use crate::api::fields::{Hex, NamedBytes};
 use crate::api::{
     AdminResult, CheckReport, ClientsOptions, ClientsReport, Diagnostic, DiskFault, Explanation, Fault, FaultReport,
-    MessageEnd, MetricsReport, NodeReport, OpReport, OperationKind, PlannedTraffic, ReadReport, RepairReport,
-    RingChangeReport, RingPlan, StatusReport, TracedMessage, TracedPhase, WriteReport, Ycsb,
+    InFlightReport, MessageEnd, MetricsReport, NodeReport, OpReport, OperationKind, PlannedTraffic, ReadReport,
+    RepairReport, RingChangeReport, RingPlan, StatusReport, TracedMessage, TracedPhase, WriteReport, Ycsb,
 };
 use crate::command::error::CommandError;
 use crate::command::escape;
@@ -118,16 +118,26 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         Response::Ring { ring, tokens: true, .. } => merge([json!(ring), json!({ "tokens": ring.tokens })]),
         Response::Metrics(report) => metrics(report),
         Response::NodeCounters(nodes) => json!({ "nodes": nodes }),
-        Response::Killed { node, now } => merge([json!({ "node": node }), virtual_time(*now, base)]),
-        Response::PowerLost { report, now } => json!({
-            "node": report.node, "power_loss": true, "unsynced_bytes": report.unsynced_bytes, "virtual_us": now,
-        }),
+        Response::Killed { node, orphans, now } => {
+            merge([json!({ "node": node }), virtual_time(*now, base), optional("in_flight", orphans)])
+        }
+        Response::PowerLost { report, orphans, now } => {
+            let loss = json!({
+                "node": report.node, "power_loss": true, "unsynced_bytes": report.unsynced_bytes, "virtual_us": now,
+            });
+            merge([loss, optional("in_flight", orphans)])
+        }
         Response::Admin(AdminResult::Restarted(report)) => json!(report),
         Response::Faulted(report) => merge([fault(report), virtual_time(report.now, base)]),
         Response::Healed(report) => json!(report),
-        Response::Advanced { now, change } => merge([json!({ "virtual_us": now }), optional("ring_change", change)]),
-        Response::Stepped { events, now } => json!({ "events": events, "virtual_us": now }),
-        Response::WentBack { undone, unlogged, now } => went_back(undone, *unlogged, *now),
+        Response::Advanced { now, change, in_flight } => {
+            merge([moment(*now, in_flight), optional("ring_change", change)])
+        }
+        Response::Stepped { events, now, in_flight } => merge([json!({ "events": events }), moment(*now, in_flight)]),
+        Response::WentBack { undone, unlogged, now, in_flight } => {
+            let more = optional("more", (*unlogged > 0).then_some(unlogged));
+            merge([json!({ "undone": undone }), more, moment(*now, in_flight)])
+        }
         Response::ClientsStarted { options, until } => clients_started(options, *until),
         Response::ClientsEnded(report) => clients_ended(report, base),
         Response::Clock { now, event_hash } => json!({ "virtual_us": now, "event_hash": Hex(*event_hash) }),
@@ -411,9 +421,8 @@ fn fault(report: &FaultReport) -> Value {
     }
 }
 
-fn went_back(undone: &[String], unlogged: usize, now: Time) -> Value {
-    let more = optional("more", (unlogged > 0).then_some(unlogged));
-    merge([json!({ "undone": undone }), more, json!({ "virtual_us": now })])
+fn moment(now: Time, in_flight: &[InFlightReport]) -> Value {
+    merge([json!({ "virtual_us": now }), optional("in_flight", in_flight)])
 }
 
 fn check(report: &CheckReport) -> Value {

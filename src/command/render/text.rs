@@ -5,7 +5,7 @@ use super::{
     TextStyle, TextWriter, TimeBase, clients, explain, faults, findings, group_by_key, membership, metrics, nodes,
     ring, ring_change, show, transaction, verdict,
 };
-use crate::api::{AdminResult, CheckReport, EventReport, PowerLossReport, ReadReport, WriteReport};
+use crate::api::{AdminResult, CheckReport, EventReport, InFlightReport, PowerLossReport, ReadReport, WriteReport};
 use crate::command::error::CommandError;
 use crate::command::grammar::HelpSubject;
 use crate::command::numbers::{bytes, clock, counted, grouped, precise_clock};
@@ -70,19 +70,22 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::Ring { ring, key, tokens, verbose } => ring::ring(out, ring, key.as_ref(), *tokens, *verbose),
         Response::Metrics(report) => metrics::metrics(out, report),
         Response::NodeCounters(nodes) => metrics::node_counters(out, nodes),
-        Response::Killed { node, .. } => killed(out, node, None),
-        Response::PowerLost { report, .. } => killed(out, &report.node, Some(report)),
+        Response::Killed { node, orphans, .. } => killed(out, node, None, orphans),
+        Response::PowerLost { report, orphans, .. } => killed(out, &report.node, Some(report), orphans),
         Response::Faulted(report) => faults::faulted(out, report),
         Response::Healed(report) => faults::healed(out, report),
-        Response::Advanced { now, change } => {
-            out.line(&virtual_time(*now));
+        Response::Advanced { now, change, in_flight } => {
+            moment(out, *now, in_flight);
             nodes::running_change(out, change.as_ref());
         }
-        Response::Stepped { events: steps, now } => {
+        Response::Stepped { events: steps, now, in_flight } => {
             events(out, steps);
-            out.line(&virtual_time(*now));
+            moment(out, *now, in_flight);
         }
-        Response::WentBack { undone, unlogged, now } => went_back(out, undone, *unlogged, *now),
+        Response::WentBack { undone, unlogged, now, in_flight } => {
+            went_back(out, undone, *unlogged);
+            moment(out, *now, in_flight);
+        }
         Response::ClientsStarted { options, until } => clients::started(out, options, *until),
         Response::ClientsEnded(report) => clients::ended(out, report),
         Response::Clock { now, event_hash } => {
@@ -313,8 +316,9 @@ fn loaded(out: &mut TextWriter, load: &LoadProgress) {
     out.dim(&out.base.timespan(load.took));
 }
 
-fn killed(out: &mut TextWriter, node: &str, power_loss: Option<&PowerLossReport>) {
+fn killed(out: &mut TextWriter, node: &str, power_loss: Option<&PowerLossReport>, orphans: &[InFlightReport]) {
     out.lead(&format!("{node} is down{}", if power_loss.is_some() { ": its power failed" } else { "" }));
+    super::in_flight::orphans(out, orphans);
     match power_loss.map(|report| report.unsynced_bytes) {
         Some(0) => out.dim(&format!("its log was synced, so nothing is lost, but {node} cannot know that")),
         Some(size) => out.dim(&format!("{} of its log were not synced, and may be lost", bytes(size))),
@@ -326,7 +330,7 @@ fn restarted(out: &mut TextWriter, node: &str, records: u64) {
     out.lead(&format!("{node} is up: {} recovered from its log", counted(records, "record")));
 }
 
-fn went_back(out: &mut TextWriter, undone: &[String], unlogged: usize, now: Time) {
+fn went_back(out: &mut TextWriter, undone: &[String], unlogged: usize) {
     for command in undone.iter().take(MAX_UNDONE) {
         out.row(&format!("undone: {command}"));
     }
@@ -335,7 +339,10 @@ fn went_back(out: &mut TextWriter, undone: &[String], unlogged: usize, now: Time
         let start = if undone.is_empty() { "undone:" } else { "and" };
         out.dim(&format!("{start} {}", counted(more as u64, "more command")));
     }
-    out.line(&virtual_time(now));
+}
+
+fn moment(out: &mut TextWriter, now: Time, requests: &[InFlightReport]) {
+    if requests.is_empty() { out.line(&virtual_time(now)) } else { super::in_flight::moment(out, now, requests) }
 }
 
 fn events(out: &mut TextWriter, events: &[EventReport]) {

@@ -38,8 +38,11 @@ impl SimSession {
 
         let entries = self.undo.entries.clone();
         self.undo.rewind(&mut self.cluster, count, until, &mut |_| Ok(()))?;
-        self.cluster.set_transcript(transcript.clone(), end);
-        if let Some(time) = until {
+        // A command that cannot stop in its middle is gone too.
+        let uncut = entries[..count].get(self.undo.entries.len());
+        self.cluster.set_transcript(transcript.clone(), uncut.map_or(end, |entry| entry.position));
+        let dropped = dropped + usize::from(uncut.is_some());
+        if let (Some(time), None) = (until, uncut) {
             self.record_command(&format!("goto {}", duration_literal(time.since_start())));
         }
         let lines = self.script.lines[..self.script.checkpoint].to_owned() + &self.undo.script();

@@ -10,6 +10,8 @@ struct World {
     cluster: Cluster,
     undo: UndoLog,
     hashes: Vec<u64>,
+    /// The answers of the requests that `goto` had left in flight.
+    ended: Vec<Result<Response, CommandError>>,
 }
 
 impl World {
@@ -29,7 +31,7 @@ impl World {
         let undo = UndoLog::new(config.clone(), &backing);
         let (cluster, _) = Cluster::open(config, backing).unwrap();
         let hashes = vec![cluster.event_hash()];
-        World { cluster, undo, hashes }
+        World { cluster, undo, hashes, ended: Vec::new() }
     }
 
     fn run(&mut self, line: &str) -> Result<Response, CommandError> {
@@ -38,6 +40,7 @@ impl World {
         let kept = self.undo.entries.len();
         let answer = self.undo.execute(&mut self.cluster, line, command, effect, &mut |_| Ok(()));
         drop(self.cluster.take_clients());
+        self.ended.extend(std::iter::from_fn(|| take_ended(&mut self.cluster)).map(|(_, answer)| answer));
         if self.undo.entries.len() > kept {
             self.hashes.push(self.cluster.event_hash());
         }
@@ -140,6 +143,84 @@ fn goto_restores_past_state() {
     assert_eq!(world.cluster.event_hash(), other.cluster.event_hash());
     assert_eq!(world.go_to(0), ["put apple 1", "kill node2", "clients 5 --for 1s", "advance 10s"]);
     assert_eq!(world.cluster.event_hash(), world.hashes[0]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn goto_never_stays_behind_its_time() {
+    let mut world = World::new();
+    world.run_all(&LINES);
+    let mut starts = Vec::from_iter(world.undo.entries.iter().map(|entry| entry.began.0));
+    starts.push(world.cluster.now().0);
+    for &[start, end] in starts.array_windows().rev().filter(|[start, end]| end - start > 1) {
+        let middle = start.midpoint(end);
+        world.go_to(middle);
+        assert!([start, middle].contains(&world.cluster.now().0), "{:?} for {middle}", world.cluster.now());
+    }
+}
+
+#[test]
+fn stopped_request_goes_on_as_it_did() {
+    for line in ["put a 2", "get a", "del a", "incr a", "explain put a 2"] {
+        let mut world = World::new();
+        world.run_all(&["put a 1", line]);
+        let (began, ended) = (world.undo.entries[1].began, world.cluster.now());
+        let hash = world.cluster.event_hash();
+
+        world.go_to(began.0.midpoint(ended.0));
+        assert_eq!(world.cluster.requests_in_flight().len(), 1, "{line}");
+        while world.cluster.now() < ended || !world.cluster.requests_in_flight().is_empty() {
+            assert!(world.cluster.step());
+        }
+        assert_eq!((world.cluster.now(), world.cluster.event_hash()), (ended, hash), "{line}");
+        assert!(take_ended(&mut world.cluster).is_some_and(|(_, answer)| answer.is_ok()), "{line}");
+    }
+}
+
+#[test]
+fn stopped_command_sends_no_further_request() {
+    let mut world = World::new();
+    world.run("mput a 1 b 2").unwrap();
+    world.go_to(1);
+    world.run_all(&["advance 100ms", "put c 3"]);
+    // A later replay stops it at the same place, and does not report it again.
+    world.back(1);
+    world.run("advance 100ms").unwrap();
+    assert!(matches!(&world.ended[..], [Ok(Response::Put(put))] if put.value == b"1"));
+    assert!(matches!(world.run("count"), Ok(Response::Count { keys: 1, .. })));
+}
+
+#[test]
+fn step_of_transaction_is_undone_whole() {
+    let mut world = World::new();
+    world.run_all(&["put a 1", "begin", "incr a"]);
+    let began = world.undo.entries[2].began;
+    assert_eq!(world.go_to(began.0 + 1), ["incr a"]);
+    assert_eq!(world.cluster.now(), began);
+}
+
+#[test]
+#[ignore = "slow"]
+fn sum_holds_wherever_the_coordinator_dies() {
+    const TRANSFER: [&str; 5] = ["mput a 100 b 100", "begin", "incr a -10", "incr b 10", "commit"];
+    let mut world = World::new();
+    world.run_all(&TRANSFER);
+    let mut balances = Vec::new();
+    for time in (world.undo.entries[4].began.0 + 1..world.cluster.now().0).step_by(700) {
+        let mut world = World::new();
+        world.run_all(&TRANSFER);
+        world.go_to(time);
+        let coordinator = world.cluster.requests_in_flight().remove(0).coordinator;
+        assert!(world.run("commit t1").is_err_and(|error| error.to_string().contains("still in flight")));
+        world.run_all(&[&format!("kill {coordinator}"), "advance 3s"]);
+        assert!(matches!(&world.ended[..], [Err(CommandError::Cluster(error))] if error.is_indeterminate()));
+
+        let Ok(Response::GetMany(reads)) = world.run("mget a b") else { panic!("no answer at {time}") };
+        let values = reads.into_iter().map(|read| read.result.unwrap().value.unwrap().to_vec());
+        balances.push(String::from_utf8(values.collect::<Vec<_>>().join(&b' ')).unwrap());
+    }
+    balances.dedup();
+    assert_eq!(balances, ["100 100", "90 110"]);
 }
 
 /// A command that claimed to only look would be missing from every replay.
