@@ -25,8 +25,11 @@ use super::lock;
 use crate::types::sync::{Mutex, MutexGuard};
 use crate::types::{Key, Token, Value, Version};
 
+mod order;
 #[cfg(test)]
 mod tests;
+
+pub use order::ShardOrder;
 
 /// The position of a value in its shard of the cache.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -254,6 +257,7 @@ struct CacheShard {
     free: Vec<u32>,
     /// The index of each entry that `is_ordered`, with a time at which it was used. It may have been used again since.
     order: BinaryHeap<Reverse<(u64, u32)>>,
+    evictions: u64,
 }
 
 // The lock takes eight bytes of the line.
@@ -325,6 +329,8 @@ impl CacheShard {
                 PeekMut::pop(oldest);
                 entry.is_ordered = false;
                 evicted = self.take(index, limit);
+                // The entry may have lost its value before.
+                self.evictions += u64::from(evicted.is_some());
             } else {
                 // The heap moves the corrected entry to its place when `oldest` is dropped.
                 *oldest = Reverse((entry.used, index));

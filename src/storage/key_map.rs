@@ -11,7 +11,7 @@
 use std::mem;
 
 use super::cache_line::prefetch_ends;
-use crate::types::Key;
+use crate::types::{Key, Token};
 
 /// A map from keys to values. Its order is that of insertion, except that a removal moves the last entry into the gap.
 #[derive(Debug)]
@@ -49,6 +49,12 @@ impl<V> KeyMap<V> {
     pub fn get_mut(&mut self, key: &Key) -> Option<&mut V> {
         let (_, value) = self.at_mut(self.position(key)?);
         Some(value)
+    }
+
+    /// Returns a key with this `token` whose value `is_it` accepts.
+    pub fn find(&self, token: Token, is_it: impl Fn(&V) -> bool) -> Option<&Key> {
+        let (key, _) = self.at(self.search(token, |(key, value)| key.token() == token && is_it(value))?);
+        Some(key)
     }
 
     /// Returns the value of `key`, after inserting a `new` one if there is none.
@@ -124,7 +130,7 @@ impl<V> KeyMap<V> {
     /// Starts to load the entry of `key`, after a look at the index.
     #[inline]
     pub fn prefetch(&self, key: &Key) {
-        self.search(key, |entry| {
+        self.search(key.token(), |entry| {
             prefetch_ends(entry);
             true
         });
@@ -143,18 +149,18 @@ impl<V> KeyMap<V> {
     /// Returns the position of `key` in [`KeyMap::iter`].
     #[inline]
     pub fn position(&self, key: &Key) -> Option<usize> {
-        self.search(key, |(found, _)| found == key)
+        self.search(key.token(), |(found, _)| found == key)
     }
 
-    /// Returns the position of the first entry that may have `key` by the index, and that `is_it` accepts.
+    /// Returns the position of the first entry that may have `token` by the index, and that `is_it` accepts.
     #[inline]
-    fn search(&self, key: &Key, is_it: impl Fn(&(Key, V)) -> bool) -> Option<usize> {
+    fn search(&self, token: Token, is_it: impl Fn(&(Key, V)) -> bool) -> Option<usize> {
         let mask = self.mask();
-        let mut cell = hash(key) & mask;
+        let mut cell = hash_of(token) & mask;
         loop {
             let content = *self.index.get(cell).filter(|content| **content != EMPTY)? as usize;
             let position = (content & mask) - 1;
-            if content & !mask == hash(key) & !mask && is_it(self.at(position)) {
+            if content & !mask == hash_of(token) & !mask && is_it(self.at(position)) {
                 return Some(position);
             }
             cell = (cell + 1) & mask;
@@ -234,7 +240,12 @@ fn link(index: &mut [u32], key: &Key, position: usize) {
 /// Returns the token's low 32 bits. Its high bits are equal in a shard.
 #[inline]
 fn hash(key: &Key) -> usize {
-    key.token().0 as u32 as usize
+    hash_of(key.token())
+}
+
+#[inline]
+fn hash_of(token: Token) -> usize {
+    token.0 as u32 as usize
 }
 
 const EMPTY: u32 = 0;

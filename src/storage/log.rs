@@ -30,7 +30,7 @@ use crate::types::sync::atomic::{AtomicU64, Ordering};
 use crate::types::sync::{Arc, InterruptFlag, Mutex, OnceLock};
 use crate::types::{Duration, named_enum};
 pub use merge::MergeWriter;
-pub use rescan::{LogFollower, NewRecords};
+pub use rescan::{LogFollower, LogSize, NewRecords};
 use segments::{Segment, SegmentMap};
 use writer::{LogWriter, StagedBatch, Staging};
 
@@ -117,6 +117,17 @@ impl From<Location> for LogPosition {
     fn from(at: Location) -> LogPosition {
         LogPosition::new(at.segment, at.offset.saturating_add(at.length))
     }
+}
+
+/// The last sequence number at each step of a record's way to the disk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct LogProgress {
+    /// The process has the records up to here.
+    pub appended: u64,
+    /// The operating system has these, so they survive a kill.
+    pub written: u64,
+    /// The disk has these, so they survive a power loss.
+    pub synced: u64,
 }
 
 /// The report of a log's recovery.
@@ -330,6 +341,13 @@ impl Log {
     /// Returns the last sequence number that is certain to survive a power loss.
     pub fn synced_sequence(&self) -> u64 {
         self.synced_sequence.load(Ordering::Acquire)
+    }
+
+    /// Returns how far the log is appended, written and synced.
+    pub fn progress(&self) -> LogProgress {
+        let writer = lock(&self.writer);
+        let appended = lock(&self.staging).last_sequence;
+        LogProgress { appended, written: writer.end.last_sequence, synced: self.synced_sequence() }
     }
 
     /// Returns all segments, oldest first.

@@ -37,12 +37,14 @@ use crate::types::sync::atomic::{AtomicU64, Ordering};
 use crate::types::sync::{Arc, Mutex, MutexGuard};
 use crate::types::{Entry, Epoch, Key, Limits, RangeDigest, RangeFloor, Time, TokenRange, Value, Version};
 use control::{ControlRecords, LatestRecords};
+pub use inspect::ObsoleteRecords;
 use merge::MergeState;
 use read_ahead::ReadAhead;
 pub use recover::RecoveredState;
 
 mod ballots;
 mod control;
+mod inspect;
 mod intents;
 mod merge;
 mod ranges;
@@ -293,7 +295,6 @@ impl Store {
     }
 
     /// Returns the cached value of `key`, without marking it as used or counting a read.
-    #[cfg(test)]
     pub fn cached(&self, key: &Key) -> Option<Value> {
         let slot = self.table.lock(key.token()).get(key)?;
         self.cache.peek(key, slot.version, slot.cached)

@@ -126,6 +126,11 @@ impl Table {
         self.parts(range).map(|(index, part)| (self.lock_shard(index), part))
     }
 
+    /// Returns `true` if `test` accepts the floor and promise of any [piece](Shard::pieces) of `range`.
+    pub fn any_piece(&self, range: TokenRange, test: impl Fn(&Shard, RangeFloor) -> bool) -> bool {
+        self.lock_parts(range).any(|(shard, part)| shard.pieces(part).any(|piece| test(&shard, piece)))
+    }
+
     /// Prefetches the lock and the cell of the index that a lookup of `token` will read.
     #[inline]
     pub fn prefetch(&self, token: Token) {
@@ -312,6 +317,11 @@ impl Shard {
 
     pub fn set_cached(&mut self, key: &Key, index: CacheIndex) {
         self.slots.set_cached(key, index);
+    }
+
+    /// Returns the key of the cached value that has this token and version.
+    pub fn cached_key(&self, token: Token, version: Version) -> Option<&Key> {
+        self.slots.cached_key(token, version)
     }
 
     pub fn remove(&mut self, key: &Key) -> Option<Slot> {

@@ -60,6 +60,11 @@ impl Placed {
         self.cache.remove(key, version, place);
     }
 
+    fn order(&self, limit: usize) -> Vec<ShardOrder> {
+        let keys = BTreeMap::from_iter(self.places.keys().map(|key| (key.token(), key)));
+        self.cache.order(limit, |token, _| Some(keys[&token].clone()))
+    }
+
     /// The contents of each shard, newest first, each where the table would look for it.
     fn contents(&self) -> Vec<(Key, Value)> {
         let mut contents = Vec::new();
@@ -173,6 +178,9 @@ proptest! {
                 }
             }
             prop_assert_eq!(cache.contents(), naive.held.clone());
+            let order = cache.order(3).remove(0);
+            prop_assert_eq!(&order.newest[..], &naive.held[..naive.held.len().min(3)]);
+            prop_assert_eq!(order.oldest.as_ref(), naive.held.last());
             let expected = CacheStats { hits: naive.hits, misses: naive.misses, entries: naive.held.len() };
             prop_assert_eq!(cache.cache.stats(), expected);
         }
@@ -204,6 +212,9 @@ fn each_shard_matches_naive_lru() {
     assert!(naive.iter().all(|naive| naive.held.len() == naive.capacity), "the test never filled a shard");
     let held: Vec<_> = naive.iter().flat_map(|naive| naive.held.clone()).collect();
     assert_eq!(cache.contents(), held);
+    for (order, naive) in cache.order(10).iter().zip(&naive) {
+        assert_eq!((&order.newest[..], order.oldest.as_ref()), (&naive.held[..10], naive.held.last()));
+    }
     let hits = naive.iter().map(|naive| naive.hits).sum();
     let misses = naive.iter().map(|naive| naive.misses).sum();
     assert_eq!(cache.cache.stats(), CacheStats { hits, misses, entries: capacity });

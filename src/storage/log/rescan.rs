@@ -8,7 +8,7 @@ use super::segments::Segment;
 use super::{Location, Log, LogIdentity};
 use crate::storage::StorageError;
 use crate::storage::disk::Disk;
-use crate::storage::record::Record;
+use crate::storage::record::{HEADER_BYTES, Record};
 
 impl Log {
     /// Passes every written record to `visit`, in order. Nothing may be committed or merged meanwhile.
@@ -75,6 +75,19 @@ impl Log {
 pub struct LogFollower {
     /// The segments, each with the length that was read.
     read: Vec<Segment>,
+    /// The bytes that follow them.
+    invalid_bytes: u64,
+}
+
+/// The size of a log's files.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct LogSize {
+    /// The number of segments, up to the last valid record.
+    pub segments: usize,
+    /// Their headers and valid records, in bytes.
+    pub bytes: u64,
+    /// The bytes behind that: a torn end, or everything from the first damage on.
+    pub invalid_bytes: u64,
 }
 
 /// The records that a [`LogFollower`] has found.
@@ -91,6 +104,24 @@ pub struct NewRecords {
 impl LogFollower {
     /// Counts the records since the last call, and decodes the `last` of them.
     pub fn read(&mut self, disk: &dyn Disk, identity: &LogIdentity, last: usize) -> NewRecords {
+        let mut records = VecDeque::new();
+        let (continues, count) = self.read_each(disk, identity, last, &mut |record| {
+            records.push_back(record);
+            true
+        });
+        records.drain(..records.len().saturating_sub(last));
+        NewRecords { continues, count, last: records }
+    }
+
+    /// Like [`LogFollower::read`], but passes the `last` new records of each segment to `visit`, until that returns
+    /// `false`. Returns the fields `continues` and `count` of [`NewRecords`].
+    pub fn read_each(
+        &mut self,
+        disk: &dyn Disk,
+        identity: &LogIdentity,
+        last: usize,
+        visit: &mut dyn FnMut(Record) -> bool,
+    ) -> (bool, usize) {
         let mut segments: Vec<Segment> = Vec::new();
         for first in LogFiles::list(disk, &identity.directory).unwrap_or_default().segments {
             // A crash can leave the inputs of a merge beside its output.
@@ -107,25 +138,46 @@ impl LogFollower {
         let continues = (1..=segments.len()).contains(&known.len())
             && known.iter().zip(&segments).all(|(old, new)| old.header == new.header && old.bytes <= new.bytes);
 
-        let mut new = NewRecords { continues, ..NewRecords::default() };
+        let mut count = 0;
+        self.invalid_bytes = segments.iter().map(|segment| u64::from(segment.bytes)).sum();
         for (index, segment) in segments.into_iter().enumerate() {
             let lacks_trailer = segment.lacks_trailer;
             let Ok(mut reader) = SegmentReader::open(disk, segment) else { break };
             if continues && let Some(old) = known.get(index) {
                 reader.offset = old.bytes;
             }
-            new.count += reader.skip_all_but(last).unwrap_or(0);
+            count += reader.skip_all_but(last).unwrap_or(0);
             while let Ok(ScanItem::Record(_, record)) = reader.next() {
-                new.count += 1;
-                new.last.push_back(record);
+                count += 1;
+                if !visit(record) {
+                    break;
+                }
             }
+            self.invalid_bytes -= u64::from(reader.offset);
             self.read.push(Segment { bytes: reader.offset, ..reader.segment });
             // Going on with the next segment would leave a gap in the records.
             if reader.offset < reader.segment.bytes || lacks_trailer {
                 break;
             }
         }
-        new.last.drain(..new.last.len().saturating_sub(last));
-        new
+        (continues, count)
+    }
+
+    /// Returns the size of the files at the last read.
+    pub fn size(&self) -> LogSize {
+        let bytes = self.read.iter().map(|segment| u64::from(segment.bytes)).sum();
+        LogSize { segments: self.read.len(), bytes, invalid_bytes: self.invalid_bytes }
+    }
+
+    /// Returns the sequence number of the last record that was read, and that ends within the `length` of its file.
+    /// Only the last segment is asked for its length, because the others were synced when they were closed.
+    pub fn last_within(&self, disk: &dyn Disk, length: impl Fn(&str) -> Option<u64>) -> u64 {
+        let Some(last) = self.read.last() else { return 0 };
+        let bytes = length(&last.name).unwrap_or(u64::MAX).clamp(HEADER_BYTES as u64, last.bytes.into()) as u32;
+        let found = SegmentReader::open(disk, Segment { bytes, ..last.clone() }).and_then(|mut reader| {
+            reader.skip_all_but(1)?;
+            reader.next()
+        });
+        if let Ok(ScanItem::Record(_, record)) = found { record.sequence } else { last.header.previous_last }
     }
 }

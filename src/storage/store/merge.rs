@@ -172,7 +172,7 @@ impl Store {
         let mut control = self.control();
         // Only a discard, a floor or a promise can put another one out of force.
         if last.is_none_or(|(_, last_changes, _)| last_changes != changes) {
-            control.find_outdated(|body| self.is_in_force(body));
+            control.find_outdated(|body| is_in_force(&self.table, body));
         }
 
         let controls = control.usage();
@@ -226,7 +226,8 @@ impl Store {
                 Some(key) => MovedRecord::Entry(key),
                 None => match self.log.read(at)?.body {
                     body @ (RecordBody::Discard { .. } | RecordBody::Floor { .. } | RecordBody::Promise { .. }) => {
-                        let is_needed = if is_full_discard(&body) { !*drops_discards } else { self.is_in_force(&body) };
+                        let is_needed =
+                            if is_full_discard(&body) { !*drops_discards } else { is_in_force(&self.table, &body) };
                         if !is_needed {
                             records.dropped_controls.push((at, body));
                             continue;
@@ -246,21 +247,6 @@ impl Store {
             writer.keep(at)?;
         }
         Ok(false)
-    }
-
-    /// Returns `true` if a floor, a promise or a clearing is still the highest anywhere in its range.
-    fn is_in_force(&self, body: &RecordBody) -> bool {
-        match *body {
-            RecordBody::Discard { ref ranges, upto } => {
-                let mut parts = ranges.iter().flat_map(|range| self.table.lock_parts(*range));
-                parts.any(|(shard, part)| shard.cleared.pieces(part).any(|(_, cleared)| cleared == upto))
-            }
-            RecordBody::Floor { range, version } => self.any_piece(range, |_, piece| piece.floor == version),
-            RecordBody::Promise { range, version } => {
-                self.any_piece(range, |_, piece| piece.promised == version && piece.floor < version)
-            }
-            _ => true,
-        }
     }
 
     fn finish_merge(&self, Merge { mut writer, run, records, .. }: Merge) -> Result<(), StorageError> {
@@ -307,6 +293,21 @@ impl Store {
             control.uncount(*at, body);
         }
         Ok(())
+    }
+}
+
+/// Returns `true` if a floor, a promise or a clearing is still the highest anywhere in its range.
+pub(super) fn is_in_force(table: &Table, body: &RecordBody) -> bool {
+    match *body {
+        RecordBody::Discard { ref ranges, upto } => {
+            let mut parts = ranges.iter().flat_map(|range| table.lock_parts(*range));
+            parts.any(|(shard, part)| shard.cleared.pieces(part).any(|(_, cleared)| cleared == upto))
+        }
+        RecordBody::Floor { range, version } => table.any_piece(range, |_, piece| piece.floor == version),
+        RecordBody::Promise { range, version } => {
+            table.any_piece(range, |_, piece| piece.promised == version && piece.floor < version)
+        }
+        _ => true,
     }
 }
 

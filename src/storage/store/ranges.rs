@@ -292,7 +292,7 @@ impl Store {
     pub fn raise_floor(&self, epoch: Epoch, ranges: &[TokenRange], floor: Version) -> StoreResult<LogPosition> {
         let mut control = self.control_in(epoch)?;
         for &range in ranges {
-            if self.any_piece(range, |_, piece| piece.floor < floor) {
+            if self.table.any_piece(range, |_, piece| piece.floor < floor) {
                 // Floors do not affect how entries are replayed, so one record serves all shards.
                 self.append(&mut control, epoch, RecordBody::Floor { range, version: floor })?;
                 for (mut shard, part) in self.table.lock_parts(range) {
@@ -307,7 +307,7 @@ impl Store {
     pub fn promise(&self, epoch: Epoch, ranges: &[TokenRange], upto: Version) -> StoreResult<LogPosition> {
         let mut control = self.control_in(epoch)?;
         for &range in ranges {
-            if self.any_piece(range, |shard, piece| shard.bound(piece.range.first) < upto) {
+            if self.table.any_piece(range, |shard, piece| shard.bound(piece.range.first) < upto) {
                 self.append(&mut control, epoch, RecordBody::Promise { range, version: upto })?;
                 for (mut shard, part) in self.table.lock_parts(range) {
                     shard.promised.raise(part, upto);
@@ -354,11 +354,6 @@ impl Store {
     pub fn holds_any(&self, ranges: &[TokenRange]) -> bool {
         let mut parts = ranges.iter().flat_map(|range| self.table.lock_parts(*range));
         parts.any(|(shard, part)| shard.would_discard(part, Version::MAX))
-    }
-
-    /// Returns `true` if `test` accepts the floor and promise of any [piece](Shard::pieces) of `range`.
-    pub(super) fn any_piece(&self, range: TokenRange, test: impl Fn(&Shard, RangeFloor) -> bool) -> bool {
-        self.table.lock_parts(range).any(|(shard, part)| shard.pieces(part).any(|piece| test(&shard, piece)))
     }
 
     /// Locks the control records if `epoch` is the store's. The epoch cannot change while they are locked.

@@ -93,7 +93,7 @@ impl Store {
 }
 
 /// Applies one record. Returns the version in it, if it has one.
-fn replay(table: &Table, control: &mut ControlRecords, at: Location, body: &RecordBody) -> Option<Version> {
+pub(super) fn replay(table: &Table, control: &mut ControlRecords, at: Location, body: &RecordBody) -> Option<Version> {
     if let RecordBody::Version { key, entry } = body {
         let mut shard = table.lock(key.token());
         // An entry is appended only if it supersedes the old one, so at equal versions the later record won the tie.

@@ -73,6 +73,11 @@ impl Slots {
         }
     }
 
+    pub fn cached_key(&self, token: Token, version: Version) -> Option<&Key> {
+        // The ballot of a key has the same token, and may have the same version. It is never cached.
+        self.map.find(token, |packed| packed.version == version && packed.cached != CacheIndex::NONE)
+    }
+
     /// Returns `true` if any entry has an expiry time.
     pub fn any_expires(&self) -> bool {
         !self.expiries.is_empty()

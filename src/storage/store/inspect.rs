@@ -1,0 +1,87 @@
+//! Shows a store's cache and log to people. Nothing here changes them.
+
+use super::merge::is_in_force;
+use super::recover::replay;
+use super::*;
+use crate::storage::cache::{CacheStats, ShardOrder};
+use crate::storage::log::LogProgress;
+use crate::storage::record::encoded_len;
+
+impl Store {
+    /// Returns the cache's counters and its limit, in O(shards of the cache).
+    pub fn cache_stats(&self) -> (CacheStats, CacheLimit) {
+        (self.cache.stats(), self.cache.limit())
+    }
+
+    /// Returns the cached values in their order of use: see [`Cache::order`].
+    pub fn cache_order(&self, limit: usize) -> Vec<ShardOrder> {
+        self.cache.order(limit, |token, version| self.table.lock(token).cached_key(token, version).cloned())
+    }
+
+    /// Returns how far the log is appended, written and synced.
+    pub fn log_progress(&self) -> LogProgress {
+        self.log.progress()
+    }
+
+    /// Returns the records that are not written yet, in order. A log that has failed has none: it never writes them.
+    pub fn staged_records(&self) -> Vec<Record> {
+        let mut records = Vec::new();
+        let _ = self.log.scan_staged(&mut |_, record| records.push(record));
+        records
+    }
+}
+
+/// Finds the obsolete records of a log: those that a replay does not need, and that a [merge](super::merge) can drop.
+///
+/// It replays the records into a table of its own, so the log need not be open. Later records make a record obsolete,
+/// so the end of a log can be judged without its beginning. The one exception is a tombstone that arrived below an
+/// earlier floor. A discard of whole ranges never counts as obsolete: that depends on the segments that are merged.
+#[derive(Debug)]
+pub struct ObsoleteRecords {
+    table: Table,
+    control: ControlRecords,
+    /// The floors, promises and discards, each with its index.
+    of_ranges: Vec<(usize, RecordBody)>,
+    /// The length of each record.
+    lengths: Vec<u32>,
+}
+
+impl Default for ObsoleteRecords {
+    fn default() -> ObsoleteRecords {
+        let control = ControlRecords::default();
+        ObsoleteRecords { table: Table::new(1), control, of_ranges: Vec::new(), lengths: Vec::new() }
+    }
+}
+
+impl ObsoleteRecords {
+    /// Adds the next record of the log.
+    pub fn push(&mut self, body: &RecordBody) {
+        let index = self.lengths.len();
+        let length = encoded_len(body) as u32;
+        // Nothing reads this location, so its offset can be the record's index.
+        replay(&self.table, &mut self.control, Location { segment: 0, offset: index as u32, length }, body);
+        self.lengths.push(length);
+        if matches!(body, RecordBody::Discard { .. } | RecordBody::Floor { .. } | RecordBody::Promise { .. }) {
+            self.of_ranges.push((index, body.clone()));
+        }
+    }
+
+    /// Returns for each record, in order, its length in bytes if it is obsolete.
+    pub fn finish(self) -> Vec<Option<u32>> {
+        let mut obsolete = Vec::from_iter(self.lengths.into_iter().map(Some));
+        for shard in self.table.lock_each() {
+            for (_, slot) in shard.current_within(TokenRange::ALL) {
+                obsolete[slot.at.offset as usize] = None;
+            }
+        }
+        for at in self.control.latest.locations.values() {
+            obsolete[at.offset as usize] = None;
+        }
+        for (index, body) in &self.of_ranges {
+            if control::is_full_discard(body) || is_in_force(&self.table, body) {
+                obsolete[*index] = None;
+            }
+        }
+        obsolete
+    }
+}
