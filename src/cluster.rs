@@ -50,6 +50,7 @@ mod recording;
 mod requests;
 #[allow(missing_docs, reason = "only `internals` exports it")]
 pub(crate) mod rig;
+mod storage_view;
 pub(crate) mod view;
 mod workload;
 #[allow(missing_docs, rustdoc::private_intra_doc_links, reason = "only `internals` exports it")]

@@ -8,12 +8,12 @@ pub mod api {
     pub use crate::api::latency::{Latency, MAX_LATENCY};
     pub use crate::api::recording::RecordedEvent;
     pub use crate::api::{
-        AdminCommand, AdminResult, Administration, Backend, ChangeUnderWay, ClientsOptions, ClientsReport,
+        AdminCommand, AdminResult, Administration, Backend, CacheResult, ChangeUnderWay, ClientsOptions, ClientsReport,
         DiskCorruption, EventReport, Explanation, Fault, FaultInjection, FaultReport, HealReport, Inspection,
-        KeyAction, KeyRequest, KillStage, LeaderReport, LeaderView, Load, LoadInterval, MemberViewReport,
-        MembersReport, MessageEnd, MessageKind, NoLeaderReason, NodeCounters, NodeReport, NodeState, NodeViews,
-        OpenReport, OpenTransactions, OperationCounts, PlannedMember, Scanned, Simulator, StatsReport, StatusReport,
-        TracedMessage, VoterReport, Ycsb,
+        KeyAction, KeyRequest, KillStage, LeaderReport, LeaderView, Load, LoadInterval, LogRecord, LogReport,
+        MemberViewReport, MembersReport, MessageEnd, MessageKind, NoLeaderReason, NodeCounters, NodeReport, NodeState,
+        NodeViews, OpenReport, OpenTransactions, OperationCounts, PlannedMember, Scanned, Simulator, StatsReport,
+        StatusReport, TracedMessage, VoterReport, Ycsb,
     };
     pub use crate::api::{
         Condition, HintCounts, HintOptions, HintOutcome, KeyChange, KeyWrite, ResendOptions, Transaction,

@@ -25,6 +25,7 @@ mod legal_states;
 mod long_commands;
 mod long_load;
 mod node_failures;
+mod node_storage;
 mod power_loss;
 mod public_api;
 mod rare_faults;

@@ -199,7 +199,10 @@ fn assert_offers(backend: &mut impl Backend, offered: &[&str]) {
         ("changes", vec!["incr offered", "put offered 2 --if 1"]),
         ("node views", vec!["members", "metrics"]),
         ("waiting", vec!["advance 1ms", "wait failover"]),
-        ("simulator", vec!["step", "clock", "events", "check", "explain put explained yes"]),
+        (
+            "simulator",
+            vec!["step", "clock", "events", "log node1", "cache node1", "check", "explain put explained yes"],
+        ),
         ("faults", vec!["pause node3", "resume node3", "partition node3", "heal", "kill node3"]),
     ];
     for (needed, lines) in needs {

@@ -5,13 +5,13 @@
 use super::error::Error;
 use super::open_transactions::OpenTransactions;
 use super::report::{
-    ChangeUnderWay, CheckReport, ClientsOptions, EventReport, Explanation, FailoverReport, Fault, FaultReport,
-    HealReport, HealScope, InFlightReport, LeaderReport, MembersReport, MetricsView, NodeReport, OpReport, Placement,
-    PowerLossReport, ReadReport, ReplicaCopy, RingPlan, RingReport, ServersReport, StatsReport, StatusReport,
-    StoppedRequest,
+    CacheReport, ChangeUnderWay, CheckReport, ClientsOptions, EventReport, Explanation, FailoverReport, Fault,
+    FaultReport, HealReport, HealScope, InFlightReport, LeaderReport, LogReport, MembersReport, MetricsView,
+    NodeReport, OpReport, Placement, PowerLossReport, ReadReport, ReplicaCopy, RingPlan, RingReport, ServersReport,
+    StatsReport, StatusReport, StoppedRequest,
 };
 use super::request::{AdminCommand, AdminResult, KeyRequest};
-use crate::types::{Duration, Levels, MAX_VALUE_CAP, Time};
+use crate::types::{Duration, Key, Levels, MAX_VALUE_CAP, Time};
 
 /// A store of keys. It needs three methods: [`start`](Backend::start), [`poll`](Backend::poll) and
 /// [`scan`](Backend::scan).
@@ -301,6 +301,15 @@ pub trait Simulator<Pending> {
 
     /// Returns the last events, of one `node` and one `kind` if these are given.
     fn last_events(&self, limit: usize, node: Option<&str>, kind: Option<&str>) -> Result<Vec<EventReport>, Error>;
+
+    /// Returns the state of a node's log, with its last `limit` records. The node may be down.
+    fn log_report(&self, node: &str, limit: usize) -> Result<LogReport, Error>;
+
+    /// Returns the state of a node's cache, with the `limit` values that were used last.
+    fn cache_report(&self, node: &str, limit: usize) -> Result<CacheReport, Error>;
+
+    /// Follows a request for `key` that has just been started into the caches and logs, for its explanation.
+    fn trace_storage(&mut self, request: &Pending, key: Key);
 
     /// Checks every invariant on the present state. Returns `None` if it is interrupted. With much data, it calls
     /// `progress` with the percent done.

@@ -11,7 +11,7 @@ use std::{fmt, ops::AddAssign, sync::Arc};
 use serde::{Serialize, Serializer};
 
 pub use self::placement::{KeySample, MAX_NAMED_KEYS, Movement, RingMember, SampleChange, content_id};
-use super::report::Fault;
+use super::report::{Fault, LogLoss, LogRecord};
 use crate::api::NodeState;
 use crate::node::Node;
 use crate::protocol::membership::MemberState;
@@ -142,8 +142,25 @@ pub enum RecordedEvent {
     },
     /// The number of requests that wait at each node. Nodes without any are left out.
     Queues { lengths: BTreeMap<Label, usize> },
-    /// The last records of a node's write-ahead log.
-    Log { node: Label, total: usize, continues: bool, records: Vec<LogRecord> },
+    /// The last records of a node's write-ahead log. `obsolete` has the numbers of the recorded ones that have become
+    /// obsolete. The first event after a crash, and the first after the restart, have the records that it took.
+    Log {
+        node: Label,
+        total: usize,
+        continues: bool,
+        records: Vec<LogRecord>,
+        synced: u64,
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        obsolete: Vec<u64>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        lost: Option<Box<LogLoss>>,
+    },
+    /// A node's cache has changed.
+    Cache {
+        node: Label,
+        #[serde(flatten)]
+        figures: Box<CacheFigures>,
+    },
     /// An operation begins.
     Start(Box<OperationStart>),
     /// The client of an operation has its answer.
@@ -232,14 +249,20 @@ pub struct PlotImage {
     pub svg: Arc<str>,
 }
 
-/// A record of a write-ahead log, as text.
+/// The state of a node's cache.
 #[derive(Clone, PartialEq, Debug, Serialize)]
-#[serde(untagged)]
-pub enum LogRecord {
-    /// The sequence number, `put`, `delete`, `prepare` or `intent`, the value, the key and the version.
-    Write(u64, &'static str, String, String, String),
-    /// The sequence number, the kind and the content of any other record.
-    Control(u64, &'static str, String),
+pub struct CacheFigures {
+    /// The number of values.
+    pub entries: usize,
+    /// The most values that it holds.
+    pub capacity: usize,
+    pub hits: u64,
+    pub misses: u64,
+    /// The keys that were used last, the latest first. A cache with several shards has no such order.
+    pub newest: Vec<AsText<ShortKey>>,
+    /// The least recently used key, unless the cache has several shards.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub oldest: Option<AsText<ShortKey>>,
 }
 
 /// The request of a client.

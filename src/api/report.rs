@@ -12,6 +12,7 @@ mod message_kind;
 mod metrics;
 mod node_state;
 mod servers;
+mod storage;
 
 pub use clients::*;
 pub use faults::*;
@@ -20,6 +21,7 @@ pub use message_kind::MessageKind;
 pub use metrics::*;
 pub use node_state::{NodeState, stage_name};
 pub use servers::*;
+pub use storage::*;
 
 use serde::{Deserialize, Serialize};
 
@@ -301,6 +303,8 @@ pub struct Explanation {
     pub taken_for_dead: Vec<String>,
     /// The replicas for which the coordinator stored a hint.
     pub hinted: Vec<String>,
+    /// The work of the replicas' caches and logs. It is empty for a commit.
+    pub storage: TracedStorage,
     /// The answer.
     pub answer: Result<OpReport, Error>,
 }

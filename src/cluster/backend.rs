@@ -1,16 +1,17 @@
 //! The simulated cluster as a [`Backend`]. It offers everything.
 
 use super::in_flight::STOPPED;
+use super::record::storage::StorageTracer;
 use super::{Cluster, ReplayPoint};
 use crate::api::error::reword_for_plan;
 use crate::api::{
-    AdminCommand, AdminResult, Administration, Backend, ChangeUnderWay, CheckReport, ClientsOptions, Error,
-    EventReport, Explanation, FaultInjection, InFlightReport, Inspection, KeyRequest, LeaderReport, MembersReport,
-    MetricsView, NodeViews, OpReport, OpenTransactions, Placement, ReplicaCopy, RingPlan, RingReport, Scanned,
-    Simulator, StatsReport, StatusReport, StoppedRequest,
+    AdminCommand, AdminResult, Administration, Backend, CacheReport, ChangeUnderWay, CheckReport, ClientsOptions,
+    Error, EventReport, Explanation, FaultInjection, InFlightReport, Inspection, KeyRequest, LeaderReport, LogReport,
+    MembersReport, MetricsView, NodeViews, OpReport, OpenTransactions, Placement, ReplicaCopy, RingPlan, RingReport,
+    Scanned, Simulator, StatsReport, StatusReport, StoppedRequest,
 };
 use crate::protocol::envelope::OperationId;
-use crate::types::{Duration, Levels, Time};
+use crate::types::{Duration, Key, Levels, Time};
 
 /// The events between two reports of a ring change. They carry whole pages of keys, so they take long.
 const EVENTS_PER_REPORT: u64 = 2_000;
@@ -233,6 +234,18 @@ impl Simulator<OperationId> for Cluster {
         self.events(limit, node, kind)
     }
 
+    fn log_report(&self, node: &str, limit: usize) -> Result<LogReport, Error> {
+        self.log_of(node, limit)
+    }
+
+    fn cache_report(&self, node: &str, limit: usize) -> Result<CacheReport, Error> {
+        self.cache_of(node, limit)
+    }
+
+    fn trace_storage(&mut self, id: &OperationId, key: Key) {
+        self.observers.storage = Some(Box::new(StorageTracer::new(*id, key)));
+    }
+
     fn check_invariants(&mut self, progress: &mut dyn FnMut(u8)) -> Option<CheckReport> {
         self.check_with_progress(progress)
     }
@@ -247,6 +260,8 @@ impl Simulator<OperationId> for Cluster {
         if let Some(recorder) = &mut self.observers.recorder {
             recorder.on_explained(*id);
         }
-        self.observers.trace.explain(&self.world, *id, key, started, reply)
+        let tracer = self.observers.storage.take_if(|tracer| tracer.operation == *id);
+        let storage = tracer.map(|tracer| tracer.finish(&self.world)).unwrap_or_default();
+        Ok(Explanation { storage, ..self.observers.trace.explain(&self.world, *id, key, started, reply)? })
     }
 }

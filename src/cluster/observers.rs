@@ -7,6 +7,7 @@ use super::check::Checkers;
 use super::history::SimHistory;
 use super::record::metrics::Metrics;
 use super::record::recorder::Recorder;
+use super::record::storage::StorageTracer;
 use super::record::trace::Trace;
 use super::view::WorldView;
 use super::world::World;
@@ -23,6 +24,8 @@ pub(super) struct Observers {
     pub metrics: Metrics,
     /// Present while the session is recorded for the page.
     pub recorder: Option<Box<Recorder>>,
+    /// Present while a request runs that is to be explained.
+    pub storage: Option<Box<StorageTracer>>,
     pub history: SimHistory,
     /// Present while simulated clients run whose report has intervals.
     pub faults: Option<FaultLog>,
@@ -39,6 +42,11 @@ impl Sink for Observers {
             |node, key: &Key, version| self.outside.as_ref().is_some_and(|it| it.has_held(node, key, version));
         self.checkers.observe(world, observation, &has_held);
         self.metrics.observe(world, observation);
+        if let Observation::Receiving { .. } | Observation::Received(_) | Observation::Stepped = observation
+            && let Some(tracer) = &mut self.storage
+        {
+            tracer.observe(world, observation);
+        }
         if self.outside.is_some() {
             self.tell_outside(world, observation);
         }

@@ -4,4 +4,5 @@ mod digest;
 pub mod explain;
 pub(super) mod metrics;
 pub(super) mod recorder;
+pub(super) mod storage;
 pub(crate) mod trace;

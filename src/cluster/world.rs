@@ -14,6 +14,7 @@ pub(crate) mod event;
 pub(super) mod faults;
 pub(crate) mod host;
 pub(super) mod lifecycle;
+mod logs;
 pub(super) mod network;
 pub(crate) mod observation;
 pub(super) mod queue;

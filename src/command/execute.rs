@@ -244,6 +244,8 @@ fn pass_real_time(
         | TimeCommand::GoTo { .. }
         | TimeCommand::Clock
         | TimeCommand::Events { .. }
+        | TimeCommand::Log { .. }
+        | TimeCommand::Cache { .. }
         | TimeCommand::Explain { .. } => return Err(unsupported("virtual time").into()),
     })
 }
@@ -277,6 +279,8 @@ fn simulate(
         TimeCommand::Events { limit, node, kind } => {
             Response::Events(simulator.last_events(limit, node.as_deref(), kind.as_deref())?)
         }
+        TimeCommand::Log { node, limit } => Response::Log(Box::new(simulator.log_report(&node, limit)?)),
+        TimeCommand::Cache { node, limit } => Response::Cache(simulator.cache_report(&node, limit)?),
         TimeCommand::Check { lists } => check_invariants(backend, lists, progress)?,
         TimeCommand::Explain { operation, key, action, options, verbose } => {
             let explanation = Box::new(explain(backend, &key, &action, &options)?);
@@ -440,6 +444,7 @@ fn explain(
     let started = backend.simulator()?.virtual_time();
     let with_hint = |error: Error| action.with_own_hint(error);
     let mut pending = backend.start(KeyRequest::new(key, action.clone(), options)?).map_err(with_hint)?;
+    backend.simulator()?.trace_storage(&pending, Key::new(key)?);
     let reply = backend.wait_for(&mut pending).map_err(with_hint);
     backend.simulator()?.explain_request(&pending, key, started, reply)
 }

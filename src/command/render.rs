@@ -14,6 +14,7 @@ mod plot;
 mod ring;
 mod ring_change;
 mod show;
+mod storage;
 mod store;
 pub mod text;
 mod tips;

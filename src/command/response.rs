@@ -4,10 +4,10 @@ use serde::Serialize;
 
 use super::grammar::HelpSubject;
 use crate::api::{
-    AdminResult, ChangeUnderWay, CheckReport, ClientsOptions, ClientsReport, Error, EventReport, Explanation,
-    FailoverReport, FaultReport, HealReport, InFlightReport, LeaderReport, MembersReport, MetricsReport, NodeCounters,
-    OperationKind, Placement, PowerLossReport, ReadReport, ReplicaCopy, RingPlan, RingReport, ServersReport,
-    StatsReport, StatusReport, WriteReport, fields,
+    AdminResult, CacheReport, ChangeUnderWay, CheckReport, ClientsOptions, ClientsReport, Error, EventReport,
+    Explanation, FailoverReport, FaultReport, HealReport, InFlightReport, LeaderReport, LogReport, MembersReport,
+    MetricsReport, NodeCounters, OperationKind, Placement, PowerLossReport, ReadReport, ReplicaCopy, RingPlan,
+    RingReport, ServersReport, StatsReport, StatusReport, WriteReport, fields,
 };
 use crate::history::Verdict;
 use crate::types::{Duration, Key, Levels, Time, Value};
@@ -69,6 +69,10 @@ pub enum Response {
     KeyCopies { key: Vec<u8>, copies: Vec<ReplicaCopy>, verbose: bool },
     /// `stats`
     Stats(StatsReport),
+    /// `log`
+    Log(Box<LogReport>),
+    /// `cache`
+    Cache(CacheReport),
     /// `members`
     Members(MembersReport),
     /// `leader`

@@ -133,6 +133,38 @@ fn recorded_log_reflects_power_loss() {
     assert!(until_answered.any(|event| event["records"][0][1] == "put"), "a write is logged before it is acknowledged");
 }
 
+/// The recorder judges only the end of a log, and records only what has changed. The prompt reads all of it.
+#[test]
+fn recorded_log_and_cache_match_the_prompt() {
+    let start = "advance 1s; mput a 1 b 2 c 3; mget a b c; put b 4; del a; advance 150ms; put c 5; put c 6";
+    for end in ["get b", "kill node1", "kill node1 --power-loss", "kill node1 --power-loss; restart node1; get b"] {
+        let commands = format!("{start}; {end}; log node1 20{}", if end.ends_with('b') { "; cache node1" } else { "" });
+        let (file, output) =
+            saved("a.jsonl", &["--nodes", "1", "--cache-entries", "2", "--format", "json", "-c", &commands]);
+        let (events, answers) = (objects(file.as_bytes()), objects(output.as_bytes()));
+        let answer = |command: &str| answers.iter().find(|answer| answer["command"] == command);
+
+        let log = answer("log").unwrap();
+        assert_eq!(of(&events, "log").next_back().unwrap()["synced"], log["synced"], "{end}");
+        let lost = of(&events, "log").rev().find_map(|event| event.get("lost")).unwrap_or(&Value::Null);
+        assert_eq!(lost["count"], log["lost"]["count"], "{end}");
+        let mut obsolete = Vec::new();
+        for event in of(&events, "log") {
+            obsolete.retain(|_| event["continues"] == true);
+            obsolete.extend(event["obsolete"].as_array().into_iter().flatten());
+        }
+        for record in log["records"].as_array().unwrap() {
+            assert_eq!(obsolete.contains(&&record["sequence"]), record["obsolete"], "{end}: {record}");
+        }
+
+        let Some(cache) = answer("cache") else { continue };
+        let (recorded, shard) = (of(&events, "cache").next_back().unwrap(), &cache["shards"][0]);
+        let keys = Vec::from_iter(shard["newest"].as_array().unwrap().iter().map(|value| &value["key"]));
+        assert_eq!([&recorded["newest"], &recorded["oldest"]], [&json!(keys), &shard["oldest"]["key"]], "{end}");
+        assert_eq!([&recorded["hits"], &recorded["misses"]], [&cache["hits"], &cache["misses"]], "{end}");
+    }
+}
+
 #[test]
 fn recorded_log_includes_earlier_sessions() {
     let folder = tempdir().unwrap();

@@ -5,7 +5,7 @@
 
 use super::digest::NO_OPERATION;
 use super::trace::{EventKind as Kind, EventTopic, Trace, TraceEvent};
-use crate::api::{Error, EventReport, Explanation, MessageEnd, OpReport, TracedMessage, TracedPhase};
+use crate::api::{Error, EventReport, Explanation, MessageEnd, OpReport, TracedMessage, TracedPhase, TracedStorage};
 use crate::cluster::world::World;
 use crate::cluster::world::observation::FaultUnit;
 use crate::protocol::envelope::OperationId;
@@ -40,6 +40,7 @@ impl Trace {
             started,
             took: world.now.since(started),
             messages,
+            storage: TracedStorage::default(),
             answer,
         })
     }

@@ -4,8 +4,9 @@
 //! so a replay makes the same one again. Commands and answers are the exception; they are kept apart, in a transcript
 //! that moves over to the replayed cluster.
 
+mod caches;
 mod keys;
-mod logs;
+pub(in crate::cluster) mod logs;
 mod sample;
 pub(in crate::cluster) mod state;
 mod tape;
@@ -36,6 +37,7 @@ use crate::protocol::agent::AgentEvent;
 use crate::protocol::envelope::{Body, Envelope, OperationId, RequestId};
 use crate::protocol::hints::HintOutcome;
 use crate::protocol::membership::MembershipEvent;
+use crate::protocol::message::Reply;
 use crate::types::{Key, KeyChange, NodeId, Version, escape};
 
 #[derive(Debug, Default)]
@@ -219,7 +221,7 @@ impl Recorder {
 
     fn on_disk_work(&mut self, world: &World, has_failed: bool) {
         self.is_state_stale |= has_failed;
-        self.logs.on_commit(world, &mut self.tape);
+        self.logs.on_change(world, &mut self.tape);
         self.state.figures_limit.has_changed = true;
     }
 
@@ -270,6 +272,10 @@ impl Recorder {
 
     fn on_send(&mut self, world: &World, envelope: &Envelope, number: u64) {
         self.tape.count(world.now, Activity { messages: u64::from(envelope.travels()), ..Activity::default() });
+        // A replica has looked into its cache.
+        if matches!(envelope.body, Body::Answer(Ok(Reply::Value { .. }))) {
+            self.logs.on_change(world, &mut self.tape);
+        }
         let id = self.message_id(number);
         let op = operation_of(envelope);
         let group = op.map_or(GroupId::Message(id), GroupId::Operation);

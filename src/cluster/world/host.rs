@@ -9,6 +9,8 @@ use crate::node::{Node, Replica};
 use crate::protocol::agent::Agent;
 use crate::protocol::envelope::RequestId;
 use crate::storage::StorageError;
+use crate::storage::log::TornTail;
+use crate::storage::record::Record;
 use crate::types::{Epoch, NodeId, Time};
 
 /// A simulated machine. It outlives the processes that run on it.
@@ -35,6 +37,10 @@ pub(crate) struct Host {
     /// True if it once lost data without knowing it: it mistook a corrupt log for a torn tail, or started from a
     /// backup.
     pub(crate) has_lost_unnoticed: bool,
+    /// The end of its log before its last crash.
+    pub(crate) crashed_log: Option<CrashedLog>,
+    /// The bytes that the start of its process has cut off its log.
+    pub(crate) torn: Option<TornTail>,
     /// True if it has left the ring and only finishes the operations that it coordinates.
     pub(crate) is_retiring: bool,
     /// The end of the last commit that began while its disk was slow.
@@ -43,6 +49,19 @@ pub(crate) struct Host {
     pub(crate) queue: RequestQueue,
     /// The number of clients that wait for it as their coordinator.
     pub(crate) in_flight: usize,
+}
+
+/// The end of a log just before a crash. The files cannot tell afterwards which records are gone.
+#[derive(Debug)]
+pub(crate) struct CrashedLog {
+    pub(crate) at: Time,
+    pub(crate) is_power_loss: bool,
+    /// The sequence number of the last record, even if that was only staged.
+    pub(crate) appended: u64,
+    /// The last records, if the crash can take any.
+    pub(crate) records: Vec<Record>,
+    /// The sequence number of the last record that the next start has found.
+    pub(crate) recovered: Option<u64>,
 }
 
 /// A running node, and the simulator's notes about it. Dropped when the node is killed.

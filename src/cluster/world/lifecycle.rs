@@ -48,6 +48,7 @@ impl World {
 
     fn crash_process(&mut self, id: NodeId, crash: Crash, sink: &mut impl Sink) {
         sink.observe(self, Observation::Crashing { node: id, crash });
+        self.remember_log(id, crash);
         self.end_process(id, sink);
         sink.observe(self, Observation::Crashed { node: id, crash });
 
@@ -252,6 +253,7 @@ impl World {
         self.faults.last_disruption = now;
         if let Some(host) = self.nodes.get_mut(&id) {
             host.start(node, now);
+            host.note_recovery(&recovered.log);
         }
         sink.observe(self, Observation::ProcessStarted { node: id, newest });
         Ok(recovered)

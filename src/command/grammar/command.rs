@@ -165,6 +165,10 @@ pub enum TimeCommand {
     Clock,
     /// `events [N] [--node ID] [--kind K]`: the latest `limit` events that match.
     Events { limit: usize, node: Option<String>, kind: Option<String> },
+    /// `log NODE [N]`: the last `limit` records.
+    Log { node: String, limit: usize },
+    /// `cache NODE [N]`: the `limit` values that were used last.
+    Cache { node: String, limit: usize },
     /// `check [--all]`. With `lists` every invariant is listed.
     Check { lists: bool },
     /// `explain put KEY VALUE`, `explain get KEY` and `explain incr KEY [N]`. `operation` is the second word.
@@ -232,6 +236,7 @@ impl Command {
             | Command::Time(T::Explain { options, .. }) => options.via.iter_mut().collect(),
 
             Command::Inspect(I::KeysOn { node: id })
+            | Command::Time(T::Log { node: id, .. } | T::Cache { node: id, .. })
             | Command::Operator(O::Restart { id })
             | Command::Fault(F::Kill { id, .. } | F::Pause { id } | F::Resume { id })
             | Command::Fault(F::Slow { id, .. } | F::Skew { id, .. } | F::Disk { id, .. }) => vec![id],

@@ -172,7 +172,7 @@ pub static SPECS: &[Spec] = &[
     command(Look, "explain", Need::Time, Writes, "run a put or a get, and show its messages", &[required("put|get|incr|commit", ArgKind::Operation), optional("KEY", ArgKind::Key), optional("VALUE", ArgKind::Value)])
         .on_nodes("use where KEY to list the replicas, or run kvsim to see simulated messages")
         .flags(&[TTL, CONSISTENCY, VIA, IF, IF_ABSENT, IF_VERSION, VERBOSE])
-        .summary("Runs a put, a get or an incr, and shows every message: when it was sent, and when it arrived. For a commit it shows the phases, and with --verbose the messages.")
+        .summary("Runs a put, a get or an incr, and shows every message: when it was sent, and when it arrived. Then it shows what the caches and logs did. For a commit it shows the phases, and with --verbose the messages.")
         .example("explain put apple 1")
         .build(build_explain),
     command(Look, "nodes", Need::Inspection, Looks, "show which nodes are up", &[])
@@ -195,6 +195,16 @@ pub static SPECS: &[Spec] = &[
     command(Look, "stats", Need::Inspection, Looks, "show what has happened", &[])
         .summary("Shows how many operations succeeded, and each node's cache and log.")
         .build(|_| Ok(Command::Inspect(InspectCommand::Stats))),
+    command(Look, "log", Need::Time, Looks, "show the end of a node's write-ahead log", &[NAMED_NODE, OPTIONAL_COUNT])
+        .on_nodes(INSIDE_NODES)
+        .summary("Shows the last records of a node's log (10 by default): which are obsolete, which are not synced, and which its last crash took. The node may be down.")
+        .example("put apple red; put apple green; log node2")
+        .build(|args| Ok(Command::Time(TimeCommand::Log { node: args.text()?, limit: args.optional(count).unwrap_or(10) }))),
+    command(Look, "cache", Need::Time, Looks, "show a node's cache, and what it evicts next", &[NAMED_NODE, OPTIONAL_COUNT])
+        .on_nodes(INSIDE_NODES)
+        .summary("Shows a node's cached values, the most recently used first (10 by default), and the one that is evicted next.")
+        .example("fill 2; mget key1 key2 key1; cache node1")
+        .build(|args| Ok(Command::Time(TimeCommand::Cache { node: args.text()?, limit: args.optional(count).unwrap_or(10) }))),
     command(Look, "where", Need::Inspection, Looks, "name the replicas of a key", &[KEY])
         .flags(&[VERBOSE])
         .summary("Names the replicas of a key, whether or not it has a value. The first is its primary.")
@@ -670,6 +680,7 @@ const fn setting(name: &'static str, value: &'static str, summary: &'static str)
 }
 
 const CLOCKS_AND_DISKS: &str = "run kvsim in your shell to inject faults into simulated clocks and disks";
+const INSIDE_NODES: &str = "use stats for the counters, or run kvsim to look inside a simulated node";
 const IN_THE_SHELL: &str = "run it in your shell, with kvsim in front";
 const OMIT_ARGUMENT: &str = "omit the argument, or use where KEY and get KEY --via NODE";
 const REAL_TIME: &str = "real nodes run in real time: advance D waits";

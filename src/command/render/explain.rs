@@ -1,6 +1,6 @@
 //! `explain`: a sequence diagram with a lifeline for each node, and a row for each message when it arrives or is lost.
 
-use super::{TextWriter, metrics, ring};
+use super::{TextWriter, metrics, ring, storage};
 use crate::api::{Explanation, MessageEnd, MessageKind, OpReport, OperationKind, TracedMessage, TracedPhase};
 use crate::command::escape;
 use crate::command::numbers::{counted, duration_literal, timespan};
@@ -33,6 +33,7 @@ pub(super) fn explained(
     diagram(out, &participants(trace), messages, trace.started, out.style.width);
     out.line("");
 
+    storage::traced(out, &trace.storage, trace.started);
     for node in &trace.taken_for_dead {
         out.line(&format!("{node} was not asked: {coordinator} believes it is down"));
     }

@@ -6,6 +6,8 @@
 //! A report that JSON shows as it is derives `Serialize`. This module puts such parts together, and adds the fields
 //! that no report has: those that are computed, or depend on the command or the backend.
 
+mod storage;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::Serialize;
@@ -112,6 +114,8 @@ fn fields(response: &Response, base: TimeBase) -> Value {
             "keys": stats.keys, "copies": stats.copies, "nodes": list(&stats.nodes, node_figures),
             "cv": stats.cv, "max_over_mean": stats.max_over_mean, "operations": stats.operations,
         }),
+        Response::Log(report) => storage::log(report),
+        Response::Cache(report) => storage::cache(report),
         Response::Members(report) => json!({ "members": report.members }),
         Response::Leader(report) => json!(report),
         Response::Ring { ring, tokens: false, .. } => json!(ring),
@@ -279,7 +283,8 @@ fn explained(operation: OperationKind, key: &[u8], put: &Option<Vec<u8>>, trace:
     };
 
     let took = json!({ "virtual_us": trace.took });
-    merge([subject, route, optional("phases", list(&trace.phases, phase)), outcome, took])
+    let storage = storage::traced(&trace.storage, trace.started);
+    merge([subject, route, optional("phases", list(&trace.phases, phase)), storage, outcome, took])
 }
 
 /// Describes a message. Its times count from the start of the operation.

@@ -3,7 +3,7 @@
 use super::writer::TEXT_WIDTH;
 use super::{
     TextStyle, TextWriter, TimeBase, clients, explain, faults, findings, group_by_key, membership, metrics, nodes,
-    ring, ring_change, show, transaction, verdict,
+    ring, ring_change, show, storage, transaction, verdict,
 };
 use crate::api::{AdminResult, CheckReport, EventReport, InFlightReport, PowerLossReport, ReadReport, WriteReport};
 use crate::command::error::CommandError;
@@ -47,6 +47,8 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::NodeKeys { node, primaries, others } => show::node(out, node, primaries, others),
         Response::KeyCopies { key, copies, verbose } => show::key(out, key, copies, *verbose),
         Response::Stats(stats) => nodes::stats(out, stats),
+        Response::Log(report) => storage::log(out, report),
+        Response::Cache(report) => storage::cache(out, report),
         Response::Members(report) => membership::members(out, report),
         Response::Planned(plan) => ring_change::planned(out, plan),
         Response::Explained { operation, key, put, explanation, verbose } => {
@@ -321,7 +323,7 @@ fn killed(out: &mut TextWriter, node: &str, power_loss: Option<&PowerLossReport>
     super::in_flight::orphans(out, orphans);
     match power_loss.map(|report| report.unsynced_bytes) {
         Some(0) => out.dim(&format!("its log was synced, so nothing is lost, but {node} cannot know that")),
-        Some(size) => out.dim(&format!("{} of its log were not synced, and may be lost", bytes(size))),
+        Some(size) => out.dim(&format!("{} of its log were not synced, and may be lost: see log {node}", bytes(size))),
         None => {}
     }
 }

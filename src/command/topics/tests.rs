@@ -24,7 +24,7 @@ fn topics_are_short_and_found_by_name() {
 #[test]
 fn command_help_includes_matching_topic() {
     let both: Vec<&str> = SPECS.iter().map(|spec| spec.name).filter(|name| find(name).is_some()).collect();
-    assert_eq!(both, ["repair", "leader", "partition"]);
+    assert_eq!(both, ["repair", "log", "cache", "leader", "partition"]);
     for name in both {
         let shown = help::text(HelpSubject::Command(grammar::find(name).unwrap()), 200).join(" ");
         assert!(shown.contains(find(name).unwrap().text.get(..40).unwrap()), "{shown}");

@@ -1,0 +1,54 @@
+//! The JSON of `log` and `cache`, and the fields of `explain` about both.
+
+use serde_json::{Value, json};
+
+use super::{bytes, list, merge, optional};
+use crate::api::{CacheReport, LogLoss, LogRecord, LogReport, TracedAppend, TracedLookup, TracedStorage};
+use crate::command::render::storage::{durability, record_words};
+use crate::storage::cache::ShardOrder;
+use crate::types::{self, Key, Time};
+
+pub(super) fn log(report: &LogReport) -> Value {
+    let LogReport { size, progress, .. } = report;
+    let row = |(it, is_obsolete): &(LogRecord, bool)| {
+        merge([record(it), json!({ "obsolete": is_obsolete, "state": durability(progress, it.sequence()) })])
+    };
+    let lost = |loss: &LogLoss| merge([json!(loss), json!({ "records": list(&loss.records, record) })]);
+    json!({
+        "node": report.node, "down": report.is_down, "sync": report.sync.name(),
+        "total": report.records, "segments": size.segments, "log_bytes": size.bytes,
+        "appended": progress.appended, "written": progress.written, "synced": progress.synced,
+        "obsolete": report.obsolete, "obsolete_bytes": report.obsolete_bytes,
+        "invalid_bytes": size.invalid_bytes, "cut_bytes": report.torn.map_or(0, |torn| torn.bytes),
+        "records": list(&report.tail, row), "lost": report.loss.as_ref().map(lost),
+    })
+}
+
+fn record(record: &LogRecord) -> Value {
+    let (kind, content) = record_words(record);
+    let version = if let LogRecord::Write(.., version) = record { Some(version) } else { None };
+    merge([json!({ "sequence": record.sequence(), "kind": kind, "content": content }), optional("version", version)])
+}
+
+pub(super) fn cache(CacheReport { node, hits, misses, shards }: &CacheReport) -> Value {
+    let cached = |(key, value): &(Key, types::Value)| merge([bytes("key", key.bytes()), bytes("value", value)]);
+    let shard = |ShardOrder { capacity, len, evictions, newest, oldest }: &ShardOrder| {
+        json!({
+            "capacity": capacity, "entries": len, "evictions": evictions,
+            "newest": list(newest, cached), "oldest": oldest.as_ref().map(cached),
+        })
+    };
+    json!({ "node": node, "hits": hits, "misses": misses, "shards": list(shards, shard) })
+}
+
+pub(super) fn traced(storage: &TracedStorage, started: Time) -> Value {
+    let lookup = |TracedLookup { node, result, evicted }: &TracedLookup| {
+        let evicted = evicted.as_ref().map_or(Value::Null, |key| bytes("evicted", key.bytes()));
+        merge([json!({ "node": node, "result": result.name() }), evicted])
+    };
+    let append = |TracedAppend { node, sequence, appended, written, synced }: &TracedAppend| {
+        let [appended, written, synced] = [Some(*appended), *written, *synced].map(|at| Some(at?.since(started)));
+        json!({ "node": node, "sequence": sequence, "appended_us": appended, "written_us": written, "synced_us": synced })
+    };
+    merge([optional("cache", list(&storage.lookups, lookup)), optional("log", list(&storage.appends, append))])
+}

@@ -1,0 +1,287 @@
+//! `log` and `cache`, and the lines of `explain` about both.
+
+use anstyle::Style;
+use console::{Alignment, pad_str};
+
+use super::TextWriter;
+use crate::api::{CacheReport, CacheResult, LogLoss, LogRecord, LogReport, TracedAppend, TracedLookup, TracedStorage};
+use crate::command::escape;
+use crate::command::numbers::{bytes, clock, counted, grouped, timespan};
+use crate::command::wrap::{clipped, widest};
+use crate::storage::cache::ShardOrder;
+use crate::storage::log::{LogProgress, SYNC_INTERVAL, SyncPolicy};
+use crate::types::{Key, Time, Value};
+
+/// A line of a list of records or values.
+struct Row {
+    number: String,
+    content: String,
+    remark: String,
+    is_dim: bool,
+}
+
+pub(super) fn log(out: &mut TextWriter, report: &LogReport) {
+    let LogReport { node, size, progress, .. } = report;
+    let synced = match progress.synced {
+        _ if report.records == 0 => String::new(),
+        0 => "; none is synced".to_owned(),
+        synced if synced >= progress.appended => "; all are synced".to_owned(),
+        synced => format!("; synced through record {}", grouped(synced)),
+    };
+    let state = if report.is_down { " (down)" } else { "" };
+    let segments = counted(size.segments as u64, "segment");
+    out.lead(&format!(
+        "{node}{state}: {} in {segments}, {}{synced}",
+        counted(report.records, "record"),
+        bytes(size.bytes)
+    ));
+
+    let row = |(record, is_obsolete): &(LogRecord, bool)| {
+        let durability = Some(durability(progress, record.sequence())).filter(|_| record.sequence() > progress.synced);
+        let remarks = Vec::from_iter(is_obsolete.then_some("obsolete").into_iter().chain(durability));
+        record_row(record, remarks.join(", "))
+    };
+    list(out, report.tail.iter().map(row).collect());
+
+    at_risk(out, report);
+    if let Some(loss) = &report.loss {
+        lost(out, loss);
+    }
+    if size.invalid_bytes > 0 {
+        out.dim(&format!("the files end in {} without a valid record", bytes(size.invalid_bytes)));
+    }
+    if let Some(torn) = report.torn {
+        out.dim(&format!("the start cut off a torn end: {} after record {}", bytes(torn.bytes), grouped(torn.after)));
+    }
+    garbage(out, report);
+}
+
+/// Returns how far the record number `sequence` has got on its way to the disk.
+pub(super) fn durability(progress: &LogProgress, sequence: u64) -> &'static str {
+    if sequence <= progress.synced {
+        "synced"
+    } else if sequence <= progress.written {
+        "not synced"
+    } else {
+        "not written"
+    }
+}
+
+/// Returns the kind and the content of a record: `put` and `apple = red`.
+pub(super) fn record_words(record: &LogRecord) -> (&'static str, String) {
+    match record {
+        LogRecord::Write(_, "put", value, key, _) if value.is_empty() => ("put", format!("{key} = \"\"")),
+        LogRecord::Write(_, kind, value, key, _) if value.is_empty() => (kind, key.clone()),
+        LogRecord::Write(_, kind, value, key, _) => (kind, format!("{key} = {value}")),
+        LogRecord::Control(_, kind, text) => (kind, text.clone()),
+    }
+}
+
+/// The node's own records are dim, so that the writes of keys stand out.
+fn record_row(record: &LogRecord, remark: String) -> Row {
+    let (kind, content) = record_words(record);
+    let is_dim = matches!(record, LogRecord::Control(..));
+    Row { number: grouped(record.sequence()), content: format!("{kind} {content}"), remark, is_dim }
+}
+
+/// Says which records a crash can take.
+fn at_risk(out: &mut TextWriter, report: &LogReport) {
+    let LogProgress { appended, written, synced } = report.progress;
+    if synced >= appended {
+        return;
+    }
+    if report.is_down {
+        return out
+            .line(&format!("the operating system still has {}, for a restart to sync", records(synced, appended)));
+    }
+    if synced < written {
+        out.line(&format!("a power loss now can take {}", records(synced, appended)));
+        out.dim(&policy(report.sync));
+    }
+    if written < appended {
+        out.line(&format!("any crash now takes {}, which only the process has", records(written, appended)));
+    }
+}
+
+fn lost(out: &mut TextWriter, LogLoss { at, power_loss, after, count, records: last }: &LogLoss) {
+    let crash = format!("the {} at {}", if *power_loss { "power loss" } else { "kill" }, clock(*at));
+    if *count == 0 {
+        return out.line(&format!("{crash} took no record"));
+    }
+    let end = match last.len() as u64 {
+        0 => "",
+        shown if shown < *count => ", ending in:",
+        _ => ":",
+    };
+    out.line(&format!("{crash} took {} after record {}{end}", counted(*count, "record"), grouped(*after)));
+    list(out, last.iter().map(|record| record_row(record, "lost".to_owned())).collect());
+}
+
+/// Says what merges have freed, and what they can.
+fn garbage(out: &mut TextWriter, report: &LogReport) {
+    let mut parts = Vec::new();
+    if report.obsolete > 0 {
+        let records = counted(report.obsolete, "obsolete record");
+        parts.push(format!("a merge can free {records}, {}", bytes(report.obsolete_bytes)));
+    }
+    // The records that a merge keeps have their old numbers.
+    let merged = report.progress.appended.saturating_sub(report.records);
+    if merged > 0 {
+        parts.push(format!("merges have freed {}", counted(merged, "record")));
+    }
+    if !parts.is_empty() {
+        out.dim(&parts.join("; "));
+    }
+}
+
+/// Names the records after the number `after`, up to `last`.
+fn records(after: u64, last: u64) -> String {
+    match last - after {
+        1 => format!("record {}", grouped(last)),
+        2 => format!("records {} and {}", grouped(after + 1), grouped(last)),
+        _ => format!("records {} to {}", grouped(after + 1), grouped(last)),
+    }
+}
+
+fn policy(sync: SyncPolicy) -> String {
+    let always = "--sync always syncs before each answer";
+    match sync {
+        SyncPolicy::Always => always.to_owned(),
+        SyncPolicy::Interval => {
+            format!("--sync interval syncs within {} ms; {always}", SYNC_INTERVAL.as_micros() / 1_000)
+        }
+        SyncPolicy::Never => format!("--sync never schedules no sync; {always}"),
+    }
+}
+
+pub(super) fn cache(out: &mut TextWriter, CacheReport { node, hits, misses, shards }: &CacheReport) {
+    let len: u64 = shards.iter().map(|shard| shard.len as u64).sum();
+    let capacity: u64 = shards.iter().map(|shard| shard.capacity as u64).sum();
+    let evictions = counted(shards.iter().map(|shard| shard.evictions).sum(), "eviction");
+    let misses = format!("{} {}", grouped(*misses), if *misses == 1 { "miss" } else { "misses" });
+    let counts = format!("{}, {misses}, {evictions}", counted(*hits, "hit"));
+    out.lead(&format!("{node} caches {} of {}: {counts}", grouped(len), counted(capacity, "value")));
+
+    match &shards[..] {
+        _ if len == 0 => {}
+        [shard] => values(out, shard),
+        _ => sharded(out, shards),
+    }
+    if len < capacity {
+        out.dim(&format!("a get caches a value at the key's primary; show {node} lists such keys"));
+    }
+}
+
+fn values(out: &mut TextWriter, shard: &ShardOrder) {
+    let Some(oldest) = &shard.oldest else { return };
+    let row = |rank: usize, (key, value): &(Key, Value)| {
+        let remark = match rank {
+            _ if rank == shard.len => "least recently used",
+            1 => "most recently used",
+            _ => "",
+        };
+        let value = if value.is_empty() { "\"\"".to_owned() } else { escape::abbreviated(value) };
+        let content = format!("{} = {value}", key_word(key));
+        Row { number: grouped(rank as u64), content, remark: remark.to_owned(), is_dim: false }
+    };
+
+    let mut rows = Vec::from_iter((1..).zip(&shard.newest).map(|(rank, value)| row(rank, value)));
+    let hidden = shard.len.saturating_sub(rows.len());
+    if hidden > 1 {
+        let content = format!("and {} more", grouped(hidden as u64 - 1));
+        rows.push(Row { number: String::new(), content, remark: String::new(), is_dim: true });
+    }
+    if hidden > 0 {
+        rows.push(row(shard.len, oldest));
+    }
+    list(out, rows);
+
+    let key = key_word(&oldest.0);
+    match shard.capacity.saturating_sub(shard.len) {
+        0 => out.line(&format!("{key} is evicted next")),
+        room => {
+            out.line(&format!("there is room for {}; then {key} is evicted next", counted(room as u64, "more value")))
+        }
+    }
+}
+
+/// A large cache has no single order: the key that is read chooses the shard that evicts.
+fn sharded(out: &mut TextWriter, shards: &[ShardOrder]) {
+    out.line(&format!("it has {} shards; a new value evicts only from its own, when that is full", shards.len()));
+    let key = |value: Option<&(Key, Value)>| {
+        value.map_or("-".to_owned(), |(key, _)| clipped(&key_word(key), SHARD_KEY_WIDTH))
+    };
+    let rows = shards.iter().take(MAX_SHARD_ROWS).map(|shard| {
+        let values = format!("{} of {}", grouped(shard.len as u64), grouped(shard.capacity as u64));
+        [values, key(shard.oldest.as_ref()), key(shard.newest.first())]
+    });
+    out.table_keeping(2, ["values", "evicted next", "most recently used"], 3, rows);
+    if shards.len() > MAX_SHARD_ROWS {
+        out.dim(&format!("and {} more shards", shards.len() - MAX_SHARD_ROWS));
+    }
+}
+
+/// Returns a key as it can be typed, or its beginning if it is long.
+fn key_word(key: &Key) -> String {
+    clipped(&escape::word(key.bytes()), KEY_WIDTH)
+}
+
+/// Adds rows in three columns. The content is cut, so that the remark fits into the window.
+fn list(out: &mut TextWriter, rows: Vec<Row>) {
+    let number_width = widest(rows.iter().map(|row| &row.number)).max(MIN_NUMBER_WIDTH);
+    let room = out.style.width.saturating_sub(number_width + widest(rows.iter().map(|row| &row.remark)) + 4);
+    let content_width = widest(rows.iter().map(|row| &row.content)).min(room.max(MIN_CONTENT_WIDTH));
+    for Row { number, content, remark, is_dim } in rows {
+        let content = clipped(&content, content_width);
+        let content = pad_str(&content, content_width, Alignment::Left, None);
+        let line = format!("{number:>number_width$}  {content}  {remark}");
+        out.spans([(if is_dim { Style::new().dimmed() } else { Style::new() }, line.trim_end().to_owned())]);
+    }
+}
+
+/// Says what the replicas' caches and logs did for an operation that began at `started`. Ends with an empty line.
+pub(super) fn traced(out: &mut TextWriter, TracedStorage { sync, lookups, appends }: &TracedStorage, started: Time) {
+    for TracedLookup { node, result, evicted } in lookups {
+        let what = match result {
+            CacheResult::Hit => "hit",
+            CacheResult::Miss => "miss; read from the log and cached",
+            CacheResult::Disabled => "miss; read from the log, and not cached: its size is 0",
+            CacheResult::Uncacheable => "miss; the value of an update is always read from the log",
+            CacheResult::NoValue => "miss; there is no value to cache",
+        };
+        let evicted = evicted.as_ref().map_or(String::new(), |key| format!(", which evicted {}", key_word(key)));
+        out.line(&format!("{node} cache: {what}{evicted}"));
+    }
+
+    let time = |at: &Time| timespan(at.since(started));
+    for TracedAppend { node, sequence, appended, written, synced } in appends {
+        let progress = match (written, synced) {
+            (Some(written), Some(synced)) if written < synced => {
+                format!("written at {}, synced at {}", time(written), time(synced))
+            }
+            (_, Some(synced)) => format!("synced at {}", time(synced)),
+            (Some(written), None) => format!("written at {}, not synced", time(written)),
+            (None, None) => "not written".to_owned(),
+        };
+        out.line(&format!("{node} log: record {} appended at {}, {progress}", grouped(*sequence), time(appended)));
+    }
+    if !appends.is_empty() {
+        out.dim(&policy(*sync));
+    }
+    // The first put of a session meets the syncs of the election.
+    if *sync != SyncPolicy::Always && appends.iter().any(|append| append.synced.is_some()) {
+        out.dim("a sync covers the whole log, and votes and ring changes force one");
+    }
+    if !lookups.is_empty() || !appends.is_empty() {
+        out.line("");
+    }
+}
+
+const MIN_NUMBER_WIDTH: usize = 3;
+/// The columns that a row's content keeps in the narrowest window.
+const MIN_CONTENT_WIDTH: usize = 12;
+const KEY_WIDTH: usize = 40;
+/// Two keys fit beside the size of a shard in 80 columns, and one in 40.
+const SHARD_KEY_WIDTH: usize = 22;
+/// The shards that fit on a screen.
+const MAX_SHARD_ROWS: usize = 16;

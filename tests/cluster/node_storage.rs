@@ -1,0 +1,236 @@
+//! `log`, `cache`, and what `explain` says of both, compared with what crashes, merges and reads then do.
+
+use std::collections::BTreeSet;
+
+use kvsim::internals::api::{CacheResult, FaultInjection, LogRecord, LogReport, Simulator};
+use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
+use kvsim::internals::command::{Response, TextStyle, execute, parse, render_text, statements};
+use kvsim::internals::types::{Key, Rng};
+use kvsim::simulator::RequestOptions;
+use kvsim::{Cluster, Duration, SyncPolicy};
+
+use super::small;
+
+fn open(nodes: usize, config: ClusterConfig) -> Cluster {
+    Cluster::open(ClusterConfig { nodes, ..config }, Backing::Memory).unwrap().0
+}
+
+/// Runs commands, and returns the response of the last.
+fn run(cluster: &mut Cluster, line: &str) -> Response {
+    let commands = statements(line.as_bytes()).unwrap().map(|statement| parse(statement.unwrap()).unwrap().command);
+    commands.map(|command| execute(cluster, command, &mut |_| Ok(())).unwrap()).last().unwrap()
+}
+
+fn whole_log(cluster: &Cluster) -> LogReport {
+    cluster.log_report("node1", usize::MAX).unwrap()
+}
+
+fn records(log: &LogReport) -> Vec<LogRecord> {
+    log.tail.iter().map(|(record, _)| record.clone()).collect()
+}
+
+/// Returns a cluster that is stopped at a random moment among some writes.
+fn among_writes(seed: u64) -> Cluster {
+    let mut rng = Rng::from_seed(seed);
+    let sync = [SyncPolicy::Interval, SyncPolicy::Never, SyncPolicy::Always][seed as usize % 3];
+    let mut cluster = open(2, ClusterConfig { sync, ..small(seed) });
+    cluster.advance(Duration::from_millis(20));
+    for number in 0..rng.below(8) {
+        run(&mut cluster, &format!("put key{} {number} --consistency one", rng.below(3)));
+        cluster.advance(Duration::from_micros(rng.below(2) * rng.below(60_000)));
+    }
+    cluster
+}
+
+#[test]
+fn power_loss_takes_only_unsynced_records() {
+    let (mut took_all, mut took_some) = (0, 0);
+    for seed in 0..30 {
+        let mut cluster = among_writes(seed);
+        let before = whole_log(&cluster);
+        let unsynced_bytes = FaultInjection::cut_power(&mut cluster, "node1").unwrap().unsynced_bytes;
+        assert_eq!(unsynced_bytes == 0, before.progress.synced == before.progress.written, "seed {seed}");
+
+        let after = whole_log(&cluster);
+        let loss = after.loss.clone().unwrap();
+        assert!(after.is_down && after.progress.synced == after.progress.appended, "seed {seed}");
+        assert!(loss.after >= before.progress.synced && loss.count == loss.records.len() as u64, "seed {seed}");
+        assert_eq!([records(&after), loss.records.clone()].concat(), records(&before), "seed {seed}");
+        took_all += u32::from(unsynced_bytes > 0 && loss.after == before.progress.synced);
+        took_some += u32::from(loss.count > 0 && loss.after > before.progress.synced);
+
+        assert_eq!(cluster.restart("node1").unwrap().records, after.records, "seed {seed}");
+        let restarted = whole_log(&cluster);
+        assert_eq!(restarted.loss, Some(loss), "seed {seed}");
+        assert_eq!(restarted.torn.map_or(0, |torn| torn.bytes), after.size.invalid_bytes, "seed {seed}");
+    }
+    assert!(took_all > 0 && took_some > 0, "{took_all} and {took_some}");
+}
+
+#[test]
+fn kill_takes_only_unwritten_records() {
+    let (mut unwritten, mut unsynced) = (0, 0);
+    for seed in 0..30 {
+        let mut cluster = among_writes(seed);
+        let before = whole_log(&cluster).progress;
+        cluster.kill("node1").unwrap();
+        let after = whole_log(&cluster);
+        assert_eq!((after.progress.appended, after.progress.synced), (before.written, before.synced), "seed {seed}");
+        let lost = after.loss.iter().flat_map(|loss| &loss.records).map(LogRecord::sequence);
+        assert!(lost.eq(before.written + 1..=before.appended), "seed {seed}");
+        unwritten += before.appended - before.written;
+        unsynced += before.written - before.synced;
+    }
+    assert!(unwritten > 0 && unsynced > 0, "{unwritten} and {unsynced}");
+}
+
+#[test]
+fn merges_free_only_obsolete_records() {
+    let mut cluster = open(1, ClusterConfig { segment_bytes: 1_024, ..small(1) });
+    let mut rng = Rng::from_seed(1);
+    let mut freed = BTreeSet::new();
+    for step in 0..150 {
+        let key = rng.below(6);
+        let command = match rng.below(12) {
+            0 => "repair".to_owned(),
+            1..4 => format!("del key{key}"),
+            _ => format!("put key{key} {step}"),
+        };
+        run(&mut cluster, &command);
+        let before = whole_log(&cluster);
+        assert_eq!(before.obsolete, before.tail.iter().filter(|(_, is_obsolete)| *is_obsolete).count() as u64);
+        for (index, (record, is_obsolete)) in before.tail.iter().enumerate() {
+            let LogRecord::Write(_, "put", _, key, _) = record else { continue };
+            let has_key = |(later, _): &(LogRecord, bool)| matches!(later, LogRecord::Write(.., it, _) if it == key);
+            assert_eq!(*is_obsolete, before.tail[index + 1..].iter().any(has_key), "{record:?}");
+        }
+
+        cluster.advance(Duration::from_millis(60));
+        let after = records(&whole_log(&cluster));
+        for (record, is_obsolete) in before.tail.iter().filter(|(record, _)| !after.contains(record)) {
+            let (LogRecord::Write(_, kind, ..) | LogRecord::Control(_, kind, _)) = record;
+            // Time and merges append clock records, which replace the last one.
+            assert!(*is_obsolete || *kind == "clock", "{record:?}");
+            freed.insert(*kind);
+        }
+    }
+    assert!(["put", "delete", "floor", "promise"].iter().all(|kind| freed.contains(kind)), "{freed:?}");
+}
+
+#[test]
+fn cache_and_explain_match_naive_lru() {
+    let mut cluster = open(1, ClusterConfig { cache_entries: 3, ..small(1) });
+    let mut rng = Rng::from_seed(1);
+    let mut stored = BTreeSet::new();
+    // The most recently used key comes first.
+    let mut cached: Vec<Key> = Vec::new();
+    let mut evictions = 0;
+    for step in 0..300 {
+        let name = format!("key{}", rng.below(6));
+        let key = Key::new(&name).unwrap();
+        let was_cached = cached.iter().position(|it| *it == key).map(|index| cached.remove(index)).is_some();
+        match rng.below(10) {
+            0 => {
+                run(&mut cluster, &format!("del {name}"));
+                // A delete reads the value first, which may evict another.
+                if stored.remove(&name) && cached.len() == 3 {
+                    cached.pop();
+                    evictions += 1;
+                }
+            }
+            1..4 => {
+                run(&mut cluster, &format!("put {name} {step}"));
+                stored.insert(name);
+                cached.splice(..0, was_cached.then_some(key));
+            }
+            _ => {
+                let Response::Explained { explanation, .. } = run(&mut cluster, &format!("explain get {name}")) else {
+                    panic!("no explanation")
+                };
+                let result = match (was_cached, stored.contains(&name)) {
+                    (true, _) => CacheResult::Hit,
+                    (false, true) => CacheResult::Miss,
+                    (false, false) => CacheResult::NoValue,
+                };
+                cached.splice(..0, stored.contains(&name).then_some(key));
+                let evicted = if cached.len() > 3 { cached.pop() } else { None };
+                evictions += u64::from(evicted.is_some());
+                let [lookup] = &explanation.storage.lookups[..] else { panic!("{explanation:?}") };
+                assert_eq!((lookup.result, &lookup.evicted), (result, &evicted), "step {step}");
+            }
+        }
+
+        let shard = cluster.cache_report("node1", 3).unwrap().shards.remove(0);
+        assert!(shard.newest.iter().map(|(key, _)| key).eq(&cached), "step {step}");
+        assert_eq!((shard.oldest.map(|(key, _)| key).as_ref(), shard.evictions), (cached.last(), evictions));
+    }
+    assert!(evictions > 20, "{evictions}");
+}
+
+#[test]
+fn explain_tells_why_a_value_is_not_cached() {
+    for (cache_entries, write, result) in
+        [(0, "put a 1", CacheResult::Disabled), (3, "incr a", CacheResult::Uncacheable)]
+    {
+        let mut cluster = open(1, ClusterConfig { cache_entries, ..small(1) });
+        let Response::Explained { explanation, .. } = run(&mut cluster, &format!("{write}; get a; explain get a"))
+        else {
+            panic!("no explanation")
+        };
+        assert_eq!(explanation.storage.lookups[0].result, result);
+    }
+}
+
+/// Other clients write meanwhile, and their records must not pass for those of the explained put.
+#[test]
+fn explained_appends_are_in_the_logs() {
+    for sync in [SyncPolicy::Always, SyncPolicy::Never] {
+        let mut cluster = open(3, ClusterConfig { sync, ..small(1) });
+        let commands = "advance 50ms; clients 4; advance 5ms; explain put apple red --consistency all";
+        let Response::Explained { explanation, .. } = run(&mut cluster, commands) else { panic!("no explanation") };
+        assert_eq!(explanation.storage.appends.len(), 3);
+        for append in &explanation.storage.appends {
+            let log = records(&cluster.log_report(&append.node, usize::MAX).unwrap());
+            let record = log.iter().find(|record| record.sequence() == append.sequence).unwrap();
+            assert!(matches!(record, LogRecord::Write(_, "put", value, key, _) if key == "apple" && value == "red"));
+            assert!(append.written > Some(append.appended), "{append:?}");
+            assert_eq!(append.synced, append.written.filter(|_| sync == SyncPolicy::Always));
+        }
+    }
+}
+
+#[test]
+fn looking_inside_changes_nothing() {
+    let play = |looks: &str| {
+        let mut cluster = open(3, ClusterConfig { cache_entries: 3, ..small(1) });
+        run(&mut cluster, "clients 3 --keys 20");
+        for _ in 0..100 {
+            run(&mut cluster, &format!("step 7; {looks}"));
+        }
+        cluster.power_loss("node2").unwrap();
+        let logs = ["node1", "node2"].map(|node| cluster.log_report(node, 100).unwrap());
+        (cluster.trace_hash(), logs, cluster.cache_report("node1", 3).unwrap())
+    };
+    assert_eq!(play("log node1; log node2; cache node1"), play(""));
+}
+
+#[test]
+fn long_keys_fit_the_window() {
+    let key = [&[0xff, b'\x1b'][..], "é".repeat(300).as_bytes()].concat();
+    for cache_entries in [3, 100_000] {
+        let mut cluster = open(1, ClusterConfig { cache_entries, ..small(1) });
+        for _ in 0..12 {
+            cluster.put(&key, &key, &RequestOptions::default()).unwrap();
+        }
+        cluster.get(&key, &RequestOptions::default()).unwrap();
+        for commands in ["cache node1", "log node1", "kill node1 --power-loss; restart node1; advance 1s; log node1"] {
+            let response = run(&mut cluster, commands);
+            for width in [40, 80] {
+                let style = TextStyle { terminal: true, color: false, width };
+                let text = String::from_utf8(render_text(&response, style)).unwrap();
+                assert!(text.lines().all(|line| console::measure_text_width(line) <= width), "{text}");
+                assert!(!text.contains('\x1b') && (width < 80 || text.lines().count() < 24), "{text}");
+            }
+        }
+    }
+}
