@@ -110,6 +110,15 @@ export type Member = [name: string, vnodes: number, hue: number | null];
 /** A record of a write-ahead log. Only a write of a key has that key and a version; its text is the value. */
 export type LogRecord = [sequence: number, kind: string, text: Text, key?: Text, version?: Version];
 
+/** A crash took the `count` records after the number `after`. `records` has the last of them. */
+export interface LogLoss {
+  virtual_us: number;
+  power_loss: boolean;
+  after: number;
+  count: number;
+  records: LogRecord[];
+}
+
 export type Event = { virtual_us: number } & (
   | { type: "command"; text: string }
   /** Lines for a fixed-width font. A command can have none or several. */
@@ -139,7 +148,30 @@ export type Event = { virtual_us: number } & (
   /** A sample of the requests that wait at each node, if nodes have a capacity. Nodes without any are left out. */
   | { type: "queues"; lengths: Record<string, number> }
   /** The last of the `total` records in a node's files. `continues`: they directly follow those of its last event. */
-  | { type: "log"; node: string; total: number; continues: boolean; records: LogRecord[] }
+  | {
+      type: "log";
+      node: string;
+      total: number;
+      continues: boolean;
+      records: LogRecord[];
+      /** The number of the last record that is certain to survive a power loss. */
+      synced: number;
+      /** The numbers of the records that have become obsolete, in this event or in those that it continues. */
+      obsolete?: number[];
+      /** The first event after a crash has it, and the first after the restart. A kill that took nothing has none. */
+      lost?: LogLoss;
+    }
+  /** `newest` has the keys that were used last, the latest first. A cache with several shards has no order. */
+  | {
+      type: "cache";
+      node: string;
+      entries: number;
+      capacity: number;
+      hits: number;
+      misses: number;
+      newest: Text[];
+      oldest?: Text;
+    }
   /** `node` coordinates an operation. `sample`: it is one of a simulated client's, and was not typed. */
   | {
       type: "start";

@@ -82,10 +82,25 @@ pageTest("a node shows its write-ahead log at the slider's time", async (page) =
   await node(page, "node1").click();
   await shows(page, ".wal", "epoch 1");
   await button(page, "drop 1%").click();
-  await shows(page, ".details h3", /last 30 of 4\d records/);
+  await shows(page, ".details h3", /last 20 of 4\d records/);
   await shows(page, ".wal tr", /^4\ddeleteb/);
   await page.keyboard.press("End");
   assert.doesNotMatch(await page.textContent(".wal"), /delete/);
+  await shows(page, ".lost-records tr", /^4\ddeleteb.*lost$/);
+});
+
+pageTest("a node shows its cache, and which records are obsolete or not synced", async (page) => {
+  const commands = "advance 1s; mput a 1 b 2 c 3; mget a b; drop 1%; get c; put a 4";
+  await page.goto(save("--nodes", "1", "--cache-entries", "2", "-c", commands));
+  await node(page, "node1").click();
+  await button(page, "drop 1%").click();
+  await shows(page, ".cache", /^Latest firstbaEvicted nexta$/);
+  await page.keyboard.press("End");
+  await shows(page, ".details h3", "Cache: 2 of 2 values, 0 hits, 3 misses");
+  await shows(page, ".cache", /^Latest firstcbEvicted nextb$/);
+  await shows(page, ".wal tr", /puta 1obsolete, not synced$/);
+  await shows(page, ".wal tr", /puta 4not synced$/);
+  await assertAccessible(page);
 });
 
 pageTest("the slider, the buttons and the keys move through time", async (page) => {
