@@ -275,6 +275,11 @@ impl Error {
         }
     }
 
+    /// Returns true if the request has waited in vain for its replicas, whether or not it may have had an effect.
+    pub(crate) fn is_unanswered(&self) -> bool {
+        self.code() == ErrorCode::Timeout || matches!(self, Error::ReplicaDisks { .. }) || self.is_indeterminate()
+    }
+
     /// Rewords the error of a forced removal that has had to wait. Meanwhile the cluster may have given up on its nodes.
     pub(crate) fn after_giving_up(self) -> Error {
         if !matches!(self.code(), ErrorCode::NoLeader | ErrorCode::ChangeInProgress)

@@ -325,13 +325,16 @@ pub struct NodeView {
     pub dead: Vec<Label>,
 }
 
-/// Counts of operations and messages, recorded singly or not.
+/// Counts of requests and messages, recorded singly or not. A request with its retries counts once.
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize)]
 pub struct Activity {
-    /// Operations that succeeded.
+    /// Requests that succeeded.
     pub ok: u64,
-    /// Operations that failed or timed out.
+    /// Requests that had no effect.
     pub failed: u64,
+    /// Writes that may or may not take effect.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub indeterminate: u64,
     /// Stale reads.
     pub stale: u64,
     /// Acknowledged writes that were lost to a conflict or to clock skew.
@@ -340,10 +343,15 @@ pub struct Activity {
     pub messages: u64,
 }
 
+fn is_zero(count: &u64) -> bool {
+    *count == 0
+}
+
 impl AddAssign for Activity {
     fn add_assign(&mut self, other: Activity) {
         self.ok += other.ok;
         self.failed += other.failed;
+        self.indeterminate += other.indeterminate;
         self.stale += other.stale;
         self.lost += other.lost;
         self.messages += other.messages;

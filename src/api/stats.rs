@@ -4,17 +4,16 @@ use hdrhistogram::Histogram;
 
 use super::error::Error;
 use super::report::{OperationKind, OperationMetrics};
-use crate::types::{Duration, ErrorCode};
+use crate::types::Duration;
 
 /// The way in which a client's request has ended. Counters, reports and histories all take it from here.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OpStatus {
     /// It took effect before its end.
     Ok,
-    /// It had no effect, and never will.
+    /// It had no effect, and never will. A read that has timed out is one of these.
     Failed,
-    /// A write may take effect at any time after its start, even after its end, or never. A read counts as this if it
-    /// ends as such a write does.
+    /// A write may take effect at any time after its start, even after its end, or never.
     Indeterminate,
 }
 
@@ -24,8 +23,7 @@ impl OpStatus {
     }
 
     pub(crate) fn of_error(error: &Error) -> OpStatus {
-        let is_unanswered = error.code() == ErrorCode::Timeout || matches!(error, Error::ReplicaDisks { .. });
-        if is_unanswered || error.is_indeterminate() { OpStatus::Indeterminate } else { OpStatus::Failed }
+        if error.is_indeterminate() { OpStatus::Indeterminate } else { OpStatus::Failed }
     }
 
     pub(crate) fn name(self) -> &'static str {

@@ -72,6 +72,19 @@ pub struct WorkloadRequest {
     retries: usize,
     /// True if one of its attempts may have had an effect.
     is_indeterminate: bool,
+    /// True if one of its attempts has waited in vain.
+    was_unanswered: bool,
+}
+
+impl WorkloadRequest {
+    /// Returns the status that the request has if it ends with this answer.
+    pub(crate) fn status_after(&self, answer: Result<&OpReport, &Error>) -> OpStatus {
+        match answer {
+            Ok(_) => OpStatus::Ok,
+            Err(_) if self.is_indeterminate => OpStatus::Indeterminate,
+            Err(error) => OpStatus::of_error(error),
+        }
+    }
 }
 
 /// A write whose loss no later write can hide.
@@ -173,7 +186,16 @@ impl Workload {
         let key = if is_insert { self.keys.next_new() } else { existing };
         let reads_next = !is_write || self.options.ycsb == Some(Ycsb::F);
         let probe = if is_write && self.options.has_probes { Probe::draw(rng) } else { None };
-        WorkloadRequest { key, is_write, probe, reads_next, arrived, retries: 0, is_indeterminate: false }
+        WorkloadRequest {
+            key,
+            is_write,
+            probe,
+            reads_next,
+            arrived,
+            retries: 0,
+            is_indeterminate: false,
+            was_unanswered: false,
+        }
     }
 
     /// Returns the key and the action of a request's next attempt.
@@ -224,15 +246,18 @@ impl Workload {
             Err(error) => error,
         };
 
-        self.errors.add(error);
-        request.is_indeterminate |= OpStatus::of_error(error) == OpStatus::Indeterminate;
+        let status = request.status_after(answer);
+        request.is_indeterminate = status == OpStatus::Indeterminate;
+        request.was_unanswered |= error.is_unanswered();
         if request.retries < self.options.retries && !self.is_stopped && self.take_retry_token() {
             // Full jitter (Brooker, "Exponential Backoff And Jitter", 2015).
             let limit = self.options.backoff.times(1_u64 << request.retries.min(u32::BITS as usize)).min(MAX_BACKOFF);
             request.retries += 1;
             return Some((request, Duration::from_micros(rng.below(limit.as_micros()))));
         }
-        self.end(&request, if request.is_indeterminate { OpStatus::Indeterminate } else { OpStatus::Failed }, now);
+        // Only its last error counts, so that the report has one number for one outage.
+        self.errors.add(error);
+        self.end(&request, status, now);
         None
     }
 
@@ -256,7 +281,7 @@ impl Workload {
     fn end(&mut self, request: &WorkloadRequest, status: OpStatus, now: Duration) {
         let took = now.minus(request.arrived);
         let has_latency = match self.options.load {
-            Load::Clients(_) => status != OpStatus::Failed,
+            Load::Clients(_) => status == OpStatus::Ok || request.was_unanswered,
             Load::Rate(_) => status == OpStatus::Ok,
         };
         let stats = match request.probe {

@@ -14,6 +14,7 @@
 use std::collections::BTreeMap;
 
 use super::Cluster;
+use super::observers::Observers;
 use super::world::World;
 use super::world::event::SimEvent;
 use super::world::queue::EventId;
@@ -132,6 +133,7 @@ impl SimulatedClients {
     fn on_answer(
         &mut self,
         world: &mut World,
+        observers: &mut Observers,
         request: WorkloadRequest,
         answer: Result<&OpReport, &Error>,
         (began, travel): (Time, Duration),
@@ -139,7 +141,12 @@ impl SimulatedClients {
         // Some time must pass, or the clients would keep the clock from ever moving.
         let back = world.now.plus(travel.max(Duration::from_micros(1)));
         let elapsed = world.now.plus(travel).since(self.workload.started);
-        match (self.workload.on_answer(request, answer, elapsed, &mut self.rng), self.workload.options.load) {
+        let status = request.status_after(answer);
+        let next = self.workload.on_answer(request, answer, elapsed, &mut self.rng);
+        if let (None, Some(recorder)) = (&next, &mut observers.recorder) {
+            recorder.count_request(world, status);
+        }
+        match (next, self.workload.options.load) {
             (Some((request, wait)), _) => self.schedule(world, back.plus(wait), Some(request)),
             (None, Load::Clients(clients)) => {
                 let paced = began.plus(PACE.times(clients as u64));
@@ -256,7 +263,13 @@ impl Cluster {
             Ok(id) => drop(clients.waiting.insert(id, Attempt { request, due, travel })),
             Err(error) => {
                 let now = self.world.now;
-                clients.on_answer(&mut self.world, request, Err(&error), (now, PAUSE_AFTER_REFUSAL));
+                clients.on_answer(
+                    &mut self.world,
+                    &mut self.observers,
+                    request,
+                    Err(&error),
+                    (now, PAUSE_AFTER_REFUSAL),
+                );
             }
         }
     }
@@ -280,7 +293,7 @@ impl Cluster {
         }
 
         let began = self.world.now.minus(took);
-        clients.on_answer(&mut self.world, request, answer.as_ref(), (began, travel));
+        clients.on_answer(&mut self.world, &mut self.observers, request, answer.as_ref(), (began, travel));
         self.record_end(id, answer);
         self.end_idle_clients();
         true

@@ -65,7 +65,7 @@ fn claims_hold_for_every_seed() {
         let claims: [&[&str]; 6] = [
             &["(2 of 3 needed)", "\nred\n"],
             &["1,001 keys, stored as 3,003 copies on 3 nodes"],
-            &["\n0 keys moved between the other nodes", " ok, 0 failed, 0 indeterminate"],
+            &["\n0 keys moved between the other nodes", " per second)\n"],
             &["node2 is down", "\ngreen\n"],
             &["node2  red    primary, out of date"],
             &["\nred\nstale: green was acknowledged ", "\ngreen\n", "repaired node2"],

@@ -160,7 +160,7 @@ fn metrics_count_outcomes_per_operation() {
     let metrics = cluster.metrics();
     let told: Vec<_> =
         metrics.operations.iter().map(|kind| (kind.kind.name(), kind.ok, kind.failed, kind.indeterminate)).collect();
-    assert_eq!(told, [("put", 50, 1, 0), ("get", 20, 0, 1), ("del", 1, 0, 0)]);
+    assert_eq!(told, [("put", 50, 1, 0), ("get", 20, 1, 0), ("del", 1, 0, 0)]);
     let counts = cluster.stats().operations;
     let sum: u64 = told.iter().map(|(_, ok, failed, indeterminate)| ok + failed + indeterminate).sum();
     assert_eq!((counts.issued, counts.in_flight), (sum, 0));

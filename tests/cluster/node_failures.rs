@@ -46,7 +46,7 @@ fn quorum_tolerates_only_one_failure() {
     assert_filled(&mut cluster, 10);
     assert_sound(&mut cluster);
     let counts = cluster.stats().operations;
-    assert_eq!((counts.failed, counts.indeterminate, counts.in_flight), (1, 2, 0));
+    assert_eq!((counts.failed, counts.indeterminate, counts.in_flight), (2, 1, 0));
 }
 
 #[test]

@@ -128,7 +128,7 @@ pub struct ClientsReport {
     pub unsent: u64,
     /// The whole time in which requests began. Its failures include those that came later, since a timeout always does.
     pub total: LoadInterval,
-    /// The error that most attempts have got, if any has failed.
+    /// The error with which most requests have ended, if any has.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub frequent_error: Option<FrequentError>,
     /// The error that has ended the run early: a store that somebody else runs had no more room.
@@ -154,7 +154,7 @@ impl ClientsReport {
         let successes: u64 = self.operations.iter().map(|kind| kind.ok).sum();
         match self.options.load {
             Load::Clients(_) => {
-                (successes.saturating_mul(Duration::SECOND.as_micros()) / self.took.as_micros().max(1)) as f64
+                successes as f64 * Duration::SECOND.as_micros() as f64 / self.took.as_micros().max(1) as f64
             }
             Load::Rate(_) => self.total.goodput(),
         }
@@ -167,7 +167,7 @@ pub struct FrequentError {
     /// The first error of this kind. The others may name other nodes and keys.
     #[serde(flatten)]
     pub error: Diagnostic,
-    /// The number of attempts that have got one.
+    /// The number of requests that have ended with one.
     pub count: u64,
 }
 
@@ -186,7 +186,7 @@ pub struct LoadInterval {
     pub attempts: u64,
     /// The requests that succeeded.
     pub successes: u64,
-    /// The requests that ended without success.
+    /// The requests that ended with an error: the failed and the indeterminate ones.
     pub failures: u64,
     /// The median latency of the successes, if there were any.
     #[serde(rename = "p50_us")]

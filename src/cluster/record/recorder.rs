@@ -13,6 +13,7 @@ mod tape;
 mod traffic;
 mod transcript;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use self::keys::{PendingWrite, TypedKeys};
@@ -61,6 +62,8 @@ pub(in crate::cluster) struct Recorder {
     own_operations: u32,
     /// True while a simulated client starts its operation.
     is_client_turn: bool,
+    /// The open operations of simulated clients. These count a request themselves, after its last attempt.
+    attempts: BTreeSet<u64>,
     typed: TypedKeys,
     /// The numbers of writes lost to conflicts and to clock skew that were recorded.
     losses: [u64; 2],
@@ -94,6 +97,13 @@ impl Recorder {
 
     pub fn activity(&self) -> Activity {
         self.tape.totals()
+    }
+
+    /// Counts a request that has ended.
+    pub fn count_request(&mut self, world: &World, status: OpStatus) {
+        let [ok, failed, indeterminate] =
+            [OpStatus::Ok, OpStatus::Failed, OpStatus::Indeterminate].map(|counted| u64::from(status == counted));
+        self.tape.count(world.now, Activity { ok, failed, indeterminate, ..Activity::default() });
     }
 
     /// Returns true for the frequent observations with which [`Recorder::observe`] has nothing to do, to spare the call.
@@ -149,7 +159,7 @@ impl Recorder {
             Observation::Committed { result, .. } => self.on_disk_work(world, result.failure.is_some()),
             Observation::Reported { node, event } => self.on_node_event(world, node, event),
 
-            Observation::Refused(_) => self.tape.count(world.now, Activity { failed: 1, ..Activity::default() }),
+            Observation::Refused(_) if !self.is_client_turn => self.count_request(world, OpStatus::Failed),
             Observation::Requested { id, client } => self.on_start(world, id, client),
             Observation::Answered { id, client, answer } => {
                 self.on_end(world, id, &client.request.key, answer);
@@ -316,6 +326,9 @@ impl Recorder {
         let request = &client.request;
         let key = &request.key;
         self.own_operations = self.own_operations.saturating_add((!self.is_client_turn).into());
+        if self.is_client_turn {
+            self.attempts.insert(op);
+        }
         let is_typed = !self.is_client_turn && self.own_operations <= TYPED_PER_COMMAND;
         let replicas = world.topology.replicas(key.token()).as_slice();
         if self.is_client_turn || self.own_operations <= MARKABLE_PER_COMMAND {
@@ -373,13 +386,13 @@ impl Recorder {
         let is_write = matches!(answer, Ok(OpReport::Written(_)));
         self.tape.end_operation(op, if is_write { version } else { None });
 
-        let ok = u64::from(answer.is_ok());
-        let failed = u64::from(answer.is_err());
-        let stale = u64::from(missed.is_some());
-        self.tape.count(world.now, Activity { ok, failed, stale, ..Activity::default() });
+        if !self.attempts.remove(&op) {
+            self.count_request(world, OpStatus::of(answer));
+        }
 
         let name = ShortKey(key.clone());
         if let Some(missed) = missed {
+            self.tape.count(world.now, Activity { stale: 1, ..Activity::default() });
             let describe = || format!("stale read of {name}: {} was already acknowledged", written(&missed.write));
             self.mark_operation(world, op, key, Sample::Stale, &[None, Some(missed.write.version)], describe);
         } else if let Err(error) = answer {

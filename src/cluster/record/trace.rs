@@ -66,20 +66,28 @@ pub enum EventTopic {
     Repaired,
     /// A change passes to a new leader.
     TakenOver,
+    /// A read has waited in vain.
+    ReadUnanswered,
     /// A few fixed words, which are only hashed and shown.
     Words(&'static str),
 }
 
 impl EventTopic {
-    /// Returns the words that are hashed and shown.
+    /// Returns the words that are shown.
     pub fn name(self) -> &'static str {
         match self {
             EventTopic::Message(kind) => kind.name(),
             EventTopic::Phase(phase) => phase.name(),
             EventTopic::Repaired => "repaired",
             EventTopic::TakenOver => "taken over",
+            EventTopic::ReadUnanswered => "failed",
             EventTopic::Words(words) => words,
         }
+    }
+
+    /// Returns the words that are hashed. They never change, so that saved scripts keep their event hash.
+    fn hashed_name(self) -> &'static str {
+        if self == EventTopic::ReadUnanswered { "indeterminate" } else { self.name() }
     }
 }
 
@@ -106,7 +114,7 @@ impl Trace {
     pub fn record(&mut self, event: TraceEvent) {
         let number_of = |node: Option<NodeId>| node.map_or(u64::MAX, |node| u64::from(node.0));
         let numbers = [event.at.0, number_of(event.node), number_of(event.peer), event.number, event.digest];
-        self.hash_fields(numbers, [event.kind.name(), event.what.name()], event.key.as_ref());
+        self.hash_fields(numbers, [event.kind.name(), event.what.hashed_name()], event.key.as_ref());
         self.total += 1;
 
         if !self.is_hash_only {

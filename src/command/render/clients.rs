@@ -43,14 +43,19 @@ pub fn clients_with_plots(report: &ClientsReport, style: TextStyle) -> (Vec<u8>,
 
 fn figures(out: &mut TextWriter, report: &ClientsReport) {
     let sum = |count: fn(&OperationMetrics) -> u64| report.operations.iter().map(count).sum::<u64>();
-    let ok = grouped(sum(|op| op.ok));
-    let failed = grouped(sum(|op| op.failed));
-    let unknown = grouped(sum(|op| op.indeterminate));
     let clients = match report.options.load {
         Load::Clients(clients) => counted(clients as u64, "client"),
         Load::Rate(_) => "clients".to_owned(),
     };
-    out.lead(&format!("{clients} ended: {ok} ok, {failed} failed, {unknown} indeterminate"));
+    let mut result =
+        format!("{clients} ended: {} ok ({} per second)", grouped(sum(|op| op.ok)), rate(report.goodput()));
+    for (count, status) in [(sum(|op| op.failed), "failed"), (sum(|op| op.indeterminate), "indeterminate")] {
+        if count > 0 {
+            result += &format!(", {} {status}", grouped(count));
+        }
+    }
+    out.lead(&result);
+    errors(out, report);
     by_kind(out, &report.operations);
 
     if let (Some(Stall { requests, threshold, waited }), Load::Clients(clients)) = (report.stall, report.options.load) {
@@ -61,11 +66,10 @@ fn figures(out: &mut TextWriter, report: &ClientsReport) {
         out.line(&format!("stall: {requests} took over {threshold} and used {share} of the clients' time"));
     }
     match report.stale {
-        Some(0) => out.dim("no stale reads"),
-        Some(stale) => out.line(&format!("{} missed an acknowledged write", counted(stale, "stale read"))),
-        None => {}
+        Some(0) if successful_reads(report) > 0 => out.dim("no stale reads"),
+        Some(stale @ 1..) => out.line(&format!("{} missed an acknowledged write", counted(stale, "stale read"))),
+        _ => {}
     }
-    errors(out, report);
     caveats(out, report);
     rates(out, report);
     if !report.intervals.is_empty() {
@@ -91,13 +95,17 @@ fn errors(out: &mut TextWriter, report: &ClientsReport) {
 
 /// Returns the sentence on the most frequent error of a run.
 pub fn frequent_error(FrequentError { error, count }: &FrequentError) -> String {
-    format!("most frequent error ({}): {}", counted(*count, "time"), error.summary())
+    format!("most frequent error ({}): {}", counted(*count, "request"), error.summary())
+}
+
+fn successful_reads(report: &ClientsReport) -> u64 {
+    report.operations.last().map_or(0, |get| get.ok)
 }
 
 /// Names what makes the figures less than they seem.
 fn caveats(out: &mut TextWriter, report: &ClientsReport) {
     let ClientsOptions { keys, value_size, .. } = report.options;
-    let reads = report.operations.last().map_or(0, |get| get.ok);
+    let reads = successful_reads(report);
     if value_size > 0 && report.empty_reads > reads / 10 && report.stopped_by.is_none() {
         let load = format!("clients 8 --workload {} --keys {keys} --value-size {value_size}", Ycsb::Load.name());
         out.line(&format!(
@@ -123,10 +131,8 @@ fn rates(out: &mut TextWriter, report: &ClientsReport) {
     let total = &report.total;
     let is_open = matches!(report.options.load, Load::Rate(_));
     if is_open || report.options.retries > 0 {
-        let [offered, attempts, goodput, failures] = rates_of(total);
-        out.line(&format!(
-            "per second: {offered} offered, {attempts} attempts, {goodput} goodput, {failures} failures"
-        ));
+        let [offered, attempts] = [total.offered, total.attempts].map(|count| rate(total.per_second(count)));
+        out.line(&format!("per second: {offered} offered, {attempts} attempts, {} goodput", rate(report.goodput())));
     }
     if let Some(NodeUtilisation { node, utilisation, queue }) = &total.busiest {
         let waiting = counted(*queue, "request");
@@ -136,8 +142,7 @@ fn rates(out: &mut TextWriter, report: &ClientsReport) {
     if is_open {
         out.dim(&format!("for {}; latency of successes, from their arrival", out.base.timespan(total.to)));
     } else {
-        let rate = counted(report.goodput() as u64, "operation");
-        out.dim(&format!("{rate} per second for {}; latency at the client", out.base.timespan(report.took)));
+        out.dim(&format!("for {}; latency at the client", out.base.timespan(report.took)));
     }
     // Only the clients of a simulated cluster count stale reads.
     if report.stale.is_some() && total.busiest.is_none() {
@@ -145,27 +150,24 @@ fn rates(out: &mut TextWriter, report: &ClientsReport) {
     }
 }
 
-/// Returns offered load, attempts, goodput and failures, each per second.
-fn rates_of(interval: &LoadInterval) -> [String; 4] {
-    [interval.offered, interval.attempts, interval.successes, interval.failures].map(|count| {
-        let rate = interval.per_second(count);
-        // A rare failure must not be rounded to none.
-        if count > 0 && rate < 1.0 { "<1".to_owned() } else { grouped(rate.round() as u64) }
-    })
+/// Formats a number per second. A rare event must not be rounded to none.
+fn rate(per_second: f64) -> String {
+    if per_second > 0.0 && per_second < 1.0 { "<1".to_owned() } else { grouped(per_second.round() as u64) }
 }
 
 fn intervals(out: &mut TextWriter, report: &ClientsReport) {
     let rows = report.intervals.iter().map(|interval| {
-        let [offered, attempts, goodput, failures] = rates_of(interval);
+        let counts = [interval.offered, interval.attempts, interval.successes, interval.failures];
+        let [offered, attempts, goodput, errors] = counts.map(|count| rate(interval.per_second(count)));
         let p99 = interval.p99.map_or("-".to_owned(), timespan);
         let busiest = interval.busiest.as_ref().map(|it| [percent(it.utilisation), grouped(it.queue)]);
         let [busy, queue] = busiest.unwrap_or_default();
-        [duration_literal(interval.to), offered, goodput, p99, failures, attempts, busy, queue]
+        [duration_literal(interval.to), offered, goodput, p99, errors, attempts, busy, queue]
     });
     let has_queues = report.total.busiest.is_some();
     let [busy, queue] = if has_queues { ["busy", "queue"] } else { [""; 2] };
     // A narrow terminal loses the last columns.
-    out.table(["until", "offered", "goodput", "p99", "failures", "attempts", busy, queue], 0, rows);
+    out.table(["until", "offered", "goodput", "p99", "errors", "attempts", busy, queue], 0, rows);
     out.dim(if has_queues {
         "rates are per second; busy and queue are of the busiest node"
     } else {

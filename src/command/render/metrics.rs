@@ -71,7 +71,9 @@ pub(super) fn metrics(out: &mut TextWriter, report: &MetricsReport) {
     out.line(&hints(&report.hints));
     losses(out, "clock skew", &report.lost_to_skew, lost_to_skew);
     losses(out, "conflicts", &report.lost_to_conflict, lost_to_conflict);
-    out.dim("latency of successful operations at the coordinator, in virtual time");
+    if report.operations.iter().any(|op| op.ok > 0) {
+        out.dim("latency of successful operations at the coordinator, in virtual time");
+    }
 }
 
 /// Returns a line such as `9 requests in queues: 7 served, 2 shed, 0 waiting`.
@@ -170,9 +172,14 @@ fn written(write: &WriteSummary, value: impl FnOnce(String) -> String, deletion:
     }
 }
 
+/// Adds a table with a row for each kind of operation that has occurred.
 pub(super) fn by_kind(out: &mut TextWriter, operations: &[OperationMetrics]) {
+    let rows = Vec::from_iter(operations.iter().filter(|op| op.ok + op.failed + op.indeterminate > 0).map(row));
+    if rows.is_empty() {
+        return;
+    }
     let header = ["op", "ok", "failed", "indeterminate", "mean", "p50", "p95", "p99", "max"];
-    out.table(header, 1, operations.iter().map(row));
+    out.table(header, 1, rows);
 }
 
 fn by_coordinator(out: &mut TextWriter, nodes: &[NodeMetrics]) {

@@ -40,7 +40,7 @@ const COUNTERS: [NamedCounter; 10] = [
     ("reads", "successful reads", |cluster| succeeded(cluster, &[OperationKind::Get])),
     ("writes", "acknowledged writes", |cluster| succeeded(cluster, &[OperationKind::Put, OperationKind::Delete])),
     ("commits", "committed transactions", |cluster| succeeded(cluster, &[OperationKind::Transaction])),
-    ("failed", "failed requests", |cluster| cluster.activity().failed),
+    ("failed", "failed requests", |cluster| cluster.activity().failed + cluster.activity().indeterminate),
     ("stale_reads", "stale reads", |cluster| cluster.activity().stale),
     ("lost_writes", "lost writes", |cluster| cluster.activity().lost),
     ("lost_to_skew", "writes lost to clock skew", |cluster| cluster.metrics().lost_to_skew.count),

@@ -2,9 +2,8 @@
 
 use super::EventTopic::{self, Words};
 use super::{EventKind, Trace, TraceEvent};
-use crate::api::OperationKind;
-use crate::api::stage_name;
 use crate::api::stats::OpStatus;
+use crate::api::{Error, OperationKind, stage_name};
 use crate::cluster::world::World;
 use crate::cluster::world::observation::{ChangeOrigin, Crash, FaultUnit, LossCause, Observation, Sink};
 use crate::node::{Durability, NodeEvent};
@@ -119,9 +118,12 @@ fn event_of(world: &World, observation: Observation) -> Option<TraceEvent> {
             }
         }
         Observation::Answered { id, client, answer } => {
-            let what = OpStatus::of(answer).name();
+            let what = match OpStatus::of(answer) {
+                OpStatus::Failed if answer.as_ref().is_err_and(Error::is_unanswered) => EventTopic::ReadUnanswered,
+                status => Words(status.name()),
+            };
             TraceEvent {
-                what: Words(what),
+                what,
                 key: Some(client.request.key.clone()),
                 number: id.0,
                 ..at(client.coordinator, EventKind::Answer)

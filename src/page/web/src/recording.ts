@@ -225,5 +225,14 @@ export type Event = { virtual_us: number } & (
   /** The number of messages in each of `spans` spans of `ms` milliseconds. model/traffic.ts decodes it. */
   | { type: "traffic"; from_ms: number; ms: number; spans: number; code: string }
   /** Counts of everything, kept or not, in the `ms` milliseconds up to this event. Empty spans are left out. */
-  | { type: "counts"; ms: number; ok: number; failed: number; stale: number; lost: number; messages: number }
+  | {
+      type: "counts";
+      ms: number;
+      ok: number;
+      failed: number;
+      indeterminate?: number;
+      stale: number;
+      lost: number;
+      messages: number;
+    }
 );

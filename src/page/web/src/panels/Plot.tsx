@@ -25,7 +25,7 @@ function rates(from: number, to: number): [ok: number, failed: number] {
     if (overlap <= 0) continue;
     const weight = ((overlap / count.ms) * 1000) / (to - start);
     ok += count.ok * weight;
-    failed += count.failed * weight;
+    failed += (count.failed + (count.indeterminate ?? 0)) * weight;
   }
   return [ok, failed];
 }
@@ -76,7 +76,7 @@ export function PlotCaption() {
   return (
     <div class="plot-caption">
       <p class="peak">
-        Up to {number(peak)} operations a second: <span class="ok">— ok</span> <span class="failed">- - failed</span>
+        Up to {number(peak)} operations a second: <span class="ok">— ok</span> <span class="failed">- - errors</span>
       </p>
       <Totals />
       <Messages />
@@ -113,13 +113,16 @@ function Totals() {
   // Counts come at the end of their span. The answers and marks since then are in sight already.
   const recent = run.value.events
     .slice((past.at(-1)?.index ?? -1) + 1, index.value + 1)
-    .map((event) => (event.type === "mark" ? event.kind : event.type === "end" && event.outcome === "ok" && "ok"));
-  const sum = (field: "ok" | "failed" | "stale" | "lost") =>
-    past.reduce((sum, count) => sum + count[field], 0) + recent.filter((kind) => kind === field).length;
+    .map((event) =>
+      event.type === "mark" ? event.kind !== "failed" && event.kind : event.type === "end" && event.outcome,
+    );
+  const sum = (field: "ok" | "failed" | "indeterminate" | "stale" | "lost") =>
+    past.reduce((sum, count) => sum + (count[field] ?? 0), 0) + recent.filter((kind) => kind === field).length;
   return (
     <p class="totals">
-      {number(sum("ok"))} ok, {number(sum("failed"))} failed, {counted(sum("stale"), "stale read")},{" "}
-      {counted(sum("lost"), "lost write")}
+      {number(sum("ok"))} ok, {number(sum("failed"))} failed,{" "}
+      {sum("indeterminate") > 0 && `${number(sum("indeterminate"))} indeterminate, `}
+      {counted(sum("stale"), "stale read")}, {counted(sum("lost"), "lost write")}
     </p>
   );
 }
