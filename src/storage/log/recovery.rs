@@ -51,10 +51,13 @@ pub(super) fn recover(
     let directory = &identity.directory;
     let files = prepare_directory(disk, directory)?;
     let mut known_loss = LostData::Nothing;
+    let mut has_acked_unsynced = false;
     let LogScan { mut segments, superseded, unproven, epoch, mut report, damage } =
         LogScan::run(disk, identity, &files.segments, &options.interrupt, &mut |at, record| {
-            if let RecordBody::Recovering { lost } = record.body {
-                known_loss = lost;
+            match record.body {
+                RecordBody::Recovering { lost } => known_loss = lost,
+                RecordBody::Boot { boot } => has_acked_unsynced = boot.is_some(),
+                _ => {}
             }
             replay(at, record);
         })?;
@@ -74,7 +77,9 @@ pub(super) fn recover(
         None => files.loss,
     };
     // The cache may have dropped the bytes of a failed sync without a reboot, so the boot id would not show the loss.
-    let is_dropped = files.is_unsynced && report.torn.is_some() && options.sync != SyncPolicy::Always;
+    // The run that wrote them may have had a weaker policy than this one.
+    let may_be_acked = has_acked_unsynced || options.sync != SyncPolicy::Always;
+    let is_dropped = files.is_unsynced && report.torn.is_some() && may_be_acked;
     // A new record of a loss would replace one of a worse loss.
     let has_lost_writes = is_dropped && known_loss == LostData::Nothing;
     let loss = loss.max(has_lost_writes.then_some(LossMarker::Writes));

@@ -365,6 +365,18 @@ fn start_rewrites_only_unproven_records() {
     }
 }
 
+/// The boot record says that the dropped records were acknowledged without a sync.
+#[test]
+fn stronger_policy_does_not_hide_dropped_records() {
+    for (boot, is_lost) in [(Some(7), true), (None, false)] {
+        let (below, _) = after_failed_sync(&RecordBody::Boot { boot });
+        let file = below.open("node1/00000000000000000001.wal").unwrap();
+        file.truncate(file.size().unwrap() - 8).unwrap();
+        let (_, _, replayed) = open(&below, options(SyncPolicy::Always, 1 << 20)).unwrap();
+        assert_eq!(matches!(bodies(&replayed).pop(), Some(RecordBody::Recovering { .. })), is_lost);
+    }
+}
+
 #[test]
 fn records_dropped_by_failed_sync_count_as_lost() {
     use record::LostData::{Nothing, Synced, Unsynced};
