@@ -40,4 +40,4 @@ pub use crate::storage::StorageError;
 pub use crate::types::{Condition, Diagnostic, ErrorCode, KeyChange, KeyWrite, Transaction};
 
 #[cfg(feature = "cli")]
-pub use {backend::*, open_transactions::*, report::*, request::*, settings::ClusterSettings, summary::StoredKeys};
+pub use {backend::*, open_transactions::*, report::*, request::*, settings::*, summary::StoredKeys};

@@ -15,7 +15,7 @@
 //! | `check/` | the checkers, which read the observations |
 //! | `record/` | the trace, the metrics and the recording, which read them too |
 //! | `requests.rs`, `workload.rs`, `history.rs` | the clients, and what they saw |
-//! | `admin/`, `change.rs`, `faults.rs` | the operator |
+//! | `admin/`, `change.rs`, `faults.rs`, `settings.rs` | the operator |
 //!
 //! [`Cluster`] owns these parts, and `dispatch.rs` passes each event between them. `observers.rs` joins the world to its
 //! readers; `checking.rs` and `recording.rs` have the commands that ask these. Tests may add one reader from outside
@@ -50,6 +50,7 @@ mod recording;
 mod requests;
 #[allow(missing_docs, reason = "only `internals` exports it")]
 pub(crate) mod rig;
+mod settings;
 mod storage_view;
 pub(crate) mod view;
 mod workload;

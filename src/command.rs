@@ -33,6 +33,7 @@ pub mod paths;
 pub mod render;
 pub mod response;
 pub mod script_header;
+pub mod settings;
 pub mod split;
 pub mod suggest;
 pub mod topics;

@@ -63,6 +63,7 @@ use crate::protocol::transaction::{Conclusion, Phase};
 use crate::protocol::witness::{LogClaim, Witness};
 use crate::ring::topology::{Topology, TopologyCache};
 use crate::storage::StorageError;
+use crate::storage::cache::CacheLimit;
 use crate::storage::disk::Disk;
 use crate::storage::log::SyncPolicy;
 use crate::storage::store::{RecoveredState, Store, StoreOptions};
@@ -326,6 +327,26 @@ impl Node {
         self.replica.set_limits(limits);
         self.agent.set_limits(limits);
         self.hints.window = limits.hint_window;
+    }
+
+    /// Syncs the log, and changes its policy. `boot` is the [boot id](NodeConfig::boot) with which the node has started.
+    ///
+    /// # Errors
+    /// The log has failed, now or earlier.
+    pub fn set_sync(&mut self, policy: SyncPolicy, boot: u128) -> Result<(), StorageError> {
+        let result = self.replica.set_sync(policy, boot);
+        self.update_claim();
+        result
+    }
+
+    /// Changes the number of values in the cache. Returns the number that it has evicted.
+    pub fn set_cache_entries(&mut self, entries: usize) -> usize {
+        self.replica.resize_cache(CacheLimit::Entries(entries))
+    }
+
+    /// Sets [`ResendOptions::hedge`] for later reads.
+    pub fn set_hedge(&mut self, hedge: Option<Duration>) {
+        self.hedge = hedge;
     }
 
     /// Makes the node take legal but rare branches at random, like FoundationDB's `BUGGIFY`. It treats a live replica

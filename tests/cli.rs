@@ -23,6 +23,7 @@ mod readme;
 mod render;
 mod save;
 mod scripts;
+mod settings;
 mod simulate;
 mod ui;
 

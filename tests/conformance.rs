@@ -201,7 +201,17 @@ fn assert_offers(backend: &mut impl Backend, offered: &[&str]) {
         ("waiting", vec!["advance 1ms", "wait failover"]),
         (
             "simulator",
-            vec!["step", "clock", "events", "log node1", "cache node1", "check", "explain put explained yes"],
+            vec![
+                "step",
+                "clock",
+                "events",
+                "log node1",
+                "cache node1",
+                "check",
+                "config",
+                "config hedge 20ms",
+                "explain put explained yes",
+            ],
         ),
         ("faults", vec!["pause node3", "resume node3", "partition node3", "heal", "kill node3"]),
     ];

@@ -5,12 +5,13 @@
 use super::error::Error;
 use super::open_transactions::OpenTransactions;
 use super::report::{
-    CacheReport, ChangeUnderWay, CheckReport, ClientsOptions, EventReport, Explanation, FailoverReport, Fault,
-    FaultReport, HealReport, HealScope, InFlightReport, LeaderReport, LogReport, MembersReport, MetricsView,
+    CacheReport, ChangeUnderWay, CheckReport, ClientsOptions, ClientsReport, EventReport, Explanation, FailoverReport,
+    Fault, FaultReport, HealReport, HealScope, InFlightReport, LeaderReport, LogReport, MembersReport, MetricsView,
     NodeReport, OpReport, Placement, PowerLossReport, ReadReport, ReplicaCopy, RingPlan, RingReport, ServersReport,
     StatsReport, StatusReport, StoppedRequest,
 };
 use super::request::{AdminCommand, AdminResult, KeyRequest};
+use super::settings::{Setting, SettingChange, SettingName};
 use crate::types::{Duration, Key, Levels, MAX_VALUE_CAP, Time};
 
 /// A store of keys. It needs three methods: [`start`](Backend::start), [`poll`](Backend::poll) and
@@ -250,6 +251,9 @@ pub trait RealTime {
 
     /// Starts clients that work while the next commands run. Returns the options that they follow.
     fn start_clients(&mut self, options: ClientsOptions) -> Result<ClientsOptions, Error>;
+
+    /// Ends the clients, and returns their report. Returns `None` if there are none.
+    fn stop_clients(&mut self) -> Option<ClientsReport>;
 }
 
 /// Faults of processes, the network, clocks and disks.
@@ -295,6 +299,19 @@ pub trait Simulator<Pending> {
 
     /// Starts clients that work while virtual time passes.
     fn start_workload(&mut self, options: ClientsOptions) -> Result<(), Error>;
+
+    /// Lets the clients begin no further request, and plays events until they have ended or an interrupt comes. Returns
+    /// false if there are none.
+    fn stop_workload(&mut self) -> bool;
+
+    /// Takes the report of the clients, if they have ended since the previous call.
+    fn workload_report(&mut self) -> Option<ClientsReport>;
+
+    /// Returns the present value of a setting.
+    fn setting(&self, name: SettingName) -> Setting;
+
+    /// Changes a setting for all nodes, including those that start later.
+    fn configure(&mut self, setting: Setting) -> Result<SettingChange, Error>;
 
     /// Returns the hash of all events so far.
     fn trace_hash(&self) -> u64;

@@ -374,7 +374,7 @@ impl Error {
             Self::Contended { may_have_written: false } => {
                 error("busy: the request waited for other updates of the key until its deadline".to_owned())
                     .unchanged()
-                    .hint("try again, with fewer clients on this key; on a slow network, start kvsim with a higher --timeout")
+                    .hint("try again, with fewer clients on this key; on a slow network, raise the timeout (config timeout 5s, or --timeout)")
             }
             Self::NoMajority { of, needed, reachable, missing, is_disk_full, restore } => {
                 let mut votes = format!("{needed} {} needed, {reachable} reachable", answers(*needed));
@@ -454,7 +454,7 @@ impl Error {
                     .hint("try again when some have finished")
             }
             Self::ClientsRunning { clients } => {
-                error(format!("busy: {clients} simulated clients are running")).hint("advance until they have finished")
+                error(format!("busy: {clients} simulated clients are running")).hint("advance until they have finished, or end them: clients stop")
             }
             Self::ChangeInProgress { percent } => error(format!("another ring change is in progress ({percent} %)"))
                 .unchanged()
@@ -497,8 +497,8 @@ impl Error {
             Self::ChangeOverloaded { label } => error(format!(
                 "node '{label}' is overloaded, so the ring change was rolled back"
             ))
-            .hint("it must serve a page of up to 256 KiB within 500 ms: lower the load, or start kvsim with more --capacity \
-                     or --bandwidth"),
+            .hint("it must serve a page of up to 256 KiB within 500 ms: lower the load, raise the capacity (config \
+                     capacity N), or start kvsim with more --bandwidth"),
             Self::ClearNeedsNode { label } => {
                 error(format!("node '{label}' does not answer, and a clear needs every node")).unchanged().hint(before_clear(label))
             }
@@ -670,7 +670,7 @@ pub(crate) fn node_remedy(missing: &[(String, Absence)], restore: Option<&str>) 
         .or_else(|| {
             if_any(
                 |why| *why == Absence::NoAnswer,
-                "start kvsim with a higher --timeout if the nodes are slow (restart any that are down)",
+                "raise the timeout if the nodes are slow (config timeout 5s, or --timeout; restart any that are down)",
             )
         })
         .unwrap_or_else(|| "wait a moment".to_owned())

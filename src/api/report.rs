@@ -544,6 +544,8 @@ pub struct PowerLossReport {
     pub node: String,
     /// Bytes of its log that were not synced. Some or all of them are lost.
     pub unsynced_bytes: u64,
+    /// True if it has synced each write before acknowledging it, and so trusts its log when it restarts.
+    pub syncs_always: bool,
 }
 
 /// The result of restarting a node.

@@ -166,6 +166,12 @@ impl Workload {
         self.is_stopped = true;
     }
 
+    /// Like [`Workload::stop`], and makes `now` the end of the last interval.
+    pub(crate) fn stop_at(&mut self, now: Duration) {
+        self.stop();
+        self.timeline.shorten(now);
+    }
+
     /// Returns true if no request begins at this time or later.
     pub(crate) fn is_over(&self, at: Duration) -> bool {
         self.is_stopped || at >= self.options.duration || self.keys.is_loaded()

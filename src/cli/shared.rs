@@ -6,12 +6,12 @@
 use std::path::PathBuf;
 
 use clap::builder::{PathBufValueParser, PossibleValue, PossibleValuesParser, TypedValueParser};
-use clap::{Args, ValueHint, value_parser};
+use clap::{Args, ValueHint};
 
 use crate::benchmark;
 use crate::cluster::ClusterConfig;
 use crate::command::cluster_flags::{ClusterFlags, SHARED};
-use crate::command::{grammar, paths, units};
+use crate::command::{grammar, paths, settings, units};
 use crate::engine::{EngineKind, EngineSettings};
 use crate::server::node;
 use crate::shell::{LineSource, OutputFormat, SessionOptions};
@@ -66,8 +66,8 @@ pub(super) struct StorageFlags {
     pub(super) recover: Option<String>,
 
     /// Cache size per node, in values [default: 1000]
-    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(..=MAX_CACHE_ENTRIES))]
-    pub(super) cache_entries: Option<u32>,
+    #[arg(long, value_name = "N", value_parser = settings::cache_entries)]
+    pub(super) cache_entries: Option<usize>,
 
     /// Maximum size of a value [default: 1MiB]
     #[arg(long, value_name = "SIZE", value_parser = max_value)]
@@ -95,7 +95,7 @@ pub(super) struct RequestFlags {
     pub(super) write: Option<Level>,
 
     /// Timeout per operation, in virtual time on a simulated cluster [default: 1s]
-    #[arg(long, value_name = "D", value_parser = timeout)]
+    #[arg(long, value_name = "D", value_parser = settings::timeout)]
     pub(super) timeout: Option<Duration>,
 }
 
@@ -190,7 +190,7 @@ impl SharedFlags {
         ClusterConfig {
             // `--nodes` is an option of the session: a data directory may have nodes already.
             nodes: usual.nodes,
-            cache_entries: storage.cache_entries.map_or(usual.cache_entries, |entries| entries as usize),
+            cache_entries: storage.cache_entries.unwrap_or(usual.cache_entries),
             sync: storage.sync.value.unwrap_or(usual.sync),
             max_value: storage.max_value.unwrap_or(usual.max_value),
             recover_prefix: storage.recover.is_some(),
@@ -321,11 +321,6 @@ fn setting(text: &str) -> Result<(String, String), &'static str> {
     Ok((name.to_owned(), value.to_owned()))
 }
 
-fn timeout(text: &str) -> Result<Duration, String> {
-    let timeout = units::duration(text).filter(|time| (Duration::from_micros(1)..=MAX_TIMEOUT).contains(time));
-    timeout.ok_or_else(|| format!("expected {}, above zero and at most 1h", units::DURATION_FORM))
-}
-
 fn room(text: &str) -> Result<u64, String> {
     units::size(text).ok_or_else(|| format!("expected {}", units::SIZE_FORM))
 }
@@ -334,8 +329,3 @@ fn max_value(text: &str) -> Result<usize, String> {
     let size = units::size(text).filter(|size| (1..=MAX_VALUE_CAP as u64).contains(size));
     size.map(|size| size as usize).ok_or_else(|| format!("expected {}, at most 16MiB", units::SIZE_FORM))
 }
-
-/// The limit of `--cache-entries`. More would take gigabytes for the bookkeeping alone.
-const MAX_CACHE_ENTRIES: i64 = 10_000_000;
-/// The limit of `--timeout`. An unanswered request is simulated event by event for this long.
-const MAX_TIMEOUT: Duration = Duration::from_secs(3_600);

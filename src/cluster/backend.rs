@@ -6,9 +6,10 @@ use super::{Cluster, ReplayPoint};
 use crate::api::error::reword_for_plan;
 use crate::api::{
     AdminCommand, AdminResult, Administration, Backend, CacheReport, ChangeUnderWay, CheckReport, ClientsOptions,
-    Error, EventReport, Explanation, FaultInjection, InFlightReport, Inspection, KeyRequest, LeaderReport, LogReport,
-    MembersReport, MetricsView, NodeViews, OpReport, OpenTransactions, Placement, ReplicaCopy, RingPlan, RingReport,
-    Scanned, Simulator, StatsReport, StatusReport, StoppedRequest,
+    ClientsReport, Error, EventReport, Explanation, FaultInjection, InFlightReport, Inspection, KeyRequest,
+    LeaderReport, LogReport, MembersReport, MetricsView, NodeViews, OpReport, OpenTransactions, Placement, ReplicaCopy,
+    RingPlan, RingReport, Scanned, Setting, SettingChange, SettingName, Simulator, StatsReport, StatusReport,
+    StoppedRequest,
 };
 use crate::protocol::envelope::OperationId;
 use crate::types::{Duration, Key, Levels, Time};
@@ -224,6 +225,22 @@ impl Simulator<OperationId> for Cluster {
 
     fn start_workload(&mut self, options: ClientsOptions) -> Result<(), Error> {
         self.start_clients(options)
+    }
+
+    fn stop_workload(&mut self) -> bool {
+        self.stop_clients()
+    }
+
+    fn workload_report(&mut self) -> Option<ClientsReport> {
+        self.take_clients()
+    }
+
+    fn setting(&self, name: SettingName) -> Setting {
+        Cluster::setting(self, name)
+    }
+
+    fn configure(&mut self, setting: Setting) -> Result<SettingChange, Error> {
+        Cluster::configure(self, setting)
     }
 
     fn trace_hash(&self) -> u64 {

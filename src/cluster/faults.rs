@@ -142,8 +142,9 @@ impl FaultInjection for Cluster {
 
     fn cut_power(&mut self, label: &str) -> Result<PowerLossReport, Error> {
         let id = self.prepare_crash(label)?;
+        let syncs_always = self.world.store(id).is_some_and(|store| store.boot().is_none());
         let unsynced_bytes = self.world.cut_power(id, &mut self.observers)?;
-        Ok(PowerLossReport { node: label.to_owned(), unsynced_bytes })
+        Ok(PowerLossReport { node: label.to_owned(), unsynced_bytes, syncs_always })
     }
 
     fn inject(&mut self, fault: Fault) -> Result<FaultReport, Error> {

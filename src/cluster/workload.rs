@@ -13,11 +13,11 @@
 
 use std::collections::BTreeMap;
 
-use super::Cluster;
 use super::observers::Observers;
 use super::world::World;
 use super::world::event::SimEvent;
 use super::world::queue::EventId;
+use super::Cluster;
 use crate::api::workload::{FaultLog, Workload, WorkloadRequest};
 use crate::api::{
     ClientsOptions, ClientsReport, Error, KeyAction, Load, MAX_RATE, NodeUtilisation, OpReport, RequestOptions,
@@ -195,6 +195,23 @@ impl Cluster {
             Load::Rate(rate) => clients.schedule_arrival(world, rate),
         }
         Ok(())
+    }
+
+    /// Lets the simulated clients begin no further request, and plays events until their last one has ended. An interrupt
+    /// ends only that wait. Returns false if no clients are running.
+    pub(crate) fn stop_clients(&mut self) -> bool {
+        let Some(clients) = &mut self.workload.running else { return false };
+        let world = &mut self.world;
+        clients.workload.stop_at(world.now.since(clients.workload.started));
+        clients.schedule_interval_end(world);
+        // A backoff may last a minute. Its request makes its last attempt now.
+        world.queue.move_to(world.now, |event| matches!(event, SimEvent::ClientTurn(_)));
+
+        // This ends, because each attempt has a timeout and none is repeated.
+        while self.workload.running.is_some() && !self.is_interrupted() {
+            self.step_until_stop();
+        }
+        true
     }
 
     /// Takes the report of the simulated clients, if they have ended since the previous call.

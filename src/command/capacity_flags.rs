@@ -56,7 +56,7 @@ pub struct ResendFlags {
 
 /// A value, or `None` for the word `off`.
 #[derive(Clone, Copy, PartialEq, Debug)]
-struct OrOff<T>(Option<T>);
+pub(super) struct OrOff<T>(pub(super) Option<T>);
 
 impl CapacityFlags {
     /// Returns the flags that make `config`. Those that have their default are left out.
@@ -164,11 +164,11 @@ impl fmt::Display for CapacityFlags {
     }
 }
 
-fn rate(text: &str) -> Result<u64, &'static str> {
+pub(super) fn rate(text: &str) -> Result<u64, &'static str> {
     up_to_a_million(text).ok_or("expected requests per second, from 1 to 1M")
 }
 
-fn queue(text: &str) -> Result<usize, &'static str> {
+pub(super) fn queue(text: &str) -> Result<usize, &'static str> {
     up_to_a_million(text).map(|places| places as usize).ok_or("expected a number of requests, from 1 to 1M")
 }
 
@@ -191,7 +191,7 @@ fn miss_cost(text: &str) -> Result<Duration, &'static str> {
         .ok_or("expected a duration from 0ms to 1s (100us, 5ms)")
 }
 
-fn delay(text: &str) -> Result<OrOff<Duration>, &'static str> {
+pub(super) fn delay(text: &str) -> Result<OrOff<Duration>, &'static str> {
     let delay = units::duration(text).filter(|delay| (Duration::from_micros(1)..=MAX_DELAY).contains(delay));
     or_off(text, delay).ok_or("expected a duration from 1us to 1h (10ms, 1s), or off")
 }

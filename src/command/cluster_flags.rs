@@ -5,10 +5,10 @@
 use clap::{Args, value_parser};
 
 use super::capacity_flags::CapacityFlags;
-use super::{CommandError, UsageError, latency};
+use super::{CommandError, UsageError, latency, settings};
 use crate::api::latency::Latency;
 use crate::cluster::ClusterConfig;
-use crate::types::{MAX_COPIES, MAX_NODES, MAX_VNODES};
+use crate::types::{MAX_COPIES, MAX_NODES};
 
 /// The settings of a simulated cluster that were given.
 #[derive(Args, Clone, PartialEq, Debug, Default)]
@@ -57,7 +57,7 @@ pub struct ReplicasFlag {
 #[command(next_help_heading = SHARED)]
 pub struct VnodesFlag {
     /// Virtual nodes (tokens) per node [default: 128]
-    #[arg(id = "vnodes", long, value_name = "N", value_parser = value_parser!(u16).range(1..=i64::from(MAX_VNODES)))]
+    #[arg(id = "vnodes", long, value_name = "N", value_parser = settings::vnodes)]
     pub value: Option<u16>,
 }
 

@@ -29,7 +29,7 @@ pub enum UsageError {
     BadArgument { command: &'static str, usage: String, typed: String, expected: &'static str },
     /// A latency distribution is malformed. `at` counts characters from 1.
     BadLatency { typed: String, at: usize, expected: &'static str },
-    /// A value of a [`Query`](super::Query) is wrong, or conflicts with another.
+    /// A value of a [`Query`](super::Query) or a setting is wrong, or conflicts with another.
     BadQuery { command: &'static str, problem: String, hint: String },
     /// The command has no such flag.
     UnknownFlag { command: &'static str, usage: String, typed: String, nearest: Option<&'static str> },
@@ -47,6 +47,8 @@ pub enum UsageError {
     LineTooLong { max: usize },
     /// A statement has more than `max` words.
     TooManyWords { max: usize },
+    /// `clients stop` has found no clients.
+    NoClients,
     /// `clear --data` lacks `--yes`, and there is no terminal to ask at.
     NotConfirmed,
     /// `remove` names a node, but it is an alias of `del` and deletes keys. A guest cannot remove nodes.
@@ -86,6 +88,7 @@ impl UsageError {
             | Self::BadFlag { command, .. }
             | Self::NotHere { command, .. }
             | Self::BadQuery { command, .. } => Some(command),
+            Self::NoClients => Some("clients"),
             Self::NotConfirmed => Some("clear"),
             Self::NodeOrKey { .. } => Some("del"),
             Self::BadWeight { .. } => Some("addnode"),
@@ -129,6 +132,7 @@ impl UsageError {
                 error(format!("latency: '{typed}' is invalid at character {at}: expected {expected}"))
                     .hint("for example latency uniform:1,3")
             }
+            Self::NoClients => error("no clients are running".to_owned()).hint("clients 10 starts some"),
             Self::BadQuery { command, problem, hint } => error(format!("{command}: {problem}")).hint(hint),
             Self::UnknownFlag { command, usage, typed, nearest } => error(format!("{command} has no flag '{typed}'"))
                 .hint(format!(

@@ -8,7 +8,7 @@ use super::{Command, CommandError, Response, UsageError, bulk, latency, transact
 use crate::api::backend::unsupported;
 use crate::api::{
     AdminCommand, Backend, ChangeUnderWay, Error, Explanation, Fault, Inspection, KeyAction, KeyRequest, MetricsView,
-    OpReport, RealTime, RequestOptions, Scanned, StoppedRequest, WriteReport,
+    OpReport, RealTime, RequestOptions, Scanned, Setting, SettingName, StoppedRequest, WriteReport,
 };
 use crate::types::{Duration, Key, KeyChange, Level, Levels, LimitError, Time};
 
@@ -238,10 +238,15 @@ fn pass_real_time(
             options: store.start_clients(options)?,
             until: Time::after_start(options.duration),
         },
+        TimeCommand::StopClients => {
+            Response::ClientsEnded(Box::new(store.stop_clients().ok_or(UsageError::NoClients)?))
+        }
         // A session judges the history of a real store, and sends no `check` here.
         TimeCommand::Check { .. }
         | TimeCommand::Step { .. }
         | TimeCommand::GoTo { .. }
+        | TimeCommand::ShowSettings { .. }
+        | TimeCommand::Configure(_)
         | TimeCommand::Clock
         | TimeCommand::Events { .. }
         | TimeCommand::Log { .. }
@@ -275,6 +280,12 @@ fn simulate(
             simulator.start_workload(options)?;
             Response::ClientsStarted { options, until: simulator.virtual_time().plus(options.duration) }
         }
+        TimeCommand::StopClients => stop_clients(backend)?,
+        TimeCommand::ShowSettings { name } => {
+            let names = SettingName::ALL.into_iter().filter(|known| name.is_none_or(|name| name == *known));
+            Response::Settings(names.map(|name| simulator.setting(name)).collect())
+        }
+        TimeCommand::Configure(setting) => configure(backend, setting)?,
         TimeCommand::Clock => Response::Clock { now, event_hash: simulator.trace_hash() },
         TimeCommand::Events { limit, node, kind } => {
             Response::Events(simulator.last_events(limit, node.as_deref(), kind.as_deref())?)
@@ -293,6 +304,28 @@ fn simulate(
             }
         }
     })
+}
+
+fn stop_clients(backend: &mut impl Backend) -> Result<Response, CommandError> {
+    let simulator = backend.simulator()?;
+    if !simulator.stop_workload() {
+        return Err(UsageError::NoClients.into());
+    }
+    let holds = ": their last requests end as virtual time advances".to_owned();
+    let report = simulator.workload_report().ok_or(CommandError::Stopped { command: "clients", holds })?;
+    Ok(Response::ClientsEnded(Box::new(report)))
+}
+
+/// Changes a setting, unless that would have no effect.
+fn configure(backend: &mut impl Backend, setting: Setting) -> Result<Response, CommandError> {
+    let simulator = backend.simulator()?;
+    let has_queues = simulator.setting(SettingName::Capacity) != Setting::Capacity(None);
+    if matches!(setting, Setting::Queue(_) | Setting::Shed(Some(_))) && !has_queues {
+        let problem = format!("{} requires a capacity: without one, no request waits", setting.name().name());
+        let hint = "set one first, such as config capacity 1000".to_owned();
+        return Err(UsageError::BadQuery { command: "config", problem, hint }.into());
+    }
+    Ok(Response::Configured(simulator.configure(setting)?))
 }
 
 /// Turns a fault on or off.

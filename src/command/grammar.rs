@@ -20,7 +20,7 @@ pub use table::SPECS;
 
 use super::topics::{self, TOPICS, Topic};
 use super::{UsageError, paths, suggest, units};
-use crate::api::{HealScope, KillStage, Ycsb};
+use crate::api::{HealScope, KillStage, SettingName, Ycsb};
 use crate::cluster::EventKind;
 use crate::types::{Duration, Level, Version, named_enum};
 
@@ -127,6 +127,10 @@ named_enum! {
         Lifetime = "a duration above zero, up to 100 years (10ms, 5s, 2m, 500us, 1.5h)",
         /// A whole number.
         Count = "a whole number below 2^64 (1, 20, 500)",
+        /// A number of clients, or the word `stop`.
+        Clients = "a number of clients (1, 20, 500), or stop",
+        /// The name of a setting.
+        Setting = "one of cache-entries, sync, capacity, queue, shed, hedge, timeout, vnodes",
         /// A whole number, which may be negative.
         Integer = "an integer of 64 bits (1, 20, -5)",
         /// The version of a write.
@@ -192,6 +196,8 @@ impl ArgKind {
             Self::Duration => as_typed(units::duration(text).is_some()),
             Self::Lifetime => as_typed(units::duration(text).is_some_and(|span| span > Duration::ZERO)),
             Self::Count => as_typed(units::whole_number(text).is_some()),
+            Self::Clients => Self::Count.normalize(text).or_else(|| one_of(&["stop"])),
+            Self::Setting => one_of(&SettingName::ALL.map(SettingName::name)),
             Self::Integer => as_typed(text.parse::<i64>().is_ok()),
             Self::Version => as_typed(text.parse::<Version>().is_ok()),
             Self::Level => as_typed(level(text).is_some()),
@@ -237,7 +243,7 @@ impl ArgKind {
             Self::RingChange | Self::Switch | Self::Sides | Self::Scope | Self::Percent | Self::Factor => vec![],
             Self::Offset | Self::DiskState | Self::Stage | Self::EventKind | Self::NodeOrKey => vec![],
             Self::Failover | Self::Integer | Self::Version | Self::Transaction => vec![],
-            Self::Size | Self::Exponent | Self::Workload => vec![],
+            Self::Size | Self::Exponent | Self::Workload | Self::Clients | Self::Setting => vec![],
         }
     }
 }

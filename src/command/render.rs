@@ -13,6 +13,7 @@ mod nodes;
 mod plot;
 mod ring;
 mod ring_change;
+mod settings;
 mod show;
 mod storage;
 mod store;

@@ -7,7 +7,7 @@ use crate::api::{
     AdminResult, CacheReport, ChangeUnderWay, CheckReport, ClientsOptions, ClientsReport, Error, EventReport,
     Explanation, FailoverReport, FaultReport, HealReport, InFlightReport, LeaderReport, LogReport, MembersReport,
     MetricsReport, NodeCounters, OperationKind, Placement, PowerLossReport, ReadReport, ReplicaCopy, RingPlan,
-    RingReport, ServersReport, StatsReport, StatusReport, WriteReport, fields,
+    RingReport, ServersReport, Setting, SettingChange, StatsReport, StatusReport, WriteReport, fields,
 };
 use crate::history::Verdict;
 use crate::types::{Duration, Key, Levels, Time, Value};
@@ -102,6 +102,12 @@ pub enum Response {
     ClientsStarted { options: ClientsOptions, until: Time },
     /// `clients`, when they have ended
     ClientsEnded(Box<ClientsReport>),
+    /// `config`, and `config NAME`
+    Settings(Vec<Setting>),
+    /// `config NAME VALUE`
+    Configured(SettingChange),
+    /// `config vnodes N`, with the largest share of the ring that a node had before, and has now
+    Replayed { change: SettingChange, commands: usize, largest_share: [f64; 2] },
     /// `clock`
     Clock { now: Time, event_hash: u64 },
     /// `events`
@@ -297,6 +303,7 @@ impl Response {
             Response::Checked { report, .. } => &report.notes,
             Response::Show(report) | Response::Stats(report) => &report.notes,
             Response::Members(report) => &report.notes,
+            Response::Configured(change) | Response::Replayed { change, .. } => &change.notes,
             Response::Admin(AdminResult::HandedOver { notes, .. }) | Response::Consistency { notes, .. } => notes,
             Response::Dumped { notes, .. } | Response::Judged { notes, .. } => notes,
             Response::Keys { notes, .. } | Response::Count { notes, .. } | Response::Saved { notes, .. } => notes,

@@ -523,7 +523,11 @@ impl EngineCluster {
         }
         if let Some(others) = &self.clients {
             let message = format!("busy: {} clients are running", others.count());
-            return Err(error(ErrorCode::Unavailable, message, "check waits until they have finished"));
+            return Err(error(
+                ErrorCode::Unavailable,
+                message,
+                "check waits until they have finished; clients stop ends them",
+            ));
         }
         let level_if = |is_used: bool| options.level.filter(|_| is_used);
         self.check_request_levels(level_if(options.reads > 0.0), level_if(options.reads < 1.0))?;
@@ -561,11 +565,6 @@ impl EngineCluster {
             self.retry.pause();
         }
         Some(clients.finish())
-    }
-
-    /// Ends the clients now, and returns their report.
-    pub fn stop_clients(&mut self) -> Option<ClientsReport> {
-        self.clients.take().map(BackgroundClients::finish)
     }
 
     /// Runs each workload on keys of its own, outside the history, and removes these keys.

@@ -19,8 +19,9 @@ use crate::protocol::message::{Origin, Refusal, Reply, Request};
 use crate::protocol::witness::{LogMark, Witness};
 use crate::ring::topology::{Topology, TopologyCache};
 use crate::storage::StorageError;
+use crate::storage::cache::CacheLimit;
 use crate::storage::disk::Disk;
-use crate::storage::log::{LogIdentity, LogPosition};
+use crate::storage::log::{LogIdentity, LogPosition, SyncPolicy};
 use crate::storage::store::{Lookup, PutResult, RecoveredState, Store, StoreOptions, StoreRefusal};
 use crate::types::ErrorCode;
 use crate::types::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -234,6 +235,20 @@ impl Replica {
         }
         self.store.log_boot(current).map_err(storage_error)?;
         self.store.sync()
+    }
+
+    /// Changes the sync policy during the machine's `boot`. After an error the log has failed, and acknowledges nothing more.
+    pub(super) fn set_sync(&mut self, policy: SyncPolicy, boot: u128) -> Result<(), StorageError> {
+        // The boot id may leave the log only after all writes that were acknowledged under it are on the disk. Otherwise a
+        // power loss could keep that record and take one of them, and the node would not know.
+        self.store.sync()?;
+        self.begin_boot(boot, policy != SyncPolicy::Always)?;
+        self.store.set_sync(policy);
+        Ok(())
+    }
+
+    pub(super) fn resize_cache(&mut self, limit: CacheLimit) -> usize {
+        self.store.resize_cache(limit)
     }
 
     /// Returns `true` if the replica may have entries outside its own ranges that it has not handed over. No other

@@ -4,7 +4,7 @@
 
 use std::collections::VecDeque;
 
-use crate::api::{DiskFault, HealScope, KillStage, Ycsb};
+use crate::api::{DiskFault, HealScope, KillStage, SettingName, Ycsb};
 use crate::cluster::EventKind;
 use crate::command::escape;
 use crate::command::grammar::{self, ArgKind, SPECS, Spec};
@@ -139,6 +139,8 @@ impl CursorWord<'_> {
             (_, Some(ArgKind::Level)) => Level::ALL.iter().map(|level| level.name().to_owned()).collect(),
             (_, Some(ArgKind::Switch)) => vec!["on".to_owned(), "off".to_owned()],
             (_, Some(ArgKind::Failover)) => vec!["failover".to_owned()],
+            (_, Some(ArgKind::Clients)) => vec!["stop".to_owned()],
+            (_, Some(ArgKind::Setting)) => SettingName::ALL.map(|name| name.name().to_owned()).into(),
             (_, Some(ArgKind::Scope)) => HealScope::ALL.map(|scope| scope.name().to_owned()).into(),
             (_, Some(ArgKind::EventKind)) => EventKind::ALL.map(|kind| kind.name().to_owned()).into(),
             (_, Some(ArgKind::Stage)) => KillStage::ALL.map(|at| at.name().to_owned()).into(),

@@ -17,7 +17,7 @@ use super::simulated::SimSession;
 use super::spinner::ReleaseNote;
 use super::{CtrlC, OutputFormat, Printer, SessionStatus, ShellError, benchmark, demo, engine};
 use crate::api::backend::unsupported;
-use crate::api::{Backend, Error, OpenTransactions};
+use crate::api::{Backend, Error, OpenTransactions, RealTime};
 use crate::calculators;
 use crate::command::grammar::{
     BulkCommand, DataCommand, HelpSubject, InspectCommand, OperatorCommand, SessionCommand, Spec,
@@ -653,6 +653,19 @@ impl Session {
                 let simulated = subject.require_simulated()?;
                 let _note = ReleaseNote::start();
                 output.with_spinner(Some(spec.name), |output| simulated.back(count, text, output))?
+            }
+            SessionCommand::Replay { vnodes } => {
+                let simulated = subject.require_simulated()?;
+                // A lesson has a cluster of its own, in memory.
+                if self.data_dir.is_some() && self.lesson.is_none() {
+                    let instead =
+                        "a directory keeps its ring; run kvsim --ephemeral for a cluster in memory".to_owned();
+                    return Err(
+                        UsageError::NotHere { command: "config vnodes", place: "a data directory", instead }.into()
+                    );
+                }
+                let _note = ReleaseNote::start();
+                output.with_spinner(Some(spec.name), |_| simulated.set_vnodes(vnodes, text))?
             }
             SessionCommand::Benchmark { ops } => {
                 benchmark::run(ops, &subject.require_simulated()?.cluster, output, interrupt, is_prompt)?

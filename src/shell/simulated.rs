@@ -5,14 +5,14 @@ mod branch;
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
 
-use self::branch::Branch;
+use self::branch::{Branch, EarlierRing};
 use super::demo::ChapterStep;
 use super::save::{SaveTarget, SessionExport};
 use super::undo::{UndoLog, is_refusal};
 use super::{CtrlC, Printer, verdict};
 use crate::api::latency::Latency;
 use crate::api::recording::{AsText, RecordedEvent, ShortKey};
-use crate::api::{AdminResult, Backend, Error, FailedStep, OpenReport, RequestOptions, Spoils};
+use crate::api::{AdminResult, Backend, ClientsReport, Error, FailedStep, OpenReport, RequestOptions, Spoils};
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::capacity_flags::CapacityFlags;
 use crate::command::findings::Findings;
@@ -37,6 +37,8 @@ pub struct SimSession {
     checkpoint_position: u64,
     /// The courses of the session that the page has left, the latest last.
     pub branches: VecDeque<Branch>,
+    /// The rings that `config vnodes` has replaced since the checkpoint, the latest last.
+    earlier_rings: Vec<EarlierRing>,
 }
 
 /// The picture that `save FILE.svg` writes.
@@ -46,6 +48,15 @@ enum Picture {
     /// The last join or removal.
     Movement,
     Svg(String),
+}
+
+impl Picture {
+    /// Returns the plots of a report, if it has any.
+    fn of_clients(report: &ClientsReport) -> Option<Picture> {
+        let (_, plots) = clients_with_plots(report, TextStyle::default());
+        let findings = Findings { headline: "The clients over time".to_owned(), plots, ..Findings::default() };
+        (!findings.plots.is_empty()).then(|| Picture::Svg(svg::findings(&findings)))
+    }
 }
 
 impl SimSession {
@@ -65,6 +76,7 @@ impl SimSession {
             running_since: None,
             checkpoint_position: 0,
             branches: VecDeque::new(),
+            earlier_rings: Vec::new(),
         };
         Ok((Box::new(session), opened))
     }
@@ -88,13 +100,14 @@ impl SimSession {
 
     /// Executes a `back` that was typed as `text`.
     pub fn back(&mut self, count: usize, text: &str, out: &mut Printer) -> Result<Response, CommandError> {
-        let undone = self.undo.back(&mut self.cluster, count, &mut |milestone| out.bar(milestone))?;
+        let undone = self.undo_changes(count, &mut |milestone| out.bar(milestone))?;
         // `back` is refused once a command has found no room in the log.
         Ok(self.went_back(text, undone, 0))
     }
 
     fn went_back(&mut self, text: &str, undone: Vec<String>, unlogged: usize) -> Response {
         self.picture = Picture::Ring(None);
+        self.keep_rings();
         self.script.push(text);
         // The rewind has cut the transcript, and with it the record of this command.
         self.record_command(text);
@@ -135,6 +148,7 @@ impl SimSession {
             Ok(Response::Explained { operation, key, put, explanation, .. }) => {
                 Picture::Svg(svg::explanation(operation.name(), key, put.as_deref(), explanation))
             }
+            Ok(Response::ClientsEnded(report)) if let Some(picture) = Picture::of_clients(report) => picture,
             _ => return answer,
         };
         answer
@@ -207,13 +221,8 @@ impl SimSession {
     /// Prints the report of simulated clients, if they have ended meanwhile.
     pub fn report_ended_clients(&mut self, output: &mut Printer) -> io::Result<()> {
         let Some(report) = self.cluster.take_clients() else { return Ok(()) };
-        let (_, plots) = clients_with_plots(&report, TextStyle::default());
-        if !plots.is_empty() {
-            self.draw_findings(&Findings {
-                headline: "The clients over time".to_owned(),
-                plots,
-                ..Findings::default()
-            });
+        if let Some(picture) = Picture::of_clients(&report) {
+            self.picture = picture;
         }
         let response = Response::ClientsEnded(Box::new(report));
         self.stop_time();
@@ -313,10 +322,15 @@ impl SimSession {
         self.script.checkpoint = self.script.lines.len();
         self.checkpoint_position = self.cluster.transcript_position();
         self.branches.clear();
+        self.earlier_rings.clear();
     }
 
     /// Undoes the commands since the checkpoint. Returns false if there are none.
     pub fn return_to_checkpoint(&mut self) -> Result<bool, CommandError> {
+        if self.restore_first_ring()? {
+            self.script.lines.truncate(self.script.checkpoint);
+            return Ok(true);
+        }
         let has_changes = self.undo.entries.len() > self.undo.checkpoint;
         if has_changes {
             self.undo.rewind(&mut self.cluster, self.undo.checkpoint, None, &mut |_| Ok(()))?;

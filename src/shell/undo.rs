@@ -63,7 +63,7 @@ struct UnloggedCommands {
 #[derive(Clone)]
 pub struct UndoEntry {
     /// The command as it was typed.
-    text: String,
+    pub text: String,
     command: Command,
     effect: Effect,
     impact: Impact,
@@ -223,12 +223,16 @@ impl UndoLog {
         self.reach().map_or(Ok(()), |why| Err(cannot_undo(&why, "use goto with that time, or with an earlier one")))
     }
 
+    /// Returns the indices of the entries that `back` counts.
+    pub fn changes(&self) -> Vec<usize> {
+        let entries = self.entries.iter().enumerate().skip(self.checkpoint);
+        entries.filter(|(_, entry)| entry.impact == Impact::Change).map(|(at, _)| at).collect()
+    }
+
     /// Undoes the last `count` commands that changed the cluster or a transaction, and everything after them.
     pub fn back(&mut self, cluster: &mut Cluster, count: usize, progress: ProgressFn<'_>) -> Undone {
         self.check_complete()?;
-        let entries = self.entries.iter().enumerate().skip(self.checkpoint);
-        let changes: Vec<usize> =
-            entries.filter(|(_, entry)| entry.impact == Impact::Change).map(|(at, _)| at).collect();
+        let changes = self.changes();
         let first = changes.len().checked_sub(count).and_then(|at| changes.get(at));
         let first = first.ok_or(UsageError::NothingToUndo { asked: count, there: changes.len() })?;
         self.rewind(cluster, *first, None, progress)
@@ -283,7 +287,7 @@ impl UndoLog {
         if let Some(stopped) = self.entries.iter().find(|entry| entry.stop.is_some() && entry.effect == Effect::Writes)
         {
             let why = format!("'{}' was stopped in the middle", escape::abbreviated(stopped.text.as_bytes()));
-            return Err(cannot_undo(&why, "go back to before that command, then move the slider again"));
+            return Err(cannot_undo(&why, "go back to before that command, then change the ring again"));
         }
         let ends = self.entries.iter().skip(1).map(|next| next.began).chain([now]);
         let command = |(entry, ended): (&UndoEntry, Time)| match (entry.stop, ended.since(entry.began)) {

@@ -64,6 +64,12 @@ impl CacheLimit {
         }
     }
 
+    /// Returns the capacity of one of `count` shards. The first ones take the remainder, so that the shares add up.
+    fn share(self, index: usize, count: usize) -> usize {
+        let capacity = self.capacity();
+        (capacity / count + usize::from(index < capacity % count)).min(u32::MAX as usize)
+    }
+
     fn shards(self) -> usize {
         let shards = match self {
             CacheLimit::Entries(entries) if entries < SHARDED_FROM => 1,
@@ -96,12 +102,32 @@ pub struct CacheStats {
 impl Cache {
     /// Creates an empty cache. Its capacity may be 0. Memory is allocated as values arrive.
     pub fn new(limit: CacheLimit) -> Cache {
-        let capacity = limit.capacity();
         let count = limit.shards();
-        // The first shards take the remainder, so that the shares add up to the capacity.
-        let share = |index: usize| (capacity / count + usize::from(index < capacity % count)).min(u32::MAX as usize);
-        let shard = |index| CacheLine(Mutex::new(CacheShard { capacity: share(index), ..CacheShard::default() }));
+        let shard =
+            |index| CacheLine(Mutex::new(CacheShard { capacity: limit.share(index, count), ..CacheShard::default() }));
         Cache { shards: (0..count).map(shard).collect(), limit }
+    }
+
+    /// Changes the limit, and evicts the least recently used values until the rest fits. Returns their number.
+    ///
+    /// The limit must count the same thing as before. If it is too small for the present shards, all values are evicted: an
+    /// index is valid only in its own shard.
+    pub fn resize(&mut self, limit: CacheLimit) -> usize {
+        let before = self.stats();
+        if limit.shards() < self.shards.len() {
+            *self = Cache::new(limit);
+            let mut first = lock(&self.shards[0].0);
+            (first.hits, first.misses) = (before.hits, before.misses);
+            return before.entries;
+        }
+
+        self.limit = limit;
+        for (index, line) in self.shards.iter().enumerate() {
+            let mut shard = lock(&line.0);
+            shard.capacity = limit.share(index, self.shards.len());
+            shard.evict(limit);
+        }
+        before.entries - self.stats().entries
     }
 
     /// Returns the value of this version if it is still at `index`, and marks it as used. Counts a hit or a miss.
@@ -184,7 +210,7 @@ impl Cache {
         self.shard(key).misses += 1;
     }
 
-    /// Returns the limit that it was created with.
+    /// Returns its limit.
     pub fn limit(&self) -> CacheLimit {
         self.limit
     }

@@ -29,7 +29,7 @@
 
 use super::cache::{Cache, CacheIndex, CacheLimit};
 use super::disk::Disk;
-use super::log::{Location, Log, LogIdentity, LogOptions, LogPosition, LogRecovery, SegmentInfo};
+use super::log::{Location, Log, LogIdentity, LogOptions, LogPosition, LogRecovery, SegmentInfo, SyncPolicy};
 use super::record::{HEADER_BYTES, LostData, Record, RecordBody, format_of};
 use super::table::{Shard, ShardGuard, Slot, Table};
 use super::{StorageError, lock, try_lock};
@@ -348,6 +348,16 @@ impl Store {
     /// Writes and syncs all staged records, under every policy.
     pub fn sync(&self) -> Result<(), StorageError> {
         self.log.sync()
+    }
+
+    /// See [`Log::set_sync`].
+    pub fn set_sync(&mut self, policy: SyncPolicy) {
+        self.log.set_sync(policy);
+    }
+
+    /// See [`Cache::resize`].
+    pub fn resize_cache(&mut self, limit: CacheLimit) -> usize {
+        self.cache.resize(limit)
     }
 
     /// Returns the last sequence number that is certain to survive a power loss.

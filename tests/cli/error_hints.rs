@@ -256,7 +256,8 @@ fn e201_partitioned_commit_succeeds_via_another_node() {
 fn e201_slow_commit_succeeds_with_higher_timeout() {
     let slow = format!("latency 300ms; {COMMIT}");
     let stderr = text(&run(&slow, &[]).stderr).to_string();
-    assert_advises(&stderr, "KV-E201", "a higher --timeout");
+    assert_advises(&stderr, "KV-E201", "config timeout 5s, or --timeout");
+    assert!(run(&format!("config timeout 5s; {slow}"), &[]).status.success());
     assert!(!stderr.contains("bring"), "{stderr}");
     assert!(run(&slow, &["--timeout", "2s"]).status.success());
 }

@@ -156,6 +156,22 @@ fn custom_exercises_are_graded_in_order() {
 }
 
 #[test]
+fn exercise_can_change_virtual_nodes() {
+    let lesson = "# chapter: One\n# with: --nodes 5 --vnodes 1\n#: Uneven.\nput a 1\n\
+                  # exercise: Make it even.\n# goal: largest_share < 30%\n";
+    assert_eq!(mark(lesson, "config vnodes 2\nconfig vnodes 64").0, 0);
+
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join("own"), lesson).unwrap();
+    let commands = "lesson own; config vnodes 2; back 2; again; config vnodes; get a -q; save a.jsonl";
+    let output = kvsim(folder.path()).args(["--data-dir", "data", "-c", commands]).output().unwrap();
+    assert!(text(&output.stderr).contains("only 1 change"), "{output:?}");
+    assert!(text(&output.stdout).contains("vnodes 1\na node has 1 virtual node\n1\n"), "{output:?}");
+    let recording = fs::read_to_string(folder.path().join("a.jsonl")).unwrap();
+    assert!(recording.contains("Uneven.") && recording.contains("Make it even."));
+}
+
+#[test]
 fn exercise_allows_looking_and_waiting() {
     let lesson = "# chapter: One\n# exercise: Kill a node.\n# allowed: kill\n# goal: nodes_down = 1\n";
     let answer = "nodes; consistency; wait failover; balance --vnodes 1; explain get a; consistency one; kill node1";

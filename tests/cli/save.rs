@@ -40,7 +40,7 @@ fn of<'a>(events: &'a [Value], kind: &'a str) -> impl DoubleEndedIterator<Item =
 }
 
 fn counted(events: &[Value], field: &str) -> u64 {
-    of(events, "counts").map(|counts| counts[field].as_u64().unwrap()).sum()
+    of(events, "counts").map(|counts| counts[field].as_u64().unwrap_or(0)).sum()
 }
 
 fn assert_connected(events: &[Value]) {
@@ -198,6 +198,43 @@ fn recording_does_not_change_a_run() {
         assert_eq!(events[0]["event_hash"], format!("{:016x}", unrecorded.hash));
         assert_connected(&events);
     }
+}
+
+/// Reads time out, and writes are indeterminate. Each request is tried twice.
+#[test]
+fn outage_has_one_count() {
+    let commands = "config timeout 20ms; clients --rate 200 --retries 1 --for 200ms; advance 100ms; \
+                    latency 50ms; advance 1s";
+    let report = crate::cli::json(commands, &[]).0.pop().unwrap();
+    let [put, get] = [0, 1].map(|kind| &report["operations"][kind]);
+    let [failed, indeterminate] = [&get["failed"], &put["indeterminate"]].map(|count| count.as_u64().unwrap());
+    assert!(failed > 0 && indeterminate > 0 && put["failed"] == 0 && get["indeterminate"] == 0, "{report}");
+    assert_eq!(report["total"]["failures"], failed + indeterminate);
+    assert_eq!(report["frequent_error"]["count"], failed.max(indeterminate));
+
+    let (recording, output) = saved("a.jsonl", &["-c", commands]);
+    assert!(
+        output.contains(&format!(" per second), {failed} failed, {indeterminate} indeterminate\nmost")),
+        "{output}"
+    );
+    let events = objects(recording.as_bytes());
+    let on_page = ["ok", "failed", "indeterminate"].map(|field| counted(&events, field));
+    assert_eq!(on_page, [put["ok"].as_u64().unwrap() + get["ok"].as_u64().unwrap(), failed, indeterminate]);
+}
+
+#[test]
+fn saved_script_repeats_settings() {
+    let commands = "put a 1; config sync always; config vnodes 4; put b 1; config vnodes 8; back; config hedge off; \
+                    clients 2; advance 5ms; clients stop";
+    let (script, _) = saved("a.kvsim", &["-c", commands]);
+    let folder = tempdir().unwrap();
+    fs::write(folder.path().join("a.kvsim"), &script).unwrap();
+    let (again, _) = saved("b.kvsim", &["run", folder.path().join("a.kvsim").to_str().unwrap()]);
+    assert_eq!(again, script, "its last line is the event hash");
+
+    let events = events("put a 1; config sync always; config vnodes 4");
+    let recorded = Vec::from_iter(of(&events, "command").map(|command| &command["text"]));
+    assert_eq!(recorded, ["put a 1", "config sync always", "config vnodes 4"]);
 }
 
 #[test]

@@ -150,9 +150,9 @@ impl Watcher {
     }
 
     /// Notes that the power of a node has failed.
-    pub fn on_power_loss(&mut self, node: NodeId) {
+    pub fn on_power_loss(&mut self, world: &WorldView, node: NodeId) {
         let confirmations = self.confirmations(node);
-        confirmations.has_lost_power = true;
+        confirmations.has_lost_power |= world.config.sync != SyncPolicy::Always;
         confirmations.unsynced.clear();
         for known in confirmations.keys.values_mut() {
             known.due = known.synced;
@@ -177,7 +177,7 @@ impl Watcher {
         confirmations.has_noticed_damage = world.has_lost_vote(node);
 
         // Recovering is normal after a power loss that could take unsynced writes. A lost vote never is.
-        let may_have_lost = confirmations.has_lost_power && world.config.sync != SyncPolicy::Always;
+        let may_have_lost = confirmations.has_lost_power;
         let has_lost_data = world.has_lost_vote(node) || (world.is_recovering(node) && !may_have_lost);
         if !confirmations.was_damaged && (found_damage || has_lost_data) {
             let found = if found_damage { "a damaged log" } else { "that it has lost records" };

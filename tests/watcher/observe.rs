@@ -94,7 +94,7 @@ impl Watcher {
                 self.note_stored_state(world, node, crash);
                 self.before_crash(world, crash);
             }
-            Observation::Crashed { node, crash: Crash::PowerLoss | Crash::Rollback } => self.on_power_loss(node),
+            Observation::Crashed { node, crash: Crash::PowerLoss | Crash::Rollback } => self.on_power_loss(world, node),
             Observation::Damaging(node) => self.before_damage(world, node),
             Observation::Damaged { node, .. } => self.on_damage(node),
             Observation::Partitioned(_) | Observation::FaultChanged { .. } => self.on_faults_changed(world),

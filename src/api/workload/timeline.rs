@@ -49,6 +49,11 @@ impl Timeline {
         }
     }
 
+    /// Lets the last interval end at `end`, unless it ends earlier.
+    pub fn shorten(&mut self, end: Duration) {
+        self.duration = self.duration.min(end);
+    }
+
     pub fn interval_end(&self) -> Option<Duration> {
         let from = self.current.from;
         (from < self.duration).then(|| from.plus(self.every).min(self.duration))

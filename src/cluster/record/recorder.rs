@@ -99,6 +99,11 @@ impl Recorder {
         self.tape.totals()
     }
 
+    /// Records the state after a change of a setting, which may have synced logs or emptied caches.
+    pub fn on_configured(&mut self, world: &World) {
+        self.on_disk_work(world, true);
+    }
+
     /// Counts a request that has ended.
     pub fn count_request(&mut self, world: &World, status: OpStatus) {
         let [ok, failed, indeterminate] =

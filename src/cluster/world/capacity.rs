@@ -199,7 +199,8 @@ impl World {
 
     /// Begins to serve the first request of a node that is not shed.
     fn serve_next(&mut self, node: NodeId, sink: &mut impl Sink) {
-        let Some(capacity) = self.config.capacity else { return };
+        // Requests that were queued before the capacity was turned off are served at once.
+        let capacity = self.config.capacity.unwrap_or(Capacity::new(u64::MAX));
         let now = self.now;
         while let Some(queue) = self.nodes.get_mut(&node).map(|host| &mut host.queue)
             && let Some(request) = queue.waiting.pop_front()

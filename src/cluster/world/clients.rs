@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::World;
 use super::event::SimEvent;
+use super::{BOOTED_BEFORE, World};
 use crate::api::OperationCounts;
 use crate::node::ClientRequest;
 use crate::protocol::envelope::OperationId;
@@ -29,6 +29,13 @@ pub struct PendingClient {
     pub epoch: Epoch,
 }
 
+impl PendingClient {
+    /// Returns the time that the request was given. The cluster's timeout may have changed since.
+    pub(crate) fn timeout(&self) -> Duration {
+        self.request.deadline.since(self.started.plus(BOOTED_BEFORE))
+    }
+}
+
 impl PendingClients {
     pub(crate) fn counts(&self) -> OperationCounts {
         OperationCounts { in_flight: self.open.len() as u64, ..self.counts }
@@ -44,7 +51,7 @@ impl World {
     /// Schedules timeouts for the clients of a coordinator that has died or is paused.
     pub(crate) fn orphan_clients_of(&mut self, node: NodeId) {
         for (id, started) in self.clients.of(node) {
-            let deadline = started.plus(self.clients.open[&id].request.op.timeout(self.config.timeout));
+            let deadline = started.plus(self.clients.open[&id].timeout());
             self.queue.schedule(deadline.max(self.now), SimEvent::ClientTimeout(id));
         }
     }

@@ -91,6 +91,21 @@ impl<E> EventQueue<E> {
         was_pending
     }
 
+    /// Makes the events that pass `filter` due at the time `at`, in their order. Their ids become invalid. O(events).
+    pub fn move_to(&mut self, at: Time, filter: impl Fn(&E) -> bool) {
+        let passes =
+            |id: &EventId| matches!(&self.events[id.slot], Some((own, event)) if *own == id.sequence && filter(event));
+        let mut ids = Vec::from_iter(self.order.iter().map(|Reverse(id)| *id).filter(passes));
+        ids.sort_unstable();
+        for id in ids {
+            if let Some(event) = self.take(id) {
+                self.stale += 1;
+                self.schedule(at, event);
+            }
+        }
+        self.drop_stale();
+    }
+
     /// Returns the time of the next event.
     pub fn next_at(&self) -> Option<Time> {
         self.order.peek().map(|Reverse(id)| id.at)

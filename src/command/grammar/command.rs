@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use super::HelpSubject;
 use super::query::Query;
 use crate::api::{
-    ClientsOptions, DiskFault, FailedStep, HealScope, KeyAction, KillStage, OperationKind, RequestOptions, Spoils,
+    ClientsOptions, DiskFault, FailedStep, HealScope, KeyAction, KillStage, OperationKind, RequestOptions, Setting,
+    SettingName, Spoils,
 };
 use crate::types::{Duration, KeyChange, Level, Time};
 
@@ -161,6 +162,12 @@ pub enum TimeCommand {
     GoTo { time: Time },
     /// `clients N [--mix R/W] [--for D] [--consistency L]`
     Clients(ClientsOptions),
+    /// `clients stop`
+    StopClients,
+    /// `config [NAME]`
+    ShowSettings { name: Option<SettingName> },
+    /// `config NAME VALUE`, except for `vnodes`
+    Configure(Setting),
     /// `clock`
     Clock,
     /// `events [N] [--node ID] [--kind K]`: the latest `limit` events that match.
@@ -190,6 +197,8 @@ pub enum SessionCommand {
     Exit,
     /// `back [N]`
     Back { count: usize },
+    /// `config vnodes N`
+    Replay { vnodes: u16 },
     /// `check --history`
     CheckHistory,
     /// `save FILE [--yes]`. The extension decides the format. If `confirmed`, an existing file is overwritten.
@@ -255,7 +264,7 @@ impl Command {
             | Command::Operator(O::PlanAddNode { .. } | O::Repair | O::ClearData { .. } | O::Consistency { .. })
             | Command::Fault(F::Heal { .. } | F::Drop { .. } | F::Duplicate { .. } | F::Latency { .. })
             | Command::Time(T::Advance { .. } | T::WaitFailover | T::Step { .. } | T::GoTo { .. } | T::Clients(_))
-            | Command::Time(T::Clock | T::Check { .. })
+            | Command::Time(T::Clock | T::Check { .. } | T::StopClients | T::ShowSettings { .. } | T::Configure(_))
             | Command::Session(_) => Vec::new(),
         }
     }
@@ -279,7 +288,7 @@ impl Command {
             S::ClearScreen | S::Timing { .. } | S::History { .. } | S::Exit | S::Demo { .. } | S::Benchmark { .. } => {
                 true
             }
-            S::Help { .. } | S::Back { .. } | S::CheckHistory | S::Query(_) => false,
+            S::Help { .. } | S::Back { .. } | S::Replay { .. } | S::CheckHistory | S::Query(_) => false,
             S::Save { .. } | S::Source { .. } | S::Lesson { .. } => false,
         }
     }

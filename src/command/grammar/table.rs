@@ -8,9 +8,11 @@ use super::{
     ArgKind, Args, Argument, BulkCommand, Command, DataCommand, FaultCommand, Flag, HelpSubject, InspectCommand, Need,
     OperatorCommand, SessionCommand, Spec, TimeCommand, TransactionCommand, USE_SIMULATOR, find, level,
 };
-use crate::api::{ClientsOptions, DiskFault, HealScope, KeyAction, KillStage, Load, OperationKind, Ycsb};
+use crate::api::{
+    ClientsOptions, DiskFault, HealScope, KeyAction, KillStage, Load, OperationKind, Setting, SettingName, Ycsb,
+};
 use crate::command::units::{self, whole_number};
-use crate::command::{UsageError, escape};
+use crate::command::{UsageError, escape, settings};
 use crate::types::KeyChange;
 
 /// All commands.
@@ -407,7 +409,7 @@ pub static SPECS: &[Spec] = &[
         .summary("Goes forward or back to a point in virtual time, even inside a request.")
         .example("advance 5s; goto 2s")
         .build(|args| Ok(Command::Time(TimeCommand::GoTo { time: args.value(units::time)? }))),
-    command(Time, "clients", Need::Time, Writes, "start clients that read and write in the background", &[OPTIONAL_COUNT])
+    command(Time, "clients", Need::Time, Writes, "start clients that read and write in the background", &[optional("N|stop", ArgKind::Clients)])
         .on_nodes("run kvsim --engine kvsim, which starts its own nodes")
         .flags(&[
             option("--rate", required("R", ArgKind::Count), "instead of N: R requests arrive per second, whatever the answers"),
@@ -423,9 +425,15 @@ pub static SPECS: &[Spec] = &[
             option("--retry-budget", PERCENT, "allows only so many retries for 100 successes"),
             option("--every", required("D", ArgKind::Lifetime), "also reports each interval of this length, as a table and as plots"),
         ])
-        .summary("Starts N clients that read and write while the next commands run. When they finish, kvsim shows how long requests took and, on a simulated cluster, how many reads were stale. p99 is the time within which 99 of 100 requests were answered, and goodput is successes per second. Together they send at most 100,000 requests per virtual second. More: kvsim guide load.")
+        .summary("Starts N clients that read and write while the next commands run; clients stop ends them early. When they finish, kvsim shows how long requests took and, on a simulated cluster, how many reads were stale. p99 is the time within which 99 of 100 requests were answered, and goodput is successes per second. Together they send at most 100,000 requests per virtual second. More: kvsim guide load.")
         .example("addnode node4; clients 50 --mix 90/10 --for 2s")
         .build(clients),
+    command(Ring, "config", Need::Time, Writes, "show or change a setting", &[optional("NAME", ArgKind::Setting), optional("VALUE", ArgKind::Value)])
+        .on_nodes("start each node with the flag, such as kvsim node PORT --sync always")
+        .on_engines("start kvsim with --timeout D, or with --set NAME=VALUE for a setting of the store")
+        .summary("Shows the settings, or changes one on all nodes: cache-entries, sync, capacity, queue, shed, hedge or timeout. The values are those of the flags of kvsim. config vnodes N plays the session again with N virtual nodes per node; that needs a cluster in memory (kvsim --ephemeral).")
+        .example("config cache-entries 3")
+        .build(config),
     command(Time, "clock", Need::Time, Looks, "show the virtual time", &[])
         .on_engines(REAL_TIME)
         .summary("Shows virtual time, and a hash of all events: the same commands and seed give the same hash.")
@@ -549,7 +557,15 @@ fn build_explain(args: &mut Args) -> Result<Command, UsageError> {
 }
 
 fn clients(args: &mut Args) -> Result<Command, UsageError> {
-    let load = match (args.optional(count), args.flag("--rate", count)) {
+    let first = args.optional_text();
+    if first.as_deref() == Some("stop") {
+        return match args.spec.flags.iter().find(|flag| args.has(flag.name)) {
+            Some(flag) => Err(args.bad_flag(flag.name, "cannot be used with stop")),
+            None => Ok(Command::Time(TimeCommand::StopClients)),
+        };
+    }
+
+    let load = match (first.as_deref().and_then(count), args.flag("--rate", count)) {
         (Some(clients), None) => Load::Clients(clients),
         (None, Some(rate)) => Load::Rate(rate),
         (None, None) => return Err(args.missing("N or --rate")),
@@ -586,6 +602,23 @@ fn clients(args: &mut Args) -> Result<Command, UsageError> {
         every: args.flag("--every", units::duration),
         ..usual
     })))
+}
+
+fn config(args: &mut Args) -> Result<Command, UsageError> {
+    let name = args.optional(|word| SettingName::ALL.into_iter().find(|name| name.name() == word));
+    let (Some(name), Some(value)) = (name, args.optional_bytes()) else {
+        args.effect = Looks;
+        return Ok(Command::Time(TimeCommand::ShowSettings { name }));
+    };
+    match settings::parse(name, &String::from_utf8_lossy(&value)) {
+        Ok(Setting::Vnodes(vnodes)) => Ok(Command::Session(SessionCommand::Replay { vnodes })),
+        Ok(setting) => Ok(Command::Time(TimeCommand::Configure(setting))),
+        Err(expected) => Err(UsageError::BadQuery {
+            command: args.spec.name,
+            problem: format!("'{}' is not a value of {}: {expected}", escape::abbreviated(&value), name.name()),
+            hint: "config lists the present values".to_owned(),
+        }),
+    }
 }
 
 /// Parses a whole number, and saturates if it is too large for a `usize`.

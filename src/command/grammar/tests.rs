@@ -28,7 +28,8 @@ fn every_command_parses_with_all_arguments() {
     let sample = |kind| match kind {
         ArgKind::Node | ArgKind::NewNode => "node1",
         ArgKind::Duration | ArgKind::Lifetime => "5s",
-        ArgKind::Count | ArgKind::Transaction => "3",
+        ArgKind::Count | ArgKind::Clients | ArgKind::Transaction => "3",
+        ArgKind::Setting => "Queue",
         ArgKind::Integer => "-3",
         ArgKind::Version => "1004210.1.0",
         ArgKind::Weight | ArgKind::Exponent => "0.5",
@@ -48,7 +49,8 @@ fn every_command_parses_with_all_arguments() {
         ArgKind::Offset => "-400ms",
         ArgKind::DiskState => "Full",
         ArgKind::Stage => "copying",
-        ArgKind::Key | ArgKind::NodeOrKey | ArgKind::Value | ArgKind::Path | ArgKind::Lesson | ArgKind::Text => "x",
+        ArgKind::Key | ArgKind::NodeOrKey | ArgKind::Path | ArgKind::Lesson | ArgKind::Text => "x",
+        ArgKind::Value => "7",
         ArgKind::EventKind => "elect",
     };
     for spec in SPECS {

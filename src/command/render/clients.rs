@@ -146,7 +146,7 @@ fn rates(out: &mut TextWriter, report: &ClientsReport) {
     }
     // Only the clients of a simulated cluster count stale reads.
     if report.stale.is_some() && total.busiest.is_none() {
-        out.dim("simulated nodes never get busy, unless kvsim is started with --capacity");
+        out.dim("simulated nodes never get busy without a capacity: config capacity 1000");
     }
 }
 

@@ -18,7 +18,8 @@ use crate::api::fields::{Hex, NamedBytes};
 use crate::api::{
     AdminResult, CheckReport, ClientsOptions, ClientsReport, Diagnostic, DiskFault, Explanation, Fault, FaultReport,
     InFlightReport, MessageEnd, MetricsReport, NodeReport, OpReport, OperationKind, PlannedTraffic, ReadReport,
-    RepairReport, RingChangeReport, RingPlan, StatusReport, TracedMessage, TracedPhase, WriteReport, Ycsb,
+    RepairReport, RingChangeReport, RingPlan, Setting, SettingChange, StatusReport, TracedMessage, TracedPhase,
+    WriteReport, Ycsb,
 };
 use crate::command::error::CommandError;
 use crate::command::escape;
@@ -144,6 +145,11 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         }
         Response::ClientsStarted { options, until } => clients_started(options, *until),
         Response::ClientsEnded(report) => clients_ended(report, base),
+        Response::Settings(settings) => settings.iter().copied().map(setting).collect(),
+        Response::Configured(change) => setting_change(change),
+        Response::Replayed { change, commands, largest_share: [_, share] } => {
+            merge([setting_change(change), json!({ "commands": commands, "largest_share": share })])
+        }
         Response::Clock { now, event_hash } => json!({ "virtual_us": now, "event_hash": Hex(*event_hash) }),
         Response::Events(events) => json!({ "events": events }),
         Response::Consistency { levels: Levels { read, write }, .. } => {
@@ -384,6 +390,26 @@ fn clients_started(options: &ClientsOptions, until: Time) -> Value {
 
 fn clients_ended(report: &ClientsReport, base: TimeBase) -> Value {
     merge([json!({ "done": true }), load(&report.options), timed(json!(report), base)])
+}
+
+/// Returns the name and the value of a setting's field. Off is null.
+fn setting(setting: Setting) -> (&'static str, Value) {
+    match setting {
+        Setting::CacheEntries(entries) => ("cache_entries", json!(entries)),
+        Setting::Sync(policy) => ("sync", json!(policy.name())),
+        Setting::Capacity(rate) => ("capacity", json!(rate)),
+        Setting::Queue(places) => ("queue", json!(places)),
+        Setting::Shed(age) => ("shed_virtual_us", json!(age)),
+        Setting::Hedge(delay) => ("hedge_virtual_us", json!(delay)),
+        Setting::Timeout(timeout) => ("timeout_virtual_us", json!(timeout)),
+        Setting::Vnodes(vnodes) => ("vnodes", json!(vnodes)),
+    }
+}
+
+fn setting_change(change: &SettingChange) -> Value {
+    let (_, was) = setting(change.old);
+    let evicted = matches!(change.new, Setting::CacheEntries(_)).then_some(change.evicted);
+    merge([Value::from_iter([setting(change.new), ("was", was)]), optional("evicted", evicted)])
 }
 
 fn load(options: &ClientsOptions) -> Value {

@@ -3,7 +3,7 @@
 use super::writer::TEXT_WIDTH;
 use super::{
     TextStyle, TextWriter, TimeBase, clients, explain, faults, findings, group_by_key, membership, metrics, nodes,
-    ring, ring_change, show, storage, transaction, verdict,
+    ring, ring_change, settings, show, storage, transaction, verdict,
 };
 use crate::api::{AdminResult, CheckReport, EventReport, InFlightReport, PowerLossReport, ReadReport, WriteReport};
 use crate::command::error::CommandError;
@@ -90,6 +90,11 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         }
         Response::ClientsStarted { options, until } => clients::started(out, options, *until),
         Response::ClientsEnded(report) => clients::ended(out, report),
+        Response::Settings(all) => settings::list(out, all),
+        Response::Configured(change) => settings::changed(out, change),
+        Response::Replayed { change, commands, largest_share } => {
+            settings::replayed(out, change, *commands, *largest_share)
+        }
         Response::Clock { now, event_hash } => {
             out.line(&format!("{}, event hash {event_hash:016x}", virtual_time(*now)))
         }
@@ -322,6 +327,9 @@ fn killed(out: &mut TextWriter, node: &str, power_loss: Option<&PowerLossReport>
     out.lead(&format!("{node} is down{}", if power_loss.is_some() { ": its power failed" } else { "" }));
     super::in_flight::orphans(out, orphans);
     match power_loss.map(|report| report.unsynced_bytes) {
+        Some(0) if power_loss.is_some_and(|report| report.syncs_always) => {
+            out.dim("its log was synced, so nothing is lost")
+        }
         Some(0) => out.dim(&format!("its log was synced, so nothing is lost, but {node} cannot know that")),
         Some(size) => out.dim(&format!("{} of its log were not synced, and may be lost: see log {node}", bytes(size))),
         None => {}

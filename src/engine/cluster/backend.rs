@@ -5,9 +5,9 @@ use std::sync::Arc;
 use super::{EngineCluster, check_sees_roles};
 use crate::api::backend::unsupported;
 use crate::api::{
-    AdminCommand, AdminResult, Administration, Backend, ClientsOptions, ClusterSettings, Error, ErrorCode,
-    FailoverReport, FaultInjection, Inspection, KeyRequest, NodeViews, OpReport, OpenTransactions, ReadReport,
-    RealTime, Scanned, Servers, ServersReport,
+    AdminCommand, AdminResult, Administration, Backend, ClientsOptions, ClientsReport, ClusterSettings, Error,
+    ErrorCode, FailoverReport, FaultInjection, Inspection, KeyRequest, NodeViews, OpReport, OpenTransactions,
+    ReadReport, RealTime, Scanned, Servers, ServersReport,
 };
 use crate::engine::EngineKind;
 use crate::engine::adapter::{self, error};
@@ -185,5 +185,9 @@ impl RealTime for EngineCluster {
         let plan = self.plan(options, Arc::clone(&self.history), "", u64::MAX)?;
         self.clients = Some(BackgroundClients::start(plan, |number| self.new_client(number))?);
         Ok(options)
+    }
+
+    fn stop_clients(&mut self) -> Option<ClientsReport> {
+        self.clients.take().map(BackgroundClients::finish)
     }
 }

@@ -1,12 +1,16 @@
-//! The page's ways to change the course of a session: to go on from its past, and to replay it with another ring.
+//! The ways to change the course of a session: to go on from its past, and to replay it with another ring.
+//!
+//! `config vnodes` is no entry of the undo log, since all entries have run on the present ring. The session keeps the
+//! earlier rings beside the log, and `back` returns to one by another replay.
 
 use std::mem;
 
 use super::{Picture, SimSession};
 use crate::api::recording::{RecordedEvent, Transcript};
-use crate::cluster::{Backing, ClusterConfig};
-use crate::command::CommandError;
+use crate::api::{Setting, SettingChange};
+use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::numbers::{counted, duration_literal, timespan};
+use crate::command::{CommandError, ProgressFn, Response, UsageError};
 use crate::shell::Printer;
 use crate::shell::undo::UndoEntry;
 use crate::types::Time;
@@ -16,6 +20,17 @@ pub struct Branch {
     entries: Vec<UndoEntry>,
     transcript: Transcript,
     script: String,
+    earlier_rings: Vec<EarlierRing>,
+}
+
+/// The ring before a `config vnodes`.
+#[derive(Clone)]
+pub struct EarlierRing {
+    vnodes: u16,
+    /// The number of entries of the undo log before the command.
+    entries: usize,
+    /// The command as it was typed.
+    text: String,
 }
 
 impl SimSession {
@@ -45,9 +60,21 @@ impl SimSession {
         if let (Some(time), None) = (until, uncut) {
             self.record_command(&format!("goto {}", duration_literal(time.since_start())));
         }
-        let lines = self.script.lines[..self.script.checkpoint].to_owned() + &self.undo.script();
+        let mut lines = self.script.lines[..self.script.checkpoint].to_owned();
+        // The entries have run on the last ring, so the new script changes to that one first.
+        let earlier_rings = mem::take(&mut self.earlier_rings);
+        if let (Some(first), Some(last)) = (earlier_rings.first(), earlier_rings.last()) {
+            lines += &format!("{}\n", last.text);
+            self.earlier_rings.push(EarlierRing {
+                vnodes: first.vnodes,
+                entries: self.undo.checkpoint,
+                ..last.clone()
+            });
+        }
+        lines += &self.undo.script();
         let dropped = dropped.max(entries.len() - count);
-        self.branches.push_back(Branch { entries, transcript, script: mem::replace(&mut self.script.lines, lines) });
+        let script = mem::replace(&mut self.script.lines, lines);
+        self.branches.push_back(Branch { entries, transcript, script, earlier_rings });
         self.picture = Picture::Ring(None);
 
         let what = if dropped == 0 { "the time after it".to_owned() } else { counted(dropped as u64, "later command") };
@@ -68,30 +95,176 @@ impl SimSession {
         if let Some(branch) = self.branches.pop_back() {
             self.cluster.set_transcript(branch.transcript, u64::MAX);
             let script = mem::replace(&mut self.script.lines, branch.script);
-            self.branches.push_front(Branch { entries, transcript, script });
+            let earlier_rings = mem::replace(&mut self.earlier_rings, branch.earlier_rings);
+            self.branches.push_front(Branch { entries, transcript, script, earlier_rings });
             self.picture = Picture::Ring(None);
         }
         Ok(())
     }
 
-    /// Runs the commands that have changed the cluster on a new one in memory. After an error nothing is changed.
+    /// Moves the page's sliders: the session begins anew with this ring. After an error nothing is changed.
     pub fn replay_with(&mut self, vnodes: u16, replicas: u8) -> Result<(), CommandError> {
+        *self = *self.replayed(vnodes, replicas, self.undo.entries.len())?;
+        // The new script names the ring in its first line, so it has no `config vnodes` to undo.
+        self.earlier_rings.clear();
+        Ok(())
+    }
+
+    /// Executes a `config vnodes` that was typed as `text`. After an error nothing is changed.
+    pub fn set_vnodes(&mut self, vnodes: u16, text: &str) -> Result<Response, CommandError> {
+        let old = self.cluster.config().vnodes;
+        let (members, share_before) = (self.cluster.members(), largest_share(&self.cluster));
+        self.change_ring(vnodes, self.undo.entries.len())?;
+
+        if self.earlier_rings.len() == MAX_EARLIER_RINGS {
+            self.earlier_rings.remove(0);
+        }
+        let commands = self.undo.entries.len();
+        self.earlier_rings.push(EarlierRing { vnodes: old, entries: commands, text: text.to_owned() });
+        self.script.push(text);
+        self.record_command(text);
+
+        let mut change = SettingChange::new(Setting::Vnodes(old), Setting::Vnodes(vnodes));
+        if self.cluster.members() != members {
+            let now = self.cluster.members().join(", ");
+            change.notes.push(format!("note: a ring change has ended differently this time. The nodes are: {now}."));
+        }
+        Ok(Response::Replayed { change, commands, largest_share: [share_before, largest_share(&self.cluster)] })
+    }
+
+    /// Undoes the last `count` changes, each `config vnodes` among them. Returns the commands that are undone.
+    pub(super) fn undo_changes(&mut self, count: usize, bar: ProgressFn<'_>) -> Result<Vec<String>, CommandError> {
+        self.undo.check_complete()?;
+        // Each change with the entries and the rings before it. A ring was changed before the entry of the same index.
+        let rings = self.earlier_rings.iter().enumerate().map(|(nth, ring)| (ring.entries, nth));
+        let rings_before = |entry: usize| self.earlier_rings.partition_point(|ring| ring.entries <= entry);
+        let mut changes = Vec::from_iter(rings.chain(self.undo.changes().into_iter().map(|at| (at, rings_before(at)))));
+        changes.sort_unstable();
+        let first = changes.len().checked_sub(count).and_then(|at| changes.get(at));
+        let &(entries, rings) = first.ok_or(UsageError::NothingToUndo { asked: count, there: changes.len() })?;
+        let Some(ring) = self.earlier_rings.get(rings) else { return self.undo.back(&mut self.cluster, count, bar) };
+
+        let text = |&(entry, nth): &(usize, usize)| match self.earlier_rings.get(nth) {
+            Some(ring) if ring.entries == entry => ring.text.clone(),
+            _ => self.undo.entries[entry].text.clone(),
+        };
+        let undone = changes[changes.len() - count..].iter().map(text).collect();
+        self.change_ring(ring.vnodes, entries)?;
+        self.earlier_rings.truncate(rings);
+        Ok(undone)
+    }
+
+    /// Undoes everything since the checkpoint, if the ring has changed since. Returns false if it has not.
+    pub(super) fn restore_first_ring(&mut self) -> Result<bool, CommandError> {
+        let Some(first) = self.earlier_rings.first() else { return Ok(false) };
+        self.change_ring(first.vnodes, self.undo.checkpoint)?;
+        self.earlier_rings.clear();
+        Ok(true)
+    }
+
+    /// Keeps each `config vnodes` behind the entries that are left after a `goto`. That moves time, and leaves the ring.
+    pub(super) fn keep_rings(&mut self) {
+        for ring in &mut self.earlier_rings {
+            ring.entries = ring.entries.min(self.undo.entries.len());
+        }
+    }
+
+    /// Goes on with a replay of the first `count` entries on another ring. The script goes on too.
+    fn change_ring(&mut self, vnodes: u16, count: usize) -> Result<(), CommandError> {
+        let mut new = self.replayed(vnodes, self.cluster.config().replicas, count)?;
+        new.script = mem::take(&mut self.script);
+        *self = *new;
+        Ok(())
+    }
+
+    /// Returns a new session in memory that has run the first `count` entries with another ring.
+    fn replayed(&self, vnodes: u16, replicas: u8, count: usize) -> Result<Box<SimSession>, CommandError> {
         let (config, commands) = self.undo.commands(self.cluster.now())?;
         let (mut new, _) = SimSession::open(ClusterConfig { vnodes, replicas, ..config }, Backing::Memory)?;
         new.set_interrupt(&self.undo.interrupt);
         new.title.clone_from(&self.title);
 
-        for (text, command, effect) in commands {
-            new.record_command(&text);
-            let answer = new.undo.execute(&mut new.cluster, &text, command, effect, &mut |_| Ok(()));
-            if self.undo.interrupt.is_set() {
-                return Err(CommandError::stopped_unchanged("the replay"));
+        // The replay has its own answers, but the text of a lesson stays between them.
+        let mut lesson = self.cluster.transcript();
+        lesson.retain(|(_, timed)| is_lesson_text(&timed.event));
+        // The new index of each entry. A command that is refused this time makes none.
+        let mut indices = Vec::new();
+        let mut commands = commands.into_iter().take(count);
+        for index in 0..=count {
+            indices.push(new.undo.entries.len());
+            if index == self.undo.checkpoint {
+                new.narrate_until(&mut lesson, self.checkpoint_position);
+                new.set_checkpoint();
             }
-            new.script.push(&text);
-            new.record_answer(answer.as_ref());
-            new.report_ended_clients(&mut Printer::silent())?;
+            new.narrate_until(&mut lesson, self.undo.entries.get(index).map_or(u64::MAX, |entry| entry.position));
+            if let Some((text, command, effect)) = commands.next() {
+                new.record_command(&text);
+                let answer = new.undo.execute(&mut new.cluster, &text, command, effect, &mut |_| Ok(()));
+                if self.undo.interrupt.is_set() {
+                    return Err(CommandError::stopped_unchanged("the replay"));
+                }
+                new.script.push(&text);
+                new.record_answer(answer.as_ref());
+                new.report_ended_clients(&mut Printer::silent())?;
+            }
         }
-        *self = *new;
-        Ok(())
+
+        let moved = |ring: &EarlierRing| Some(EarlierRing { entries: *indices.get(ring.entries)?, ..ring.clone() });
+        new.earlier_rings = self.earlier_rings.iter().filter_map(moved).collect();
+        Ok(new)
+    }
+
+    /// Moves the entries up to `position` from `transcript` into the recording.
+    fn narrate_until(&mut self, transcript: &mut Transcript, position: u64) {
+        while let Some((_, timed)) = transcript.pop_front_if(|(at, _)| *at <= position) {
+            self.cluster.narrate(|| timed.event);
+        }
+    }
+}
+
+fn is_lesson_text(event: &RecordedEvent) -> bool {
+    matches!(event, RecordedEvent::Say { .. } | RecordedEvent::Question(_) | RecordedEvent::Exercise { .. })
+}
+
+fn largest_share(cluster: &Cluster) -> f64 {
+    cluster.ring().owners.iter().map(|owner| owner.primary).fold(0.0, f64::max)
+}
+
+/// `back` undoes at most so many `config vnodes`.
+const MAX_EARLIER_RINGS: usize = 1_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::{parse, split};
+
+    fn session() -> Box<SimSession> {
+        SimSession::open(ClusterConfig { nodes: 3, vnodes: 1, ..ClusterConfig::default() }, Backing::Memory).unwrap().0
+    }
+
+    fn run(session: &mut SimSession, line: &str) {
+        let parsed = parse(split::statements(line.as_bytes()).unwrap().next().unwrap().unwrap()).unwrap();
+        session.record_command(line);
+        session.execute(parsed, line, &mut Printer::silent()).unwrap();
+    }
+
+    #[test]
+    fn goto_leaves_ring_for_back_to_undo() {
+        let mut session = session();
+        ["advance 5ms", "put a 1"].iter().for_each(|line| run(&mut session, line));
+        session.set_vnodes(4, "config vnodes 4").unwrap();
+        ["goto 2ms", "put b 1"].iter().for_each(|line| run(&mut session, line));
+        assert_eq!(session.cluster.config().vnodes, 4);
+        assert_eq!(session.undo_changes(2, &mut |_| Ok(())).unwrap(), ["config vnodes 4", "put b 1"]);
+        assert_eq!((session.cluster.config().vnodes, session.cluster.now()), (1, Time(2_000)));
+    }
+
+    #[test]
+    fn script_of_branch_keeps_ring() {
+        let mut session = session();
+        ["put a 1", "put b 1"].iter().for_each(|line| run(&mut session, line));
+        session.set_vnodes(4, "config vnodes 4").unwrap();
+        session.continue_from(1, session.cluster.now()).unwrap();
+        assert!(session.script.lines.ends_with("--vnodes 1 --seed 1\nconfig vnodes 4\nput a 1\n"));
     }
 }

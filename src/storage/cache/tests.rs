@@ -316,3 +316,24 @@ fn concurrent_lookups_are_counted_once() {
         assert!(stats.entries <= capacity);
     }
 }
+
+#[test]
+fn resize_keeps_most_recently_used_values() {
+    let mut placed = Placed::new(3);
+    (1..=3).for_each(|number| placed.put(&key(number), version(number.into()), value(0)));
+    placed.get(&key(1));
+    assert_eq!(placed.cache.resize(CacheLimit::Entries(2)), 1);
+    assert_eq!(placed.cache.resize(CacheLimit::Entries(SHARDED_FROM)), 0);
+    placed.put(&key(4), version(4), value(0));
+    assert_eq!(Vec::from_iter(placed.contents().into_iter().map(|(key, _)| key)), [key(4), key(1), key(3)]);
+}
+
+#[test]
+fn resize_to_fewer_shards_keeps_only_counters() {
+    let mut placed = Placed::new(SHARDED_FROM);
+    placed.put(&key(1), version(1), value(0));
+    placed.get(&key(1));
+    assert_eq!(placed.cache.resize(CacheLimit::Entries(1)), 1);
+    assert_eq!(placed.get(&key(1)), None);
+    assert_eq!((placed.cache.stats(), placed.cache.shards.len()), (CacheStats { hits: 1, misses: 1, entries: 0 }, 1));
+}

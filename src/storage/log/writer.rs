@@ -138,6 +138,11 @@ impl Log {
         self.sync_upto(&writer.end)
     }
 
+    /// Changes the policy of later commits. Sync first, or earlier commits keep only what the old policy has promised.
+    pub fn set_sync(&mut self, policy: SyncPolicy) {
+        self.options.sync = policy;
+    }
+
     /// Runs the sync of the policy `interval` if it is due at `now`. It is due at once if the clock went backwards.
     pub fn maintain(&self, now: Time) -> Result<(), StorageError> {
         let last = self.last_sync.load(Ordering::Acquire);

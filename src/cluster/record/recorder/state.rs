@@ -128,7 +128,8 @@ impl StateRecorder {
     /// Records the figures and views that have changed, as often as their limits allow.
     pub fn record_details(&mut self, world: &World, tape: &mut Tape, is_forced: bool) {
         self.record_figures(world, tape, is_forced);
-        if world.config.capacity.is_some() {
+        // The queues still drain after the capacity is turned off.
+        if world.config.capacity.is_some() || self.queues.last.is_some() {
             self.record_queues(world, tape, is_forced);
         }
 

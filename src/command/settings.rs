@@ -1,0 +1,69 @@
+//! The values of the settings that both `config` and the program's flags take, as they are typed.
+
+use super::capacity_flags::{self, OrOff};
+use super::numbers::duration_literal;
+use super::units;
+use crate::api::{Setting, SettingName};
+use crate::storage::log::SyncPolicy;
+use crate::types::{Duration, MAX_VNODES};
+
+/// Parses the value of a setting. An error says what was expected.
+pub fn parse(name: SettingName, text: &str) -> Result<Setting, String> {
+    let delay = || capacity_flags::delay(text).map(|OrOff(delay)| delay);
+    Ok(match name {
+        SettingName::CacheEntries => Setting::CacheEntries(cache_entries(text)?),
+        SettingName::Sync => {
+            let policy = SyncPolicy::ALL.into_iter().find(|policy| policy.name() == text);
+            Setting::Sync(
+                policy
+                    .ok_or_else(|| format!("expected one of {}", SyncPolicy::ALL.map(SyncPolicy::name).join(", ")))?,
+            )
+        }
+        // On the command line, that is the absence of the flag.
+        SettingName::Capacity if text == OFF => Setting::Capacity(None),
+        SettingName::Capacity => {
+            Setting::Capacity(Some(capacity_flags::rate(text).map_err(|expected| format!("{expected}, or {OFF}"))?))
+        }
+        SettingName::Queue => Setting::Queue(capacity_flags::queue(text)?),
+        SettingName::Shed => Setting::Shed(delay()?),
+        SettingName::Hedge => Setting::Hedge(delay()?),
+        SettingName::Timeout => Setting::Timeout(timeout(text)?),
+        SettingName::Vnodes => Setting::Vnodes(vnodes(text)?),
+    })
+}
+
+/// Returns the value of a setting, as [`parse`] takes it.
+pub fn literal(setting: Setting) -> String {
+    match setting {
+        Setting::CacheEntries(count) | Setting::Queue(count) => count.to_string(),
+        Setting::Sync(policy) => policy.name().to_owned(),
+        Setting::Capacity(Some(rate)) => rate.to_string(),
+        Setting::Shed(Some(time)) | Setting::Hedge(Some(time)) | Setting::Timeout(time) => duration_literal(time),
+        Setting::Capacity(None) | Setting::Shed(None) | Setting::Hedge(None) => OFF.to_owned(),
+        Setting::Vnodes(count) => count.to_string(),
+    }
+}
+
+/// Parses the size of a cache.
+pub fn cache_entries(text: &str) -> Result<usize, &'static str> {
+    let entries = units::count(text).or(units::whole_number(text)).filter(|entries| *entries <= MAX_CACHE_ENTRIES);
+    entries.map(|entries| entries as usize).ok_or("expected a number of values, from 0 to 10M")
+}
+
+/// Parses the timeout of a request.
+pub fn timeout(text: &str) -> Result<Duration, String> {
+    let timeout = units::duration(text).filter(|time| (Duration::from_micros(1)..=MAX_TIMEOUT).contains(time));
+    timeout.ok_or_else(|| format!("expected {}, above zero and at most 1h", units::DURATION_FORM))
+}
+
+/// Parses a number of virtual nodes.
+pub fn vnodes(text: &str) -> Result<u16, String> {
+    let vnodes = text.parse().ok().filter(|vnodes| (1..=MAX_VNODES).contains(vnodes));
+    vnodes.ok_or_else(|| format!("expected a number of virtual nodes, from 1 to {MAX_VNODES}"))
+}
+
+const OFF: &str = "off";
+/// More would take gigabytes for the bookkeeping alone.
+const MAX_CACHE_ENTRIES: u64 = 10_000_000;
+/// An unanswered request is simulated event by event for this long.
+const MAX_TIMEOUT: Duration = Duration::from_secs(3_600);

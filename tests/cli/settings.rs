@@ -1,0 +1,144 @@
+//! `config` and `clients stop`.
+
+#![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
+
+use serde_json::Value;
+
+use crate::cli::{json, kvsim, run, text};
+
+/// Returns the last answer of commands that must all succeed, and leave every invariant intact.
+fn last(commands: &str, flags: &[&str]) -> Value {
+    let (mut answers, errors) = json(&format!("{commands}; check"), flags);
+    assert!(errors.iter().all(|error| error["ok"] != false), "{errors:?}");
+    let checked = answers.pop().unwrap();
+    assert_eq!(checked["ok"], true, "{checked}");
+    answers.pop().unwrap()
+}
+
+fn printed(commands: &str, flags: &[&str]) -> String {
+    let output = run(commands, flags);
+    text(&output.stdout) + &text(&output.stderr)
+}
+
+const SETTINGS: [(&str, &str); 8] = [
+    ("cache-entries", "2k"),
+    ("sync", "never"),
+    ("capacity", "1k"),
+    ("queue", "7"),
+    ("shed", "0.5s"),
+    ("hedge", "off"),
+    ("timeout", "2m"),
+    ("vnodes", "4"),
+];
+
+#[test]
+fn config_takes_the_values_of_flags() {
+    let flags = SETTINGS.map(|(name, value)| format!("--{name}={value}"));
+    let commands = SETTINGS.map(|(name, value)| format!("config {name} {value}; ")).concat();
+    assert_eq!(last(&format!("{commands}config"), &[]), last("config", &flags.each_ref().map(String::as_str)));
+    assert_eq!(last(&format!("{commands}back 8; config"), &[]), last("config", &[]));
+}
+
+#[test]
+fn invalid_setting_changes_nothing() {
+    for line in ["config nodes 5", "config sync 1", "config vnodes 0", "config queue 5", "clients stop"] {
+        let output = printed(&format!("{line}; back"), &[]);
+        assert_eq!(output.matches("KV-E401").count(), 2, "{output}");
+    }
+}
+
+/// One node keeps running, one restarts, and one joins.
+#[test]
+fn cache_size_applies_to_all_nodes() {
+    let flags = ["--nodes", "2", "--replicas", "1", "--vnodes", "16"];
+    let reads = format!("mget{}", String::from_iter((1..=30).map(|number| format!(" key{number}"))));
+    let commands =
+        format!("fill 30; kill node2; config cache-entries 1; restart node2; addnode node3; {reads}; {reads}");
+    assert_eq!(last(&format!("{commands}; metrics"), &flags)["cache_hits"], 0);
+    assert_eq!(last(&format!("fill 30; {reads}; config cache-entries 1"), &flags)["evicted"], 28);
+}
+
+/// The boot record makes a node distrust its log exactly if it may have acknowledged writes that were not synced.
+#[test]
+fn power_loss_follows_the_sync_policy() {
+    const PUT: &str = "put a 1 --consistency all";
+    const LOSS: &str = "kill node1 --power-loss";
+    for (from, commands, is_synced, is_restored) in [
+        ("never", format!("{PUT}; config sync always; {LOSS}"), true, false),
+        ("never", format!("config sync always; {PUT}; {LOSS}"), true, false),
+        ("never", format!("{PUT}; pause node1; config sync always; {LOSS}"), true, false),
+        ("never", format!("{PUT}; kill node1; config sync always; restart node1; {LOSS}"), true, false),
+        ("never", format!("{PUT}; {LOSS}; config sync always"), false, true),
+        ("never", format!("config sync interval; {PUT}; advance 200ms; {LOSS}"), true, true),
+        ("always", format!("config sync never; {PUT}; {LOSS}"), false, true),
+    ] {
+        let output =
+            printed(&format!("advance 1s; {commands}; restart node1; check"), &["--sync", from, "--vnodes", "4"]);
+        let found = ["nothing is lost", "was restored", "cannot know", "invariant holds"].map(|it| output.contains(it));
+        assert_eq!(found, [is_synced, is_restored, is_synced && is_restored, true], "{commands}\n{output}");
+    }
+}
+
+#[test]
+fn hedge_applies_to_running_nodes() {
+    let took = |hedge| {
+        let read = last(&format!("put a 1; config hedge {hedge}; pause node1; get a --via node2"), &[]);
+        read["virtual_us"].as_u64().unwrap()
+    };
+    assert!(took("30ms") >= took("5ms") + 20_000);
+}
+
+/// Some requests lose their coordinator, and the others wait for replicas.
+#[test]
+fn open_requests_keep_their_timeout() {
+    let stuck = "pause node3; clients 8 --for 1ms --consistency all; advance 50ms";
+    for timeout in ["10ms", "5s"] {
+        let report = last(&format!("{stuck}; config timeout {timeout}; kill node1; clients stop"), &[]);
+        assert!((1_000_000..1_010_000).contains(&report["virtual_us"].as_u64().unwrap()), "{report}");
+    }
+}
+
+#[test]
+fn queues_drain_without_capacity() {
+    let report = last("config capacity 10; clients 20 --for 1ms; advance 5ms; config capacity off; clients stop", &[]);
+    assert_eq!(report["total"]["failures"], 0, "{report}");
+}
+
+#[test]
+fn stop_does_not_wait_for_backoff() {
+    let clients = "clients --rate 100 --for 1h --consistency all --retries 9 --backoff 1m";
+    let (answers, _) = json(&format!("config timeout 10ms; pause node3; {clients}; advance 100ms; clients stop"), &[]);
+    let report = answers.last().unwrap();
+    assert!(report["virtual_us"].as_u64().unwrap() < 150_000, "{report}");
+    assert_eq!(report["total"]["to_us"], 100_000);
+    assert_eq!(report["total"]["failures"], report["total"]["offered"]);
+}
+
+#[test]
+fn goto_reaches_a_moment_inside_stop() {
+    let commands = "pause node3; clients 2 --consistency all; advance 5ms; clients stop; goto 500500us; clock";
+    let (answers, _) = json(commands, &[]);
+    assert_eq!(answers.last().unwrap()["virtual_us"], 500_500);
+}
+
+#[test]
+fn report_has_no_row_of_zeros() {
+    let output = printed("clients 1 --mix 0/100; advance 5ms; clients stop; metrics", &[]);
+    assert!(!["\nget ", "\ndel ", "0 failed", "stale"].iter().any(|zeros| output.contains(zeros)), "{output}");
+}
+
+#[test]
+fn vnodes_replay_the_session() {
+    let session = "put a 1; addnode node4; kill node2";
+    let replayed = last(&format!("{session}; config vnodes 16; clock"), &["--vnodes", "1"]);
+    assert_eq!(replayed, last(&format!("{session}; clock"), &["--vnodes", "16"]));
+    let undone = last(&format!("{session}; config vnodes 16; put b 1; back 2; clock"), &["--vnodes", "1"]);
+    assert_eq!(undone, last(&format!("{session}; clock"), &["--vnodes", "1"]));
+}
+
+#[test]
+fn data_directory_keeps_its_ring() {
+    let folder = tempfile::tempdir().unwrap();
+    let output = kvsim(folder.path()).args(["--data-dir", "data", "-c", "config vnodes 4"]).output().unwrap();
+    assert!(text(&output.stderr).contains("kvsim --ephemeral"), "{output:?}");
+}
