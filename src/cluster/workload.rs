@@ -13,11 +13,11 @@
 
 use std::collections::BTreeMap;
 
+use super::Cluster;
 use super::observers::Observers;
 use super::world::World;
 use super::world::event::SimEvent;
 use super::world::queue::EventId;
-use super::Cluster;
 use crate::api::workload::{FaultLog, Workload, WorkloadRequest};
 use crate::api::{
     ClientsOptions, ClientsReport, Error, KeyAction, Load, MAX_RATE, NodeUtilisation, OpReport, RequestOptions,
