@@ -144,13 +144,13 @@ fn records(after: u64, last: u64) -> String {
 }
 
 fn policy(sync: SyncPolicy) -> String {
-    let always = "--sync always syncs before each answer";
+    let always = "config sync always syncs before each answer";
     match sync {
         SyncPolicy::Always => always.to_owned(),
         SyncPolicy::Interval => {
-            format!("--sync interval syncs within {} ms; {always}", SYNC_INTERVAL.as_micros() / 1_000)
+            format!("a sync follows within {} ms; {always}", SYNC_INTERVAL.as_micros() / 1_000)
         }
-        SyncPolicy::Never => format!("--sync never schedules no sync; {always}"),
+        SyncPolicy::Never => format!("no sync is scheduled; {always}"),
     }
 }
 
