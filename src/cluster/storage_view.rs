@@ -14,7 +14,7 @@ impl Cluster {
     ///
     /// # Errors
     /// E133 for an unknown node. An [interrupt](Cluster::set_interrupt) ends it.
-    pub(super) fn log_of(&self, label: &str, limit: usize) -> Result<LogReport, Error> {
+    pub(crate) fn log_of(&self, label: &str, limit: usize) -> Result<LogReport, Error> {
         let world = &self.world;
         let id = world.find(label)?;
         let Some(host) = world.nodes.get(&id) else {
@@ -66,7 +66,7 @@ impl Cluster {
     ///
     /// # Errors
     /// E133 for an unknown node, E136 for one that is down.
-    pub(super) fn cache_of(&self, label: &str, limit: usize) -> Result<CacheReport, Error> {
+    pub(crate) fn cache_of(&self, label: &str, limit: usize) -> Result<CacheReport, Error> {
         let id = self.world.find(label)?;
         let store = self.world.store(id).ok_or_else(|| Error::NodeDown { label: label.to_owned() })?;
         let (stats, _) = store.cache_stats();

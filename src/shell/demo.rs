@@ -12,7 +12,9 @@ mod goal;
 
 use std::path::Path;
 
-pub use self::chapters::{Chapter, ChapterStep, Exercise, first_on_cluster, is_lesson, lessons, read, tour, verdict};
+pub use self::chapters::{
+    Chapter, ChapterStep, Exercise, first_on_cluster, hides_answers, is_lesson, lessons, read, tour, verdict,
+};
 pub use self::goal::{Baseline, ExerciseGoal};
 use super::check_range;
 use super::script::{file_name, unreadable};

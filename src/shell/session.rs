@@ -330,6 +330,12 @@ impl Session {
                 return Ok(flow);
             }
         }
+
+        if matches!(context.origin, LineOrigin::User | LineOrigin::Page)
+            && let Err(error) = self.report_attempt()
+        {
+            return self.fail(Some("lesson"), error, context);
+        }
         Ok(Flow::Continue)
     }
 
@@ -365,7 +371,10 @@ impl Session {
                 let opened = self.start_lesson(&name).map(|()| Flow::Continue);
                 opened.or_else(|error| self.refuse(&text, Some("lesson"), error, context))
             }
-            Ok(parsed) => self.run_command(parsed, text, context),
+            Ok(parsed) => {
+                self.note_attempt(parsed.effect);
+                self.run_command(parsed, text, context)
+            }
         }?;
 
         if asks_for_help {
@@ -416,7 +425,7 @@ impl Session {
                 (name, "a chapter")
             }
             _ => {
-                self.check_exercise_allows(parsed)?;
+                self.check_exercise_allows(parsed, text)?;
                 self.check_streams(&parsed.command)?;
                 return context.access.map_or(Ok(()), |access| access.check(parsed));
             }

@@ -45,7 +45,7 @@ pub struct Exercise {
     /// The task.
     pub text: String,
     /// The commands that may change the cluster; all if this is empty.
-    pub allowed: Vec<&'static str>,
+    pub allowed: Vec<AllowedCommand>,
     /// The goals, at least one.
     pub goals: Vec<ExerciseGoal>,
     /// A hint; may be empty.
@@ -54,13 +54,63 @@ pub struct Exercise {
     pub solution: Vec<String>,
 }
 
+/// A command that an exercise allows.
+#[derive(Clone, Debug)]
+pub struct AllowedCommand {
+    /// The name of the command.
+    pub name: &'static str,
+    /// The words that have to follow the name; one in capitals stands for any word. Any may follow if this is empty.
+    arguments: Vec<String>,
+}
+
+impl AllowedCommand {
+    /// Parses the text of `# allowed:`: names, and whole commands between backticks.
+    fn parse_all(text: &str) -> Result<Vec<AllowedCommand>, String> {
+        let mut allowed = Vec::new();
+        for (index, part) in text.split('`').enumerate() {
+            let is_quoted = index % 2 == 1;
+            for form in part.split(|letter| !is_quoted && matches!(letter, ' ' | ',')) {
+                let mut words = form.split_whitespace();
+                let Some(name) = words.next() else { continue };
+                let name = grammar::find(name).ok_or(format!("there is no command '{name}'"))?.name;
+                allowed.push(AllowedCommand { name, arguments: words.map(str::to_owned).collect() });
+            }
+        }
+        Ok(allowed)
+    }
+
+    fn accepts(&self, name: &str, arguments: &[&str]) -> bool {
+        let is_placeholder = |word: &str| word.bytes().all(|byte| byte.is_ascii_uppercase());
+        let has_form = self.arguments.len() == arguments.len()
+            && self.arguments.iter().zip(arguments).all(|(wanted, given)| wanted == given || is_placeholder(wanted));
+        self.name == name && (self.arguments.is_empty() || has_form)
+    }
+
+    fn text(&self) -> String {
+        if self.arguments.is_empty() {
+            return self.name.to_owned();
+        }
+        format!("`{} {}`", self.name, self.arguments.join(" "))
+    }
+}
+
 impl Exercise {
+    /// Returns true if the command `name` may change the cluster with these arguments.
+    pub fn allows(&self, name: &str, arguments: &[&str]) -> bool {
+        self.allowed.is_empty() || self.allowed.iter().any(|allowed| allowed.accepts(name, arguments))
+    }
+
+    /// Returns the allowed commands, separated by commas.
+    pub fn allowed_commands(&self) -> String {
+        self.allowed.iter().map(AllowedCommand::text).collect::<Vec<_>>().join(", ")
+    }
+
     /// Returns the task with the commands that it allows.
     pub fn task(&self) -> String {
         if self.allowed.is_empty() {
             return self.text.clone();
         }
-        format!("{} (Commands: {}. Also show, ring, where, advance, back.)", self.text, self.allowed.join(", "))
+        format!("{} (Commands: {}. You can always look, advance and go back.)", self.text, self.allowed_commands())
     }
 }
 
@@ -137,9 +187,7 @@ impl Chapter {
             ("# hint:", Some(Step::Exercise(exercise))) => append(&mut exercise.hint),
             ("# solution:", Some(Step::Exercise(exercise))) => exercise.solution.push(text),
             ("# allowed:", Some(Step::Exercise(exercise))) => {
-                for name in text.split([' ', ',']).filter(|name| !name.is_empty()) {
-                    exercise.allowed.push(grammar::find(name).ok_or(format!("there is no command '{name}'"))?.name);
-                }
+                exercise.allowed.extend(AllowedCommand::parse_all(&text)?);
             }
             ("# wrong:" | "# right:" | "# why:", _) => return Err(format!("`{mark}` has to follow `# question:`")),
             _ => return Err(format!("`{mark}` has to follow `# exercise:`")),
@@ -169,6 +217,11 @@ pub fn is_lesson(script: &str) -> bool {
     let count =
         |mark| script.lines().filter(|line| line.trim_start_matches(['\u{feff}', ' ', '\t']).starts_with(mark)).count();
     count("# question:") + count("# exercise:") > 0 || count("# chapter:") > 1
+}
+
+/// Returns true if a line of commands asks that its answers are hidden.
+pub fn hides_answers(line: &str) -> bool {
+    line.ends_with("# answers not shown")
 }
 
 /// Returns the mark that a comment resembles. A misspelt goal would count as a comment, and let wrong solutions pass.
@@ -212,7 +265,7 @@ pub fn read(script: &str, name: &str, access: &FileAccess) -> Result<Vec<Chapter
                 return Err(located(format!("this comment looks like `{mark}`, which has to be written exactly so")));
             }
             None if line.is_empty() || line.starts_with('#') => {}
-            None => chapter.steps.push(ChapterStep::Type(line.to_owned(), line.ends_with("# answers not shown"))),
+            None => chapter.steps.push(ChapterStep::Type(line.to_owned(), hides_answers(line))),
         }
         last_mark = marked.map(|(mark, _)| mark);
     }

@@ -3,10 +3,11 @@
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
-use crate::api::OperationKind;
+use crate::api::{InFlightReport, LogRecord, OperationKind};
 use crate::cluster::Cluster;
 use crate::command::escape;
 use crate::protocol::hints::HintOutcome;
+use crate::types::Time;
 
 /// A measure of the cluster, compared with a number or a word.
 #[derive(Clone, Debug)]
@@ -23,6 +24,8 @@ enum Measure {
     /// The growth of the counter at this index of [`COUNTERS`].
     Counter(usize),
     Gauge(fn(&Cluster) -> usize),
+    /// The virtual time since the exercise began.
+    Seconds,
     Moved,
     LargestShare,
     Goodput,
@@ -31,12 +34,16 @@ enum Measure {
     Primary(String),
     /// The value of a key (first) on a node (second).
     Value(String, String),
+    /// Whether a key (first) is in the cache of a node (second).
+    Cached(String, String),
+    /// The number of writes in the log of a node that a power loss could take.
+    Unsynced(String),
 }
 
 /// The name of a counter in a goal, the things that it counts, and its value.
 type NamedCounter = (&'static str, &'static str, fn(&Cluster) -> u64);
 
-const COUNTERS: [NamedCounter; 10] = [
+const COUNTERS: [NamedCounter; 11] = [
     ("reads", "successful reads", |cluster| succeeded(cluster, &[OperationKind::Get])),
     ("writes", "acknowledged writes", |cluster| succeeded(cluster, &[OperationKind::Put, OperationKind::Delete])),
     ("commits", "committed transactions", |cluster| succeeded(cluster, &[OperationKind::Transaction])),
@@ -46,6 +53,7 @@ const COUNTERS: [NamedCounter; 10] = [
     ("lost_to_skew", "writes lost to clock skew", |cluster| cluster.metrics().lost_to_skew.count),
     ("hints_delivered", "delivered hints", |cluster| cluster.metrics().hints.ended(HintOutcome::Delivered)),
     ("read_repairs", "read repairs", |cluster| cluster.metrics().read_repairs),
+    ("cache_misses", "cache misses", |cluster| cluster.nodes().iter().map(|node| node.cache_misses).sum()),
     ("terms", "new election terms", |cluster| cluster.leader().term),
 ];
 
@@ -55,6 +63,7 @@ pub struct Baseline {
     counters: [u64; COUNTERS.len()],
     copies: BTreeSet<(Vec<u8>, String)>,
     client_runs: u64,
+    time: Time,
 }
 
 impl Baseline {
@@ -64,6 +73,7 @@ impl Baseline {
             counters: COUNTERS.map(|(.., count)| count(cluster)),
             copies: copies(cluster),
             client_runs: cluster.client_runs(),
+            time: cluster.now(),
         }
     }
 
@@ -99,6 +109,14 @@ impl ExerciseGoal {
             ["nodes"] => gauge("nodes", |cluster| cluster.ring().owners.len()),
             ["nodes_down"] => gauge("nodes that are down", |cluster| cluster.world().down_nodes().len()),
             ["faults"] => gauge("active faults", |cluster| cluster.faults().len()),
+            ["orphaned_commits"] => gauge("commits that have an intent and a dead coordinator", orphaned_commits),
+            ["seconds"] => (Measure::Seconds, "number of virtual seconds that have passed".to_owned()),
+            ["unsynced", "on", node] => {
+                (Measure::Unsynced(node.to_owned()), format!("number of unsynced writes on {node}"))
+            }
+            ["cached", key, "on", node] => {
+                (Measure::Cached(key.to_owned(), node.to_owned()), format!("answer to \"does {node} cache {key}?\""))
+            }
             ["moved"] => (Measure::Moved, "share of moved copies".to_owned()),
             ["largest_share"] => (Measure::LargestShare, "largest share of the ring".to_owned()),
             ["goodput"] => (Measure::Goodput, "successes per second of the last clients".to_owned()),
@@ -142,7 +160,7 @@ impl ExerciseGoal {
 
 impl Measure {
     fn is_number(&self) -> bool {
-        !matches!(self, Measure::Leader | Measure::Primary(_) | Measure::Value(..))
+        !matches!(self, Measure::Leader | Measure::Primary(_) | Measure::Value(..) | Measure::Cached(..))
     }
 
     /// Returns the present value. There is none without a leader, or on a node that is not running.
@@ -153,6 +171,18 @@ impl Measure {
                 count(cluster).saturating_sub(baseline.counters[*at]).to_string()
             }
             Measure::Gauge(gauge) => gauge(cluster).to_string(),
+            Measure::Seconds => format!("{:.3}", cluster.now().since(baseline.time).as_micros() as f64 / 1e6),
+            Measure::Unsynced(node) => {
+                // The node's own records do not count: one of its clock follows each `advance`.
+                let log = cluster.log_of(node, usize::MAX).ok()?;
+                let writes = log.tail.iter().filter(|(record, _)| matches!(record, LogRecord::Write(..)));
+                writes.filter(|(record, _)| record.sequence() > log.progress.synced).count().to_string()
+            }
+            Measure::Cached(key, node) => {
+                let shards = cluster.cache_of(node, usize::MAX).ok()?.shards;
+                let mut values = shards.iter().flat_map(|shard| &shard.newest);
+                if values.any(|(cached, _)| cached.bytes() == key.as_bytes()) { "yes" } else { "no" }.to_owned()
+            }
             Measure::Moved => format!("{:.1}%", baseline.moved(cluster)),
             Measure::LargestShare => {
                 let largest = cluster.ring().owners.iter().map(|owner| owner.primary).reduce(f64::max)?;
@@ -174,6 +204,12 @@ fn number(text: &str) -> Option<f64> {
 
 fn succeeded(cluster: &Cluster, kinds: &[OperationKind]) -> u64 {
     cluster.metrics().operations.iter().filter(|it| kinds.contains(&it.kind)).map(|it| it.ok).sum()
+}
+
+/// Counts the commits in flight whose coordinator has died after a replica stored one of their intents.
+fn orphaned_commits(cluster: &Cluster) -> usize {
+    let has_intent = |request: &InFlightReport| request.intents.iter().any(|intent| !intent.nodes.is_empty());
+    cluster.requests_in_flight().iter().filter(|request| request.is_orphan && has_intent(request)).count()
 }
 
 /// Returns each key with each of its replicas.

@@ -29,8 +29,20 @@ pub struct OpenLesson {
     seed: u64,
     is_demo: bool,
     baseline: Baseline,
+    attempt: Attempt,
     /// The cluster to which the session returns after the lesson.
     pub own_cluster: Box<SimSession>,
+}
+
+/// The progress of the student in an exercise. kvsim cannot tell a dead end from a detour, so it reports both.
+#[derive(Default)]
+struct Attempt {
+    /// The unmet goals at the start, or at the last report.
+    known_goals: Vec<String>,
+    /// True if the present line has run a command that does more than look.
+    has_acted: bool,
+    /// The number of such lines since the last report.
+    silent_lines: usize,
 }
 
 /// A line that is meant for the lesson and not for its cluster.
@@ -169,7 +181,9 @@ impl Session {
         if let Subject::Simulated(own_cluster) = &mut self.subject {
             let baseline = Baseline::of(&simulated.cluster);
             let own_cluster = mem::replace(own_cluster, simulated);
-            self.lesson = Some(OpenLesson { chapters, chapter, step: 0, seed, is_demo, baseline, own_cluster });
+            let attempt = Attempt::default();
+            self.lesson =
+                Some(OpenLesson { chapters, chapter, step: 0, seed, is_demo, baseline, attempt, own_cluster });
         }
         Ok(())
     }
@@ -215,6 +229,7 @@ impl Session {
         if let Some(simulated) = self.subject.simulated() {
             simulated.set_checkpoint();
         }
+        self.reset_attempt();
         self.print(self.lesson.as_ref().map_or("", OpenLesson::help))
     }
 
@@ -288,6 +303,7 @@ impl Session {
             (Next | Solution, Some(Step::Question(question))) => self.reveal(question, None),
             (Hint, Some(Step::Exercise(Exercise { hint, .. }))) => {
                 let missing = self.unmet_goals().join(", and ");
+                self.reset_attempt();
                 self.say(format!("{hint} To solve it, {missing}. To start over, type again.").trim_start())
             }
             (Hint, Some(Step::Question(_))) => {
@@ -295,6 +311,7 @@ impl Session {
             }
             (Again, Some(Step::Exercise(_))) => {
                 self.return_to_checkpoint()?;
+                self.reset_attempt();
                 self.say("The cluster is as it was when the exercise began.")
             }
             (Solution, Some(Step::Exercise(exercise))) if exercise.solution.is_empty() => {
@@ -325,7 +342,7 @@ impl Session {
     /// Types the lesson's own solution, and warns if that does not solve the exercise.
     fn play_solution(&mut self, solution: &[String]) -> Result<(), CommandError> {
         for line in solution {
-            self.type_line(line, false)?;
+            self.type_line(line, demo::hides_answers(line))?;
         }
 
         let missing = self.unmet_goals().join(", ");
@@ -363,20 +380,56 @@ impl Session {
     pub(super) fn check_exercise_allows(
         &self,
         ParsedCommand { spec, command, effect, .. }: &ParsedCommand,
+        text: &str,
     ) -> Result<(), UsageError> {
-        let Some(Exercise { allowed, .. }) = self.exercise() else { return Ok(()) };
+        let Some(exercise) = self.exercise() else { return Ok(()) };
         // `explain` really runs the request, so it counts as that command.
         let name = match command {
             Command::Time(TimeCommand::Explain { operation, .. }) => operation.name(),
             Command::Transaction(TransactionCommand::Explain { .. }) => "commit",
             _ => spec.name,
         };
-        if allowed.is_empty() || allowed.contains(&name) || matches!(effect, Effect::Looks | Effect::Waits) {
+        let words_of_name = if name == spec.name { 1 } else { 2 };
+        let arguments: Vec<&str> = text.split(' ').skip(words_of_name).collect();
+        if exercise.allows(name, &arguments) || matches!(effect, Effect::Looks | Effect::Waits) {
             return Ok(());
         }
 
-        let instead = format!("use only {}, or type again to start over", allowed.join(", "));
-        Err(UsageError::NotHere { command: name, place: "this exercise", instead })
+        let instead = format!("use only {}, or type again to start over", exercise.allowed_commands());
+        let has_other_form = exercise.allowed.iter().any(|allowed| allowed.name == name);
+        let place = if has_other_form { "this form in this exercise" } else { "this exercise" };
+        Err(UsageError::NotHere { command: name, place, instead })
+    }
+
+    fn reset_attempt(&mut self) {
+        let known_goals = self.unmet_goals();
+        if let Some(lesson) = &mut self.lesson {
+            lesson.attempt = Attempt { known_goals, ..Attempt::default() };
+        }
+    }
+
+    /// Notes that the student runs a command with this effect.
+    pub(super) fn note_attempt(&mut self, effect: Effect) {
+        if let Some(lesson) = &mut self.lesson {
+            lesson.attempt.has_acted |= effect != Effect::Looks;
+        }
+    }
+
+    /// After a line of the student, names the unmet goals if their values have changed, or after several lines that
+    /// have changed none.
+    pub(super) fn report_attempt(&mut self) -> Result<(), CommandError> {
+        if !self.lesson.as_mut().is_some_and(|lesson| mem::take(&mut lesson.attempt.has_acted)) {
+            return Ok(());
+        }
+        let missing = self.unmet_goals();
+        let Some(OpenLesson { attempt, .. }) = &mut self.lesson else { return Ok(()) };
+        attempt.silent_lines += 1;
+        if missing.is_empty() || (missing == attempt.known_goals && attempt.silent_lines <= MAX_SILENT_LINES) {
+            return Ok(());
+        }
+
+        self.reset_attempt();
+        self.say(&format!("Not solved yet: {}. Go on, or type hint, or again to start over.", missing.join(", and ")))
     }
 
     /// Goes on with the lesson if its exercise is solved.
@@ -504,4 +557,6 @@ pub(super) fn demo_command(
 
 const LESSON_COMMANDS: &str = "In a lesson, a letter answers a question, and hint and solution help with an exercise. \
     Also: again starts over, next skips ahead, and leave returns to your own cluster.";
+/// The lines that may change the cluster in a row before an exercise says what is missing. A solution has a few steps.
+const MAX_SILENT_LINES: usize = 2;
 const MISSES_GOAL: &str = "warning: the lesson's own solution misses its goal";
