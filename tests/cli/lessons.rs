@@ -9,8 +9,12 @@ use kvsim::internals::shell::{ChapterStep, lessons};
 use crate::cli::{kvsim, run, text};
 
 /// For each lesson a right solution that is not its own, and a wrong one that comes close.
-pub(crate) const SOLUTIONS: [(&str, &str); 18] = [
+pub(crate) const SOLUTIONS: [(&str, &str); 19] = [
     ("removenode node5; removenode node1", "removenode node2; removenode node5; removenode node1"),
+    ("config vnodes 32", "config vnodes 4"),
+    ("addnode small --weight 0.1", "addnode node4"),
+    ("mget c a; get d", "get d; get a"),
+    ("put apple blue; advance 1s", "put apple blue"),
     ("consistency one; put pear 1", "restart node1; put apple green"),
     ("kill node4; kill node3", "kill node4; kill node1"),
     (
@@ -25,18 +29,47 @@ pub(crate) const SOLUTIONS: [(&str, &str); 18] = [
     ("get apple --consistency one; repair", "repair; get apple --consistency one"),
     ("skew node4 -100ms; put apple 2 --via node4", "skew node5 -100ms; put apple 2 --via node5"),
     ("partition node1,node2 | node3,node4,node5; advance 9s", "partition node1,node2,node3 | node4,node5; advance 9s"),
-    ("addnode small --weight 0.1", "addnode node4"),
-    ("partition node3; put apple 2 --via node3", "partition node3; put apple 2 --via node3 --consistency one"),
     (
-        "addnode v --weight 50; addnode w --weight 50; addnode x --weight 50; addnode y --weight 50; addnode z --weight 50",
-        "addnode big --weight 64",
+        "partition node3; put apple minority --consistency all",
+        "partition node1; put apple minority --via node1 --consistency one",
     ),
-    ("advance 1s; restart node2", "get apple; repair"),
-    ("incr visits", "get visits"),
-    ("begin; mput ann 50 bob 140; commit", "begin; mput ann 50 bob 140; abort"),
-    ("addnode a; addnode b; clients 60 --mix 100/0; advance 2s", "addnode a; clients 200 --mix 0/100; advance 2s"),
-    ("clients 60 --keys 50; advance 2s", "addnode a; addnode b; clients 60 --keys 1; advance 2s"),
-    ("kill node1; advance 2s; restart node1; advance 5s", "addnode node2; advance 20s"),
+    ("explain incr visits", "get visits"),
+    ("explain commit; goto 10018ms; kill node2", "commit; goto 10013672us; kill node1"),
+    (
+        "addnode a; addnode b --weight 1.1; addnode c; addnode d; clients 60 --mix 0/100 --for 2s; advance 3s",
+        "addnode a; clients 60 --mix 0/100 --for 2s; advance 3s",
+    ),
+    (
+        "clients 60 --mix 0/100 --for 2s --keys 50; advance 3s",
+        "addnode a; addnode b; clients 60 --mix 0/100 --for 2s --keys 1; advance 3s",
+    ),
+    ("kill node1; advance 2s; restart node1; advance 5s", "heal; advance 20s"),
+];
+
+/// Attempts that avoid the idea of a lesson, each with the number of that lesson.
+const LAZY_SOLUTIONS: [(usize, &str); 22] = [
+    (1, "kill node1; kill node5"),
+    (2, "addnode c; addnode d; addnode e; addnode f; addnode g"),
+    (3, "config vnodes 1; addnode node4"),
+    (4, "config cache-entries 9; get d"),
+    (4, "mget a b c d; mget a d"),
+    (5, "config sync always"),
+    (5, "config sync never; put apple blue; advance 50ms"),
+    (6, "put apple green"),
+    (8, "skew node2 -1s; get apple --via node2 --consistency one"),
+    (9, "put apple 1 --via node1 --consistency one; put apple 2 --via node3 --consistency one; advance 1s"),
+    (10, "advance 2m"),
+    (11, "get apple --via node2 --consistency one; advance 9s; advance 2m"),
+    (12, "put apple 1 --via node3; put apple 2 --via node4"),
+    (13, "kill node1; advance 9s"),
+    (14, "put apple minority --if nothing"),
+    (15, "put visits 8"),
+    (16, "commit; kill node2"),
+    (16, "commit; goto 10009ms; kill node2"),
+    (17, "clients 60 --mix 100/0 --consistency one --for 2s; advance 3s"),
+    (18, "clients 60; advance 3s"),
+    (19, "advance 6m"),
+    (19, "clients stop; clients 1 --mix 100/0; advance 20s"),
 ];
 
 const OWN: &str = "# chapter: One\nput a 1\n# question: Why?\n# wrong: no\n# right: yes\n\
@@ -88,6 +121,80 @@ fn builtin_solutions_complete_lessons() {
     }
 }
 
+#[test]
+#[ignore = "slow"]
+fn exercises_reject_lazy_solutions() {
+    for (number, answer) in LAZY_SOLUTIONS {
+        let (code, output) = mark(&number.to_string(), answer);
+        assert!(code == 1 && output.starts_with("0 of 1 exercise solved"), "{number} {answer}: {output}");
+    }
+}
+
+/// A screen has 24 lines of 80 columns, and the prompt needs one of them.
+#[test]
+#[ignore = "slow"]
+fn lessons_wait_after_each_screen() {
+    for number in 1..=lessons().len() {
+        let output = kvsim(tempfile::tempdir().unwrap().path())
+            .args(["-c", &format!("lesson {number}; next; solution")])
+            .output()
+            .unwrap();
+        let output = text(&output.stdout);
+        let mut rows = 0;
+        for line in output.lines() {
+            rows += line.chars().count().div_ceil(80).max(1);
+            assert!(rows < 24, "lesson {number} at '{line}':\n{output}");
+            if line.starts_with("[type ") {
+                rows = 0;
+            }
+        }
+    }
+}
+
+#[test]
+fn unsolved_exercise_reports_its_goals() {
+    let reports = |lines: &str| {
+        let folder = tempfile::tempdir().unwrap();
+        fs::write(folder.path().join("own"), "# exercise: Write once.\n# goal: writes = 1\n").unwrap();
+        fs::write(folder.path().join("typed"), format!("lesson own\n{lines}")).unwrap();
+        let output = kvsim(folder.path()).args(["--ephemeral", "run", "--trust", "typed"]).output().unwrap();
+        text(&output.stdout).replace('\n', " ")
+    };
+    let overshot = reports("mput a 1 b 2\n");
+    assert!(overshot.contains("must be 1 (now: 2). Go on, or type hint, or again to start over."), "{overshot}");
+
+    for (lines, count) in [
+        ("nodes\nring\nshow\nstats\n", 0),
+        ("get a\nget a\nput a 1\n", 0),
+        ("kill node1\nkill node2\nkill node3\n", 1),
+        ("mput a 1 b 2\nagain\nget a\n", 1),
+    ] {
+        assert_eq!(reports(lines).matches("Not solved yet").count(), count, "{lines}");
+    }
+}
+
+#[test]
+fn exercise_can_fix_the_arguments_of_a_command() {
+    let lesson = "# exercise: Write.\n# allowed: get, `put a VALUE` `kill node3`\n# goal: writes = 1\n";
+    for (answer, code) in
+        [("put a 1", 0), ("explain put a 2", 0), ("set a 3", 0), ("put b 1", 1), ("put a 1 --ttl 1s", 1)]
+    {
+        let (ended, output) = mark(lesson, answer);
+        assert_eq!(ended, code, "{answer}: {output}");
+        assert_eq!(output.contains("use only get, `put a VALUE`, `kill node3`"), code == 1, "{output}");
+    }
+}
+
+/// The student's `goto` may stop in any phase that has intents, before the decision or after it.
+#[test]
+fn transfer_keeps_its_sum_wherever_the_coordinator_dies() {
+    for (moment, balances) in [("10013ms", "ann = 100\nbob = 100"), ("10018ms", "ann = 90\nbob = 110")] {
+        let output = played(&format!("lesson 16; c; commit; goto {moment}; kill node2"));
+        let (_, end) = output.split_once("=> Solved.").unwrap();
+        assert!(end.contains(balances), "{output}");
+    }
+}
+
 /// Time stands still at the prompt. A student who follows a hint without that step sees nothing happen.
 #[test]
 fn hints_name_the_advance_of_their_solution() {
@@ -103,13 +210,13 @@ fn hints_name_the_advance_of_their_solution() {
 /// A clock that is seconds ahead loses no write: the later write gets a higher version.
 #[test]
 fn large_skew_does_not_solve_lost_write_exercise() {
-    let output = played("lesson 8; c; skew node1 +5s; put apple a --via node1; put apple b --via node2; get apple");
+    let output = played("lesson 12; c; skew node1 +5s; put apple a --via node1; put apple b --via node2; get apple");
     assert!(output.contains("\nb\nread from") && !output.contains("Solved"), "{output}");
 }
 
 #[test]
 fn ring_omits_keys_of_earlier_lesson() {
-    let output = played("lesson 11; lesson 12");
+    let output = played("lesson 14; lesson 2");
     assert!(output.contains("share of the ring") && !output.contains("apple belongs"), "{output}");
 }
 
@@ -128,14 +235,14 @@ fn failing_builtin_solution_warns() {
 
 #[test]
 fn lesson_is_isolated_from_session() {
-    let output = played("put apple mine; lesson 4; 1; none; lesson 2; leave; get apple; hint");
+    let output = played("put apple mine; lesson 8; 1; none; lesson 6; leave; get apple; hint");
     assert!(output.contains("No, the answer is a.") && output.contains("own cluster.\nmine\n"), "{output}");
     assert!(output.contains("unknown command 'hint'"), "{output}");
 }
 
 #[test]
 fn lesson_setup_cannot_be_undone() {
-    let output = played("lesson 4; kill node2; a; back; goto 0s; put apple 2; again; get apple");
+    let output = played("lesson 8; kill node2; a; back; goto 0s; put apple 2; again; get apple");
     for part in ["Your commands are undone", "began.\nred\nread from node2", "KV-E401", "KV-E142"] {
         assert!(output.contains(part), "{part}: {output}");
     }
@@ -187,6 +294,9 @@ fn goal_measures_track_cluster_state() {
         ("reads >= 1", "get a"),
         ("failed >= 1", "kill node1; get a --consistency all"),
         ("read_repairs >= 1", "kill node2; put apple 1; restart node2; get apple"),
+        ("seconds >= 2", "advance 2s"),
+        ("cache_misses >= 1", "get b"),
+        ("cached apple on node2 = yes", "put apple 1; get apple"),
         ("terms >= 1", "kill node1; advance 9s"),
         ("faults = 2", "drop 1%; slow node1 2x"),
     ] {
@@ -233,7 +343,7 @@ fn grading_counts_only_students_commands() {
 
 #[test]
 fn help_and_hint_work_in_lessons() {
-    let said = played("help; lesson 2; help; hint; next; hint").replace('\n', " ");
+    let said = played("help; lesson 6; help; hint; next; hint").replace('\n', " ");
     assert_eq!(said.matches("leave returns to your own cluster").count(), 1, "{said}");
     for part in ["A question has no hint", "the number of acknowledged writes must be at least 1 (now: 0)"] {
         assert!(said.contains(part), "{part}: {said}");

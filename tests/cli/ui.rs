@@ -272,7 +272,7 @@ fn replay_refuses_stopped_writes() {
 #[test]
 fn continuing_keeps_the_commands_of_a_lesson() {
     let mut ui = Ui::start(&[]);
-    ui.run("lesson 3; kill node1");
+    ui.run("lesson 7; kill node1");
     ui.post("/continue", r#"{"commands": 0, "virtual_us": 0}"#);
     assert_eq!(ui.wait(|update| update["can_undo"] == true)["lesson"], "question");
     assert_eq!([ui.count("kill node2"), ui.count("kill node1")], [1, 0]);

@@ -82,7 +82,7 @@ fn of_fault(fault: &Fault) -> Option<Tip> {
         Fault::Latency(_) => ("latency", "try explain get apple".to_owned()),
         Fault::Slow { .. } => ("slow", "try put apple red, then the same with --consistency all".to_owned()),
         Fault::Skew { us, .. } if us.unsigned_abs() <= MAX_AHEAD.as_micros() => {
-            ("skew", "a wrong clock can lose writes: lesson 8 shows how".to_owned())
+            ("skew", "a wrong clock can lose writes: lesson 12 shows how".to_owned())
         }
         Fault::Skew { node, .. } => ("large skew", format!("try put apple red --ttl 1s --via {node}, then get apple")),
         Fault::Pause { node } => ("pause", format!("try put apple red --via {node}")),

@@ -272,7 +272,7 @@ pageTest("a saved page has no sliders, and says which keys it knows", async (pag
 
 pageTest("each window has the ring, the play button and the prompt, and cuts no word", async (page, t) => {
   await openUi(page, t, "--nodes", "5");
-  await type(page, "lesson 11");
+  await type(page, "lesson 14");
   await skipTo(page, ".question", "Now a client");
   await type(page, "next; partition node1; put apple minority --via node1");
   await skipTo(page, ".caption", "not acknowledged");

@@ -194,7 +194,7 @@ pageTest("keys, values and names are only text", async (page) => {
 });
 
 pageTest("a saved lesson stops at its question, and says that exercises need kvsim", async (page) => {
-  await page.goto(save("lesson", "2"));
+  await page.goto(save("lesson", "6"));
   const events = eventsOf(page.url());
   const [question, exercise] = ["question", "exercise"].map((type) => events.find((event) => event.type === type));
   while (!(await page.locator(".question").count())) await page.keyboard.press("PageDown");
