@@ -44,12 +44,12 @@ fn chapters(seed: &str) -> Vec<String> {
     all.split("\n--- ").skip(1).map(str::to_owned).collect()
 }
 
-/// The prompt below a chapter needs a line too. The whole demo is limited to 7 chapters and 900 words.
+/// The prompt below a chapter needs a line too. The whole demo is limited to 7 chapters and 1,150 words.
 #[test]
 #[ignore = "slow"]
 fn chapters_fit_one_screen() {
     let chapters = chapters("1");
-    assert!(chapters.len() <= 7 && chapters.concat().split_whitespace().count() <= 900);
+    assert!(chapters.len() <= 7 && chapters.concat().split_whitespace().count() <= 1_150);
     for chapter in chapters {
         assert!(chapter.lines().count() < 24 && chapter.lines().all(|line| line.chars().count() <= 80), "{chapter}");
         assert!(!chapter.contains("tip:") && !chapter.contains("KV-E"), "{chapter}");
@@ -63,17 +63,17 @@ fn claims_hold_for_every_seed() {
     for seed in ["1", "2", "3"] {
         let chapters = chapters(seed);
         let claims: [&[&str]; 6] = [
-            &["(2 of 3 needed)", "\nred\n"],
-            &["1,001 keys, stored as 3,003 copies on 3 nodes"],
-            &["\n0 keys moved between the other nodes", " per second)\n"],
-            &["node2 is down", "\ngreen\n"],
-            &["node2  red    primary, out of date"],
-            &["\nred\nstale: green was acknowledged ", "\ngreen\n", "repaired node2"],
+            &["\nred\n", "apple belongs on node2 "],
+            &["pear is evicted next", "  1  peach = pink", "apple is evicted next"],
+            &["  put pear = yellow", "\nyellow\nread from node2 "],
+            &["node2 is down", "\nred\nstale: green was acknowledged ", "\ngreen\n", "repaired node2"],
+            &["\n0 keys moved between the other nodes", "1,003 keys, stored as 3,009 copies on 4 nodes"],
+            &["Node removed: node3", "cache hits", "1,003 keys, 3,009 copies"],
         ];
         for (chapter, claims) in chapters.iter().zip(claims) {
             claims.iter().for_each(|claim| assert!(chapter.contains(claim), "seed {seed}: {claim} in\n{chapter}"));
         }
-        let primaries = chapters[2].lines().find(|line| line.contains("hash mod N, ")).expect("a comparison");
+        let primaries = chapters[4].lines().find(|line| line.contains("hash mod N, ")).expect("a comparison");
         let percents = primaries.split('(').filter_map(|part| part.split_once(" %")?.0.parse::<f64>().ok());
         let [on_ring, by_modulo] = Vec::from_iter(percents)[..] else { panic!("{primaries}") };
         assert_eq!((by_modulo / on_ring).round(), 3.0, "{primaries}");

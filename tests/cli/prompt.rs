@@ -437,7 +437,7 @@ fn demo_pauses_after_each_chapter() {
     let folder = temporary();
     let mut terminal = spawn(folder.path(), &["--demo"]);
     for (heading, answer) in
-        [("--- 1 of 7", "\r"), ("--- 2 of 7", "5\r"), ("--- 5 of 7", "l\r"), ("  6  A stale", "b\r")]
+        [("--- 1 of 7", "\r"), ("--- 2 of 7", "5\r"), ("--- 5 of 7", "l\r"), ("  6  A node leaves", "b\r")]
     {
         see(&mut terminal, heading);
         see(&mut terminal, MORE);
@@ -450,7 +450,7 @@ fn demo_pauses_after_each_chapter() {
     see(&mut terminal, "--- 5 of 7: ");
     let (rest, code) = rest_of(terminal);
     assert_eq!(code, 0);
-    assert!(rest.contains("out of date") && !rest.contains("6 of 7"), "{rest}");
+    assert!(rest.contains("Node added") && !rest.contains("6 of 7"), "{rest}");
 }
 
 #[test]
@@ -470,8 +470,8 @@ fn ctrl_c_ends_demo_mid_chapter() {
 fn demo_returns_to_prompt() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);
-    terminal.send("demo 3\r").expect("keys");
-    see(&mut terminal, "--- 3 of 7: ");
+    terminal.send("demo 5\r").expect("keys");
+    see(&mut terminal, "--- 5 of 7: ");
     see(&mut terminal, "=> Only the new node");
     see(&mut terminal, PROMPT);
     terminal.send("demo; count\r").expect("keys");

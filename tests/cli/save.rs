@@ -411,7 +411,7 @@ fn each_chapter_gets_own_recording() {
     assert_eq!(["node", "command", "answer"].map(|kind| of(second, kind).count()), [5, 1, 0]);
     assert_eq!(of(&events, "recording").count(), 2);
     assert!(run(folder.path(), &["run", "two.kvsim"]).1.contains("kvsim run --demo gives each its own"));
-    assert!(saved("a.kvsim", &["demo", "6"]).0.contains("\nget apple --consistency one "));
+    assert!(saved("a.kvsim", &["demo", "4"]).0.contains("\nget apple --consistency one "));
 }
 
 #[test]
