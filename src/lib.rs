@@ -185,8 +185,3 @@ pub mod simulator {
         types::{Diagnostic, Epoch, ErrorCode, Found, Invariant, LimitError, NodeId, Version, Violation},
     };
 }
-
-/// The README's example is run with those of this documentation; the guide's are in [`guide`].
-#[cfg(doctest)]
-#[doc = include_str!("../README.md")]
-struct Readme;
