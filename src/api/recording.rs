@@ -212,8 +212,6 @@ pub enum RecordedEvent {
         key: Option<AsText<ShortKey>>,
         ops: Vec<u64>,
     },
-    /// The number of messages in each of `spans` spans of `ms` milliseconds, compressed.
-    Traffic { from_ms: u64, ms: u64, spans: u64, code: String },
     /// Counts for the last `ms` milliseconds.
     Counts {
         ms: u64,
@@ -325,7 +323,7 @@ pub struct NodeView {
     pub dead: Vec<Label>,
 }
 
-/// Counts of requests and messages, recorded singly or not. A request with its retries counts once.
+/// Counts of requests, recorded singly or not. A request with its retries counts once.
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize)]
 pub struct Activity {
     /// Requests that succeeded.
@@ -339,8 +337,6 @@ pub struct Activity {
     pub stale: u64,
     /// Acknowledged writes that were lost to a conflict or to clock skew.
     pub lost: u64,
-    /// Messages between nodes.
-    pub messages: u64,
 }
 
 fn is_zero(count: &u64) -> bool {
@@ -354,7 +350,6 @@ impl AddAssign for Activity {
         self.indeterminate += other.indeterminate;
         self.stale += other.stale;
         self.lost += other.lost;
-        self.messages += other.messages;
     }
 }
 

@@ -266,7 +266,6 @@ fn assert_small_under_load(clients: u64, seconds: u64) {
     assert_eq!(counted(&events, "ok"), ok);
     assert!(log_of(&events).0 > 100);
     assert!(of(&events, "start").count() < 1_000 && ok > 4_000, "{ok}");
-    assert_eq!(of(&events, "traffic").map(|traffic| traffic["ms"].as_u64()).max(), Some(Some(1)));
     let ops: Vec<_> = of(&events, "start").map(|start| &start["op"]).collect();
     let kept = of(&events, "mark").filter(|mark| ops.contains(&&mark["ops"][0])).count() as u64;
     let [stale, lost, failed] = ["stale", "lost", "failed"].map(|kind| counted(&events, kind));

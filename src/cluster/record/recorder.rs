@@ -8,9 +8,9 @@ mod caches;
 mod keys;
 pub(in crate::cluster) mod logs;
 mod sample;
+mod series;
 pub(in crate::cluster) mod state;
 mod tape;
-mod traffic;
 mod transcript;
 
 use std::collections::BTreeSet;
@@ -286,7 +286,6 @@ impl Recorder {
     }
 
     fn on_send(&mut self, world: &World, envelope: &Envelope, number: u64) {
-        self.tape.count(world.now, Activity { messages: u64::from(envelope.travels()), ..Activity::default() });
         // A replica has looked into its cache.
         if matches!(envelope.body, Body::Answer(Ok(Reply::Value { .. }))) {
             self.logs.on_change(world, &mut self.tape);

@@ -3,10 +3,10 @@
 //! Changes of state are all kept. Operations and messages are far more, so each [`Sample`] keeps a random share of
 //! them, and lowers that share whenever it is full (adaptive sampling: Wegman; Flajolet 1990). The events of one
 //! operation stay or go together. The last operations wait unseen for a while, since a write turns out to be lost only
-//! later. Counts cover everything: messages per millisecond, and outcomes in spans that grow with the session.
+//! later. Counts cover the outcomes of all operations, in spans that grow with the session.
 //!
 //! All of it shares one budget of bytes. When that is used up, the plain samples shrink first, then the largest sample
-//! of marked operations, and last the milliseconds are joined. Each keeps a minimum.
+//! of marked operations. Each keeps a minimum.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::hash::{Hash, Hasher};
@@ -14,7 +14,7 @@ use std::io;
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::traffic::{TimeSeries, TrafficCounter};
+use super::series::TimeSeries;
 use crate::api::recording::{Activity, RecordedEvent, TimedEvent};
 use crate::cluster::push_bounded;
 use crate::types::{ByToken, Time, Version, scatter};
@@ -32,7 +32,6 @@ pub(super) struct Tape {
     recent: VecDeque<u64>,
     typed: VecDeque<u64>,
     activity: TimeSeries<Activity>,
-    traffic: TrafficCounter,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -197,17 +196,12 @@ impl Tape {
         loop {
             let sampled: usize = self.samples.values().map(|state| state.bytes).sum();
             let typed = self.typed.len() * TYPED_OPERATION_BYTES;
-            let is_tight = self.permanent_bytes + typed + sampled + self.traffic.bytes > BUDGET_BYTES;
+            let is_tight = self.permanent_bytes + typed + sampled > BUDGET_BYTES;
 
             let shrinkable = self.samples.iter_mut().filter(|(_, state)| state.min_rank < u32::MAX);
             let full = shrinkable.filter(|(sample, state)| state.bytes > sample.max_bytes(is_tight));
             // Plain samples shrink before marked ones, and the largest first.
             let full = full.max_by_key(|(sample, state)| (!sample.is_marked(), state.bytes));
-            if is_tight && self.traffic.bytes > MIN_TRAFFIC_BYTES && (full.is_none() || self.traffic.is_long()) {
-                self.traffic.join();
-                continue;
-            }
-
             let Some((sample, state)) = full else { return };
             // Small steps use the budget well. Large ones spare a live page, which is sent the events again after each.
             state.min_rank += (u32::MAX - state.min_rank).div_ceil(if sample.is_marked() { 8 } else { 2 });
@@ -282,9 +276,6 @@ impl Tape {
     }
 
     pub fn count(&mut self, at: Time, activity: Activity) {
-        if activity.messages > 0 && self.traffic.add(at, activity.messages) {
-            self.shrink();
-        }
         self.activity.add(at, activity);
         while self.activity.spans.len() > MAX_SPANS {
             self.activity.join();
@@ -308,7 +299,7 @@ impl Tape {
             let event = RecordedEvent::Counts { ms: (end - start).div_ceil(1_000).max(1), counts };
             TimedEvent { virtual_us: Time(end), sequence: u64::MAX, event }
         });
-        self.permanent.iter().chain(grouped).cloned().chain(counts).chain(self.traffic.events(now))
+        self.permanent.iter().chain(grouped).cloned().chain(counts)
     }
 }
 
@@ -338,11 +329,10 @@ const MAX_TYPED_OPERATIONS: usize = 150;
 const RECENT_OPERATIONS: usize = 2_048;
 const MAX_GROUP_EVENTS: usize = 120;
 const MAX_SPANS: usize = 320;
-/// 1 MB, less the page (165 KB), the counts (37 KB), the last block of traffic and a transcript.
-const BUDGET_BYTES: usize = 780_000;
+/// 1 MB, less the page (180 KB), the counts (30 KB) and a transcript.
+const BUDGET_BYTES: usize = 760_000;
 /// The usual size of a typed operation with its command and answer.
 const TYPED_OPERATION_BYTES: usize = 2_500;
-const MIN_TRAFFIC_BYTES: usize = 50_000;
 
 #[cfg(test)]
 mod tests;

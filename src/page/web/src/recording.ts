@@ -35,9 +35,8 @@ export interface PlotImage {
 
 export interface Recording {
   title: string;
-  /** Missing for real nodes, like the event hash. */
+  /** Missing for real nodes. */
   seed?: string;
-  event_hash?: string;
   /** The time of its end. */
   virtual_us: number;
   /** The number of stale, failed, lost and explained operations whose messages were not kept. */
@@ -222,17 +221,6 @@ export type Event = { virtual_us: number } & (
       key?: Text;
       ops: number[];
     }
-  /** The number of messages in each of `spans` spans of `ms` milliseconds. model/traffic.ts decodes it. */
-  | { type: "traffic"; from_ms: number; ms: number; spans: number; code: string }
-  /** Counts of everything, kept or not, in the `ms` milliseconds up to this event. Empty spans are left out. */
-  | {
-      type: "counts";
-      ms: number;
-      ok: number;
-      failed: number;
-      indeterminate?: number;
-      stale: number;
-      lost: number;
-      messages: number;
-    }
+  /** Counts of all requests, kept or not, in the `ms` milliseconds up to this event. Empty spans are left out. */
+  | { type: "counts"; ms: number; ok: number; failed: number; indeterminate?: number; stale: number; lost: number }
 );

@@ -112,7 +112,8 @@ pageTest("a command in the past drops the future, and Undo brings it back", asyn
   await openUi(page, t);
   await type(page, "put apple red; kill node1; put apple green");
   await skipTo(page, ".answer", "green");
-  const origin = await page.textContent(".origin");
+  await timeLine(page).press("End");
+  const end = await page.textContent(".clock");
   assert.ok(await button(page, "Continue from here").isDisabled());
 
   await page.locator(".command .time").nth(1).click();
@@ -121,7 +122,7 @@ pageTest("a command in the past drops the future, and Undo brings it back", asyn
   assert.deepEqual(await commands(page), ["put apple red", "kill node1", "get apple"]);
   await shows(page, ".notice", "dropped 1 later command");
   await button(page, "Undo").click();
-  await shows(page, ".origin", origin);
+  await shows(page, ".clock", end);
   assert.deepEqual(await commands(page), ["put apple red", "kill node1", "put apple green"]);
 
   await timeLine(page).press("Home");

@@ -151,24 +151,6 @@ pageTest("the figures are those of --format json", async (page) => {
   await assertAccessible(page);
 });
 
-pageTest("the messages of each millisecond are shown, also in a long run", async (page) => {
-  const load = "advance 1s; clients 5 --for 100ms; advance 2s";
-  // A short run has counts per millisecond as plain numbers, and the long one begins in the same way.
-  const counts = eventsOf(save("-c", load)).filter(({ type }) => type === "counts");
-  assert.ok(counts.every(({ ms }) => ms === 1));
-  const sum = (counts) => counts.reduce((sum, { messages = 0 }) => sum + messages, 0).toLocaleString("en-US");
-  await openAtEnd(page, save("-c", `${load}; clients 1 --for 12s; advance 13s`));
-  assert.ok(eventsOf(page.url()).filter(({ type }) => type === "traffic").length > 1);
-  await shows(page, ".traffic", `, ${sum(eventsOf(page.url()))} so far`);
-  for (let step = 1500; step < 3500; step += 100) {
-    await page.getByRole("slider").fill(String(step));
-    const end = (Math.floor((await page.textContent(".clock b")).replace(/\D/g, "") / 1000) + 1) * 1000;
-    const now = sum(counts.filter(({ virtual_us }) => virtual_us === end));
-    const past = sum(counts.filter(({ virtual_us }) => virtual_us <= end));
-    assert.match(await page.textContent(".traffic"), new RegExp(`^${now} messages? in this ms, ${past} so far`));
-  }
-});
-
 pageTest("the page says how many marked operations were only counted", async (page) => {
   await page.goto(
     save("-c", "partition node1 | node2,node3; advance 6s; clients 20 --for 1s --consistency one; advance 1s"),

@@ -25,37 +25,21 @@ fn marked_operations_displace_plain_samples() {
     assert_eq!((marks(&tape, MarkKind::Stale), tape.only_counted()), (720, 0));
 }
 
-/// Traffic keeps a resolution of one millisecond if that fits.
 #[test]
 fn ten_minute_recording_fits_size_limit() {
-    // The first has the mean and the deviation of 20 clients.
-    for (range, span_ms) in [(19, 1), (1_000, 2)] {
-        let mut tape = Tape::default();
-        for ms in 0..600_000_u64 {
-            let (at, random) = (Time(ms * 1_000), xxh3_64(&ms.to_le_bytes()));
-            tape.count(at, Activity { messages: 22 + random % range + (random >> 32) % range, ..Activity::default() });
-            match (ms % 200, ms % 3_000, ms % 60_000) {
-                (0, ..) => operate(&mut tape, ms, Some((Sample::Stale, MarkKind::Stale))),
-                (_, 1, _) => _ = tape.keep(at, [RecordedEvent::Command { text: "state".repeat(200) }]),
-                (.., 2) => operate(&mut tape, ms, Some((Sample::Lost, MarkKind::Lost))),
-                _ => {}
-            }
+    let mut tape = Tape::default();
+    for ms in 0..600_000_u64 {
+        let at = Time(ms * 1_000);
+        tape.count(at, Activity { ok: 10, ..Activity::default() });
+        match (ms % 200, ms % 3_000, ms % 60_000) {
+            (0, ..) => operate(&mut tape, ms, Some((Sample::Stale, MarkKind::Stale))),
+            (_, 1, _) => _ = tape.keep(at, [RecordedEvent::Command { text: "state".repeat(200) }]),
+            (.., 2) => operate(&mut tape, ms, Some((Sample::Lost, MarkKind::Lost))),
+            _ => {}
         }
-        let mut bytes = include_str!("../../../../page/page.html").len();
-        for TimedEvent { event, .. } in tape.events(Time(u64::MAX)) {
-            bytes += json_len(&event);
-            assert!(!matches!(event, RecordedEvent::Traffic { ms, .. } if ms != span_ms), "{range}");
-        }
-        assert!(bytes < 995_000, "{bytes}");
-        assert_eq!((marks(&tape, MarkKind::Lost), marks(&tape, MarkKind::Stale) + tape.only_counted()), (10, 3_000));
     }
-}
-
-#[test]
-fn idle_hour_encodes_compactly() {
-    let mut traffic = TrafficCounter::default();
-    traffic.add(Time(0), 1);
-    traffic.add(Time(3_600_000_000), 1);
-    let event = traffic.events(Time(u64::MAX)).next().unwrap().event;
-    assert!(matches!(event, RecordedEvent::Traffic { ms: 1, spans: 3_600_001, code, .. } if code.len() <= 10));
+    let events: usize = tape.events(Time(u64::MAX)).map(|timed| json_len(&timed.event)).sum();
+    let bytes = include_str!("../../../../page/page.html").len() + events;
+    assert!(bytes < 995_000, "{bytes}");
+    assert_eq!((marks(&tape, MarkKind::Lost), marks(&tape, MarkKind::Stale) + tape.only_counted()), (10, 3_000));
 }

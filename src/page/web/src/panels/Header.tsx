@@ -8,7 +8,7 @@ import { KeyFinder } from "./KeyFinder";
 import { IconButton, MarkSymbol } from "./parts";
 
 export function Header() {
-  const { seed, event_hash } = run.value.recording;
+  const { seed } = run.value.recording;
   const alert = gone.value
     ? `kvsim does not answer. This is the last state that it sent.${data.mode === "live" ? " Start kvsim ui again to go on." : ""}`
     : refusal.value;
@@ -18,9 +18,8 @@ export function Header() {
         <span class="brand">kvsim</span> {heading.value.replace(/^kvsim\b/, "")}
       </h1>
       <span class="origin">
-        {[data.mode === "watch" && "read-only", seed && `seed ${seed}`, event_hash && `event hash ${event_hash}`]
-          .filter(Boolean)
-          .join(" · ")}
+        {data.mode === "watch" && "read-only"}
+        {data.mode === "saved" && `seed ${seed}`}
       </span>
       <KeyFinder />
       {chapters.length > 1 && (

@@ -4,16 +4,12 @@ import { useRef } from "preact/hooks";
 import uPlot from "uplot";
 import "uplot/dist/uPlot.min.css";
 import { counted, number } from "../model/text";
-import { messagesBefore } from "../model/traffic";
-import { index, pace, position, run } from "../player";
+import { index, pace, run } from "../player";
 import { theme } from "../view";
 import { useSize } from "./parts";
 
 const COLUMNS = 120;
 const counts = computed(() => run.value.all("counts"));
-const traffic = computed(() => run.value.all("traffic"));
-const millisecond = computed(() => Math.floor(pace.value.timeAt(position.value) / 1000));
-const BARS = 50;
 
 /** Returns the rates of ok and failed operations around a span of virtual time. */
 function rates(from: number, to: number): [ok: number, failed: number] {
@@ -79,31 +75,12 @@ export function PlotCaption() {
         Up to {number(peak)} operations a second: <span class="ok">— ok</span> <span class="failed">- - errors</span>
       </p>
       <Totals />
-      <Messages />
       {!!only_counted && (
         <p title="Stale, lost, failed or explained operations of the whole run whose messages were not kept">
           Only counted: {counted(only_counted, "marked operation")}
         </p>
       )}
     </div>
-  );
-}
-
-/** The messages up to the position, with a bar for each of the last milliseconds. */
-function Messages() {
-  const ms = traffic.value[0]?.ms ?? 1;
-  const sums = Array.from({ length: BARS + 1 }, (_, i) =>
-    messagesBefore(traffic.value, millisecond.value + 1 - (BARS - i) * ms),
-  );
-  const bars = sums.slice(1).map((sum, i) => sum - sums[i]);
-  const peak = Math.max(1, ...bars);
-  return (
-    <p class="traffic">
-      <svg viewBox={`0 0 ${BARS} ${peak}`} preserveAspectRatio="none" aria-hidden="true">
-        <path d={bars.map((count, i) => `M${i} ${peak}v${-count}h.7v${count}`).join("")} />
-      </svg>
-      {counted(bars.at(-1)!, "message")} in {ms > 1 ? `these ${ms}` : "this"} ms, {number(sums[BARS])} so far
-    </p>
   );
 }
 
