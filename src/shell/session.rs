@@ -413,7 +413,7 @@ impl Session {
             matches!(parsed.command, Command::Session(SessionCommand::Source { .. } | SessionCommand::Lesson { .. }));
         let (command, place) = match origin {
             LineOrigin::Page if parsed.opens_file() => {
-                let instead = if is_save { "kvsim ui --save FILE saves the session at its end" } else { instead };
+                let instead = if is_save { "press Save, or start with kvsim ui --save FILE" } else { instead };
                 return Err(CommandError::OpensFile { command: name, instead });
             }
             LineOrigin::Page if needs_terminal => (name, "the browser"),

@@ -88,7 +88,10 @@ fn serve(session: &mut Session, input: &LineSource, port: u16, opens_browser: bo
                     reply.send(cluster.map(|it| layers::preview(it, ring.vnodes, ring.replicas, ring.key.as_deref())));
                 continue;
             }
-            Ok(input) => on_input(session, input, &mut panel)?,
+            Ok(input) => {
+                server.begin_input();
+                on_input(session, input, &mut panel)?;
+            }
             Err(RecvTimeoutError::Disconnected) => break,
             Err(RecvTimeoutError::Timeout) => {
                 next_tick = clock.now().plus(TICK);

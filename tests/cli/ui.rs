@@ -106,7 +106,7 @@ fn foreign_requests_and_file_commands_are_rejected() {
     let mut ui = Ui::start(&[]);
     let (own, other) = (format!("Host: {}", ui.host), Ui::start(&[]));
     assert_eq!(ui.status(&format!("GET /{}", ui.query), &own, ""), 200);
-    let posts = "command speed complete stop continue undo replay preview layer".split(' ');
+    let posts = "command speed complete stop continue undo replay preview layer save".split(' ');
     for start in
         &Vec::from_iter(posts.map(|path| format!("POST /{path}")).chain(["GET /", "GET /updates"].map(String::from)))
     {
@@ -132,6 +132,14 @@ fn foreign_requests_and_file_commands_are_rejected() {
     ui.run("save a.html; source a; load a; dump a; lesson a; latency file:a; exit; benchmark");
     assert_eq!([ui.count("KV-E147"), ui.count("not allowed in the browser"), ui.count("kill")], [6, 2, 0]);
     assert_eq!(fs::read_dir(ui.folder.path()).unwrap().count(), 0);
+}
+
+#[test]
+fn browser_without_token_gets_a_sentence() {
+    let ui = Ui::start(&[]);
+    let answer = std::io::read_to_string(request(&ui.host, "GET /", &format!("Host: {}", ui.host), "")).unwrap();
+    assert!(answer.contains("text/html") && answer.contains("open the whole address"), "{answer}");
+    assert!(!answer.contains(&ui.query));
 }
 
 #[test]

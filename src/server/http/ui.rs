@@ -3,9 +3,10 @@
 //! | request | answer |
 //! |---|---|
 //! | `GET /` | the page |
-//! | `GET /updates` | server-sent events |
+//! | `GET /updates` | server-sent events: each state, and `running` while an input takes long |
 //! | `POST /command`, `/speed`, `/stop`, `/continue`, `/undo`, `/replay` | 204 |
 //! | `POST /complete`, `/layer`, `/preview` | JSON |
+//! | `POST /save` | the session as a page of its own |
 //!
 //! Every request needs `?token=` with a secret, since other users of the machine can connect too. Pages of other origins
 //! are refused as by [every server](super).
@@ -18,7 +19,7 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
-use std::{future, io};
+use std::{future, io, slice};
 
 use axum::Router;
 use axum::body::{Body, Bytes};
@@ -39,7 +40,7 @@ use super::error::HttpError;
 use super::{HttpLimits, HttpServer, JSON, request};
 use crate::api::recording::Recording;
 use crate::page::layers::{self, Preview};
-use crate::page::{LiveState, json};
+use crate::page::{LiveState, PageData, html, json};
 use crate::server::Termination;
 use crate::types::clock::boot_id::random;
 use crate::types::{ErrorCode, MAX_COPIES, MAX_VNODES, Time};
@@ -122,6 +123,8 @@ struct UiState {
     state: watch::Sender<(u64, Arc<LiveState>)>,
     complete: Completer,
     interrupt: Arc<AtomicBool>,
+    /// True from the start of an input until the state after it is published.
+    is_running: AtomicBool,
     is_ending: AtomicBool,
 }
 
@@ -146,6 +149,7 @@ impl UiServer {
             state: watch::Sender::default(),
             complete,
             interrupt,
+            is_running: AtomicBool::new(false),
             is_ending: AtomicBool::new(false),
         });
 
@@ -159,6 +163,7 @@ impl UiServer {
             .route("/replay", post(async |ui: Ui, body| ui.send(PageInput::Replay(other_ring(body).await?))))
             .route("/preview", post(preview))
             .route("/layer", post(async |ui: Ui, body| layer(&ui.present().1.recording, body).await))
+            .route("/save", post(save))
             .route("/complete", post(completions))
             .route("/stop", post(async |ui: Ui| ui.stop()))
             .layer(middleware::from_fn_with_state(Arc::clone(&shared), authorize))
@@ -193,8 +198,15 @@ impl UiServer {
         format!("http://127.0.0.1:{}/?{}", self.port, self.shared.query)
     }
 
+    /// Lets all pages offer to stop the present input, until the next state is published.
+    pub fn begin_input(&self) {
+        self.shared.is_running.store(true, Ordering::Relaxed);
+    }
+
     /// Shows a state on all pages. A slow page skips states.
     pub fn publish(&self, state: LiveState) {
+        // This comes first, so that a state follows every `running`, and ends it.
+        self.shared.is_running.store(false, Ordering::Relaxed);
         self.shared.state.send_modify(|(number, shown)| (*number, *shown) = (*number + 1, Arc::new(state)));
     }
 
@@ -244,6 +256,11 @@ impl UiState {
         self.state.borrow().clone()
     }
 
+    /// Returns the server-sent event for a page that has the present state.
+    fn heartbeat(&self) -> &'static str {
+        if self.is_running.load(Ordering::Relaxed) { "event: running\ndata:\n\n" } else { ":\n\n" }
+    }
+
     fn stop(&self) -> StatusCode {
         self.interrupt.store(true, Ordering::Relaxed);
         StatusCode::NO_CONTENT
@@ -255,6 +272,10 @@ async fn authorize(ui: Ui, request: Request, next: Next) -> Result<Response, Htt
     // The comparison does not stop at the first difference, so its time does not tell how much of a guess is right.
     let difference = query.bytes().zip(ui.query.bytes()).fold(0, |all, (given, own)| all | (given ^ own));
     if query.len() != ui.query.len() || difference != 0 {
+        // A person reads the answer to this path, and a program the others.
+        if request.uri().path() == "/" {
+            return Ok((StatusCode::FORBIDDEN, page(Bytes::from_static(NO_TOKEN_PAGE.as_bytes()))).into_response());
+        }
         let remedy = "open the full URL that kvsim ui printed";
         return Err(HttpError::usage(StatusCode::FORBIDDEN, "the token is missing or wrong", remedy));
     }
@@ -277,6 +298,14 @@ pub(super) async fn layer(recording: &Recording, body: Body) -> Result<Response,
     Ok(([(CONTENT_TYPE, JSON)], json(&layers::draw(recording, &String::from_utf8_lossy(&name)))).into_response())
 }
 
+async fn save(ui: Ui) -> Result<Response, HttpError> {
+    let (_, state) = ui.present();
+    // Its drawings take a while, and this thread serves all pages.
+    let html = tokio::task::spawn_blocking(move || html(&PageData::saved(slice::from_ref(&state.recording)))).await;
+    let html = html.map_err(|_| HttpError::busy("the file could not be made", "try again"))?;
+    Ok(page(html.into()))
+}
+
 async fn preview(ui: Ui, body: Body) -> Result<Response, HttpError> {
     let (reply, preview) = oneshot::channel();
     ui.send(PageInput::Preview(other_ring(body).await?, reply))?;
@@ -289,7 +318,7 @@ async fn updates(ui: Ui, headers: HeaderMap) -> Response {
         let (number, state) = ui.present();
         let is_known = headers.get("last-event-id").is_some_and(|known| *known == number.to_string());
         let update = if is_known { "\n".to_owned() } else { state.update(&LiveState::default()) };
-        return event_stream(format!("retry: 300\nid: {number}\n{update}").into());
+        return event_stream(format!("retry: 300\nid: {number}\n{update}{}", ui.heartbeat()).into());
     }
 
     let (sender, receiver) = mpsc::channel(1);
@@ -300,9 +329,9 @@ async fn updates(ui: Ui, headers: HeaderMap) -> Response {
     tokio::spawn(async move {
         let mut known = Arc::default();
         while let Ok(permit) = sender.reserve().await {
-            let event = match tokio::time::timeout(Duration::from_secs(2), states.changed()).await {
-                // A comment now and then finds out that the page is closed.
-                Err(_) => ":\n\n".to_owned(),
+            let event = match tokio::time::timeout(HEARTBEAT, states.changed()).await {
+                // This also finds out that the page is closed.
+                Err(_) => ui.heartbeat().to_owned(),
                 Ok(Err(_)) => return,
                 Ok(Ok(())) => {
                     let old = std::mem::replace(&mut known, Arc::clone(&states.borrow_and_update().1));
@@ -357,6 +386,12 @@ async fn read(body: Body) -> Result<Vec<u8>, HttpError> {
     request::body(body, MAX_LINE_BYTES, HttpLimits::default().body).await
 }
 
+const NO_TOKEN_PAGE: &str = "<!doctype html><html lang=en><meta name=viewport content='width=device-width'>\
+    <title>kvsim</title><p style='max-width:32em;margin:20vh auto;padding:1em;font:1.2em/1.5 system-ui'>\
+    This address lacks the token of the session: open the whole address that <code>kvsim ui</code> printed in its \
+    terminal, with the part after <code>?token=</code>.";
+/// The time without a new state after which a page hears whether an input is running.
+const HEARTBEAT: Duration = Duration::from_millis(400);
 /// The number of pages that keep a connection for their updates.
 const MAX_STREAMS: usize = 3;
 const MAX_WAITING_INPUTS: usize = 64;

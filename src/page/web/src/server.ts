@@ -28,6 +28,8 @@ export interface Completion {
 }
 
 export const gone = signal(false);
+/** True while kvsim is busy with a long command. */
+export const running = signal(false);
 /** The reason why the server refused the last request. */
 export const refusal = signal("");
 export const controls = signal<Pick<Update, "lesson" | "settings" | "only_previews" | "notice" | "can_undo">>({});
@@ -49,12 +51,14 @@ export function connect() {
     const { lesson, settings, only_previews, notice, can_undo } = update;
     batch(() => {
       if (update.title !== run.value.recording.title) resetView();
+      running.value = false;
       controls.value = { lesson, settings, only_previews, notice, can_undo };
       receive(update);
       afterUpdate.value?.();
       afterUpdate.value = undefined;
     });
   };
+  source.addEventListener("running", () => (running.value = true));
   source.onerror = () => {
     // Real nodes end the connection after each update, and so does kvsim ui if many tabs are open.
     gone.value = !answered;
@@ -68,6 +72,13 @@ export function connect() {
   });
 }
 
+/** Turns the JSON of an error into words. */
+function reasonOf(response: Response, text: string): string {
+  if (!response.headers.get("content-type")?.includes("json")) return `status ${response.status}`;
+  const { problem, hint } = JSON.parse(text);
+  return hint ? `${problem}; ${hint}` : problem;
+}
+
 async function post(path: string, body?: string): Promise<string | undefined> {
   try {
     const request = () => fetch(path + location.search, { method: "POST", body });
@@ -78,7 +89,7 @@ async function post(path: string, body?: string): Promise<string | undefined> {
       response = await request();
     }
     const text = await response.text();
-    refusal.value = response.ok ? "" : `kvsim refused the request: ${text || response.status}`;
+    refusal.value = response.ok ? "" : `kvsim refused the request: ${reasonOf(response, text)}.`;
     return response.ok ? text : undefined;
   } catch {
     gone.value = true;
@@ -174,6 +185,16 @@ export function togglePlay() {
     else if (atEnd.value) enqueue("/speed", rate.value);
     playing.value = true;
   }
+}
+
+/** Downloads the session as a page that plays it without kvsim. */
+export async function save() {
+  const html = await post("/save");
+  if (!html) return;
+  const href = URL.createObjectURL(new Blob([html], { type: "text/html" }));
+  Object.assign(document.createElement("a"), { href, download: "kvsim-run.html" }).click();
+  // The browser may read it only after it has asked for a directory.
+  setTimeout(() => URL.revokeObjectURL(href), 60_000);
 }
 
 export const interrupt = () => void post("/stop");

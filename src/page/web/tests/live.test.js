@@ -1,11 +1,14 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { readFileSync } from "node:fs";
 import { createServer } from "node:net";
+import { pathToFileURL } from "node:url";
 import {
   assertAccessible,
   button,
   eventsOf,
   node,
+  openAtEnd,
   openUi,
   pageTest,
   save,
@@ -14,6 +17,7 @@ import {
   skipTo,
   timeLine,
   type,
+  write,
 } from "./browser.js";
 
 const commands = (page) => page.locator(".command code").allTextContents();
@@ -66,17 +70,41 @@ pageTest("the prompt completes, remembers and shows errors", async (page, t) => 
 
 pageTest("a pasted session runs its commands, and Stop ends a long one", async (page, t) => {
   await openUi(page, t);
+  assert.equal(await button(page, "Stop").count(), 0);
   await page.locator("#prompt").evaluate((input) => {
     const clipboardData = new DataTransfer();
     clipboardData.setData("text", "kvsim t1> kill node2\nnode2 is down\nkvsim> advance 10000h");
     input.dispatchEvent(new ClipboardEvent("paste", { clipboardData }));
   });
   await shows(page, ".node.down", "node2");
-  while (!(await page.locator(".answer.error").count())) {
-    await button(page, "Stop").click();
-    await timeLine(page).press("End");
-  }
-  assert.match(await page.textContent(".answer.error"), /advance stopped/);
+  await button(page, "Stop").waitFor();
+  // A page that was opened later offers it too.
+  await page.reload();
+  await button(page, "Stop").click();
+  await skipTo(page, ".answer.error", "advance stopped");
+  assert.equal(await button(page, "Stop").count(), 0);
+});
+
+pageTest("Save downloads a page that plays the run", async (page, t) => {
+  await openUi(page, t);
+  await type(page, "put apple red");
+  await shows(page, ".command", "put apple red");
+  const [download] = await Promise.all([page.waitForEvent("download"), button(page, "Save").click()]);
+  const file = write(download.suggestedFilename(), readFileSync(await download.path()));
+  assert.ok(!readFileSync(file, "utf8").includes(new URL(page.url()).searchParams.get("token")));
+  await openAtEnd(page, pathToFileURL(file).href);
+  await shows(page, ".caption h2", "The write is acknowledged");
+  await shows(page, ".walk", "apple");
+});
+
+pageTest("a refused request is told in words", async (page, t) => {
+  await openUi(page, t);
+  await page.evaluate(() => {
+    const headers = { "content-type": "application/json" };
+    window.fetch = async () => new Response('{"problem":"it is wrong","hint":"mend it"}', { status: 403, headers });
+  });
+  await button(page, "Save").click();
+  await shows(page, "[role=alert]", "kvsim refused the request: it is wrong; mend it.");
 });
 
 pageTest("a line that finds the queue full is sent again", async (page, t) => {

@@ -2,7 +2,7 @@ import { useRef } from "preact/hooks";
 import { SHORTCUTS } from "../keyboard";
 import { MARKS } from "../model/describe";
 import { data, heading, run } from "../player";
-import { gone, refusal, sendInPresent } from "../server";
+import { gone, refusal, save, sendInPresent } from "../server";
 import { chapter, chapters, dark, openChapter } from "../view";
 import { KeyFinder } from "./KeyFinder";
 import { IconButton, MarkSymbol } from "./parts";
@@ -36,6 +36,11 @@ export function Header() {
         </select>
       )}
       {data.mode === "live" && <Lessons titles={data.lessons} />}
+      {data.mode === "live" && (
+        <button title="Save this run as a page that plays it without kvsim" disabled={gone.value} onClick={save}>
+          Save
+        </button>
+      )}
       <ThemeButton />
       {data.mode !== "watch" && <Help />}
       {alert && <p role="alert">{alert}</p>}

@@ -1,6 +1,6 @@
 import { useSignal } from "@preact/signals";
 import { useRef } from "preact/hooks";
-import { complete, type Completion, gone, history, interrupt, past, send } from "../server";
+import { complete, type Completion, gone, history, interrupt, past, running, send } from "../server";
 
 const MAX_CANDIDATES = 12;
 
@@ -89,9 +89,11 @@ export function Prompt() {
           onKeyDown={onKeyDown}
           onPaste={onPaste}
         />
-        <button type="button" class="link" title="Stop a long command (Ctrl-C)" onClick={interrupt}>
-          Stop
-        </button>
+        {running.value && !gone.value && (
+          <button type="button" class="link" title="Stop a long command (Ctrl-C)" onClick={interrupt}>
+            Stop
+          </button>
+        )}
       </div>
       <div class="completions" aria-live="polite">
         {hint && <span>{hint}</span>}
