@@ -39,6 +39,8 @@ pub enum PageData<'a> {
     Live {
         /// The titles of the lessons.
         lessons: &'a [String],
+        /// The command with which kvsim begins a new session. The page offers scenarios until there is another.
+        opening: &'a str,
     },
     /// The page shows real nodes, read-only.
     Watch,

@@ -163,7 +163,10 @@ impl LayerNames {
                     ring = id;
                     rings.push(ring);
                 }
-                RecordedEvent::Command { .. } => (earlier_focus, requests, marks) = (focus, 0, Vec::new()),
+                RecordedEvent::Command { text } => {
+                    (earlier_focus, marks) = (focus, Vec::new());
+                    requests = if is_bulk(text) { SHOWN_REQUESTS } else { 0 };
+                }
                 RecordedEvent::Mark { kind, .. } if marks.contains(kind) => {
                     self.other_walks.extend(key.map(|key| format!("walk/{ring}/{key}")));
                 }
@@ -188,6 +191,12 @@ impl LayerNames {
             self.other_walks.extend(named.iter().rev().take(FEW_KEYS).rev().map(|key| format!("walk/{ring}/{key}")));
         }
     }
+}
+
+/// Returns true for a command of which playback shows no request.
+fn is_bulk(command: &str) -> bool {
+    let word = command.split_whitespace().next().unwrap_or_default();
+    ["fill", "load"].iter().any(|name| word.eq_ignore_ascii_case(name))
 }
 
 fn key_of(event: &RecordedEvent) -> Option<&ShortKey> {

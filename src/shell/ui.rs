@@ -17,9 +17,15 @@ use crate::types::{Duration, Time};
 
 /// Serves the page on `port` of 127.0.0.1 (0 for any free one), and runs its commands until Ctrl-C.
 ///
-/// If the input of `options` is a file, that is played first.
+/// If the input of `options` is a file, that is played first. Without a file or a data directory, the session begins with
+/// a few keys on a ring of few arcs.
 pub fn run_ui(options: &SessionOptions, port: u16, opens_browser: bool) -> Result<SessionStatus, ShellError> {
-    let mut session = super::open::session(options, options.printer())?;
+    let mut options = options.clone();
+    if options.directory.is_none() && !matches!(options.input, LineSource::File(_)) {
+        options.config.vnodes = options.vnodes.unwrap_or(OPENING_VNODES);
+        options.input = LineSource::Text(OPENING.to_owned());
+    }
+    let mut session = super::open::session(&options, options.printer())?;
     let ran = serve(&mut session, &options.input, port, opens_browser);
 
     // Time may still be running. Its `advance` has to be in the script before the session is saved.
@@ -44,7 +50,7 @@ fn serve(session: &mut Session, input: &LineSource, port: u16, opens_browser: bo
         Completion { word: text[word.start..].to_owned(), candidates, hint: word.hint() }
     };
     let lessons: Vec<String> = demo::lessons().into_iter().map(|lesson| lesson.title).collect();
-    let html = page::html(&PageData::Live { lessons: &lessons });
+    let html = page::html(&PageData::Live { lessons: &lessons, opening: OPENING });
     let server = UiServer::start(port, html, session.interrupt.flag(), Box::new(complete));
     let server = server.map_err(|error| ShellError::Port(port, error))?;
     // Only with --save, since a handler for SIGHUP also undoes `nohup`.
@@ -64,6 +70,9 @@ fn serve(session: &mut Session, input: &LineSource, port: u16, opens_browser: bo
     }
     // From here on the page shows the answers, which it takes from the recording.
     session.output = Printer::silent();
+    if let LineSource::Text(line) = input {
+        session.run_typed(line.as_bytes(), LineOrigin::Page)?;
+    }
 
     let publish = |session: &mut Session, panel: &Panel| {
         *names.lock().unwrap_or_else(PoisonError::into_inner) = session.names();
@@ -207,6 +216,10 @@ fn run_time(session: &mut Session, mut duration: Duration, is_in_time: impl Fn()
     Ok(())
 }
 
+/// The first command of a new session. The ring has room for the names of so many keys.
+const OPENING: &str = "fill 12";
+/// Each token gets a bead on the ring, with up to six nodes.
+const OPENING_VNODES: u16 = 4;
 const KEEPS_DATA: &str = "The command was not run: in the past it would drop later writes from the data directory. \
     Press Continue from here, or go to the end of the time line.";
 const RESTORED: &str = "The dropped commands are back. The version that you have left is kept too.";

@@ -35,7 +35,13 @@ fn request(host: &str, start: &str, headers: &str, body: &str) -> BufReader<TcpS
 }
 
 impl Ui {
+    /// Starts on an empty cluster, unless the first argument is a script.
     fn start(arguments: &[&str]) -> Ui {
+        let has_script = arguments.first().is_some_and(|first| !first.starts_with('-'));
+        Ui::start_plain(&[if has_script { &[][..] } else { &["/dev/null"] }, arguments].concat())
+    }
+
+    fn start_plain(arguments: &[&str]) -> Ui {
         let folder = tempfile::tempdir().unwrap();
         let mut command = Command::new(env!("CARGO_BIN_EXE_kvsim"));
         command.current_dir(folder.path());
@@ -132,6 +138,19 @@ fn foreign_requests_and_file_commands_are_rejected() {
     ui.run("save a.html; source a; load a; dump a; lesson a; latency file:a; exit; benchmark");
     assert_eq!([ui.count("KV-E147"), ui.count("not allowed in the browser"), ui.count("kill")], [6, 2, 0]);
     assert_eq!(fs::read_dir(ui.folder.path()).unwrap().count(), 0);
+}
+
+#[test]
+fn only_a_new_session_in_memory_gets_keys_and_few_arcs() {
+    for (arguments, vnodes, fills) in
+        [(&[][..], 4, 1), (&["--vnodes", "9"], 9, 1), (&["--data-dir", "data"], 128, 0), (&["/dev/null"], 128, 0)]
+    {
+        let mut ui = Ui::start_plain(arguments);
+        assert_eq!(ui.wait(|_| true)["settings"]["vnodes"], vnodes);
+        assert_eq!(ui.events.iter().filter(|event| event["text"] == "fill 12").count(), fills);
+    }
+    let mut ui = Ui::start_plain(&["--save", "a.kvsim"]);
+    assert!(replayable_script(&mut ui).contains("\nfill 12\n"));
 }
 
 #[test]

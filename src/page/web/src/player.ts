@@ -113,7 +113,8 @@ effect(() => {
   let before = performance.now();
   let request = requestAnimationFrame(function frame(now) {
     request = requestAnimationFrame(frame);
-    advance(clamp((now - before) / 1000, 0, 0.25));
+    // A busy machine skips frames, and keeps the pace. Only a hidden tab has longer gaps, and it should miss nothing.
+    advance(clamp((now - before) / 1000, 0, 1));
     before = now;
   });
   return () => cancelAnimationFrame(request);

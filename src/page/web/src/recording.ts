@@ -4,8 +4,8 @@
 export type PageData =
   /** A saved file. It has one recording for each chapter, and the layers that they need. */
   | { mode: "saved"; recordings: Recording[]; layers: Record<string, Layers[keyof Layers] | undefined> }
-  /** `kvsim ui`: updates arrive from `updates`, and commands can be sent. */
-  | { mode: "live"; lessons: string[] }
+  /** `kvsim ui`: updates arrive from `updates`, and commands can be sent. `opening` begins a new session. */
+  | { mode: "live"; lessons: string[]; opening: string }
   /** `kvsim node`: each update is the whole present state. Nothing can be sent. */
   | { mode: "watch" }
   /** The saved answer of `kvsim compare` or its like. src/page.rs writes it. */

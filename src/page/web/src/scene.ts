@@ -22,9 +22,13 @@ export const arcs = loaded(() => preview.value?.arcs ?? (ring.value ? layer("arc
 const sample = computed(() =>
   cluster.value.samples.findLast((id) => data.mode !== "saved" || layer("dots", ring.value!, id)),
 );
+let lastDots: string[] | undefined;
 export const dots = loaded(() => {
   if (preview.value) return { svg: preview.value.dots };
-  return ring.value && sample.value ? layer("dots", ring.value, sample.value) : undefined;
+  // A fill has new dots for each frame. One request at a time keeps them from queueing before the next scene.
+  if (lastDots && layer("dots", ...lastDots) === LOADING) return LOADING;
+  lastDots = ring.value && sample.value ? [ring.value, sample.value] : undefined;
+  return lastDots && layer("dots", ...lastDots);
 });
 
 /** The sliders of R and W need some key to show its replicas. */

@@ -102,9 +102,10 @@ export async function openAtEnd(page, url) {
   await page.keyboard.press("End");
 }
 
-/** Starts `kvsim ui`, and returns its process. */
+/** Starts `kvsim ui` on an empty cluster, unless `args` has a script. Returns its process. */
 export async function openUi(page, t, ...args) {
-  const { server, url } = await serve(t, "ui", "--no-open", ...args);
+  const script = args.some((arg) => arg.endsWith(".kvsim")) ? [] : [write("empty.kvsim", "")];
+  const { server, url } = await serve(t, "ui", "--no-open", ...script, ...args);
   await page.goto(url);
   await node(page, "node1").waitFor();
   await page.getByLabel("Speed").selectOption("4");

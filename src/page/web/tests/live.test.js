@@ -223,9 +223,19 @@ pageTest("kvsim node shows its nodes, read-only", async (page, t) => {
   await shows(page, "[role=alert]", "kvsim does not answer");
 });
 
+pageTest("the page opens on keys and arcs that can be counted, and its first scenario is a join", async (page, t) => {
+  await page.goto((await serve(t, "ui", "--no-open")).url);
+  await shows(page, ".dots", "key12");
+  await page.locator(".arcs circle").first().waitFor();
+  assert.equal(await page.locator(".arcs circle").count(), 12);
+  assert.doesNotMatch(await page.innerText("body"), /event hash|Stop/);
+  await assertAccessible(page);
+  await page.locator(".scenarios button").first().click();
+  await shows(page, ".caption h2", /^node4 joins: \d+ of 1,000 keys/);
+});
+
 pageTest("an empty session offers scenarios", async (page, t) => {
   await openUi(page, t);
-  await assertAccessible(page);
   await page.getByText("A partition loses a write").click();
   await shows(page, ".caption h2", "left is hidden by right");
   assert.equal(await page.locator(".scenarios").count(), 0);

@@ -149,6 +149,27 @@ pageTest("keys travel with the time line, and take their new hue on arrival", as
   assert.notEqual(frames[0][1], frames.at(-1)[1]);
 });
 
+pageTest("a fill plays in two seconds, also with few frames", async (page) => {
+  // The test draws each frame itself, and says what time it is.
+  await page.addInitScript(() => {
+    let [now, next, waiting] = [0, 0, new Map()];
+    performance.now = () => now;
+    window.requestAnimationFrame = (draw) => (waiting.set(++next, draw), next);
+    window.cancelAnimationFrame = (id) => waiting.delete(id);
+    window.drawFrame = (ms) => {
+      const due = waiting;
+      [now, waiting] = [now + ms, new Map()];
+      due.forEach((draw) => draw(now));
+    };
+  });
+  await page.goto(save("-c", "fill 3000; addnode node4"));
+  await page.keyboard.press("Space");
+  for (let frame = 0; frame < 4; frame++) await page.evaluate(() => drawFrame(500));
+  assert.equal(await page.textContent(".details-line code"), "addnode node4");
+  for (let frame = 0; frame < 8; frame++) await page.evaluate(() => drawFrame(500));
+  assert.match(await title(page), /^node4 joins/);
+});
+
 pageTest("PageDown stops at a join, whose strips show why the keys move", async (page) => {
   await page.goto(save("-c", "fill 200; addnode node4; get key1"));
   const strips = new Set();

@@ -15,6 +15,18 @@ const TICK = 1e-5;
 /** Seconds of playback for the virtual time since a command: 5 s take 4, and ten minutes take 36. */
 const compress = (us: number) => 2 * (us / 1e6) ** 0.45;
 
+/** The most seconds of playback between a `fill` or a `load` and its answer. */
+const BULK = 1;
+/** src/page/layers.rs has the same test. */
+const isBulk = (event: Entry) => event.type === "command" && /^(fill|load)\s/i.test(event.text);
+
+/** Returns the factor by which playback shortens the virtual time of a command. */
+function scaleOf({ events, recording }: Run, command: Entry): number {
+  if (!isBulk(command)) return 1;
+  const next = events.find(({ type, index }) => type === "command" && index > command.index) ?? recording;
+  return Math.min(1, BULK / compress(next.virtual_us - command.virtual_us));
+}
+
 export class Pace {
   /** The position of each event. */
   readonly at: number[] = [];
@@ -27,12 +39,13 @@ export class Pace {
   constructor(readonly run: Run) {
     this.featured = chooseFeatured(run);
     let [position, time] = [0, run.events[0]?.virtual_us ?? 0];
-    let commandTime = time;
-    const idle = (until: number) => compress(Math.max(until, time) - commandTime) - compress(time - commandTime);
+    let [commandTime, scale] = [time, 1];
+    const idle = (until: number) =>
+      scale * (compress(Math.max(until, time) - commandTime) - compress(time - commandTime));
     for (const event of run.events) {
       position += idle(event.virtual_us);
       time = Math.max(time, event.virtual_us);
-      if (event.type === "command") commandTime = time;
+      if (event.type === "command") [commandTime, scale] = [time, scaleOf(run, event)];
       // The events that describe the cluster at its start all have position 0, and so has a first sentence.
       if (position > 0 || (this.featured.has(event) && event.type !== "say")) position += TICK;
       if (event.type === "arrive" && this.featured.has(event)) {
@@ -99,6 +112,7 @@ const PAUSES: Partial<Record<Entry["type"], number>> = {
 };
 
 function pauseAfter(event: Entry): number {
+  if (isBulk(event)) return 0.2;
   if (event.type === "say") return 1 + event.text.length / 30;
   if (event.type === "mark") return isProblem(event) ? 2 : 0.8;
   return PAUSES[event.type] ?? 0;
@@ -115,8 +129,10 @@ function chooseFeatured(run: Run): Set<Entry> {
   const featured = new Set<Entry>(run.all("command", "answer", "say", "question", "exercise", "focus", "moved"));
   // src/page/layers.rs saves the walks of as many requests and marks.
   let allow = quota();
+  let inBulk = false;
   for (const event of run.all("command", "start", "mark")) {
-    if (event.type === "command") allow = quota();
+    if (event.type === "command") [allow, inBulk] = [quota(), isBulk(event)];
+    else if (inBulk && !(event.type === "mark" && isProblem(event))) continue;
     else if (event.type === "start" && !event.sample && allow("start", 3)) featured.add(event);
     else if (event.type === "mark" && allow(event.kind, isProblem(event) ? 1 : 6)) {
       featured.add(event);
@@ -141,6 +157,7 @@ function chooseFeatured(run: Run): Set<Entry> {
     return !["mark", "focus"].includes(event.type) && "key" in event && event.key === key && allow("key", 8);
   };
   for (const event of run.events) {
+    if (isBulk(event)) key = undefined;
     if (event.type === "command") allow = quota();
     else if (event.type === "start" && has(event)) [key, allow] = [event.key, quota()];
     else if (isEffect(event)) featured.add(event);

@@ -1,7 +1,7 @@
 // Commands by mouse.
-import { useSignal } from "@preact/signals";
+import { computed, useSignal } from "@preact/signals";
 import { quoted } from "../model/text";
-import { cluster, run } from "../player";
+import { cluster, data, run } from "../player";
 import { gone, lesson, send, sendInPresent } from "../server";
 import { focus } from "../scene";
 import { side, stable } from "../view";
@@ -16,17 +16,27 @@ const LATENCIES_MS = [1, 10, 50, 200, 1000];
 
 const names = stable(() => cluster.value.nodes.map((node) => node.name));
 
-/** Gives an empty session something to watch with one click, from easy to hard. */
+/** True until the viewer has run a command, unless a script, a lesson or a data directory has brought something. */
+export const isUntouched = computed(() => {
+  if (data.mode !== "live") return false;
+  const [first, ...others] = run.value.all("command", "say", "question", "exercise");
+  if (first) return first.text === data.opening && !others.length;
+  // A scenario would overwrite the keys of a data directory.
+  return !run.value.all("figures").some(({ keys }) => keys > 0);
+});
+
+/** Gives a new session something to watch with one click, from easy to hard. */
 export function Scenarios() {
-  // They need a replica on every node, and a quorum without one of them.
-  if (names.value.length < 3 || cluster.value.ring?.replicas !== names.value.length) return null;
-  // They would overwrite a key of a data directory.
-  if (cluster.value.nodes.some((node) => node.figures?.keys)) return null;
   const [first, second] = names.value;
+  // The faults need a replica on every node, and a quorum without one of them.
+  const hasSpare = names.value.length >= 3 && cluster.value.ring?.replicas === names.value.length;
   const scenarios = {
+    "A node joins, and keys move": `fill 1000; addnode ${unusedName()}`,
     "A write reaches its replicas": "put apple red; get apple",
-    "A node dies and comes back": `kill ${first}; put apple red; restart ${first}; advance 5s`,
-    "A partition loses a write": `${partitionCommand([first])}; put apple left --via ${first} --consistency one; put apple right --via ${second} --consistency one; heal; get apple --consistency all`,
+    ...(hasSpare && {
+      "A node dies and comes back": `kill ${first}; put apple red; restart ${first}; advance 5s`,
+      "A partition loses a write": `${partitionCommand([first])}; put apple left --via ${first} --consistency one; put apple right --via ${second} --consistency one; heal; get apple --consistency all`,
+    }),
   };
   return (
     <div class="scenarios">

@@ -5,6 +5,7 @@ import { counted } from "../model/text";
 import { cluster, data, index, playing, run } from "../player";
 import { focus, movement, titleMark } from "../scene";
 import { chosenKey, closedMove, draft, panel } from "../view";
+import { isUntouched } from "./Actions";
 import { classes, WhyButton, words } from "./parts";
 import { DraftCommand } from "./Sliders";
 import { title } from "./title";
@@ -51,6 +52,7 @@ function Details() {
     );
   }
   if (chosenKey.value && !(panel.value && "mark" in panel.value)) return <KeyDetails />;
+  if (isUntouched.value) return <>Choose a scenario or a lesson, click a node, or type a command.</>;
   // The title and the transcript have said what went wrong.
   const isNews = latest && latest.type !== "end" && latest !== cluster.value.problem;
   return (

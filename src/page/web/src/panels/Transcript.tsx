@@ -3,10 +3,10 @@ import { computed } from "@preact/signals";
 import { countWhile } from "../model/numbers";
 import type { Entry } from "../model/run";
 import { seconds } from "../model/text";
-import { cluster, data, index, pace, run, seekEvent } from "../player";
+import { cluster, index, pace, run, seekEvent } from "../player";
 import { titleMark } from "../scene";
 import { narrow } from "../view";
-import { Scenarios } from "./Actions";
+import { isUntouched, Scenarios } from "./Actions";
 import { Figure } from "./Findings";
 import { Exercise, Question } from "./Lesson";
 import { classes, KeyButton, MarkSymbol, Prose, useFollow, WhyButton, words } from "./parts";
@@ -34,7 +34,7 @@ const passed = computed(() => countWhile(entries.value, (event) => event.index <
 
 /** On a phone the transcript is out of sight. So its last entry stands above the picture, unless that shows it. */
 const raised = computed(() => {
-  const last = narrow.value ? entries.value[passed.value - 1] : undefined;
+  const last = narrow.value && !isUntouched.value ? entries.value[passed.value - 1] : undefined;
   if (!last || last.type === "command" || last.type === "mark" || last.type === "chapter") return undefined;
   const isInPicture = last.type === "answer" && last.ok && cluster.value.latest !== cluster.value.command;
   return isInPicture ? undefined : last;
@@ -57,7 +57,6 @@ export function Transcript() {
   const list = useFollow([passed.value, run.value.recording.title]);
   return (
     <div class="transcript" ref={list} role="log" aria-label="Commands and answers" tabIndex={0}>
-      {data.mode === "live" && !entries.value.length && <Scenarios />}
       {[...past, ...future].map((event, i) => (
         <div
           key={passed.value - past.length + i}
@@ -66,6 +65,7 @@ export function Transcript() {
           {event !== raised.value && <Line event={event} />}
         </div>
       ))}
+      {isUntouched.value && <Scenarios />}
     </div>
   );
 }
