@@ -140,6 +140,8 @@ pub enum RecordedEvent {
         #[serde(skip_serializing_if = "Option::is_none")]
         hints: Option<BTreeMap<Label, u64>>,
     },
+    /// Simulated clients begin or end.
+    Clients { running: bool },
     /// The number of requests that wait at each node. Nodes without any are left out.
     Queues { lengths: BTreeMap<Label, usize> },
     /// The last records of a node's write-ahead log. `obsolete` has the numbers of the recorded ones that have become

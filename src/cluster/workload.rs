@@ -17,6 +17,7 @@ use super::Cluster;
 use super::observers::Observers;
 use super::world::World;
 use super::world::event::SimEvent;
+use super::world::observation::{Observation, Sink};
 use super::world::queue::EventId;
 use crate::api::workload::{FaultLog, Workload, WorkloadRequest};
 use crate::api::{
@@ -194,6 +195,7 @@ impl Cluster {
             Load::Clients(count) => (0..count).for_each(|_| clients.schedule(world, world.now, None)),
             Load::Rate(rate) => clients.schedule_arrival(world, rate),
         }
+        self.observers.observe(&self.world, Observation::Clients { are_running: true });
         Ok(())
     }
 
@@ -320,6 +322,7 @@ impl Cluster {
     fn end_idle_clients(&mut self) {
         let is_idle = |clients: &mut SimulatedClients| clients.turns == 0 && clients.waiting.is_empty();
         let Some(mut clients) = self.workload.running.take_if(is_idle) else { return };
+        self.observers.observe(&self.world, Observation::Clients { are_running: false });
         // A run that was stopped, or has loaded all keys, ends within an interval.
         if clients.workload.interval_end().is_some() {
             clients.end_interval(&self.world);

@@ -165,6 +165,9 @@ impl Recorder {
             Observation::Reported { node, event } => self.on_node_event(world, node, event),
 
             Observation::Refused(_) if !self.is_client_turn => self.count_request(world, OpStatus::Failed),
+            Observation::Clients { are_running } => {
+                self.tape.keep(world.now, [RecordedEvent::Clients { running: are_running }]);
+            }
             Observation::Requested { id, client } => self.on_start(world, id, client),
             Observation::Answered { id, client, answer } => {
                 self.on_end(world, id, &client.request.key, answer);

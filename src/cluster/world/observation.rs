@@ -54,6 +54,8 @@ pub enum Observation<'a> {
     /// A node reports an event of its own.
     Reported { node: NodeId, event: &'a NodeEvent },
 
+    /// Simulated clients have begun, or the last of them has ended.
+    Clients { are_running: bool },
     /// No node takes a client's operation.
     Refused(&'a ClientOp),
     /// A client sends a request to its coordinator.

@@ -20,6 +20,7 @@ import "../../svg/ring/ring.css";
 import "./styles/page.css";
 import "./styles/stage.css";
 import "./styles/picture.css";
+import "./styles/load.css";
 import "./styles/panels.css";
 import "./styles/timeline.css";
 import "./styles/findings.css";

@@ -1,9 +1,11 @@
 // The content of the picture: the ring, the key in focus, and the request or the ring change that it is about.
 import { computed } from "@preact/signals";
 import { layer, LOADING } from "./layers";
-import { cluster, data, run } from "./player";
+import type { Operation } from "./model/run";
+import { Load } from "./model/load";
+import { cluster, data, pace, position, run } from "./player";
 import type { Layers } from "./recording";
-import { chosenKey, closedMove, draft, preview, stable } from "./view";
+import { chosenKey, closedScene, draft, preview, stable } from "./view";
 
 /** A computed signal that keeps its value while the next one is loading, so that nothing flickers. */
 function loaded<T>(compute: () => T | undefined | typeof LOADING) {
@@ -38,9 +40,11 @@ export const wantedKey = computed(
 );
 
 /** The request that the wires show. */
-export const operation = computed(() => {
+export const operation = computed((): Operation | undefined => {
   const { start } = cluster.value;
-  return start && start.key === wantedKey.value && !draft.value ? run.value.operations.get(start.op) : undefined;
+  return start && start.key === wantedKey.value && !draft.value && !load.value
+    ? run.value.operations.get(start.op)
+    : undefined;
 });
 
 /** The key in focus. A saved page has no walk for every key, but a request names its replicas too. */
@@ -63,15 +67,27 @@ export const hueOf = (node: string) =>
 /** The join or the removal that fills the picture. */
 export const movement = computed(() => {
   const event = cluster.value.moved;
-  if (!event || event.id === closedMove.value || chosenKey.value || draft.value) return undefined;
+  if (!event || event.id === closedScene.value || chosenKey.value || draft.value) return undefined;
   const drawn = layer("moved", event.id);
   return drawn && drawn !== LOADING ? { event, ...drawn } : undefined;
 });
+
+const clients = computed(() => cluster.value.clients);
+const wholeLoad = computed(() => clients.value && new Load(run.value, clients.value));
+
+/** The clients that fill the picture. They give way to whatever the viewer asks for. */
+export const load = computed(() => {
+  const { start, asked } = cluster.value;
+  const isCovered = (start && !start.sample) || asked || chosenKey.value || draft.value || movement.value;
+  return isCovered || closedScene.value === "load" ? undefined : wholeLoad.value;
+});
+/** The virtual time since those clients began. */
+export const elapsed = computed(() => pace.value.timeAt(position.value) - (load.value?.start.virtual_us ?? 0));
 
 /** The stale read or the lost write that the title names. A later request takes its place. */
 export const titleMark = computed(() => {
   const { problem, start, command, asked } = cluster.value;
   if (!problem || problem.kind === "failed" || problem.key !== wantedKey.value) return undefined;
-  const isOvertaken = (start?.index ?? 0) > problem.index || (asked && command!.index > problem.index);
+  const isOvertaken = (start?.index ?? 0) > problem.index || (asked === "key" && command!.index > problem.index);
   return isOvertaken || draft.value || movement.value ? undefined : problem;
 });

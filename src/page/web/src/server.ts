@@ -19,7 +19,7 @@ import {
   toEnd,
 } from "./player";
 import type { Preview, Update } from "./recording";
-import { chosenKey, closedMove, draft, preview, resetView, side } from "./view";
+import { chosenKey, closedScene, draft, preview, resetView, side } from "./view";
 
 export interface Completion {
   word: string;
@@ -122,7 +122,7 @@ export const past = computed(() => {
 function prepare(line: string) {
   history.push(line);
   chosenKey.value = "";
-  side.value = draft.value = preview.value = closedMove.value = undefined;
+  side.value = draft.value = preview.value = closedScene.value = undefined;
 }
 
 /** Runs a line at the moment that the page shows. In the past, that drops everything after it. */
@@ -155,7 +155,7 @@ export function replay(vnodes: number, replicas: number, key = "") {
   afterUpdate.value = () => {
     // The next drag may have begun meanwhile.
     if (draft.value?.vnodes === vnodes && draft.value.replicas === replicas) draft.value = preview.value = undefined;
-    closedMove.value = run.value.all("moved").at(-1)?.id;
+    closedScene.value = run.value.all("moved").at(-1)?.id;
     toEnd();
     // The replay lacks commands such as `where`.
     if (cluster.value.key !== key) chosenKey.value = key;

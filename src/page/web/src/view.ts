@@ -18,8 +18,8 @@ export const side = signal<string[]>();
 
 /** The node that the mouse points at. */
 export const pointed = signal<string>();
-/** The join or removal whose picture the viewer has closed. */
-export const closedMove = signal<string>();
+/** The id of the picture that the viewer has closed to see the ring, such as that of a join. */
+export const closedScene = signal<string>();
 /** The slider that is being dragged, the values of all, and kvsim's picture of the ring with these. */
 export const draft = signal<Settings & { dragged: keyof Settings }>();
 export const preview = signal<Preview>();
@@ -58,6 +58,7 @@ export function resetView() {
 export function openChapter(number: number) {
   batch(() => {
     resetView();
+    closedScene.value = undefined;
     chapter.value = number;
     load(chapters[number]);
   });

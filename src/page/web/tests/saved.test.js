@@ -210,6 +210,54 @@ pageTest("an overload shows its queue and its plots", async (page) => {
   await assertAccessible(page);
 });
 
+pageTest("while clients run, goodput and queues take the stage", async (page) => {
+  const flags = ["--nodes", "9", "--capacity", "500", "-c"];
+  const hot = "clients 60 --mix 0/100 --for 1s --keys 1; advance 500ms; advance 1s";
+  await page.goto(save(...flags, hot));
+  await page.locator(".command .time").last().click();
+  const [, goodput, busy] = /^About (\d+) requests per second succeed; requests queue up at (.*)/.exec(
+    await page.textContent(".caption h2"),
+  );
+  assert.ok(goodput > 400 && goodput < 600, goodput);
+  assert.ok((await page.locator(".curve svg").boundingBox()).height > 400);
+  const withBars = (pseudo) =>
+    page
+      .locator(".node")
+      .evaluateAll(
+        (all, pseudo) =>
+          all
+            .filter((card) => parseFloat(getComputedStyle(card.querySelector(".lane"), pseudo).width) > 40)
+            .map((card) => card.querySelector(".name").textContent),
+        pseudo,
+      );
+  const { replicas } = eventsOf(page.url()).find(({ type }) => type === "start");
+  assert.deepEqual(await withBars("::after"), replicas.sort());
+  assert.deepEqual(busy.match(/node\d/g), replicas);
+  await assertAccessible(page);
+
+  await page.keyboard.press("End");
+  await shows(page, ".caption h2", "The clients have ended");
+  assert.deepEqual([await withBars("::after"), await withBars("::before")], [[], replicas]);
+  await button(page, "Show the ring").click();
+  await page.locator(".dial").waitFor();
+});
+
+pageTest("the clients give way to a typed request, and to a fault after their end", async (page) => {
+  await page.goto(save("-c", "clients 2 --for 300ms; advance 100ms; get apple; kill node1; advance 2s; kill node2"));
+  const seen = [];
+  while ((await position(page)) < 10000) {
+    await page.keyboard.press("PageDown");
+    seen.push([await page.textContent(".details-line code"), await page.locator(".curve").count()].join());
+  }
+  assert.deepEqual([...new Set(seen)].slice(1), [
+    "advance 100ms,1",
+    "get apple,0",
+    "kill node1,1",
+    "advance 2s,1",
+    "kill node2,0",
+  ]);
+});
+
 pageTest("a page has a chapter for each cluster", async (page) => {
   await openAtEnd(page, save("lesson", fileURLToPath(new URL("../../../shell/demo/lessons.kvsim", import.meta.url))));
   const first = await page.title();

@@ -32,10 +32,13 @@ export interface Cluster {
   problem?: Entry<"mark">;
   /** The key that the session dealt with last. */
   key?: Text;
-  /** True if the command has asked for the place of that key. */
-  asked?: boolean;
+  /** Set if the command has asked for the place of that key, or for the ring. */
+  asked?: "key" | "ring";
   /** The last join or removal, until a request or a fault takes its place in the picture. */
   moved?: Entry<"moved">;
+  /** The start of the clients. After their end it stays, until a request or a fault takes its place in the picture. */
+  clients?: Entry<"clients">;
+  areClientsRunning?: boolean;
   /** The ids of the samples of keys so far. */
   samples: string[];
 }
@@ -70,6 +73,11 @@ export function clusterAt({ run, featured }: Playback, index: number, paused: bo
         break;
       case "command":
         keyBeforeCommand = cluster.key;
+        if (cluster.areClientsRunning) cluster.moved = undefined;
+        break;
+      case "clients":
+        cluster.areClientsRunning = event.running;
+        if (event.running) Object.assign(cluster, { clients: event, moved: undefined });
         break;
       case "keys":
         cluster.samples.push(event.id);
@@ -77,6 +85,7 @@ export function clusterAt({ run, featured }: Playback, index: number, paused: bo
       case "start":
         // A command with many requests is no longer about its first ones.
         if (!event.sample && !featured.has(event)) Object.assign(cluster, { start: undefined, key: keyBeforeCommand });
+        if (!event.sample && !cluster.areClientsRunning) cluster.clients = undefined;
         break;
       case "network":
         cluster.network = event;
@@ -120,17 +129,19 @@ export function clusterAt({ run, featured }: Playback, index: number, paused: bo
 function follow(run: Run, cluster: Cluster, event: Entry) {
   if (event.type !== "answer") cluster.latest = event;
   if (event.type === "moved") cluster.moved = event;
-  else if (event.type === "mark" ? event.kind !== "election" : ["start", "focus"].includes(event.type))
+  else if (event.type === "mark" ? event.kind !== "election" : ["start", "focus"].includes(event.type)) {
     cluster.moved = undefined;
+    if (!cluster.areClientsRunning) cluster.clients = undefined;
+  }
 
   if (event.type === "command") {
     cluster.command = event;
     cluster.start = undefined;
-    cluster.asked = false;
+    cluster.asked = undefined;
     if (cluster.problem?.kind !== "lost") cluster.problem = undefined;
   } else if (event.type === "focus") {
     cluster.key = event.key ?? cluster.key;
-    cluster.asked = event.key !== undefined;
+    cluster.asked = event.key === undefined ? "ring" : "key";
   } else if (event.type === "start") {
     cluster.start = event;
     cluster.key = event.key;

@@ -129,10 +129,15 @@ function chooseFeatured(run: Run): Set<Entry> {
   const featured = new Set<Entry>(run.all("command", "answer", "say", "question", "exercise", "focus", "moved"));
   // src/page/layers.rs saves the walks of as many requests and marks.
   let allow = quota();
-  let inBulk = false;
-  for (const event of run.all("command", "start", "mark")) {
+  const isTyped = (mark: Entry<"mark">) => run.operationsOf(mark)[0]?.start.sample === false;
+  let [inBulk, hasClients] = [false, false];
+  for (const event of run.all("command", "clients", "start", "mark")) {
     if (event.type === "command") [allow, inBulk] = [quota(), isBulk(event)];
-    else if (inBulk && !(event.type === "mark" && isProblem(event))) continue;
+    else if (event.type === "clients") hasClients = event.running;
+    // The curve shows the failures of the clients, and it would stand still while one of their requests is played.
+    else if (hasClients && event.type === "mark" && isProblem(event) && !isTyped(event)) {
+      if (event.kind !== "failed" && allow(event.kind, 1)) featured.add(event);
+    } else if (inBulk && !(event.type === "mark" && isProblem(event))) continue;
     else if (event.type === "start" && !event.sample && allow("start", 3)) featured.add(event);
     else if (event.type === "mark" && allow(event.kind, isProblem(event) ? 1 : 6)) {
       featured.add(event);

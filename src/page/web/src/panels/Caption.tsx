@@ -3,8 +3,8 @@ import { describe, operationName, outcome } from "../model/describe";
 import { acknowledgements, type Operation, roundTrips } from "../model/run";
 import { counted } from "../model/text";
 import { cluster, data, index, playing, run } from "../player";
-import { focus, movement, titleMark } from "../scene";
-import { chosenKey, closedMove, draft, panel } from "../view";
+import { focus, load, movement, titleMark } from "../scene";
+import { chosenKey, closedScene, draft, panel } from "../view";
 import { isUntouched } from "./Actions";
 import { classes, WhyButton, words } from "./parts";
 import { DraftCommand } from "./Sliders";
@@ -14,7 +14,7 @@ import { title } from "./title";
 function shownOperation(): Operation | undefined {
   const event = run.value.events[index.value];
   const { start, command } = cluster.value;
-  if (draft.value || movement.value) return undefined;
+  if (draft.value || movement.value || load.value) return undefined;
   if (playing.value) return start && run.value.operations.get(start.op);
   if (event && "op" in event && event.type !== "send") return run.value.operations.get(event.op);
   const latest =
@@ -41,13 +41,9 @@ export function Caption() {
 function Details() {
   const { command, latest } = cluster.value;
   if (movement.value) {
-    const close = () => (closedMove.value = movement.value!.event.id);
     return (
       <>
-        {movement.value.panels[0].subtitle}{" "}
-        <button class="link" onClick={close}>
-          Show the ring
-        </button>
+        {movement.value.panels[0].subtitle} <ShowRing closes={movement.value.event.id} />
       </>
     );
   }
@@ -59,9 +55,29 @@ function Details() {
     <>
       {command && <code>{words(command.text)}</code>} <span>{isNews && describe(run.value, latest)}</span>
       {!latest && data.mode === "live" && "Type a command, click a node, or choose a lesson."}
+      {load.value && (
+        <>
+          {" "}
+          <ShowRing closes="load" />
+        </>
+      )}
+      {closedScene.value === "load" && cluster.value.clients && (
+        <>
+          {" "}
+          <button class="link" onClick={() => (closedScene.value = undefined)}>
+            Show the clients
+          </button>
+        </>
+      )}
     </>
   );
 }
+
+const ShowRing = ({ closes }: { closes: string }) => (
+  <button class="link" onClick={() => (closedScene.value = closes)}>
+    Show the ring
+  </button>
+);
 
 function KeyDetails() {
   if (!focus.value)

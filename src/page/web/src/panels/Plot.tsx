@@ -3,6 +3,7 @@ import { computed, effect, useSignalEffect } from "@preact/signals";
 import { useRef } from "preact/hooks";
 import uPlot from "uplot";
 import "uplot/dist/uPlot.min.css";
+import { ratesBetween } from "../model/load";
 import { counted, number } from "../model/text";
 import { index, pace, run } from "../player";
 import { theme } from "../view";
@@ -14,15 +15,7 @@ const counts = computed(() => run.value.all("counts"));
 /** Returns the rates of ok and failed operations around a span of virtual time. */
 function rates(from: number, to: number): [ok: number, failed: number] {
   // A shorter span would show single operations as spikes.
-  const start = Math.max(0, Math.min(from, to - 20_000));
-  let [ok, failed] = [0, 0];
-  for (const count of counts.value) {
-    const overlap = Math.min(to, count.virtual_us) - Math.max(start, count.virtual_us - count.ms * 1000);
-    if (overlap <= 0) continue;
-    const weight = ((overlap / count.ms) * 1000) / (to - start);
-    ok += count.ok * weight;
-    failed += (count.failed + (count.indeterminate ?? 0)) * weight;
-  }
+  const { ok, failed } = ratesBetween(counts.value, Math.max(0, Math.min(from, to - 20_000)), to);
   return [ok, failed];
 }
 

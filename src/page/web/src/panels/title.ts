@@ -1,9 +1,10 @@
 // The title of the picture: one sentence that is true at the moment that it shows.
-import { type Cluster, isDown } from "../model/cluster";
+import { type Cluster, isDown, type Node } from "../model/cluster";
+import type { Load } from "../model/load";
 import { acknowledgements, type Operation, roundTrips } from "../model/run";
 import { copies, counted, listed, number, shorten } from "../model/text";
 import { cluster, index, run } from "../player";
-import { focus, isQuorumDraft, movement, operation, titleMark } from "../scene";
+import { elapsed, focus, isQuorumDraft, load, movement, operation, titleMark } from "../scene";
 import { chosenKey, draft, preview, side } from "../view";
 
 export function title(): string {
@@ -11,6 +12,7 @@ export function title(): string {
   if (draft.value) return isQuorumDraft.value ? ofQuorums() : ofPreview();
   if (movement.value) return movement.value.panels[0].title;
   if (titleMark.value) return titleMark.value.text.replace(/^./, (first) => first.toUpperCase());
+  if (load.value) return ofLoad(load.value);
   if (operation.value) return ofRequest(operation.value);
   if (chosenKey.value) return ofKey() ?? `This page does not know where ${shorten(chosenKey.value, 24)} belongs`;
   const { asked, ring } = cluster.value;
@@ -18,7 +20,7 @@ export function title(): string {
   const size = members
     ? `${counted(members, "node")} ${members === 1 ? "has" : "share"} the ring`
     : "There are no nodes";
-  return (asked ? ofKey() : undefined) ?? ofTrouble(cluster.value) ?? ofKey() ?? size;
+  return (asked === "key" ? ofKey() : undefined) ?? ofTrouble(cluster.value) ?? ofKey() ?? size;
 }
 
 const are = (names: string[]) => `${listed(names)} ${names.length === 1 ? "is" : "are"}`;
@@ -52,6 +54,27 @@ function ofTrouble({ ring, nodes, network }: Cluster): string | undefined {
     if (names.length) facts.push(`${are(names)} ${state}`);
   }
   return facts.join("; ") || undefined;
+}
+
+/** A shorter queue comes and goes by chance. */
+const LONG_QUEUE = 10;
+
+/** Names no total: that is the report's business. */
+function ofLoad(load: Load): string {
+  const { nodes, areClientsRunning } = cluster.value;
+  const peaks = load.peaks(index.value);
+  const lengthOf = ({ name, queue = 0 }: Node) => (areClientsRunning ? queue : (peaks.get(name) ?? 0));
+  const least = Math.max(LONG_QUEUE, ...nodes.map((node) => lengthOf(node) / 3));
+  const busy = nodes.filter((node) => lengthOf(node) >= least).map(({ name }) => name);
+  const where = busy.length > 1 && busy.length === nodes.length ? "every node" : listed(busy);
+  if (!areClientsRunning) return `The clients have ended${busy.length ? `; requests queued up at ${where}` : ""}`;
+
+  const rate = load.curve.findLast(({ us }) => us <= elapsed.value + 1)?.ok;
+  if (rate === undefined) return load.duration ? "The clients begin" : "The clients begin when time runs";
+  const goodput = rate
+    ? `About ${number(Number(rate.toPrecision(2)))} requests per second succeed`
+    : "No request succeeds";
+  return busy.length ? `${goodput}; requests queue up at ${where}` : goodput;
 }
 
 function ofRequest(request: Operation): string {

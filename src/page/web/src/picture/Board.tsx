@@ -1,9 +1,10 @@
 // The nodes beside the ring: their cards, the lines of partitions, and the wires.
 import { useComputed } from "@preact/signals";
 import { useRef } from "preact/hooks";
+import type { Load } from "../model/load";
 import { useSize } from "../panels/parts";
 import { cluster } from "../player";
-import { focus, operation } from "../scene";
+import { focus, load, operation } from "../scene";
 import { openNode, stable } from "../view";
 import { Cards } from "./Cards";
 import { BAR_PITCH, Layout, MAX_CARDS, rem } from "./layout";
@@ -11,8 +12,14 @@ import { Wires } from "./Wires";
 
 const names = stable(() => cluster.value.nodes.map((node) => node.name));
 const partitions = stable(() => cluster.value.network?.partitions ?? []);
+const MAX_BUSIEST = 5;
+const busiest = (load: Load) =>
+  [...load.peaks()]
+    .sort(([, a], [, b]) => b - a)
+    .slice(0, MAX_BUSIEST)
+    .map(([name]) => name);
 const inFocus = stable(() => [
-  ...(focus.value?.replicas.map(([name]) => name) ?? []),
+  ...(load.value ? busiest(load.value) : (focus.value?.replicas.map(([name]) => name) ?? [])),
   ...(operation.value ? [operation.value.start.node, ...operation.value.messages.map(({ send }) => send.to)] : []),
   ...cluster.value.nodes
     .filter(({ state }) => ["joining", "leaving"].includes(state))
@@ -27,11 +34,19 @@ export function Board() {
   const layout = useComputed(() => {
     const unit = parseFloat(getComputedStyle(document.documentElement).fontSize) / 16;
     const { width, height } = size.value;
-    return new Layout(names.value, inFocus.value, partitions.value, width / unit, Math.floor(height / unit));
+    return new Layout(
+      names.value,
+      inFocus.value,
+      partitions.value,
+      width / unit,
+      Math.floor(height / unit),
+      !load.value,
+    );
   });
   const { height, borders, cardWidth } = layout.value;
   // Below the ring the board has no given height, so it asks for one.
-  const wanted = 62 * Math.min(names.value.length, names.value.length > MAX_CARDS ? 8 : 7) + 28 * borders.length;
+  const pitch = load.value && names.value.length <= MAX_CARDS ? 34 : 62;
+  const wanted = pitch * Math.min(names.value.length, names.value.length > MAX_CARDS ? 8 : 7) + 28 * borders.length;
   return (
     <div
       class="board"
@@ -45,7 +60,7 @@ export function Board() {
           </p>
         ))}
         <Cards layout={layout} />
-        <Wires layout={layout} />
+        {!load.value && <Wires layout={layout} />}
       </div>
     </div>
   );

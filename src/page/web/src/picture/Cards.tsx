@@ -4,15 +4,30 @@ import { isDown, type Node } from "../model/cluster";
 import { copies, counted, number } from "../model/text";
 import { Badge, Chip, classes } from "../panels/parts";
 import { cluster, index, run } from "../player";
-import { arcs, focus, hueOf, isQuorumDraft, operation } from "../scene";
+import { arcs, focus, hueOf, isQuorumDraft, load as clients, operation } from "../scene";
 import { draft, openNode, panel, pointed, preview, side, stable } from "../view";
 import { type Layout, rem } from "./layout";
 
 const RANKS = ["1st", "2nd", "3rd", "4th", "5th", "6th", "7th"];
 
+/** False while the picture is not about one key. */
+const showsKey = computed(() => !clients.value);
+const peaks = computed(() => clients.value?.peaks(index.value));
+/** The longest queue of the whole run, so that the bars keep their scale while it plays. */
+const longestQueue = computed(() => Math.max(1, ...(clients.value?.peaks().values() ?? [])));
+
+/** Returns a node's queue as a bar, while clients fill the picture and nodes have a capacity. */
+function laneOf({ name, queue }: Node) {
+  if (!peaks.value || queue === undefined) return undefined;
+  const peak = peaks.value.get(name) ?? 0;
+  // After the end the queues are empty, and only their peaks tell what has happened.
+  const text = cluster.value.areClientsRunning || queue ? `${number(queue)} queued` : `up to ${number(peak)}`;
+  return { text, fill: Math.min(1, queue / longestQueue.value), peak: peak / longestQueue.value };
+}
+
 /** Returns a node's value of the key in focus, and the value that it overwrote during the present command. */
 function holding(name: string) {
-  if (!focus.value || draft.value) return {};
+  if (!focus.value || draft.value || !showsKey.value) return {};
   const { key } = focus.value;
   const [last, before] = run.value.stores(key, name, index.value).reverse();
   const fresh = last && last.index > (cluster.value.command?.index ?? Infinity) && last.version !== before?.version;
@@ -45,7 +60,7 @@ function loadOf(node: Node) {
 
 function appearance(node: Node) {
   const { name, state, faults } = node;
-  const rank = focus.value?.replicas.findIndex(([replica]) => replica === name) ?? -1;
+  const rank = (showsKey.value ? focus.value?.replicas.findIndex(([replica]) => replica === name) : undefined) ?? -1;
   return {
     name,
     hue: hueOf(name),
@@ -59,6 +74,7 @@ function appearance(node: Node) {
     load: loadOf(node),
     hints: [...node.hints.values()].reduce((sum, count) => sum + count, 0),
     queue: node.queue ? `${number(node.queue)} queued` : undefined,
+    lane: laneOf(node),
     ...holding(name),
   };
 }
@@ -105,7 +121,10 @@ export function Cards({ layout }: { layout: ReadonlySignal<Layout> }) {
   );
 }
 
-const fill = ({ load }: Appearance) => ({ "--fill": (load?.size ?? 0) / largest.value });
+const fill = ({ load, lane }: Appearance) => ({
+  "--fill": lane?.fill ?? (load?.size ?? 0) / largest.value,
+  "--peak": lane?.peak,
+});
 
 function attributes({ name, down, faulty, condition, leader, rank, value, load, queue }: Appearance, size: string) {
   const facts = [condition || "up", leader && "leader", rank && `${rank} replica`, queue, load?.text];
@@ -132,6 +151,7 @@ function Face({
   load,
   hints,
   queue,
+  lane,
   value,
   overwritten,
 }: Appearance) {
@@ -149,10 +169,11 @@ function Face({
         </span>
         <span class="line">
           {condition && <b class="condition">{condition}</b>}
-          {queue && <b class="queue">{queue}</b>}
-          {!down && load && !condition && !hints && !queue && <span class={`bar h${hue ?? 0}`} />}
-          {!down && load && <span class="count">{load.text}</span>}
-          {hints > 0 && <b>{counted(hints, "hint")}</b>}
+          {lane && !down && <span class={`lane h${hue ?? 0}`} />}
+          {!down && (lane || queue) && <b class="queue">{lane?.text ?? queue}</b>}
+          {!down && !lane && load && !condition && !hints && <span class={`bar h${hue ?? 0}`} />}
+          {!down && !lane && load && <span class="count">{load.text}</span>}
+          {hints > 0 && !lane && <b>{counted(hints, "hint")}</b>}
         </span>
       </span>
       {quorums.map((quorum) => (

@@ -1,13 +1,15 @@
 // The picture: the ring, the cards of the nodes and their wires; or else a join or a removal.
+// While clients run, their goodput takes the place of the ring.
 import { computed } from "@preact/signals";
 import { clamp } from "../model/numbers";
 import { MOVE } from "../model/pace";
 import { classes } from "../panels/parts";
 import { cluster, pace, position } from "../player";
-import { arcs, dots, focus, movement, operation } from "../scene";
+import { arcs, dots, focus, load, movement, operation } from "../scene";
 import { openNode, pointed, reducedMotion } from "../view";
 import { Board } from "./Board";
 import { select } from "./Cards";
+import { Curve } from "./Curve";
 
 const RING_BOX = "-205 -205 410 410";
 const box = (size: [number, number]) => `0 0 ${size.join(" ")}`;
@@ -17,11 +19,15 @@ export const Picture = () => (
     {movement.value ? (
       <Movement />
     ) : (
-      <div class="cluster">
-        <figure>
-          <Ring />
-          <Rule />
-        </figure>
+      <div class={classes({ cluster: true, load: load.value })}>
+        {load.value ? (
+          <Curve />
+        ) : (
+          <figure>
+            <Ring />
+            <Rule />
+          </figure>
+        )}
         <Board />
       </div>
     )}

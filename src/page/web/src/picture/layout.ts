@@ -59,8 +59,9 @@ export class Layout {
     partitions: Partitions,
     readonly width: number,
     room: number,
+    hasWires: boolean,
   ) {
-    this.cardWidth = clamp(width * 0.54 - 8, 150, 300);
+    this.cardWidth = hasWires ? clamp(width * 0.54 - 8, 150, 300) : width;
     const hasCard = (name: string) => names.length <= MAX_CARDS || inFocus.includes(name);
     const groups = groupsOf(names, partitions).map((group, i, all) => {
       const bars = group.filter((name) => !hasCard(name));

@@ -1,0 +1,101 @@
+// The goodput of the clients over virtual time, up to the position. Their previous run lies behind it, to compare.
+import { computed } from "@preact/signals";
+import { useRef } from "preact/hooks";
+import { Load, type Rates } from "../model/load";
+import { number, shorten } from "../model/text";
+import { useSize } from "../panels/parts";
+import { index, run } from "../player";
+import { elapsed, load } from "../scene";
+
+const [LEFT, RIGHT, TOP, BOTTOM] = [46, 18, 12, 26];
+const LABEL_PITCH = 16;
+const MAX_LABELS = 4;
+
+const previous = computed(() => {
+  const start = run.value.all("clients").findLast((it) => it.running && it.index < (load.value?.start.index ?? 0));
+  return start && new Load(run.value, start);
+});
+
+/** Returns at most six round numbers from 0 on. The last is at least `most`. */
+function ticks(most: number): number[] {
+  const power = 10 ** Math.floor(Math.log10(most / 5));
+  const step = power * [1, 2, 5, 10].find((factor) => 5 * factor * power >= most * 0.999)!;
+  return Array.from({ length: Math.ceil(most / step) + 1 }, (_, i) => i * step);
+}
+
+export function Curve() {
+  const box = useRef<HTMLDivElement>(null);
+  const { width, height } = useSize(box).value;
+  if (!load.value) return null;
+  const { curve, duration, marks, start } = load.value;
+  const span = duration || 1e6;
+  const before = previous.value?.curve ?? [];
+  // The axes fit the whole run, so that they stand still while it plays.
+  const rates = ticks(Math.max(5, ...curve.flatMap(({ ok, failed }) => [ok, failed]), ...before.map(({ ok }) => ok)));
+  const x = (us: number) => LEFT + (us / span) * (width - LEFT - RIGHT);
+  const y = (rate: number) => height - BOTTOM - (rate / rates.at(-1)!) * (height - BOTTOM - TOP);
+  const path = (points: Rates[], field: "ok" | "failed") =>
+    points.map((point, i) => `${i ? "" : `M${x(0)} ${y(point[field])}`}L${x(point.us)} ${y(point[field])}`).join("");
+  const past = curve.filter(({ us }) => us <= elapsed.value + 1);
+  const last = past.at(-1);
+  const hasFailed = past.some(({ failed }) => failed > 0);
+  const shownMarks = marks.filter((mark) => mark.index <= index.value);
+
+  return (
+    <figure class="curve">
+      <figcaption>
+        <span class="goodput">Goodput: requests that succeed, per second</span>
+        {hasFailed && <span class="failures">errors</span>}
+        {before.length > 0 && <span class="previous">previous run</span>}
+      </figcaption>
+      <div ref={box}>
+        <svg viewBox={`0 0 ${width} ${height}`} role="img" aria-label="Goodput over time">
+          {rates.map((rate) => (
+            <g class="tick">
+              <path d={`M${LEFT} ${y(rate)}H${x(span)}`} />
+              <text x={LEFT - 6} y={y(rate)} dy=".35em" text-anchor="end">
+                {number(rate)}
+              </text>
+            </g>
+          ))}
+          {ticks(span)
+            .filter((us) => us <= span)
+            .map((us) => (
+              <text x={x(us)} y={height - 8} text-anchor="middle">
+                {span < 100_000 ? `${number(us / 1e3)} ms` : `${number(us / 1e6)} s`}
+              </text>
+            ))}
+          {last && <path class="area" d={`${path(past, "ok")}V${y(0)}H${x(0)}z`} />}
+          <path
+            class="previous"
+            d={path(
+              before.filter(({ us }) => us <= span),
+              "ok",
+            )}
+          />
+          {hasFailed && <path class="failures" d={path(past, "failed")} />}
+          <path class="goodput" d={path(past, "ok")} />
+          {last && <circle cx={x(last.us)} cy={y(last.ok)} r={4.5} />}
+          {shownMarks.map((mark, i) => {
+            const at = x(mark.virtual_us - start.virtual_us);
+            const isLeft = at < width / 2;
+            return (
+              <g class={`event ${mark.kind}`}>
+                <path d={`M${at} ${TOP}V${y(0)}`} />
+                {i >= shownMarks.length - MAX_LABELS && (
+                  <text
+                    x={at + (isLeft ? 5 : -5)}
+                    y={TOP + LABEL_PITCH * (1 + (i % MAX_LABELS))}
+                    text-anchor={isLeft ? "start" : "end"}
+                  >
+                    {shorten(mark.text, Math.floor(width / 14))}
+                  </text>
+                )}
+              </g>
+            );
+          })}
+        </svg>
+      </div>
+    </figure>
+  );
+}
