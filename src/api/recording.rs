@@ -177,6 +177,14 @@ pub enum RecordedEvent {
         #[serde(skip_serializing_if = "Option::is_none")]
         error: Option<&'static str>,
     },
+    /// The keys of a commit, and the number of those that are left out.
+    Commit { op: u64, keys: Vec<KeyReplicas>, omitted: usize },
+    /// An attempt of a commit creates its record.
+    Record {
+        op: u64,
+        #[serde(flatten)]
+        record: KeyReplicas,
+    },
     /// A commit, or a request that has met an intent, begins steps that take so many round trips.
     Phase { op: u64, name: &'static str, round_trips: u8 },
     /// A message leaves.
@@ -202,6 +210,9 @@ pub enum RecordedEvent {
         version: Option<AsText<Version>>,
         #[serde(skip_serializing_if = "Option::is_none")]
         value: Option<AsText<ShortValue>>,
+        /// The old value and that of the intent. Boxed, since a recording has many events and few intents.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        intent: Option<Box<[Option<AsText<ShortValue>>; 2]>>,
         cause: &'static str,
     },
     /// A node stores a hint, or is done with it.
@@ -287,6 +298,15 @@ pub struct OperationStart {
     pub needed: usize,
     /// True unless a person typed it.
     pub sample: bool,
+}
+
+/// A key and the nodes that store it.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+pub struct KeyReplicas {
+    /// The key.
+    pub key: AsText<ShortKey>,
+    /// Its replicas, in preference order.
+    pub replicas: Vec<Label>,
 }
 
 /// A multiple-choice question.

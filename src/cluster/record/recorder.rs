@@ -39,6 +39,7 @@ use crate::protocol::envelope::{Body, Envelope, OperationId, RequestId};
 use crate::protocol::hints::HintOutcome;
 use crate::protocol::membership::MembershipEvent;
 use crate::protocol::message::Reply;
+use crate::protocol::message::{Origin, Request};
 use crate::types::{Key, KeyChange, NodeId, Version, escape};
 
 #[derive(Debug, Default)]
@@ -297,6 +298,13 @@ impl Recorder {
         let op = operation_of(envelope);
         let group = op.map_or(GroupId::Message(id), GroupId::Operation);
 
+        if let Some(op) = op
+            && let Body::Request(Request::Put { key, origin: Origin::Client, .. }) = &envelope.body
+            && key.is_record()
+        {
+            self.follow_record(world, op, key);
+        }
+
         // A message of an operation stays or goes with that operation. Any other is sampled on its own.
         if op.is_none() && envelope.travels() {
             let sample = if envelope.is_chatter() {
@@ -344,11 +352,6 @@ impl Recorder {
             self.tape.offer(GroupId::Operation(op), Sample::Operations);
         }
         if is_typed {
-            if let ClientOp::Transaction(transaction) = &request.op {
-                for key in transaction.writes.keys().skip(1).take(TYPED_PER_COMMAND as usize) {
-                    self.follow(world, key, world.topology.replicas(key.token()).as_slice());
-                }
-            }
             self.follow(world, key, replicas);
         } else {
             self.logs.commits_left = 0;
@@ -371,6 +374,9 @@ impl Recorder {
         };
         let start = OperationStart { op, node, what, key, token, value, replicas, needed, sample: !is_typed };
         self.tape.push(GroupId::Operation(op), world.now, || RecordedEvent::Start(Box::new(start)));
+        if is_typed && let ClientOp::Transaction(transaction) = &request.op {
+            self.follow_commit(world, op, transaction);
+        }
     }
 
     fn on_end(&mut self, world: &World, OperationId(op): OperationId, key: &Key, answer: &Result<OpReport, Error>) {

@@ -6,13 +6,13 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::tape::GroupId;
 use super::{Recorder, operation_of, text};
-use crate::api::recording::{AsText, RecordedEvent, ShortValue, TimedEvent};
+use crate::api::recording::{AsText, KeyReplicas, RecordedEvent, ShortValue, TimedEvent};
 use crate::cluster::push_bounded;
 use crate::cluster::world::World;
 use crate::protocol::envelope::{Body, Envelope};
 use crate::protocol::message::Request;
 use crate::protocol::transaction;
-use crate::types::{Entry, Key, NodeId, Value, Version, escape};
+use crate::types::{Entry, Key, NodeId, Transaction, Value, Version, escape};
 
 #[derive(Debug, Default)]
 pub(super) struct TypedKeys {
@@ -47,6 +47,29 @@ impl Recorder {
         for &node in replicas {
             self.record_key(world, node, key, None, "earlier");
         }
+    }
+
+    /// Follows the keys of a typed commit. If they are too many, the written ones come first.
+    pub fn follow_commit(&mut self, world: &World, op: u64, transaction: &Transaction) {
+        let mut all = Vec::from_iter(transaction.keys());
+        all.sort_by_key(|key| (!transaction.writes.contains_key(key), key.bytes()));
+        let keys: Vec<_> = all.iter().take(MAX_COMMIT_KEYS).map(|key| self.follow_on_ring(world, key)).collect();
+        let omitted = all.len() - keys.len();
+        self.tape.push(GroupId::Operation(op), world.now, || RecordedEvent::Commit { op, keys, omitted });
+    }
+
+    /// Follows the record that `op` creates, if that is a typed commit.
+    pub fn follow_record(&mut self, world: &World, op: u64, key: &Key) {
+        if self.tape.is_typed(op) && !self.follows(key) {
+            let record = self.follow_on_ring(world, key);
+            self.tape.push(GroupId::Operation(op), world.now, || RecordedEvent::Record { op, record });
+        }
+    }
+
+    fn follow_on_ring(&mut self, world: &World, key: &Key) -> KeyReplicas {
+        let replicas = world.topology.replicas(key.token()).as_slice();
+        self.follow(world, key, replicas);
+        KeyReplicas { key: text(key), replicas: replicas.iter().map(|node| world.shared_label(*node)).collect() }
     }
 
     pub fn follows(&self, key: &Key) -> bool {
@@ -145,7 +168,10 @@ impl Recorder {
 fn store_event(world: &World, node: NodeId, key: &Key, entry: Option<&Entry>, cause: &'static str) -> RecordedEvent {
     let version = entry.map(|entry| AsText(entry.version));
     let value = entry.and_then(|entry| shown_value(key, entry)).as_ref().map(ShortValue::text);
-    RecordedEvent::Store { node: world.shared_label(node), key: text(key), version, value, cause }
+    let intent = entry
+        .and_then(|entry| Some([&entry.value, &entry.intent()?.value].map(|it| it.as_ref().map(ShortValue::text))));
+    let intent = intent.map(Box::new);
+    RecordedEvent::Store { node: world.shared_label(node), key: text(key), version, value, intent, cause }
 }
 
 /// Returns the value of an entry; with an intent, a text such as `100 → 90?`; of a record, the transaction's state.
@@ -160,4 +186,5 @@ pub(super) fn shown_value(key: &Key, entry: &Entry) -> Option<Value> {
 }
 
 const MAX_KEYS: usize = 64;
+const MAX_COMMIT_KEYS: usize = 16;
 const MAX_EVENTS: usize = 800;

@@ -21,6 +21,7 @@ import "./styles/page.css";
 import "./styles/stage.css";
 import "./styles/picture.css";
 import "./styles/load.css";
+import "./styles/commit.css";
 import "./styles/panels.css";
 import "./styles/timeline.css";
 import "./styles/findings.css";

@@ -118,6 +118,11 @@ export interface LogLoss {
   records: LogRecord[];
 }
 
+export interface KeyReplicas {
+  key: Text;
+  replicas: string[];
+}
+
 export type Event = { virtual_us: number } & (
   | { type: "command"; text: string }
   /** Lines for a fixed-width font. A command can have none or several. */
@@ -197,6 +202,10 @@ export type Event = { virtual_us: number } & (
       value?: Text;
       error?: string;
     }
+  /** The keys of a typed commit, the written ones first, and the number of those that are left out. */
+  | { type: "commit"; op: number; keys: KeyReplicas[]; omitted: number }
+  /** An attempt of that commit creates its record: a key whose value is "pending" or "committed". */
+  | ({ type: "record"; op: number } & KeyReplicas)
   /** A commit, or a request that has met an intent, begins steps that take so many round trips. */
   | { type: "phase"; op: number; name: string; round_trips: number }
   /**
@@ -210,9 +219,18 @@ export type Event = { virtual_us: number } & (
   | { type: "arrive"; id: number; fate: "delivered" | "dropped" | "cut" }
   /**
    * The version of a key that a node holds has changed. Without `value` it is a tombstone; without `version` the node
-   * holds nothing any more. `cause`: "put", "write back", "hint", "copy", "restart" and so on.
+   * holds nothing any more. `cause`: "put", "write back", "hint", "copy", "restart" and so on. `intent` has the old
+   * value and that of an intent.
    */
-  | { type: "store"; node: string; key: Text; version?: Version; value?: Text; cause: string }
+  | {
+      type: "store";
+      node: string;
+      key: Text;
+      version?: Version;
+      value?: Text;
+      intent?: [Text | null, Text | null];
+      cause: string;
+    }
   /** `what` is "kept", or how the hint ended: "delivered", "expired" and so on. A node that dies loses its hints. */
   | { type: "hint"; node: string; target: string; key: Text; what: string }
   /** `ops` are the operations involved, if they were kept: the lost write or stale read first, then the newer write. */

@@ -79,10 +79,16 @@ const wholeLoad = computed(() => clients.value && new Load(run.value, clients.va
 export const load = computed(() => {
   const { start, asked } = cluster.value;
   const isCovered = (start && !start.sample) || asked || chosenKey.value || draft.value || movement.value;
-  return isCovered || closedScene.value === "load" ? undefined : wholeLoad.value;
+  return isCovered || closedScene.value === "clients" ? undefined : wholeLoad.value;
 });
 /** The virtual time since those clients began. */
 export const elapsed = computed(() => pace.value.timeAt(position.value) - (load.value?.start.virtual_us ?? 0));
+
+/** The commit whose keys take the place of the ring. */
+export const commit = computed(() => {
+  const isCovered = cluster.value.asked || chosenKey.value || draft.value || movement.value || load.value;
+  return isCovered || closedScene.value === "commit" ? undefined : cluster.value.commit;
+});
 
 /** The stale read or the lost write that the title names. A later request takes its place. */
 export const titleMark = computed(() => {

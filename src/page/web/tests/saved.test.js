@@ -52,13 +52,43 @@ async function titles(page) {
 pageTest("an update and a commit show their round trips", async (page) => {
   await openAtEnd(page, save("-c", "advance 1s; incr ann 100; begin; incr ann -10; incr bob 10; commit"));
   await shows(page, ".caption h2", "The transaction has committed after 11 round trips");
-  await shows(page, ".node del", "(nil) → 10?");
   const seen = await titles(page);
   for (const title of ["Round trip 1 of 2", "Round trip 2 of 2", "“create the record”: 1", "“place intents”: 2"])
     assert.ok(
       seen.some((text) => text.includes(title)),
       `${title} is not among ${seen.join(" | ")}`,
     );
+});
+
+pageTest("a commit shows all its keys and its record, with each intent beside the old value", async (page) => {
+  await page.goto(save("-c", "mput ann 100 bob 50 rate 3; begin; get rate; incr ann -10; incr bob 10; commit"));
+  await page.locator(".command .time").last().click();
+  const seen = new Set();
+  while ((await position(page)) < 10000) {
+    await page.keyboard.press("ArrowRight");
+    const rows = await page.locator(".row-of-key").evaluateAll((rows) => {
+      const cell = (it) => [...it.querySelectorAll(".chip, .note")].map((part) => part.textContent).join(">");
+      return rows.map((row) =>
+        [row.firstChild.textContent, ...new Set([...row.querySelectorAll("li")].map(cell))].join(" "),
+      );
+    });
+    seen.add(rows.join(", "));
+  }
+  const steps = [
+    "record, ann 100, bob 50, rate 3",
+    "record pending, ann 100, bob 50, rate 3",
+    "record pending, ann 100>90, bob 50>60, rate 3",
+    "record committed, ann 100>90, bob 50>60, rate 3",
+    "record committed, ann 90, bob 60, rate 3",
+  ];
+  assert.deepEqual(
+    [...seen].filter((step) => steps.includes(step)),
+    steps,
+  );
+  await shows(page, ".record li", "deleted");
+  await assertAccessible(page);
+  await button(page, "Show the ring").click();
+  await page.locator(".dial").waitFor();
 });
 
 pageTest("a stale read is explained, and a node shows its log and beliefs", async (page) => {

@@ -1,6 +1,7 @@
 // The state of the cluster after an event.
 import type { Text } from "../recording";
-import type { Entry, Run } from "./run";
+import { progressOf } from "./commit";
+import type { Entry, Operation, Run } from "./run";
 import { byName } from "./text";
 
 export interface Node {
@@ -36,6 +37,8 @@ export interface Cluster {
   asked?: "key" | "ring";
   /** The last join or removal, until a request or a fault takes its place in the picture. */
   moved?: Entry<"moved">;
+  /** The last commit of several keys. It stays for requests that meet what it has left behind. */
+  commit?: Operation;
   /** The start of the clients. After their end it stays, until a request or a fault takes its place in the picture. */
   clients?: Entry<"clients">;
   areClientsRunning?: boolean;
@@ -77,14 +80,15 @@ export function clusterAt({ run, featured }: Playback, index: number, paused: bo
         break;
       case "clients":
         cluster.areClientsRunning = event.running;
-        if (event.running) Object.assign(cluster, { clients: event, moved: undefined });
+        if (event.running) Object.assign(cluster, { clients: event, moved: undefined, commit: undefined });
         break;
       case "keys":
         cluster.samples.push(event.id);
         break;
       case "start":
         // A command with many requests is no longer about its first ones.
-        if (!event.sample && !featured.has(event)) Object.assign(cluster, { start: undefined, key: keyBeforeCommand });
+        if (!event.sample && !featured.has(event))
+          Object.assign(cluster, { start: undefined, commit: undefined, key: keyBeforeCommand });
         if (!event.sample && !cluster.areClientsRunning) cluster.clients = undefined;
         break;
       case "network":
@@ -125,6 +129,16 @@ export function clusterAt({ run, featured }: Playback, index: number, paused: bo
   return cluster;
 }
 
+function commitAfter(run: Run, shown: Operation | undefined, event: Entry): Operation | undefined {
+  if (event.type === "moved") return undefined;
+  if (event.type !== "start") return shown;
+  const operation = run.operations.get(event.op)!;
+  if (operation.commit && operation.commit.keys.length > 1) return operation;
+  if (!shown?.commit!.keys.some(({ key }) => key === event.key)) return undefined;
+  const { intents, record } = progressOf(run, shown, event.index);
+  return intents || record ? shown : undefined;
+}
+
 /** Updates the parts that say what the session is about. */
 function follow(run: Run, cluster: Cluster, event: Entry) {
   if (event.type !== "answer") cluster.latest = event;
@@ -134,9 +148,13 @@ function follow(run: Run, cluster: Cluster, event: Entry) {
     if (!cluster.areClientsRunning) cluster.clients = undefined;
   }
 
+  cluster.commit = commitAfter(run, cluster.commit, event);
+
   if (event.type === "command") {
     cluster.command = event;
-    cluster.start = undefined;
+    // A command can stop inside a request, and the next ones then act while it is in flight.
+    const end = cluster.start && run.operations.get(cluster.start.op)!.end;
+    if (end && end.index < event.index) cluster.start = undefined;
     cluster.asked = undefined;
     if (cluster.problem?.kind !== "lost") cluster.problem = undefined;
   } else if (event.type === "focus") {

@@ -55,6 +55,9 @@ export function describe(run: Run, event: Entry): string {
       const before = run.value(event.key, run.stores(event.key, event.node, event.index).at(-2)?.version);
       const after = run.value(event.key, event.version);
       const cause = event.cause === "put" ? "" : ` (${event.cause})`;
+      if (run.isRecord(event.key))
+        return event.value ? `${event.node} stores the record as ${event.value}.` : `${event.node} deletes the record.`;
+      if (event.intent) return `${event.node} stores an intent beside the old value of ${shorten(event.key, 24)}.`;
       if (!after) return `${event.node} no longer holds ${event.key}${cause}.`;
       if (!before || before === after) return `${event.node} stores “${after.text}”${cause}.`;
       return `${event.node} overwrites “${before.text}” with “${after.text}”${cause}.`;

@@ -2,7 +2,7 @@
 // A *position* counts seconds of playback: events worth seeing get a second or so, and idle time is compressed.
 import { isProblem } from "./cluster";
 import { clamp, countWhile } from "./numbers";
-import type { Entry, Run } from "./run";
+import type { Entry, Operation, Run } from "./run";
 
 /** The least time that a featured message travels, in seconds of playback. */
 export const TRAVEL = 1.1;
@@ -118,6 +118,9 @@ function pauseAfter(event: Entry): number {
   return PAUSES[event.type] ?? 0;
 }
 
+const keysOf = ({ start, commit, records }: Operation) =>
+  [...(commit?.keys ?? [start]), ...records].map(({ key }) => key);
+
 /** Returns a test that passes a limited number of events of each kind. */
 function quota() {
   const used = new Map<string, number>();
@@ -145,7 +148,7 @@ function chooseFeatured(run: Run): Set<Entry> {
     }
   }
 
-  let key: string | undefined;
+  let keys: (string | undefined)[] = [];
   let phase: string | undefined;
   const has = (event?: Entry) => event !== undefined && featured.has(event);
   const isEffect = (event: Entry) => {
@@ -159,12 +162,17 @@ function chooseFeatured(run: Run): Set<Entry> {
       const kind = [event.type, event.op, phase, ...what].join();
       return has(run.operations.get(event.op!)?.start) && allow(kind, 1);
     }
-    return !["mark", "focus"].includes(event.type) && "key" in event && event.key === key && allow("key", 8);
+    return (
+      !["mark", "focus"].includes(event.type) &&
+      "key" in event &&
+      keys.includes(event.key) &&
+      allow("key", 8 * Math.min(keys.length, 4))
+    );
   };
   for (const event of run.events) {
-    if (isBulk(event)) key = undefined;
+    if (isBulk(event)) keys = [];
     if (event.type === "command") allow = quota();
-    else if (event.type === "start" && has(event)) [key, allow] = [event.key, quota()];
+    else if (event.type === "start" && has(event)) [keys, allow] = [keysOf(run.operations.get(event.op)!), quota()];
     else if (isEffect(event)) featured.add(event);
   }
   return featured;

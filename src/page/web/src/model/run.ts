@@ -14,6 +14,8 @@ export interface Operation {
   end?: Entry<"end">;
   messages: Message[];
   phases: Entry<"phase">[];
+  commit?: Entry<"commit">;
+  records: Entry<"record">[];
 }
 
 /** A version of a key as it is shown. The versions of a key take the tones in turn. */
@@ -61,6 +63,10 @@ export class Run {
     return this.keys.get(key)?.stores.filter((store) => store.node === node && store.index <= index) ?? [];
   }
 
+  isRecord(key: Text): boolean {
+    return this.all("record").some((record) => record.key === key);
+  }
+
   operationsOf(mark: Entry<"mark">): Operation[] {
     return mark.ops.flatMap((op) => this.operations.get(op) ?? []);
   }
@@ -69,7 +75,7 @@ export class Run {
     const operation = "op" in event ? this.operations.get(event.op!) : undefined;
     switch (event.type) {
       case "start": {
-        const started = { start: event, messages: [], phases: [] };
+        const started = { start: event, messages: [], phases: [], records: [] };
         this.operations.set(event.op, started);
         this.history(event.key).operations.push(started);
         break;
@@ -77,6 +83,12 @@ export class Run {
       case "end":
         if (operation) operation.end = event;
         if (operation && event.value !== undefined) this.addValue(operation.start.key, event.version, event.value);
+        break;
+      case "commit":
+        if (operation) operation.commit = event;
+        break;
+      case "record":
+        operation?.records.push(event);
         break;
       case "phase":
         operation?.phases.push(event);

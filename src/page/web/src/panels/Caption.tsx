@@ -3,7 +3,7 @@ import { describe, operationName, outcome } from "../model/describe";
 import { acknowledgements, type Operation, roundTrips } from "../model/run";
 import { counted } from "../model/text";
 import { cluster, data, index, playing, run } from "../player";
-import { focus, load, movement, titleMark } from "../scene";
+import { commit, focus, load, movement, titleMark } from "../scene";
 import { chosenKey, closedScene, draft, panel } from "../view";
 import { isUntouched } from "./Actions";
 import { classes, WhyButton, words } from "./parts";
@@ -54,21 +54,7 @@ function Details() {
   return (
     <>
       {command && <code>{words(command.text)}</code>} <span>{isNews && describe(run.value, latest)}</span>
-      {!latest && data.mode === "live" && "Type a command, click a node, or choose a lesson."}
-      {load.value && (
-        <>
-          {" "}
-          <ShowRing closes="load" />
-        </>
-      )}
-      {closedScene.value === "load" && cluster.value.clients && (
-        <>
-          {" "}
-          <button class="link" onClick={() => (closedScene.value = undefined)}>
-            Show the clients
-          </button>
-        </>
-      )}
+      {!latest && data.mode === "live" && "Type a command, click a node, or choose a lesson."} <SceneLink />
     </>
   );
 }
@@ -78,6 +64,18 @@ const ShowRing = ({ closes }: { closes: string }) => (
     Show the ring
   </button>
 );
+
+/** Changes between the ring and the clients or the commit that take its place. */
+function SceneLink() {
+  if (load.value || commit.value) return <ShowRing closes={load.value ? "clients" : "commit"} />;
+  const closed = closedScene.value;
+  if ((closed !== "clients" && closed !== "commit") || !cluster.value[closed]) return null;
+  return (
+    <button class="link" onClick={() => (closedScene.value = undefined)}>
+      Show the {closed}
+    </button>
+  );
+}
 
 function KeyDetails() {
   if (!focus.value)

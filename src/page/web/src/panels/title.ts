@@ -1,10 +1,11 @@
 // The title of the picture: one sentence that is true at the moment that it shows.
 import { type Cluster, isDown, type Node } from "../model/cluster";
+import { progressOf } from "../model/commit";
 import type { Load } from "../model/load";
 import { acknowledgements, type Operation, roundTrips } from "../model/run";
 import { copies, counted, listed, number, shorten } from "../model/text";
 import { cluster, index, run } from "../player";
-import { elapsed, focus, isQuorumDraft, load, movement, operation, titleMark } from "../scene";
+import { commit, elapsed, focus, isQuorumDraft, load, movement, operation, titleMark } from "../scene";
 import { chosenKey, draft, preview, side } from "../view";
 
 export function title(): string {
@@ -15,6 +16,7 @@ export function title(): string {
   if (load.value) return ofLoad(load.value);
   if (operation.value) return ofRequest(operation.value);
   if (chosenKey.value) return ofKey() ?? `This page does not know where ${shorten(chosenKey.value, 24)} belongs`;
+  if (commit.value) return [ofTrouble(cluster.value), ofCommit(commit.value)].filter(Boolean).join(". ");
   const { asked, ring } = cluster.value;
   const members = ring?.members.length ?? 0;
   const size = members
@@ -75,6 +77,13 @@ function ofLoad(load: Load): string {
     ? `About ${number(Number(rate.toPrecision(2)))} requests per second succeed`
     : "No request succeeds";
   return busy.length ? `${goodput}; requests queue up at ${where}` : goodput;
+}
+
+function ofCommit(commit: Operation): string {
+  const { intents, record } = progressOf(run.value, commit, index.value);
+  const waiting = `${counted(intents, "key")} ${intents === 1 ? "has" : "have"} an intent`;
+  if (record) return `The record is ${record}, and ${intents ? waiting : "no key has an intent"}`;
+  return intents ? `${waiting} without a record, which does not count` : "The commit has left no intent and no record";
 }
 
 function ofRequest(request: Operation): string {

@@ -4,14 +4,14 @@ import { isDown, type Node } from "../model/cluster";
 import { copies, counted, number } from "../model/text";
 import { Badge, Chip, classes } from "../panels/parts";
 import { cluster, index, run } from "../player";
-import { arcs, focus, hueOf, isQuorumDraft, load as clients, operation } from "../scene";
+import { arcs, commit, focus, hueOf, isQuorumDraft, load as clients, operation } from "../scene";
 import { draft, openNode, panel, pointed, preview, side, stable } from "../view";
 import { type Layout, rem } from "./layout";
 
 const RANKS = ["1st", "2nd", "3rd", "4th", "5th", "6th", "7th"];
 
 /** False while the picture is not about one key. */
-const showsKey = computed(() => !clients.value);
+const showsKey = computed(() => !clients.value && !commit.value);
 const peaks = computed(() => clients.value?.peaks(index.value));
 /** The longest queue of the whole run, so that the bars keep their scale while it plays. */
 const longestQueue = computed(() => Math.max(1, ...(clients.value?.peaks().values() ?? [])));

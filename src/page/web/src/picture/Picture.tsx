@@ -1,14 +1,15 @@
 // The picture: the ring, the cards of the nodes and their wires; or else a join or a removal.
-// While clients run, their goodput takes the place of the ring.
+// The goodput of running clients, or the keys of a commit, take the place of the ring.
 import { computed } from "@preact/signals";
 import { clamp } from "../model/numbers";
 import { MOVE } from "../model/pace";
 import { classes } from "../panels/parts";
 import { cluster, pace, position } from "../player";
-import { arcs, dots, focus, load, movement, operation } from "../scene";
+import { arcs, commit, dots, focus, load, movement, operation } from "../scene";
 import { openNode, pointed, reducedMotion } from "../view";
 import { Board } from "./Board";
 import { select } from "./Cards";
+import { Commit } from "./Commit";
 import { Curve } from "./Curve";
 
 const RING_BOX = "-205 -205 410 410";
@@ -22,6 +23,8 @@ export const Picture = () => (
       <div class={classes({ cluster: true, load: load.value })}>
         {load.value ? (
           <Curve />
+        ) : commit.value ? (
+          <Commit />
         ) : (
           <figure>
             <Ring />
