@@ -224,7 +224,7 @@ enum CliCommand {
     },
     /// Show a simulated cluster in the browser, with a prompt. In memory, unless --data-dir is given
     Ui {
-        /// A script or a lesson to run first [default: fill 12, with --vnodes 4; none with --data-dir]
+        /// A script or a lesson to run first [default: fill 10, with --vnodes 4; none with --data-dir]
         script: Option<PathBuf>,
         /// The port on 127.0.0.1 [default: any free port]
         #[arg(long)]

@@ -216,8 +216,8 @@ fn run_time(session: &mut Session, mut duration: Duration, is_in_time: impl Fn()
     Ok(())
 }
 
-/// The first command of a new session. The ring has room for the names of so many keys.
-const OPENING: &str = "fill 12";
+/// The first command of a new session. The ring names up to twelve keys, so a scenario can add one.
+const OPENING: &str = "fill 10";
 /// Each token gets a bead on the ring, with up to six nodes.
 const OPENING_VNODES: u16 = 4;
 const KEEPS_DATA: &str = "The command was not run: in the past it would drop later writes from the data directory. \

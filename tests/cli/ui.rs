@@ -147,10 +147,10 @@ fn only_a_new_session_in_memory_gets_keys_and_few_arcs() {
     {
         let mut ui = Ui::start_plain(arguments);
         assert_eq!(ui.wait(|_| true)["settings"]["vnodes"], vnodes);
-        assert_eq!(ui.events.iter().filter(|event| event["text"] == "fill 12").count(), fills);
+        assert_eq!(ui.events.iter().filter(|event| event["text"] == "fill 10").count(), fills);
     }
     let mut ui = Ui::start_plain(&["--save", "a.kvsim"]);
-    assert!(replayable_script(&mut ui).contains("\nfill 12\n"));
+    assert!(replayable_script(&mut ui).contains("\nfill 10\n"));
 }
 
 #[test]

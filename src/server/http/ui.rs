@@ -389,7 +389,7 @@ async fn read(body: Body) -> Result<Vec<u8>, HttpError> {
 const NO_TOKEN_PAGE: &str = "<!doctype html><html lang=en><meta name=viewport content='width=device-width'>\
     <title>kvsim</title><p style='max-width:32em;margin:20vh auto;padding:1em;font:1.2em/1.5 system-ui'>\
     This address lacks the token of the session: open the whole address that <code>kvsim ui</code> printed in its \
-    terminal, with the part after <code>?token=</code>.";
+    terminal.";
 /// The time without a new state after which a page hears whether an input is running.
 const HEARTBEAT: Duration = Duration::from_millis(400);
 /// The number of pages that keep a connection for their updates.

@@ -3,7 +3,7 @@ import { computed } from "@preact/signals";
 import { layer, LOADING } from "./layers";
 import type { Operation } from "./model/run";
 import { Load } from "./model/load";
-import { cluster, data, pace, position, run } from "./player";
+import { cluster, data, run } from "./player";
 import type { Layers } from "./recording";
 import { chosenKey, closedScene, draft, preview, stable } from "./view";
 
@@ -81,8 +81,6 @@ export const load = computed(() => {
   const isCovered = (start && !start.sample) || asked || chosenKey.value || draft.value || movement.value;
   return isCovered || closedScene.value === "clients" ? undefined : wholeLoad.value;
 });
-/** The virtual time since those clients began. */
-export const elapsed = computed(() => pace.value.timeAt(position.value) - (load.value?.start.virtual_us ?? 0));
 
 /** The commit whose keys take the place of the ring. */
 export const commit = computed(() => {

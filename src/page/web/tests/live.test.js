@@ -225,7 +225,7 @@ pageTest("kvsim node shows its nodes, read-only", async (page, t) => {
 
 pageTest("the page opens on keys and arcs that can be counted, and its first scenario is a join", async (page, t) => {
   await page.goto((await serve(t, "ui", "--no-open")).url);
-  await shows(page, ".dots", "key12");
+  await shows(page, ".dots", "key10");
   await page.locator(".arcs circle").first().waitFor();
   assert.equal(await page.locator(".arcs circle").count(), 12);
   assert.doesNotMatch(await page.innerText("body"), /event hash|Stop/);

@@ -91,6 +91,20 @@ pageTest("a commit shows all its keys and its record, with each intent beside th
   await page.locator(".dial").waitFor();
 });
 
+pageTest("an unfinished commit stays in the picture while faults and reads deal with it", async (page) => {
+  const commit = "mput ann 100 bob 100; begin; incr ann -10; incr bob 10; latency 170ms; commit";
+  const script = `# chapter: Unfinished\n${commit}\nkill node3; latency 1ms; mget ann bob; get other\n`;
+  await page.goto(save("lesson", write("unfinished.kvsim", script)));
+  const [ann, bob] = [1, 2].map((row) => page.locator(".row-of-key").nth(row).locator("li:not(.down)").first());
+  await page.locator(".command", { hasText: "latency 1ms" }).locator(".time").click();
+  await shows(page, ".caption h2", "node3 is down. The record is pending, and 2 keys have an intent");
+  assert.deepEqual(await ann.locator(".chip").allTextContents(), ["100", "90"]);
+  await page.locator(".command .time").last().click();
+  assert.equal(Number(await ann.textContent()) + Number(await bob.textContent()), 200);
+  await page.keyboard.press("End");
+  await page.locator(".dial").waitFor();
+});
+
 pageTest("a stale read is explained, and a node shows its log and beliefs", async (page) => {
   await openAtEnd(
     page,
@@ -245,9 +259,8 @@ pageTest("while clients run, goodput and queues take the stage", async (page) =>
   const hot = "clients 60 --mix 0/100 --for 1s --keys 1; advance 500ms; advance 1s";
   await page.goto(save(...flags, hot));
   await page.locator(".command .time").last().click();
-  const [, goodput, busy] = /^About (\d+) requests per second succeed; requests queue up at (.*)/.exec(
-    await page.textContent(".caption h2"),
-  );
+  const busy = await page.textContent(".caption h2");
+  const goodput = parseInt(await page.textContent(".goodput b"));
   assert.ok(goodput > 400 && goodput < 600, goodput);
   assert.ok((await page.locator(".curve svg").boundingBox()).height > 400);
   const withBars = (pseudo) =>

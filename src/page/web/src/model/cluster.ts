@@ -1,6 +1,5 @@
 // The state of the cluster after an event.
 import type { Text } from "../recording";
-import { progressOf } from "./commit";
 import type { Entry, Operation, Run } from "./run";
 import { byName } from "./text";
 
@@ -37,7 +36,7 @@ export interface Cluster {
   asked?: "key" | "ring";
   /** The last join or removal, until a request or a fault takes its place in the picture. */
   moved?: Entry<"moved">;
-  /** The last commit of several keys. It stays for requests that meet what it has left behind. */
+  /** The last commit of several keys. It stays until a request names another key. */
   commit?: Operation;
   /** The start of the clients. After their end it stays, until a request or a fault takes its place in the picture. */
   clients?: Entry<"clients">;
@@ -87,8 +86,8 @@ export function clusterAt({ run, featured }: Playback, index: number, paused: bo
         break;
       case "start":
         // A command with many requests is no longer about its first ones.
-        if (!event.sample && !featured.has(event))
-          Object.assign(cluster, { start: undefined, commit: undefined, key: keyBeforeCommand });
+        if (!event.sample && !featured.has(event)) Object.assign(cluster, { start: undefined, key: keyBeforeCommand });
+        if (!event.sample) cluster.commit = commitAfter(run, cluster.commit, event);
         if (!event.sample && !cluster.areClientsRunning) cluster.clients = undefined;
         break;
       case "network":
@@ -129,26 +128,20 @@ export function clusterAt({ run, featured }: Playback, index: number, paused: bo
   return cluster;
 }
 
-function commitAfter(run: Run, shown: Operation | undefined, event: Entry): Operation | undefined {
-  if (event.type === "moved") return undefined;
-  if (event.type !== "start") return shown;
+function commitAfter(run: Run, shown: Operation | undefined, event: Entry<"start">): Operation | undefined {
   const operation = run.operations.get(event.op)!;
   if (operation.commit && operation.commit.keys.length > 1) return operation;
-  if (!shown?.commit!.keys.some(({ key }) => key === event.key)) return undefined;
-  const { intents, record } = progressOf(run, shown, event.index);
-  return intents || record ? shown : undefined;
+  return shown?.commit!.keys.some(({ key }) => key === event.key) ? shown : undefined;
 }
 
 /** Updates the parts that say what the session is about. */
 function follow(run: Run, cluster: Cluster, event: Entry) {
   if (event.type !== "answer") cluster.latest = event;
-  if (event.type === "moved") cluster.moved = event;
+  if (event.type === "moved") Object.assign(cluster, { moved: event, commit: undefined });
   else if (event.type === "mark" ? event.kind !== "election" : ["start", "focus"].includes(event.type)) {
     cluster.moved = undefined;
     if (!cluster.areClientsRunning) cluster.clients = undefined;
   }
-
-  cluster.commit = commitAfter(run, cluster.commit, event);
 
   if (event.type === "command") {
     cluster.command = event;

@@ -1,13 +1,14 @@
 // What the replicas hold of a commit: its keys, their intents, and its record.
 import type { KeyReplicas } from "../recording";
 import type { Operation, Run } from "./run";
+import { byName } from "./text";
 
 /** Returns the record of a commit up to the event `index`. Each attempt has a new one. */
 export const recordOf = ({ records }: Operation, index: number) => records.findLast((record) => record.index <= index);
 
 /** Returns the last change of a key at each of its replicas, up to the event `index`. */
 export const heldBy = (run: Run, { key, replicas }: KeyReplicas, index: number) =>
-  replicas.map((node) => ({ node, store: run.stores(key, node, index).at(-1) }));
+  replicas.toSorted(byName).map((node) => ({ node, store: run.stores(key, node, index).at(-1) }));
 
 /** Returns the newest version that any replica has. */
 function newest(run: Run, key: KeyReplicas, index: number) {

@@ -22,7 +22,7 @@ export function messageName(run: Run, message: Message): string {
   const value = run.payload(message);
   const reply = what === "value" || what === "version";
   if (reply && !version) return "has nothing";
-  if (!value || what === "put tombstone") return what;
+  if (!value || / (tombstone|intent|record)$/.test(what)) return what;
   return `${reply ? "has" : what} ${shorten(value.text, 12)}`;
 }
 

@@ -8,7 +8,7 @@ export interface Rates {
   failed: number;
 }
 
-const MAX_POINTS = 60;
+const MAX_POINTS = 40;
 /** With fewer requests in a span, chance would shake the curve. */
 const MIN_REQUESTS = 30;
 const MIN_POINTS = 5;

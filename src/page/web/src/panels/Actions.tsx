@@ -5,7 +5,7 @@ import { cluster, data, run } from "../player";
 import { gone, lesson, send, sendInPresent } from "../server";
 import { focus } from "../scene";
 import { side, stable } from "../view";
-import { CommandButton, Prose } from "./parts";
+import { CommandButton, Prose, words } from "./parts";
 
 const LESSON_COMMANDS = {
   question: ["next", "again", "leave"],
@@ -35,7 +35,7 @@ export function Scenarios() {
     "A write reaches its replicas": "put apple red; get apple",
     ...(hasSpare && {
       "A node dies and comes back": `kill ${first}; put apple red; restart ${first}; advance 5s`,
-      "A partition loses a write": `${partitionCommand([first])}; put apple left --via ${first} --consistency one; put apple right --via ${second} --consistency one; heal; get apple --consistency all`,
+      "A partition loses a write": `${partitionCommand([first])}; put apple left --via ${first} --consistency one; put apple right --via ${second} --consistency one; heal; get apple --consistency all; advance 10ms`,
     }),
   };
   return (
@@ -43,7 +43,7 @@ export function Scenarios() {
       <p>Choose a scenario to begin with:</p>
       {Object.entries(scenarios).map(([title, line]) => (
         <button disabled={gone.value} onClick={() => send(line)}>
-          <b>{title}</b> <code>{line}</code>
+          <b>{title}</b> <code>{words(line)}</code>
         </button>
       ))}
     </div>

@@ -61,11 +61,10 @@ export function Plot() {
 
 export function PlotCaption() {
   const { only_counted } = run.value.recording;
-  const peak = Math.round(Math.max(...series.value[1], ...series.value[2]));
   return (
     <div class="plot-caption">
-      <p class="peak">
-        Up to {number(peak)} operations a second: <span class="ok">— ok</span> <span class="failed">- - errors</span>
+      <p class="legend">
+        Operations per second: <span class="ok">— ok</span> <span class="failed">- - errors</span>
       </p>
       <Totals />
       {!!only_counted && (

@@ -41,7 +41,9 @@ const raised = computed(() => {
 });
 
 export const LastEntry = () =>
-  raised.value ? (
+  narrow.value && isUntouched.value ? (
+    <Scenarios />
+  ) : raised.value ? (
     <div class="last-entry current" role="log" aria-label="Latest text" tabIndex={0}>
       <Line event={raised.value} />
     </div>
@@ -65,7 +67,7 @@ export function Transcript() {
           {event !== raised.value && <Line event={event} />}
         </div>
       ))}
-      {isUntouched.value && <Scenarios />}
+      {isUntouched.value && !narrow.value && <Scenarios />}
     </div>
   );
 }

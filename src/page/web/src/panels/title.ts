@@ -5,7 +5,7 @@ import type { Load } from "../model/load";
 import { acknowledgements, type Operation, roundTrips } from "../model/run";
 import { copies, counted, listed, number, shorten } from "../model/text";
 import { cluster, index, run } from "../player";
-import { commit, elapsed, focus, isQuorumDraft, load, movement, operation, titleMark } from "../scene";
+import { commit, focus, isQuorumDraft, load, movement, operation, titleMark } from "../scene";
 import { chosenKey, draft, preview, side } from "../view";
 
 export function title(): string {
@@ -61,7 +61,6 @@ function ofTrouble({ ring, nodes, network }: Cluster): string | undefined {
 /** A shorter queue comes and goes by chance. */
 const LONG_QUEUE = 10;
 
-/** Names no total: that is the report's business. */
 function ofLoad(load: Load): string {
   const { nodes, areClientsRunning } = cluster.value;
   const peaks = load.peaks(index.value);
@@ -70,13 +69,8 @@ function ofLoad(load: Load): string {
   const busy = nodes.filter((node) => lengthOf(node) >= least).map(({ name }) => name);
   const where = busy.length > 1 && busy.length === nodes.length ? "every node" : listed(busy);
   if (!areClientsRunning) return `The clients have ended${busy.length ? `; requests queued up at ${where}` : ""}`;
-
-  const rate = load.curve.findLast(({ us }) => us <= elapsed.value + 1)?.ok;
-  if (rate === undefined) return load.duration ? "The clients begin" : "The clients begin when time runs";
-  const goodput = rate
-    ? `About ${number(Number(rate.toPrecision(2)))} requests per second succeed`
-    : "No request succeeds";
-  return busy.length ? `${goodput}; requests queue up at ${where}` : goodput;
+  if (!load.duration) return "The clients begin when time runs";
+  return busy.length ? `Requests queue up at ${where}` : (ofTrouble(cluster.value) ?? "The clients are running");
 }
 
 function ofCommit(commit: Operation): string {

@@ -45,7 +45,7 @@ export function Board() {
   });
   const { height, borders, cardWidth } = layout.value;
   // Below the ring the board has no given height, so it asks for one.
-  const pitch = load.value && names.value.length <= MAX_CARDS ? 34 : 62;
+  const pitch = !load.value ? 62 : names.value.length > MAX_CARDS ? 42 : 34;
   const wanted = pitch * Math.min(names.value.length, names.value.length > MAX_CARDS ? 8 : 7) + 28 * borders.length;
   return (
     <div

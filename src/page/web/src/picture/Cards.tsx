@@ -21,7 +21,11 @@ function laneOf({ name, queue }: Node) {
   if (!peaks.value || queue === undefined) return undefined;
   const peak = peaks.value.get(name) ?? 0;
   // After the end the queues are empty, and only their peaks tell what has happened.
-  const text = cluster.value.areClientsRunning || queue ? `${number(queue)} queued` : `up to ${number(peak)}`;
+  const text = queue
+    ? `${number(queue)} queued`
+    : peak && !cluster.value.areClientsRunning
+      ? `${number(peak)} at most`
+      : "";
   return { text, fill: Math.min(1, queue / longestQueue.value), peak: peak / longestQueue.value };
 }
 

@@ -61,7 +61,7 @@ const chip = (kind: string, text: string) => (
 
 function state(store: Store) {
   if (!store?.value) return <span class="note">{store ? "deleted" : "none"}</span>;
-  return chip(store.value === "committed" ? "solid" : "intent", store.value);
+  return chip(store.value === "committed" ? "solid" : "hollow", store.value);
 }
 
 function value(store: Store) {

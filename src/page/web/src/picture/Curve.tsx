@@ -4,8 +4,8 @@ import { useRef } from "preact/hooks";
 import { Load, type Rates } from "../model/load";
 import { number, shorten } from "../model/text";
 import { useSize } from "../panels/parts";
-import { index, run } from "../player";
-import { elapsed, load } from "../scene";
+import { cluster, index, pace, position, run } from "../player";
+import { load } from "../scene";
 
 const [LEFT, RIGHT, TOP, BOTTOM] = [46, 18, 12, 26];
 const LABEL_PITCH = 16;
@@ -36,7 +36,8 @@ export function Curve() {
   const y = (rate: number) => height - BOTTOM - (rate / rates.at(-1)!) * (height - BOTTOM - TOP);
   const path = (points: Rates[], field: "ok" | "failed") =>
     points.map((point, i) => `${i ? "" : `M${x(0)} ${y(point[field])}`}L${x(point.us)} ${y(point[field])}`).join("");
-  const past = curve.filter(({ us }) => us <= elapsed.value + 1);
+  const elapsed = pace.value.timeAt(position.value) - start.virtual_us;
+  const past = curve.filter(({ us }) => Math.floor(us) <= elapsed);
   const last = past.at(-1);
   const hasFailed = past.some(({ failed }) => failed > 0);
   const shownMarks = marks.filter((mark) => mark.index <= index.value);
@@ -44,7 +45,11 @@ export function Curve() {
   return (
     <figure class="curve">
       <figcaption>
-        <span class="goodput">Goodput: requests that succeed, per second</span>
+        <span class="goodput">
+          Goodput:{" "}
+          {last && cluster.value.areClientsRunning && <b>{number(Math.round(Number(last.ok.toPrecision(2))))}</b>}{" "}
+          successes per second
+        </span>
         {hasFailed && <span class="failures">errors</span>}
         {before.length > 0 && <span class="previous">previous run</span>}
       </figcaption>
