@@ -397,8 +397,9 @@ impl Node {
     ///
     /// `is_retry` says that its timer has fired for lack of an answer. The budget then decides which requests leave.
     pub(super) fn drive(&mut self, now: &Now, mut task: Box<Task>, mut operation: Box<Operation>, mut is_retry: bool) {
-        operation.set_clocks(now.monotonic, now.wall);
         loop {
+            // A step may have replaced the operation.
+            operation.set_clocks(now.monotonic, now.wall);
             let run = self.run;
             let sent = now.monotonic;
             let id = RequestId::Task { run, task: task.id, operation: task.operation, attempt: task.attempt, sent };
@@ -432,13 +433,9 @@ impl Node {
                 }
                 Step::Outvoted(goal) if task.owner != TaskOwner::SharedRead => {
                     *operation = self.await_shared_read(now, &mut task, goal);
-                    operation.set_clocks(now.monotonic, now.wall);
                 }
                 Step::Outvoted(_) if self.read_again(now, &task) => return self.forget(&task),
-                Step::Outvoted(goal) => {
-                    *operation = self.continue_as_update(&mut task, goal);
-                    operation.set_clocks(now.monotonic, now.wall);
-                }
+                Step::Outvoted(goal) => *operation = self.continue_as_update(&mut task, goal),
                 Step::NewBallot { above } => self.prepare(now, &mut task, &mut operation, above),
                 Step::Propose(entry) => self.note_entry(&mut task, entry),
                 Step::Answer(outcome) => self.on_outcome(now, &mut task, outcome, &operation),
