@@ -105,6 +105,7 @@ impl UsageError {
     }
 
     /// Describes the error for a user.
+    #[expect(clippy::too_many_lines, reason = "one arm for each variant")]
     pub fn diagnostic(&self) -> Diagnostic {
         let error = |message: String| Diagnostic::new(ErrorCode::Usage, message);
         match self {

@@ -74,6 +74,7 @@ fn list<T>(items: &[T], to_json: impl FnMut(&T) -> Value) -> Value {
 }
 
 /// Returns the fields that follow `command` and `ok`.
+#[expect(clippy::too_many_lines, reason = "one arm for each variant")]
 fn fields(response: &Response, base: TimeBase) -> Value {
     match response {
         Response::Live(response) => fields(response, TimeBase::Wall),

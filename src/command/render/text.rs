@@ -32,6 +32,7 @@ pub fn error(error: &CommandError, line: Option<u64>, style: TextStyle) -> Vec<u
     out.into_bytes()
 }
 
+#[expect(clippy::too_many_lines, reason = "one arm for each variant")]
 fn write_response(out: &mut TextWriter, response: &Response) {
     if lists_no_nodes(response) {
         return no_nodes(out);
