@@ -413,9 +413,9 @@ fn clear_data_requires_confirmation() {
 #[test]
 fn script_tables_fit_terminal_width() {
     let folder = temporary();
-    fs::write(folder.path().join("script"), "metrics").expect("a file");
+    fs::write(folder.path().join("script"), "put a 1; metrics").expect("a file");
     for (columns, has_all) in [("40", false), ("80", true), ("200", true)] {
-        for arguments in [["-c", "metrics"], ["run", "script"]] {
+        for arguments in [["-c", "put a 1; metrics"], ["run", "script"]] {
             let mut command = Command::new("sh");
             // The terminal gets a size of its own while the shell starts: it waits for that.
             let resized = format!("read -r go && stty cols {columns} && exec \"$0\" \"$@\"");

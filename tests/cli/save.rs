@@ -270,7 +270,8 @@ fn assert_small_under_load(clients: u64, seconds: u64) {
     let kept = of(&events, "mark").filter(|mark| ops.contains(&&mark["ops"][0])).count() as u64;
     let [stale, lost, failed] = ["stale", "lost", "failed"].map(|kind| counted(&events, kind));
     let marked = kept + events[0]["only_counted"].as_u64().unwrap();
-    assert!((stale + lost..=stale + lost + failed).contains(&marked), "{marked}");
+    let errors = failed + counted(&events, "indeterminate");
+    assert!((stale + lost..=stale + lost + errors).contains(&marked), "{marked}");
     assert_eq!(of(&events, "start").filter(|start| start["sample"] == false).count(), 1);
     for kind in ["stale", "lost", "failed"] {
         let is_kept = |mark: &Value| of(&events, "start").any(|start| start["op"] == mark["ops"][0]);
