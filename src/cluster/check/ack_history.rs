@@ -102,11 +102,12 @@ pub struct AckedWrite {
     pub is_tombstone: bool,
     expires: Option<Time>,
     holders: Arc<Holders>,
-    /// These four are as in its [summary](AckedWrite::summary).
+    /// These three are as in its [summary](AckedWrite::summary).
     value_hash: u64,
     short_value: Option<Value>,
     began: Time,
-    acknowledged: Time,
+    /// The virtual time of the acknowledgement. For a recovered version it is the time in that version.
+    pub(in crate::cluster) acknowledged: Time,
     /// The epoch and the level of the write. They are unknown for a recovered version.
     pub guarantee: Option<(Epoch, Level)>,
 }

@@ -182,6 +182,29 @@ fn acked_write(world: &World, answer: &ClientAnswer, entry: &Entry) -> AckedWrit
     let holds = |node: &NodeId| world.keeps_confirmed(*node, &answer.key);
     let confirmed = answer.confirmed.as_slice().iter().copied().filter(holds).collect();
     let mut write = AckedWrite::new(entry, confirmed, answer.planned.all_replicas);
+    // The time in its version may be that of a wrong clock.
+    write.acknowledged = world.now;
     write.guarantee = Some((answer.planned.epoch, answer.level));
     write
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::api::{Backend, KeyRequest, RequestOptions};
+    use crate::cluster::Cluster;
+    use crate::types::{Duration, Key, KeyWrite, Transaction};
+
+    #[test]
+    fn commit_under_skew_has_its_true_time() {
+        let mut cluster = Cluster::builder().nodes(1).build().unwrap();
+        cluster.skew("node1", -3_600_000_000).unwrap();
+        cluster.advance(Duration::SECOND);
+
+        let keys = [b"a", b"b"].map(|key| Key::new(key).unwrap());
+        let writes = keys.iter().map(|key| (key.clone(), KeyWrite::put(b"1"[..].into(), None))).collect();
+        let transaction = Transaction { writes, ..Transaction::default() };
+        let began = cluster.now();
+        cluster.call(KeyRequest::transaction(transaction, &RequestOptions::default()).unwrap()).unwrap();
+        assert!(cluster.observers.checkers.acks.newest(&keys[0]).unwrap().at() > began);
+    }
 }
