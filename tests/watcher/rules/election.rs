@@ -35,6 +35,8 @@ pub struct ElectionChecker {
     /// The candidate of each term and voter.
     votes: BTreeMap<(u64, NodeId), NodeId>,
     leaders: BTreeMap<u64, NodeId>,
+    /// The terms that a node has won as the only voter, each with that node.
+    won_alone: BTreeSet<(u64, NodeId)>,
     /// The votes, by term and voter, that were lost in a way that no program could notice.
     lost: BTreeSet<(u64, NodeId)>,
     /// The terms in which such a vote was given again. Such a term can have two leaders.
@@ -104,6 +106,7 @@ impl ElectionChecker {
     pub fn on_founded(&mut self) {
         self.leaders.clear();
         self.votes.clear();
+        self.won_alone.clear();
         self.lost.clear();
         self.forgotten.clear();
     }
@@ -111,6 +114,10 @@ impl ElectionChecker {
     /// Notes that `voter` has lost its promises unnoticed, so it may vote again in the terms in which it has voted.
     pub fn on_lost(&mut self, voter: NodeId) {
         self.lost.extend(self.votes.keys().filter(|(_, other)| *other == voter));
+        // Its disk was the whole majority of these terms, so later voters need not know that they have had a leader.
+        for (term, _) in self.won_alone.extract_if(.., |(_, leader)| *leader == voter) {
+            self.leaders.remove(&term);
+        }
     }
 
     /// Notes that `voter` has lost its promises, and knows it.
@@ -124,6 +131,9 @@ impl ElectionChecker {
     /// Checks that a majority of `voters` has elected `leader`.
     pub fn on_elected(&mut self, leader: NodeId, term: u64, voters: &[NodeId]) -> Vec<Violation> {
         let mut findings = Vec::from_iter(self.on_leader(leader, term));
+        if voters == [leader] {
+            self.won_alone.insert((term, leader));
+        }
         let may_have_voted =
             |voter| self.lost.contains(&(term, voter)) || self.votes.get(&(term, voter)) == Some(&leader);
         // The leader may never have sent its own vote.

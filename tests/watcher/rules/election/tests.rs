@@ -93,6 +93,20 @@ fn only_recast_vote_excuses_second_leader() {
 }
 
 #[test]
+fn only_voter_can_lose_its_terms() {
+    let [first, second] = [NodeId(1), NodeId(2)];
+    let mut checker = ElectionChecker::default();
+    checker.on_elected(first, 1, &[first]);
+    checker.on_elected(first, 2, &[first, second, NodeId(3)]);
+    assert!(checker.on_leader(second, 1).is_some(), "nothing is lost yet");
+
+    checker.on_lost(first);
+    assert!(checker.on_leader(second, 1).is_none());
+    assert!(checker.on_leader(first, 1).is_some(), "the term has its new leader");
+    assert!(checker.on_leader(second, 2).is_some(), "other voters know this term");
+}
+
+#[test]
 fn forgotten_vote_is_recast_once_and_elects_no_leader() {
     let voters @ [first, second, voter] = [NodeId(1), NodeId(2), NodeId(3)];
     let vote = |checker: &mut ElectionChecker, candidate, term| {
