@@ -434,7 +434,9 @@ impl Node {
                 Step::Outvoted(goal) if task.owner != TaskOwner::SharedRead => {
                     *operation = self.await_shared_read(now, &mut task, goal);
                 }
-                Step::Outvoted(_) if self.read_again(now, &task) => return self.forget(&task),
+                Step::Outvoted(Goal::Get { ballot }) if self.read_again(now, &task, ballot) => {
+                    return self.forget(&task);
+                }
                 Step::Outvoted(goal) => *operation = self.continue_as_update(&mut task, goal),
                 Step::NewBallot { above } => self.prepare(now, &mut task, &mut operation, above),
                 Step::Propose(entry) => self.note_entry(&mut task, entry),

@@ -17,6 +17,8 @@
 //! # Progress
 //! A node takes at most one ballot for all its gets of a key and a level, and gives way to rivals. So the last node that
 //! prepares gets its accept through. The others wait twice as long after each defeat, and their plain gets then succeed.
+//! While the ballots change, they may be those of other readers. Each outvotes all gets for a round trip, so many nodes could
+//! keep each other outvoted for ever. A node therefore waits longer for its turn in a larger cluster.
 //! A shared read does not end at the deadline of a get: on a slow network each get would leave one more ballot behind.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,7 +29,7 @@ use crate::protocol::envelope::{OperationId, TaskId};
 use crate::protocol::operation::{Goal, MissingReplicas, NodeList, Operation, Outcome, Unavailable};
 use crate::protocol::quorum::{Tally, VoteResult};
 use crate::ring::topology::WritePlan;
-use crate::types::{Duration, Entry, Key, Level, Time};
+use crate::types::{Duration, Entry, Key, Level, Time, Version};
 
 /// The shared reads of a node. Each has either a timer or a running task.
 #[derive(Debug, Default)]
@@ -51,6 +53,8 @@ struct SharedRead {
     waiting: Vec<TaskId>,
     /// The time since which it has been outvoted without a success or a ballot of its own.
     outvoted_at: Time,
+    /// The ballot that has outvoted it last, and the time at which it first did.
+    ballot: (Version, Time),
     /// The time that its last get has taken.
     round_trip: Duration,
     /// The number of its updates that have given way since the last success.
@@ -79,6 +83,7 @@ impl Node {
                 served: Vec::new(),
                 waiting: vec![task.id],
                 outvoted_at: now.monotonic,
+                ballot: (Version::ZERO, now.monotonic),
                 round_trip: now.monotonic.since(task.started),
                 defeats: 0,
             };
@@ -112,17 +117,24 @@ impl Node {
         }
     }
 
-    /// Schedules another get for a shared read whose `task` was outvoted. Returns `false` if it has waited long enough, so
+    /// Schedules another get for a shared read whose `task` was outvoted by `ballot`. Returns `false` if it has waited long enough, so
     /// that the task must continue as an update.
-    pub(super) fn read_again(&mut self, now: &Now, task: &Task) -> bool {
+    pub(super) fn read_again(&mut self, now: &Now, task: &Task, ballot: Version) -> bool {
         let id = read_id(&task.request);
         let Some(read) = self.shared_reads.reads.get_mut(&id) else { return false };
         read.round_trip = now.monotonic.since(task.started);
 
+        if read.ballot.0 != ballot {
+            read.ballot = (ballot, now.monotonic);
+        }
+
+        let doubling = 1 << read.defeats.min(MAX_DOUBLINGS);
+        let patience = |round_trips| read.round_trip.times(round_trips).max(MIN_PATIENCE).times(doubling);
         // A replica has a ballot for one round trip before the accept arrives.
-        let patience = read.round_trip.times(2).max(MIN_PATIENCE).times(1 << read.defeats.min(MAX_DOUBLINGS));
+        let is_abandoned = now.monotonic.since(read.ballot.1) >= patience(2);
+        let members = self.replica.topology().record().members.len() as u64;
         let waited = now.monotonic.since(read.outvoted_at);
-        if waited >= patience {
+        if is_abandoned || waited >= patience((members / 2).max(2)) {
             return false;
         }
         self.shared_reads.timers.insert((now.monotonic.plus(waited.clamp(FIRST_PAUSE, MAX_PAUSE)), id));

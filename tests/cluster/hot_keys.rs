@@ -2,7 +2,7 @@
 
 use kvsim::internals::api::{Backend, Fault, FaultInjection, KeyAction, KeyChange, KeyRequest, Latency};
 use kvsim::internals::cluster::{ClusterConfig, Rig};
-use kvsim::internals::types::{Key, Version};
+use kvsim::internals::types::{Key, RngStreams, Version};
 use kvsim::simulator::RequestOptions;
 use kvsim::{Cluster, Duration, Level};
 
@@ -116,6 +116,30 @@ fn slow_reads_recover_from_a_dead_updater() {
     let load = Load::reads(KEY, 100);
     assert!(load.run(&mut cluster, 70) > 0);
     load.assert_plain(&mut cluster, 15);
+}
+
+/// A reader's ballot outvotes the gets of all other nodes, which may then take ballots too.
+#[test]
+#[ignore = "slow"]
+fn many_slow_readers_do_not_outvote_each_other() {
+    for (nodes, latency_ms) in [(12, 200), (24, 100)] {
+        let mut cluster = cluster_of(nodes, small(1));
+        cluster.put(KEY, b"1", &at(Level::All)).unwrap();
+        kill_after_prepare(&mut cluster, latency_ms);
+
+        // Requests at a fixed rate would let the nodes take their ballots in step.
+        let mut rng = RngStreams::new(1).stream("arrivals");
+        let mut read_for = |cluster: &mut Cluster, seconds| {
+            let (end, mut errors) = (cluster.now().plus(Duration::from_secs(seconds)), 0);
+            while cluster.now() < end {
+                let node = 2 + rng.below(u64::from(nodes) - 1) as u32;
+                errors += Load { nodes: node..=node, ..Load::reads(KEY, rng.below(40)) }.run(cluster, 1);
+            }
+            errors
+        };
+        assert!(read_for(&mut cluster, 7) > 0);
+        assert_eq!(read_for(&mut cluster, 3), 0, "{nodes} nodes");
+    }
 }
 
 /// A ballot overtakes many puts that are in flight.
