@@ -164,6 +164,8 @@ struct Watcher {
     floor: Option<Version>,
     /// The versions of each operation that were refused for that reason, each with the time of its last refusal.
     overtaken: BTreeMap<OperationId, BTreeMap<Version, Time>>,
+    /// The time at which each coordinator has last got a late answer from each replica.
+    late_answers: BTreeMap<(NodeId, NodeId), Time>,
     confirmed: BTreeMap<NodeId, Confirmations>,
     promises: BTreeMap<NodeId, Promises>,
     /// The newest term and epoch that each voter was checked to have accepted.

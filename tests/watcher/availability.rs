@@ -10,14 +10,15 @@
 //! A write that no replica has applied does take a new one, and may fail only if each of its versions is overtaken.
 //! An update is not judged once it has waited for another, or needed a second ballot: that uses up its time.
 //! Nor is a read, if it does not ask further replicas within [`MAX_HEDGE`]. A replica that was overloaded during the
-//! operation does not count.
+//! operation does not count. A slow link still delivers old answers after it has healed. They look like a long queue, to
+//! which no coordinator sends a request again, so an operation that gets such an answer must succeed only with its first ones.
 
 use std::collections::BTreeMap;
 
 use kvsim::internals::api::{Fault, Latency};
 use kvsim::internals::cluster::{WorldView, asked, shown};
 use kvsim::internals::node::ClientAnswer;
-use kvsim::internals::protocol::{MAX_NEW_VERSIONS, Outcome};
+use kvsim::internals::protocol::{Envelope, MAX_NEW_VERSIONS, Outcome, RequestId};
 use kvsim::internals::types::{Epoch, NodeId, Replicas};
 use kvsim::simulator::{DiskFault, Invariant, Violation};
 use kvsim::{Duration, Time};
@@ -71,6 +72,8 @@ impl Watcher {
         let reachable_by = if has_retried { half_time } else { started };
 
         let is_usable = |node: &&NodeId| {
+            let looks_busy = self.late_answers.get(&(coordinator, **node)).is_some_and(|at| *at >= started);
+            let reachable_by = if looks_busy { started } else { reachable_by };
             impairments.reachable_since(world, coordinator, **node, answer) < reachable_by
                 && impairments.willing_since(**node, answer) < started
                 && !world.was_overloaded(**node, started)
@@ -86,6 +89,15 @@ impl Watcher {
             let subject = format!("{how} {operation} that began at {} us", started.0);
             let expected = "success, since it could reach enough replicas";
             self.findings.push(Violation::new(Invariant::Av1, subject, "an error", expected).by(&[coordinator]));
+        }
+    }
+
+    /// Notes an answer that has taken more than half of an operation's time.
+    pub fn note_if_late(&mut self, world: &WorldView, answer: &Envelope) {
+        if let RequestId::Task { sent, .. } = answer.request_id
+            && world.monotonic().since(sent) > world.config.timeout.divided_by(2)
+        {
+            self.late_answers.insert((answer.to, answer.from), world.now);
         }
     }
 

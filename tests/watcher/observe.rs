@@ -182,6 +182,7 @@ impl Watcher {
             }
             Body::Answer(answer) => {
                 self.note_answer(world, envelope, answer);
+                self.note_if_late(world, envelope);
                 self.check_sent_value(world, envelope);
 
                 // The node forgets a hint once it is delivered, so the hint is copied before the node sees the answer.
