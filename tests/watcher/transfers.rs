@@ -123,7 +123,9 @@ fn expected(world: &WorldView, node: NodeId, request: &Request) -> Option<Expect
             let mut dropped = 0;
             for (key, floor) in deleted {
                 let entry = world.entry_at(node, key)?;
-                dropped += u64::from(entry.is_some_and(|entry| entry.value.is_some() && entry.version <= *floor));
+                // An intent would bring the key back too, even beside no value.
+                let has_value = |entry: &Entry| entry.value.is_some() || entry.intent().is_some();
+                dropped += u64::from(entry.is_some_and(|entry| has_value(&entry) && entry.version <= *floor));
             }
             (Invariant::Stat1, Reply::Dropped { dropped })
         }
