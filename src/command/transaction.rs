@@ -206,7 +206,7 @@ impl Commit {
         let effect = if self.transaction.applies_at_most_once() {
             "which cannot apply it twice"
         } else {
-            "which may write the same values a second time"
+            "which may write the same values a second time, also over later writes"
         };
         let repeat = format!("repeat it with commit {}, {effect}", escape::word(name.as_bytes()));
 

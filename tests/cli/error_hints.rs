@@ -124,7 +124,8 @@ fn e202_commit_is_never_to_be_begun_again() {
     let unknown = "mput a 1 b 1; begin; incr a; incr b; pause node1; commit --via node1";
     for next in ["commit", "abort", "abort t1", "switch t1"] {
         let stderr = text(&run(&format!("{unknown}; {next}"), &[]).stderr);
-        assert!(stderr.ends_with("hint: do not begin again: repeat it with commit t1\n"), "{stderr}");
+        let last_hint = stderr.lines().rfind(|line| line.starts_with("hint:"));
+        assert_eq!(last_hint, Some("hint: do not begin again: repeat it with commit t1"), "{stderr}");
     }
 
     let folder = tempfile::tempdir().unwrap();

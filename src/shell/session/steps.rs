@@ -24,7 +24,8 @@ impl Session {
         if open.current().is_some() {
             return open.failed_step().is_none().then_some(Spoils::Current);
         }
-        entered_by(line).filter(|which| *which == Spoils::New || !open.names().is_empty())
+        // Without an open one, the steps after a `switch` need a stand-in too.
+        entered_by(line).map(|which| if open.names().is_empty() { Spoils::New } else { which })
     }
 
     /// Returns the name of a command that was typed as `text`, if its failure may spoil a transaction.
