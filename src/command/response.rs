@@ -97,7 +97,13 @@ pub enum Response {
     Stepped { events: Vec<EventReport>, now: Time, in_flight: Vec<InFlightReport> },
     /// `back`, or `goto` into the past, with the undone commands as they were typed
     /// After them, `unlogged` more were undone, whose text was not kept.
-    WentBack { undone: Vec<String>, unlogged: usize, now: Time, in_flight: Vec<InFlightReport> },
+    WentBack {
+        undone: Vec<String>,
+        unlogged: usize,
+        now: Time,
+        in_flight: Vec<InFlightReport>,
+        change: Option<ChangeUnderWay>,
+    },
     /// `clients`, when they start. In real time, `until` counts from now.
     ClientsStarted { options: ClientsOptions, until: Time },
     /// `clients`, when they have ended

@@ -111,7 +111,13 @@ impl SimSession {
         self.script.push(text);
         // The rewind has cut the transcript, and with it the record of this command.
         self.record_command(text);
-        Response::WentBack { undone, unlogged, now: self.cluster.now(), in_flight: self.cluster.requests_in_flight() }
+        Response::WentBack {
+            undone,
+            unlogged,
+            now: self.cluster.now(),
+            in_flight: self.cluster.requests_in_flight(),
+            change: self.cluster.change_under_way(),
+        }
     }
 
     fn go_forward(&mut self, parsed: ParsedCommand, text: &str, out: &mut Printer) -> Result<Response, CommandError> {

@@ -309,16 +309,21 @@ impl UndoLog {
 
         // An error must not return here: the old files may have been moved aside, and have to come back first.
         let replayed = self.reset().and_then(|backing| self.replay(backing, count, until, bar));
-        let is_late = replayed.as_ref().is_ok_and(|replayed| until.is_some_and(|time| replayed.now() > time));
-        let is_late = is_late && count > self.checkpoint;
+        let ended = self.entries.get(count).map_or(cluster.now(), |next| next.began);
+        let is_operator = self.entries[..count].last().is_some_and(|last| matches!(last.command, Command::Operator(_)));
+        let cannot_stop = |(replayed, time): (&Cluster, Time)| {
+            // An operator's command goes on only as a ring change. Otherwise it would vanish without a word.
+            replayed.now() > time || (is_operator && time < ended && replayed.change_under_way().is_none())
+        };
+        let is_undone = count > self.checkpoint && replayed.as_ref().ok().zip(until).is_some_and(cannot_stop);
         if let Some((locked, _)) = &self.directory {
-            let end = if replayed.is_ok() && !is_late { rewrite::commit } else { rewrite::recover };
+            let end = if replayed.is_ok() && !is_undone { rewrite::commit } else { rewrite::recover };
             self.failure = end(&*locked.disk).err().map(|error| error.to_string());
             self.check_sound()?;
         }
 
         let mut replayed = replayed?;
-        if is_late {
+        if is_undone {
             drop(replayed);
             return self.rewind(cluster, count - 1, None, bar);
         }

@@ -85,9 +85,10 @@ fn write_response(out: &mut TextWriter, response: &Response) {
             events(out, steps);
             moment(out, *now, in_flight);
         }
-        Response::WentBack { undone, unlogged, now, in_flight } => {
+        Response::WentBack { undone, unlogged, now, in_flight, change } => {
             went_back(out, undone, *unlogged);
             moment(out, *now, in_flight);
+            nodes::running_change(out, change.as_ref());
         }
         Response::ClientsStarted { options, until } => clients::started(out, options, *until),
         Response::ClientsEnded(report) => clients::ended(out, report),

@@ -191,6 +191,22 @@ fn stopped_command_sends_no_further_request() {
 }
 
 #[test]
+fn join_goes_on_or_is_undone() {
+    let mut world = World::new();
+    world.run("addnode node5").unwrap();
+    let mut outcomes = Vec::new();
+    for time in [1, world.cluster.now().0 - 5_000] {
+        let mut world = World::new();
+        world.run("addnode node5").unwrap();
+        let undone = world.go_to(time).len();
+        world.run("advance 1s").unwrap();
+        outcomes.push((undone, world.cluster.members().len()));
+    }
+    assert_eq!(outcomes[0], (1, 4));
+    assert!([(0, 5), (1, 4)].contains(&outcomes[1]), "{outcomes:?}");
+}
+
+#[test]
 fn step_of_transaction_is_undone_whole() {
     let mut world = World::new();
     world.run_all(&["put a 1", "begin", "incr a"]);
