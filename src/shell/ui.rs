@@ -192,9 +192,14 @@ fn on_input(session: &mut Session, input: PageInput, panel: &mut Panel) -> Resul
     if let Some(line) = line {
         let now = |session: &mut Session| session.subject.simulated().map(|simulated| simulated.cluster.now());
         let before = now(session);
+        let had_branches = session.subject.simulated().is_some_and(|simulated| !simulated.branches.is_empty());
         session.run_typed(&line, LineOrigin::Page)?;
         if now(session) < before {
             panel.speed = 0.0;
+        }
+        // A lesson has a cluster of its own, from which nothing was dropped.
+        if had_branches && session.subject.simulated().is_some_and(|simulated| simulated.branches.is_empty()) {
+            panel.notice = None;
         }
     }
     Ok(())

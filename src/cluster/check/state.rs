@@ -106,7 +106,10 @@ impl StateCheck<'_> {
         }
         let in_flight = world.clients.counts().in_flight;
         if in_flight > 0 {
-            notes.push(format!("{in_flight} operations are in flight: their writes may or may not take effect"));
+            notes.push(match in_flight {
+                1 => "1 operation is in flight: its write may or may not take effect".to_owned(),
+                _ => format!("{in_flight} operations are in flight: their writes may or may not take effect"),
+            });
         }
         let faults: Vec<String> = world.faults().iter().map(ToString::to_string).collect();
         if !faults.is_empty() {

@@ -25,7 +25,7 @@ pub(super) fn log(out: &mut TextWriter, report: &LogReport) {
     let synced = match progress.synced {
         _ if report.records == 0 => String::new(),
         0 => "; none is synced".to_owned(),
-        synced if synced >= progress.appended => "; all are synced".to_owned(),
+        synced if synced >= progress.appended => "; these are synced".to_owned(),
         synced => format!("; synced through record {}", grouped(synced)),
     };
     let state = if report.is_down { " (down)" } else { "" };

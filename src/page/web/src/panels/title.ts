@@ -76,8 +76,10 @@ function ofLoad(load: Load): string {
 function ofCommit(commit: Operation): string {
   const { intents, record } = progressOf(run.value, commit, index.value);
   const waiting = `${counted(intents, "key")} ${intents === 1 ? "has" : "have"} an intent`;
-  if (record) return `The record is ${record}, and ${intents ? waiting : "no key has an intent"}`;
-  return intents ? `${waiting} without a record, which does not count` : "The commit has left no intent and no record";
+  if (record) return `The record is ${record}, and ${intents ? waiting : "no running node has an intent"}`;
+  return intents
+    ? `${waiting} without a record, which does not count`
+    : "No running node has an intent or a record of the commit";
 }
 
 function ofRequest(request: Operation): string {
