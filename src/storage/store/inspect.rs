@@ -31,7 +31,7 @@ impl Store {
     }
 }
 
-/// Finds the obsolete records of a log: those that a replay does not need, and that a [merge](super::merge) can drop.
+/// Finds the obsolete records of a log: those that a replay does not need, and that a [merge] can drop.
 ///
 /// It replays the records into a table of its own, so the log need not be open. Later records make a record obsolete,
 /// so the end of a log can be judged without its beginning. The one exception is a tombstone that arrived below an
