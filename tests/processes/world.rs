@@ -279,8 +279,14 @@ impl World {
     }
 
     pub(crate) fn signal(&self, node: Node, signal: &str) {
-        let (signal, id) = (format!("-{signal}"), self.running[&node].id().to_string());
-        assert!(Command::new("kill").args([signal, id]).status().unwrap().success());
+        let id = self.running[&node].id().to_string();
+        assert!(Command::new("kill").args([&format!("-{signal}"), &id]).status().unwrap().success());
+        if signal == "STOP" {
+            // Its other threads go on serving until one of them has been scheduled to take the signal.
+            let state = || Command::new("ps").args(["-o", "stat=", "-p", &id]).output().unwrap().stdout;
+            // A process that has ended by itself is a zombie until it is waited for.
+            patiently("it has stopped", || matches!(state().trim_ascii_start(), [b'T' | b'Z', ..]).then_some(()));
+        }
     }
 
     /// It ends by itself, and well.
