@@ -76,7 +76,9 @@ pub fn judge_back(bytes: &[u8]) {
     let has_played = first(&after_last, "clock") != first(&before_last, "clock");
     let is_read =
         ["get ", "mget ", "exists ", "explain get ", "check --history"].iter().any(|name| last.starts_with(name));
-    let is_refused = !has_played && answers.iter().any(|object| object["ok"] == false) && !last.contains("commit");
+    // A commit that fails has ended its transaction, and a switch that fails has spoiled one.
+    let is_change = last.contains("commit") || last.starts_with("switch");
+    let is_refused = !has_played && answers.iter().any(|object| object["ok"] == false) && !is_change;
 
     let story = format!("{options:?}\n{script}{change}\n{last}\nback");
     if after_last == before_last {
