@@ -12,6 +12,8 @@ use crate::types::{Duration, NodeId};
 
 /// The time for which a node that has left the ring may finish its work.
 pub const MAX_LINGER: Duration = Duration::from_secs(15);
+/// Of the joins that a node has missed, only the last few can have ended within that time.
+const MAX_MISSED_JOINS: usize = 8;
 
 impl Node {
     /// Returns `true` if the node would not look at the content of this message.
@@ -42,7 +44,10 @@ impl Node {
         }
 
         self.lingering.retain(|_, until| now.monotonic < *until);
-        let nodes = last.nodes().into_iter().map(|member| member.id);
+        // A member that was away may have missed a whole join that was aborted. That joiner has clients too.
+        let first_missed = if last.nodes().is_empty() { next.record().next_node } else { last.record().next_node };
+        let missed = (first_missed.0..next.record().next_node.0).rev().take(MAX_MISSED_JOINS).map(NodeId);
+        let nodes = last.nodes().into_iter().map(|member| member.id).chain(missed);
         let leavers = nodes.filter(|node| next.has_removed(*node));
         self.lingering.extend(leavers.map(|node| (node, now.monotonic.plus(MAX_LINGER))));
     }

@@ -120,6 +120,26 @@ fn removed_node_cannot_replace_the_topology() {
     }
 }
 
+/// The node was down while a join began and was aborted.
+#[test]
+fn missed_joiner_may_finish_its_requests() {
+    let mut net = Net::of(3, 1);
+    let leader = net.leader();
+    let node = leader % 3 + 1;
+    let (now, mut record) = (net.now(), net.node(node).replica().topology().next_record());
+    let joiner = record.next_node.0;
+    record.next_node = NodeId(joiner + 1);
+    let after_abort = Body::Agent(AgentMessage::Topology(Arc::new(Topology::new(record))));
+    net.node(node).receive(&now, message(leader, node, RequestId::Agent, after_abort));
+    assert!(net.node(node).agent().adopted().has_removed(NodeId(joiner)));
+
+    let fetch = message(joiner, node, RequestId::Agent, Body::Agent(AgentMessage::Fetch));
+    assert!(!net.node(node).ignores(&now, &fetch));
+    net.advance(MAX_LINGER);
+    let now = net.now();
+    assert!(net.node(node).ignores(&now, &fetch));
+}
+
 #[test]
 fn second_change_is_rejected() {
     let mut net = Net::of(3, 1);
