@@ -22,7 +22,15 @@ pub fn path(path: &std::path::Path) -> String {
 
 /// Returns `bytes` with the unsafe characters written as `\n`, `\t`, `\r` or `\xHH`.
 pub fn escaped(bytes: &[u8]) -> String {
-    escape(bytes, &[])
+    plain_text(bytes, false).map_or_else(|| escape(bytes, &[]), str::to_owned)
+}
+
+/// Like [`escaped`], but keeps the line ends.
+pub fn lines(bytes: &[u8]) -> String {
+    match plain_text(bytes, true) {
+        Some(text) => text.to_owned(),
+        None => Vec::from_iter(bytes.split(|byte| *byte == b'\n').map(escaped)).join("\n"),
+    }
 }
 
 /// Returns `bytes` as a word that can be typed at the prompt again, in double quotes if it needs them.
@@ -45,8 +53,10 @@ pub fn quoted(bytes: &[u8]) -> String {
 pub fn abbreviated(bytes: &[u8]) -> String {
     // A character has at most four bytes, so the rest of a long input need not be escaped.
     let mut text = escaped(bytes.get(..4 * MAX_SHOWN).unwrap_or(bytes));
-    if let Some((end, _)) = text.char_indices().nth(MAX_SHOWN) {
-        text.replace_range(end.., "…");
+    let mut rest = text.chars();
+    if rest.nth(MAX_SHOWN - 1).is_some() && !rest.as_str().is_empty() {
+        text.truncate(text.len() - rest.as_str().len());
+        text.push('…');
     }
     text
 }
@@ -65,6 +75,15 @@ pub fn json(json: &str) -> String {
         }
     }
     text
+}
+
+/// Returns `bytes` as text if they need no escape. Most do not, and a copy is ten times as fast as [`escape`].
+fn plain_text(bytes: &[u8], allows_line_ends: bool) -> Option<&str> {
+    let is_control = |byte: u8| byte.is_ascii_control() & !(allows_line_ends & (byte == b'\n'));
+    // A loop without a branch tests many bytes at once.
+    let has_control = bytes.iter().fold(false, |found, byte| found | is_control(*byte));
+    let text = str::from_utf8(bytes).ok().filter(|_| !has_control)?;
+    (text.is_ascii() || text.chars().all(|c| c.is_ascii() || !is_unsafe(c))).then_some(text)
 }
 
 /// Escapes the unsafe characters, and puts a backslash before each of `special`.

@@ -188,7 +188,7 @@ fn put(out: &mut TextWriter, put: &PutResponse) {
 /// Writes the first line of a put, and returns how long the put took. A long value is cut, and its size is added.
 fn put_line(out: &mut TextWriter, PutResponse { value, report, .. }: &PutResponse) -> Duration {
     let mut shown = if value.is_empty() { "\"\"".to_owned() } else { escape::abbreviated(value) };
-    if shown.len() < escape::escaped(value).len() {
+    if shown.len() < value.len() || shown.len() < escape::escaped(value).len() {
         shown += &format!(" ({})", bytes(value.len() as u64));
     }
     out.line(&format!("{} = {shown}", write_heading("PUT", report)));

@@ -39,7 +39,7 @@ pub struct TextWriter {
 impl TextWriter {
     /// Returns an empty writer.
     pub fn new(style: TextStyle) -> TextWriter {
-        TextWriter { bytes: Vec::new(), style, base: TimeBase::Virtual }
+        TextWriter { bytes: Vec::with_capacity(USUAL_BYTES), style, base: TimeBase::Virtual }
     }
 
     /// Adds a line that is never folded: a row of a table, or user data.
@@ -178,8 +178,8 @@ impl TextWriter {
     }
 
     fn styled(&mut self, style: Style, text: String) {
-        let line = if self.style.color { format!("{style}{text}{style:#}\n") } else { text + "\n" };
-        self.bytes.extend_from_slice(line.as_bytes());
+        let line = if self.style.color { format!("{style}{text}{style:#}") } else { text };
+        self.raw(line.as_bytes());
     }
 }
 
@@ -190,5 +190,7 @@ pub fn with_prefix(prefix: &str, text: &str) -> String {
 
 /// The width of an ordinary terminal, in columns.
 pub(super) const TEXT_WIDTH: usize = 80;
+/// Enough for the answer to a put or a get.
+const USUAL_BYTES: usize = 256;
 /// The number of columns that most tables keep in the narrowest window.
 const MIN_COLUMNS: usize = 4;

@@ -46,6 +46,12 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
+    fn copying_plain_text_equals_escaping_it(text in "[a-c ~\n\t\u{7f}\u{9b}ä…\u{202e}]{0,3}[a-c]{0,40}") {
+        prop_assert_eq!(escaped(text.as_bytes()), escape(text.as_bytes(), &[]));
+        prop_assert_eq!(lines(text.as_bytes()), escape(text.as_bytes(), &[]).replace("\\n", "\n"));
+    }
+
+    #[test]
     fn escaping_is_safe_and_idempotent(bytes in proptest::collection::vec(any::<u8>(), 0..100), text in "\\PC{0,5}.{0,30}") {
         for text in [escaped(&bytes), word(&bytes), abbreviated(&bytes), escaped(text.as_bytes())] {
             prop_assert!(!text.chars().any(is_unsafe));
