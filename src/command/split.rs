@@ -56,8 +56,11 @@ pub fn statements(line: &[u8]) -> Result<Statements<'_>, UsageError> {
 
     // The line is read twice. Keeping the statements of the first pass would take many times the line's size.
     let statements = Statements { rest: line };
-    for statement in statements.clone() {
-        statement?;
+    // Only quotes and too many words can make it malformed.
+    if line.len() > MAX_WORDS || line.contains(&b'"') || line.contains(&b'\'') {
+        for statement in statements.clone() {
+            statement?;
+        }
     }
     Ok(statements)
 }
@@ -117,7 +120,12 @@ impl<'a> Statements<'a> {
 
     fn word(&mut self) -> Result<Word, UsageError> {
         let ends_word = |rest: &[u8]| rest.is_empty() || separator_length(rest) > 0;
-        let mut bytes = self.take_until(|rest| ends_word(rest) || matches!(rest, [b'"' | b'\'', ..])).to_vec();
+        let ends_plain_part = |rest: &[u8]| match rest {
+            // Letters and digits are told apart first, since most bytes are.
+            [b'('..=b':' | b'<'..=b'~', ..] => false,
+            _ => ends_word(rest) || matches!(rest, [b'"' | b'\'', ..]),
+        };
+        let mut bytes = self.take_until(ends_plain_part).to_vec();
         let [quote @ (b'"' | b'\''), inner @ ..] = self.rest else { return Ok(Word { bytes, quoted: false }) };
 
         let unclosed = || UsageError::UnclosedQuote { quote: char::from(*quote) };
