@@ -12,7 +12,7 @@ use std::sync::mpsc::SyncSender;
 use std::{io, process};
 
 use super::SessionStatus;
-use super::script::NextLine;
+use super::script::NextLines;
 
 /// The flag that Ctrl-C sets.
 #[derive(Clone, Debug, Default)]
@@ -20,7 +20,7 @@ pub struct CtrlC(Arc<AtomicBool>);
 
 impl CtrlC {
     /// Installs the signal handler. It also sends to `waker`, to end a script's wait for its next line.
-    pub fn listen(waker: Option<SyncSender<NextLine>>) -> CtrlC {
+    pub fn listen(waker: Option<SyncSender<NextLines>>) -> CtrlC {
         let interrupt = CtrlC::default();
         let flag = interrupt.flag();
         let mut repeats = 0;
@@ -34,7 +34,7 @@ impl CtrlC {
             }
             if let Some(waker) = &waker {
                 // A full channel needs no message: the script checks the flag before it runs the waiting line.
-                let _ = waker.try_send(Some(Err(io::ErrorKind::Interrupted.into())));
+                let _ = waker.try_send(vec![Err(io::ErrorKind::Interrupted.into())]);
             }
         });
         interrupt

@@ -11,8 +11,8 @@ use crate::command::error::lines_are;
 use crate::command::split::MAX_LINE;
 use crate::command::{CommandError, FileAccess, escape};
 
-/// A line without its end, or `None` after the last. An error of the kind `Interrupted` stands for Ctrl-C.
-pub type NextLine = Option<io::Result<Vec<u8>>>;
+/// Lines without their ends; none after the last. An error of the kind `Interrupted` stands for Ctrl-C.
+pub type NextLines = Vec<io::Result<Vec<u8>>>;
 
 /// A source of lines that are not typed at the prompt.
 pub struct Script {
@@ -23,7 +23,7 @@ pub struct Script {
     /// The lines, without their ends. Reading one waits until it has arrived.
     pub lines: Box<dyn Iterator<Item = io::Result<Vec<u8>>>>,
     /// A channel that ends the wait for the next line of standard input.
-    pub waker: Option<SyncSender<NextLine>>,
+    pub waker: Option<SyncSender<NextLines>>,
 }
 
 impl Script {
@@ -33,12 +33,13 @@ impl Script {
             LineSource::Text(text) => ("-c", Box::new(lines(Cursor::new(text.clone()))), None),
             LineSource::Standard | LineSource::Prompt | LineSource::Piped => {
                 // Another thread reads, since a blocked read would not notice Ctrl-C.
-                let (sender, receiver) = sync_channel(LINES_AHEAD);
+                let (sender, receiver) = sync_channel(BATCHES_AHEAD);
                 let waker = sender.clone();
-                let input = lines(BufReader::new(io::stdin()));
+                let input = batches(BufReader::with_capacity(BATCH_BYTES, io::stdin()));
                 // The waker keeps the channel open, so the end of the input needs a message of its own.
-                thread::spawn(move || input.map(Some).chain([None]).try_for_each(|line| sender.send(line)));
-                ("standard input", Box::new(receiver.into_iter().map_while(|line| line)), Some(waker))
+                thread::spawn(move || input.chain([Vec::new()]).try_for_each(|lines| sender.send(lines)));
+                let lines = receiver.into_iter().take_while(|lines| !lines.is_empty()).flatten();
+                ("standard input", Box::new(lines), Some(waker))
             }
         };
 
@@ -86,10 +87,24 @@ fn lines(mut reader: impl BufRead) -> impl Iterator<Item = io::Result<Vec<u8>>> 
     iter::from_fn(move || read_line().transpose())
 }
 
+/// Returns the lines that have arrived together in one batch. Waking another thread for each would take longer than a put.
+fn batches(mut reader: BufReader<impl Read>) -> impl Iterator<Item = NextLines> {
+    iter::from_fn(move || {
+        let mut batch = vec![lines(&mut reader).next()?];
+        // Only whole lines: the batch must not wait for the rest of one.
+        let whole = reader.buffer().iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
+        batch.extend(lines(&reader.buffer()[..whole]));
+        reader.consume(whole);
+        Some(batch)
+    })
+}
+
 /// The most bytes that are skipped after [`MAX_LINE`]. A longer line aborts the script.
 const MAX_SKIPPED: usize = 4 * MAX_LINE;
-/// The lines that are read ahead while one runs. Each may have [`MAX_LINE`] bytes.
-const LINES_AHEAD: usize = 1;
+/// The batches that are read ahead while one runs. Each has a line of up to [`MAX_LINE`] bytes, and [`BATCH_BYTES`] more.
+const BATCHES_AHEAD: usize = 1;
+/// The capacity of a pipe on Linux.
+const BATCH_BYTES: usize = 64 << 10;
 
 #[cfg(test)]
 mod tests;

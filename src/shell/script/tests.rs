@@ -31,3 +31,12 @@ fn line_at_limit_is_kept() {
 fn endless_line_ends_the_script() {
     assert!(lines(io::BufReader::new(io::repeat(0))).next().unwrap().is_err());
 }
+
+/// Each part stands for one write to a pipe.
+#[test]
+fn batch_does_not_wait_for_unfinished_line() {
+    let input = b"a\n\nb\nc".chain(&b"d\n"[..]).chain(&b"e\nf"[..]);
+    let text = |line: io::Result<Vec<u8>>| String::from_utf8(line.unwrap()).unwrap();
+    let all = Vec::from_iter(batches(BufReader::new(input)).map(|batch| Vec::from_iter(batch.into_iter().map(text))));
+    assert_eq!(all, [&["a", "", "b"][..], &["cd"], &["e"], &["f"]]);
+}
