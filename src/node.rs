@@ -95,7 +95,7 @@ impl Now {
 #[derive(Debug)]
 pub enum NodeOutput {
     /// Deliver this message; at once if it is to the node itself.
-    Send(Envelope),
+    Send(Box<Envelope>),
     /// Answer a client. Each request gets one answer, at its deadline at the latest.
     Answer(Box<ClientAnswer>),
     /// Answer the client of a transaction, or of a request that could not get past an intent.
@@ -455,7 +455,7 @@ impl Node {
     }
 
     /// Handles a message. Ignores one that is for another node.
-    pub fn receive(&mut self, now: &Now, envelope: Envelope) {
+    pub fn receive(&mut self, now: &Now, envelope: Box<Envelope>) {
         if envelope.to != self.id() {
             return;
         }
@@ -468,10 +468,10 @@ impl Node {
         }
 
         if self.shuns(now, envelope.from) {
-            return self.turn_away(now, envelope);
+            return self.turn_away(now, *envelope);
         }
 
-        let Envelope { from, run, log, future, request_id, body, .. } = envelope;
+        let Envelope { from, run, log, future, request_id, body, .. } = *envelope;
         if !is_distrusted && let Some(claim) = log {
             self.witness.observe(from, run, claim.synced);
         }
@@ -554,7 +554,7 @@ impl Node {
     }
 
     fn send(&mut self, to: NodeId, request_id: RequestId, body: Body) {
-        self.outputs.push(NodeOutput::Send(Envelope {
+        self.outputs.push(NodeOutput::Send(Box::new(Envelope {
             from: self.id(),
             run: self.run,
             log: self.claim,
@@ -562,7 +562,7 @@ impl Node {
             to,
             request_id,
             body,
-        }));
+        })));
     }
 
     fn send_topology(&mut self, to: NodeId, request_id: RequestId) {

@@ -91,7 +91,7 @@ impl Cluster {
                 match output {
                     NodeOutput::Send(envelope) => {
                         self.changes.on_send(&envelope, self.world.now);
-                        self.world.send(Box::new(envelope), &mut self.observers);
+                        self.world.send(envelope, &mut self.observers);
                     }
                     NodeOutput::Answer(answer) => self.on_outcome(id, &answer),
                     NodeOutput::Conclusion(operation, conclusion) => self.on_conclusion(id, operation, *conclusion),

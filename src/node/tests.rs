@@ -30,7 +30,7 @@ struct Net {
     /// The boot of the machine.
     boot: u128,
     /// What is on its way, by when it arrives.
-    under_way: BTreeMap<(Time, u64), Envelope>,
+    under_way: BTreeMap<(Time, u64), Box<Envelope>>,
     monotonic: Time,
     /// The wall clock at the monotonic time zero.
     beginning: Time,
@@ -253,7 +253,7 @@ impl Net {
             envelope.to == NodeId(node)
                 && matches!((&envelope.body, envelope.request_id), (Body::Answer(_), RequestId::Task { .. }))
         };
-        self.under_way.extract_if(.., |_, envelope| is_answer(envelope)).map(|(_, envelope)| envelope).collect()
+        self.under_way.extract_if(.., |_, envelope| is_answer(envelope)).map(|(_, envelope)| *envelope).collect()
     }
 
     fn get(&mut self, via: u32, key: &str, level: Level) -> Option<String> {
@@ -455,7 +455,7 @@ fn reply_to_previous_run_is_dropped() {
     let get = net.begin_get(1, &wanted, Level::Quorum);
     let now = net.now();
     let answers = late.len() as u64;
-    late.into_iter().for_each(|envelope| net.node(1).receive(&now, envelope));
+    late.into_iter().for_each(|envelope| net.node(1).receive(&now, Box::new(envelope)));
     assert_eq!(net.node(1).late_answers(), answers);
     let Ok(Outcome::Found { entry: Some(entry), .. }) = net.await_answer(get) else { panic!("not found") };
     assert_eq!(entry.value.as_deref(), Some(b"wanted".as_slice()));
@@ -527,7 +527,7 @@ fn put_below_floor_takes_higher_version() {
 
 /// Returns what `node` wants to send, and drops its other outputs.
 fn take_messages(node: &mut Node) -> Vec<Envelope> {
-    let message = |output| if let NodeOutput::Send(envelope) = output { Some(envelope) } else { None };
+    let message = |output| if let NodeOutput::Send(envelope) = output { Some(*envelope) } else { None };
     node.outputs.drain(..).filter_map(message).collect()
 }
 
@@ -540,7 +540,7 @@ fn lagging_clock_still_exceeds_floor() {
     node.request(&slow, OperationId(1), ClientRequest { key, op, level: Level::All, deadline });
     for Envelope { from, run, to, request_id, .. } in take_messages(node) {
         let body = Body::Answer(Err(Refusal::BelowFloor { floor }));
-        node.receive(&slow, Envelope { from: to, run, log: None, future: None, to: from, request_id, body });
+        node.receive(&slow, Box::new(Envelope { from: to, run, log: None, future: None, to: from, request_id, body }));
     }
     assert!(node.tasks().find_map(Task::write).is_some_and(|(_, version)| version > floor));
 }

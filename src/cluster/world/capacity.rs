@@ -247,7 +247,7 @@ impl World {
         let misses = |world: &World| if may_miss { world.store(node).map(|store| store.stats().misses) } else { None };
 
         let before = misses(self);
-        self.receive(*envelope, false, number, sink);
+        self.receive(envelope, false, number, sink);
         if misses(self) > before {
             self.charge_reply(node, miss_cost.as_micros() as f64);
         }

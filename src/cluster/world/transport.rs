@@ -177,13 +177,13 @@ impl World {
             return false;
         }
         let Some(envelope) = self.enqueue(envelope, number, sink) else { return false };
-        self.receive(*envelope, is_damaged, number, sink);
+        self.receive(envelope, is_damaged, number, sink);
         true
     }
 
     /// Lets a node that is up handle a message.
     #[inline]
-    pub(super) fn receive(&mut self, envelope: Envelope, is_damaged: bool, number: u64, sink: &mut impl Sink) {
+    pub(super) fn receive(&mut self, envelope: Box<Envelope>, is_damaged: bool, number: u64, sink: &mut impl Sink) {
         let id = envelope.to;
         let Some(process) = self.process(id) else { return };
         let is_trusted = !process.node.ignores(&self.time_at(id), &envelope);

@@ -65,7 +65,7 @@ fn first_message_detects_clock_step() {
     let before = net.now().wall;
     net.set_clock_back();
     let now = net.now();
-    net.node(1).receive(&now, request);
+    net.node(1).receive(&now, Box::new(request));
     assert_eq!(net.node(1).clock.future(), Some(before));
 }
 

@@ -16,8 +16,8 @@ fn topology_of(members: u32) -> Topology {
     Topology::new(record)
 }
 
-fn message(from: u32, to: u32, request_id: RequestId, body: Body) -> Envelope {
-    Envelope { from: NodeId(from), run: RunId(0), log: None, future: None, to: NodeId(to), request_id, body }
+fn message(from: u32, to: u32, request_id: RequestId, body: Body) -> Box<Envelope> {
+    Box::new(Envelope { from: NodeId(from), run: RunId(0), log: None, future: None, to: NodeId(to), request_id, body })
 }
 
 #[test]
@@ -36,7 +36,7 @@ fn get_asks_all_replicas_if_told_to() {
         let mut outputs = Vec::new();
         net.node(1).swap_outputs(&mut outputs);
         let is_request =
-            |output: &&NodeOutput| matches!(output, NodeOutput::Send(Envelope { body: Body::Request(_), .. }));
+            |output: &&NodeOutput| matches!(output, NodeOutput::Send(sent) if matches!(sent.body, Body::Request(_)));
         outputs.iter().filter(is_request).count()
     };
     assert_eq!([false, true].map(replicas_asked), [2, 3]);
@@ -212,7 +212,7 @@ fn removed_node_only_learns_the_ring() {
     let newer = Arc::new(Topology::new(net.node(1).replica().topology().next_record()));
     let epoch = newer.epoch();
     for sent in [AgentMessage::Topology(newer), AgentMessage::Fetch] {
-        net.node(1).turn_away(&now, message(9, 1, RequestId::Agent, Body::Agent(sent)));
+        net.node(1).turn_away(&now, *message(9, 1, RequestId::Agent, Body::Agent(sent)));
     }
     let answers = take_messages(net.node(1));
     let [Envelope { to: NodeId(9), body: Body::Agent(AgentMessage::Topology(told)), .. }] = &answers[..] else {

@@ -45,7 +45,7 @@ impl Net {
             self.collect();
             held.extend(self.under_way.extract_if(.., |_, envelope| is_held(envelope)).map(|(_, envelope)| envelope));
             if is_done(self) {
-                return held;
+                return held.into_iter().map(|envelope| *envelope).collect();
             }
             assert!(self.step(until), "the awaited state never comes");
         }
@@ -58,12 +58,12 @@ impl Net {
             sent.find(|envelope| matches!(&envelope.body, Body::Request(request) if is_wanted(request))).cloned()
         };
         self.hold_until(|_| false, |net| find(net).is_some());
-        find(self).unwrap()
+        *find(self).unwrap()
     }
 
     pub(super) fn deliver(&mut self, envelope: Envelope) {
         let now = self.now();
-        self.node(envelope.to.0).receive(&now, envelope);
+        self.node(envelope.to.0).receive(&now, Box::new(envelope));
     }
 
     pub(super) fn is_recovering(&self, id: u32) -> bool {

@@ -275,7 +275,7 @@ impl NodeLoop {
             NodeInput::Frames(frames, _permit) => {
                 for frame in frames {
                     match frame {
-                        Frame::Envelope(envelope) => self.node.receive(&self.now(), envelope),
+                        Frame::Envelope(envelope) => self.node.receive(&self.now(), Box::new(envelope)),
                         Frame::Peers(PeerList(heard)) => self.merge_addresses(&heard),
                     }
                 }
@@ -342,7 +342,7 @@ impl NodeLoop {
             for output in outputs.drain(..) {
                 match output {
                     NodeOutput::Send(envelope) if envelope.to == self.me() => self.node.receive(&self.now(), envelope),
-                    NodeOutput::Send(envelope) => envelopes.push(envelope),
+                    NodeOutput::Send(envelope) => envelopes.push(*envelope),
                     NodeOutput::Answer(answer) => self.on_answer(*answer),
                     NodeOutput::Conclusion(operation, conclusion) => self.on_conclusion(operation, *conclusion),
                     NodeOutput::Event(NodeEvent::Agent(event)) => self.on_agent_event(event),
