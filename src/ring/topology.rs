@@ -301,9 +301,12 @@ impl Topology {
     }
 
     /// Returns true if `node` was a member or a joiner once, and is neither now. It never will be again.
+    #[inline]
     pub fn has_removed(&self, node: NodeId) -> bool {
-        // This is asked for every message. Members are in the order of their numbers, so most are found at once.
-        let is_member = self.record.members.binary_search_by_key(&node, |member| member.id).is_ok();
+        // This is asked for every message. Until a node leaves, node n is the n-th member, and no search is needed.
+        let members = &self.record.members;
+        let is_member = members.get((node.0 as usize).wrapping_sub(1)).is_some_and(|member| member.id == node)
+            || members.binary_search_by_key(&node, |member| member.id).is_ok();
         !is_member && node < self.record.next_node && self.label(node).is_none()
     }
 
