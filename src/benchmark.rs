@@ -1,14 +1,16 @@
 //! `kvsim benchmark`: throughput and latency on this machine, by the wall clock.
 //!
-//! Each [`BenchWorkload`] gives one row of the table. Most run real threads on a new [`KeyValueStore`](crate::KeyValueStore)
-//! with real log files in a scratch directory. `simulated` runs the prompt's [`Cluster`](crate::cluster::Cluster), in
-//! memory. A workload first writes the keys, and then warms up caches and allocators. Neither is measured.
+//! Each [`BenchWorkload`] gives one row of the table. The first run the prompt's [`Cluster`](crate::cluster::Cluster), in
+//! memory. The others run real threads on a new [`KeyValueStore`](crate::KeyValueStore) with real log files in a scratch
+//! directory. A workload first writes the keys, and then warms up caches and allocators. Neither is measured.
 //!
 //! Without `--ops`, each workload gets a fixed time that includes this setup. So a benchmark takes about as long on a
 //! slow machine as on a fast one. A machine that cannot load all keys in time uses fewer, and the row says so.
 //!
 //! The figures:
-//! - `ops` counts successful operations on one key. A batch of 64 counts as 64, and a transaction as one.
+//! - `ops` counts successful operations on one key. A batch of 64 counts as 64, and a transaction as one. For `addnode`
+//!   it counts the copies that move.
+//! - The hit rate is that of the replicas' caches, over the warm-up and the measurement.
 //! - A latency is the time from one answer to the next, so it includes making the request and checking the answer. The
 //!   loop is closed: a thread sends its next request when it has its answer.
 //! - Every value that is read is compared with the written one. After a workload that writes, every key is read back.
@@ -31,6 +33,7 @@ mod workers;
 use std::io::{self, Write};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
@@ -84,7 +87,7 @@ impl BenchError {
 pub fn run(
     settings: &Settings,
     style: TextStyle,
-    stop: &AtomicBool,
+    stop: &Arc<AtomicBool>,
     results: &mut dyn Write,
     notes: &mut dyn Write,
 ) -> Result<bool, BenchError> {
@@ -127,7 +130,7 @@ pub fn run(
 }
 
 /// Runs the workloads in turn, each in its own directory under `scratch`. Returns the rows of those that finished.
-fn measure_all<'a>(settings: &'a Settings, stop: &AtomicBool, scratch: &Path) -> Result<Vec<Row<'a>>, Error> {
+fn measure_all<'a>(settings: &'a Settings, stop: &Arc<AtomicBool>, scratch: &Path) -> Result<Vec<Row<'a>>, Error> {
     let mut rows = Vec::new();
     for &workload in &settings.workloads {
         let mut run = WorkloadRun::new(workload, settings, stop, scratch.join(workload.name()));
@@ -161,7 +164,7 @@ fn print(out: &mut dyn Write, text: &[u8]) -> io::Result<()> {
 struct WorkloadRun<'a> {
     workload: BenchWorkload,
     settings: &'a Settings,
-    stop: &'a AtomicBool,
+    stop: &'a Arc<AtomicBool>,
     data: Dataset,
     /// Shown on a terminal only, and cleared when it is dropped.
     progress: ProgressBar,
@@ -171,7 +174,7 @@ struct WorkloadRun<'a> {
 }
 
 impl<'a> WorkloadRun<'a> {
-    fn new(workload: BenchWorkload, settings: &'a Settings, stop: &'a AtomicBool, directory: PathBuf) -> Self {
+    fn new(workload: BenchWorkload, settings: &'a Settings, stop: &'a Arc<AtomicBool>, directory: PathBuf) -> Self {
         let style = ProgressStyle::with_template("{prefix} {msg:27} {wide_bar}");
         let progress = ProgressBar::new(BAR_STEPS).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()));
         WorkloadRun {
@@ -187,7 +190,7 @@ impl<'a> WorkloadRun<'a> {
 
     fn measure(&mut self) -> Result<Measurement, Error> {
         let measured = match self.workload {
-            BenchWorkload::Simulated | BenchWorkload::SimulatedCas => return simulated::measure(self),
+            workload if workload.is_simulated() => return simulated::measure(self),
             BenchWorkload::Recovery => embedded::measure_recovery(self),
             _ => embedded::measure(self),
         };

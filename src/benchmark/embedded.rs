@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::WorkloadRun;
 use super::dataset::Dataset;
 use super::flags::BenchWorkload;
-use super::workers::{self, Failures, Measurement, RunLength, Worker};
+use super::workers::{self, CacheCounts, Failures, Measurement, RunLength, Worker};
 use crate::api::Error;
 use crate::embedded::{KeyValueStore, Txn};
 use crate::storage::directory::{ClockKind, Directory, Manifest};
@@ -38,13 +38,25 @@ pub fn measure(run: &mut WorkloadRun<'_>) -> Result<Measurement, Error> {
     let data = &run.data;
     let worker = |rng| StoreWorker { workload, store: &store, data, rng, batch: Vec::new(), round: 0 };
     let mut workers: Vec<_> = (0..settings.threads).map(|thread| worker(data.order(thread))).collect();
+    let before = cache_counts(&store);
     let mut measured = workers::measure(&mut workers, run);
+    if matches!(workload, BenchWorkload::Read | BenchWorkload::Mixed) {
+        measured.hit_rate = cache_counts(&store).hit_rate_since(before);
+    }
 
     if !matches!(workload, BenchWorkload::Read | BenchWorkload::ReadCold) {
         // The threads write the same keys in no fixed order, so any round may be the last.
         measured.failures.merge(read_all(&store, run, |_, _| true)?);
     }
     Ok(measured)
+}
+
+fn cache_counts(store: &KeyValueStore) -> CacheCounts {
+    let servers = store.stats().servers;
+    CacheCounts {
+        hits: servers.iter().map(|server| server.cache_hits).sum(),
+        misses: servers.iter().map(|server| server.cache_misses).sum(),
+    }
 }
 
 /// Writes logs, closes the store, and measures how long it takes to open. Then every key must have its last value.

@@ -12,7 +12,7 @@ use crate::types::{DEFAULT_MAX_VALUE, Level, MAX_COPIES, named_enum};
 /// The flags of `kvsim benchmark` itself.
 #[derive(clap::Args, Clone, Debug)]
 pub struct Flags {
-    /// Workloads to run [default: write read mixed simulated]
+    /// Workloads to run [default: put get simulated addnode write read mixed]
     #[arg(value_enum, value_name = "WORKLOAD")]
     pub workloads: Vec<BenchWorkload>,
 
@@ -24,7 +24,7 @@ pub struct Flags {
     #[arg(long, value_enum, conflicts_with_all = ["workloads", "all", "ops", "threads", "in_flight"])]
     pub curve: Option<Curve>,
 
-    /// Operations per workload [default: as many as fit in 2.5 seconds]
+    /// Operations per workload [default: as many as fit in 1.5 seconds]
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..=MAX_OPS))]
     pub ops: Option<u64>,
 
@@ -64,7 +64,17 @@ named_enum! {
     #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
     #[value(rename_all = "snake_case")]
     pub enum BenchWorkload {
-        /// Puts, one at a time
+        /// Puts on the prompt's simulated cluster
+        Put = "put",
+        /// Gets on the simulated cluster
+        Get = "get",
+        /// Half puts, half gets on the simulated cluster
+        Simulated = "simulated",
+        /// Conditional writes on the simulated cluster
+        SimulatedCas = "simulated_cas",
+        /// One more node joins the simulated cluster
+        Addnode = "addnode",
+        /// Puts on the library's embedded store, one at a time
         Write = "write",
         /// Puts, --in-flight at a time
         WriteBatched = "write_batched",
@@ -76,10 +86,6 @@ named_enum! {
         Mixed = "mixed",
         /// Transactions that read and write two keys
         Transaction = "transaction",
-        /// Half puts, half gets on the prompt's simulated cluster
-        Simulated = "simulated",
-        /// Conditional writes on the simulated cluster
-        SimulatedCas = "simulated_cas",
         /// Log records read at startup
         Recovery = "recovery",
     }
@@ -99,7 +105,7 @@ named_enum! {
 impl BenchWorkload {
     /// Returns true if it runs on the simulated cluster, and false if on the embedded store.
     pub fn is_simulated(self) -> bool {
-        matches!(self, BenchWorkload::Simulated | BenchWorkload::SimulatedCas)
+        matches!(self, Self::Put | Self::Get | Self::Simulated | Self::SimulatedCas | Self::Addnode)
     }
 }
 
@@ -208,10 +214,12 @@ fn value_size(text: &str) -> Result<usize, String> {
     size.map(|size| size as usize).ok_or_else(|| format!("expected {}, at most 1MiB", units::SIZE_FORM))
 }
 
-const DEFAULT_WORKLOADS: [BenchWorkload; 4] =
-    [BenchWorkload::Write, BenchWorkload::Read, BenchWorkload::Mixed, BenchWorkload::Simulated];
-/// The default workloads take ten seconds together.
-const DEFAULT_DURATION: Duration = Duration::from_millis(2_500);
+const DEFAULT_WORKLOADS: [BenchWorkload; 7] = {
+    use BenchWorkload::{Addnode, Get, Mixed, Put, Read, Simulated, Write};
+    [Put, Get, Simulated, Addnode, Write, Read, Mixed]
+};
+/// The default workloads take less than ten seconds together. `addnode` ends with its join.
+const DEFAULT_DURATION: Duration = Duration::from_millis(1_500);
 /// More than the replicas of a key, so that not every node has every key.
 const DEFAULT_NODES: usize = 5;
 /// A day's work on one machine.

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::flags::{BenchWorkload, Settings};
 use super::workers::Measurement;
 use crate::command::escape;
-use crate::command::numbers::{counted, grouped, significant};
+use crate::command::numbers::{counted, grouped, percent, significant};
 use crate::command::render::{TextStyle, TextWriter};
 use crate::command::wrap::widest;
 use crate::storage::log::SyncPolicy;
@@ -22,8 +22,9 @@ pub struct Row<'a> {
 impl Row<'_> {
     /// Returns the cells under [`HEADER`].
     fn cells(&self) -> [String; 4] {
-        // Recovery is a single call, which has no percentiles.
-        let has_latency = self.workload != BenchWorkload::Recovery && self.measured.ops > 0;
+        // A single call has no percentiles.
+        let has_latency =
+            !matches!(self.workload, BenchWorkload::Recovery | BenchWorkload::Addnode) && self.measured.ops > 0;
         let latency = |quantile| if has_latency { significant(self.microseconds(quantile)) } else { "-".to_owned() };
         [self.workload.name().to_owned(), grouped(self.ops_per_second().round() as u64), latency(0.50), latency(0.99)]
     }
@@ -31,33 +32,37 @@ impl Row<'_> {
     /// Describes what the workload runs on.
     fn heading(&self) -> String {
         let threads = counted(self.settings.threads_of(self.workload) as u64, "thread");
-        match self.workload {
-            BenchWorkload::Simulated | BenchWorkload::SimulatedCas => {
-                format!("simulated cluster (the prompt): in memory, {threads}")
-            }
-            _ => {
-                format!("embedded store (the library): files in {}, {threads}", escape::path(&self.settings.temporary))
-            }
+        if self.workload.is_simulated() {
+            format!("simulated cluster (the prompt): in memory, {threads}")
+        } else {
+            format!("embedded store (the library): files in {}, {threads}", escape::path(&self.settings.temporary))
         }
     }
 
     /// Describes the operations of the workload.
     fn description(&self) -> String {
-        let operations = match self.workload {
-            BenchWorkload::Write => "puts".to_owned(),
+        let mut text = match self.workload {
+            BenchWorkload::Addnode => {
+                let share = percent(self.measured.moved_share.unwrap_or_default());
+                format!("copies; moved {share} in {} ms", significant(self.measured.elapsed.as_secs_f64() * 1e3))
+            }
+            BenchWorkload::Put | BenchWorkload::Write => "puts".to_owned(),
             BenchWorkload::WriteBatched => format!("puts; latency of a batch of {}", self.settings.in_flight),
-            BenchWorkload::Read => "gets from the cache".to_owned(),
+            BenchWorkload::Get | BenchWorkload::Read => "gets".to_owned(),
             BenchWorkload::ReadCold => "gets from the log files".to_owned(),
             BenchWorkload::Mixed | BenchWorkload::Simulated => "half puts, half gets".to_owned(),
             BenchWorkload::Transaction => "reads and writes of two keys".to_owned(),
             BenchWorkload::SimulatedCas => "conditional writes".to_owned(),
             BenchWorkload::Recovery => "log records read at startup".to_owned(),
         };
-        if self.keys < self.settings.keys {
-            format!("{operations}; only {}", counted(self.keys.into(), "key"))
-        } else {
-            operations
+        if let Some(rate) = self.measured.hit_rate {
+            // Rounded down, so that 100 % means no miss.
+            text += &format!("; {} % cache hits", (rate * 100.0).floor());
         }
+        if self.keys < self.settings.keys {
+            text += &format!("; only {}", counted(self.keys.into(), "key"));
+        }
+        text
     }
 
     /// Returns the fields of JSON and CSV, as an object.
@@ -79,6 +84,8 @@ impl Row<'_> {
             "p50_us": self.microseconds(0.50),
             "p99_us": self.microseconds(0.99),
             "p999_us": self.microseconds(0.999),
+            "hit_rate": measured.hit_rate,
+            "moved_share": measured.moved_share,
         })
     }
 
@@ -181,6 +188,7 @@ pub fn csv(settings: &Settings, rows: &[Row<'_>]) -> Vec<u8> {
 fn csv_cell(value: &Value) -> String {
     match value {
         Value::String(text) => text.clone(),
+        Value::Null => String::new(),
         // JSON would print a whole number as `5.0`.
         _ => value.as_f64().unwrap_or_default().to_string(),
     }

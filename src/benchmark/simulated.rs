@@ -1,14 +1,16 @@
-//! The workload of the simulated cluster. Like the prompt, it runs one cluster on one thread.
+//! The workloads of the simulated cluster. Like the prompt, each runs one cluster on one thread.
+
+use std::sync::Arc;
 
 use super::dataset::Dataset;
-use super::workers::{self, Measurement, Worker};
+use super::workers::{self, CacheCounts, Measurement, Worker};
 use super::{BenchWorkload, Settings, WorkloadRun};
 use crate::api::{Backend, Condition, Error, KeyAction, KeyChange, KeyRequest, RequestOptions};
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::types::Levels;
 use crate::types::rng::Rng;
 
-/// Measures half puts and half gets, or conditional writes, which one client sends one at a time.
+/// Measures a join, or requests that one client sends one at a time.
 pub fn measure(run: &mut WorkloadRun<'_>) -> Result<Measurement, Error> {
     run.begin("loading");
     let Settings { nodes, copies, vnodes, sync, level, seed, .. } = *run.settings;
@@ -35,8 +37,39 @@ pub fn measure(run: &mut WorkloadRun<'_>) -> Result<Measurement, Error> {
 
     let data = &run.data;
     let rounds = vec![0; data.len() as usize];
-    let client = Client { workload: run.workload, cluster, data, order: data.order(0), value, rounds, options };
-    Ok(workers::measure(&mut [client], run))
+    let mut client = Client { workload: run.workload, cluster, data, order: data.order(0), value, rounds, options };
+    if run.workload == BenchWorkload::Addnode {
+        return Ok(measure_join(&mut client, run));
+    }
+
+    let before = client.cache_counts();
+    let mut measured = workers::measure(std::slice::from_mut(&mut client), run);
+    if matches!(run.workload, BenchWorkload::Get | BenchWorkload::Simulated) {
+        measured.hit_rate = client.cache_counts().hit_rate_since(before);
+    }
+    if run.workload == BenchWorkload::Put {
+        client.read_all(run, &mut measured);
+    }
+    Ok(measured)
+}
+
+/// Adds one node. Then every key must still have its value.
+fn measure_join(client: &mut Client, run: &WorkloadRun<'_>) -> Measurement {
+    run.begin("measuring");
+    client.cluster.finish_operations();
+    client.cluster.set_interrupt(Arc::clone(run.stop));
+
+    let mut measured = Measurement::default();
+    let begin = workers::now();
+    match client.cluster.add_node(&format!("node{}", run.settings.nodes + 1), 1.0) {
+        Ok(report) => {
+            measured.record(report.copied, workers::now() - begin);
+            measured.moved_share = Some(report.copied as f64 / report.copies.max(1) as f64);
+        }
+        Err(error) => measured.failures.add(1, || error.to_string()),
+    }
+    client.read_all(run, &mut measured);
+    measured
 }
 
 /// The only client of its cluster, so it knows the value of each key.
@@ -52,6 +85,22 @@ struct Client<'a> {
 }
 
 impl Client<'_> {
+    fn cache_counts(&self) -> CacheCounts {
+        let metrics = self.cluster.metrics();
+        CacheCounts { hits: metrics.cache_hits, misses: metrics.cache_misses }
+    }
+
+    /// Reads every key, and counts those that lack their last value as failures.
+    fn read_all(&mut self, run: &WorkloadRun<'_>, measured: &mut Measurement) {
+        run.begin("reading back");
+        for key in (0..self.data.len()).take_while(|_| !run.is_stopped()) {
+            if let Err(problem) = self.get(key) {
+                measured.failures.add(1, || problem);
+            }
+            run.show(f64::from(key) / f64::from(self.data.len()));
+        }
+    }
+
     fn put(&mut self, key: u32) -> Result<(), Error> {
         let round = &mut self.rounds[key as usize];
         *round = round.wrapping_add(1);
@@ -82,10 +131,12 @@ impl Client<'_> {
 impl Worker for Client<'_> {
     fn call(&mut self, _: u64) -> Result<(), String> {
         let key = self.data.choose(&mut self.order);
-        if self.workload == BenchWorkload::SimulatedCas {
-            return self.compare_and_set(key).map_err(|error| error.to_string());
-        }
-        let is_put = self.order.next_u64() >> 63 == 0;
-        if is_put { self.put(key).map_err(|error| error.to_string()) } else { self.get(key) }
+        let written = match self.workload {
+            BenchWorkload::Get => return self.get(key),
+            BenchWorkload::Simulated if self.order.next_u64() >> 63 == 1 => return self.get(key),
+            BenchWorkload::SimulatedCas => self.compare_and_set(key),
+            _ => self.put(key),
+        };
+        written.map_err(|error| error.to_string())
     }
 }

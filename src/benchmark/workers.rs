@@ -75,6 +75,25 @@ pub struct Measurement {
     /// The duration of each successful call, in nanoseconds.
     pub calls: Histogram<u64>,
     pub failures: Failures,
+    /// The share of the reads of values that a cache answered, from 0 to 1, if the workload has gets.
+    pub hit_rate: Option<f64>,
+    /// The share of all copies that a join has moved, from 0 to 1.
+    pub moved_share: Option<f64>,
+}
+
+/// The reads of values on all nodes so far.
+#[derive(Clone, Copy)]
+pub struct CacheCounts {
+    pub hits: u64,
+    pub misses: u64,
+}
+
+impl CacheCounts {
+    /// Returns the hit rate of the reads after `earlier`, if there were any.
+    pub fn hit_rate_since(self, earlier: CacheCounts) -> Option<f64> {
+        let (hits, misses) = (self.hits - earlier.hits, self.misses - earlier.misses);
+        (hits + misses > 0).then(|| hits as f64 / (hits + misses) as f64)
+    }
 }
 
 /// Operations that failed.
@@ -100,7 +119,14 @@ impl Default for Measurement {
     #[expect(clippy::expect_used, reason = "the bounds are valid constants")]
     fn default() -> Measurement {
         let calls = Histogram::new_with_bounds(1, LONGEST_CALL, DIGITS).expect("valid bounds");
-        Measurement { ops: 0, elapsed: Duration::ZERO, calls, failures: Failures::default() }
+        Measurement {
+            ops: 0,
+            elapsed: Duration::ZERO,
+            calls,
+            failures: Failures::default(),
+            hit_rate: None,
+            moved_share: None,
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::io::{self, IsTerminal, Write};
 use std::process::{self, Stdio};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::{Cli, CliCommand, command, help};
@@ -13,9 +14,6 @@ use crate::engine::{EngineSettings, EngineUrl};
 use crate::guide;
 use crate::server::node;
 use crate::shell::{self, LineSource, OutputFormat, SessionOptions, SessionStatus, ShellError};
-
-/// Set by Ctrl-C to stop a benchmark.
-static INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
 /// Runs the subcommand of arguments that have been checked.
 pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatus> {
@@ -96,8 +94,10 @@ pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatu
 
 fn benchmark(settings: &benchmark::Settings) -> SessionStatus {
     // Without a handler, Ctrl-C would end the process at once and leave the temporary files behind.
-    let _ = ctrlc::set_handler(|| INTERRUPTED.store(true, Ordering::Relaxed));
-    match benchmark::run(settings, shell::stdout_style(), &INTERRUPTED, &mut io::stdout(), &mut io::stderr()) {
+    let stop = Arc::new(AtomicBool::new(false));
+    let flag = Arc::clone(&stop);
+    let _ = ctrlc::set_handler(move || flag.store(true, Ordering::Relaxed));
+    match benchmark::run(settings, shell::stdout_style(), &stop, &mut io::stdout(), &mut io::stderr()) {
         Ok(succeeded) => return SessionStatus::of(succeeded),
         Err(error) if settings.format == benchmark::Format::Json => {
             let _ = io::stderr().write_all(&error.json());

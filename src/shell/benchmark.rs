@@ -78,7 +78,7 @@ fn benchmark_settings(ops: Option<u64>, cluster: &Cluster, format: OutputFormat)
 const KEYS: u32 = 1_000;
 /// The embedded store adds its nodes one by one. With more than these, that would take longer than the benchmark.
 const MAX_NODES: usize = 10;
-/// The four workloads of the prompt's benchmark take two seconds together.
-const WORKLOAD_DURATION: Duration = Duration::from_millis(500);
+/// The workloads of the prompt's benchmark take two seconds together.
+const WORKLOAD_DURATION: Duration = Duration::from_millis(300);
 /// The same limit as for `kvsim benchmark --ops`.
 const MAX_OPS: usize = 1_000_000_000;

@@ -10,10 +10,10 @@ use std::process::Output;
 use crate::cli::{fields, kvsim, parsed, text};
 use serde_json::{Value, json};
 
-const NAMES: [&str; 9] =
-    ["write", "write_batched", "read", "read_cold", "mixed", "transaction", "simulated", "simulated_cas", "recovery"];
+const NAMES: &str =
+    "put get simulated simulated_cas addnode write write_batched read read_cold mixed transaction recovery";
 const FIELDS: &str = "name,engine,threads,in_flight,ops,keys,value_bytes,replicas,read_quorum,write_quorum,sync,\
-                      ops_per_sec,p50_us,p99_us,p999_us";
+                      ops_per_sec,p50_us,p99_us,p999_us,hit_rate,moved_share";
 
 /// A small run with its scratch directory in `folder`.
 fn small(folder: &Path, arguments: &str) -> Output {
@@ -42,14 +42,15 @@ fn json_has_all_workloads_and_fields() {
     assert_eq!((&object["command"], &object["ok"]), (&json!("benchmark"), &json!(true)));
     assert_eq!(fields(&object), ["command", "ok", "results"]);
     let results = object["results"].as_array().unwrap();
-    assert_eq!(results.iter().map(|row| row["name"].as_str().unwrap()).collect::<Vec<_>>(), NAMES);
+    assert_eq!(results.iter().map(|row| row["name"].as_str().unwrap()).collect::<Vec<_>>().join(" "), NAMES);
     for row in results {
         let name = row["name"].as_str().unwrap();
         let mut expected: Vec<&str> = FIELDS.split(',').collect();
         expected.sort_unstable();
         assert_eq!(fields(row), expected);
-        assert_eq!(row["engine"], if name.starts_with("simulated") { "sim" } else { "inline" });
-        assert_eq!(row["threads"], if ["simulated", "simulated_cas", "recovery"].contains(&name) { 1 } else { 2 });
+        let is_simulated = ["put", "get", "simulated", "simulated_cas", "addnode"].contains(&name);
+        assert_eq!(row["engine"], if is_simulated { "sim" } else { "inline" });
+        assert_eq!(row["threads"], if is_simulated || name == "recovery" { 1 } else { 2 });
         assert_eq!(row["in_flight"], if name == "write_batched" { 64 } else { 1 });
         assert_eq!((&row["keys"], &row["value_bytes"], &row["sync"]), (&json!(500), &json!(100), &json!("interval")));
         assert_eq!(
@@ -60,6 +61,8 @@ fn json_has_all_workloads_and_fields() {
         match name {
             // Three copies of 667 puts, and what each log says of its ring.
             "recovery" => assert!((2_001..2_200).contains(&ops), "{ops}"),
+            // About a sixth of 1,500 copies.
+            "addnode" => assert!((200..300).contains(&ops), "{ops}"),
             _ => assert_eq!(ops, 2_000),
         }
         let [rate, p50, p99, p999] = ["ops_per_sec", "p50_us", "p99_us", "p999_us"].map(|name| figure(&row[name]));
@@ -83,8 +86,8 @@ fn csv_has_header_and_row_per_result() {
     assert_eq!(lines[0], FIELDS.split(',').collect::<Vec<_>>());
     assert_eq!(lines[1][..11], "read,inline,1,1,2000,500,100,3,2,2,interval".split(',').collect::<Vec<_>>());
     assert_eq!(lines[2][0], "write", "in the order they were asked for");
-    assert_eq!((lines.len(), lines[2].len()), (3, 15));
-    assert!(lines[1][11..].iter().all(|figure| figure.parse::<f64>().is_ok_and(|figure| figure > 0.0)));
+    assert_eq!((lines.len(), lines[2].len()), (3, 17));
+    assert!(lines[1][11..16].iter().all(|figure| figure.parse::<f64>().is_ok_and(|figure| figure > 0.0)));
     assert_left_nothing(folder.path());
 }
 
@@ -96,7 +99,10 @@ fn text_shows_table_and_settings() {
     assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
     let page = text(&output.stdout);
     let table = page.split("\n\n").nth(1).unwrap().lines().map(|line| line.split(' ').next().unwrap());
-    assert_eq!(Vec::from_iter(table), ["workload", "embedded", "write", "read", "mixed", "simulated", "simulated"]);
+    assert_eq!(
+        Vec::from_iter(table).join(" "),
+        "workload simulated put get simulated addnode embedded write read mixed"
+    );
     for part in [
         "4 nodes in one process, 2 replicas, quorum 1; 500 keys, 30-byte values\n",
         "embedded store (the library): files in ",

@@ -490,7 +490,7 @@ fn benchmark_uses_session_node_count() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral", "--nodes", "2"]);
     terminal.send("benchmark\r").expect("keys");
-    for part in ["2 nodes in one process", "4/4 simulated: ", "p99 us", "embedded store", "simulated cluster", PROMPT] {
+    for part in ["2 nodes in one process", "7/7 mixed: ", "p99 us", "simulated cluster", "embedded store", PROMPT] {
         see(&mut terminal, part);
     }
     assert_eq!(leave(terminal), 0);
@@ -501,8 +501,8 @@ fn ctrl_c_stops_benchmark_at_prompt() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);
     terminal.send("benchmark 1000000000\r").expect("keys");
-    // The first bar: the threads are at work.
-    see(&mut terminal, "write: ");
+    // The first bar: the benchmark is at work.
+    see(&mut terminal, "put: ");
     assert!(has_scratch(folder.path()));
     terminal.send(CTRL_C).expect("a key");
     see(&mut terminal, "benchmark stopped: your cluster is unchanged");

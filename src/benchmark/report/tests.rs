@@ -7,7 +7,8 @@ use crate::benchmark::tests::settings;
 fn page(style: TextStyle) -> String {
     let settings = Settings { temporary: "/tmp".into(), ..settings() };
     let row = |&workload| {
-        let mut measured = Measurement::default();
+        let hit_rate = (workload == BenchWorkload::Simulated).then_some(0.999);
+        let mut measured = Measurement { hit_rate, moved_share: Some(1.0 / 6.0), ..Measurement::default() };
         [1_500; 98].into_iter().chain([250_000; 2]).for_each(|ns| measured.record(10, Duration::from_nanos(ns)));
         Row { settings: &settings, workload, keys: settings.keys, measured }
     };
@@ -21,16 +22,19 @@ fn table_shows_units_and_engines() {
 5 nodes in one process, 3 replicas, quorum 2; 100 keys, 100-byte values
 
 workload           ops/s  p50 us  p99 us
+simulated cluster (the prompt): in memory, 1 thread
+put            1,545,595    1.50     250  puts
+get            1,545,595    1.50     250  gets
+simulated      1,545,595    1.50     250  half puts, half gets; 99 % cache hits
+simulated_cas  1,545,595    1.50     250  conditional writes
+addnode        1,545,595       -       -  copies; moved 16.7 % in 0.647 ms
 embedded store (the library): files in /tmp, 2 threads
 write          1,545,595    1.50     250  puts
 write_batched  1,545,595    1.50     250  puts; latency of a batch of 64
-read           1,545,595    1.50     250  gets from the cache
+read           1,545,595    1.50     250  gets
 read_cold      1,545,595    1.50     250  gets from the log files
 mixed          1,545,595    1.50     250  half puts, half gets
 transaction    1,545,595    1.50     250  reads and writes of two keys
-simulated cluster (the prompt): in memory, 1 thread
-simulated      1,545,595    1.50     250  half puts, half gets
-simulated_cas  1,545,595    1.50     250  conditional writes
 embedded store (the library): files in /tmp, 1 thread
 recovery       1,545,595       -       -  log records read at startup
 
@@ -47,5 +51,5 @@ fn narrow_terminal_keeps_figures_and_notes() {
     let page = page(TextStyle { terminal: true, color: false, width: 40 });
     assert!(page.lines().all(|line| line.len() <= 40), "{page}");
     assert!(page.contains("\nread           1,545,595    1.50     250\n"), "{page}");
-    assert!(page.contains("\nread: gets from the cache\n"), "{page}");
+    assert!(page.contains("\nread_cold: gets from the log files\n"), "{page}");
 }

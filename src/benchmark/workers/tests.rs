@@ -1,3 +1,4 @@
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use super::*;
@@ -25,7 +26,7 @@ fn counters(fails_every: u64) -> Vec<Counter> {
 
 fn measured(counters: &mut [Counter], ops: u64, in_flight: usize, stop: bool) -> Measurement {
     let settings = Settings { ops: Some(ops), in_flight, ..settings() };
-    let stop = AtomicBool::new(stop);
+    let stop = Arc::new(AtomicBool::new(stop));
     measure(counters, &WorkloadRun::new(BenchWorkload::WriteBatched, &settings, &stop, Default::default()))
 }
 
