@@ -75,6 +75,20 @@ impl Cluster {
         self.observers.recorder = Some(Box::new(Recorder::new(&self.world)));
     }
 
+    /// Tells the recorder that the next command is no plain request. It samples a long series of those, as it does a `load`.
+    pub(crate) fn end_series(&mut self) {
+        if let Some(recorder) = &mut self.observers.recorder {
+            recorder.end_series();
+        }
+    }
+
+    /// Records the figures that a long series of requests has left behind.
+    pub(crate) fn record_present_state(&mut self) {
+        if let Some(recorder) = &mut self.observers.recorder {
+            recorder.record_state(&self.world, true);
+        }
+    }
+
     /// Returns the recording so far. It has no events unless [`Cluster::start_recording`] was called.
     pub(crate) fn recording(&self, title: &str) -> Recording {
         let empty = Recorder::default();

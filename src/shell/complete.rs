@@ -2,13 +2,13 @@
 //!
 //! Inside quotes nothing is offered.
 
-use std::collections::VecDeque;
+use std::collections::BTreeSet;
 
 use crate::api::{DiskFault, HealScope, KillStage, SettingName, Ycsb};
 use crate::cluster::EventKind;
 use crate::command::escape;
 use crate::command::grammar::{self, ArgKind, SPECS, Spec};
-use crate::types::Level;
+use crate::types::{Key, Level};
 
 /// The number of keys that are remembered.
 const RECENT_KEYS: usize = 200;
@@ -18,16 +18,33 @@ const RECENT_KEYS: usize = 200;
 pub struct KnownNames {
     pub nodes: Vec<String>,
     /// The keys used last, the latest first, as they can be typed.
-    pub keys: VecDeque<String>,
+    pub keys: Vec<String>,
 }
 
-impl KnownNames {
-    /// Remembers that `key` was used.
-    pub fn use_key(&mut self, key: &[u8]) {
-        let key = escape::word(key);
-        self.keys.retain(|known| *known != key);
-        self.keys.push_front(key);
-        self.keys.truncate(RECENT_KEYS);
+/// The keys that commands have used, the latest last. A key may be in it several times, since a script is not to pay
+/// for a search with each command.
+#[derive(Debug, Default)]
+pub struct UsedKeys(Vec<Vec<u8>>);
+
+impl UsedKeys {
+    pub fn push(&mut self, key: &[u8]) {
+        if self.0.len() == 10 * RECENT_KEYS {
+            self.0 = self.latest().into_iter().rev().map(<[u8]>::to_vec).collect();
+        }
+        // A longer one is no key, and could be as large as a line.
+        if key.len() <= Key::MAX_LEN {
+            self.0.push(key.to_vec());
+        }
+    }
+
+    /// Returns the keys used last, the latest first, as they can be typed.
+    pub fn words(&self) -> Vec<String> {
+        self.latest().into_iter().map(escape::word).collect()
+    }
+
+    fn latest(&self) -> Vec<&[u8]> {
+        let mut seen = BTreeSet::new();
+        self.0.iter().rev().map(Vec::as_slice).filter(|key| seen.insert(*key)).take(RECENT_KEYS).collect()
     }
 }
 
@@ -134,7 +151,7 @@ impl CursorWord<'_> {
             (_, Some(ArgKind::Node | ArgKind::Sides)) if self.word.starts_with('@') => roles(&names.keys),
             (_, Some(ArgKind::Node | ArgKind::Sides)) => names.nodes.clone(),
             (_, Some(ArgKind::NewNode)) => vec![free_id(&names.nodes)],
-            (_, Some(ArgKind::Key)) => names.keys.iter().cloned().collect(),
+            (_, Some(ArgKind::Key)) => names.keys.clone(),
             (_, Some(ArgKind::NodeOrKey)) => names.nodes.iter().chain(&names.keys).cloned().collect(),
             (_, Some(ArgKind::Level)) => Level::ALL.iter().map(|level| level.name().to_owned()).collect(),
             (_, Some(ArgKind::Switch)) => vec!["on".to_owned(), "off".to_owned()],
@@ -172,8 +189,8 @@ impl CursorWord<'_> {
 }
 
 /// Returns the roles of nodes. Those with a key are offered only for the latest one.
-fn roles(keys: &VecDeque<String>) -> Vec<String> {
-    let keys = keys.front().into_iter();
+fn roles(keys: &[String]) -> Vec<String> {
+    let keys = keys.first().into_iter();
     let of_keys = keys.flat_map(|key| [format!("@primary:{key}"), format!("@replica:{key}")]);
     ["@leader", "@last"].map(str::to_owned).into_iter().chain(of_keys).collect()
 }

@@ -81,6 +81,11 @@ impl Printer {
 
     /// Prints an answer and flushes it, since a program may be waiting for it.
     pub(super) fn answer(&mut self, command: &str, response: &Response) -> io::Result<()> {
+        self.answer_with(command, response, None)
+    }
+
+    /// Like [`Printer::answer`], for a caller that may have rendered the text for a pipe already.
+    pub(super) fn answer_with(&mut self, command: &str, response: &Response, piped: Option<Vec<u8>>) -> io::Result<()> {
         self.end_progress();
         if let Some(lines) = response.dumped_lines() {
             let escaped = self.answer_style.terminal.then(|| escape_fields(lines));
@@ -90,6 +95,7 @@ impl Printer {
         }
 
         let bytes = match self.format {
+            OutputFormat::Text if let Some(piped) = piped.filter(|_| !self.answer_style.terminal) => piped,
             OutputFormat::Text => text::render(response, self.style()),
             OutputFormat::Json => json::render(command, response),
         };

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use self::lesson::OpenLesson;
 use self::roles::Roles;
-use super::complete::KnownNames;
+use super::complete::{KnownNames, UsedKeys};
 use super::editor::LineEditor;
 use super::save::{self, SaveTarget};
 use super::simulated::SimSession;
@@ -141,7 +141,7 @@ impl Subject {
     }
 
     /// Saves the session. Returns `None` on live nodes, where nothing is recorded.
-    fn save(&self, target: &SaveTarget) -> Option<Result<Response, CommandError>> {
+    fn save(&mut self, target: &SaveTarget) -> Option<Result<Response, CommandError>> {
         match self {
             Subject::Simulated(simulated) => Some(simulated.save(target)),
             Subject::Engine(cluster) if cluster.is_operator() => None,
@@ -189,7 +189,7 @@ pub struct Session {
     pub save_prefix: String,
     /// The scripts that `source` is running, the outermost first.
     sourcing: Vec<PathBuf>,
-    names: KnownNames,
+    used_keys: UsedKeys,
     roles: Roles,
     /// The key that `ring` draws if it is given none.
     pub last_key: Option<Vec<u8>>,
@@ -213,7 +213,7 @@ impl Session {
             last_verdict: None,
             save_prefix: String::new(),
             sourcing: Vec::new(),
-            names: KnownNames::default(),
+            used_keys: UsedKeys::default(),
             roles: Roles::default(),
             last_key: None,
             is_timing: false,
@@ -232,7 +232,7 @@ impl Session {
 
     /// Returns the names that TAB can complete.
     pub fn names(&self) -> KnownNames {
-        KnownNames { nodes: self.subject.nodes(), keys: self.names.keys.clone() }
+        KnownNames { nodes: self.subject.nodes(), keys: self.used_keys.words() }
     }
 
     /// Reports that Ctrl-C has stopped a script or a line between two commands.
@@ -485,6 +485,7 @@ impl Session {
         if let (Some(text), Err(error)) = (step, &answer) {
             self.fail_step(&text, error.code());
         }
+        let mut piped_text = None;
         if let Some(simulated) = self.subject.simulated() {
             // After Ctrl-C the answer is not hidden, since its error is what stops the lesson.
             if context.is_quiet && !self.interrupt.is_set() {
@@ -494,14 +495,14 @@ impl Session {
                 return Ok(Flow::Continue);
             }
             if is_recorded {
-                simulated.record_answer(answer.as_ref());
+                piped_text = simulated.record_answer(answer.as_ref());
             }
         }
 
         let flow = match answer {
             Ok(response) => {
                 self.count_response(&response, context.origin);
-                self.output.answer(name, &response)?;
+                self.output.answer_with(name, &response, piped_text)?;
                 // Tips are only for lines that are typed at the prompt, outside a lesson.
                 if self.editor.is_some() && self.lesson.is_none() && context.number.is_none() {
                     self.output.tip(&response);
@@ -572,7 +573,7 @@ impl Session {
             self.last_key = Some(key.to_vec());
         }
         for key in command.keys() {
-            self.names.use_key(key);
+            self.used_keys.push(key);
         }
     }
 

@@ -194,7 +194,7 @@ impl SimSession {
     }
 
     /// Saves the session, or its history.
-    pub fn save(&self, target: &SaveTarget) -> Result<Response, CommandError> {
+    pub fn save(&mut self, target: &SaveTarget) -> Result<Response, CommandError> {
         if target.is_history() {
             target.write_history(&self.cluster.history().history(), "a simulated cluster")
         } else {
@@ -236,7 +236,8 @@ impl SimSession {
         output.clients_ended(&response)
     }
 
-    pub fn export(&self) -> SessionExport {
+    pub fn export(&mut self) -> SessionExport {
+        self.cluster.record_present_state();
         let recording = self.cluster.recording(&self.title);
         let svg = match &self.picture {
             Picture::Ring(key) => svg::ring(&self.cluster, key.as_deref()),
@@ -252,8 +253,11 @@ impl SimSession {
     }
 
     /// Adds an answer to the recording. Its sentences have no line breaks, since the page makes its own.
-    pub fn record_answer(&mut self, answer: Result<&Response, &CommandError>) {
+    ///
+    /// Returns the text that a pipe gets for a response, if the recording has the same.
+    pub fn record_answer(&mut self, answer: Result<&Response, &CommandError>) -> Option<Vec<u8>> {
         let style = TextStyle::default();
+        let mut is_piped_text = false;
         let (bytes, plots) = match answer {
             Ok(Response::Findings(findings)) => {
                 let rest = Response::Findings(Box::new(Findings { plots: Vec::new(), ..(**findings).clone() }));
@@ -267,7 +271,10 @@ impl SimSession {
                 let (text, pictures) = page::verdict_with_pictures(&self.cluster.history().history(), verdict, notes);
                 (text.into_bytes(), pictures)
             }
-            Ok(response) => (text::render(response, style), Vec::new()),
+            Ok(response) => {
+                is_piped_text = true;
+                (text::render(response, style), Vec::new())
+            }
             Err(error) => (text::error(error, None, style), Vec::new()),
         };
 
@@ -280,9 +287,10 @@ impl SimSession {
             self.cluster.narrate(|| RecordedEvent::Focus { key: key.map(|key| AsText(ShortKey(key))) });
         }
 
-        let whole = bytes.split(|byte| *byte == b'\n').map(escape::escaped).collect::<Vec<_>>().join("\n");
+        let whole = escape::lines(&bytes);
         let ok = answer.is_ok_and(Response::ok);
         self.cluster.narrate(|| RecordedEvent::Answer { text: cut(whole.trim_end()), ok, plots });
+        is_piped_text.then_some(bytes)
     }
 
     /// Adds a paragraph, question or exercise to the recording.

@@ -154,6 +154,7 @@ impl UndoLog {
         let hash_before = cluster.event_hash();
         let changes_before = cluster.transactions().changes();
         let file = if let Command::Bulk(BulkCommand::Load { path, .. }) = &command { hash_of(path) } else { None };
+        end_series_before(&command, effect, cluster);
         cluster.begin_command(None);
         let answer = execute(cluster, command.clone(), progress);
 
@@ -213,8 +214,8 @@ impl UndoLog {
 
     /// Says how far the log reaches, if it is full.
     pub fn reach(&self) -> Option<String> {
-        let commands = counted(self.entries.len() as u64, "command");
         let end = duration_literal(self.unlogged?.since.since_start());
+        let commands = counted(self.entries.len() as u64, "command");
         Some(format!("only the first {commands} of this session are kept, which end at {end}"))
     }
 
@@ -412,6 +413,7 @@ impl UndoLog {
             let cut = cut_at.map(|time| (time, failed_disks(&cluster)));
             // A step that stopped halfway would leave a transaction without it, and the commit would apply the rest.
             let is_step = matches!(entry.command, Command::Data(_)) && cluster.transactions().current().is_some();
+            end_series_before(&entry.command, entry.effect, &mut cluster);
             cluster.begin_command(cut_at.map(ReplayPoint::Time).or(entry.stop).filter(|_| !is_step));
             repeat(&mut cluster, entry.command.clone(), progress);
             cluster.begin_command(None);
@@ -486,6 +488,13 @@ impl Snapshot {
 /// Returns the offset and the length of each part of a file of `size` bytes.
 fn chunks(size: u64) -> impl Iterator<Item = (u64, usize)> {
     (0..size).step_by(CHUNK_BYTES).map(move |at| (at, (size - at).min(CHUNK_BYTES as u64) as usize))
+}
+
+/// Ends a series of plain requests, unless `command` is one more. One that only looks ends none, since a replay lacks it.
+fn end_series_before(command: &Command, effect: Effect, cluster: &mut Cluster) {
+    if effect != Effect::Looks && !matches!(command, Command::Data(_)) {
+        cluster.end_series();
+    }
 }
 
 fn cannot_undo(why: &str, remedy: &'static str) -> CommandError {

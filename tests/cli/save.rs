@@ -448,6 +448,25 @@ fn recording_keeps_final_value_despite_sampling() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn long_series_of_requests_is_sampled_until_another_command() {
+    let puts: String = (0..600).map(|n| format!("put k{n} v; ")).collect();
+    let is_typed =
+        |events: &[Value], key: &str| of(events, "start").any(|start| start["key"] == key && start["sample"] != true);
+
+    let series = events(&format!("{puts} put k199 new --level all"));
+    assert_connected(&series);
+    assert!(is_typed(&series, "k199") && !is_typed(&series, "k200"));
+    assert_eq!(counted(&series, "ok"), 601);
+    assert_eq!(of(&series, "figures").next_back().unwrap()["keys"], 600);
+    assert_eq!(of(&series, "store").rfind(|store| store["key"] == "k199").unwrap()["value"], "new");
+
+    for commands in ["advance 1ms; put pear 1", "explain put pear 1", "kill node1; put pear 1; put plum 1; back"] {
+        assert!(is_typed(&events(&format!("{puts} {commands}")), "pear"), "{commands}");
+    }
+}
+
+#[test]
 fn save_prefers_session_over_open_lesson() {
     assert!(saved("a.kvsim", &["-c", "put mine 1; lesson 6"]).0.contains("\nput mine 1\n#"));
     assert!(saved("a.kvsim", &["-c", "lesson 6"]).0.contains("\nput apple red"));

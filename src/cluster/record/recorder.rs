@@ -61,6 +61,8 @@ pub(in crate::cluster) struct Recorder {
     active_agent: Option<NodeId>,
     /// The number of operations that this command has started itself.
     own_operations: u32,
+    /// The number of commands in a row that have only sent requests. A long series is sampled like one long command.
+    series: u32,
     /// True while a simulated client starts its operation.
     is_client_turn: bool,
     /// The open operations of simulated clients. These count a request themselves, after its last attempt.
@@ -250,13 +252,24 @@ impl Recorder {
     }
 
     pub fn between_commands(&mut self, world: &World) {
+        self.series = self.series.saturating_add((self.own_operations > 0).into());
         self.own_operations = 0;
-        self.logs.commits_left = COMMITS_PER_COMMAND;
+        self.logs.commits_left = if self.is_long_series() { 0 } else { COMMITS_PER_COMMAND };
         self.record_untyped_writes(world);
-        self.record_state(world, true);
+        self.record_state(world, !self.is_long_series());
     }
 
-    fn record_state(&mut self, world: &World, is_forced: bool) {
+    /// Records the commands from now on in full again.
+    pub fn end_series(&mut self) {
+        self.series = 0;
+    }
+
+    fn is_long_series(&self) -> bool {
+        self.series >= TYPED_PER_SERIES
+    }
+
+    /// Records what has changed. Unless it `is_forced`, figures wait for their rate limits.
+    pub fn record_state(&mut self, world: &World, is_forced: bool) {
         if std::mem::take(&mut self.is_state_stale) {
             self.state.record_shape(world, &mut self.tape);
         }
@@ -344,9 +357,10 @@ impl Recorder {
         if self.is_client_turn {
             self.attempts.insert(op);
         }
-        let is_typed = !self.is_client_turn && self.own_operations <= TYPED_PER_COMMAND;
+        let is_within = |limit| self.own_operations <= limit && !self.is_long_series();
+        let is_typed = !self.is_client_turn && is_within(TYPED_PER_COMMAND);
         let replicas = world.topology.replicas(key.token()).as_slice();
-        if self.is_client_turn || self.own_operations <= MARKABLE_PER_COMMAND {
+        if self.is_client_turn || is_within(MARKABLE_PER_COMMAND) {
             self.tape.start_operation(op, is_typed);
         } else {
             self.tape.offer(GroupId::Operation(op), Sample::Operations);
@@ -497,5 +511,7 @@ const TYPED_PER_COMMAND: u32 = 16;
 /// Of the further operations of a command only the sample is recorded, and the others cannot be marked. Keeping each for a
 /// while would take a third of the time of a long `load`.
 const MARKABLE_PER_COMMAND: u32 = 10_000;
+/// Nobody types more requests in a row, and recording one in full takes as long as serving it.
+const TYPED_PER_SERIES: u32 = 200;
 /// Enough for the typed operations of a command, on three replicas.
 const COMMITS_PER_COMMAND: u32 = 3 * TYPED_PER_COMMAND;

@@ -1,11 +1,9 @@
 use super::*;
 
 fn names() -> KnownNames {
-    let mut names = KnownNames { nodes: vec!["node1".to_owned(), "Node3".to_owned()], ..KnownNames::default() };
-    names.use_key(b"apple");
-    names.use_key(b"a b");
-    names.use_key(b"apple");
-    names
+    let mut used = UsedKeys::default();
+    ["apple", "a b", "apple"].iter().for_each(|key| used.push(key.as_bytes()));
+    KnownNames { nodes: vec!["node1".to_owned(), "Node3".to_owned()], keys: used.words() }
 }
 
 fn offered(text: &str) -> Vec<String> {
@@ -79,7 +77,11 @@ fn odd_input_does_not_panic() {
 
 #[test]
 fn recent_keys_are_capped() {
-    let mut names = KnownNames::default();
-    (0..1_000_u32).for_each(|key| names.use_key(&key.to_le_bytes()));
-    assert_eq!(names.keys.len(), RECENT_KEYS);
+    let mut used = UsedKeys::default();
+    (0..5_000).for_each(|key| used.push(format!("key{key}").as_bytes()));
+    // A hot key must not push the others out.
+    (0..5_000).for_each(|_| used.push(b"hot"));
+    let words = used.words();
+    assert_eq!([&words[0], &words[1], &words[RECENT_KEYS - 1]], ["hot", "key4999", "key4801"]);
+    assert!(words.len() == RECENT_KEYS && used.0.len() <= 10 * RECENT_KEYS);
 }

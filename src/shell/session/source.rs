@@ -51,7 +51,7 @@ impl Session {
             let is_comment = text.trim_ascii_start().first().is_none_or(|first| *first == b'#');
             if is_comment && comments.len() + text.len() < MAX_COMMENT_BYTES {
                 comments.extend([&String::from_utf8_lossy(text), "\n"]);
-            } else {
+            } else if !comments.is_empty() {
                 self.record_comments(&mem::take(&mut comments), &script.access);
             }
 
