@@ -161,14 +161,9 @@ impl Workload {
         }
     }
 
-    /// Lets no further request and no retry begin.
-    pub(crate) fn stop(&mut self) {
-        self.is_stopped = true;
-    }
-
-    /// Like [`Workload::stop`], and makes `now` the end of the last interval.
+    /// Lets no further request and no retry begin, and makes `now` the end of the last interval.
     pub(crate) fn stop_at(&mut self, now: Duration) {
-        self.stop();
+        self.is_stopped = true;
         self.timeline.shorten(now);
     }
 
@@ -317,6 +312,12 @@ impl Workload {
         let threshold = overall.p50.times(STALL_FACTOR).max(MIN_STALL);
         let (requests, waited) = all.slower_than(threshold);
         let is_closed = matches!(self.options.load, Load::Clients(_));
+        // A closed loop keeps the cluster busy until its last answer. The load of an open loop ends with its arrivals.
+        let (total, late_successes) = if is_closed {
+            (LoadInterval { to: took, ..self.timeline.total() }, 0)
+        } else {
+            (self.timeline.total(), self.timeline.late_successes())
+        };
 
         let kind = if self.options.ycsb == Some(Ycsb::F) { OperationKind::GetAndPut } else { OperationKind::Put };
         let writes = self.writes.report(kind);
@@ -331,7 +332,8 @@ impl Workload {
             unsent: self.unsent,
             stopped_by: None,
             frequent_error: self.errors.most_frequent(),
-            total: LoadInterval { failures: overall.failed + overall.indeterminate, ..self.timeline.total() },
+            total,
+            late_successes,
             intervals: if self.options.every.is_some() { self.timeline.intervals().to_vec() } else { Vec::new() },
             faults: Vec::new(),
         }

@@ -159,7 +159,7 @@ impl Experiment<'_> {
         cluster.start_clients(options)?;
         while !self.stop.load(Ordering::Relaxed) && cluster.step() {
             if let Some(report) = cluster.take_clients() {
-                return Ok(report.total);
+                return Ok(report.without_late_successes());
             }
         }
         Err(StorageError::Interrupted.into())

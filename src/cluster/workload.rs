@@ -332,8 +332,10 @@ impl Cluster {
         let mut report = clients.workload.report(self.world.now.since(clients.workload.started));
         report.stale = Some(clients.stale);
         report.total.busiest = clients.busiest;
-        report.faults = self.observers.faults.take().map(|log| log.until(report.total.to)).unwrap_or_default();
-        self.workload.last_goodput = Some((self.workload.runs, report.goodput()));
+        if let (Some(faults), Some(last)) = (self.observers.faults.take(), report.intervals.last()) {
+            report.faults = faults.until(last.to);
+        }
+        self.workload.last_goodput = Some((self.workload.runs, report.total.goodput()));
         self.workload.ended = Some(report);
     }
 }

@@ -221,15 +221,14 @@ impl BackgroundClients {
         }
         let mut report = workload.report(*ended);
         report.stopped_by = self.shared.stopped_by.get().cloned();
-        if report.options.every.is_some() {
-            report.faults = self.faults.until(report.total.to);
+        if let Some(last) = report.intervals.last() {
+            report.faults = self.faults.until(last.to);
         }
         report
     }
 
     fn stop(&mut self) {
-        self.shared.must_stop.store(true, Ordering::Relaxed);
-        locked(&self.shared.state).workload.stop();
+        self.shared.stop();
         for thread in self.threads.drain(..) {
             thread.thread().unpark();
             // A client that has panicked has printed why.
@@ -303,10 +302,16 @@ impl SharedRun {
             && error.code() == ErrorCode::NoRoom
         {
             self.stopped_by.get_or_init(|| error.diagnostic());
-            self.must_stop.store(true, Ordering::Relaxed);
-            locked(&self.state).workload.stop();
+            self.stop();
         }
         result
+    }
+
+    fn stop(&self) {
+        self.must_stop.store(true, Ordering::Relaxed);
+        // No interval is ended here: the clients may have ended long ago, and the run with them.
+        let mut state = locked(&self.state);
+        state.workload.stop_at(self.clock.elapsed());
     }
 
     /// Calls `act` with the workload and the time. The clock is read under the lock, so the workload sees it only rise.

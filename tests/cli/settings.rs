@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
 
+use kvsim::internals::command::grouped;
 use serde_json::Value;
 
 use crate::cli::{json, kvsim, run, text};
@@ -112,6 +113,31 @@ fn stop_does_not_wait_for_backoff() {
     assert!(report["virtual_us"].as_u64().unwrap() < 150_000, "{report}");
     assert_eq!(report["total"]["to_us"], 100_000);
     assert_eq!(report["total"]["failures"], report["total"]["offered"]);
+}
+
+/// Requests are under way at the stop, and end after it.
+#[test]
+fn rates_agree_with_counts() {
+    for clients in ["clients --rate 1000", "clients 4 --retries 1"] {
+        let commands = format!("{clients} --for 10s; advance 5ms; clients stop");
+        let report = last(&commands, &[]);
+        let ok: u64 = report["operations"].as_array().unwrap().iter().map(|kind| kind["ok"].as_u64().unwrap()).sum();
+        assert_eq!([&report["total"]["successes"], &report["total"]["offered"]], [ok, ok], "{report}");
+
+        let rate = grouped((ok as f64 * 1e6 / report["total"]["to_us"].as_f64().unwrap()).round() as u64);
+        let output = printed(&commands, &[]);
+        assert!(output.contains(&format!("{ok} ok ({rate} per second)")), "{output}");
+        assert!(output.contains(&format!("{rate} offered, {rate} attempts, {rate} goodput")), "{output}");
+    }
+}
+
+#[test]
+fn report_names_successes_of_draining_queue() {
+    let report = |rate| {
+        printed(&format!("clients --rate {rate} --mix 100/0; advance 3s"), &["--nodes", "1", "--capacity", "100"])
+    };
+    assert!(report(150).contains("after the load had ended; until then the goodput was 9"), "{}", report(150));
+    assert!(!report(50).contains("after the load"));
 }
 
 #[test]

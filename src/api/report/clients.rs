@@ -126,8 +126,11 @@ pub struct ClientsReport {
     pub empty_reads: u64,
     /// The number of requests that failed unsent, because all connections to a real engine were in use until their timeout.
     pub unsent: u64,
-    /// The whole time in which requests began. Its failures include those that came later, since a timeout always does.
+    /// All requests, whenever they have ended. Its time is that of the arrivals under [`Load::Rate`], and otherwise
+    /// [`ClientsReport::took`].
     pub total: LoadInterval,
+    /// The number of successes that came after that time.
+    pub late_successes: u64,
     /// The error with which most requests have ended, if any has.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub frequent_error: Option<FrequentError>,
@@ -145,19 +148,13 @@ pub struct ClientsReport {
 impl ClientsReport {
     /// Returns true if there were requests, and none has succeeded.
     pub fn has_only_failures(&self) -> bool {
-        self.total.failures > 0 && self.operations.iter().all(|kind| kind.ok == 0)
+        self.total.failures > 0 && self.total.successes == 0
     }
 
-    /// Returns the successes per second. A closed loop keeps the cluster busy until its last answer, so its time counts
-    /// until then.
-    pub fn goodput(&self) -> f64 {
-        let successes: u64 = self.operations.iter().map(|kind| kind.ok).sum();
-        match self.options.load {
-            Load::Clients(_) => {
-                successes as f64 * Duration::SECOND.as_micros() as f64 / self.took.as_micros().max(1) as f64
-            }
-            Load::Rate(_) => self.total.goodput(),
-        }
+    /// Returns the total without the late successes. Queues that drain at the end raise its goodput above the capacity
+    /// otherwise.
+    pub fn without_late_successes(&self) -> LoadInterval {
+        LoadInterval { successes: self.total.successes - self.late_successes, ..self.total.clone() }
     }
 }
 

@@ -5,7 +5,7 @@ use crate::api::report::{FaultSpan, LoadInterval, NodeUtilisation};
 use crate::api::stats::{OpStats, OpStatus};
 use crate::types::{Duration, Time};
 
-/// The intervals of a run. Whatever happens after the last one is left out, so that rates are those of a steady load.
+/// The intervals of a run. Whatever happens after the last one counts only in the total.
 #[derive(Debug)]
 pub(super) struct Timeline {
     duration: Duration,
@@ -70,15 +70,21 @@ impl Timeline {
         &self.ended
     }
 
-    /// Returns the sum of the ended intervals, without the failures and the busiest node.
+    /// Returns the counts of all requests, and the time of the ended intervals. It names no busiest node.
     pub fn total(&self) -> LoadInterval {
         let mut total = LoadInterval { to: self.current.from, ..LoadInterval::default() };
-        for interval in &self.ended {
+        for interval in self.ended.iter().chain([&self.current]) {
             total.offered += interval.offered;
             total.attempts += interval.attempts;
             total.successes += interval.successes;
+            total.failures += interval.failures;
         }
-        with_latencies(total, &self.earlier_successes)
+        with_latencies(total, &OpStats::sum([&self.earlier_successes, &self.successes]))
+    }
+
+    /// Returns the number of successes since the end of the last interval.
+    pub fn late_successes(&self) -> u64 {
+        self.current.successes
     }
 }
 

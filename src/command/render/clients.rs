@@ -47,8 +47,8 @@ fn figures(out: &mut TextWriter, report: &ClientsReport) {
         Load::Clients(clients) => counted(clients as u64, "client"),
         Load::Rate(_) => "clients".to_owned(),
     };
-    let mut result =
-        format!("{clients} ended: {} ok ({} per second)", grouped(sum(|op| op.ok)), rate(report.goodput()));
+    let total = &report.total;
+    let mut result = format!("{clients} ended: {} ok ({} per second)", grouped(total.successes), rate(total.goodput()));
     for (count, status) in [(sum(|op| op.failed), "failed"), (sum(|op| op.indeterminate), "indeterminate")] {
         if count > 0 {
             result += &format!(", {} {status}", grouped(count));
@@ -132,18 +132,20 @@ fn rates(out: &mut TextWriter, report: &ClientsReport) {
     let is_open = matches!(report.options.load, Load::Rate(_));
     if is_open || report.options.retries > 0 {
         let [offered, attempts] = [total.offered, total.attempts].map(|count| rate(total.per_second(count)));
-        out.line(&format!("per second: {offered} offered, {attempts} attempts, {} goodput", rate(report.goodput())));
+        out.line(&format!("per second: {offered} offered, {attempts} attempts, {} goodput", rate(total.goodput())));
+    }
+    if report.late_successes > total.successes / LATE_SHARE {
+        let late = grouped(report.late_successes);
+        let steady = rate(report.without_late_successes().goodput());
+        out.line(&format!("{late} succeeded only after the load had ended; until then the goodput was {steady}"));
     }
     if let Some(NodeUtilisation { node, utilisation, queue }) = &total.busiest {
         let waiting = counted(*queue, "request");
         out.line(&format!("busiest node: {node}, {} busy, with {waiting} queued at the end", percent(*utilisation)));
     }
 
-    if is_open {
-        out.dim(&format!("for {}; latency of successes, from their arrival", out.base.timespan(total.to)));
-    } else {
-        out.dim(&format!("for {}; latency at the client", out.base.timespan(report.took)));
-    }
+    let latency = if is_open { "latency of successes, from their arrival" } else { "latency at the client" };
+    out.dim(&format!("for {}; {latency}", out.base.timespan(total.to)));
     // Only the clients of a simulated cluster count stale reads.
     if report.stale.is_some() && total.busiest.is_none() {
         out.dim("simulated nodes never get busy without a capacity: config capacity 1000");
@@ -213,5 +215,7 @@ fn plots(report: &ClientsReport) -> Vec<Plot> {
     plots
 }
 
+/// Late successes are mentioned if they are more than one in so many.
+const LATE_SHARE: u64 = 20;
 /// The label of each band takes a row.
 const MAX_BANDS: usize = 8;
