@@ -234,8 +234,8 @@ struct InterruptState {
     polls: Cell<u64>,
     /// The first poll that returned true.
     stopped_at: Cell<Option<u64>>,
-    /// True once the command has left a request in flight.
-    has_left_request: bool,
+    /// The oldest request that the command has left in flight.
+    first_left_request: Option<OperationId>,
 }
 
 impl InterruptState {

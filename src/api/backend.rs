@@ -7,8 +7,8 @@ use super::open_transactions::OpenTransactions;
 use super::report::{
     CacheReport, ChangeUnderWay, CheckReport, ClientsOptions, ClientsReport, EventReport, Explanation, FailoverReport,
     Fault, FaultReport, HealReport, HealScope, InFlightReport, LeaderReport, LogReport, MembersReport, MetricsView,
-    NodeReport, OpReport, Placement, PowerLossReport, ReadReport, ReplicaCopy, RingPlan, RingReport, ServersReport,
-    StatsReport, StatusReport, StoppedRequest,
+    NodeReport, OpReport, Placement, PowerLossReport, ReadReport, ReplicaCopy, RequestSender, RingPlan, RingReport,
+    ServersReport, StatsReport, StatusReport, StoppedRequest,
 };
 use super::request::{AdminCommand, AdminResult, KeyRequest};
 use super::settings::{Setting, SettingChange, SettingName};
@@ -285,8 +285,8 @@ pub trait Simulator<Pending> {
     /// Plays events until the trace has `count` more, and returns those.
     fn step_events(&mut self, count: u64) -> Vec<EventReport>;
 
-    /// Says that the request which was left in flight last commits the transaction `name`.
-    fn name_stopped_commit(&mut self, name: &str);
+    /// Names the sender of the requests that the running command has left in flight, if it has left any.
+    fn set_stopped_sender(&mut self, sender: RequestSender);
 
     /// Describes the requests that `goto` has left in flight, and that have no answer yet.
     fn in_flight(&self) -> Vec<InFlightReport>;

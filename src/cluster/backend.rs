@@ -8,8 +8,8 @@ use crate::api::{
     AdminCommand, AdminResult, Administration, Backend, CacheReport, ChangeUnderWay, CheckReport, ClientsOptions,
     ClientsReport, Error, EventReport, Explanation, FaultInjection, InFlightReport, Inspection, KeyRequest,
     LeaderReport, LogReport, MembersReport, MetricsView, NodeViews, OpReport, OpenTransactions, Placement, ReplicaCopy,
-    RingPlan, RingReport, Scanned, Setting, SettingChange, SettingName, Simulator, StatsReport, StatusReport,
-    StoppedRequest,
+    RequestSender, RingPlan, RingReport, Scanned, Setting, SettingChange, SettingName, Simulator, StatsReport,
+    StatusReport, StoppedRequest,
 };
 use crate::protocol::envelope::OperationId;
 use crate::types::{Duration, Key, Levels, Time};
@@ -22,7 +22,7 @@ impl Backend for Cluster {
     type Pending = OperationId;
 
     fn start(&mut self, KeyRequest { key, action, options }: KeyRequest) -> Result<OperationId, Error> {
-        if self.interrupt.has_left_request {
+        if self.interrupt.first_left_request.is_some() {
             return Err(STOPPED);
         }
         action.check_limits(self.world.config.max_value)?;
@@ -207,8 +207,8 @@ impl Simulator<OperationId> for Cluster {
         self.step_traced(count)
     }
 
-    fn name_stopped_commit(&mut self, name: &str) {
-        self.name_last_stopped(name);
+    fn set_stopped_sender(&mut self, sender: RequestSender) {
+        self.set_sender_of_left_requests(&sender);
     }
 
     fn in_flight(&self) -> Vec<InFlightReport> {

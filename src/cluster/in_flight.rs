@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::{Cluster, ReplayPoint};
 use crate::api::{
-    CopyState, Error, InFlightReport, IntentReport, KeyAction, OpReport, OperationKind, StoppedRequest, StorageError,
+    CopyState, Error, InFlightReport, IntentReport, KeyAction, OpReport, OperationKind, RequestSender, StoppedRequest,
+    StorageError,
 };
 use crate::node::ClientOp;
 use crate::protocol::envelope::OperationId;
@@ -53,14 +54,15 @@ impl Cluster {
             _ => OperationKind::of(&client.request.op),
         };
         let request =
-            StoppedRequest { operation, key: client.request.key.clone(), action, ttl: client.ttl, commit: None };
+            StoppedRequest { operation, key: client.request.key.clone(), action, ttl: client.ttl, sender: None };
         self.stopped_requests.in_flight.insert(id, request);
-        self.interrupt.has_left_request = true;
+        self.interrupt.first_left_request.get_or_insert(id);
     }
 
-    pub(super) fn name_last_stopped(&mut self, name: &str) {
-        if let Some(mut last) = self.stopped_requests.in_flight.last_entry() {
-            last.get_mut().commit = Some(name.to_owned());
+    pub(super) fn set_sender_of_left_requests(&mut self, sender: &RequestSender) {
+        let Some(first) = self.interrupt.first_left_request else { return };
+        for (_, request) in self.stopped_requests.in_flight.range_mut(first..) {
+            request.sender = Some(sender.clone());
         }
     }
 
@@ -90,7 +92,11 @@ impl Cluster {
             Some(InFlightReport {
                 operation: request.operation,
                 key: request.key.bytes().to_vec(),
-                transaction: request.commit.clone(),
+                transaction: if let Some(RequestSender::Commit(name)) = &request.sender {
+                    Some(name.clone())
+                } else {
+                    None
+                },
                 coordinator: self.world.label(coordinator),
                 is_orphan: !is_running && !self.world.faults.is_paused(coordinator),
                 phase: self.observers.trace.phases(*id).pop().map(|last| last.phase.name()),

@@ -8,7 +8,7 @@ use super::{Command, CommandError, Response, UsageError, bulk, latency, transact
 use crate::api::backend::unsupported;
 use crate::api::{
     AdminCommand, Backend, ChangeUnderWay, Error, Explanation, Fault, Inspection, KeyAction, KeyRequest, MetricsView,
-    OpReport, RealTime, RequestOptions, Scanned, Setting, SettingName, StoppedRequest, WriteReport,
+    OpReport, RealTime, RequestOptions, RequestSender, Scanned, Setting, SettingName, StoppedRequest, WriteReport,
 };
 use crate::types::{Duration, Key, KeyChange, Level, Levels, LimitError, Time};
 
@@ -62,37 +62,52 @@ fn dispatch(backend: &mut impl Backend, command: Command, progress: ProgressFn<'
 
 /// Replays a command for its effect on the cluster alone: the response is dropped, and no file is written.
 pub fn repeat(backend: &mut impl Backend, command: Command, progress: ProgressFn<'_>) {
+    let sender = match command {
+        Command::Data(DataCommand::Get { quiet: true, .. }) => Some(RequestSender::QuietGet),
+        Command::Data(DataCommand::Exists { .. }) => Some(RequestSender::Exists),
+        Command::Data(DataCommand::GetMany { .. } | DataCommand::PutMany { .. }) | Command::Bulk(_) => {
+            Some(RequestSender::ManyKeys)
+        }
+        _ => None,
+    };
     match command {
         Command::Bulk(BulkCommand::Dump { options, .. }) => bulk::read_all(backend, &options),
         command => drop(execute(backend, command, progress)),
     }
+    if let (Some(sender), Ok(simulator)) = (sender, backend.simulator()) {
+        simulator.set_stopped_sender(sender);
+    }
 }
 
 /// Takes a request that `goto` has left in flight, if it has ended since. Returns the name of its command, and the result
-/// that the command would have had.
+/// that the command would have had. A command on many keys has none, so its request answers for itself.
 pub fn take_ended(backend: &mut impl Backend) -> Option<(&'static str, Result<Response, CommandError>)> {
-    let (StoppedRequest { operation, action, ttl, commit, .. }, reply) =
+    let (StoppedRequest { operation, key, action, ttl, sender }, reply) =
         backend.simulator().ok()?.take_ended_request()?;
-    if let (KeyAction::Transaction(sent), Some(name)) = (&action, commit) {
-        return Some((operation.name(), transaction::conclude_stopped(backend, name, (**sent).clone(), reply)));
+    if let (KeyAction::Transaction(sent), Some(RequestSender::Commit(name))) = (&action, &sender) {
+        let concluded = transaction::conclude_stopped(backend, name.clone(), (**sent).clone(), reply);
+        return Some((operation.name(), concluded));
     }
 
-    let response = reply.map_err(|error| action.with_own_hint(error).into()).map(|report| match report {
-        OpReport::Read(read) => Response::Get { read, quiet: false },
-        written => {
-            let report = written.into_written();
-            match action
-                .value()
-                .filter(|_| report.value.is_none())
-                .or(report.value.as_ref())
-                .map(|value| value.to_vec())
-            {
-                Some(value) => Response::Put(PutResponse { value, report, ttl }),
-                None => Response::Deleted(report),
+    let is_exists = matches!(sender, Some(RequestSender::Exists));
+    let response = reply.map_err(|error| action.with_own_hint(error).into()).map(|report| {
+        let response = match report {
+            OpReport::Read(read) if is_exists => Response::Exists(read),
+            OpReport::Read(read) => Response::Get { read, quiet: matches!(sender, Some(RequestSender::QuietGet)) },
+            written => {
+                let report = written.into_written();
+                match report.value.as_ref().or(action.value()).map(|value| value.to_vec()) {
+                    Some(value) => Response::Put(PutResponse { value, report, ttl }),
+                    None => Response::Deleted(report),
+                }
             }
+        };
+        match sender {
+            Some(RequestSender::ManyKeys) => Response::Part { operation, key, response: Box::new(response) },
+            _ => response,
         }
     });
-    Some((operation.name(), response))
+    Some((if is_exists { "exists" } else { operation.name() }, response))
 }
 
 fn access_keys(backend: &mut impl Backend, command: DataCommand) -> Result<Response, Error> {

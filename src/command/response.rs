@@ -43,6 +43,8 @@ pub enum Response {
     Deleted(WriteReport),
     /// `exists`
     Exists(ReadReport),
+    /// One request of a command on many keys, in the middle of which `goto` has stopped
+    Part { operation: OperationKind, key: Key, response: Box<Response> },
     /// `mput`
     PutMany(Vec<KeyResult<PutResponse>>),
     /// `mget`

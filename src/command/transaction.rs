@@ -16,7 +16,7 @@ use super::{Command, CommandError, Response, UsageError, escape};
 use crate::api::backend::unsupported;
 use crate::api::{
     Backend, Diagnostic, Error, ErrorCode, FailedStep, KeyAction, KeyRequest, OpReport, OpenTransaction,
-    OpenTransactions, OperationKind, RequestOptions, Spoils, StorageError, TransactionReport,
+    OpenTransactions, OperationKind, RequestOptions, RequestSender, Spoils, StorageError, TransactionReport,
 };
 use crate::types::{Key, KeyChange, KeyWrite, Transaction, TransactionDraft, Value};
 
@@ -192,7 +192,7 @@ impl Commit {
         if error.is_interrupt()
             && let Ok(simulator) = backend.simulator()
         {
-            simulator.name_stopped_commit(name);
+            simulator.set_stopped_sender(RequestSender::Commit(name.clone()));
             if let Ok(open) = backend.open_transactions() {
                 open.keep_in_flight(name.clone(), self.is_repeat);
             }

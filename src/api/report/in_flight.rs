@@ -17,8 +17,21 @@ pub struct StoppedRequest {
     pub action: KeyAction,
     /// The time to live of the value that it writes.
     pub ttl: Option<Duration>,
-    /// The name of the transaction that it commits.
-    pub commit: Option<String>,
+    /// The command that has sent it, if the request alone does not tell.
+    pub sender: Option<RequestSender>,
+}
+
+/// A command whose answer is not that of its request alone.
+#[derive(Clone, Debug)]
+pub enum RequestSender {
+    /// `get -q`
+    QuietGet,
+    /// `exists`
+    Exists,
+    /// The commit of the transaction with this name.
+    Commit(String),
+    /// A command that sends a request for each of many keys, such as `mget` or `dump`.
+    ManyKeys,
 }
 
 /// The progress of a [`StoppedRequest`] that has no answer yet.

@@ -91,6 +91,7 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         Response::Get { read, .. } => get(read, base),
         Response::Deleted(report) => merge([write(report, None, base), json!({ "existed": report.existed })]),
         Response::Exists(read) => merge([bytes("key", &read.key), json!({ "exists": read.value.is_some() })]),
+        Response::Part { response, .. } => merge([fields(response, base), json!({ "of_stopped_command": true })]),
         Response::PutMany(results) => key_results(results, |put| write(&put.report, Some(&put.value), base)),
         Response::GetMany(results) => key_results(results, |read| get(read, base)),
         Response::Loaded(load) => loaded(load, base),

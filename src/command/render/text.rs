@@ -60,6 +60,11 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::Get { read, quiet } => get(out, read, *quiet),
         Response::Deleted(report) => deleted(out, report),
         Response::Exists(read) => exists(out, read),
+        Response::Part { operation, key, response } => {
+            let request = format!("{} {}", operation.name(), escape::abbreviated(key.bytes()));
+            out.line(&format!("{request}, a request of the stopped command, has ended:"));
+            write_response(out, response);
+        }
         Response::PutMany(results) => key_results(out, results, "written", put_line),
         Response::GetMany(results) => key_results(out, results, "read", get_line),
         Response::Loaded(load) => loaded(out, load),

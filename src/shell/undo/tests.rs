@@ -3,6 +3,7 @@ use std::sync::atomic::Ordering;
 
 use super::*;
 use crate::command::grammar::SPECS;
+use crate::command::render::{TextStyle, text};
 use crate::command::{ParsedCommand, parse, split};
 
 /// A cluster, its undo log, and the hash of its events after each command that was kept.
@@ -186,24 +187,53 @@ fn stopped_command_sends_no_further_request() {
     // A later replay stops it at the same place, and does not report it again.
     world.back(1);
     world.run("advance 100ms").unwrap();
-    assert!(matches!(&world.ended[..], [Ok(Response::Put(put))] if put.value == b"1"));
+    assert!(matches!(&world.ended[..], [Ok(Response::Part { key, .. })] if key.bytes() == b"a"));
     assert!(matches!(world.run("count"), Ok(Response::Count { keys: 1, .. })));
 }
 
 #[test]
-fn join_goes_on_or_is_undone() {
+fn stopped_request_answers_for_its_command() {
+    for (line, name, start) in [
+        ("exists a", "exists", "true\nread from"),
+        ("get a -q", "get", "1\n\n"),
+        ("mget a b", "get", "get a, a request of the stopped command, has ended:\n1\n"),
+        ("dump -", "get", "get a, a request of the stopped command, has ended:\n1\n"),
+        ("fill 2", "put", "put key1, a request of the stopped command, has ended:\n"),
+    ] {
+        let mut world = World::new();
+        world.run_all(&["put a 1", line]);
+        world.go_to(world.undo.entries[1].began.0 + 1);
+        world.cluster.advance(Duration::from_millis(20));
+
+        let (command, answer) = take_ended(&mut world.cluster).unwrap();
+        let printed = String::from_utf8(text::render(&answer.unwrap(), TextStyle::default())).unwrap() + "\n";
+        assert!(command == name && printed.starts_with(start), "{line}: {command} {printed}");
+    }
+}
+
+#[test]
+fn join_goes_on_after_goto() {
+    let mut world = World::new();
+    world.run_all(&["fill 20", "addnode node5"]);
+    let middle = world.undo.entries[1].began.0.midpoint(world.cluster.now().0);
+
+    assert_eq!(world.go_to(middle), [""; 0]);
+    assert_eq!(world.cluster.now(), Time(middle));
+    assert!(world.cluster.change_under_way().is_some());
+    world.run("advance 1s").unwrap();
+    assert!(world.cluster.change_under_way().is_none());
+    assert_eq!(world.cluster.ring().owners.len(), 5);
+    assert!(matches!(world.run("keys node5"), Ok(Response::Keys { keys, .. }) if !keys.is_empty()));
+}
+
+#[test]
+fn join_that_has_not_begun_is_undone() {
     let mut world = World::new();
     world.run("addnode node5").unwrap();
-    let mut outcomes = Vec::new();
-    for time in [1, world.cluster.now().0 - 5_000] {
-        let mut world = World::new();
-        world.run("addnode node5").unwrap();
-        let undone = world.go_to(time).len();
-        world.run("advance 1s").unwrap();
-        outcomes.push((undone, world.cluster.members().len()));
-    }
-    assert_eq!(outcomes[0], (1, 4));
-    assert!([(0, 5), (1, 4)].contains(&outcomes[1]), "{outcomes:?}");
+    assert_eq!(world.go_to(1), ["addnode node5"]);
+    assert_eq!(world.cluster.now(), Time(0));
+    world.run("advance 1s").unwrap();
+    assert_eq!(world.cluster.members().len(), 4);
 }
 
 #[test]
