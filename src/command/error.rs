@@ -209,6 +209,8 @@ pub enum CommandError {
     Fill { number: u64, source: Error },
     /// E142: `back` or `goto` could not replay the session. The session is unchanged.
     CannotUndo { why: String, remedy: &'static str },
+    /// E142: the session could not be played again with another ring. It is unchanged.
+    CannotChangeRing { why: String, remedy: &'static str },
     /// E142: the disk failed while an undo exchanged the files. The session takes no more commands.
     UndoFailed { why: String },
     /// E147: the command came over the network, and would open a file on the server.
@@ -239,7 +241,9 @@ impl CommandError {
             CommandError::Cluster(error) | CommandError::Fill { source: error, .. } => Some(error.code()),
             CommandError::Load { source, .. } => Some(source.code()),
             CommandError::File { .. } => Some(ErrorCode::File),
-            CommandError::CannotUndo { .. } | CommandError::UndoFailed { .. } => Some(ErrorCode::CannotUndo),
+            CommandError::CannotUndo { .. }
+            | CommandError::CannotChangeRing { .. }
+            | CommandError::UndoFailed { .. } => Some(ErrorCode::CannotUndo),
             CommandError::OpensFile { .. } => Some(ErrorCode::Unsupported),
             CommandError::Stopped { .. } | CommandError::Output(_) => None,
         }
@@ -267,6 +271,11 @@ impl CommandError {
             }
             Self::CannotUndo { why, remedy } => {
                 Diagnostic::new(ErrorCode::CannotUndo, format!("cannot go back: {why}"))
+                    .unchanged()
+                    .hint(remedy.to_owned())
+            }
+            Self::CannotChangeRing { why, remedy } => {
+                Diagnostic::new(ErrorCode::CannotUndo, format!("cannot play the session on another ring: {why}"))
                     .unchanged()
                     .hint(remedy.to_owned())
             }

@@ -666,14 +666,6 @@ impl Session {
             }
             SessionCommand::Replay { vnodes } => {
                 let simulated = subject.require_simulated()?;
-                // A lesson has a cluster of its own, in memory.
-                if self.data_dir.is_some() && self.lesson.is_none() {
-                    let instead =
-                        "a directory keeps its ring; run kvsim --ephemeral for a cluster in memory".to_owned();
-                    return Err(
-                        UsageError::NotHere { command: "config vnodes", place: "a data directory", instead }.into()
-                    );
-                }
                 let _note = ReleaseNote::start();
                 output.with_spinner(Some(spec.name), |_| simulated.set_vnodes(vnodes, text))?
             }

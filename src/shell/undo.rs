@@ -276,19 +276,24 @@ impl UndoLog {
         self.entries[self.checkpoint..].iter().map(lines).collect()
     }
 
-    /// Returns the first configuration and the commands, to run them on another cluster. `now` is the end of the last.
+    /// Returns the index of the first command that was stopped in the middle of a change.
+    pub fn first_stopped_write(&self) -> Option<usize> {
+        self.entries.iter().position(|entry| entry.stop.is_some() && entry.effect == Effect::Writes)
+    }
+
+    /// Returns the first configuration and the first `count` commands, to run them on another cluster. `now` is the end
+    /// of the last entry.
     ///
     /// A stopped command would not stop at the same place there. If it wrote nothing, it becomes an `advance` of the time
     /// that it took. Otherwise the session is refused.
-    pub fn commands(&self, now: Time) -> Result<(ClusterConfig, Vec<LoggedCommand>), CommandError> {
+    pub fn commands(&self, count: usize, now: Time) -> Result<(ClusterConfig, Vec<LoggedCommand>), CommandError> {
         self.check_complete()?;
-        if let Some(why) = self.entries.iter().find_map(UndoEntry::changed_file) {
+        if let Some(why) = self.entries[..count].iter().find_map(UndoEntry::changed_file) {
             return Err(cannot_undo(&why, "restore the file, or go back to before the load"));
         }
-        if let Some(stopped) = self.entries.iter().find(|entry| entry.stop.is_some() && entry.effect == Effect::Writes)
-        {
+        if let Some(stopped) = self.first_stopped_write().and_then(|index| self.entries[..count].get(index)) {
             let why = format!("'{}' was stopped in the middle", escape::abbreviated(stopped.text.as_bytes()));
-            return Err(cannot_undo(&why, "go back to before that command, then change the ring again"));
+            return Err(cannot_undo(&why, "type back until it has undone that command, then change the ring"));
         }
         let ends = self.entries.iter().skip(1).map(|next| next.began).chain([now]);
         let command = |(entry, ended): (&UndoEntry, Time)| match (entry.stop, ended.since(entry.began)) {
@@ -299,7 +304,31 @@ impl UndoLog {
             ),
             (None, _) => (entry.text.clone(), entry.command.clone(), entry.effect),
         };
-        Ok((self.config.clone(), self.entries.iter().zip(ends).map(command).collect()))
+        Ok((self.config.clone(), self.entries.iter().zip(ends).take(count).map(command).collect()))
+    }
+
+    pub fn has_directory(&self) -> bool {
+        self.directory.is_some()
+    }
+
+    /// Returns true if the session may have found data in its directory, which its commands cannot bring back.
+    pub fn has_inherited_data(&self) -> bool {
+        self.directory.as_ref().is_some_and(|(_, found)| !found.as_ref().is_ok_and(|found| found.files.is_empty()))
+    }
+
+    /// Gives the data directory to the log of a session in memory, and replaces `cluster` by a replay of that log in the
+    /// directory. After an error this log keeps the directory, and `cluster` its files.
+    pub fn hand_over_directory(&mut self, to: &mut UndoLog, cluster: &mut Cluster) -> Result<(), CommandError> {
+        self.check_sound()?;
+        to.check_complete()?;
+        to.directory = self.directory.take();
+        to.new_uid = self.new_uid;
+        let rewound = to.rewind(cluster, to.entries.len(), None, &mut |_| Ok(()));
+        if rewound.is_err() {
+            self.directory = to.directory.take();
+            self.failure = to.failure.take();
+        }
+        rewound.map(drop)
     }
 
     /// Replaces `cluster` by one that has run the first `count` entries, the last of them only `until` that time. If that one

@@ -2,6 +2,8 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
 
+use std::path::Path;
+
 use kvsim::internals::command::grouped;
 use serde_json::Value;
 
@@ -162,9 +164,41 @@ fn vnodes_replay_the_session() {
     assert_eq!(undone, last(&format!("{session}; clock"), &["--vnodes", "1"]));
 }
 
+/// Runs a session on the data directory in `folder`, and returns all that it prints.
+fn on_directory(folder: &Path, commands: &str, flags: &[&str]) -> String {
+    let output = kvsim(folder).args(["--data-dir", "data", "-c", commands]).args(flags).output().unwrap();
+    text(&output.stdout) + &text(&output.stderr)
+}
+
 #[test]
-fn data_directory_keeps_its_ring() {
+fn new_directory_takes_another_ring() {
+    for (commands, found) in [
+        ("config vnodes 4; put b 2", "vnodes 4\na node has 4 virtual nodes\n1\n2\n"),
+        ("config vnodes 4; put b 2; back", "vnodes 4\na node has 4 virtual nodes\n1\n(nil)\n"),
+        ("config vnodes 4; back; put b 2", "vnodes 2\na node has 2 virtual nodes\n1\n2\n"),
+    ] {
+        let folder = tempfile::tempdir().unwrap();
+        let first = on_directory(folder.path(), &format!("put a 1; addnode node4; {commands}"), &["--vnodes", "2"]);
+        assert!(!first.contains("KV-E"), "{first}");
+        let second = on_directory(folder.path(), "config vnodes; get a -q; get b -q; check", &[]);
+        assert!(second.contains(found) && second.contains("invariant holds"), "{commands}: {second}");
+    }
+}
+
+#[test]
+fn recovered_directory_keeps_its_ring() {
     let folder = tempfile::tempdir().unwrap();
-    let output = kvsim(folder.path()).args(["--data-dir", "data", "-c", "config vnodes 4"]).output().unwrap();
-    assert!(text(&output.stderr).contains("kvsim --ephemeral"), "{output:?}");
+    on_directory(folder.path(), "put a 1", &[]);
+    let output = on_directory(folder.path(), "config vnodes 4; get a -q", &[]);
+    assert!(output.starts_with("1\n") && output.contains("kvsim --ephemeral"), "{output}");
+}
+
+/// On the other ring, apple belongs on the node that is down during the put.
+#[test]
+fn other_ring_takes_no_write_from_directory() {
+    let folder = tempfile::tempdir().unwrap();
+    let commands = "kill node5; put apple red; config vnodes 128; restart node5; config vnodes 128; put pear green";
+    let first = on_directory(folder.path(), commands, &["--nodes", "5", "--replicas", "1", "--vnodes", "1"]);
+    assert!(first.contains("node5 is down, and may have") && first.contains("'apple' would not keep"), "{first}");
+    assert!(on_directory(folder.path(), "get apple -q; get pear -q", &[]).starts_with("red\ngreen\n"));
 }

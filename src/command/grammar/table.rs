@@ -431,7 +431,7 @@ pub static SPECS: &[Spec] = &[
     command(Ring, "config", Need::Time, Writes, "show or change a setting", &[optional("NAME", ArgKind::Setting), optional("VALUE", ArgKind::Value)])
         .on_nodes("start each node with the flag, such as kvsim node PORT --sync always")
         .on_engines("start kvsim with --timeout D, or with --set NAME=VALUE for a setting of the store")
-        .summary("Shows the settings, or changes one on all nodes: cache-entries, sync, capacity, queue, shed, hedge or timeout. The values are those of the flags of kvsim. config vnodes N plays the session again with N virtual nodes per node; that needs a cluster in memory (kvsim --ephemeral).")
+        .summary("Shows the settings, or changes one on all nodes: cache-entries, sync, capacity, queue, shed, hedge or timeout. The values are those of the flags of kvsim. config vnodes N plays the session again with N virtual nodes per node; a data directory from an earlier session keeps its ring.")
         .example("config cache-entries 3")
         .build(config),
     command(Time, "clock", Need::Time, Looks, "show the virtual time", &[])

@@ -2,18 +2,21 @@
 //!
 //! `config vnodes` is no entry of the undo log, since all entries have run on the present ring. The session keeps the
 //! earlier rings beside the log, and `back` returns to one by another replay.
+//!
+//! On another ring the same commands may end differently: a put may find two dead replicas. So a session with a data
+//! directory is played in memory first, and replaces the files only if every key has the value that it has now.
 
 use std::mem;
 
 use super::{Picture, SimSession};
 use crate::api::recording::{RecordedEvent, Transcript};
-use crate::api::{Setting, SettingChange};
+use crate::api::{CopyState, Setting, SettingChange};
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::numbers::{counted, duration_literal, timespan};
-use crate::command::{CommandError, ProgressFn, Response, UsageError};
+use crate::command::{CommandError, ProgressFn, Response, UsageError, escape};
 use crate::shell::Printer;
 use crate::shell::undo::UndoEntry;
-use crate::types::Time;
+use crate::types::{Key, Time};
 
 /// A course of the session that was left.
 pub struct Branch {
@@ -104,7 +107,7 @@ impl SimSession {
 
     /// Moves the page's sliders: the session begins anew with this ring. After an error nothing is changed.
     pub fn replay_with(&mut self, vnodes: u16, replicas: u8) -> Result<(), CommandError> {
-        *self = *self.replayed(vnodes, replicas, self.undo.entries.len())?;
+        *self = *self.replayed(vnodes, replicas, self.undo.entries.len()).map_err(for_another_ring)?;
         // The new script names the ring in its first line, so it has no `config vnodes` to undo.
         self.earlier_rings.clear();
         Ok(())
@@ -114,7 +117,8 @@ impl SimSession {
     pub fn set_vnodes(&mut self, vnodes: u16, text: &str) -> Result<Response, CommandError> {
         let old = self.cluster.config().vnodes;
         let (members, share_before) = (self.cluster.members(), largest_share(&self.cluster));
-        self.change_ring(vnodes, self.undo.entries.len())?;
+        let had_requests = !self.cluster.requests_in_flight().is_empty();
+        self.change_vnodes(vnodes).map_err(for_another_ring)?;
 
         if self.earlier_rings.len() == MAX_EARLIER_RINGS {
             self.earlier_rings.remove(0);
@@ -129,7 +133,36 @@ impl SimSession {
             let now = self.cluster.members().join(", ");
             change.notes.push(format!("note: a ring change has ended differently this time. The nodes are: {now}."));
         }
+        if had_requests {
+            change.notes.push("note: the read that was in flight is dropped.".to_owned());
+        }
+        if self.undo.has_directory() {
+            change.notes.push("note: the data directory now has this ring, also in later sessions.".to_owned());
+        }
         Ok(Response::Replayed { change, commands, largest_share: [share_before, largest_share(&self.cluster)] })
+    }
+
+    /// Goes on with a replay of the whole session on another ring, unless a data directory would lose anything by it.
+    fn change_vnodes(&mut self, vnodes: u16) -> Result<(), CommandError> {
+        let refusal = |why, remedy| Err(CommandError::CannotChangeRing { why, remedy });
+        if self.undo.has_inherited_data() {
+            return refusal("the data directory is from an earlier session, and keeps its ring".to_owned(), IN_MEMORY);
+        }
+        if self.undo.has_directory()
+            && let Some(node) = self.cluster.world().down_nodes().first()
+        {
+            let why = format!("{node} is down, and may have data that the directory would lose");
+            return refusal(why, "restart every node that is down, then change the ring");
+        }
+
+        let new = self.replayed(vnodes, self.cluster.config().replicas, self.undo.entries.len())?;
+        if self.undo.has_directory()
+            && let Some(key) = differing_key(&self.cluster, &new.cluster)
+        {
+            let why = format!("'{}' would not keep its value in the data directory", escape::abbreviated(key.bytes()));
+            return refusal(why, IN_MEMORY);
+        }
+        self.go_on_with(new)
     }
 
     /// Undoes the last `count` changes, each `config vnodes` among them. Returns the commands that are undone.
@@ -164,14 +197,26 @@ impl SimSession {
 
     /// Keeps each `config vnodes` behind the entries that are left after a `goto`. That moves time, and leaves the ring.
     pub(super) fn keep_rings(&mut self) {
+        // A write that is stopped can run on no other ring, so `back` must undo it before the ring.
+        let kept = self.undo.first_stopped_write().unwrap_or(self.undo.entries.len());
         for ring in &mut self.earlier_rings {
-            ring.entries = ring.entries.min(self.undo.entries.len());
+            ring.entries = ring.entries.min(kept);
         }
     }
 
-    /// Goes on with a replay of the first `count` entries on another ring. The script goes on too.
+    /// Goes on with a replay of the first `count` entries on another ring.
     fn change_ring(&mut self, vnodes: u16, count: usize) -> Result<(), CommandError> {
-        let mut new = self.replayed(vnodes, self.cluster.config().replicas, count)?;
+        let new = self.replayed(vnodes, self.cluster.config().replicas, count)?;
+        self.go_on_with(new)
+    }
+
+    /// Replaces the session by one in memory. The script and the data directory go on.
+    fn go_on_with(&mut self, mut new: Box<SimSession>) -> Result<(), CommandError> {
+        if self.undo.has_directory() {
+            self.undo.hand_over_directory(&mut new.undo, &mut self.cluster)?;
+            self.cluster.set_transcript(new.cluster.transcript(), u64::MAX);
+            mem::swap(&mut self.cluster, &mut new.cluster);
+        }
         new.script = mem::take(&mut self.script);
         *self = *new;
         Ok(())
@@ -179,7 +224,7 @@ impl SimSession {
 
     /// Returns a new session in memory that has run the first `count` entries with another ring.
     fn replayed(&self, vnodes: u16, replicas: u8, count: usize) -> Result<Box<SimSession>, CommandError> {
-        let (config, commands) = self.undo.commands(self.cluster.now())?;
+        let (config, commands) = self.undo.commands(count, self.cluster.now())?;
         let (mut new, _) = SimSession::open(ClusterConfig { vnodes, replicas, ..config }, Backing::Memory)?;
         new.set_interrupt(&self.undo.interrupt);
         new.title.clone_from(&self.title);
@@ -189,7 +234,7 @@ impl SimSession {
         lesson.retain(|(_, timed)| is_lesson_text(&timed.event));
         // The new index of each entry. A command that is refused this time makes none.
         let mut indices = Vec::new();
-        let mut commands = commands.into_iter().take(count);
+        let mut commands = commands.into_iter();
         for index in 0..=count {
             indices.push(new.undo.entries.len());
             if index == self.undo.checkpoint {
@@ -226,10 +271,30 @@ fn is_lesson_text(event: &RecordedEvent) -> bool {
     matches!(event, RecordedEvent::Say { .. } | RecordedEvent::Question(_) | RecordedEvent::Exercise { .. })
 }
 
+/// Rewords an error of going back for a user who has asked for another ring.
+fn for_another_ring(error: CommandError) -> CommandError {
+    match error {
+        CommandError::CannotUndo { why, remedy } => CommandError::CannotChangeRing { why, remedy },
+        other => other,
+    }
+}
+
+/// Returns a key whose newest value is not the same in both clusters, or cannot be read on one of its replicas.
+fn differing_key(old: &Cluster, new: &Cluster) -> Option<Key> {
+    let newest = |cluster: &Cluster, key: &Key| {
+        let copies = cluster.copies_of(key.bytes()).ok()?;
+        let is_known = copies.iter().all(|copy| copy.state != CopyState::Unknown);
+        is_known.then(|| copies.into_iter().max_by_key(|copy| copy.version).and_then(|copy| copy.value))
+    };
+    let mut keys = [old, new].into_iter().flat_map(|cluster| cluster.world().stored_keys().keys);
+    keys.find(|key| newest(old, key).is_none_or(|value| newest(new, key) != Some(value)))
+}
+
 fn largest_share(cluster: &Cluster) -> f64 {
     cluster.ring().owners.iter().map(|owner| owner.primary).fold(0.0, f64::max)
 }
 
+const IN_MEMORY: &str = "type exit, and run kvsim --ephemeral for a cluster in memory";
 /// `back` undoes at most so many `config vnodes`.
 const MAX_EARLIER_RINGS: usize = 1_000;
 
@@ -257,6 +322,21 @@ mod tests {
         assert_eq!(session.cluster.config().vnodes, 4);
         assert_eq!(session.undo_changes(2, &mut |_| Ok(())).unwrap(), ["config vnodes 4", "put b 1"]);
         assert_eq!((session.cluster.config().vnodes, session.cluster.now()), (1, Time(2_000)));
+    }
+
+    #[test]
+    fn back_undoes_stopped_write_before_ring() {
+        let mut session = session();
+        run(&mut session, "put a 1");
+        session.set_vnodes(4, "config vnodes 4").unwrap();
+        run(&mut session, "goto 1us");
+
+        let error = session.set_vnodes(8, "config vnodes 8").unwrap_err().to_string();
+        assert!(error.contains("on another ring: 'put a 1' was stopped") && error.contains("type back"), "{error}");
+        for undone in ["put a 1", "config vnodes 4"] {
+            assert_eq!(session.undo_changes(1, &mut |_| Ok(())).unwrap(), [undone]);
+        }
+        session.set_vnodes(8, "config vnodes 8").unwrap();
     }
 
     #[test]

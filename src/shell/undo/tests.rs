@@ -290,7 +290,7 @@ fn stopped_waits_can_run_on_another_cluster() {
         world.run_all(&["kill node2", line]);
         let now = Time(world.cluster.now().0 - 1);
         world.go_to(now.0);
-        let (_, commands) = world.undo.commands(now).unwrap();
+        let (_, commands) = world.undo.commands(2, now).unwrap();
         assert!(commands[1].0.starts_with("advance "), "{line}");
     }
 }
@@ -370,6 +370,23 @@ fn failed_replay_changes_nothing() {
     world.run("put c 3").unwrap();
     drop(world);
     assert_eq!(World::in_directory(Some(folder.path())).cluster.count(), 3);
+}
+
+#[test]
+fn failed_hand_over_keeps_the_directory() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut world = World::in_directory(Some(folder.path()));
+    world.run_all(&["put a 1", "put b 2"]);
+    let before = contents(&world, folder.path());
+    let mut other = World::new();
+    other.run_all(&["put c 3"]);
+    other.undo.entries[0].hash ^= 1;
+
+    assert!(world.undo.hand_over_directory(&mut other.undo, &mut world.cluster).is_err());
+    assert!(contents(&world, folder.path()) == before);
+    assert_eq!(world.back(1), ["put b 2"]);
+    drop(world);
+    assert_eq!(World::in_directory(Some(folder.path())).cluster.count(), 1);
 }
 
 /// A command that is left out of the undo log must change nothing: `check` once did.
