@@ -44,14 +44,18 @@ fn chapters(seed: &str) -> Vec<String> {
     all.split("\n--- ").skip(1).map(str::to_owned).collect()
 }
 
-/// The prompt below a chapter needs a line too. The whole demo is limited to 7 chapters and 1,150 words.
+/// A screen has 24 rows, and an empty line and the prompt follow each chapter. The whole demo is limited to 7 chapters and
+/// 1,150 words.
 #[test]
 #[ignore = "slow"]
 fn chapters_fit_one_screen() {
     let chapters = chapters("1");
     assert!(chapters.len() <= 7 && chapters.concat().split_whitespace().count() <= 1_150);
     for chapter in chapters {
-        assert!(chapter.lines().count() < 24 && chapter.lines().all(|line| line.chars().count() <= 80), "{chapter}");
+        assert!(
+            chapter.trim_end().lines().count() <= 22 && chapter.lines().all(|line| line.chars().count() <= 80),
+            "{chapter}"
+        );
         assert!(!chapter.contains("tip:") && !chapter.contains("KV-E"), "{chapter}");
     }
 }
