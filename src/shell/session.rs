@@ -716,6 +716,9 @@ impl Session {
             self.failures += 1;
             self.output.failure(name, &error, context.number);
         }
+        if matches!(context.origin, LineOrigin::User | LineOrigin::Page) {
+            self.correct_hint(&error)?;
+        }
         if error.code() != Some(ErrorCode::StepFailed) {
             self.note_if_spoiled();
         }

@@ -2,8 +2,9 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
 
-use std::fs;
+use std::{fs, slice};
 
+use kvsim::internals::command::{SPECS, find_spec};
 use kvsim::internals::shell::{ChapterStep, lessons};
 
 use crate::cli::{kvsim, run, text};
@@ -14,7 +15,7 @@ pub(crate) const SOLUTIONS: [(&str, &str); 19] = [
     ("config vnodes 32", "config vnodes 4"),
     ("addnode small --weight 0.1", "addnode node4"),
     ("mget c a; get d", "get d; get a"),
-    ("put apple blue; advance 1s", "put apple blue"),
+    ("config sync never; config sync always", "config sync never"),
     ("consistency one; put pear 1", "restart node1; put apple green"),
     ("kill node4; kill node3", "kill node4; kill node1"),
     (
@@ -53,8 +54,8 @@ const LAZY_SOLUTIONS: [(usize, &str); 22] = [
     (3, "config vnodes 1; addnode node4"),
     (4, "config cache-entries 9; get d"),
     (4, "mget a b c d; mget a d"),
-    (5, "config sync always"),
-    (5, "config sync never; put apple blue; advance 50ms"),
+    (5, "put apple blue; advance 1s"),
+    (5, "put apple blue; config sync never"),
     (6, "put apple green"),
     (8, "skew node2 -1s; get apple --via node2 --consistency one"),
     (9, "put apple 1 --via node1 --consistency one; put apple 2 --via node3 --consistency one; advance 1s"),
@@ -195,6 +196,70 @@ fn transfer_keeps_its_sum_wherever_the_coordinator_dies() {
     }
 }
 
+/// After each slip the student tries the right solution. It must work, or the lesson must have named a way out.
+#[test]
+#[ignore = "slow"]
+fn slip_in_transfer_is_no_silent_dead_end() {
+    const RIGHT: &str = "explain commit; goto 10013672us; kill node2";
+    for slip in ["commit; kill node1", "kill node2", "put ann 50", "comit", "abort", "advance 1s"] {
+        let output = played(&format!("lesson 16; c; {slip}; {RIGHT}")).replace('\n', " ");
+        let (_, reaction) = output.split_once("[type commands;").unwrap();
+        assert!(reaction.contains("=> Solved.") || reaction.contains("again to start over"), "{slip}: {reaction}");
+    }
+    assert!(played(&format!("lesson 16; c; comit; commit; again; {RIGHT}")).contains("=> Solved."));
+    assert!(played(&format!("lesson 16; c; comit; back; {RIGHT}")).contains("=> Solved."));
+}
+
+#[test]
+fn exercise_corrects_hint_that_it_would_refuse() {
+    let lesson = "begin; put a 1\n# exercise: Commit.\n# allowed: commit\n# goal: commits = 1\n";
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join("own"), lesson).unwrap();
+    let output = kvsim(folder.path()).args(["-c", "lesson own; oops; commit"]).output().unwrap();
+    assert!(text(&output.stderr).contains("t1 cannot commit: undo that step with back"), "{output:?}");
+    assert_eq!(text(&output.stdout).matches("does not allow begin. To start over").count(), 1, "{output:?}");
+}
+
+/// A lesson once recommended a command line that kvsim refused.
+#[test]
+fn lessons_name_only_commands_that_exist() {
+    let texts = lessons().into_iter().flat_map(|lesson| lesson.steps).flat_map(|step| match step {
+        ChapterStep::Exercise(exercise) => vec![exercise.text, exercise.hint],
+        ChapterStep::Question(question) => vec![question.text, question.why],
+        step => step.paragraphs(),
+    });
+    let folder = tempfile::tempdir().unwrap();
+    for text in texts {
+        for command in text.split('`').skip(1).step_by(2).flat_map(|quoted| quoted.split("; ")) {
+            let words = Vec::from_iter(command.split(' '));
+            if words[0] == "kvsim" {
+                assert!(kvsim(folder.path()).args(&words[1..]).output().unwrap().status.success(), "{command}");
+                continue;
+            }
+            // A flag that stands alone may belong to any command.
+            let specs = if words[0].starts_with("--") { SPECS } else { slice::from_ref(find_spec(words[0]).unwrap()) };
+            for flag in words.iter().filter(|word| word.starts_with("--")) {
+                assert!(specs.iter().flat_map(|spec| spec.flags).any(|known| known.name == *flag), "{command}");
+            }
+        }
+    }
+}
+
+/// The conclusion speaks of the same five nodes, so no other nodes may solve the exercise.
+#[test]
+fn virtual_nodes_conclusion_needs_virtual_nodes() {
+    let output = played("lesson 2; a; addnode c; removenode node1; config vnodes 2");
+    assert!(output.matches("is not allowed").count() == 2 && !output.contains("Solved"), "{output}");
+    let output = played("lesson 2; a; config vnodes 64");
+    assert!(output.contains("5 nodes, 64 virtual nodes each") && !output.contains("0 commands"), "{output}");
+}
+
+#[test]
+fn cache_goal_is_a_plain_sentence() {
+    let (_, output) = mark("# exercise: Read.\n# goal: cached a on node2 = yes\n", "put a 1");
+    assert!(output.contains("missing: a must be in the cache of node2\n"), "{output}");
+}
+
 /// Time stands still at the prompt. A student who follows a hint without that step sees nothing happen.
 #[test]
 fn hints_name_the_advance_of_their_solution() {
@@ -297,6 +362,7 @@ fn goal_measures_track_cluster_state() {
         ("seconds >= 2", "advance 2s"),
         ("cache_misses >= 1", "get b"),
         ("cached apple on node2 = yes", "put apple 1; get apple"),
+        ("sync = never", "config sync never"),
         ("terms >= 1", "kill node1; advance 9s"),
         ("faults = 2", "drop 1%; slow node1 2x"),
     ] {
@@ -315,6 +381,7 @@ fn invalid_lesson_reports_its_error() {
         ("# exercise: x\n", "needs a `# goal:`"),
         ("# exercise: x\n# goal: luck > 1\n", "line 2: there is no measure 'luck'"),
         ("# exercise: x\n# goal: nodes = many\n", "'many' is not a number"),
+        ("# exercise: x\n# goal: cached a on node1 > 1\n", "ends with = yes or = no"),
         ("# exercise: x\n# goal: nodes\n", "a goal is a measure"),
         ("# exercise: x\n# allowed: fly\n", "there is no command 'fly'"),
         ("# question: x\n# wrong: a\n# wrong: b\n", "needs one `# right:`"),

@@ -37,6 +37,9 @@ pub(super) fn replayed(out: &mut TextWriter, change: &SettingChange, commands: u
     if now > 0.0 {
         out.line(&format!("the largest share of the ring is {} (was {})", percent(now), percent(before)));
     }
+    if commands == 0 {
+        return out.dim("ring draws the new ring");
+    }
     out.dim(&format!("played {} again on a new cluster; ring draws it", counted(commands as u64, "command")));
 }
 

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
-use crate::api::{InFlightReport, LogRecord, OperationKind};
+use crate::api::{InFlightReport, OperationKind};
 use crate::cluster::Cluster;
 use crate::command::escape;
 use crate::protocol::hints::HintOutcome;
@@ -36,8 +36,8 @@ enum Measure {
     Value(String, String),
     /// Whether a key (first) is in the cache of a node (second).
     Cached(String, String),
-    /// The number of writes in the log of a node that a power loss could take.
-    Unsynced(String),
+    /// The policy for syncing logs.
+    Sync,
 }
 
 /// The name of a counter in a goal, the things that it counts, and its value.
@@ -111,12 +111,8 @@ impl ExerciseGoal {
             ["faults"] => gauge("active faults", |cluster| cluster.faults().len()),
             ["orphaned_commits"] => gauge("commits that have an intent and a dead coordinator", orphaned_commits),
             ["seconds"] => (Measure::Seconds, "number of virtual seconds that have passed".to_owned()),
-            ["unsynced", "on", node] => {
-                (Measure::Unsynced(node.to_owned()), format!("number of unsynced writes on {node}"))
-            }
-            ["cached", key, "on", node] => {
-                (Measure::Cached(key.to_owned(), node.to_owned()), format!("answer to \"does {node} cache {key}?\""))
-            }
+            ["sync"] => (Measure::Sync, "sync policy".to_owned()),
+            ["cached", key, "on", node] => return ExerciseGoal::cached(key, node, comparison, wanted),
             ["moved"] => (Measure::Moved, "share of moved copies".to_owned()),
             ["largest_share"] => (Measure::LargestShare, "largest share of the ring".to_owned()),
             ["goodput"] => (Measure::Goodput, "successes per second of the last clients".to_owned()),
@@ -137,6 +133,20 @@ impl ExerciseGoal {
         })
     }
 
+    fn cached(key: &str, node: &str, comparison: &str, wanted: &str) -> Result<ExerciseGoal, String> {
+        let must = match (comparison, wanted) {
+            ("=", "yes") => "must",
+            ("=", "no") => "must not",
+            _ => return Err("a goal on a cache ends with = yes or = no".to_owned()),
+        };
+        Ok(ExerciseGoal {
+            text: format!("{key} {must} be in the cache of {node}"),
+            measure: Measure::Cached(key.to_owned(), node.to_owned()),
+            accepts: Ordering::is_eq,
+            wanted: wanted.to_owned(),
+        })
+    }
+
     /// Returns `None` if the goal is reached. Otherwise returns the goal, and the value that the cluster has.
     pub fn unmet(&self, cluster: &Cluster, baseline: &Baseline) -> Option<String> {
         let value = self.measure.value(cluster, baseline);
@@ -152,15 +162,24 @@ impl ExerciseGoal {
             return None;
         }
 
-        let nothing =
-            if matches!(self.measure, Measure::Value(..)) { "the node is down, or still writing" } else { "none" };
-        Some(format!("{} (now: {})", self.text, value.as_deref().unwrap_or(nothing)))
+        let now = match (&self.measure, value.as_deref()) {
+            // Its text already says that the opposite is the case.
+            (Measure::Cached(..), Some(_)) => return Some(self.text.clone()),
+            (_, Some(value)) => value,
+            (Measure::Value(..), None) => "the node is down, or still writing",
+            (Measure::Cached(..), None) => "the node is down",
+            (_, None) => "none",
+        };
+        Some(format!("{} (now: {now})", self.text))
     }
 }
 
 impl Measure {
     fn is_number(&self) -> bool {
-        !matches!(self, Measure::Leader | Measure::Primary(_) | Measure::Value(..) | Measure::Cached(..))
+        !matches!(
+            self,
+            Measure::Sync | Measure::Leader | Measure::Primary(_) | Measure::Value(..) | Measure::Cached(..)
+        )
     }
 
     /// Returns the present value. There is none without a leader, or on a node that is not running.
@@ -172,12 +191,7 @@ impl Measure {
             }
             Measure::Gauge(gauge) => gauge(cluster).to_string(),
             Measure::Seconds => format!("{:.3}", cluster.now().since(baseline.time).as_micros() as f64 / 1e6),
-            Measure::Unsynced(node) => {
-                // The node's own records do not count: one of its clock follows each `advance`.
-                let log = cluster.log_of(node, usize::MAX).ok()?;
-                let writes = log.tail.iter().filter(|(record, _)| matches!(record, LogRecord::Write(..)));
-                writes.filter(|(record, _)| record.sequence() > log.progress.synced).count().to_string()
-            }
+            Measure::Sync => cluster.config().sync.name().to_owned(),
             Measure::Cached(key, node) => {
                 let shards = cluster.cache_of(node, usize::MAX).ok()?.shards;
                 let mut values = shards.iter().flat_map(|shard| &shard.newest);

@@ -4,14 +4,14 @@
 //! A lesson plays its steps up to a question or an exercise, and then the session reads lines as always. So it works in
 //! the same way at the prompt, in a pipe and in the browser. The demo is a lesson that never waits within a chapter.
 
-use std::mem;
 use std::rc::Rc;
+use std::{io, mem};
 
 use super::{Flow, LineContext, LineOrigin, Session, Subject};
 use crate::api::Error;
 use crate::api::recording::{QuizQuestion, RecordedEvent};
 use crate::cluster::{Backing, Cluster, ClusterConfig};
-use crate::command::grammar::{TimeCommand, TransactionCommand};
+use crate::command::grammar::{self, TimeCommand, TransactionCommand};
 use crate::command::wrap::fold;
 use crate::command::{Command, CommandError, Effect, ParsedCommand, Response, UsageError};
 use crate::shell::demo::{self, Baseline, Chapter, ChapterStep as Step, Exercise, LESSON_SEED, MAX_WIDTH, NextChapter};
@@ -399,6 +399,28 @@ impl Session {
         let has_other_form = exercise.allowed.iter().any(|allowed| allowed.name == name);
         let place = if has_other_form { "this form in this exercise" } else { "this exercise" };
         Err(UsageError::NotHere { command: name, place, instead })
+    }
+
+    /// Returns true if an open exercise refuses the command `name` in every form.
+    pub(super) fn exercise_refuses(&self, name: &str) -> bool {
+        // An alias such as `set` is more often a word of a sentence.
+        let spec = grammar::find(name).filter(|spec| spec.name == name);
+        let (Some(exercise), Some(spec)) = (self.exercise(), spec) else { return false };
+        let is_listed = exercise.allowed.is_empty() || exercise.allowed.iter().any(|allowed| allowed.name == spec.name);
+        !is_listed && matches!(spec.effect, Effect::Reads | Effect::Writes)
+    }
+
+    /// Names the way out if the hint of an error has advised a command that the exercise refuses.
+    pub(super) fn correct_hint(&mut self, error: &CommandError) -> io::Result<()> {
+        let Some(hint) = self.exercise().and_then(|_| error.diagnostic().hint) else { return Ok(()) };
+        // A hyphen does not end a word: a flag such as `--consistency` is not the command of that name.
+        let Some(name) = hint.split([' ', ',', ';', ':']).find(|word| self.exercise_refuses(word)) else {
+            return Ok(());
+        };
+        match self.say(&format!("This exercise does not allow {name}. To start over, type again.")) {
+            Err(CommandError::Output(error)) => Err(error),
+            _ => Ok(()),
+        }
     }
 
     fn reset_attempt(&mut self) {

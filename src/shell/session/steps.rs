@@ -97,11 +97,15 @@ impl Session {
 
     /// Tells the user if the current transaction is spoiled. The hint of the step's own error does not know that.
     pub(super) fn note_if_spoiled(&mut self) {
-        let undo = if self.subject.simulated().is_some() { ", or undo that step with back" } else { "" };
+        let remedy = match self.subject.simulated().is_some() {
+            _ if self.exercise_refuses("abort") => "undo that step with back",
+            true => "abort it, or undo that step with back",
+            false => "abort it",
+        };
         if let Some(open) = self.subject.transactions()
             && let (Some(name), Some(_)) = (open.current(), open.failed_step())
         {
-            self.output.note(&format!("a step has failed, so {name} cannot commit: abort it{undo}"));
+            self.output.note(&format!("a step has failed, so {name} cannot commit: {remedy}"));
         }
     }
 }
