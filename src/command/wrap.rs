@@ -4,21 +4,18 @@ use console::measure_text_width;
 
 use super::escape;
 
-/// Breaks `text` between words into lines of at most `width` characters. Indents the lines after the first.
+/// Breaks `text` between words into lines of at most `width` columns. Indents the lines after the first.
 ///
-/// Keeps runs of spaces within a line. Never breaks a word, or a number from its `%`.
+/// Keeps runs of spaces within a line. Never breaks a word, or a number from its `%`: a longer one ends its line.
 pub fn fold(text: &str, width: usize, indent: usize) -> Vec<String> {
     let mut lines = Vec::new();
     let mut rest = text.to_owned();
-    while let Some((end, c)) = rest.char_indices().nth(width) {
-        // The first character beyond the width is included: if it is a space, the line is exactly full.
-        let start = rest.get(..end + c.len_utf8()).unwrap_or_default();
-        let mut spaces = start.rmatch_indices(' ').map(|(at, _)| at);
-        let Some(at) = spaces.find(|at| !rest[at + 1..].starts_with('%')) else { break };
+    while let Some(edge) = first_beyond(&rest, width) {
         // A break within the indent would not shorten the rest, and the loop would never end.
-        if at <= indent {
-            break;
-        }
+        let spaces = rest.match_indices(' ').map(|(at, _)| at);
+        let mut breaks = spaces.filter(|at| *at > indent && !rest[at + 1..].starts_with('%'));
+        // If the first character beyond the width is a space, the line is exactly full.
+        let Some(at) = breaks.clone().take_while(|at| *at <= edge).last().or_else(|| breaks.next()) else { break };
 
         let tail = rest.split_off(at);
         lines.push(rest);
@@ -26,6 +23,15 @@ pub fn fold(text: &str, width: usize, indent: usize) -> Vec<String> {
     }
     lines.push(rest);
     lines
+}
+
+/// Returns the offset of the first character that does not fit into `width` columns.
+fn first_beyond(text: &str, width: usize) -> Option<usize> {
+    let mut columns = 0;
+    text.char_indices().find_map(|(at, letter)| {
+        columns += if letter.is_ascii() { 1 } else { measure_text_width(letter.encode_utf8(&mut [0; 4])) };
+        (columns > width).then_some(at)
+    })
 }
 
 /// Joins `items` with `separator` after `prefix`, on lines of at most `width` bytes where the items allow it.

@@ -410,19 +410,35 @@ fn clear_data_requires_confirmation() {
     assert_eq!(leave(terminal), 0);
 }
 
+/// Runs the program to its end on a terminal of this width. Returns what it has printed, and its exit code.
+fn in_columns(folder: &Path, columns: &str, arguments: &[&str]) -> (String, i32) {
+    let mut command = Command::new("sh");
+    // The terminal gets a size of its own while the shell starts: it waits for that.
+    let resized = format!("read -r go && stty cols {columns} && exec \"$0\" \"$@\"");
+    command.args(["-c", &resized, env!("CARGO_BIN_EXE_kvsim")]).args(arguments);
+    let mut terminal = on_terminal(folder, command);
+    terminal.send("\r").expect("a key");
+    rest_of(terminal)
+}
+
+#[test]
+fn answers_fit_40_columns() {
+    let commands = "config; config capacity 100; clients --rate 50 --every 500ms; advance 2s; explain put a 1; \
+                    explain get a; begin; incr b; incr c; explain commit; log node1; cache node2";
+    let (text, code) = in_columns(temporary().path(), "40", &["-c", commands]);
+    assert_eq!(code, 0, "{text}");
+    // A spinner may have been on the line before.
+    let mut lines = text.lines().filter(|line| !line.contains('\x1b'));
+    assert_eq!(lines.find(|line| line.trim_end().chars().count() > 40), None);
+}
+
 #[test]
 fn script_tables_fit_terminal_width() {
     let folder = temporary();
     fs::write(folder.path().join("script"), "put a 1; metrics").expect("a file");
     for (columns, has_all) in [("40", false), ("80", true), ("200", true)] {
         for arguments in [["-c", "put a 1; metrics"], ["run", "script"]] {
-            let mut command = Command::new("sh");
-            // The terminal gets a size of its own while the shell starts: it waits for that.
-            let resized = format!("read -r go && stty cols {columns} && exec \"$0\" \"$@\"");
-            command.args(["-c", &resized, env!("CARGO_BIN_EXE_kvsim")]).args(arguments);
-            let mut terminal = on_terminal(folder.path(), command);
-            terminal.send("\r").expect("a key");
-            let (text, code) = rest_of(terminal);
+            let (text, code) = in_columns(folder.path(), columns, &arguments);
             assert_eq!(code, 0, "{text}");
             let header = text.lines().find(|line| line.starts_with("op ")).unwrap_or_default();
             assert_eq!(header.trim_end().ends_with("max"), has_all, "{columns} columns: {text}");

@@ -7,3 +7,14 @@ fn wrapping_keeps_percent_sign_with_number() {
     assert_eq!(fold("39.9 %)", 5, 0), ["39.9 %)"], "too narrow for both");
     assert_eq!(fold("a b", 2, 0), ["a", "b"]);
 }
+
+#[test]
+fn wrapping_counts_columns() {
+    assert_eq!(fold("日本 日本 日本", 9, 0), ["日本 日本", "日本"]);
+    assert_eq!(fold("e\u{301}e\u{301} ab", 5, 0).len(), 1, "an accent takes no column");
+}
+
+#[test]
+fn wrapping_goes_on_after_long_word() {
+    assert_eq!(fold("a abcdefgh b c d e", 5, 0), ["a", "abcdefgh", "b c d", "e"]);
+}
