@@ -6,7 +6,7 @@ use kvsim::internals::api::{Fault, FaultInjection, Latency};
 use kvsim::internals::cluster::Rig;
 use kvsim::internals::node::{ClientAnswer, ClientOp};
 use kvsim::internals::protocol::{
-    FailureReason, MAX_NEW_VERSIONS, MissingReplicas, NodeList, Outcome, TaskId, Unavailable,
+    FailureReason, MAX_NEW_VERSIONS, MissingReplicas, NodeList, Outcome, Refusal, TaskId, Unavailable,
 };
 use kvsim::internals::ring::Need;
 use kvsim::simulator::{HealScope, Violation};
@@ -205,6 +205,47 @@ fn short_fault_excuses_no_timeout() {
     ));
     assert!(!is_excused(|cluster| _ = cluster.slow("a", 20.0), Duration::from_millis(900)));
     assert!(is_excused(|cluster| _ = cluster.slow("a", 21.0), Duration::from_millis(900)));
+}
+
+/// After a short partition a put must succeed by a re-send, unless old answers make its replicas look busy.
+#[test]
+#[ignore = "slow"]
+fn late_answers_excuse_only_resends() {
+    let is_excused = |is_cut: bool, age_ms: u64, arrives_before_put: bool| {
+        let (mut cluster, mut answer) = decided(put(), |_, _, _| {});
+        answer.outcome = timed_out();
+        let deliver_old_answers = |cluster: &mut Cluster| {
+            with_watcher(cluster, |watcher, world| {
+                let sent = world.monotonic().minus(Duration::from_millis(age_ms));
+                let request_id =
+                    RequestId::Task { run: RunId(0), task: TaskId(0), operation: answer.operation, attempt: 0, sent };
+                for replica in answer.planned.replicas.as_slice().iter().filter(|replica| **replica != A) {
+                    let body = Body::Answer(Err(Refusal::Stopped));
+                    watcher.note_if_late(world, &Envelope { request_id, ..envelope(*replica, A, body) });
+                }
+            });
+        };
+
+        if arrives_before_put {
+            deliver_old_answers(&mut cluster);
+        }
+        cluster.advance(Duration::from_millis(1));
+        if is_cut {
+            cluster.partition(&[vec!["a"], vec!["b", "c"]], false).unwrap();
+        }
+        let started = cluster.now();
+        cluster.advance(Duration::from_millis(400));
+        cluster.heal(HealScope::All);
+        if !arrives_before_put {
+            deliver_old_answers(&mut cluster);
+        }
+        cluster.advance(Duration::from_millis(600));
+        !is_unavailable(&mut cluster, &answer, started, &[])
+    };
+    assert!(is_excused(true, 501, false));
+    assert!(!is_excused(true, 500, false), "these answers are not late");
+    assert!(!is_excused(true, 501, true), "the late answers have ended before the put");
+    assert!(!is_excused(false, 501, false), "its first requests could get through");
 }
 
 /// Returns true if AV-1 reports a put that ends now, and of which a floor has just `refused` these versions.
