@@ -56,7 +56,11 @@ impl FileAccess {
                 (true, _) => Ok(()),
             };
             let name = escape::abbreviated(path.as_os_str().as_encoded_bytes());
-            let remedy = |rule| if rule == ONLY_NEW_FILES { EXISTING_FILE_HINT } else { TRUST_HINT };
+            let remedy = |rule| match rule {
+                ONLY_NEW_FILES if parsed.spec.name == "save" => EXISTING_SAVE_HINT,
+                ONLY_NEW_FILES => EXISTING_FILE_HINT,
+                _ => TRUST_HINT,
+            };
             checked.map_err(|rule| CommandError::file(&name, rule, "the command was not run", remedy(rule)))?;
         }
         Ok(())
@@ -185,7 +189,8 @@ fn has_hidden_flag(_: &Path) -> bool {
 
 const ONLY_NEW_FILES: &str = "the file exists, and a script may only create new files";
 /// Trust alone would not help: `dump` never overwrites.
-const EXISTING_FILE_HINT: &str = "remove the file, or choose another name; save --yes overwrites it only with --trust";
+const EXISTING_FILE_HINT: &str = "remove the file, or choose another name";
+const EXISTING_SAVE_HINT: &str = "remove the file, or choose another name; save --yes overwrites it only with --trust";
 /// The hint for a file that a script may not use.
 pub(super) const TRUST_HINT: &str = "if you trust the script, start kvsim with --trust";
 /// The limit of a file that is read whole. It holds a few million latencies, or the longest lesson.

@@ -53,7 +53,7 @@ pub fn cache_entries(text: &str) -> Result<usize, &'static str> {
 /// Parses the timeout of a request.
 pub fn timeout(text: &str) -> Result<Duration, String> {
     let timeout = units::duration(text).filter(|time| (Duration::from_micros(1)..=MAX_TIMEOUT).contains(time));
-    timeout.ok_or_else(|| format!("expected {}, above zero and at most 1h", units::DURATION_FORM))
+    timeout.ok_or_else(|| "expected a duration from 1us to 1h (10ms, 1s)".to_owned())
 }
 
 /// Parses a number of virtual nodes.

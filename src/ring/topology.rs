@@ -281,6 +281,11 @@ impl Topology {
         self.ring().ranges().filter(move |(_, owners)| !owners.contains(node)).map(|(range, _)| range)
     }
 
+    /// Returns true if each key is stored on only one node.
+    pub fn has_single_copies(&self) -> bool {
+        self.record.copies == 1 || self.record.members.len() == 1
+    }
+
     /// Returns every node of both rings once, by number. A node whose weight changes appears with its old weight.
     pub fn nodes(&self) -> Vec<Member> {
         let mut nodes: Vec<Member> = self.record.everyone().cloned().collect();

@@ -44,7 +44,7 @@ const SCRIPT: &str = "../course/script";
 
 /// Counts the refusals in an output, whose lines may be folded.
 fn refusals(output: &str) -> usize {
-    output.matches("--trust").count()
+    output.lines().filter(|line| line.contains("--trust") || line.ends_with("choose another name")).count()
 }
 
 fn count_files(dir: &Path) -> usize {
@@ -82,6 +82,15 @@ fn script_cannot_read_outside_sandbox() {
 }
 
 /// A script cannot create hidden files or overwrite files either.
+#[test]
+fn only_save_is_told_of_overwriting() {
+    let home = Home::new();
+    for (command, is_told) in [("save old.html", true), ("dump old.html", false)] {
+        let output = home.run(&["run", SCRIPT], command);
+        assert!(output.contains("choose another name") && output.contains("save --yes") == is_told, "{output}");
+    }
+}
+
 #[test]
 fn script_cannot_write_outside_sandbox() {
     let home = Home::new();

@@ -83,6 +83,12 @@ fn power_loss_follows_the_sync_policy() {
 }
 
 #[test]
+fn sync_always_is_not_advised_twice() {
+    let output = printed("explain put a 1; log node3", &["--sync", "always"]);
+    assert!(output.contains("only after its sync") && !output.contains("config sync always"), "{output}");
+}
+
+#[test]
 fn hedge_applies_to_running_nodes() {
     let took = |hedge| {
         let read = last(&format!("put a 1; config hedge {hedge}; pause node1; get a --via node2"), &[]);

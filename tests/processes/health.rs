@@ -80,12 +80,18 @@ fn forced_removal_ends_recovery() {
 
 #[test]
 fn restore_without_intact_replica_reports_possible_loss() {
-    let mut world = World::new();
-    let node = world.cluster(1)[0];
-    world.kill(node);
-    fs::write(world.directory(node.port).join(format!("{}/RECOVERING", node.port)), "").unwrap();
-    world.start_again(node);
-    world.says(node, "writes that none of them kept are gone");
+    for (count, loss) in [(1, "no other node has a copy of its keys"), (2, "writes that none of them kept are gone")] {
+        let mut world = World::new();
+        let nodes = world.cluster(count);
+        nodes.iter().for_each(|node| world.kill(*node));
+        for node in &nodes {
+            fs::write(world.directory(node.port).join(format!("{}/RECOVERING", node.port)), "").unwrap();
+        }
+        nodes.iter().for_each(|node| world.start_again(*node));
+        // The leader says it, whichever node that is.
+        let has_said = |node| world.says(node, "").contains(loss);
+        world.until("one says so", || nodes.iter().copied().find(|node| has_said(*node)));
+    }
 }
 
 /// A write that waits for a paused replica keeps the node from ending.

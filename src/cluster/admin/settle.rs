@@ -96,6 +96,9 @@ fn task_note(world: &World, task: LeaderTask, outcome: &ChangeOutcome) -> Option
 
     Some(match *outcome {
         ChangeOutcome::Complete(_) if !is_restore => return None,
+        ChangeOutcome::Complete(ref moved) if moved.possible_loss && world.topology.has_single_copies() => {
+            format!("{label} cannot tell whether it lost data, and no other node has a copy of its keys")
+        }
         ChangeOutcome::Complete(ref moved) if moved.possible_loss => format!(
             "{label} cannot tell whether it lost data, and too few other replicas are intact to be sure of a full \
              restore"

@@ -146,7 +146,7 @@ fn records(after: u64, last: u64) -> String {
 fn policy(sync: SyncPolicy) -> String {
     let always = "config sync always syncs before each answer";
     match sync {
-        SyncPolicy::Always => always.to_owned(),
+        SyncPolicy::Always => "a write is acknowledged only after its sync".to_owned(),
         SyncPolicy::Interval => {
             format!("a sync follows within {} ms; {always}", SYNC_INTERVAL.as_micros() / 1_000)
         }

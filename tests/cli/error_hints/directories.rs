@@ -125,7 +125,7 @@ fn loss_of_only_replica_is_reported() {
     workspace.succeeds("put apple red", &["--replicas", "1"]);
     zero_sector(workspace.segment("node2"));
     let said = text(&workspace.run("count", &["--recover", "prefix"]).stderr);
-    assert!(said.contains("node2: moved the damaged file") && said.contains("too few other replicas"), "{said}");
+    assert!(said.contains("node2: moved the damaged file") && said.contains("no other node has a copy"), "{said}");
 }
 
 #[test]

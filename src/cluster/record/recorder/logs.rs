@@ -178,7 +178,9 @@ pub(in crate::cluster) fn describe(world: &World, &Record { sequence, epoch, ref
         RecordBody::Clock { time } => ("clock", format!("{} ms", time.0 / 1_000)),
         RecordBody::Recovering { lost: LostData::Nothing } => ("recovery", "ends".to_owned()),
         RecordBody::Recovering { .. } => ("recovery", "begins".to_owned()),
-        RecordBody::Boot { boot } => ("boot", boot.map_or("all is synced".to_owned(), |boot| boot.to_string())),
+        RecordBody::Boot { boot } => {
+            ("boot", boot.map_or("marker removed: no write at risk".to_owned(), |boot| boot.to_string()))
+        }
         RecordBody::Ballot { encoded } => {
             let (term, vote, _) = HardState::decode_positions(encoded).unwrap_or_default();
             let vote = vote.map(|node| format!(", vote for {}", world.label(node))).unwrap_or_default();

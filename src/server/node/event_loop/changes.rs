@@ -197,11 +197,12 @@ impl NodeLoop {
             (AgentEvent::ChangeEnded { change, ended: ChangeOutcome::Complete(moved) }, Some((restore, node)))
                 if *change == restore && moved.possible_loss =>
             {
-                (self.dir.settings.print)(&format!(
-                    "note: {} is restored, but too few other replicas were intact: writes that none of them kept are \
-                     gone",
-                    self.name(node)
-                ));
+                let loss = if self.topology().has_single_copies() {
+                    "no other node has a copy of its keys: writes that its log has lost are gone"
+                } else {
+                    "too few other replicas were intact: writes that none of them kept are gone"
+                };
+                (self.dir.settings.print)(&format!("note: {} is restored, but {loss}", self.name(node)));
             }
             _ => {}
         }
