@@ -54,7 +54,7 @@ pub fn main() -> ExitCode {
 }
 
 /// Returns the definition of all arguments.
-pub fn command() -> Command {
+fn command() -> Command {
     Cli::command().subcommands(queries::specs().map(queries::subcommand))
 }
 

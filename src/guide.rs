@@ -17,8 +17,8 @@ macro_rules! pages {
 }
 
 pages! {
-    start: "ways to start kvsim, its flags, scripts, JSON",
-    commands: "every command of the prompt",
+    start: "ways to start kvsim, scripts, JSON",
+    commands: "typing at the prompt; the files of load and dump",
     glossary: "terms, each with a command to try",
     ring: "consistent hashing, virtual nodes, joining and leaving",
     replication: "quorums, stale reads, hints, repair, conflicts, deletes",

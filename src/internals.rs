@@ -22,7 +22,7 @@ pub mod api {
 
 #[cfg(feature = "cli")]
 pub mod cli {
-    pub use crate::cli::{command as clap_command, print_error};
+    pub use crate::cli::print_error;
 }
 
 #[cfg(feature = "cli")]
@@ -53,7 +53,7 @@ pub mod cluster {
 #[cfg(feature = "cli")]
 pub mod command {
     pub use crate::command::capacity_flags::CapacityFlags;
-    pub use crate::command::grammar::{ArgKind, BulkCommand, HelpGroup, HelpSubject, SPECS, find as find_spec};
+    pub use crate::command::grammar::{ArgKind, BulkCommand, HelpSubject, SPECS, find as find_spec};
     pub use crate::command::help::text as help_text;
     pub use crate::command::latency::read as parse_latency;
     pub use crate::command::numbers::{counted, grouped, timespan};

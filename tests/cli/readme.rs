@@ -1,5 +1,5 @@
-//! Checks the README and the guide against the program: transcripts, generated lists of commands and flags, error
-//! codes, and links. `KVSIM_BLESS=1` rewrites the transcripts and the lists.
+//! Checks the README and the guide against the program: transcripts, generated lists, error codes, and links.
+//! `KVSIM_BLESS=1` rewrites the transcripts and the lists.
 
 #![cfg(unix)]
 #![expect(clippy::expect_used, reason = "a test that cannot read the page must say so")]
