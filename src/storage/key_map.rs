@@ -19,24 +19,25 @@ use crate::types::{Key, Token};
 pub struct KeyMap<V> {
     /// Its length is 0 or a power of two. No cell between a key's home and its own cell is empty.
     index: Box<[u32]>,
-    /// All but the last have [`CHUNK`] entries.
-    chunks: Vec<Vec<(Key, V)>>,
-    len: usize,
+    /// A lookup reads one of these pointers. Without a length and a capacity beside each, the processor's cache keeps them.
+    full: Vec<Box<[(Key, V); CHUNK]>>,
+    /// The chunk after the full ones. It is empty only if the map is.
+    last: Vec<(Key, V)>,
 }
 
 impl<V> Default for KeyMap<V> {
     fn default() -> Self {
-        KeyMap { index: Box::default(), chunks: Vec::new(), len: 0 }
+        KeyMap { index: Box::default(), full: Vec::new(), last: Vec::new() }
     }
 }
 
 impl<V> KeyMap<V> {
     pub fn len(&self) -> usize {
-        self.len
+        self.full.len() * CHUNK + self.last.len()
     }
 
     pub fn is_empty(&self) -> bool {
-        self.len == 0
+        self.last.is_empty()
     }
 
     #[inline]
@@ -73,20 +74,18 @@ impl<V> KeyMap<V> {
     fn remove_at(&mut self, position: usize) -> Option<(Key, V)> {
         self.close_gap(self.cell_of(position));
 
-        let last = self.len - 1;
+        let last = self.len() - 1;
         if position < last {
             let cell = self.cell_of(last);
             self.index[cell] -= (last - position) as u32;
         }
-        let mut entry = self.chunks.last_mut()?.pop()?;
+        let mut entry = self.pop()?;
         if position < last {
             mem::swap(&mut entry, self.at_mut(position));
         }
-        self.chunks.pop_if(|chunk| chunk.is_empty());
-        self.len = last;
 
         // Halved, the index is far from both limits, so the next inserts and removals do not resize it again.
-        if self.len < self.index.len() / 16 * 5 {
+        if self.len() < self.index.len() / 16 * 5 {
             self.rebuild_index(self.index.len() / 2);
         }
         Some(entry)
@@ -98,27 +97,31 @@ impl<V> KeyMap<V> {
     /// If there is none.
     #[inline]
     pub fn at(&self, position: usize) -> &(Key, V) {
-        &self.chunks[position / CHUNK][position % CHUNK]
+        match self.full.get(position / CHUNK) {
+            Some(chunk) => &chunk[position % CHUNK],
+            None => &self.last[position - self.full.len() * CHUNK],
+        }
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (&Key, &V)> {
         // The processor prefetches only within a page of memory, and the next chunk lies in another.
-        let entries = self.chunks.iter().enumerate().flat_map(|(number, chunk)| {
-            let mut ahead = self.chunks.get(number + 1).map_or([].iter(), |next| next.iter());
+        let entries = self.full.iter().enumerate().flat_map(|(number, chunk)| {
+            let mut ahead = self.full.get(number + 1).map_or(self.last.iter(), |next| next.iter());
             chunk.iter().inspect(move |_| ahead.next().into_iter().for_each(prefetch_ends))
         });
-        entries.map(|(key, value)| (key, value))
+        entries.chain(&self.last).map(|(key, value)| (key, value))
     }
 
     pub fn iter_mut(&mut self) -> impl Iterator<Item = (&Key, &mut V)> {
-        self.chunks.iter_mut().flatten().map(|(key, value)| (&*key, value))
+        let entries = self.full.iter_mut().flat_map(|chunk| chunk.iter_mut());
+        entries.chain(&mut self.last).map(|(key, value)| (&*key, value))
     }
 
     /// Removes the entries that `select` accepts, and returns them. O(entries).
     pub fn extract_if(&mut self, select: impl Fn(&Key, &V) -> bool) -> Vec<(Key, V)> {
         let mut extracted = Vec::new();
         // Backwards, so that a removal moves only an entry that stays.
-        for position in (0..self.len).rev() {
+        for position in (0..self.len()).rev() {
             let (key, value) = self.at(position);
             if select(key, value) {
                 extracted.extend(self.remove_at(position));
@@ -143,7 +146,11 @@ impl<V> KeyMap<V> {
 
     #[inline]
     fn at_mut(&mut self, position: usize) -> &mut (Key, V) {
-        &mut self.chunks[position / CHUNK][position % CHUNK]
+        let in_full_chunks = self.full.len() * CHUNK;
+        match self.full.get_mut(position / CHUNK) {
+            Some(chunk) => &mut chunk[position % CHUNK],
+            None => &mut self.last[position - in_full_chunks],
+        }
     }
 
     /// Returns the position of `key` in [`KeyMap::iter`].
@@ -184,19 +191,29 @@ impl<V> KeyMap<V> {
     /// Adds a key that is missing, and returns its position.
     #[inline]
     fn push(&mut self, key: Key, value: V) -> usize {
+        let position = self.len();
         // Some cells must stay empty: the search for a missing key ends only at an empty one.
-        if self.len >= self.index.len() / 4 * 3 {
+        if position >= self.index.len() / 4 * 3 {
             self.rebuild_index((self.index.len() * 2).max(MIN_CELLS));
         }
-        let position = self.len;
-        if position.is_multiple_of(CHUNK) {
-            // The first chunk grows step by step, so that a small map costs little.
-            self.chunks.push(Vec::with_capacity(position.min(CHUNK)));
+        // Only the first chunk grows step by step, so that a small map costs little.
+        if self.last.len() == CHUNK {
+            let filled = mem::replace(&mut self.last, Vec::with_capacity(CHUNK));
+            let Ok(chunk) = filled.try_into() else { unreachable!("it has the entries of a full chunk") };
+            self.full.push(chunk);
         }
         link(&mut self.index, &key, position);
-        self.chunks[position / CHUNK].push((key, value));
-        self.len += 1;
+        self.last.push((key, value));
         position
+    }
+
+    /// Takes the last entry out of its chunk.
+    fn pop(&mut self) -> Option<(Key, V)> {
+        let entry = self.last.pop();
+        if self.last.is_empty() {
+            self.last = self.full.pop().map_or_else(Vec::new, |chunk| <[_]>::into_vec(chunk));
+        }
+        entry
     }
 
     /// Empties a cell, and moves those after it back as far as their homes allow (backward shift deletion).

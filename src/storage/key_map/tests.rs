@@ -44,8 +44,8 @@ proptest! {
 #[test]
 fn entry_of_64_bytes_takes_at_most_80() {
     let bytes = |map: &KeyMap<[u8; 32]>| {
-        let entries: usize = map.chunks.iter().map(|chunk| chunk.capacity() * 64).sum();
-        entries + size_of_val(&*map.index) + map.chunks.capacity() * size_of::<Vec<()>>()
+        let entries = (map.full.len() * CHUNK + map.last.capacity()) * 64;
+        entries + size_of_val(&*map.index) + map.full.capacity() * size_of::<Box<()>>()
     };
     let mut map = KeyMap::default();
     for number in 0..7_000 {
