@@ -16,6 +16,7 @@ mod running_op;
 use crate::node::Replica;
 use crate::ring::topology::{NoPlan, Topology};
 use crate::storage::cache::CacheIndex;
+use crate::storage::store::Store;
 use crate::types::clock::time::ProcessClock;
 use crate::types::sync::atomic::{AtomicU64, Ordering};
 use crate::types::sync::{Arc, ArcSwap, Guard};
@@ -89,7 +90,9 @@ impl InlineDriver {
 
     /// Runs all operations to their end. They share one commit per round of each log that they touch.
     pub fn run(&self, ops: &mut [RunningOp]) {
-        self.settle(ops, CommitRound::new(self));
+        let round = CommitRound::new(self);
+        prefetch_slots(&round.nodes, ops);
+        self.settle(ops, round);
     }
 
     /// Starts and runs more operations than fit into the processor's caches, and returns what `finish` makes of each.
@@ -155,12 +158,24 @@ impl InlineDriver {
     }
 }
 
-/// Prefetches the key's cell of the index at the replicas that are `asked`, so that their lookups wait for memory together.
+/// Takes a `step` of prefetching at the replicas that are `asked`, so that their lookups wait for memory together.
 #[inline]
-fn prefetch(nodes: &NodeTable, key: &Key, asked: &[NodeId]) {
+fn prefetch(nodes: &NodeTable, key: &Key, asked: &[NodeId], step: impl Fn(&Store, &Key)) {
     for node in asked {
         if let Some(replica) = nodes.get(*node) {
-            replica.store().prefetch(key);
+            step(replica.store(), key);
+        }
+    }
+}
+
+/// Prefetches the slots that the operations will read or write. Their start has prefetched the cells of the index.
+#[inline]
+fn prefetch_slots(nodes: &NodeTable, ops: &[RunningOp]) {
+    for op in ops {
+        if op.is_put() {
+            prefetch(nodes, op.key(), op.asked(), Store::prefetch_put_slot);
+        } else {
+            prefetch(nodes, op.key(), op.asked(), Store::prefetch_slot);
         }
     }
 }
@@ -170,11 +185,7 @@ fn prefetch(nodes: &NodeTable, key: &Key, asked: &[NodeId]) {
 fn prefetch_values(nodes: &NodeTable, ops: &[RunningOp]) {
     let mut places = [CacheIndex::NONE; WINDOW];
     let store = |op: &RunningOp| nodes.get(op.coordinator()).map(|replica| replica.store());
-    for op in ops {
-        for replica in op.asked().iter().filter_map(|node| nodes.get(*node)) {
-            replica.store().prefetch_slot(op.key());
-        }
-    }
+    prefetch_slots(nodes, ops);
     for (op, place) in ops.iter().zip(&mut places) {
         *place = store(op).map_or(CacheIndex::NONE, |store| store.prefetch_cached(op.key()));
     }

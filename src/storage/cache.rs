@@ -133,7 +133,11 @@ impl Cache {
     /// Returns the value of this version if it is still at `index`, and marks it as used. Counts a hit or a miss.
     pub fn get(&self, key: &Key, version: Version, index: CacheIndex) -> Option<Value> {
         let mut shard = self.shard(key);
-        let value = shard.touch((key.token(), version), index).map(|(_, value)| value.clone());
+        let value = shard.touch((key.token(), version), index).map(|(_, value)| {
+            // The clone waits for the count in front of the bytes, and the caller would then wait for the rest of them.
+            prefetch_bytes(value);
+            value.clone()
+        });
         match value {
             Some(_) => shard.hits += 1,
             None => shard.misses += 1,

@@ -24,21 +24,30 @@ impl<T> CacheLine<T> {
     pub fn prefetch(&self) {
         prefetch(std::ptr::from_ref(self).cast());
     }
+
+    /// Starts to load all of its lines.
+    #[inline]
+    pub fn prefetch_whole(&self) {
+        prefetch_lines(std::ptr::from_ref(self).cast(), size_of::<Self>() / LINE_BYTES);
+    }
 }
 
-/// Starts to load the first two lines of `bytes`.
+/// Starts to load the first three lines of `bytes`. A hundred bytes may lie in so many.
 #[inline]
 pub fn prefetch_bytes(bytes: &[u8]) {
-    prefetch(bytes.as_ptr());
-    prefetch(bytes.as_ptr().wrapping_add(LINE_BYTES));
+    prefetch_lines(bytes.as_ptr(), 3);
 }
 
 /// Starts to load the first and the last line of a value.
 #[inline]
 pub fn prefetch_ends<T>(value: &T) {
-    let first = std::ptr::from_ref(value).cast::<u8>();
-    prefetch(first);
-    prefetch(first.wrapping_add(size_of::<T>() - 1));
+    prefetch_ends_at(value);
+}
+
+/// Like [`prefetch_ends`], for the place behind the last of `values`.
+#[inline]
+pub fn prefetch_next<T>(values: &[T]) {
+    prefetch_ends_at(values.as_ptr_range().end);
 }
 
 /// The address and the mask of each shard's index, readable without the shard's lock.
@@ -71,6 +80,20 @@ impl IndexAddresses {
         let (first, mask) = &self.0[shard];
         // During a resize the address and the mask may belong to different arrays, so the sum may be out of bounds.
         first.load(Ordering::Relaxed).wrapping_add(hash as usize & mask.load(Ordering::Relaxed))
+    }
+}
+
+#[inline]
+fn prefetch_ends_at<T>(place: *const T) {
+    let first = place.cast::<u8>();
+    prefetch(first);
+    prefetch(first.wrapping_add(size_of::<T>() - 1));
+}
+
+#[inline]
+fn prefetch_lines(first: *const u8, lines: usize) {
+    for line in 0..lines {
+        prefetch(first.wrapping_add(line * LINE_BYTES));
     }
 }
 

@@ -10,7 +10,7 @@
 
 use std::mem;
 
-use super::cache_line::prefetch_ends;
+use super::cache_line::{prefetch_ends, prefetch_next};
 use crate::types::{Key, Token};
 
 /// A map from keys to values. Its order is that of insertion, except that a removal moves the last entry into the gap.
@@ -137,6 +137,12 @@ impl<V> KeyMap<V> {
             prefetch_ends(entry);
             true
         });
+    }
+
+    /// Starts to load the place of the next new entry.
+    #[inline]
+    pub fn prefetch_room(&self) {
+        prefetch_next(&self.last);
     }
 
     /// Returns the index, for prefetching. A lookup begins at the cell that the token's low bits name.

@@ -313,6 +313,19 @@ impl Store {
         self.table.prefetch_slot(key);
     }
 
+    /// Like [`Store::prefetch`], for a put. It changes more of the shard than a read looks at.
+    #[inline]
+    pub fn prefetch_put(&self, key: &Key) {
+        self.table.prefetch_put(key.token());
+        self.cache.prefetch(key);
+    }
+
+    /// Like [`Store::prefetch_slot`], for a put.
+    #[inline]
+    pub fn prefetch_put_slot(&self, key: &Key) {
+        self.table.prefetch_put_slot(key);
+    }
+
     /// Prefetches the cache entry of `key`, and returns its index. It waits for the second step.
     #[inline]
     pub fn prefetch_cached(&self, key: &Key) -> CacheIndex {

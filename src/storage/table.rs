@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::mem::offset_of;
 
 use super::cache::CacheIndex;
-use super::cache_line::{CacheLine, IndexAddresses, LINE_BYTES};
+use super::cache_line::{CacheLine, IndexAddresses, LINE_BYTES, prefetch_ends};
 use super::lock;
 use super::log::Location;
 use crate::types::sync::{Mutex, MutexGuard};
@@ -143,6 +143,23 @@ impl Table {
     #[inline]
     pub fn prefetch_slot(&self, key: &Key) {
         self.lock(key.token()).slots.prefetch(key);
+    }
+
+    /// Like [`Table::prefetch`], with the totals and the floors that a put needs.
+    #[inline]
+    pub fn prefetch_put(&self, token: Token) {
+        let index = self.index(token);
+        self.shards[index].prefetch_whole();
+        self.addresses.prefetch(index, token.0);
+    }
+
+    /// Like [`Table::prefetch_slot`], with the room for a new slot and the usage of the newest segment.
+    #[inline]
+    pub fn prefetch_put_slot(&self, key: &Key) {
+        let shard = self.lock(key.token());
+        shard.slots.prefetch_room();
+        shard.usage.0.last().into_iter().for_each(prefetch_ends);
+        shard.slots.prefetch(key);
     }
 
     /// Returns at most `limit` entries in `ranges` (ascending, disjoint) after the key `after`, and whether more follow.

@@ -5,6 +5,7 @@ use super::{InlineDriver, prefetch};
 use crate::protocol::message::{Refusal, Reply, Request};
 use crate::protocol::operation::{MissingReplicas, NodeList, Operation, Outcome, Step, Unavailable};
 use crate::ring::topology::{Need, NoPlan, Topology};
+use crate::storage::store::Store;
 use crate::types::sync::atomic::Ordering;
 use crate::types::{Duration, Entry, Key, Level, NodeId, Replicas, Time, Version};
 
@@ -67,6 +68,10 @@ impl RunningOp {
         self.state.asked()
     }
 
+    pub(super) fn is_put(&self) -> bool {
+        self.state.version.is_some()
+    }
+
     /// Returns the key that it reads or writes.
     pub fn key(&self) -> &Key {
         self.operation.key()
@@ -96,7 +101,7 @@ impl InlineDriver {
     pub fn start_put(&self, key: Key, mut put: Entry, level: Level) -> Result<RunningOp, NoPlan> {
         let topology = self.topology.load();
         let plan = topology.write_plan(key.token(), level)?;
-        prefetch(&self.nodes.load(), &key, plan.current.replicas.as_slice());
+        prefetch(&self.nodes.load(), &key, plan.current.replicas.as_slice(), Store::prefetch_put);
 
         if let Some(newer) = self.version_after_clear(put.version, &topology) {
             put.version = newer;
@@ -112,7 +117,7 @@ impl InlineDriver {
     pub fn start_get(&self, key: Key, level: Level) -> Result<RunningOp, NoPlan> {
         let (plan, repair) = self.topology.load().read_and_repair_plans(key.token(), level)?;
         let state = InlineOpState::new(&plan.current, level, None);
-        prefetch(&self.nodes.load(), &key, state.asked());
+        prefetch(&self.nodes.load(), &key, state.asked(), Store::prefetch);
         // A get needs no clock: replicas judge no read by the time, and its own time passes only if nobody answers.
         Ok(RunningOp {
             operation: Operation::get(plan, repair, key, NodeList::NONE, Time(0), Time::after_start(TIMEOUT)),

@@ -47,6 +47,11 @@ impl Slots {
         self.map.prefetch(key);
     }
 
+    #[inline]
+    pub fn prefetch_room(&self) {
+        self.map.prefetch_room();
+    }
+
     /// Inserts or replaces the slot of `key`, and returns the old one.
     pub fn insert(&mut self, key: &Key, slot: Slot) -> Option<Slot> {
         let packed = PackedSlot::new(slot);
