@@ -25,7 +25,12 @@ impl NodeList {
     /// Returns the replicas of `current`, followed by those that only `next` has.
     #[inline]
     pub fn union(current: &Need, next: Option<&Need>) -> NodeList {
-        std::iter::once(current).chain(next).flat_map(|set| set.replicas.as_slice()).copied().collect()
+        let mut nodes = NodeList::NONE;
+        nodes.extend(current.replicas.as_slice().iter().copied());
+        if let Some(next) = next {
+            nodes.extend(next.replicas.as_slice().iter().copied());
+        }
+        nodes
     }
 
     /// Appends `node`. Does nothing if the list has it already, or is full.
@@ -49,6 +54,7 @@ impl NodeList {
         &self.nodes[..self.len()]
     }
 
+    #[inline]
     pub fn contains(&self, node: NodeId) -> bool {
         self.as_slice().contains(&node)
     }
@@ -63,6 +69,7 @@ impl NodeList {
 }
 
 impl FromIterator<NodeId> for NodeList {
+    #[inline]
     fn from_iter<I: IntoIterator<Item = NodeId>>(nodes: I) -> NodeList {
         let mut list = NodeList::NONE;
         list.extend(nodes);
