@@ -394,9 +394,10 @@ impl Log {
     }
 
     /// Returns an error if the log has failed.
+    #[inline]
     pub(super) fn check(&self) -> Result<(), StorageError> {
-        match self.failure() {
-            Some(failure) => Err(failure),
+        match self.failure.get() {
+            Some(failure) => Err(failure.clone()),
             None => Ok(()),
         }
     }

@@ -172,12 +172,14 @@ pub fn encode(buffer: &mut Vec<u8>, seed: u64, sequence: u64, synced: u64, epoch
     buffer.reserve(length);
 
     // The checksum covers all that follows, so `seal` fills it in last.
-    buffer.put_u64_le(0);
-    buffer.put_u32_le(length as u32);
-    buffer.put_u64_le(sequence);
-    buffer.put_u64_le(synced);
-    buffer.put_u64_le(epoch.0);
-    buffer.push(body.kind());
+    let mut frame = [0; FRAME_BYTES];
+    let mut fields = &mut frame[CHECKSUM_BYTES..];
+    fields.put_u32_le(length as u32);
+    fields.put_u64_le(sequence);
+    fields.put_u64_le(synced);
+    fields.put_u64_le(epoch.0);
+    fields.put_u8(body.kind());
+    buffer.put_slice(&frame);
     body.encode(buffer);
     seal(&mut buffer[start..], seed);
 }

@@ -229,8 +229,8 @@ impl Table {
 
     /// Returns the index of the shard of `token`.
     pub fn index(&self, token: Token) -> usize {
-        // With one shard the shift is by 64 bits, which `>>` does not allow.
-        token.0.unbounded_shr(64 - self.shards.len().ilog2()) as usize
+        // The number of shards is a power of two, so this takes the token's top bits.
+        ((u128::from(token.0) * self.shards.len() as u128) >> 64) as usize
     }
 
     /// Returns the tokens of a shard.
@@ -297,11 +297,13 @@ impl Shard {
     }
 
     /// Returns the slot of `key`, even if it is droppable.
+    #[inline]
     pub fn get(&self, key: &Key) -> Option<Slot> {
         self.slots.get(key)
     }
 
     /// Returns the slot of `key`, unless it is droppable.
+    #[inline]
     pub fn current(&self, key: &Key) -> Option<Slot> {
         self.get(key).filter(|slot| !self.is_droppable(key, slot))
     }
@@ -317,6 +319,7 @@ impl Shard {
     }
 
     /// Returns `true` if the entry is at or below its floor, dead by the floor's time, and without an intent.
+    #[inline]
     pub fn is_droppable(&self, key: &Key, slot: &Slot) -> bool {
         // Most values never expire, and need no look at the floors.
         if !slot.is_dead(Time::NEVER) || slot.has_intent {

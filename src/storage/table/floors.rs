@@ -15,6 +15,7 @@ pub struct Floors {
 
 impl Floors {
     /// Returns the version at `token`.
+    #[inline]
     pub fn at(&self, token: Token) -> Version {
         self.steps[..self.steps_upto(token)].last().map_or(Version::ZERO, |(_, floor)| *floor)
     }
