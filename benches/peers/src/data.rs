@@ -14,6 +14,11 @@ pub fn value(number: u64, round: u64) -> Vec<u8> {
     words.as_flattened()[..VALUE_BYTES].to_vec()
 }
 
+/// Returns a key of 16 characters and a value, which need no quotes at the prompt.
+pub fn text_pair(number: u64) -> (String, String) {
+    (format!("{:016x}", scatter(number)), format!("{number:0VALUE_BYTES$}"))
+}
+
 /// Mixes the bits of a number, by a multiplication with 2^64 divided by the golden ratio.
 pub fn scatter(number: u64) -> u64 {
     let product = number.wrapping_mul(0x9e37_79b9_7f4a_7c15);

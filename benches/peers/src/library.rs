@@ -8,42 +8,62 @@ use anyhow::{Result, ensure};
 use kvsim::KeyValueStore;
 
 use crate::data::{VALUE_BYTES, key, scatter, value};
-use crate::stores::{Fjall, Store};
+use crate::stores::{Fjall, Reader, RedbSnapshot, Store};
 use crate::table::{Plan, median, print_head, print_row, rate};
 
 const THREADS: u64 = 2;
-/// So many keys fit into the default cache of every store.
-pub const HOT_KEYS: u64 = 50_000;
+/// One key in so many is hot. The processor's own caches hold much of what the gets of those keys need.
+const HOT_SHARE: u64 = 10;
 /// The pairs that are made at once, and that redb writes in one transaction.
 const BATCH: u64 = 50_000;
 
-/// The keys per second of one store, in one round.
-struct Rates {
+/// The keys per second of all stores, in one round.
+struct Round {
+    /// Those of kvsim and of fjall. redb's writes are not comparable, and it opens at once because it replays no log.
+    writes: [Writes; 2],
+    /// Those of [`READERS`].
+    gets: [Gets; 4],
+}
+
+const READERS: [&str; 4] = [KeyValueStore::NAME, Fjall::NAME, redb::Database::NAME, RedbSnapshot::NAME];
+
+struct Writes {
     load: f64,
-    open: f64,
-    hot_get: f64,
-    any_get: f64,
     overwrite: f64,
+    open: f64,
+}
+
+struct Gets {
+    hot: f64,
+    any: f64,
 }
 
 pub fn compare(plan: &Plan) -> Result<()> {
     let keys = plan.keys;
-    let rounds = plan
-        .repeat(|| Ok([measure::<KeyValueStore>(keys)?, measure::<Fjall>(keys)?, measure::<redb::Database>(keys)?]))?;
+    let rounds = plan.repeat(|| {
+        let (our_writes, our_gets) = measure::<KeyValueStore>(keys)?;
+        let (fjall_writes, fjall_gets) = measure::<Fjall>(keys)?;
+        let (redb_gets, snapshot_gets) = measure_redb(keys)?;
+        Ok(Round { writes: [our_writes, fjall_writes], gets: [our_gets, fjall_gets, redb_gets, snapshot_gets] })
+    })?;
 
     print_head(plan, &format!("The library, {keys} keys of {VALUE_BYTES} bytes, {THREADS} threads; keys per second"));
-    let compare = |work, peer: usize, rate: fn(&Rates) -> f64| {
-        let of = |store: usize| median(rounds.iter().map(|round| rate(&round[store])));
-        print_row(work, of(0), [Fjall::NAME, redb::Database::NAME][peer - 1], of(peer));
+    let compare_writes = |work, rate: fn(&Writes) -> f64| {
+        let of = |store: usize| median(rounds.iter().map(|round| rate(&round.writes[store])));
+        print_row(work, of(0), Fjall::NAME, of(1));
     };
-    compare("put of a new key", 1, |rates| rates.load);
-    compare("put of an old key", 1, |rates| rates.overwrite);
-    // redb replays no log, so it opens at once.
-    compare("opening again", 1, |rates| rates.open);
-    for peer in [1, 2] {
-        compare("get of a cached key", peer, |rates| rates.hot_get);
-        compare("get of any key", peer, |rates| rates.any_get);
-    }
+    compare_writes("put of a new key", |writes| writes.load);
+    compare_writes("put of an old key", |writes| writes.overwrite);
+    compare_writes("opening again", |writes| writes.open);
+
+    let compare_gets = |work, rate: fn(&Gets) -> f64| {
+        let of = |reader: usize| median(rounds.iter().map(|round| rate(&round.gets[reader])));
+        for (peer, name) in READERS.into_iter().enumerate().skip(1) {
+            print_row(work, of(0), name, of(peer));
+        }
+    };
+    compare_gets("get of a hot key", |gets| gets.hot);
+    compare_gets("get of any key", |gets| gets.any);
     Ok(())
 }
 
@@ -58,20 +78,30 @@ pub fn load_and_open<S: Store>(directory: &std::path::Path, keys: u64) -> Result
     Ok((store, load, rate(keys, started)))
 }
 
-fn measure<S: Store>(keys: u64) -> Result<Rates> {
+fn measure<S: Store>(keys: u64) -> Result<(Writes, Gets)> {
     eprintln!("  {}", S::NAME);
     let directory = tempfile::tempdir()?;
     let (store, load, open) = load_and_open::<S>(directory.path(), keys)?;
+    let gets = measure_gets(&store, keys)?;
 
-    get_all(&store, 0..HOT_KEYS)?;
-    let hot_get = in_threads(keys, |numbers| get_all(&store, numbers.map(|number| scatter(number) % HOT_KEYS)))?;
-    let any_get = in_threads(keys, |numbers| get_all(&store, numbers.map(|number| scatter(number) % keys)))?;
-    let mut overwrite = 0.0;
-    if S::HAS_COMPARABLE_WRITES {
-        overwrite = in_threads(keys, |numbers| put_all(&store, numbers, 2))?;
-        ensure!(store.has(&key(0), &value(0, 2))?, "{} has lost a write", S::NAME);
-    }
-    Ok(Rates { load, open, hot_get, any_get, overwrite })
+    let overwrite = in_threads(keys, |numbers| put_all(&store, numbers, 2))?;
+    ensure!(store.has(&key(0), &value(0, 2))?, "{} has lost a write", S::NAME);
+    Ok((Writes { load, overwrite, open }, gets))
+}
+
+/// Reads one database in both ways.
+fn measure_redb(keys: u64) -> Result<(Gets, Gets)> {
+    eprintln!("  redb");
+    let directory = tempfile::tempdir()?;
+    let (database, _, _) = load_and_open::<redb::Database>(directory.path(), keys)?;
+    Ok((measure_gets(&database, keys)?, measure_gets(&RedbSnapshot::of(&database)?, keys)?))
+}
+
+fn measure_gets(reader: &impl Reader, keys: u64) -> Result<Gets> {
+    // This fills the cache.
+    in_threads(keys, |numbers| get_all(reader, numbers))?;
+    let among = |count| in_threads(keys, |numbers| get_all(reader, numbers.map(|number| scatter(number) % count)));
+    Ok(Gets { hot: among(keys / HOT_SHARE)?, any: among(keys)? })
 }
 
 fn put_all(store: &impl Store, numbers: Range<u64>, round: u64) -> Result<()> {
@@ -82,9 +112,9 @@ fn put_all(store: &impl Store, numbers: Range<u64>, round: u64) -> Result<()> {
     Ok(())
 }
 
-fn get_all<S: Store>(store: &S, numbers: impl Iterator<Item = u64>) -> Result<()> {
+fn get_all<R: Reader>(reader: &R, numbers: impl Iterator<Item = u64>) -> Result<()> {
     for number in numbers {
-        ensure!(store.has(&key(number), &value(number, 1))?, "{} has a wrong value for key {number}", S::NAME);
+        ensure!(reader.has(&key(number), &value(number, 1))?, "{} has a wrong value for key {number}", R::NAME);
     }
     Ok(())
 }

@@ -2,13 +2,15 @@
 //!
 //! `cargo run --release --manifest-path benches/peers/Cargo.toml [TABLE [KEYS [ROUNDS]]]`
 //!
-//! The table `etcd` needs that program. The program `kvsim` is built, unless `KVSIM` names one.
+//! The tables `sqlite3` and `etcd` need those programs. The program `kvsim` is built, unless `KVSIM` names one.
 
 #![expect(clippy::disallowed_methods, reason = "a benchmark needs the clock")]
 
 mod data;
 mod library;
 mod parts;
+mod pipe;
+mod programs;
 mod prompt;
 mod servers;
 mod stores;
@@ -19,23 +21,30 @@ use std::path::{self, Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use library::HOT_KEYS;
 use table::Plan;
 
-const TABLES: [&str; 4] = ["prompt", "library", "parts", "etcd"];
+/// The name of each table, and its default number of keys. The clients of `etcd` choose their own keys.
+const TABLES: [(&str, u64); 5] =
+    [("sqlite3", 20_000), ("prompt", 300_000), ("library", 500_000), ("parts", 1_000_000), ("etcd", 0)];
+/// With fewer keys the start of a program or of a thread would take most of the time.
+const MIN_KEYS: u64 = 10_000;
 
 fn main() -> Result<()> {
     let wanted = env::args().nth(1).unwrap_or("all".to_owned());
-    ensure!(wanted == "all" || TABLES.contains(&&*wanted), "TABLE must be all, or one of {}", TABLES.join(", "));
-    let number = |nth, name, default| match env::args().nth(nth) {
-        Some(text) => text.parse::<u64>().with_context(|| format!("{name} must be a whole number, such as {default}")),
-        None => Ok(default),
+    let names = TABLES.map(|(name, _)| name);
+    ensure!(wanted == "all" || names.contains(&&*wanted), "TABLE must be all, or one of {}", names.join(", "));
+    let number = |nth, name, least| -> Result<Option<u64>> {
+        let Some(text) = env::args().nth(nth) else { return Ok(None) };
+        let number = text.parse().ok().filter(|number| *number >= least);
+        number.map(Some).with_context(|| format!("{name} must be a whole number, and at least {least}"))
     };
-    let plan = Plan { keys: number(2, "KEYS", 1_000_000)?, rounds: number(3, "ROUNDS", 3)? };
-    ensure!(plan.keys >= HOT_KEYS && plan.rounds > 0, "KEYS must be at least {HOT_KEYS}, and ROUNDS at least 1");
+    let keys = number(2, "KEYS", MIN_KEYS)?;
+    let rounds = number(3, "ROUNDS", 1)?.unwrap_or(3);
 
-    for table in TABLES.into_iter().filter(|table| wanted == "all" || wanted == *table) {
+    for (table, default_keys) in TABLES.into_iter().filter(|(table, _)| wanted == "all" || wanted == *table) {
+        let plan = Plan { keys: keys.unwrap_or(default_keys), rounds };
         match table {
+            "sqlite3" => pipe::compare(&plan, &program()?),
             "prompt" => prompt::compare(&plan, &program()?),
             "library" => library::compare(&plan),
             "parts" => parts::compare(&plan),

@@ -9,7 +9,7 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use kvsim::KeyValueStore;
 
-use crate::data::{VALUE_BYTES, scatter};
+use crate::data::{VALUE_BYTES, text_pair};
 use crate::library::load_and_open;
 use crate::table::{Plan, median, print_head, print_row};
 
@@ -28,8 +28,8 @@ struct Times {
 pub fn compare(plan: &Plan, program: &Path) -> Result<()> {
     let place = tempfile::tempdir()?;
     let mut file = BufWriter::new(File::create(place.path().join("pairs.tsv"))?);
-    for number in 0..plan.keys {
-        writeln!(file, "{:016x}\t{number:0VALUE_BYTES$}", scatter(number))?;
+    for (key, value) in (0..plan.keys).map(text_pair) {
+        writeln!(file, "{key}\t{value}")?;
     }
     file.flush()?;
     let rounds = plan.repeat(|| measure(program, place.path(), plan.keys))?;

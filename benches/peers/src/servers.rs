@@ -3,9 +3,10 @@
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use serde_json::Value as Json;
 
+use crate::programs::output_of;
 use crate::table::{Plan, median, print_head, print_row};
 
 const ENGINE_CLIENTS: u64 = 16;
@@ -37,14 +38,4 @@ fn run_clients(program: &Path, flags: &str) -> Result<[f64; 3]> {
         number("/operations/0/p99_us")? / 1e3,
         number("/operations/1/p99_us")? / 1e3,
     ])
-}
-
-fn output_of(command: &mut Command) -> Result<String> {
-    let output = command.output().with_context(|| not_started(command))?;
-    ensure!(output.status.success(), "{command:?} has failed: {}", String::from_utf8_lossy(&output.stderr));
-    Ok(String::from_utf8(output.stdout)?)
-}
-
-fn not_started(command: &Command) -> String {
-    format!("cannot start {}; is it installed?", command.get_program().display())
 }
