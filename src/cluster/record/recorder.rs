@@ -180,15 +180,13 @@ impl Recorder {
 
             Observation::Created(member) => self.mark_node(world, member.id, MarkKind::Ring, "begins to join the ring"),
             Observation::Leaving(node) => self.mark_node(world, node, MarkKind::Ring, "begins to leave the ring"),
-            Observation::Crashed { node, crash } => {
-                self.mark_node(
-                    world,
-                    node,
-                    MarkKind::Fault,
-                    if crash == Crash::PowerLoss { "loses power" } else { "is killed" },
-                );
+            Observation::Crashed { node, crash: Crash::PowerLoss } => {
+                self.sampler.has_lost_power = true;
+                self.mark_node(world, node, MarkKind::Fault, "loses power");
             }
+            Observation::Crashed { node, .. } => self.mark_node(world, node, MarkKind::Fault, "is killed"),
             Observation::Restarted { node, .. } => {
+                self.sampler.on_restart(world, node);
                 self.record_keys(world, node, "restart");
                 self.mark_node(world, node, MarkKind::Heal, "restarts");
             }
@@ -277,7 +275,7 @@ impl Recorder {
         let is_forced = is_forced || !self.marks.is_empty();
         self.state.record_details(world, &mut self.tape, is_forced);
         self.logs.record(world, &mut self.tape, is_forced);
-        self.sampler.record(world.now, &mut self.tape, is_forced);
+        self.sampler.record(world, &mut self.tape, is_forced);
         if !self.marks.is_empty() {
             self.tape.keep(world.now, self.marks.drain(..));
         }

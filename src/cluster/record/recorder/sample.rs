@@ -1,7 +1,8 @@
 //! Keeps the sample of keys that the page draws as dots.
 //!
 //! It follows the answers to clients, because listing all keys after each command would make scripts slow. A put that
-//! timed out counts as stored. The sample is taken anew after a ring change and after `clear`.
+//! timed out counts as stored. The sample is taken anew after a ring change and after `clear`, and corrected after a
+//! power loss.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -15,7 +16,9 @@ use crate::api::stats::OpStatus;
 use crate::cluster::world::World;
 use crate::cluster::world::clients::PendingClient;
 use crate::node::ClientOp;
-use crate::types::{Key, Time};
+use crate::storage::log::LogFollower;
+use crate::storage::record::RecordBody;
+use crate::types::{Entry, Key, NodeId, Time};
 
 #[derive(Debug, Default)]
 pub(super) struct KeySampler {
@@ -28,6 +31,8 @@ pub(super) struct KeySampler {
     /// The changes that are not recorded yet.
     change: SampleChange,
     limit: RateLimit,
+    /// True from a power loss until the next recording. The files are cut only after the crash is observed.
+    pub(super) has_lost_power: bool,
 }
 
 impl KeySampler {
@@ -75,8 +80,63 @@ impl KeySampler {
         }
     }
 
+    /// Drops the keys whose value is now neither on a running node nor in the log of one that is down.
+    #[cold]
+    fn drop_lost_keys(&mut self, world: &World) {
+        let mut newest = BTreeMap::from_iter(self.sample.keys.iter().map(|key| (key.clone(), None)));
+        let keep_newer = |known: &mut Option<_>, entry: &Entry| {
+            *known = (*known).max(Some((entry.version, entry.value.is_some() || entry.intent().is_some())));
+        };
+        for host in world.nodes.values().filter(|host| host.process.is_none()) {
+            LogFollower::default().read_each(
+                &*world.dir.disk(),
+                &world.log_identity(host),
+                usize::MAX,
+                &mut |record| {
+                    if let RecordBody::Version { key, entry } = &record.body
+                        && let Some(known) = newest.get_mut(key)
+                    {
+                        keep_newer(known, entry);
+                    }
+                    true
+                },
+            );
+        }
+
+        for (key, mut known) in newest {
+            for &node in world.nodes.keys() {
+                let Some(version) = world.version_at(node, &key) else { continue };
+                match world.entry_at(node, &key).flatten() {
+                    Some(entry) => keep_newer(&mut known, &entry),
+                    // An entry that is only staged cannot be read, and keeps its dot.
+                    None => known = known.max(Some((version, true))),
+                }
+            }
+            if known.is_none_or(|(_, has_value)| !has_value) {
+                self.remove(&key);
+            }
+        }
+    }
+
+    /// Adds the keys that are back because a power loss of `node` took their deletion.
+    pub fn on_restart(&mut self, world: &World, node: NodeId) {
+        let crashed = world.nodes.get(&node).and_then(|host| host.crashed_log.as_ref());
+        if !crashed.is_some_and(|crashed| crashed.is_power_loss) {
+            return;
+        }
+        let KeySample { keys, zeros } = &self.sample;
+        let stored = world.stored_keys_where(|key| key.token().0.trailing_zeros() >= *zeros).keys;
+        for key in Vec::from_iter(stored.into_iter().filter(|key| !keys.contains(key))) {
+            self.insert(&key, None);
+        }
+    }
+
     /// Records the changes, as often as the limit allows.
-    pub fn record(&mut self, now: Time, tape: &mut Tape, is_forced: bool) {
+    pub fn record(&mut self, world: &World, tape: &mut Tape, is_forced: bool) {
+        if mem::take(&mut self.has_lost_power) {
+            self.drop_lost_keys(world);
+        }
+        let now = world.now;
         if now >= self.next_expiry {
             for (key, _) in Vec::from_iter(self.expiries.extract_if(.., |_, expiry| *expiry <= now)) {
                 self.remove(&key);
@@ -134,7 +194,7 @@ impl KeySampler {
 mod tests {
     use super::*;
     use crate::cluster::{Backing, Cluster, ClusterConfig};
-    use crate::types::{Entry, Version};
+    use crate::types::Version;
 
     #[test]
     fn sample_of_few_keys_is_that_of_all() {
