@@ -140,8 +140,12 @@ pub enum RecordedEvent {
         #[serde(skip_serializing_if = "Option::is_none")]
         hints: Option<BTreeMap<Label, u64>>,
     },
-    /// Simulated clients begin or end.
-    Clients { running: bool },
+    /// Simulated clients begin or end. They begin no request after `until_us`.
+    Clients {
+        running: bool,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        until_us: Option<Time>,
+    },
     /// The number of requests that wait at each node. Nodes without any are left out.
     Queues { lengths: BTreeMap<Label, usize> },
     /// The last records of a node's write-ahead log. `obsolete` has the numbers of the recorded ones that have become

@@ -195,7 +195,8 @@ impl Cluster {
             Load::Clients(count) => (0..count).for_each(|_| clients.schedule(world, world.now, None)),
             Load::Rate(rate) => clients.schedule_arrival(world, rate),
         }
-        self.observers.observe(&self.world, Observation::Clients { are_running: true });
+        let until = Some(self.world.now.plus(options.duration));
+        self.observers.observe(&self.world, Observation::Clients { until });
         Ok(())
     }
 
@@ -322,7 +323,7 @@ impl Cluster {
     fn end_idle_clients(&mut self) {
         let is_idle = |clients: &mut SimulatedClients| clients.turns == 0 && clients.waiting.is_empty();
         let Some(mut clients) = self.workload.running.take_if(is_idle) else { return };
-        self.observers.observe(&self.world, Observation::Clients { are_running: false });
+        self.observers.observe(&self.world, Observation::Clients { until: None });
         // A run that was stopped, or has loaded all keys, ends within an interval.
         if clients.workload.interval_end().is_some() {
             clients.end_interval(&self.world);

@@ -168,8 +168,8 @@ impl Recorder {
             Observation::Reported { node, event } => self.on_node_event(world, node, event),
 
             Observation::Refused(_) if !self.is_client_turn => self.count_request(world, OpStatus::Failed),
-            Observation::Clients { are_running } => {
-                self.tape.keep(world.now, [RecordedEvent::Clients { running: are_running }]);
+            Observation::Clients { until } => {
+                self.tape.keep(world.now, [RecordedEvent::Clients { running: until.is_some(), until_us: until }]);
             }
             Observation::Requested { id, client } => self.on_start(world, id, client),
             Observation::Answered { id, client, answer } => {

@@ -54,8 +54,8 @@ pub enum Observation<'a> {
     /// A node reports an event of its own.
     Reported { node: NodeId, event: &'a NodeEvent },
 
-    /// Simulated clients have begun, or the last of them has ended.
-    Clients { are_running: bool },
+    /// Simulated clients have begun, and begin requests `until` then. Without a time, the last of them has ended.
+    Clients { until: Option<Time> },
     /// No node takes a client's operation.
     Refused(&'a ClientOp),
     /// A client sends a request to its coordinator.
