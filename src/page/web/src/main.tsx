@@ -22,6 +22,7 @@ import "./styles/stage.css";
 import "./styles/picture.css";
 import "./styles/load.css";
 import "./styles/commit.css";
+import "./styles/inside.css";
 import "./styles/panels.css";
 import "./styles/timeline.css";
 import "./styles/findings.css";

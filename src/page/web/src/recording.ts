@@ -149,8 +149,8 @@ export type Event = { virtual_us: number } & (
   | { type: "beliefs"; nodes: string[]; leader?: string; term: number; suspects: string[]; dead: string[] }
   /** `hints` counts by the node that they are kept for. Real nodes do not tell everything. */
   | { type: "figures"; node: string; keys: number; log_bytes: number; hints?: Record<string, number> }
-  /** Simulated clients begin or end. */
-  | { type: "clients"; running: boolean }
+  /** Simulated clients begin or end. They begin no request after `until_us`. */
+  | { type: "clients"; running: boolean; until_us?: number }
   /** A sample of the requests that wait at each node, if nodes have a capacity. Nodes without any are left out. */
   | { type: "queues"; lengths: Record<string, number> }
   /** The last of the `total` records in a node's files. `continues`: they directly follow those of its last event. */

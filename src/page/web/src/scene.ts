@@ -47,6 +47,13 @@ export const operation = computed((): Operation | undefined => {
     : undefined;
 });
 
+/** The requests of the present command, if it names several keys, as `mget` does. */
+export const batch = computed(() => {
+  const { command } = cluster.value;
+  const typed = command ? run.value.typedIn(command) : [];
+  return new Set(typed.map(({ start }) => start.key)).size > 1 ? typed : undefined;
+});
+
 /** The key in focus. A saved page has no walk for every key, but a request names its replicas too. */
 export const focus = loaded((): (Layers["walk"] & { key: string }) | undefined | typeof LOADING => {
   const key = wantedKey.value;
@@ -72,6 +79,23 @@ export const movement = computed(() => {
   return drawn && drawn !== LOADING ? { event, ...drawn } : undefined;
 });
 
+const hasLogs = computed(() => run.value.all("log").length > 0);
+const hasQueues = computed(() => run.value.all("queues").length > 0);
+
+/** The node that `cache` or `log` names. Or else the only node, whose ring says nothing, unless its queue matters. */
+export const inspected = computed(() => {
+  const { command, nodes, commit, asked } = cluster.value;
+  if (!hasLogs.value || asked || chosenKey.value || draft.value || movement.value) return undefined;
+  const named = /^(?:cache|log)\s+(\S+)/i.exec(command?.text ?? "")?.[1].toLowerCase();
+  const only = nodes.length === 1 && !hasQueues.value && !commit ? nodes[0] : undefined;
+  return nodes.find(({ name }) => name.toLowerCase() === named) ?? only;
+});
+
+/** The node whose cache and log take the place of the ring. */
+export const inside = computed(() =>
+  ["inside", "clients", "commit"].includes(closedScene.value ?? "") ? undefined : inspected.value,
+);
+
 const clients = computed(() => cluster.value.clients);
 const wholeLoad = computed(() => clients.value && new Load(run.value, clients.value));
 
@@ -79,13 +103,13 @@ const wholeLoad = computed(() => clients.value && new Load(run.value, clients.va
 export const load = computed(() => {
   const { start, asked } = cluster.value;
   const isCovered = (start && !start.sample) || asked || chosenKey.value || draft.value || movement.value;
-  return isCovered || closedScene.value === "clients" ? undefined : wholeLoad.value;
+  return isCovered || inside.value || closedScene.value === "clients" ? undefined : wholeLoad.value;
 });
 
 /** The commit whose keys take the place of the ring. */
 export const commit = computed(() => {
   const isCovered = cluster.value.asked || chosenKey.value || draft.value || movement.value || load.value;
-  return isCovered || closedScene.value === "commit" ? undefined : cluster.value.commit;
+  return isCovered || inside.value || closedScene.value === "commit" ? undefined : cluster.value.commit;
 });
 
 /** The stale read or the lost write that the title names. A later request takes its place. */

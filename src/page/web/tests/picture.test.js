@@ -324,6 +324,24 @@ pageTest("each window has the ring, the play button and the prompt, and cuts no 
   }
 });
 
+pageTest("a question has its text above it, and a phone shows the cards too", async (page, t) => {
+  await openUi(page, t);
+  await type(page, "lesson 15");
+  await skipTo(page, ".question", "two visits");
+  for (const width of [1440, 390]) {
+    await page.setViewportSize({ width, height: 844 });
+    await page.evaluate(async () => {
+      for (let i = 0; i < 3; i++) await new Promise(requestAnimationFrame);
+      scrollTo(0, 0);
+    });
+    const [text, question, card, prompt] = await Promise.all(
+      [".say", ".question", ".node", "#prompt"].map((selector) => page.locator(selector).first().boundingBox()),
+    );
+    assert.ok(text.y > 30 && text.y + text.height <= question.y, `at ${width}`);
+    assert.ok(card.y + card.height < prompt.y - 120, `at ${width}`);
+  }
+});
+
 pageTest("on a phone, a question and an error stay in sight while one types", async (page, t) => {
   await page.setViewportSize({ width: 390, height: 844 });
   await openUi(page, t);

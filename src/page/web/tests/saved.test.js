@@ -147,6 +147,81 @@ pageTest("a node shows its cache, and which records are obsolete or not synced",
   await assertAccessible(page);
 });
 
+pageTest("the cache and the log take the place of the ring on one node, and when they are asked for", async (page) => {
+  await openAtEnd(page, save("--nodes", "1", "-c", "put a 1; get a; get a"));
+  await shows(page, ".inside", "Hit rate 50.0 %");
+  await assertAccessible(page);
+  await button(page, "Show the ring").click();
+  await page.locator(".dial").waitFor();
+  await openAtEnd(page, save("-c", "put a 1; log node2"));
+  await shows(page, ".caption h2", "The cache and the log of node2");
+  await shows(page, ".inside .wal tr", /puta 1/);
+});
+
+pageTest("a power loss takes the dots and the values that it has lost", async (page) => {
+  const loss = "mput a 1 b 1 c 1; advance 1s; del c; put d 1; put a 2; kill node1 --power-loss";
+  const seen = [];
+  for (const commands of [loss, `${loss}; restart node1`]) {
+    await openAtEnd(page, save("--nodes", "1", "-c", `${commands}; where a`));
+    const dots = await page.locator(".dots .keys").getAttribute("d");
+    seen.push([dots.split("h0").length - 1, ...(await values(page))]);
+  }
+  // Only the restart brings c back.
+  assert.deepEqual(seen, [
+    [2, "1"],
+    [3, "1"],
+  ]);
+  await openAtEnd(page, save("-c", "put a 1 --consistency all; kill node1; kill node2; kill node3 --power-loss"));
+  assert.equal(await page.locator(".dots .keys").count(), 1, "the logs of dead nodes count");
+});
+
+pageTest("a command with several keys has a title that names each", async (page) => {
+  await openAtEnd(page, save("-c", "mput ann 90 bob 100; mget ann bob"));
+  const seen = (await titles(page)).map((title) => title.replace(/\s/g, " "));
+  assert.equal(seen.at(-1), "The reads return ann = 90 and bob = 100");
+  assert.ok(seen.includes("The writes of ann and bob are acknowledged"), seen.join(" | "));
+  assert.ok(!seen.some((title) => title.startsWith("The read returns")));
+});
+
+pageTest("a dead coordinator sends the client nothing", async (page) => {
+  const script = "# chapter: Orphan\nput a 1 --via node1; goto 100us; kill node1; advance 3s\n";
+  await openAtEnd(page, save("lesson", write("orphan.kvsim", script)));
+  await shows(page, ".client .reply", "no answer");
+  assert.equal(await page.locator(".client .reply path").count(), 0);
+  await shows(page, ".caption h2", "node1 died, so the client timed out");
+  assert.ok((await titles(page)).includes("The coordinator node1 died, and the client still waits"));
+});
+
+pageTest("a report of clients is readable on a phone, and the curve says why it falls at the end", async (page) => {
+  await page.setViewportSize({ width: 390, height: 844 });
+  const hot = "clients 60 --mix 0/100 --for 500ms --keys 20; advance 1s";
+  await openAtEnd(page, save("--nodes", "9", "--capacity", "500", "-c", hot));
+  await shows(page, ".curve .event", "no new requests");
+  await shows(page, ".answer dl", /p99[\d.]+ ms/);
+  const isReadable = (it) => it.scrollWidth <= it.clientWidth && parseFloat(getComputedStyle(it).fontSize) > 12;
+  for (const part of await page.locator(".answer > *").all()) assert.ok(await part.evaluate(isReadable));
+});
+
+pageTest("help fits a phone", async (page) => {
+  await page.setViewportSize({ width: 390, height: 844 });
+  await openAtEnd(page, save("-c", "help"));
+  await shows(page, ".answer .terms", "write a key");
+  for (const part of await page.locator(".answer > *").all())
+    assert.ok(await part.evaluate((it) => it.scrollWidth <= it.clientWidth));
+});
+
+pageTest("no label covers another, or a text of the client", async (page) => {
+  await page.setViewportSize({ width: 390, height: 844 });
+  for (const commands of ["kill node1; kill node3; put apple green --consistency one", "put visits 5; incr visits"]) {
+    await openAtEnd(page, save("-c", commands));
+    const boxes = await page
+      .locator(".message, .fate, .client g text")
+      .evaluateAll((all) => all.map((it) => it.getBoundingClientRect().toJSON()));
+    const overlap = (a, b) => a.left < b.right && b.left < a.right && a.top + 1 < b.bottom && b.top + 1 < a.bottom;
+    assert.ok(boxes.length > 2 && !boxes.some((a, i) => boxes.slice(i + 1).some((b) => overlap(a, b))), commands);
+  }
+});
+
 pageTest("the slider, the buttons and the keys move through time", async (page) => {
   await page.goto(lecture);
   assert.equal(await page.locator(".answer").count(), 0);
@@ -186,7 +261,7 @@ pageTest("the figures are those of --format json", async (page) => {
   const stats = answers.at(-1);
   await openAtEnd(page, save(...args));
   await shows(page, ".clock", (answers.find(({ command }) => command === "advance").virtual_us / 1e6).toFixed(6));
-  await shows(page, ".totals", new RegExp(`^${stats.operations.ok} ok, ${stats.operations.failed} failed`));
+  await shows(page, ".totals", new RegExp(`: ${stats.operations.ok} ok, ${stats.operations.failed} failed$`));
   await page.locator(".plot canvas").waitFor();
   for (const { id, keys, log_bytes } of stats.nodes) {
     await node(page, id).click();
@@ -195,11 +270,11 @@ pageTest("the figures are those of --format json", async (page) => {
   await assertAccessible(page);
 });
 
-pageTest("the page says how many marked operations were only counted", async (page) => {
+pageTest("the page says that its marks are only a sample", async (page) => {
   await page.goto(
     save("-c", "partition node1 | node2,node3; advance 6s; clients 20 --for 1s --consistency one; advance 1s"),
   );
-  await shows(page, ".plot-caption", /Only counted: [1-9]/);
+  await shows(page, ".plot-caption", "marks only a sample");
   await assertAccessible(page);
 });
 

@@ -28,12 +28,12 @@ export interface Cluster {
   start?: Entry<"start">;
   /** The latest featured event or mark, other than an answer. */
   latest?: Entry;
-  /** The latest stale read or failure of the command. A lost write stays until the next write. */
+  /** The latest stale read or failure of the command. A lost write stays until the next write or fault. */
   problem?: Entry<"mark">;
   /** The key that the session dealt with last. */
   key?: Text;
-  /** Set if the command has asked for the place of that key, or for the ring. */
-  asked?: "key" | "ring";
+  /** Set if the command has asked for the place of that key, for the ring, or for the leader. */
+  asked?: "key" | "ring" | "leader";
   /** The last join or removal, until a request or a fault takes its place in the picture. */
   moved?: Entry<"moved">;
   /** The last commit of several keys. It stays until a request names another key. */
@@ -148,7 +148,7 @@ function follow(run: Run, cluster: Cluster, event: Entry) {
     // A command can stop inside a request, and the next ones then act while it is in flight.
     const end = cluster.start && run.operations.get(cluster.start.op)!.end;
     if (end && end.index < event.index) cluster.start = undefined;
-    cluster.asked = undefined;
+    cluster.asked = /^leader$/i.test(event.text) ? "leader" : undefined;
     if (cluster.problem?.kind !== "lost") cluster.problem = undefined;
   } else if (event.type === "focus") {
     cluster.key = event.key ?? cluster.key;
@@ -157,6 +157,8 @@ function follow(run: Run, cluster: Cluster, event: Entry) {
     cluster.start = event;
     cluster.key = event.key;
     if (event.what !== "get") cluster.problem = undefined;
+  } else if (event.type === "mark" && event.kind === "fault") {
+    cluster.problem = undefined;
   } else if (event.type === "mark" && isProblem(event)) {
     cluster.problem = event;
     if (cluster.start?.key !== event.key) cluster.start = run.operationsOf(event)[0]?.start;

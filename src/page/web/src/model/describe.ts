@@ -12,9 +12,13 @@ export const MARKS: Record<Entry<"mark">["kind"], { name: string; symbol: string
   lost: { name: "lost write", symbol: "✕" },
 };
 
-export function operationName({ what, key, value }: Entry<"start">): string {
+/** An increment is recorded as a put without a value. */
+export const verbOf = ({ what, value }: Entry<"start">) => (what === "put" && value === undefined ? "update" : what);
+
+export function operationName(start: Entry<"start">): string {
+  const { what, key, value } = start;
   if (what === "commit") return what;
-  return `${what} ${shorten(key, 24)}${value === undefined ? "" : ` = ${shorten(value, 24)}`}`;
+  return `${verbOf(start)} ${shorten(key, 24)}${value === undefined ? "" : ` = ${shorten(value, 24)}`}`;
 }
 
 export function messageName(run: Run, message: Message): string {
@@ -23,10 +27,14 @@ export function messageName(run: Run, message: Message): string {
   const reply = what === "value" || what === "version";
   if (reply && !version) return "has nothing";
   if (!value || / (tombstone|intent|record)$/.test(what)) return what;
+  // This reply has a version only if the replica holds a newer one than it was sent.
+  if (what === "stored") return `keeps ${shorten(value.text, 12)}`;
   return `${reply ? "has" : what} ${shorten(value.text, 12)}`;
 }
 
-export function outcome({ start, end }: Operation): string {
+export function outcome(run: Run, operation: Operation): string {
+  const { start, end } = operation;
+  if (end && run.silence(operation, end.index)) return "no answer";
   if (end?.outcome !== "ok") return end?.outcome ?? "waiting";
   if (start.what === "commit") return "committed";
   return start.what === "get" ? `returns ${shorten(end.value ?? "nothing", 24)}` : "acknowledged";
@@ -40,7 +48,7 @@ export function describe(run: Run, event: Entry): string {
       return `The client asks ${event.node}, which coordinates the request.`;
     case "end": {
       const operation = run.operations.get(event.op)!;
-      return `${operationName(operation.start)}: ${outcome(operation)}${event.error ? ` (${event.error})` : ""}`;
+      return `${operationName(operation.start)}: ${outcome(run, operation)}${event.error ? ` (${event.error})` : ""}`;
     }
     case "send":
     case "arrive": {

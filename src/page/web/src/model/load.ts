@@ -19,8 +19,8 @@ export class Load {
   readonly duration: number;
   readonly curve: Rates[];
   readonly queues: Entry<"queues">[];
-  /** Faults, their ends, and ring changes. */
-  readonly marks: Entry<"mark">[];
+  /** Faults, their ends, ring changes, and the time from which the clients only wait for their last answers. */
+  readonly marks: Pick<Entry<"mark">, "kind" | "text" | "virtual_us" | "index">[];
 
   constructor(
     run: Run,
@@ -40,6 +40,11 @@ export class Load {
       const [from, to] = [i, i + 1].map((nth) => (nth / points) * this.duration);
       return { us: to, ...ratesBetween(counts, start.virtual_us + from, start.virtual_us + to) };
     });
+
+    // The last answers trickle in, and that would look like a collapse.
+    const { until_us = Infinity, index } = start;
+    if (start.virtual_us + this.duration - until_us > this.duration / points / 2)
+      this.marks.push({ kind: "heal", text: "no new requests", virtual_us: until_us, index });
   }
 
   /** Returns the longest queue of each node up to the event `index`. */

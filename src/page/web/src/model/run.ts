@@ -38,6 +38,7 @@ export class Run {
   readonly operations = new Map<number, Operation>();
   readonly messages = new Map<number, Message>();
   readonly keys = new Map<Text, KeyHistory>();
+  private readonly losses: Entry<"log">[] = [];
 
   constructor(readonly recording: Recording) {
     this.events = recording.events.map((event, index) => Object.assign(event, { index }));
@@ -63,12 +64,47 @@ export class Run {
     return this.keys.get(key)?.stores.filter((store) => store.node === node && store.index <= index) ?? [];
   }
 
+  /** Returns those of these changes that no crash has taken. The node itself reports a loss only when it restarts. */
+  survivingStores(key: Text, node: string, index: number): Entry<"store">[] {
+    const isLost = (store: Entry<"store">) =>
+      this.losses.some(({ node: crashed, index: at, lost }) => {
+        if (crashed !== node || at < store.index || at > index || store.virtual_us > lost!.virtual_us) return false;
+        // Of a long loss only the end is known. No value is better than one that may be gone.
+        const isUnknown = lost!.count > lost!.records.length && !this.hasRestarted(node, at, index);
+        return isUnknown || lost!.records.some((record) => record[3] === key && record[4] === store.version);
+      });
+    const stores = this.stores(key, node, index);
+    return stores.slice(0, stores.findLastIndex((store) => !isLost(store)) + 1);
+  }
+
+  /** Returns the typed operations of a command. */
+  typedIn(command: Entry<"command">): Operation[] {
+    const next = this.all("command").find(({ index }) => index > command.index)?.index ?? Infinity;
+    return [...this.operations.values()].filter(
+      ({ start }) => !start.sample && start.index > command.index && start.index < next,
+    );
+  }
+
+  /** Returns the reason why a coordinator cannot answer at the event `index`. Its client can then only time out. */
+  silence({ start, end }: Operation, index: number): "died" | "is paused" | undefined {
+    const until = Math.min(index, end?.index ?? Infinity);
+    if (end?.outcome === "ok" && end.index <= index) return undefined;
+    const states = this.all("node").filter((event) => event.node === start.node && event.index <= until);
+    if (states.some((event) => event.index > start.index && event.state === "down")) return "died";
+    return states.at(-1)?.state === "paused" ? "is paused" : undefined;
+  }
+
   isRecord(key: Text): boolean {
     return this.all("record").some((record) => record.key === key);
   }
 
   operationsOf(mark: Entry<"mark">): Operation[] {
     return mark.ops.flatMap((op) => this.operations.get(op) ?? []);
+  }
+
+  private hasRestarted(node: string, crash: number, index: number): boolean {
+    const state = this.all("node").findLast((event) => event.node === node && event.index <= index);
+    return !!state && (state.state !== "down" || state.index > crash);
   }
 
   private connect(event: Entry) {
@@ -104,6 +140,9 @@ export class Run {
       case "arrive":
         this.messages.get(event.id)?.arrivals.push(event);
         break;
+      case "log":
+        if (event.lost) this.losses.push(event);
+        break;
       case "store":
         this.history(event.key).stores.push(event);
         this.addValue(event.key, event.version, event.value);
@@ -124,6 +163,9 @@ export class Run {
     });
   }
 }
+
+/** Returns true if the value of its key has made an update fail. */
+export const isRefused = ({ error }: Entry<"end">) => error === "KV-E137" || error === "KV-E139";
 
 /** Returns the replicas whose answers count for an operation, up to the event `index`. */
 export function acknowledgements({ start, end, messages }: Operation, index: number): string[] {

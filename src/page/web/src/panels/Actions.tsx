@@ -5,7 +5,7 @@ import { cluster, data, run } from "../player";
 import { gone, lesson, send, sendInPresent } from "../server";
 import { focus } from "../scene";
 import { side, stable } from "../view";
-import { CommandButton, Prose, words } from "./parts";
+import { CommandButton, words } from "./parts";
 
 const LESSON_COMMANDS = {
   question: ["next", "again", "leave"],
@@ -78,11 +78,6 @@ export function Actions() {
   const buttons = (lines: string[]) => lines.map((line) => <CommandButton line={line} />);
   return (
     <>
-      {lesson.value === "exercise" && (
-        <p class="task">
-          <Prose text={run.value.all("exercise").at(-1)?.text ?? ""} />
-        </p>
-      )}
       <div class="buttons">
         {buttons([`put ${quoted(key)} ${nextValue}`, `get ${quoted(key)}`, "advance 1s", `addnode ${unusedName()}`])}
         <button class="send" aria-expanded={!!side.value} onClick={() => (side.value = side.value ? undefined : [])}>

@@ -1,9 +1,9 @@
 // The lines above the picture: its title, the command, the latest event, and the quorum of a request.
 import { describe, operationName, outcome } from "../model/describe";
-import { acknowledgements, type Operation, roundTrips } from "../model/run";
-import { counted } from "../model/text";
+import { acknowledgements, isRefused, type Operation, roundTrips } from "../model/run";
+import { counted, shorten } from "../model/text";
 import { cluster, data, index, playing, run } from "../player";
-import { commit, focus, load, movement, titleMark } from "../scene";
+import { arcs, batch, commit, focus, inside, inspected, load, movement, titleMark } from "../scene";
 import { chosenKey, closedScene, draft, panel } from "../view";
 import { isUntouched } from "./Actions";
 import { classes, WhyButton, words } from "./parts";
@@ -15,6 +15,7 @@ function shownOperation(): Operation | undefined {
   const event = run.value.events[index.value];
   const { start, command } = cluster.value;
   if (draft.value || movement.value || load.value) return undefined;
+  if (!start && (inside.value || event?.type === "answer")) return undefined;
   if (playing.value) return start && run.value.operations.get(start.op);
   if (event && "op" in event && event.type !== "send") return run.value.operations.get(event.op);
   const latest =
@@ -43,38 +44,43 @@ function Details() {
   if (movement.value) {
     return (
       <>
-        {movement.value.panels[0].subtitle} <ShowRing closes={movement.value.event.id} />
+        {movement.value.panels[0].subtitle} <Show name="ring" closes={movement.value.event.id} />
       </>
     );
   }
   if (chosenKey.value && !(panel.value && "mark" in panel.value)) return <KeyDetails />;
   if (isUntouched.value) return <>Choose a scenario or a lesson, click a node, or type a command.</>;
   // The title and the transcript have said what went wrong.
-  const isNews = latest && latest.type !== "end" && latest !== cluster.value.problem;
+  const isEcho = latest?.type === "mark" && latest.text.split(" ")[0] === command?.text.split(" ")[0];
+  const isNews = latest && latest.type !== "end" && latest !== cluster.value.problem && !isEcho;
   return (
     <>
       {command && <code>{words(command.text)}</code>} <span>{isNews && describe(run.value, latest)}</span>
+      {cluster.value.asked === "ring" && shares()}
       {!latest && data.mode === "live" && "Type a command, click a node, or choose a lesson."} <SceneLink />
     </>
   );
 }
 
-const ShowRing = ({ closes }: { closes: string }) => (
+function shares() {
+  const sorted = arcs.value?.shares.map(([, share]) => share).sort((a, b) => parseFloat(a) - parseFloat(b)) ?? [];
+  return sorted.length > 1 && `The smallest share is ${sorted[0]}, the largest ${sorted.at(-1)}.`;
+}
+
+const Show = ({ name, closes }: { name: string; closes?: string }) => (
   <button class="link" onClick={() => (closedScene.value = closes)}>
-    Show the ring
+    Show the {name}
   </button>
 );
 
-/** Changes between the ring and the clients or the commit that take its place. */
+/** Changes between the ring and the pictures that take its place. */
 function SceneLink() {
-  if (load.value || commit.value) return <ShowRing closes={load.value ? "clients" : "commit"} />;
+  const hidden = cluster.value.clients ? "clients" : cluster.value.commit ? "commit" : "ring";
+  if (inside.value) return <Show name={hidden} closes="inside" />;
+  if (load.value || commit.value) return <Show name="ring" closes={load.value ? "clients" : "commit"} />;
+  if (inspected.value) return <Show name="cache and the log" />;
   const closed = closedScene.value;
-  if ((closed !== "clients" && closed !== "commit") || !cluster.value[closed]) return null;
-  return (
-    <button class="link" onClick={() => (closedScene.value = undefined)}>
-      Show the {closed}
-    </button>
-  );
+  return (closed === "clients" || closed === "commit") && cluster.value[closed] ? <Show name={closed} /> : null;
 }
 
 function KeyDetails() {
@@ -105,6 +111,8 @@ function Quorum({ operation }: { operation: Operation }) {
   const ended = end && end.index <= index.value;
   // Each step of a commit has a quorum of its own.
   const isCommit = start.what === "commit";
+  // The replicas have answered, so a count of answers would point to the wrong cause.
+  if (ended && !isCommit && isRefused(end)) return null;
   return (
     <button
       class={`quorum ${ended ? end.outcome : ""}`}
@@ -118,7 +126,8 @@ function Quorum({ operation }: { operation: Operation }) {
       </strong>
       <span class="outcome">
         {start.sample && `${start.what} `}
-        {ended ? outcome(operation) : "waiting"}
+        {!start.sample && batch.value && `${shorten(start.key, 8)}: `}
+        {ended ? outcome(run.value, operation) : "waiting"}
       </span>
       <span class="cells">
         {!isCommit &&

@@ -86,7 +86,7 @@ function Row({ event, place }: { event: Entry; place: (node: string) => number }
       const operation = run.value.operations.get(event.op)!;
       return (
         <span class={`at end ${event.outcome}`} style={at(operation.start.node)}>
-          {outcome(operation)}
+          {outcome(run.value, operation)}
         </span>
       );
     }

@@ -91,7 +91,7 @@ function Help() {
           </p>
           <p>
             A card is a node: its bar counts its copies, and its pill is its value of the key. Click a card to open it.
-            Small dots on the wires are gossip and other messages. Red means a fault.
+            Grey dots on the wires are gossip and other messages. Red means a fault.
           </p>
           <p>While clients run, the curve is their goodput, and a card's bar is its queue if nodes have a capacity.</p>
           <p>The recording has only a sample of the simulated clients' writes. A node shows its last recorded value.</p>

@@ -1,14 +1,12 @@
 import { isDown, type Node } from "../model/cluster";
 import { counted, number, quoted, seconds } from "../model/text";
 import { cluster, data, index, run } from "../player";
-import type { LogLoss, LogRecord } from "../recording";
 import { arcs, focus } from "../scene";
 import { panel } from "../view";
 import { partitionCommand } from "./Actions";
 import { Chip, CommandButton, KeyButton, Panel } from "./parts";
+import { Cache, Log } from "./Storage";
 
-/** The recorder keeps track of which of so many records are obsolete. */
-const MAX_LOG_ROWS = 20;
 const MAX_CHANGE_ROWS = 30;
 
 const condition = (node: Node) => [node.state, ...node.faults, ...(node.leader ? ["leader"] : [])].join(", ");
@@ -96,103 +94,6 @@ function Beliefs({ node }: { node: Node }) {
         }}
       />
     </>
-  );
-}
-
-function Cache({ node }: { node: Node }) {
-  const cache = run.value.all("cache").findLast((event) => event.node === node.name && event.index <= index.value);
-  if (!cache) return null;
-  if (isDown(node)) return <h3>Cache: lost with the process</h3>;
-  const { entries, capacity, hits, misses, newest, oldest } = cache;
-  const between = entries - newest.length - 1;
-  return (
-    <>
-      <h3>
-        Cache: {number(entries)} of {counted(capacity, "value")}, {counted(hits, "hit")}, {number(misses)}{" "}
-        {misses === 1 ? "miss" : "misses"}
-      </h3>
-      {entries > 0 && oldest === undefined && <p>It has several shards, and each evicts on its own.</p>}
-      {oldest !== undefined && (
-        <dl class="cache">
-          <dt>Latest first</dt>
-          <dd>
-            {newest.map((key) => (
-              <KeyButton name={key} />
-            ))}
-            {between > 0 && <span>{number(between)} more</span>}
-            {between >= 0 && <KeyButton name={oldest} />}
-          </dd>
-          <dt>Evicted next</dt>
-          <dd>
-            <KeyButton name={oldest} />
-            {entries < capacity && <span>after {counted(capacity - entries, "more value")}</span>}
-          </dd>
-        </dl>
-      )}
-    </>
-  );
-}
-
-function Log({ name }: { name: string }) {
-  const events = run.value.all("log").filter((event) => event.node === name && event.index <= index.value);
-  const last = events.at(-1);
-  if (!last) return null;
-  const unbroken = events.slice(events.findLastIndex((event) => !event.continues));
-  const records = unbroken.flatMap((event) => event.records).slice(-MAX_LOG_ROWS);
-  const obsolete = new Set(unbroken.flatMap((event) => event.obsolete ?? []));
-  const state = ([sequence]: LogRecord) =>
-    [obsolete.has(sequence) && "obsolete", sequence > last.synced && "not synced"].filter(Boolean).join(", ");
-  const loss = events.findLast((event) => event.lost)?.lost;
-  return (
-    <>
-      {loss && <Loss loss={loss} />}
-      <h3>
-        Log at {seconds(last.virtual_us)}: {records.length < last.total && `last ${records.length} of `}
-        {counted(last.total, "record")}, synced through {last.synced}
-      </h3>
-      <Records kind="wal" records={records} state={state} />
-    </>
-  );
-}
-
-function Loss({ loss: { virtual_us, power_loss, after, count, records } }: { loss: LogLoss }) {
-  return (
-    <>
-      <h3>
-        The {power_loss ? "power loss" : "kill"} at {seconds(virtual_us)} took{" "}
-        {count ? `${counted(count, "record")} after record ${after}` : "no record"}
-      </h3>
-      {records.length > 0 && <Records kind="lost-records" records={records} state={() => "lost"} />}
-    </>
-  );
-}
-
-/** Lists records, the newest first. */
-const Records = (list: { kind: string; records: LogRecord[]; state: (record: LogRecord) => string }) => (
-  <table class={list.kind}>
-    <thead>
-      <tr>
-        <th>Seq</th>
-        <th>Record</th>
-        <th>Content</th>
-        <th>State</th>
-      </tr>
-    </thead>
-    <tbody>{list.records.map((record) => logRow(record, list.state(record))).reverse()}</tbody>
-  </table>
-);
-
-function logRow([sequence, kind, text, key, version]: LogRecord, state: string) {
-  const value = run.value.value(key, version);
-  return (
-    <tr title={version && `version ${version}`}>
-      <td>{sequence}</td>
-      <td>{kind}</td>
-      <td>
-        {key !== undefined && <KeyButton name={key} />} {value && kind !== "prepare" ? <Chip value={value} /> : text}
-      </td>
-      <td class={state === "obsolete" ? "obsolete" : "at-risk"}>{state}</td>
-    </tr>
   );
 }
 

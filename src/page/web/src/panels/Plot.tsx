@@ -68,8 +68,8 @@ export function PlotCaption() {
       </p>
       <Totals />
       {!!only_counted && (
-        <p title="Stale, lost, failed or explained operations of the whole run whose messages were not kept">
-          Only counted: {counted(only_counted, "marked operation")}
+        <p class="sampled" title={`The messages of ${counted(only_counted, "such operation")} were not kept`}>
+          The time line marks only a sample of what went wrong.
         </p>
       )}
     </div>
@@ -87,11 +87,12 @@ function Totals() {
     );
   const sum = (field: "ok" | "failed" | "indeterminate" | "stale" | "lost") =>
     past.reduce((sum, count) => sum + (count[field] ?? 0), 0) + recent.filter((kind) => kind === field).length;
-  return (
-    <p class="totals">
-      {number(sum("ok"))} ok, {number(sum("failed"))} failed,{" "}
-      {sum("indeterminate") > 0 && `${number(sum("indeterminate"))} indeterminate, `}
-      {counted(sum("stale"), "stale read")}, {counted(sum("lost"), "lost write")}
-    </p>
-  );
+  const parts = [
+    `${number(sum("ok"))} ok`,
+    `${number(sum("failed"))} failed`,
+    sum("indeterminate") && `${number(sum("indeterminate"))} indeterminate`,
+    sum("stale") && counted(sum("stale"), "stale read"),
+    sum("lost") && counted(sum("lost"), "lost write"),
+  ];
+  return <p class="totals">All requests so far: {parts.filter(Boolean).join(", ")}</p>;
 }

@@ -80,7 +80,7 @@ export function Prompt() {
         <input
           id="prompt"
           ref={input}
-          placeholder={past.value ? "drops the future" : "help"}
+          placeholder={past.value ? "replaces later commands" : "help"}
           autocomplete="off"
           autocapitalize="off"
           spellcheck={false}

@@ -5,22 +5,18 @@ import type { Entry } from "../model/run";
 import { seconds } from "../model/text";
 import { cluster, index, pace, run, seekEvent } from "../player";
 import { titleMark } from "../scene";
+import { lesson } from "../server";
 import { narrow } from "../view";
 import { isUntouched, Scenarios } from "./Actions";
+import { Answer } from "./Answer";
 import { Figure } from "./Findings";
 import { Exercise, Question } from "./Lesson";
 import { classes, KeyButton, MarkSymbol, Prose, useFollow, WhyButton, words } from "./parts";
 
 const MAX_PAST = 300;
 const MAX_FUTURE = 30;
-/** Finds tables and drawings, whose lines must not wrap. */
-const COLUMNS = /\S {2,}\S.* {2,}\S|[│─]/;
-
-const columns = (text: string) =>
-  Math.min(
-    80,
-    text.split("\n").reduce((most, line) => Math.max(most, line.length), 1),
-  );
+/** The number of earlier paragraphs above the picture on a phone. */
+const MAX_RAISED = 2;
 
 /** A request that has failed needs no mark here, since its answer is the error. */
 const entries = computed(() =>
@@ -32,20 +28,47 @@ const entries = computed(() =>
 );
 const passed = computed(() => countWhile(entries.value, (event) => event.index <= index.value));
 
+/** The text that the last entry belongs to: the open exercise, or the paragraphs since the last question. */
+const context = computed(() => {
+  const earlier = entries.value.slice(0, Math.max(0, passed.value - 1));
+  const last = entries.value[passed.value - 1];
+  if (last?.type === "chapter") return [];
+  const start = earlier.findLastIndex(({ type }) => ["question", "exercise", "chapter"].includes(type));
+  const paragraphs = earlier.slice(start + 1).filter((event) => event.type === "say");
+  if (earlier[start]?.type !== "exercise") return paragraphs;
+  const solved = [...paragraphs, last].findIndex((event) => event.type === "say" && event.conclusion);
+  if (solved >= 0) return paragraphs.slice(solved);
+  return last.type === "question" || last.type === "exercise" ? [] : [earlier[start]];
+});
+
+/** It stays at the top of the transcript, while commands and answers pass. */
+const pinned = computed(() =>
+  lesson.value && lesson.value !== "end"
+    ? context.value.find((event) => event.type !== "say" || !event.conclusion)
+    : undefined,
+);
+
 /** On a phone the transcript is out of sight. So its last entry stands above the picture, unless that shows it. */
 const raised = computed(() => {
   const last = narrow.value && !isUntouched.value ? entries.value[passed.value - 1] : undefined;
-  if (!last || last.type === "command" || last.type === "mark" || last.type === "chapter") return undefined;
-  const isInPicture = last.type === "answer" && last.ok && cluster.value.latest !== cluster.value.command;
-  return isInPicture ? undefined : last;
+  if (!last) return [];
+  const { latest, command } = cluster.value;
+  const isInPicture =
+    last.type === "answer"
+      ? last.ok && latest !== command && !/^explain\s/i.test(command?.text ?? "")
+      : ["command", "mark", "chapter"].includes(last.type);
+  const isText = ["say", "question", "exercise"].includes(last.type);
+  return [...context.value.slice(isText ? -MAX_RAISED : -1), ...(isInPicture ? [] : [last])];
 });
 
 export const LastEntry = () =>
   narrow.value && isUntouched.value ? (
     <Scenarios />
-  ) : raised.value ? (
+  ) : raised.value.length ? (
     <div class="last-entry current" role="log" aria-label="Latest text" tabIndex={0}>
-      <Line event={raised.value} />
+      {raised.value.map((event) => (
+        <Line key={event.index} event={event} />
+      ))}
     </div>
   ) : null;
 
@@ -56,15 +79,15 @@ export function Transcript() {
     .slice(passed.value)
     .filter((event) => event.type === "command")
     .slice(0, MAX_FUTURE);
-  const list = useFollow([passed.value, run.value.recording.title]);
+  const list = useFollow([passed.value, run.value.recording.title, pinned.value?.index]);
   return (
     <div class="transcript" ref={list} role="log" aria-label="Commands and answers" tabIndex={0}>
       {[...past, ...future].map((event, i) => (
         <div
           key={passed.value - past.length + i}
-          class={classes({ current: i === past.length - 1, future: i >= past.length })}
+          class={classes({ current: i === past.length - 1, future: i >= past.length, pinned: event === pinned.value })}
         >
-          {event !== raised.value && <Line event={event} />}
+          {!raised.value.includes(event) && <Line event={event} />}
         </div>
       ))}
       {isUntouched.value && !narrow.value && <Scenarios />}
@@ -79,12 +102,7 @@ function Line({ event }: { event: (typeof entries.value)[number] }) {
     case "answer":
       return (
         <>
-          <pre
-            class={classes({ answer: true, error: !event.ok, aligned: COLUMNS.test(event.text) })}
-            style={{ "--columns": columns(event.text) }}
-          >
-            {words(event.text)}
-          </pre>
+          <Answer {...event} />
           {event.plots?.map((plot) => (
             <Figure {...plot} />
           ))}

@@ -29,7 +29,9 @@ export function useFollow(changes: unknown[]) {
   const follow = () => {
     const item = list.current?.querySelector<HTMLElement>(".current");
     if (!list.current || !item) return;
-    list.current.scrollTop = item.offsetTop - Math.max(0, list.current.clientHeight - item.offsetHeight - 48);
+    const pinned = list.current.querySelector<HTMLElement>(".pinned");
+    const covered = pinned && getComputedStyle(pinned).position === "sticky" ? pinned.offsetHeight : 0;
+    list.current.scrollTop = item.offsetTop - Math.max(covered, list.current.clientHeight - item.offsetHeight - 48);
   };
   useLayoutEffect(follow, changes);
   useLayoutEffect(() => {

@@ -2,10 +2,10 @@
 import { type Cluster, isDown, type Node } from "../model/cluster";
 import { progressOf } from "../model/commit";
 import type { Load } from "../model/load";
-import { acknowledgements, type Operation, roundTrips } from "../model/run";
+import { acknowledgements, isRefused, type Operation, roundTrips } from "../model/run";
 import { copies, counted, listed, number, shorten } from "../model/text";
-import { cluster, index, run } from "../player";
-import { commit, focus, isQuorumDraft, load, movement, operation, titleMark } from "../scene";
+import { cluster, index, pace, run } from "../player";
+import { batch, commit, focus, inside, isQuorumDraft, load, movement, operation, titleMark } from "../scene";
 import { chosenKey, draft, preview, side } from "../view";
 
 export function title(): string {
@@ -14,10 +14,13 @@ export function title(): string {
   if (movement.value) return movement.value.panels[0].title;
   if (titleMark.value) return titleMark.value.text.replace(/^./, (first) => first.toUpperCase());
   if (load.value) return ofLoad(load.value);
-  if (operation.value) return ofRequest(operation.value);
+  if (operation.value) return ofBatch() ?? ofRequest(operation.value);
   if (chosenKey.value) return ofKey() ?? `This page does not know where ${shorten(chosenKey.value, 24)} belongs`;
   if (commit.value) return [ofTrouble(cluster.value), ofCommit(commit.value)].filter(Boolean).join(". ");
+  if (inside.value)
+    return [ofTrouble(cluster.value), `The cache and the log of ${inside.value.name}`].filter(Boolean).join(". ");
   const { asked, ring } = cluster.value;
+  if (asked === "leader") return ofLeader(cluster.value);
   const members = ring?.members.length ?? 0;
   const size = members
     ? `${counted(members, "node")} ${members === 1 ? "has" : "share"} the ring`
@@ -26,6 +29,12 @@ export function title(): string {
 }
 
 const are = (names: string[]) => `${listed(names)} ${names.length === 1 ? "is" : "are"}`;
+
+function ofLeader({ nodes }: Cluster): string {
+  const leaders = nodes.filter(({ leader }) => leader).map(({ name }) => name);
+  if (leaders.length > 1) return `${listed(leaders)} each believe that they are the leader`;
+  return leaders.length ? `${leaders[0]} is the leader` : "No running node is the leader";
+}
 
 function ofKey(): string | undefined {
   if (!focus.value?.replicas.length) return undefined;
@@ -68,9 +77,13 @@ function ofLoad(load: Load): string {
   const least = Math.max(LONG_QUEUE, ...nodes.map((node) => lengthOf(node) / 3));
   const busy = nodes.filter((node) => lengthOf(node) >= least).map(({ name }) => name);
   const where = busy.length > 1 && busy.length === nodes.length ? "every node" : listed(busy);
-  if (!areClientsRunning) return `The clients have ended${busy.length ? `; requests queued up at ${where}` : ""}`;
+  const most = nodes.filter((node) => lengthOf(node) >= LONG_QUEUE).length > busy.length ? " most" : "";
+  if (!areClientsRunning)
+    return `The clients have ended${busy.length ? `; requests queued up${most} at ${where}` : ""}`;
   if (!load.duration) return "The clients begin when time runs";
-  return busy.length ? `Requests queue up at ${where}` : (ofTrouble(cluster.value) ?? "The clients are running");
+  return busy.length
+    ? `Requests are queued${most} at ${where}`
+    : (ofTrouble(cluster.value) ?? "The clients are running");
 }
 
 function ofCommit(commit: Operation): string {
@@ -82,9 +95,34 @@ function ofCommit(commit: Operation): string {
     : "No running node has an intent or a record of the commit";
 }
 
+const NOUNS = { get: "read", put: "write", del: "delete", commit: "transaction" };
+
+/** Sums up a command with several keys, once playback has shown that all its requests succeed. */
+function ofBatch(): string | undefined {
+  const requests = batch.value;
+  const isDone = ({ start, end }: Operation) =>
+    pace.value.featured.has(start) &&
+    start.what === requests![0].start.what &&
+    end?.outcome === "ok" &&
+    end.index <= index.value;
+  if (!requests?.every(isDone)) return undefined;
+  const { what } = requests[0].start;
+  const keys = requests.map(({ start }) => shorten(start.key, 16));
+  if (what !== "get") return `The ${NOUNS[what]}s of ${listed(keys)} are acknowledged`;
+  return `The reads return ${listed(requests.map(({ end }, i) => `${keys[i]}\u00a0=\u00a0${shorten(end!.value ?? "(nil)", 16)}`))}`;
+}
+
 function ofRequest(request: Operation): string {
   const { start, end } = request;
-  if (!end || end.index > index.value) return ofWaiting(request);
+  const silence = run.value.silence(request, index.value);
+  const isOpen = !end || end.index > index.value;
+  const what = NOUNS[start.what] + (batch.value ? ` of ${shorten(start.key, 24)}` : "");
+  if (silence && isOpen) return `The coordinator ${start.node} ${silence}, and the client still waits`;
+  if (isOpen) return ofWaiting(request);
+  if (silence) {
+    const result = end.outcome === "failed" ? "has failed" : "may or may not take effect";
+    return `${start.node} ${silence}, so the client timed out: the ${what} ${result}`;
+  }
   if (start.what === "commit") {
     if (end.outcome === "ok")
       return `The transaction has committed after ${counted(roundTrips(request, end.index), "round trip")}`;
@@ -92,15 +130,16 @@ function ofRequest(request: Operation): string {
       ? "The transaction is aborted, and has written nothing"
       : "The transaction may have committed";
   }
-  const what = { get: "read", put: "write", del: "delete" }[start.what];
-  if (["KV-E137", "KV-E139"].includes(end.error!))
-    return `The ${what} is refused, because of the value that the key has`;
+  if (isRefused(end)) return `The ${what} is refused, because of the value that the key has`;
   if (end.outcome !== "ok") {
     const result = start.what === "get" ? "has no result" : "is not acknowledged";
-    return `The ${what} ${result}: it has ${acknowledgements(request, index.value).length} of the ${counted(start.needed, "answer")} needed`;
+    const answers = acknowledgements(request, index.value).length;
+    if (end.error === "KV-E201") return `The ${what} ${result}: too few of its replicas can be reached`;
+    if (end.error !== "KV-E202" || answers >= start.needed) return `The ${what} ${result}`;
+    return `The ${what} ${result}: it has ${answers} of the ${counted(start.needed, "answer")} needed`;
   }
   if (start.what === "get")
-    return `The read ${end.value === undefined ? "finds no value" : `returns ${shorten(end.value, 24)}`}`;
+    return `The ${what} ${end.value === undefined ? "finds no value" : `returns ${shorten(end.value, 24)}`}`;
 
   const has = (node: string) => run.value.stores(start.key, node, index.value).at(-1)?.version === end.version;
   const lacking = start.replicas.filter((node) => !has(node));

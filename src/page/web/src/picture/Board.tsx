@@ -12,6 +12,8 @@ import { Wires } from "./Wires";
 
 const names = stable(() => cluster.value.nodes.map((node) => node.name));
 const partitions = stable(() => cluster.value.network?.partitions ?? []);
+/** The height of the line below the wires that explains their dots. */
+const legend = () => (load.value ? 0 : 16);
 const MAX_BUSIEST = 5;
 const busiest = (load: Load) =>
   [...load.peaks()]
@@ -39,14 +41,16 @@ export function Board() {
       inFocus.value,
       partitions.value,
       width / unit,
-      Math.floor(height / unit),
+      Math.floor(height / unit) - legend(),
       !load.value,
     );
   });
   const { height, borders, cardWidth } = layout.value;
+  const count = names.value.length;
   // Below the ring the board has no given height, so it asks for one.
-  const pitch = !load.value ? 62 : names.value.length > MAX_CARDS ? 42 : 34;
-  const wanted = pitch * Math.min(names.value.length, names.value.length > MAX_CARDS ? 8 : 7) + 28 * borders.length;
+  const pitch = load.value ? (count > MAX_CARDS ? 42 : 34) : count <= 3 ? 66 : 54;
+  const wanted =
+    pitch * Math.min(count, count > MAX_CARDS ? 9 : load.value ? 7 : MAX_CARDS) + 28 * borders.length + legend();
   return (
     <div
       class="board"

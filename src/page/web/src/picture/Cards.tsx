@@ -1,17 +1,18 @@
 // The nodes. They are buttons, so that a keyboard reaches them.
 import { computed, type ReadonlySignal } from "@preact/signals";
 import { isDown, type Node } from "../model/cluster";
+import { isRefused } from "../model/run";
 import { copies, counted, number } from "../model/text";
 import { Badge, Chip, classes } from "../panels/parts";
 import { cluster, index, run } from "../player";
-import { arcs, commit, focus, hueOf, isQuorumDraft, load as clients, operation } from "../scene";
+import { arcs, commit, focus, hueOf, inside, isQuorumDraft, load as clients, operation } from "../scene";
 import { draft, openNode, panel, pointed, preview, side, stable } from "../view";
 import { type Layout, rem } from "./layout";
 
 const RANKS = ["1st", "2nd", "3rd", "4th", "5th", "6th", "7th"];
 
 /** False while the picture is not about one key. */
-const showsKey = computed(() => !clients.value && !commit.value);
+const showsKey = computed(() => !clients.value && !commit.value && (!inside.value || !!operation.value));
 const peaks = computed(() => clients.value?.peaks(index.value));
 /** The longest queue of the whole run, so that the bars keep their scale while it plays. */
 const longestQueue = computed(() => Math.max(1, ...(clients.value?.peaks().values() ?? [])));
@@ -21,11 +22,8 @@ function laneOf({ name, queue }: Node) {
   if (!peaks.value || queue === undefined) return undefined;
   const peak = peaks.value.get(name) ?? 0;
   // After the end the queues are empty, and only their peaks tell what has happened.
-  const text = queue
-    ? `${number(queue)} queued`
-    : peak && !cluster.value.areClientsRunning
-      ? `${number(peak)} at most`
-      : "";
+  const isOver = peak > 0 && !queue && !cluster.value.areClientsRunning;
+  const text = isOver ? `longest queue: ${number(peak)}` : queue ? `${number(queue)} queued` : "no queue";
   return { text, fill: Math.min(1, queue / longestQueue.value), peak: peak / longestQueue.value };
 }
 
@@ -33,11 +31,14 @@ function laneOf({ name, queue }: Node) {
 function holding(name: string) {
   if (!focus.value || draft.value || !showsKey.value) return {};
   const { key } = focus.value;
-  const [last, before] = run.value.stores(key, name, index.value).reverse();
+  const [last, before] = run.value.survivingStores(key, name, index.value).reverse();
   const fresh = last && last.index > (cluster.value.command?.index ?? Infinity) && last.version !== before?.version;
+  // A refused update stores the value that it found once more, under a new version.
+  const end = operation.value?.end;
+  const isRewritten = end && isRefused(end) && last?.value === before?.value;
   return {
     value: run.value.value(key, last?.version),
-    overwritten: fresh ? run.value.value(key, before?.version) : undefined,
+    overwritten: fresh && !isRewritten ? run.value.value(key, before?.version) : undefined,
   };
 }
 
@@ -184,7 +185,7 @@ function Face({
         <span class={`chip ${quorum === "W" ? "solid" : "hollow"}`}>{quorum}</span>
       ))}
       {value && (
-        <span class="value">
+        <span class={classes({ value: true, long: value.text.length > 7 })}>
           <Chip key={value.tone} value={value} />
           {overwritten && <del>{overwritten.text}</del>}
         </span>

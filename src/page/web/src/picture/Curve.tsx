@@ -33,14 +33,16 @@ export function Curve() {
   // The axes fit the whole run, so that they stand still while it plays.
   const rates = ticks(Math.max(5, ...curve.flatMap(({ ok, failed }) => [ok, failed]), ...before.map(({ ok }) => ok)));
   const x = (us: number) => LEFT + (us / span) * (width - LEFT - RIGHT);
-  const y = (rate: number) => height - BOTTOM - (rate / rates.at(-1)!) * (height - BOTTOM - TOP);
+  // The labels of the marks stand above the curves.
+  const top = TOP + LABEL_PITCH * Math.min(marks.length, MAX_LABELS);
+  const y = (rate: number) => height - BOTTOM - (rate / rates.at(-1)!) * (height - BOTTOM - top);
   const path = (points: Rates[], field: "ok" | "failed") =>
     points.map((point, i) => `${i ? "" : `M${x(0)} ${y(point[field])}`}L${x(point.us)} ${y(point[field])}`).join("");
   const elapsed = pace.value.timeAt(position.value) - start.virtual_us;
   const past = curve.filter(({ us }) => Math.floor(us) <= elapsed);
   const last = past.at(-1);
   const hasFailed = past.some(({ failed }) => failed > 0);
-  const shownMarks = marks.filter((mark) => mark.index <= index.value);
+  const shownMarks = marks.filter((mark) => mark.index <= index.value && mark.virtual_us <= start.virtual_us + elapsed);
 
   return (
     <figure class="curve">
@@ -84,15 +86,12 @@ export function Curve() {
           {shownMarks.map((mark, i) => {
             const at = x(mark.virtual_us - start.virtual_us);
             const isLeft = at < width / 2;
+            const row = TOP + LABEL_PITCH * (i % MAX_LABELS);
             return (
               <g class={`event ${mark.kind}`}>
-                <path d={`M${at} ${TOP}V${y(0)}`} />
+                <path d={`M${at} ${row - LABEL_PITCH / 2}V${y(0)}`} />
                 {i >= shownMarks.length - MAX_LABELS && (
-                  <text
-                    x={at + (isLeft ? 5 : -5)}
-                    y={TOP + LABEL_PITCH * (1 + (i % MAX_LABELS))}
-                    text-anchor={isLeft ? "start" : "end"}
-                  >
+                  <text x={at + (isLeft ? 5 : -5)} y={row + 2} text-anchor={isLeft ? "start" : "end"}>
                     {shorten(mark.text, Math.floor(width / 14))}
                   </text>
                 )}

@@ -1,30 +1,42 @@
 // The picture: the ring, the cards of the nodes and their wires; or else a join or a removal.
-// The goodput of running clients, or the keys of a commit, take the place of the ring.
+// The goodput of running clients, the keys of a commit, or a node's cache and log take the place of the ring.
 import { computed } from "@preact/signals";
 import { clamp } from "../model/numbers";
 import { MOVE } from "../model/pace";
 import { classes } from "../panels/parts";
 import { cluster, pace, position } from "../player";
-import { arcs, commit, dots, focus, load, movement, operation } from "../scene";
-import { openNode, pointed, reducedMotion } from "../view";
+import { arcs, commit, dots, focus, inside, load, movement, operation } from "../scene";
+import { chosenKey, draft, openNode, pointed, reducedMotion } from "../view";
 import { Board } from "./Board";
 import { select } from "./Cards";
 import { Commit } from "./Commit";
 import { Curve } from "./Curve";
+import { Inside } from "./Inside";
 
 const RING_BOX = "-205 -205 410 410";
 const box = (size: [number, number]) => `0 0 ${size.join(" ")}`;
+
+/** A phone has no room for both. The cards tell of requests and faults, and the ring only of places. */
+const areCardsFirst = computed(() => {
+  const { asked, nodes, network } = cluster.value;
+  if (inside.value) return nodes.length === 1;
+  if (asked === "leader") return true;
+  if (load.value || commit.value || asked || chosenKey.value || draft.value) return false;
+  return !!focus.value || !!network?.faults.length || nodes.some(({ state }) => state !== "up");
+});
 
 export const Picture = () => (
   <div class="scene">
     {movement.value ? (
       <Movement />
     ) : (
-      <div class={classes({ cluster: true, load: load.value })}>
+      <div class={classes({ cluster: true, load: load.value, "cards-first": areCardsFirst.value })}>
         {load.value ? (
           <Curve />
         ) : commit.value ? (
           <Commit />
+        ) : inside.value ? (
+          <Inside />
         ) : (
           <figure>
             <Ring />
@@ -44,6 +56,8 @@ const Drawn = ({ svg = "", name }: { svg?: string; name?: string }) => (
 );
 
 function Ring() {
+  // The walk names its key, and would cover the name at its dot.
+  const named = focus.value?.svg ? `>${focus.value.key}</text>` : "></text>";
   const raised = pointed.value ?? openNode.value;
   return (
     <svg
@@ -54,7 +68,7 @@ function Ring() {
     >
       {raised && <style>{`.range[data-node="${CSS.escape(raised)}"] { stroke-width: 28px }`}</style>}
       <Drawn name="arcs" svg={arcs.value?.svg} />
-      <Drawn name="dots" svg={dots.value?.svg} />
+      <Drawn name="dots" svg={dots.value?.svg.replace(named, "></text>")} />
       <Drawn name="walk" svg={focus.value?.svg} />
     </svg>
   );
@@ -64,11 +78,13 @@ function Ring() {
 function Rule() {
   const replicas = focus.value?.replicas.length;
   const nodes = replicas === 1 ? "node clockwise holds" : `${replicas} different nodes clockwise hold`;
+  const hasHues = cluster.value.nodes.some(({ hue }) => hue);
+  const arc = hasHues ? "The arc there has the hue of its primary." : "So many nodes have no hues: the ring is grey.";
   return (
     <figcaption>
       {replicas
         ? `◆ A key's hash is its place on the ring. The next ${nodes} it.`
-        : "A key's hash is its place on the ring. The arc there has the hue of its primary."}
+        : `A key's hash is its place on the ring. ${arc}`}
     </figcaption>
   );
 }
@@ -106,6 +122,7 @@ function Movement() {
           <svg class="figure dial" viewBox={RING_BOX} role="img" aria-label={title}>
             <Drawn svg={dial} />
           </svg>
+          {panels.length > 1 && <h4>{i ? title : "On the ring"}</h4>}
           <svg class="figure flow" viewBox={box(flow_size)} role="img" aria-label={subtitle} onClick={onClick}>
             <Drawn svg={flow} />
           </svg>

@@ -1,14 +1,15 @@
 // The parts of the picture that move: the client's request and its answer, and the messages between the nodes.
 import { computed, type ReadonlySignal, useSignal } from "@preact/signals";
 import { useEffect, useMemo } from "preact/hooks";
-import { messageName, outcome } from "../model/describe";
+import { messageName, outcome, verbOf } from "../model/describe";
 import { clamp } from "../model/numbers";
 import { CLIENT_ARROW, TRAVEL } from "../model/pace";
 import type { Entry, Message, Operation } from "../model/run";
 import { shorten } from "../model/text";
-import { cluster, commands, index, pace, playing, position, run } from "../player";
+import { atEnd, cluster, commands, index, pace, playing, position, run } from "../player";
 import { focus, operation } from "../scene";
 import { draft, panel, reducedMotion } from "../view";
+import { type Box, settle } from "./labels";
 import { along, beginning, CLIENT_WIDTH, type Curve, type Layout, type Point, rem } from "./layout";
 
 const MAX_MESSAGES = 40;
@@ -89,31 +90,64 @@ export function Wires({ layout: { value: layout } }: { layout: ReadonlySignal<La
         )}
         <Dots layout={layout} />
       </svg>
-      {drawn.map(({ message, wire, trail: [, , , head], ended }) => {
+      <p class="dot-legend">another message, such as gossip</p>
+      <Labels drawn={drawn} layout={layout} />
+    </>
+  );
+}
+
+/** A message, with its wire and the part of it that it has travelled. */
+interface Drawn {
+  message: Message;
+  wire: Curve;
+  trail: Curve;
+  ended: boolean;
+}
+
+const FATE_SIZE = 20;
+const CHIP_HEIGHT = 22;
+/** A generous width of a letter. */
+const LETTER = 8.5;
+/** The height of the client's two arrows with their texts. */
+const CLIENT_HEIGHT = 48;
+
+/** Names the messages that travel, and marks the fate of the others. */
+function Labels({ drawn, layout }: { drawn: Drawn[]; layout: Layout }) {
+  const { width, cardWidth, cards } = layout;
+  const clientAt = operation.value && cards.get(operation.value.start.node);
+  const taken: Box[] = clientAt ? [{ x: width / 2, y: clientAt, width, height: CLIENT_HEIGHT }] : [];
+  // A label that gave way while it travels would jump.
+  const isTravelling = playing.value && !atEnd.value;
+  const place = ({ x, y }: Point) => ({ left: rem(x), top: rem(y) });
+
+  // Of the messages on one wire, the last one tells the most.
+  const wireOf = ({ message: { send } }: Drawn) => `${send.from} ${send.to}`;
+  const lastOnWire = (some: Drawn[]) => [...new Map(some.map((it) => [wireOf(it), it])).values()];
+  const travelling = drawn.filter(({ message, ended }) => !ended && hasLabel(message));
+  const busy = travelling.map(wireOf);
+  const hasFate = (it: Drawn) => isLost(it.message) || (isReply(it.message) && !busy.includes(wireOf(it)));
+  const fates = lastOnWire(drawn.filter((it) => it.ended && hasFate(it)));
+  return (
+    <>
+      {fates.map(({ message, wire, trail }) => {
         const name = messageName(run.value, message);
-        const place = (at: Point) => ({ left: rem(at.x), top: rem(at.y) });
-        if (ended && isLost(message))
-          return <span class="fate lost" style={place(head)} title={`${name}: lost`} data-symbol="✕" />;
-        if (ended)
-          return (
-            isReply(message) && (
-              <span
-                class="fate"
-                style={place(along(wire, 0.5))}
-                title={name}
-                data-symbol={name.startsWith("refused") ? "!" : "✓"}
-              />
-            )
-          );
+        const at = isLost(message) ? trail[3] : along(wire, 0.5);
+        const style = place(settle({ ...at, width: FATE_SIZE, height: FATE_SIZE }, taken));
+        if (isLost(message)) return <span class="fate lost" style={style} title={`${name}: lost`} data-symbol="✕" />;
+        return <span class="fate" style={style} title={name} data-symbol={name.startsWith("refused") ? "!" : "✓"} />;
+      })}
+      {lastOnWire(travelling).map(({ message, trail: [, , , head] }) => {
+        const name = messageName(run.value, message);
         // Near either edge the label lies to one side, so that it covers no card.
-        const shift = clamp((head.x - layout.cardWidth) / (layout.width - layout.cardWidth)) * -100;
+        const part = clamp((head.x - cardWidth) / (width - cardWidth));
+        const length = LETTER * (name.length + 2);
+        const box = { x: head.x + (0.5 - part) * length, y: head.y, width: length, height: CHIP_HEIGHT };
+        const { y } = isTravelling ? box : settle(box, taken);
         const tone = run.value.payload(message)?.tone ?? "hollow";
         return (
-          hasLabel(message) && (
-            <span class={`message chip ${tone}`} style={{ ...place(head), translate: `${shift}% -50%` }}>
-              {name}
-            </span>
-          )
+          <span class={`message chip ${tone}`} style={{ ...place({ ...head, y }), translate: `${-100 * part}% -50%` }}>
+            {name}
+          </span>
         );
       })}
     </>
@@ -143,22 +177,23 @@ function Client({ operation, layout }: { operation: Operation; layout: Layout })
       </>
     );
   };
-  const room = Math.floor((client - card) / 8.5);
-  const request = start.what === "commit" ? start.what : `${start.what} ${start.value ?? start.key}`;
+  const room = Math.floor((client - card) / LETTER);
+  const reply = (end: Entry<"end">) => {
+    // The client's own timeout ends the request, so there is no arrow.
+    if (run.value.silence(operation, end.index))
+      return (
+        <text x={client - 6} y={y + 15} dy=".35em">
+          no answer
+        </text>
+      );
+    const text = end.outcome === "ok" ? shorten(outcome(run.value, operation), Math.max(room, 13)) : "error";
+    return arrow(end, card, client, 1, text);
+  };
+  const request = start.what === "commit" ? start.what : `${verbOf(start)} ${start.value ?? start.key}`;
   return (
     <g class="client">
       <g class="request">{arrow(start, client, card, -1, shorten(request, room))}</g>
-      {end && end.index <= index.value && (
-        <g class={`reply ${end.outcome}`}>
-          {arrow(
-            end,
-            card,
-            client,
-            1,
-            end.outcome === "ok" ? shorten(outcome(operation), Math.max(room, 13)) : "error",
-          )}
-        </g>
-      )}
+      {end && end.index <= index.value && <g class={`reply ${end.outcome}`}>{reply(end)}</g>}
       <rect x={client} y={y - 17} width={CLIENT_WIDTH} height={34} rx={7} />
       <text class="who" x={client + CLIENT_WIDTH / 2} y={y} dy=".35em">
         client
