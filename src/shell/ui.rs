@@ -141,7 +141,7 @@ fn fixed_ring(session: &Session) -> Option<&'static str> {
     if session.lesson.is_some() {
         Some("a lesson keeps its ring")
     } else {
-        session.data_dir.is_some().then_some("a data directory keeps its ring")
+        session.data_dir.is_some().then_some("sliders do not change a data directory")
     }
 }
 

@@ -254,7 +254,7 @@ pageTest("with a data directory the ring's sliders only preview, but R and W app
   await openUi(page, t, "--data-dir", "sliders");
   await drag(page, "replicas", 0);
   await page.mouse.up();
-  await shows(page, ".caption", "Only a preview: a data directory keeps its ring");
+  await shows(page, ".caption", "Only a preview: sliders do not change a data directory");
   await button(page, "End the preview").click();
   assert.equal(await page.getByLabel("replicas").getAttribute("aria-valuetext"), "3");
 
