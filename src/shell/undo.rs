@@ -307,6 +307,12 @@ impl UndoLog {
         Ok((self.config.clone(), self.entries.iter().zip(ends).take(count).map(command).collect()))
     }
 
+    /// Returns the first command that has injected or healed a fault, as it was typed.
+    pub fn first_fault(&self) -> Option<&[u8]> {
+        let is_fault = |entry: &&UndoEntry| matches!(entry.command, Command::Fault(_)) && entry.impact != Impact::None;
+        self.entries.iter().find(is_fault).map(|entry| entry.text.as_bytes())
+    }
+
     pub fn has_directory(&self) -> bool {
         self.directory.is_some()
     }

@@ -199,12 +199,43 @@ fn recovered_directory_keeps_its_ring() {
     assert!(output.starts_with("1\n") && output.contains("kvsim --ephemeral"), "{output}");
 }
 
-/// On the other ring, apple belongs on the node that is down during the put.
+/// On the other ring the second put of each key would reach one replica, or none. Its value alone does not show that.
 #[test]
 fn other_ring_takes_no_write_from_directory() {
+    for (key, commands) in [
+        ("d", "put d 0; kill node2; kill node4; put d 1; restart node2; restart node4"),
+        ("c", "put c 0; disk node5 full; disk node4 full; put c 1; heal"),
+        (
+            "f",
+            "put f 1 --ttl 1s; kill node2; kill node4; kill node5; put f 1; restart node2; restart node4; restart node5",
+        ),
+    ] {
+        let folder = tempfile::tempdir().unwrap();
+        let first = on_directory(folder.path(), &format!("{commands}; config vnodes 8"), &["--nodes", "5"]);
+        assert!(first.contains("could take other writes from the data directory"), "{first}");
+        assert!(on_directory(folder.path(), &format!("get {key} -q; config vnodes"), &[]).starts_with("1\nvnodes 128"));
+    }
+}
+
+#[test]
+fn directory_keeps_its_ring_after_failed_request() {
     let folder = tempfile::tempdir().unwrap();
-    let commands = "kill node5; put apple red; config vnodes 128; restart node5; config vnodes 128; put pear green";
-    let first = on_directory(folder.path(), commands, &["--nodes", "5", "--replicas", "1", "--vnodes", "1"]);
-    assert!(first.contains("node5 is down, and may have") && first.contains("'apple' would not keep"), "{first}");
-    assert!(on_directory(folder.path(), "get apple -q; get pear -q", &[]).starts_with("red\ngreen\n"));
+    let output = on_directory(folder.path(), "config timeout 1us; put a 1; config vnodes 8; config vnodes", &[]);
+    assert!(output.contains("a request has not succeeded") && output.contains("vnodes 128"), "{output}");
+}
+
+/// The clients' writes of one key end in another order.
+#[test]
+fn directory_keeps_its_ring_if_a_value_would_change() {
+    let folder = tempfile::tempdir().unwrap();
+    let commands = "clients 8 --keys 5 --for 50ms; advance 1s; config vnodes 8; config vnodes";
+    let output = on_directory(folder.path(), commands, &["--nodes", "5"]);
+    assert!(output.contains("would not keep its value") && output.contains("vnodes 128"), "{output}");
+}
+
+#[test]
+fn directory_takes_another_ring_once_the_fault_is_undone() {
+    let folder = tempfile::tempdir().unwrap();
+    let output = on_directory(folder.path(), "put a 1; kill node1; config vnodes 8; back; config vnodes 8", &[]);
+    assert!(output.contains("type back until") && output.contains("now has this ring"), "{output}");
 }

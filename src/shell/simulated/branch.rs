@@ -4,7 +4,8 @@
 //! earlier rings beside the log, and `back` returns to one by another replay.
 //!
 //! On another ring the same commands may end differently: a put may find two dead replicas. So a session with a data
-//! directory is played in memory first, and replaces the files only if every key has the value that it has now.
+//! directory is played in memory first. It replaces the files only if it has no fault, every request succeeds on both
+//! rings, and every key has the value that it has now. Equal values alone say nothing of TTLs, or of the number of copies.
 
 use std::mem;
 
@@ -137,7 +138,9 @@ impl SimSession {
             change.notes.push("note: the read that was in flight is dropped.".to_owned());
         }
         if self.undo.has_directory() {
-            change.notes.push("note: the data directory now has this ring, also in later sessions.".to_owned());
+            change
+                .notes
+                .push("note: the data directory now has this ring. Later sessions cannot change it.".to_owned());
         }
         Ok(Response::Replayed { change, commands, largest_share: [share_before, largest_share(&self.cluster)] })
     }
@@ -149,18 +152,22 @@ impl SimSession {
             return refusal("the data directory is from an earlier session, and keeps its ring".to_owned(), IN_MEMORY);
         }
         if self.undo.has_directory()
-            && let Some(node) = self.cluster.world().down_nodes().first()
+            && let Some(fault) = self.undo.first_fault()
         {
-            let why = format!("{node} is down, and may have data that the directory would lose");
-            return refusal(why, "restart every node that is down, then change the ring");
+            let why = format!("'{}' could take other writes from the data directory", escape::abbreviated(fault));
+            return refusal(why, "type back until it has undone that command, or run kvsim --ephemeral");
         }
 
         let new = self.replayed(vnodes, self.cluster.config().replicas, self.undo.entries.len())?;
-        if self.undo.has_directory()
-            && let Some(key) = differing_key(&self.cluster, &new.cluster)
-        {
-            let why = format!("'{}' would not keep its value in the data directory", escape::abbreviated(key.bytes()));
-            return refusal(why, IN_MEMORY);
+        if self.undo.has_directory() {
+            if has_unsuccessful_request(&self.cluster) || has_unsuccessful_request(&new.cluster) {
+                let why = "a request has not succeeded on one of the rings, so the data directory could lose a write";
+                return refusal(why.to_owned(), IN_MEMORY);
+            }
+            if let Some(key) = differing_key(&self.cluster, &new.cluster) {
+                let key = escape::abbreviated(key.bytes());
+                return refusal(format!("'{key}' would not keep its value in the data directory"), IN_MEMORY);
+            }
         }
         self.go_on_with(new)
     }
@@ -275,8 +282,14 @@ fn is_lesson_text(event: &RecordedEvent) -> bool {
 fn for_another_ring(error: CommandError) -> CommandError {
     match error {
         CommandError::CannotUndo { why, remedy } => CommandError::CannotChangeRing { why, remedy },
+        CommandError::Stopped { .. } => CommandError::stopped_unchanged("the replay"),
         other => other,
     }
+}
+
+fn has_unsuccessful_request(cluster: &Cluster) -> bool {
+    let counts = cluster.world().clients.counts();
+    counts.failed + counts.indeterminate > 0
 }
 
 /// Returns a key whose newest value is not the same in both clusters, or cannot be read on one of its replicas.
