@@ -7,7 +7,7 @@ use clap::{ValueEnum, value_parser};
 
 use crate::command::units;
 use crate::storage::log::SyncPolicy;
-use crate::types::{DEFAULT_MAX_VALUE, Level, MAX_COPIES, named_enum};
+use crate::types::{DEFAULT_MAX_VALUE, Level, MAX_COPIES, MAX_NODES, named_enum};
 
 /// The flags of `kvsim benchmark` itself.
 #[derive(clap::Args, Clone, Debug)]
@@ -179,6 +179,11 @@ impl Settings {
             return Err("benchmark requires --nodes of at least 1".to_owned());
         }
 
+        if self.nodes >= MAX_NODES && self.workloads.contains(&BenchWorkload::Addnode) {
+            let most = MAX_NODES - 1;
+            return Err(format!("the workload addnode requires --nodes of at most {most}; name other workloads"));
+        }
+
         let needed = self.quorum();
         let copies = self.copies_held();
         if needed > copies {
@@ -191,6 +196,11 @@ impl Settings {
     /// Returns the number of replicas that each key really has.
     pub fn copies_held(&self) -> usize {
         usize::from(self.copies).clamp(1, MAX_COPIES).min(self.nodes)
+    }
+
+    /// Returns the share of all copies that one more node should get, from 0 to 1.
+    pub fn fair_share(&self) -> f64 {
+        1.0 / (self.nodes + 1) as f64
     }
 
     /// Returns the operations in one call of a workload.

@@ -42,10 +42,11 @@ impl Row<'_> {
     /// Describes the operations of the workload.
     fn description(&self) -> String {
         let mut text = match self.workload {
-            BenchWorkload::Addnode => {
-                let share = percent(self.measured.moved_share.unwrap_or_default());
-                format!("copies; moved {share} in {} ms", significant(self.measured.elapsed.as_secs_f64() * 1e3))
+            BenchWorkload::Addnode if let Some(share) = self.measured.moved_share => {
+                let ms = significant(self.measured.elapsed.as_secs_f64() * 1e3);
+                format!("copies/s; moved {} in {ms} ms", percent(share))
             }
+            BenchWorkload::Addnode => "the join has failed".to_owned(),
             BenchWorkload::Put | BenchWorkload::Write => "puts".to_owned(),
             BenchWorkload::WriteBatched => format!("puts; latency of a batch of {}", self.settings.in_flight),
             BenchWorkload::Get | BenchWorkload::Read => "gets".to_owned(),
@@ -123,6 +124,10 @@ pub fn text(settings: &Settings, rows: &[Row<'_>], style: TextStyle) -> Vec<u8> 
     out.row("");
 
     out.dim("p50, p99: 50 % and 99 % of the operations took at most this many microseconds");
+    if rows.iter().any(|row| row.workload == BenchWorkload::Addnode) {
+        let fair = percent(settings.fair_share());
+        out.dim(&format!("addnode: the copies of keys that move to one more node; {fair} of all is fair"));
+    }
     if rows.iter().any(|row| row.workload.is_simulated()) {
         out.dim("all times are wall-clock; simulated delays are virtual time and do not count");
     } else {

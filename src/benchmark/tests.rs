@@ -92,6 +92,7 @@ fn workload_names_parse() {
 fn contradictory_settings_are_rejected() {
     use crate::types::Level;
     assert_eq!(settings().validate(), Ok(()));
+    assert!(Settings { nodes: 1_024, ..settings() }.validate().is_err_and(|why| why.contains("addnode")));
     assert!(Settings { nodes: 0, ..settings() }.validate().is_err());
     assert!(Settings { copies: 2, level: Level::Three, ..settings() }.validate().is_err());
     assert!(Settings { nodes: 2, level: Level::Three, ..settings() }.validate().is_err());

@@ -27,7 +27,7 @@ put            1,545,595    1.50     250  puts
 get            1,545,595    1.50     250  gets
 simulated      1,545,595    1.50     250  half puts, half gets; 99 % cache hits
 simulated_cas  1,545,595    1.50     250  conditional writes
-addnode        1,545,595       -       -  copies; moved 16.7 % in 0.647 ms
+addnode        1,545,595       -       -  copies/s; moved 16.7 % in 0.647 ms
 embedded store (the library): files in /tmp, 2 threads
 write          1,545,595    1.50     250  puts
 write_batched  1,545,595    1.50     250  puts; latency of a batch of 64
@@ -41,7 +41,12 @@ recovery       1,545,595       -       -  log records read at startup
 ";
     let page = page(TextStyle::default());
     assert!(page.starts_with(expected), "{page}");
-    assert!(page.lines().count() < 24 && page.lines().all(|line| line.len() <= 80), "{page}");
+    assert!(
+        page.lines().filter(|line| !line.contains("debug build")).count() < 24
+            && page.lines().all(|line| line.len() <= 80),
+        "{page}"
+    );
+    assert!(page.contains("; 16.7 % of all is fair\n"), "{page}");
     assert_eq!(page.contains("debug build"), cfg!(debug_assertions));
     assert!(!page.contains("--all"), "all have run");
 }
