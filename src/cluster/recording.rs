@@ -82,10 +82,10 @@ impl Cluster {
         }
     }
 
-    /// Records the figures that a long series of requests has left behind.
+    /// Records the figures and values that a long series of requests has left out.
     pub(crate) fn record_present_state(&mut self) {
         if let Some(recorder) = &mut self.observers.recorder {
-            recorder.record_state(&self.world, true);
+            recorder.catch_up(&self.world);
         }
     }
 

@@ -454,7 +454,7 @@ fn long_series_of_requests_is_sampled_until_another_command() {
     let is_typed =
         |events: &[Value], key: &str| of(events, "start").any(|start| start["key"] == key && start["sample"] != true);
 
-    let series = events(&format!("{puts} put k199 new --level all"));
+    let series = events(&format!("{puts} put k199 new --consistency all"));
     assert_connected(&series);
     assert!(is_typed(&series, "k199") && !is_typed(&series, "k200"));
     assert_eq!(counted(&series, "ok"), 601);

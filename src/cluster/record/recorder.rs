@@ -262,12 +262,21 @@ impl Recorder {
         self.series = 0;
     }
 
+    /// Records the present figures, and the values of the followed keys, if a long series has left them out.
+    pub fn catch_up(&mut self, world: &World) {
+        if self.is_long_series() {
+            self.record_state(world, true);
+            for (node, _) in world.processes() {
+                self.record_keys(world, node, "earlier");
+            }
+        }
+    }
+
     fn is_long_series(&self) -> bool {
         self.series >= TYPED_PER_SERIES
     }
 
-    /// Records what has changed. Unless it `is_forced`, figures wait for their rate limits.
-    pub fn record_state(&mut self, world: &World, is_forced: bool) {
+    fn record_state(&mut self, world: &World, is_forced: bool) {
         if std::mem::take(&mut self.is_state_stale) {
             self.state.record_shape(world, &mut self.tape);
         }
