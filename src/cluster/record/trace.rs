@@ -1,7 +1,7 @@
 //! The trace of a run: a hash over all its events, and the latest events for display.
 //!
 //! The hash proves determinism (DET-1). Each event is hashed with the hash so far as the seed, so two runs have equal
-//! hashes only if all their events were equal. An event holds virtual time, node ids, fixed words, keys and digests;
+//! hashes only if all their events were equal. An event holds virtual time, node ids, kinds, tokens and digests;
 //! never a path, a process id or anything else that depends on the machine.
 
 mod kind;
@@ -9,7 +9,7 @@ mod observe;
 
 use std::collections::VecDeque;
 
-use xxhash_rust::xxh3::xxh3_64_with_seed;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 pub use self::kind::EventKind;
 use crate::api::MessageKind;
@@ -28,7 +28,6 @@ pub struct Trace {
     is_hash_only: bool,
     hash: u64,
     total: u64,
-    scratch: Vec<u8>,
 }
 
 /// One event. The meaning of a field depends on `kind`; unused fields are `None`, empty or zero.
@@ -84,11 +83,6 @@ impl EventTopic {
             EventTopic::Words(words) => words,
         }
     }
-
-    /// Returns the words that are hashed. They never change, so that saved scripts keep their event hash.
-    fn hashed_name(self) -> &'static str {
-        if self == EventTopic::ReadUnanswered { "indeterminate" } else { self.name() }
-    }
 }
 
 impl TraceEvent {
@@ -114,7 +108,7 @@ impl Trace {
     pub fn record(&mut self, event: TraceEvent) {
         let number_of = |node: Option<NodeId>| node.map_or(u64::MAX, |node| u64::from(node.0));
         let numbers = [event.at.0, number_of(event.node), number_of(event.peer), event.number, event.digest];
-        self.hash_fields(numbers, [event.kind.name(), event.what.hashed_name()], event.key.as_ref());
+        self.hash_fields(numbers, event.kind, event.what, event.key.as_ref());
         self.total += 1;
 
         if !self.is_hash_only {
@@ -139,19 +133,19 @@ impl Trace {
         self.is_hash_only = true;
     }
 
-    /// Hashes an event without building it: time, node, peer, number and digest; `kind` and `what`; the key.
-    pub fn hash_fields(&mut self, numbers: [u64; 5], words: [&str; 2], key: Option<&Key>) {
-        self.scratch.clear();
-        self.scratch.extend_from_slice(numbers.map(u64::to_le_bytes).as_flattened());
-        // A zero byte ends each word. No word contains one, so different events have different bytes.
-        for word in words {
-            self.scratch.extend_from_slice(word.as_bytes());
-            self.scratch.push(0);
+    /// Hashes an event without building it. `numbers` are its time, node, peer, number and digest.
+    #[inline]
+    pub fn hash_fields(&mut self, numbers: [u64; 5], kind: EventKind, what: EventTopic, key: Option<&Key>) {
+        let [at, node, peer, number, digest] = numbers;
+        // Messages are most of the events, and their names are not worth reading.
+        let what = if let EventTopic::Message(kind) = what { kind as u64 } else { xxh3_64(what.name().as_bytes()) };
+        let fields = [at, node, peer, number, digest, kind as u64, what, key.map_or(0, |key| key.token().0)];
+
+        let mut bytes = [[0; 8]; 8];
+        for (bytes, field) in bytes.iter_mut().zip(fields) {
+            *bytes = field.to_le_bytes();
         }
-        if let Some(key) = key {
-            self.scratch.extend_from_slice(key.bytes());
-        }
-        self.hash = xxh3_64_with_seed(&self.scratch, self.hash);
+        self.hash = xxh3_64_with_seed(bytes.as_flattened(), self.hash);
     }
 
     /// Returns the hash of all events so far.

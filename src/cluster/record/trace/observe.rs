@@ -39,7 +39,8 @@ impl Sink for Trace {
             }
             // Even chatter is kept here, to show all that a paused node has missed.
             Observation::Lost { envelope, cause: LossCause::Unread, .. } => {
-                self.record(message_event(now, envelope, [envelope.to, envelope.from], EventKind::Drop));
+                let what = EventTopic::Message(envelope.kind());
+                self.record(message_event(now, envelope, [envelope.to, envelope.from], EventKind::Drop, what));
             }
             Observation::Lost { envelope, cause, .. } => {
                 let kind = if cause == LossCause::Cut { EventKind::Cut } else { EventKind::Drop };
@@ -72,10 +73,11 @@ impl Trace {
         digest: u64,
     ) {
         let numbers = [now.0, node.0.into(), peer.0.into(), envelope.number(), digest];
-        self.hash_fields(numbers, [kind.name(), envelope.name()], envelope.key());
+        let what = EventTopic::Message(envelope.kind());
+        self.hash_fields(numbers, kind, what, envelope.key());
         if !self.is_hash_only && !envelope.is_chatter() {
             self.total += 1;
-            self.keep(TraceEvent { digest, ..message_event(now, envelope, [node, peer], kind) });
+            self.keep(TraceEvent { digest, ..message_event(now, envelope, [node, peer], kind, what) });
         }
     }
 
@@ -245,9 +247,15 @@ fn end_topic(origin: &ChangeOrigin, is_complete: bool) -> EventTopic {
 
 /// Describes a message as `node` sees it. `peer` is the node at the other end.
 #[inline(always)]
-fn message_event(now: Time, envelope: &Envelope, [node, peer]: [NodeId; 2], kind: EventKind) -> TraceEvent {
+fn message_event(
+    now: Time,
+    envelope: &Envelope,
+    [node, peer]: [NodeId; 2],
+    kind: EventKind,
+    what: EventTopic,
+) -> TraceEvent {
     TraceEvent {
-        what: EventTopic::Message(envelope.kind()),
+        what,
         peer: Some(peer),
         key: envelope.key().cloned(),
         number: envelope.number(),
