@@ -166,6 +166,8 @@ struct Watcher {
     overtaken: BTreeMap<OperationId, BTreeMap<Version, Time>>,
     /// The time at which each coordinator has last got a late answer from each replica.
     late_answers: BTreeMap<(NodeId, NodeId), Time>,
+    /// The time at which the join of each node was aborted.
+    aborted_joins: BTreeMap<NodeId, Time>,
     confirmed: BTreeMap<NodeId, Confirmations>,
     promises: BTreeMap<NodeId, Promises>,
     /// The newest term and epoch that each voter was checked to have accepted.

@@ -12,6 +12,7 @@
 //! Nor is a read, if it does not ask further replicas within [`MAX_HEDGE`]. A replica that was overloaded during the
 //! operation does not count. A slow link still delivers old answers after it has healed. They look like a long queue, to
 //! which no coordinator sends a request again, so an operation that gets such an answer must succeed only with its first ones.
+//! A node whose join was aborted is not part of the cluster, and members may ignore it. It owes nothing to later clients.
 
 use std::collections::BTreeMap;
 
@@ -19,6 +20,7 @@ use kvsim::internals::api::{Fault, Latency};
 use kvsim::internals::cluster::{WorldView, asked, shown};
 use kvsim::internals::node::ClientAnswer;
 use kvsim::internals::protocol::{Envelope, MAX_NEW_VERSIONS, Outcome, RequestId};
+use kvsim::internals::ring::Topology;
 use kvsim::internals::types::{Epoch, NodeId, Replicas};
 use kvsim::simulator::{DiskFault, Invariant, Violation};
 use kvsim::{Duration, Time};
@@ -56,6 +58,7 @@ impl Watcher {
                 return;
             }
             Ok(Outcome::Contended { .. }) => return,
+            _ if self.aborted_joins.get(&coordinator).is_some_and(|aborted| *aborted < started) => return,
             _ if self.is_contended(answer.operation) || self.has_missed_its_turn(answer) => return,
             Ok(Outcome::Indeterminate(_)) if began_with_read(answer) && !hedges_in_time => return,
             Ok(Outcome::Indeterminate(_)) if is_overtaken() || was_held_up() => return,
@@ -99,6 +102,13 @@ impl Watcher {
         {
             self.late_answers.insert((answer.to, answer.from), world.now);
         }
+    }
+
+    /// Notes a joiner that is out of the ring without having been a member.
+    pub fn note_aborted_join(&mut self, world: &WorldView, before: &Topology) {
+        let joiners = before.nodes().into_iter().filter(|node| !before.record().members.contains(node));
+        let aborted = joiners.filter(|joiner| world.topology.has_removed(joiner.id));
+        self.aborted_joins.extend(aborted.map(|joiner| (joiner.id, world.now)));
     }
 
     /// Notes that a fault or a process has begun or ended.

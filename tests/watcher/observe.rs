@@ -108,6 +108,7 @@ impl Watcher {
             Observation::Founded => self.on_founded(world),
             Observation::TopologyChanged { before, .. } => {
                 self.probe_copying(world);
+                self.note_aborted_join(world, before);
                 self.on_topology_changed(world, before);
             }
             Observation::ChangeEnded { leader, origin, outcome, started } => {

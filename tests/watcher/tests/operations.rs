@@ -248,6 +248,22 @@ fn late_answers_excuse_only_resends() {
     assert!(!is_excused(false, 501, false), "its first requests could get through");
 }
 
+#[test]
+fn aborted_join_excuses_only_later_requests() {
+    let is_excused = |aborted_after_ms: u64| {
+        let (mut cluster, mut answer) = decided(put(), |_, _, _| {});
+        answer.outcome = timed_out();
+        let aborted = cluster.now().plus(Duration::from_millis(aborted_after_ms));
+        with_watcher(&mut cluster, |watcher, _| watcher.aborted_joins.insert(A, aborted));
+        cluster.advance(Duration::from_millis(2));
+        let started = cluster.now();
+        cluster.advance(Duration::SECOND);
+        !is_unavailable(&mut cluster, &answer, started, &[])
+    };
+    assert!(is_excused(1));
+    assert!(!is_excused(3), "the members still hear a joiner that has clients");
+}
+
 /// Returns true if AV-1 reports a put that ends now, and of which a floor has just `refused` these versions.
 fn is_unavailable(cluster: &mut Cluster, answer: &ClientAnswer, started: Time, refused: &[Version]) -> bool {
     with_watcher(cluster, |watcher, world| {
