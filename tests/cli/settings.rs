@@ -212,7 +212,7 @@ fn other_ring_takes_no_write_from_directory() {
     ] {
         let folder = tempfile::tempdir().unwrap();
         let first = on_directory(folder.path(), &format!("{commands}; config vnodes 8"), &["--nodes", "5"]);
-        assert!(first.contains("could take other writes from the data directory"), "{first}");
+        assert!(first.contains("on another ring: after the fault"), "{first}");
         assert!(on_directory(folder.path(), &format!("get {key} -q; config vnodes"), &[]).starts_with("1\nvnodes 128"));
     }
 }

@@ -154,7 +154,8 @@ impl SimSession {
         if self.undo.has_directory()
             && let Some(fault) = self.undo.first_fault()
         {
-            let why = format!("'{}' could take other writes from the data directory", escape::abbreviated(fault));
+            let why =
+                format!("after the fault '{}', the data directory could lose a write", escape::abbreviated(fault));
             return refusal(why, "type back until it has undone that command, or run kvsim --ephemeral");
         }
 
