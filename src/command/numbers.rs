@@ -15,7 +15,7 @@ pub fn counted(number: u64, noun: &str) -> String {
     match noun {
         "copy" => grouped(number) + " copies",
         "primary" => grouped(number) + " primaries",
-        _ => format!("{} {noun}s", grouped(number)),
+        _ => [&grouped(number), " ", noun, "s"].concat(),
     }
 }
 

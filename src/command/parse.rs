@@ -81,7 +81,7 @@ fn shell_command(typed: String, arguments: &[Word]) -> UsageError {
     let first = (typed != "kvsim").then(|| Word { bytes: typed.clone().into(), quoted: false });
     let words: Vec<Word> = first.into_iter().chain(arguments.iter().cloned()).collect();
     if let Some(command) = words.first().map(Word::as_typed).filter(|word| grammar::find(word).is_some()) {
-        return UsageError::UnknownCommand { typed, meant: Some(suggestion(&command, words.into_iter().skip(1))) };
+        return UsageError::UnknownCommand { typed, meant: Some(suggestion(&command, words.iter().skip(1).cloned())) };
     }
 
     let line = joined(&words);

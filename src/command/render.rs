@@ -47,7 +47,7 @@ impl TimeBase {
     /// Formats a duration for people.
     fn timespan(self, time: Duration) -> String {
         match self {
-            TimeBase::Virtual => format!("{} virtual", timespan(time)),
+            TimeBase::Virtual => [&timespan(time), " virtual"].concat(),
             TimeBase::Wall => timespan(time),
         }
     }

@@ -10,6 +10,8 @@
 //! [`statements`] checks the whole line first, so that a line with an unclosed quote runs nothing. It then yields one
 //! statement at a time, which bounds its memory.
 
+use std::borrow::Cow;
+
 use super::error::UsageError;
 use super::escape;
 
@@ -24,9 +26,9 @@ pub struct Word {
 
 impl Word {
     /// Returns the word in a form that reads back the same. A flag stays a flag.
-    pub fn as_typed(&self) -> String {
-        let plain = escape::escaped(&self.bytes);
-        if self.quoted || plain.as_bytes() != self.bytes { escape::word(&self.bytes) } else { plain }
+    pub fn as_typed(&self) -> Cow<'_, str> {
+        let plain = escape::printable(&self.bytes);
+        if self.quoted || plain.as_bytes() != self.bytes { escape::word(&self.bytes).into() } else { plain }
     }
 }
 
@@ -120,11 +122,7 @@ impl<'a> Statements<'a> {
 
     fn word(&mut self) -> Result<Word, UsageError> {
         let ends_word = |rest: &[u8]| rest.is_empty() || separator_length(rest) > 0;
-        let ends_plain_part = |rest: &[u8]| match rest {
-            // Letters and digits are told apart first, since most bytes are.
-            [b'('..=b':' | b'<'..=b'~', ..] => false,
-            _ => ends_word(rest) || matches!(rest, [b'"' | b'\'', ..]),
-        };
+        let ends_plain_part = |rest: &[u8]| ends_word(rest) || matches!(rest, [b'"' | b'\'', ..]);
         let mut bytes = self.take_until(ends_plain_part).to_vec();
         let [quote @ (b'"' | b'\''), inner @ ..] = self.rest else { return Ok(Word { bytes, quoted: false }) };
 
@@ -149,7 +147,11 @@ impl<'a> Statements<'a> {
 
     /// Takes bytes until `is_end` is true for the remaining ones, or none remain.
     fn take_until(&mut self, is_end: impl Fn(&[u8]) -> bool) -> &'a [u8] {
-        let end = (0..self.rest.len()).find(|at| is_end(&self.rest[*at..])).unwrap_or(self.rest.len());
+        // Letters and digits end nothing, and a long value has mostly those. `fold` tests many of them at once.
+        let is_plain = |byte: &u8| (b'('..=b'~').contains(byte) & (*byte != b';');
+        let are_plain = |chunk: &&[u8]| chunk.iter().fold(true, |all, byte| all & is_plain(byte));
+        let skipped: usize = self.rest.chunks(32).take_while(are_plain).map(<[u8]>::len).sum();
+        let end = (skipped..self.rest.len()).find(|at| is_end(&self.rest[*at..])).unwrap_or(self.rest.len());
         self.rest.split_off(..end).unwrap_or_default()
     }
 }

@@ -4,6 +4,7 @@
 //! Otherwise a key could clear the screen, or look like another key. Zero-width joiners are left alone: Persian words
 //! and emoji need them.
 
+use std::borrow::Cow;
 use std::fmt::Write;
 
 /// Returns `true` if `c` must be escaped before it reaches a terminal.
@@ -22,14 +23,19 @@ pub fn path(path: &std::path::Path) -> String {
 
 /// Returns `bytes` with the unsafe characters written as `\n`, `\t`, `\r` or `\xHH`.
 pub fn escaped(bytes: &[u8]) -> String {
-    plain_text(bytes, false).map_or_else(|| escape(bytes, &[]), str::to_owned)
+    printable(bytes).into_owned()
+}
+
+/// Like [`escaped`], but makes no copy of text that needs no escape.
+pub fn printable(bytes: &[u8]) -> Cow<'_, str> {
+    plain_text(bytes, false).map_or_else(|| escape(bytes, &[]).into(), Cow::from)
 }
 
 /// Like [`escaped`], but keeps the line ends.
-pub fn lines(bytes: &[u8]) -> String {
+pub fn lines(bytes: &[u8]) -> Cow<'_, str> {
     match plain_text(bytes, true) {
-        Some(text) => text.to_owned(),
-        None => Vec::from_iter(bytes.split(|byte| *byte == b'\n').map(escaped)).join("\n"),
+        Some(text) => text.into(),
+        None => Vec::from_iter(bytes.split(|byte| *byte == b'\n').map(escaped)).join("\n").into(),
     }
 }
 
@@ -83,7 +89,17 @@ fn plain_text(bytes: &[u8], allows_line_ends: bool) -> Option<&str> {
     // A loop without a branch tests many bytes at once.
     let has_control = bytes.iter().fold(false, |found, byte| found | is_control(*byte));
     let text = str::from_utf8(bytes).ok().filter(|_| !has_control)?;
-    (text.is_ascii() || text.chars().all(|c| c.is_ascii() || !is_unsafe(c))).then_some(text)
+    let mut rest = text;
+    while let Some(at) = find_non_ascii(rest.as_bytes()) {
+        rest = rest[at..].strip_prefix(|c| !is_unsafe(c))?;
+    }
+    Some(text)
+}
+
+/// Returns the index of the first byte outside ASCII. It tests eight bytes at once.
+fn find_non_ascii(bytes: &[u8]) -> Option<usize> {
+    let skipped = 8 * bytes.as_chunks::<8>().0.iter().take_while(|chunk| chunk.is_ascii()).count();
+    bytes[skipped..].iter().position(|byte| !byte.is_ascii()).map(|at| skipped + at)
 }
 
 /// Escapes the unsafe characters, and puts a backslash before each of `special`.

@@ -1,4 +1,8 @@
 //! Text for people. The first line carries the answer; details are dim.
+//!
+//! The lines of a put grow in one string each, because a script may print a million of them.
+
+use std::fmt::{self, Display, Write};
 
 use super::writer::TEXT_WIDTH;
 use super::{
@@ -13,6 +17,9 @@ use crate::command::response::{DumpSize, KeyResult, LoadProgress, PutResponse, R
 use crate::command::wrap::flow;
 use crate::command::{escape, help};
 use crate::types::{Duration, Time};
+
+/// Enough for most lines of a put.
+const LINE_BYTES: usize = 160;
 
 /// Returns the text of a response.
 pub fn render(response: &Response, style: TextStyle) -> Vec<u8> {
@@ -192,11 +199,13 @@ fn put(out: &mut TextWriter, put: &PutResponse) {
 
 /// Writes the first line of a put, and returns how long the put took. A long value is cut, and its size is added.
 fn put_line(out: &mut TextWriter, PutResponse { value, report, .. }: &PutResponse) -> Duration {
-    let mut shown = if value.is_empty() { "\"\"".to_owned() } else { escape::abbreviated(value) };
-    if shown.len() < value.len() || shown.len() < escape::escaped(value).len() {
-        shown += &format!(" ({})", bytes(value.len() as u64));
+    let shown = if value.is_empty() { "\"\"".to_owned() } else { escape::abbreviated(value) };
+    let mut line = write_heading("PUT", report);
+    line.extend([" = ", &shown]);
+    if shown.len() < value.len() || shown.len() < escape::printable(value).len() {
+        line.extend([" (", &bytes(value.len() as u64), ")"]);
     }
-    out.line(&format!("{} = {shown}", write_heading("PUT", report)));
+    out.line(&line);
     report.took
 }
 
@@ -210,17 +219,22 @@ fn deleted(out: &mut TextWriter, report: &WriteReport) {
 }
 
 fn write_heading(operation: &str, report: &WriteReport) -> String {
-    format!("[{}] {operation} {}", report.stored_on().first().unwrap_or(&"-"), escape::word(&report.key))
+    let mut heading = String::with_capacity(LINE_BYTES);
+    heading.extend(["[", report.stored_on().first().unwrap_or(&"-"), "] ", operation, " ", &escape::word(&report.key)]);
+    heading
 }
 
 /// Writes a line such as `stored on node1 node3 (2 of 3 needed); node2 is down, hint kept; 1.2 ms virtual`.
 ///
 /// A replica that is merely slower than the quorum is not named.
 fn write_details(out: &mut TextWriter, verb: &str, report: &WriteReport) {
-    let quorum = needed(report.needed, &report.replicas);
+    let mut line = String::with_capacity(LINE_BYTES);
+    line.extend([verb, " on ", &report.stored_on().join(" ")]);
     let unnamed = report.needed.saturating_sub(report.acks.len());
-    let others = if unnamed > 0 { format!(" and {unnamed} more") } else { String::new() };
-    let mut parts = vec![format!("{verb} on {}{others} {quorum}", report.stored_on().join(" "))];
+    if unnamed > 0 {
+        let _ = write!(line, " and {unnamed} more");
+    }
+    let _ = write!(line, " {}", needed(report.needed, &report.replicas));
 
     let mut faulty = Vec::new();
     for node in report.replicas.iter().filter(|node| !report.acks.contains(node)) {
@@ -234,18 +248,18 @@ fn write_details(out: &mut TextWriter, verb: &str, report: &WriteReport) {
         faulty.push(((why, hint), node.as_str()));
     }
     for ((why, hint), nodes) in group_by_key(faulty) {
-        parts.push(format!("{} {} {why}{hint}", nodes.join(" "), if nodes.len() == 1 { "is" } else { "are" }));
+        let _ = write!(line, "; {} {} {why}{hint}", nodes.join(" "), if nodes.len() == 1 { "is" } else { "are" });
     }
 
-    parts.push(out.base.timespan(report.took));
+    line.extend(["; ", &out.base.timespan(report.took)]);
     if report.newer.is_some() {
-        parts.push("a newer version hides it".to_owned());
+        line += "; a newer version hides it";
     }
-    out.dim(&parts.join("; "));
+    out.dim(&line);
 }
 
-fn needed(needed: usize, replicas: &[String]) -> String {
-    format!("({needed} of {} needed)", replicas.len())
+fn needed(needed: usize, replicas: &[String]) -> impl Display {
+    fmt::from_fn(move |f| write!(f, "({needed} of {} needed)", replicas.len()))
 }
 
 fn get(out: &mut TextWriter, read: &ReadReport, quiet: bool) {

@@ -44,7 +44,7 @@ impl TextWriter {
 
     /// Adds a line that is never folded: a row of a table, or user data.
     pub fn row(&mut self, text: &str) {
-        self.styled(Style::new(), escape::escaped(text.as_bytes()));
+        self.styled(Style::new(), &escape::printable(text.as_bytes()));
     }
 
     /// Adds a row whose parts have their own styles.
@@ -167,18 +167,18 @@ impl TextWriter {
     }
 
     fn sentence(&mut self, style: Style, text: &str) {
-        let text = escape::escaped(text.as_bytes());
+        let text = escape::printable(text.as_bytes());
         if self.style.terminal {
             for line in fold(&text, self.style.width, 0) {
-                self.styled(style, line);
+                self.styled(style, &line);
             }
         } else {
-            self.styled(style, text);
+            self.styled(style, &text);
         }
     }
 
-    fn styled(&mut self, style: Style, text: String) {
-        let line = if self.style.color { format!("{style}{text}{style:#}") } else { text };
+    fn styled(&mut self, style: Style, text: &str) {
+        let line = if self.style.color { &format!("{style}{text}{style:#}") } else { text };
         self.raw(line.as_bytes());
     }
 }

@@ -23,6 +23,18 @@ fn splits_words_and_statements() {
 }
 
 #[test]
+fn long_word_ends_at_any_position() {
+    for length in 1..100 {
+        let word = "w".repeat(length);
+        for end in [" ", ";", "\t", "\n", "\u{a0}"] {
+            let all = Vec::from_iter(statements(format!("{word}{end}{word}").as_bytes()).unwrap().flatten());
+            let words = Vec::from_iter(all.iter().flat_map(|statement| &statement.words).map(|word| word.bytes.len()));
+            assert_eq!(words, [length; 2], "{end:?}");
+        }
+    }
+}
+
+#[test]
 fn comments_begin_at_word_start() {
     assert_eq!(cut("# put a 1"), "");
     assert_eq!(cut("put a 1 # ; get a"), "[put][a][1]");

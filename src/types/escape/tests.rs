@@ -46,7 +46,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn copying_plain_text_equals_escaping_it(text in "[a-c ~\n\t\u{7f}\u{9b}ä…\u{202e}]{0,3}[a-c]{0,40}") {
+    fn copying_plain_text_equals_escaping_it(text in "[a-c ~\n\t\u{7f}\u{9b}ä…\u{202e}]{0,3}[a-c]{0,40}[a…\u{202e}]{0,2}[a-c]{0,9}") {
         prop_assert_eq!(escaped(text.as_bytes()), escape(text.as_bytes(), &[]));
         prop_assert_eq!(lines(text.as_bytes()), escape(text.as_bytes(), &[]).replace("\\n", "\n"));
     }
