@@ -9,6 +9,7 @@ mod capacity;
 mod clients;
 mod clocks;
 mod crashes;
+mod deferred_syncs;
 mod determinism;
 mod disks;
 mod false_positives;

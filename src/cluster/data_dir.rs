@@ -12,13 +12,13 @@ use std::sync::Arc;
 
 use rayon::prelude::*;
 
-use super::Cluster;
 use super::admin::settle::poll_settled;
 use super::admin::wait::{WaitTimer, await_leader, poll_change};
 use super::lifecycle::{create_founders, hurry_election};
 use super::world::World;
 use super::world::disks::{ClusterDir, files_remain};
 use super::world::observation::{Observation, Sink};
+use super::{Cluster, ClusterConfig};
 use crate::api::{Error, OpenReport};
 use crate::node::{Durability, NodeConfig, vnodes_of_weight};
 use crate::protocol::election::HardState;
@@ -30,6 +30,7 @@ use crate::storage::directory::{self, ClosedLogs, IncompleteLogs, LogState, Note
 use crate::storage::disk::FaultyDisk;
 use crate::storage::log::{Log, LogIdentity, LogRecovery};
 use crate::storage::store::{RecoveredState, Store, StoreOptions};
+use crate::types::sync::InterruptFlag;
 use crate::types::{Duration, MAX_NODES, NodeId, Time};
 
 /// The result of reading all logs once.
@@ -56,21 +57,28 @@ struct ClusterScan {
 
 impl ClusterDir {
     /// Reads every log once. An incomplete log is an error, unless it is left over from a removal.
-    fn scan(&mut self, labels: &[String], options: &StoreOptions) -> Result<ClusterScan, StorageError> {
+    fn scan(
+        &mut self,
+        labels: &[String],
+        config: &ClusterConfig,
+        interrupt: &InterruptFlag,
+    ) -> Result<ClusterScan, StorageError> {
         let mut scan = ClusterScan { closed: self.directory.closed_logs()?, ..ClusterScan::default() };
         let mut incomplete = IncompleteLogs::default();
         let mut without_log = Vec::new();
         let mut logs = Vec::new();
         for label in labels {
             if Log::exists(&*self.disk(), label)? {
-                logs.push((self.disk_of(label), self.directory.log_identity(label)));
+                let mut options = self.store_options(label, config);
+                options.log.interrupt = Arc::clone(interrupt);
+                logs.push((self.disk_of(label), self.directory.log_identity(label), options));
             } else {
                 without_log.push(label.clone());
             }
         }
 
-        let open = |(disk, identity): (Arc<FaultyDisk>, LogIdentity)| {
-            (identity.directory.clone(), Store::open(disk, identity, options.clone()))
+        let open = |(disk, identity, options): (Arc<FaultyDisk>, LogIdentity, StoreOptions)| {
+            (identity.directory.clone(), Store::open(disk, identity, options))
         };
         // Real logs are replayed side by side. A simulated disk numbers its steps, so there the order must be fixed.
         let is_real = self.directory.is_locked();
@@ -168,9 +176,7 @@ pub(super) fn create(cluster: &mut Cluster) -> Result<(), Error> {
 
 /// Restarts the cluster from the node directories `labels`, and waits until it has settled.
 pub(super) fn recover(cluster: &mut Cluster, labels: &[String], report: &mut OpenReport) -> Result<(), Error> {
-    let mut options = cluster.world.config.store_options();
-    options.log.interrupt = Arc::clone(&cluster.world.interrupt);
-    let mut scan = cluster.world.dir.scan(labels, &options)?;
+    let mut scan = cluster.world.dir.scan(labels, &cluster.world.config, &cluster.world.interrupt)?;
     find_logs(&cluster.world, &scan, report)?;
 
     // The note of the last close must go before any log grows. After a crash, that log would not match the note.

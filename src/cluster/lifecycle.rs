@@ -108,16 +108,29 @@ impl Cluster {
         }
     }
 
-    /// Syncs the real files, unless the policy is `never`. The shell calls this before each prompt.
+    /// Syncs the real files, unless the policy is `never`, and ends [`Cluster::defer_syncs`]. The shell calls this
+    /// before each prompt.
     ///
     /// The nodes do not count it as their own sync, so a simulated power loss still takes their unsynced bytes.
     pub(crate) fn sync_host(&mut self) -> Result<(), Error> {
         self.world.sync_host()
     }
 
+    /// Syncs the real files. From then on the nodes' syncs of the policy `interval` leave them out, unless a fault or a
+    /// ring change is under way.
+    ///
+    /// The caller must repeat this, or call [`Cluster::sync_host`], within 100 ms of the wall clock. It must call the
+    /// latter before any command other than a request.
+    pub(crate) fn defer_syncs(&mut self) -> Result<(), Error> {
+        self.world.defer_syncs()
+    }
+
     /// Syncs and closes every log, and returns their number. Logs that have already failed are skipped.
-    pub(crate) fn close(self) -> Result<usize, Error> {
+    pub(crate) fn close(mut self) -> Result<usize, Error> {
         let closed = self.world.seal_logs()?;
+        if self.world.has_deferred() {
+            self.world.sync_host()?;
+        }
         self.world.save_marks();
         self.world.note_closed();
         Ok(closed)

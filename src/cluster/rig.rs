@@ -82,6 +82,7 @@ pub trait Rig {
     fn open(config: ClusterConfig, backing: Backing) -> Result<(Cluster, OpenReport), Error>;
     fn config(&self) -> &ClusterConfig;
     fn sync_host(&mut self) -> Result<(), Error>;
+    fn defer_syncs(&mut self) -> Result<(), Error>;
     fn close(self) -> Result<usize, Error>;
 
     // Time and interrupts.
@@ -209,6 +210,10 @@ impl Rig for Cluster {
 
     fn sync_host(&mut self) -> Result<(), Error> {
         Cluster::sync_host(self)
+    }
+
+    fn defer_syncs(&mut self) -> Result<(), Error> {
+        Cluster::defer_syncs(self)
     }
 
     fn close(self) -> Result<usize, Error> {

@@ -13,6 +13,7 @@ pub(super) mod disks;
 pub(crate) mod event;
 pub(super) mod faults;
 pub(crate) mod host;
+mod host_sync;
 pub(super) mod lifecycle;
 mod logs;
 pub(super) mod network;

@@ -398,6 +398,11 @@ impl Store {
         self.merge_step()
     }
 
+    /// See [`Log::defer_syncs`].
+    pub fn defer_syncs(&self, is_deferring: bool) {
+        self.log.defer_syncs(is_deferring);
+    }
+
     /// Stops the log: see [`Log::stop`].
     pub fn stop(&self, name: &str, error: &std::io::Error) -> StorageError {
         self.log.stop(name, error)
@@ -428,6 +433,11 @@ impl Store {
             stats.expiring += shard.expiring;
         }
         stats
+    }
+
+    /// Returns [`StoreStats::log_bytes`], without locking the table.
+    pub fn log_bytes(&self) -> u64 {
+        self.log.bytes()
     }
 
     /// Returns the number of all entries, and of those that a higher floor can free: tombstones and values that expire.

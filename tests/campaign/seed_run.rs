@@ -2,6 +2,7 @@
 
 mod damage;
 mod healing;
+mod host;
 mod mechanisms;
 mod operators;
 mod progress;
@@ -14,7 +15,7 @@ use std::sync::Arc;
 
 use kvsim::internals::api::{RecordedEvent, Simulator, TracedMessage};
 use kvsim::internals::cluster::{AdminJob, Backing, Rig};
-use kvsim::internals::storage::{Disk, MemoryDisk};
+use kvsim::internals::storage::MemoryDisk;
 use kvsim::simulator::{Error, ErrorCode, Invariant, Violation};
 use kvsim::{Cluster, Duration, Time};
 
@@ -113,7 +114,7 @@ struct SeedRun<'a> {
     plan: &'a SeedPlan,
     cluster: Cluster,
     /// The files of all nodes.
-    disk: Arc<dyn Disk>,
+    disk: MemoryDisk,
     clients: PlanClients,
     /// The admin commands that were given together and have no result yet.
     jobs: Vec<(NemesisOp, AdminJob)>,
@@ -136,8 +137,8 @@ fn an_error(error: impl Display) -> String {
 
 impl<'a> SeedRun<'a> {
     fn new(plan: &'a SeedPlan) -> Result<SeedRun<'a>, Error> {
-        let disk: Arc<dyn Disk> = Arc::new(MemoryDisk::new());
-        let (mut cluster, _) = Cluster::open(plan.config.clone(), Backing::Disk(Arc::clone(&disk)))?;
+        let disk = MemoryDisk::new();
+        let (mut cluster, _) = Cluster::open(plan.config.clone(), Backing::Disk(Arc::new(disk.clone())))?;
         cluster.watch(true);
         Ok(SeedRun {
             plan,

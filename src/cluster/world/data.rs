@@ -235,6 +235,6 @@ impl World {
 
     /// Returns the size of the logs of the nodes that are up.
     pub(crate) fn log_bytes(&self) -> u64 {
-        self.processes().map(|(_, process)| process.replica().store().stats().log_bytes).sum()
+        self.processes().map(|(_, process)| process.replica().store().log_bytes()).sum()
     }
 }

@@ -21,6 +21,8 @@ pub(crate) struct ClusterDir {
     disks: BTreeMap<String, Arc<FaultyDisk>>,
     /// The number of power losses of each node.
     power_losses: BTreeMap<String, u64>,
+    /// The logs whose syncs are [deferred](super::host_sync), each with the last sequence number that is really synced.
+    pub(super) deferred: BTreeMap<String, u64>,
 }
 
 impl ClusterConfig {
@@ -61,7 +63,32 @@ impl ClusterDir {
         };
         config.replicas = directory.format.copies;
         config.vnodes = directory.format.vnodes;
-        Ok((ClusterDir { directory, disks: BTreeMap::new(), power_losses: BTreeMap::new() }, labels))
+        let mut deferred = numbers_of(&directory.read_checked_note(Note::Deferred)?.unwrap_or_default());
+        deferred.retain(|label, _| labels.contains(label));
+        Ok((ClusterDir { directory, disks: BTreeMap::new(), power_losses: BTreeMap::new(), deferred }, labels))
+    }
+
+    /// Returns the options with which a node's log is opened.
+    pub(crate) fn store_options(&self, label: &str, config: &ClusterConfig) -> StoreOptions {
+        let mut options = config.store_options();
+        options.log.deferred_after = self.deferred.get(label).copied();
+        options
+    }
+
+    /// Writes the note on deferred syncs, durably, or removes it if there are none.
+    pub(super) fn save_deferred(&self) -> Result<(), StorageError> {
+        if self.deferred.is_empty() {
+            return self.directory.remove_note(Note::Deferred);
+        }
+        self.directory.write_checked_note(Note::Deferred, &lines_of(&self.deferred))
+    }
+
+    /// Notes that a log is gone, or has been recovered. Recovery really syncs it.
+    pub(super) fn forget_deferral(&mut self, label: &str) {
+        if self.deferred.remove(label).is_some() {
+            // With an outdated note, the next start only takes more damage for a torn end.
+            let _ = self.save_deferred();
+        }
     }
 
     /// Reads the power losses of earlier sessions. `logged` has the boot id in each node's log.
@@ -82,15 +109,13 @@ impl ClusterDir {
             return Ok(());
         };
 
-        let lines = note.lines().filter_map(|line| line.split_once(' '));
-        self.power_losses = lines.filter_map(|(label, count)| Some((label.to_owned(), count.parse().ok()?))).collect();
+        self.power_losses = numbers_of(&note);
         Ok(())
     }
 
-    /// Writes the note, durably. Each line holds a label and the number of its power losses.
+    /// Writes the note, durably.
     pub(crate) fn save_power_losses(&self) -> Result<(), StorageError> {
-        let lines = self.power_losses.iter().map(|(label, count)| format!("{label} {count}\n"));
-        self.directory.write_checked_note(Note::Boots, &lines.collect::<String>())
+        self.directory.write_checked_note(Note::Boots, &lines_of(&self.power_losses))
     }
 
     /// Returns the disk that all nodes share.
@@ -125,7 +150,9 @@ impl ClusterDir {
     /// Deletes a node's directory, or moves it aside during recovery. Its files must be closed.
     pub(crate) fn remove(&mut self, label: &str) -> Result<(), StorageError> {
         self.disks.remove(label);
-        self.directory.remove_node(label)
+        self.directory.remove_node(label)?;
+        self.forget_deferral(label);
+        Ok(())
     }
 
     /// Moves aside a directory that has the name of a new node.
@@ -158,6 +185,17 @@ impl ClusterDir {
         // The store is read once, so more shards would be wasted.
         Store::open(Arc::new(image), identity, StoreOptions { shards: 1, ..config.store_options() }).ok()
     }
+}
+
+/// Returns the text of a note in which each line holds a label and a number.
+fn lines_of(numbers: &BTreeMap<String, u64>) -> String {
+    numbers.iter().map(|(label, number)| format!("{label} {number}\n")).collect()
+}
+
+/// Parses the text of [`lines_of`].
+fn numbers_of(note: &str) -> BTreeMap<String, u64> {
+    let lines = note.lines().filter_map(|line| line.split_once(' '));
+    lines.filter_map(|(label, number)| Some((label.to_owned(), number.parse().ok()?))).collect()
 }
 
 /// Returns the id of a cluster that has no real directory.

@@ -24,7 +24,7 @@ use crate::ring::topology::{Topology, TopologyCache};
 use crate::storage::StorageError;
 use crate::storage::directory::{self, Note};
 use crate::storage::disk::Disk;
-use crate::storage::log::{Log, SyncPolicy};
+use crate::storage::log::Log;
 use crate::storage::store::RecoveredState;
 use crate::types::{Duration, NodeId, Version};
 
@@ -213,7 +213,7 @@ impl World {
             id,
             label: label.into(),
             uid: self.dir.uid(label),
-            store: self.config.store_options(),
+            store: self.dir.store_options(label, &self.config),
             opened: None,
             topology: self.empty_topology(),
             contact: None,
@@ -237,11 +237,13 @@ impl World {
         sink: &mut impl Sink,
     ) -> Result<RecoveredState, Error> {
         let id = config.id;
+        let label = Arc::clone(&config.label);
         let now = self.now;
         self.expose_reads(id, true);
         let opened = Node::open(config, &self.time_at(id), cache);
         self.expose_reads(id, false);
         let (mut node, recovered) = opened?;
+        self.dir.forget_deferral(&label);
         node.observe();
         node.set_limits(self.config.limits);
         node.set_rare_branches(self.config.rare_branches);
@@ -299,22 +301,6 @@ impl World {
             sink.observe(self, Observation::HostRemoved(id));
         }
         notes
-    }
-
-    /// Implements [`Cluster::sync_host`](crate::cluster::Cluster::sync_host).
-    pub(crate) fn sync_host(&mut self) -> Result<(), Error> {
-        if self.config.sync == SyncPolicy::Never {
-            return Ok(());
-        }
-
-        for host in self.nodes.values() {
-            let Some(process) = &host.process else { continue };
-            if let Err((file, error)) = self.dir.disk_of(&host.label).sync_inner() {
-                // The log stops after a failed sync, because a later success would prove nothing.
-                return Err(process.replica().store().stop_unsynced(&file, &error).into());
-            }
-        }
-        Ok(())
     }
 
     /// Syncs and closes every log that has not failed, and returns their number. The nodes keep running.
