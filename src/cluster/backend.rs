@@ -30,7 +30,9 @@ impl Backend for Cluster {
     }
 
     fn poll(&mut self, id: &mut OperationId) -> Option<Result<OpReport, Error>> {
-        self.take_answer(*id).inspect(|answer| self.record_end(*id, answer))
+        let answer = self.take_answer(*id)?;
+        self.record_end(*id, &answer);
+        Some(answer)
     }
 
     fn scan(&mut self) -> Result<Scanned<Vec<Vec<u8>>>, Error> {

@@ -116,9 +116,11 @@ impl Recorder {
 
     /// Returns true for the frequent observations with which [`Recorder::observe`] has nothing to do, to spare the call.
     #[inline(always)]
-    pub fn ignores(&self, observation: Observation) -> bool {
+    pub fn ignores(&self, world: &World, observation: Observation) -> bool {
         match observation {
             Observation::Stepping => !self.is_state_stale,
+            Observation::Stepped => !self.is_due(world),
+            Observation::Reported { event: NodeEvent::Versioned { .. }, .. } => true,
             Observation::Playing(event) => matches!(event, SimEvent::Arrive { .. }),
             Observation::Played => !self.is_client_turn && self.active_agent.is_none(),
             Observation::Received(_) => self.pending_write.is_none() && self.active_agent.is_none(),
@@ -127,7 +129,7 @@ impl Recorder {
     }
 
     // Campaigns do not record, and are some percent slower with this code inside their loop.
-    #[cold]
+    #[inline(never)]
     pub fn observe(&mut self, world: &World, observation: Observation, acks: &AckHistory) {
         match observation {
             // The changes of a command are recorded before time moves on.
@@ -274,6 +276,14 @@ impl Recorder {
 
     fn is_long_series(&self) -> bool {
         self.series >= TYPED_PER_SERIES
+    }
+
+    /// Returns true if some state waits to be recorded. This is asked after every event, and the answer is mostly no.
+    #[inline]
+    fn is_due(&self, world: &World) -> bool {
+        let has_details =
+            self.state.is_due(world) || self.logs.limit.is_due(world.now) || self.sampler.is_due(world.now);
+        has_details || self.is_state_stale || !self.marks.is_empty()
     }
 
     fn record_state(&mut self, world: &World, is_forced: bool) {

@@ -121,7 +121,11 @@ impl Trace {
 
     #[inline(always)]
     fn keep(&mut self, event: TraceEvent) {
-        push_bounded(&mut self.latest, event, KEPT_EVENTS);
+        // `push_bounded` would copy both events once more.
+        if self.latest.len() >= KEPT_EVENTS {
+            self.latest.pop_front();
+        }
+        self.latest.push_back(event);
         // The oldest events have left the processor's cache by the time that they are dropped.
         self.latest.get(2).into_iter().for_each(prefetch_ends);
     }

@@ -2,7 +2,7 @@
 //!
 //! These events are not sampled, since the page would show an old value in place of a dropped one. The oldest go first.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, HashSet, VecDeque};
 
 use super::tape::GroupId;
 use super::{Recorder, operation_of, text};
@@ -12,12 +12,14 @@ use crate::cluster::world::World;
 use crate::protocol::envelope::{Body, Envelope};
 use crate::protocol::message::Request;
 use crate::protocol::transaction;
-use crate::types::{Entry, Key, NodeId, Transaction, Value, Version, escape};
+use crate::types::{ByToken, Entry, Key, NodeId, Transaction, Value, Version, escape};
 
 #[derive(Debug, Default)]
 pub(super) struct TypedKeys {
     /// The keys, the latest last. For each node the version that was recorded, and the sequence number of that event.
     keys: VecDeque<(Key, RecordedVersions)>,
+    /// The same keys. Every write of every node is looked up here.
+    lookup: HashSet<Key, ByToken<0>>,
     pub(super) events: VecDeque<TimedEvent>,
     /// The last writes of `load` and of simulated clients to these keys. They are recorded at the end of the command.
     unrecorded: BTreeMap<(NodeId, Key), Entry>,
@@ -39,10 +41,14 @@ pub(in crate::cluster) enum PendingWrite {
 impl Recorder {
     /// Follows a key from now on, and records what its replicas hold.
     pub fn follow(&mut self, world: &World, key: &Key, replicas: &[NodeId]) {
-        let keys = &mut self.typed.keys;
+        let TypedKeys { keys, lookup, .. } = &mut self.typed;
         // A known key moves to the back, so the key that was typed longest ago is dropped first.
         let known = keys.iter().position(|(known, _)| known == key).and_then(|at| keys.remove(at));
-        push_bounded(keys, known.unwrap_or_else(|| (key.clone(), BTreeMap::new())), MAX_KEYS);
+        let latest = known.unwrap_or_else(|| (key.clone(), BTreeMap::new()));
+        if let Some((dropped, _)) = push_bounded(keys, latest, MAX_KEYS) {
+            lookup.remove(&dropped);
+        }
+        lookup.insert(key.clone());
 
         for &node in replicas {
             self.record_key(world, node, key, None, "earlier");
@@ -73,7 +79,7 @@ impl Recorder {
     }
 
     pub fn follows(&self, key: &Key) -> bool {
-        self.typed.keys.iter().any(|(known, _)| known == key)
+        self.typed.lookup.contains(key)
     }
 
     pub fn before_request(&self, world: &World, envelope: &Envelope) -> Option<PendingWrite> {

@@ -19,7 +19,7 @@ use crate::storage::store::ObsoleteRecords;
 #[derive(Debug, Default)]
 pub(super) struct LogRecorder {
     tails: Vec<LogTail>,
-    limit: RateLimit,
+    pub(super) limit: RateLimit,
     /// The number of commits and reads of this command that are still recorded at once, so that slow motion shows each.
     pub(super) commits_left: u32,
 }
@@ -68,7 +68,7 @@ impl LogRecorder {
 impl LogTail {
     /// Returns the event after which the recording has the last `wanted` records, unless it has them.
     fn update(&mut self, world: &World, host: &Host, wanted: usize) -> Option<RecordedEvent> {
-        let size = host.process.as_ref().map(|process| process.replica().store().stats().log_bytes);
+        let size = host.process.as_ref().map(|process| process.replica().store().log_bytes());
         // A start may cut the log, and a tail may now stand for another node. Then the log is read from its beginning.
         let is_same_process =
             self.seen.map(|(seen, old)| (seen, old.is_some())) == Some((host.generation, size.is_some()));

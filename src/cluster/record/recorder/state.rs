@@ -44,10 +44,15 @@ impl RateLimit {
     /// Calls `record` if something has changed and the limit allows it. `record` returns the number of bytes recorded.
     #[inline]
     pub fn run(&mut self, now: Time, is_forced: bool, record: impl FnOnce() -> usize) {
-        // This is asked after every event, and the answer is mostly no.
-        if self.has_changed && (is_forced || now >= self.next) {
+        if self.is_due(now) || (self.has_changed && is_forced) {
             self.record(now, is_forced, record);
         }
+    }
+
+    /// Returns true if something has changed, and the limit allows recording it.
+    #[inline]
+    pub fn is_due(&self, now: Time) -> bool {
+        self.has_changed && now >= self.next
     }
 
     #[cold]
@@ -125,11 +130,22 @@ impl StateRecorder {
         }
     }
 
+    /// Returns false if [`StateRecorder::record_details`] has nothing to do unless it is forced.
+    #[inline]
+    pub fn is_due(&self, world: &World) -> bool {
+        self.figures_limit.is_due(world.now) || self.views_limit.is_due(world.now) || self.has_queues(world)
+    }
+
+    #[inline]
+    fn has_queues(&self, world: &World) -> bool {
+        // The queues still drain after the capacity is turned off.
+        world.config.capacity.is_some() || self.queues.last.is_some()
+    }
+
     /// Records the figures and views that have changed, as often as their limits allow.
     pub fn record_details(&mut self, world: &World, tape: &mut Tape, is_forced: bool) {
         self.record_figures(world, tape, is_forced);
-        // The queues still drain after the capacity is turned off.
-        if world.config.capacity.is_some() || self.queues.last.is_some() {
+        if self.has_queues(world) {
             self.record_queues(world, tape, is_forced);
         }
 
