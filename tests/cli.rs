@@ -18,6 +18,7 @@ mod json;
 mod kill;
 mod lessons;
 mod old_directories;
+mod pipes;
 mod prompt;
 mod readme;
 mod render;

@@ -13,6 +13,8 @@ use crate::command::numbers::{bytes, grouped, seconds};
 use crate::command::render::{TextStyle, TextWriter, json, text, tip, with_prefix};
 use crate::command::response::LoadProgress;
 use crate::command::{CommandError, Milestone, Response, escape};
+use crate::types::Duration;
+use crate::types::clock::time::MonotonicClock;
 
 /// The value of `--format`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -29,6 +31,8 @@ pub struct Printer {
     pub(super) format: OutputFormat,
     pub(super) answers: Box<dyn Write>,
     answer_style: TextStyle,
+    /// The answers that are [held back](Printer::hold), with the time since which that is done.
+    held: Option<(Vec<u8>, MonotonicClock)>,
     pub(super) notes: Box<dyn Write>,
     note_style: TextStyle,
     progress: Option<ProgressBar>,
@@ -59,6 +63,7 @@ impl Printer {
             format,
             answers,
             answer_style: style,
+            held: None,
             notes,
             note_style: style,
             progress: None,
@@ -77,6 +82,27 @@ impl Printer {
     /// Returns the style of answers, with the present width of the terminal.
     pub(super) fn style(&self) -> TextStyle {
         fitted(self.answer_style)
+    }
+
+    /// Holds the next answers back, to print many with one system call. Answers that have waited long are printed first.
+    ///
+    /// A note prints them too. The caller must [release](Printer::release) them before it waits for anything.
+    pub(super) fn hold(&mut self) -> io::Result<()> {
+        if self.held.as_ref().is_some_and(|(bytes, since)| bytes.len() >= PART_BYTES || since.elapsed() >= MAX_HELD) {
+            self.release()?;
+        }
+        self.held.get_or_insert_with(|| (Vec::new(), MonotonicClock::start()));
+        Ok(())
+    }
+
+    /// Prints the answers that are held back, and holds no more.
+    pub(super) fn release(&mut self) -> io::Result<()> {
+        let Some((bytes, _)) = &self.held else { return Ok(()) };
+        // After an error they stay, so the next call fails too.
+        self.answers.write_all(bytes)?;
+        self.answers.flush()?;
+        self.held = None;
+        Ok(())
     }
 
     /// Prints an answer and flushes it, since a program may be waiting for it.
@@ -117,7 +143,14 @@ impl Printer {
 
     /// A terminal takes seconds for a million keys, so there an interrupt ends the answer after some whole line.
     fn write_answer(&mut self, mut bytes: &[u8]) -> io::Result<()> {
-        const PART_BYTES: usize = 64 << 10;
+        if let Some((held, _)) = &mut self.held
+            && bytes.len() < PART_BYTES
+        {
+            held.extend_from_slice(bytes);
+            return Ok(());
+        }
+
+        self.release()?;
         while self.answer_style.terminal
             && let Some(line_end) = bytes.iter().skip(PART_BYTES).position(|byte| *byte == b'\n')
         {
@@ -159,6 +192,7 @@ impl Printer {
 
     /// Prints an error that a lesson is meant to show, among the answers.
     pub(super) fn expected_failure(&mut self, command: Option<&str>, error: &CommandError) -> io::Result<()> {
+        self.release()?;
         self.answers.write_all(&self.render_error(command, error, None, self.answer_style))
     }
 
@@ -258,6 +292,8 @@ impl Printer {
 
     /// Ignores errors: a closed stream for notes does not end the session.
     fn write_note(&mut self, bytes: &[u8]) {
+        // Both streams may go to one place.
+        let _ = self.release();
         let _ = self.notes.write_all(bytes).and_then(|()| self.notes.flush());
     }
 }
@@ -292,6 +328,11 @@ fn escape_fields(lines: &[u8]) -> String {
     let escape_line = |line: &[u8]| Vec::from_iter(line.split(|byte| *byte == b'\t').map(escape::escaped)).join("\t");
     Vec::from_iter(lines.split(|byte| *byte == b'\n').map(escape_line)).join("\n")
 }
+
+/// The bytes of answers that are written at once.
+const PART_BYTES: usize = 64 << 10;
+/// A person does not notice such a delay.
+const MAX_HELD: Duration = Duration::from_millis(20);
 
 #[cfg(test)]
 mod tests {

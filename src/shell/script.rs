@@ -3,7 +3,8 @@
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Cursor, IsTerminal, Read};
 use std::path::Path;
-use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::time::Duration;
 use std::{iter, thread};
 
 use super::LineSource;
@@ -14,23 +15,34 @@ use crate::command::{CommandError, FileAccess, escape};
 /// Lines without their ends; none after the last. An error of the kind `Interrupted` stands for Ctrl-C.
 pub type NextLines = Vec<io::Result<Vec<u8>>>;
 
+/// The next thing that a script gives.
+#[derive(PartialEq, Eq, Debug)]
+pub enum ScriptInput {
+    /// A line, without its end. `has_next` is true if the input after it is known to need no wait.
+    Line { bytes: Vec<u8>, has_next: bool },
+    /// Standard input has been silent for [`PAUSE`]. No second pause follows before the next line.
+    Pause,
+}
+
 /// A source of lines that are not typed at the prompt.
 pub struct Script {
     /// The name for messages.
     pub name: String,
     /// The files that its commands may use.
     pub access: FileAccess,
-    /// The lines, without their ends. Reading one waits until it has arrived.
-    pub lines: Box<dyn Iterator<Item = io::Result<Vec<u8>>>>,
+    /// Reading from it waits until something has arrived.
+    pub input: Box<dyn Iterator<Item = io::Result<ScriptInput>>>,
     /// A channel that ends the wait for the next line of standard input.
     pub waker: Option<SyncSender<NextLines>>,
 }
 
 impl Script {
     pub fn of(source: &LineSource, is_trusted: bool) -> Result<Script, CommandError> {
-        let (name, lines, waker): (_, Box<dyn Iterator<Item = _>>, _) = match source {
+        let (name, input, waker): (_, Box<dyn Iterator<Item = _>>, _) = match source {
             LineSource::File(path) => return Script::open(path, is_trusted),
-            LineSource::Text(text) => ("-c", Box::new(lines(Cursor::new(text.clone()))), None),
+            LineSource::Text(text) => {
+                ("-c", Box::new(lines(Cursor::new(text.clone())).map(|line| as_input(line, true))), None)
+            }
             LineSource::Standard | LineSource::Prompt | LineSource::Piped => {
                 // Another thread reads, since a blocked read would not notice Ctrl-C.
                 let (sender, receiver) = sync_channel(BATCHES_AHEAD);
@@ -38,22 +50,24 @@ impl Script {
                 let input = batches(BufReader::with_capacity(BATCH_BYTES, io::stdin()));
                 // The waker keeps the channel open, so the end of the input needs a message of its own.
                 thread::spawn(move || input.chain([Vec::new()]).try_for_each(|lines| sender.send(lines)));
-                let lines = receiver.into_iter().take_while(|lines| !lines.is_empty()).flatten();
-                ("standard input", Box::new(lines), Some(waker))
+                ("standard input", Box::new(with_pauses(receiver)), Some(waker))
             }
         };
 
         // A pipe may bring a stranger's script. A terminal has the user's own lines, also without a prompt.
         let is_typed = matches!(source, LineSource::Text(_)) || io::stdin().is_terminal();
         let access = FileAccess::of_script(None, is_trusted || is_typed);
-        Ok(Script { name: name.to_owned(), access, lines, waker })
+        Ok(Script { name: name.to_owned(), access, input, waker })
     }
 
     pub fn open(path: &Path, is_trusted: bool) -> Result<Script, CommandError> {
         let name = file_name(path);
         let file = File::open(path).map_err(|error| unreadable(&name, &error, 0))?;
         let access = FileAccess::of_script(Some(path), is_trusted);
-        Ok(Script { name, access, lines: Box::new(lines(BufReader::new(file))), waker: None })
+        // The name may stand for a pipe.
+        let is_plain = file.metadata().is_ok_and(|metadata| metadata.is_file());
+        let input = Box::new(lines(BufReader::new(file)).map(move |line| as_input(line, is_plain)));
+        Ok(Script { name, access, input, waker: None })
     }
 }
 
@@ -99,6 +113,25 @@ fn batches(mut reader: BufReader<impl Read>) -> impl Iterator<Item = NextLines> 
     })
 }
 
+/// Returns the lines of the batches up to the first empty one, and a pause before each batch that is late.
+fn with_pauses(batches: Receiver<NextLines>) -> impl Iterator<Item = io::Result<ScriptInput>> {
+    let mut has_paused = false;
+    let next_batch = move || {
+        let batch = if has_paused { Ok(batches.recv().ok()?) } else { batches.recv_timeout(PAUSE) };
+        has_paused = batch.is_err();
+        let Ok(lines) = batch else { return Some(vec![Ok(ScriptInput::Pause)]) };
+        let count = lines.len();
+        Some((1..).zip(lines).map(|(number, line)| as_input(line, number < count)).collect())
+    };
+    iter::from_fn(next_batch).take_while(|inputs| !inputs.is_empty()).flatten()
+}
+
+fn as_input(line: io::Result<Vec<u8>>, has_next: bool) -> io::Result<ScriptInput> {
+    line.map(|bytes| ScriptInput::Line { bytes, has_next })
+}
+
+/// The silence on standard input that counts as a pause.
+const PAUSE: Duration = Duration::from_millis(10);
 /// The most bytes that are skipped after [`MAX_LINE`]. A longer line aborts the script.
 const MAX_SKIPPED: usize = 4 * MAX_LINE;
 /// The batches that are read ahead while one runs. Each has a line of up to [`MAX_LINE`] bytes, and [`BATCH_BYTES`] more.

@@ -2,6 +2,7 @@
 
 mod lesson;
 mod roles;
+mod series;
 mod source;
 mod steps;
 
@@ -10,6 +11,7 @@ use std::path::{Path, PathBuf};
 
 use self::lesson::OpenLesson;
 use self::roles::Roles;
+use self::series::Series;
 use super::complete::{KnownNames, UsedKeys};
 use super::editor::LineEditor;
 use super::save::{self, SaveTarget};
@@ -65,6 +67,8 @@ pub struct LineContext<'a> {
     pub access: Option<&'a FileAccess>,
     /// The number of the line in a script.
     pub number: Option<u64>,
+    /// True if the script goes on after this line without a wait.
+    pub has_next: bool,
     /// True to stop at the first error.
     pub bail: bool,
     /// True to hide the answers.
@@ -194,6 +198,7 @@ pub struct Session {
     /// The key that `ring` draws if it is given none.
     pub last_key: Option<Vec<u8>>,
     is_timing: bool,
+    series: Series,
 }
 
 impl Session {
@@ -217,6 +222,7 @@ impl Session {
             roles: Roles::default(),
             last_key: None,
             is_timing: false,
+            series: Series::default(),
         }
     }
 
@@ -297,17 +303,7 @@ impl Session {
             self.drop_input(&String::from_utf8_lossy(line), None);
         }
 
-        // The line may have written to the session's own cluster before it opened a lesson.
-        let own = match &mut self.lesson {
-            Some(lesson) => Some(&mut *lesson.own_cluster),
-            None => self.subject.simulated(),
-        };
-        if self.data_dir.is_some()
-            && let Some(simulated) = own
-            && let Err(error) = simulated.cluster.sync_host()
-        {
-            self.fail(None, error.into(), context)?;
-        }
+        self.sync_directory(context)?;
         Ok(flow)
     }
 
@@ -352,6 +348,7 @@ impl Session {
         }
 
         let parsed = parse(statement);
+        self.prepare_for(parsed.as_ref().ok(), context)?;
         let command = parsed.as_ref().map(|parsed| &parsed.command);
         let asks_for_help = matches!(context.origin, LineOrigin::User | LineOrigin::Page)
             && matches!(command, Ok(Command::Session(SessionCommand::Help { about: HelpSubject::Basics })));
@@ -566,13 +563,15 @@ impl Session {
     fn track_keys(&mut self, ParsedCommand { command, effect, .. }: &mut ParsedCommand) {
         if let Command::Inspect(InspectCommand::Ring { key: key @ None, .. }) = command {
             key.clone_from(&self.last_key);
-        } else if *effect != Effect::Looks
-            && let Some(key) = command.keys().pop()
+        }
+        let keys = command.keys();
+        if *effect != Effect::Looks
+            && let Some(key) = keys.last()
             && Key::new(key).is_ok()
         {
-            self.last_key = Some(key.to_vec());
+            (*key).clone_into(self.last_key.get_or_insert_default());
         }
-        for key in command.keys() {
+        for key in keys {
             self.used_keys.push(key);
         }
     }

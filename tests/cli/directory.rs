@@ -54,6 +54,41 @@ fn data_persists_across_sessions() {
     assert_eq!(out, "3\n", "the newer value wins");
 }
 
+/// Nobody reads the answers, so the script stops in the middle of its series of puts.
+#[test]
+fn kill_in_long_script_loses_no_answered_put() {
+    let folder = temporary();
+    let script = String::from_iter((0..20_000).map(|number| format!("put key{number} 1\n")));
+    fs::write(folder.path().join("puts"), script).unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_kvsim"));
+    command.current_dir(&folder).args(["run", "puts", "--data-dir", "d"]).stdout(Stdio::piped()).stderr(Stdio::null());
+    let mut child = command.spawn().unwrap();
+    let mut answers = BufReader::new(child.stdout.take().unwrap()).lines().map_while(Result::ok);
+    let is_put = |line: &String| line.contains(" PUT ");
+    assert!(answers.by_ref().filter(is_put).nth(300).is_some());
+    child.kill().unwrap();
+    child.wait().unwrap();
+
+    let note = folder.path().join("d/_DEFERRED");
+    assert!(note.exists());
+    let answered = 301 + answers.filter(is_put).count();
+    let (code, out, said) = on_directory(folder.path(), "count; check", &[]);
+    let count: usize = out.split(' ').next().unwrap().replace(',', "").parse().unwrap();
+    assert!(code == Some(0) && count >= answered, "{answered} {out}{said}");
+    assert!(!note.exists());
+}
+
+#[test]
+fn long_script_prints_the_same_on_a_directory() {
+    let folder = temporary();
+    let puts = String::from_iter((0..250).map(|number| format!("put key{number} 1; ")));
+    let commands = format!("{puts}kill node1 --power-loss; restart node1; {puts}back 3; log node2; clock");
+    let in_memory = kvsim(folder.path()).args(["-c", &commands]).output().unwrap();
+    let (code, out, said) = on_directory(folder.path(), &commands, &[]);
+    assert_eq!((code, out), (Some(0), text(&in_memory.stdout)), "{said}");
+    assert!(!folder.path().join("d/_DEFERRED").exists());
+}
+
 #[test]
 fn only_prompt_has_default_directory() {
     let folder = temporary();

@@ -40,3 +40,19 @@ fn batch_does_not_wait_for_unfinished_line() {
     let all = Vec::from_iter(batches(BufReader::new(input)).map(|batch| Vec::from_iter(batch.into_iter().map(text))));
     assert_eq!(all, [&["a", "", "b"][..], &["cd"], &["e"], &["f"]]);
 }
+
+#[test]
+fn late_batch_follows_a_pause() {
+    let (sender, receiver) = sync_channel(2);
+    let mut inputs = with_pauses(receiver).map(Result::unwrap);
+    let line = |text: &str, has_next| Some(ScriptInput::Line { bytes: text.into(), has_next });
+
+    sender.send(vec![Ok("a".into()), Ok("b".into())]).unwrap();
+    assert_eq!(
+        [inputs.next(), inputs.next(), inputs.next()],
+        [line("a", true), line("b", false), Some(ScriptInput::Pause)]
+    );
+    sender.send(vec![Ok("c".into())]).unwrap();
+    sender.send(Vec::new()).unwrap();
+    assert_eq!([inputs.next(), inputs.next()], [line("c", false), None]);
+}

@@ -7,7 +7,7 @@ use super::{Flow, LineContext, LineOrigin, Session};
 use crate::command::cluster_flags::ClusterFlags;
 use crate::command::script_header;
 use crate::command::{CommandError, FileAccess};
-use crate::shell::script::{Script, unreadable};
+use crate::shell::script::{Script, ScriptInput, unreadable};
 use crate::shell::simulated::TYPED_BY_LESSON;
 use crate::shell::{demo, save};
 
@@ -33,15 +33,33 @@ impl Session {
         flow.map(|flow| if flow == Flow::Exit { Flow::Continue } else { flow })
     }
 
-    /// Runs every line of a script; with `bail`, up to the first error.
+    /// Runs every line of a script; with `bail`, up to the first error. Then it syncs the data directory.
     pub fn run_script(&mut self, script: Script, context: LineContext) -> Result<Flow, CommandError> {
+        let flow = self.run_lines(script, context);
+        self.sync_written(context)?;
+        self.output.release()?;
+        flow
+    }
+
+    fn run_lines(&mut self, script: Script, context: LineContext) -> Result<Flow, CommandError> {
         let mut comments = String::new();
         let mut chapters: u64 = 0;
-        for (number, line) in (1..).zip(script.lines) {
-            let line = match line {
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => return Ok(self.stop_at(Some(number))),
-                line => line.map_err(|error| unreadable(&script.name, &error, number - 1))?,
+        let mut number = 0;
+        for input in script.input {
+            let (line, has_next) = match input {
+                Ok(ScriptInput::Line { bytes, has_next }) => (bytes, has_next),
+                Ok(ScriptInput::Pause) => {
+                    self.sync_written(context)?;
+                    continue;
+                }
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => return Ok(self.stop_at(Some(number + 1))),
+                Err(error) => return Err(unreadable(&script.name, &error, number)),
             };
+            number += 1;
+            let context = LineContext { number: Some(number), access: Some(&script.access), has_next, ..context };
+            if !has_next {
+                self.output.release()?;
+            }
             let mut text = line.as_slice();
             if number == 1 {
                 text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text);
@@ -66,7 +84,7 @@ impl Session {
                 }
             }
 
-            let flow = self.run(text, LineContext { number: Some(number), access: Some(&script.access), ..context })?;
+            let flow = self.run(text, context)?;
             if flow != Flow::Continue || (context.bail && self.failures > 0) {
                 return Ok(flow);
             }
