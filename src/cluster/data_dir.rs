@@ -184,6 +184,8 @@ pub(super) fn recover(cluster: &mut Cluster, labels: &[String], report: &mut Ope
     let boots = scan.stores.iter().filter_map(|(label, (store, _))| Some((label.as_str(), store.boot()?)));
     cluster.world.dir.load_power_losses(boots, scan.closed.is_known())?;
     start_recovered(cluster, &mut scan, report)?;
+    // Each node has taken itself out of this note. One that is damaged, or names other nodes, must go too.
+    let _ = cluster.world.dir.save_deferred();
 
     // Leftovers go only now: the one log with the newest topology may belong to a node that has left.
     let has_nodes = scan.newest.as_ref().is_some_and(|newest| !newest.nodes().is_empty());

@@ -235,7 +235,7 @@ impl StorageError {
                 .unchanged()
                 .hint("free some space, or choose another --data-dir"),
             Self::FlushFailed { file, why } => {
-                error(format!("writing {file} failed ({why}): the write is not acknowledged and the node has stopped"))
+                error(format!("writing {file} failed ({why}): the node has stopped and acknowledges no more writes"))
                     .hint("check the disk, then restart the node")
             }
             Self::Permission { path, why } => error(format!("cannot access {path} ({why})"))

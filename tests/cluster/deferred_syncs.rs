@@ -135,3 +135,21 @@ fn restart_after_failed_real_sync_writes_deferred_records_again() {
     cluster.restart("node1").unwrap();
     assert!(is_really_synced(&disk, "second") && !disk.contains(NOTE).unwrap());
 }
+
+#[test]
+fn broken_real_disk_is_reported_once() {
+    let host = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
+    let mut cluster = cluster_on(3, small(1), Backing::Disk(Arc::clone(&host) as Arc<dyn Disk>));
+    host.fail_syncs(SyncFault::Always);
+    assert_eq!(cluster.sync_host().unwrap_err().code(), "KV-E121");
+    cluster.sync_host().unwrap();
+}
+
+#[test]
+fn start_removes_a_damaged_note() {
+    let disk = MemoryDisk::new();
+    cluster_on(3, small(1), on(&disk)).close().unwrap();
+    disk.plant(NOTE, b"junk");
+    Cluster::open(small(1), on(&disk)).unwrap();
+    assert!(!disk.contains(NOTE).unwrap());
+}

@@ -76,7 +76,7 @@ impl ClusterDir {
     }
 
     /// Writes the note on deferred syncs, durably, or removes it if there are none.
-    pub(super) fn save_deferred(&self) -> Result<(), StorageError> {
+    pub(crate) fn save_deferred(&self) -> Result<(), StorageError> {
         if self.deferred.is_empty() {
             return self.directory.remove_note(Note::Deferred);
         }

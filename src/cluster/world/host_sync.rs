@@ -50,7 +50,8 @@ impl World {
         !self.dir.deferred.is_empty()
     }
 
-    /// Syncs the real files of the nodes that are up, and ends their deferral. Returns the first error.
+    /// Syncs the real files of the nodes that are up, and ends their deferral. Returns the first error that
+    /// stops a log.
     fn sync_files(&mut self) -> Result<(), Error> {
         if self.config.sync == SyncPolicy::Never {
             return Ok(());
@@ -61,7 +62,11 @@ impl World {
             let Some(store) = host.process.as_ref().map(|process| process.replica().store()) else { continue };
             if let Err((file, error)) = self.dir.disk_of(&host.label).sync_inner() {
                 // The log stops after a failed sync, because a later success would prove nothing.
-                result = result.and(Err(store.stop_unsynced(&file, &error).into()));
+                let is_news = store.failure().is_none();
+                let failure = store.stop_unsynced(&file, &error);
+                if is_news {
+                    result = result.and(Err(failure.into()));
+                }
             }
             // For the same reason, a log that has failed stays in the note until it is recovered.
             if store.failure().is_none() {
