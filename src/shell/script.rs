@@ -20,7 +20,7 @@ pub type NextLines = Vec<io::Result<Vec<u8>>>;
 pub enum ScriptInput {
     /// A line, without its end. `has_next` is true if the input after it is known to need no wait.
     Line { bytes: Vec<u8>, has_next: bool },
-    /// Standard input has been silent for [`PAUSE`]. No second pause follows before the next line.
+    /// The next line may take any time to come. Standard input says so after a silence of [`PAUSE`].
     Pause,
 }
 
@@ -64,9 +64,13 @@ impl Script {
         let name = file_name(path);
         let file = File::open(path).map_err(|error| unreadable(&name, &error, 0))?;
         let access = FileAccess::of_script(Some(path), is_trusted);
-        // The name may stand for a pipe.
-        let is_plain = file.metadata().is_ok_and(|metadata| metadata.is_file());
-        let input = Box::new(lines(BufReader::new(file)).map(move |line| as_input(line, is_plain)));
+        let input: Box<dyn Iterator<Item = _>> = if file.metadata().is_ok_and(|metadata| metadata.is_file()) {
+            Box::new(lines(BufReader::new(file)).map(|line| as_input(line, true)))
+        } else {
+            // The name stands for a pipe or a device, so each read may wait.
+            let batches = batches(BufReader::with_capacity(BATCH_BYTES, file));
+            Box::new(batches.flat_map(|batch| inputs_of(batch).chain([Ok(ScriptInput::Pause)])))
+        };
         Ok(Script { name, access, input, waker: None })
     }
 }
@@ -119,11 +123,14 @@ fn with_pauses(batches: Receiver<NextLines>) -> impl Iterator<Item = io::Result<
     let next_batch = move || {
         let batch = if has_paused { Ok(batches.recv().ok()?) } else { batches.recv_timeout(PAUSE) };
         has_paused = batch.is_err();
-        let Ok(lines) = batch else { return Some(vec![Ok(ScriptInput::Pause)]) };
-        let count = lines.len();
-        Some((1..).zip(lines).map(|(number, line)| as_input(line, number < count)).collect())
+        Some(batch.map_or(vec![Ok(ScriptInput::Pause)], |batch| inputs_of(batch).collect()))
     };
     iter::from_fn(next_batch).take_while(|inputs| !inputs.is_empty()).flatten()
+}
+
+fn inputs_of(batch: NextLines) -> impl Iterator<Item = io::Result<ScriptInput>> {
+    let count = batch.len();
+    (1..).zip(batch).map(move |(number, line)| as_input(line, number < count))
 }
 
 fn as_input(line: io::Result<Vec<u8>>, has_next: bool) -> io::Result<ScriptInput> {

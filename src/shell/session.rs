@@ -348,7 +348,11 @@ impl Session {
         }
 
         let parsed = parse(statement);
+        let failures = self.failures;
         self.prepare_for(parsed.as_ref().ok(), context)?;
+        if context.bail && self.failures > failures {
+            return Ok(Flow::Continue);
+        }
         let command = parsed.as_ref().map(|parsed| &parsed.command);
         let asks_for_help = matches!(context.origin, LineOrigin::User | LineOrigin::Page)
             && matches!(command, Ok(Command::Session(SessionCommand::Help { about: HelpSubject::Basics })));

@@ -1,4 +1,4 @@
-//! Decides when answers are printed and the data directory is synced. A series of requests does both in batches.
+//! Decides when answers are printed and the data directory is synced. A long series of requests does both in batches.
 //!
 //! The simulated nodes sync their logs every 100 ms of virtual time, and that fits the real disk badly in two ways.
 //! Virtual time stands still while the session waits for a line or only looks, so writes would stay unsynced. And it
@@ -19,8 +19,14 @@ use crate::types::clock::time::MonotonicClock;
 pub(super) struct Series {
     /// Runs from the start of the first command that may have written since the last sync.
     unsynced: Option<MonotonicClock>,
-    /// The number of requests in a row. From [`LONG_SERIES`] on, the nodes' own syncs are deferred.
+    /// The number of requests in a row. From [`LONG_SERIES`] on, answers are held and the nodes' own syncs deferred.
     requests: u64,
+}
+
+impl Series {
+    fn is_long(&self) -> bool {
+        self.requests >= LONG_SERIES
+    }
 }
 
 impl Session {
@@ -31,33 +37,34 @@ impl Session {
         let is_request = is_own && command.is_some_and(|command| is_request(&command.command));
         let only_looks = command.is_none_or(|command| command.effect == Effect::Looks);
 
-        if self.data_dir.is_some() {
-            self.sync_before(is_request, only_looks, context)?;
-        }
-        if is_request && context.has_next { self.output.hold() } else { self.output.release() }
-    }
-
-    fn sync_before(&mut self, is_request: bool, only_looks: bool, context: LineContext) -> io::Result<()> {
-        if is_request {
-            self.series.requests += 1;
-        } else if std::mem::take(&mut self.series.requests) >= LONG_SERIES || only_looks {
+        if self.series.is_long() && !is_request {
+            self.sync_directory(context)?;
+        } else if only_looks {
             self.sync_written(context)?;
         }
-
-        let is_old = self.series.unsynced.as_ref().is_some_and(|since| since.elapsed() >= MAX_UNSYNCED);
-        if self.series.requests == LONG_SERIES || is_old {
-            let sync = if self.series.requests >= LONG_SERIES { Cluster::defer_syncs } else { Cluster::sync_host };
-            self.sync_with(sync, context)?;
+        self.series.requests = if is_request { self.series.requests + 1 } else { 0 };
+        if self.series.requests == LONG_SERIES {
+            self.sync_with(Cluster::defer_syncs, context)?;
         }
-        if !only_looks {
+        self.sync_if_old(context)?;
+        if !only_looks && self.data_dir.is_some() {
             self.series.unsynced.get_or_insert_with(MonotonicClock::start);
         }
-        Ok(())
+
+        if self.series.is_long() && context.has_next { self.output.hold() } else { self.output.release() }
+    }
+
+    /// Syncs the data directory if a write may have waited for [`MAX_UNSYNCED`]. A long series goes on.
+    pub(super) fn sync_if_old(&mut self, context: LineContext) -> io::Result<()> {
+        if self.series.unsynced.as_ref().is_none_or(|since| since.elapsed() < MAX_UNSYNCED) {
+            return Ok(());
+        }
+        self.sync_with(if self.series.is_long() { Cluster::defer_syncs } else { Cluster::sync_host }, context)
     }
 
     /// Like [`Session::sync_directory`], if a command may have written since the last sync.
     pub(super) fn sync_written(&mut self, context: LineContext) -> io::Result<()> {
-        if self.series.unsynced.is_some() { self.sync_directory(context) } else { Ok(()) }
+        if self.series.unsynced.is_some() || self.series.is_long() { self.sync_directory(context) } else { Ok(()) }
     }
 
     /// Syncs the data directory, if there is one, and ends a series of requests. Prints and counts a failure.
@@ -77,7 +84,8 @@ impl Session {
             && let Some(simulated) = own
             && let Err(error) = sync(&mut simulated.cluster)
         {
-            self.fail(None, error.into(), context)?;
+            // The present line is not to blame.
+            self.fail(None, error.into(), LineContext { number: None, ..context })?;
         }
         Ok(())
     }

@@ -60,6 +60,12 @@ impl Session {
             if !has_next {
                 self.output.release()?;
             }
+            // Any number of comments may come before the next command.
+            self.sync_if_old(context)?;
+            if context.bail && self.failures > 0 {
+                break;
+            }
+
             let mut text = line.as_slice();
             if number == 1 {
                 text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text);
