@@ -32,6 +32,7 @@ mod sandbox;
 mod save;
 mod script;
 mod session;
+mod side_thread;
 mod simulated;
 mod spinner;
 mod ui;

@@ -2,13 +2,12 @@
 
 use std::io::{self, IsTerminal};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use console::Term;
 use indicatif::{ProgressBar, ProgressStyle};
 
+use super::side_thread::{SideThread, ThreadOwner};
 use crate::command::wrap::fold;
 
 /// A line on standard error with the name of the work and its seconds so far. It goes when it is dropped.
@@ -19,7 +18,7 @@ pub struct Spinner {
 impl Spinner {
     /// Shows a spinner after a second, if standard error is a terminal.
     pub fn start(work: &'static str) -> Spinner {
-        let spin = move |command: RunningCommand| {
+        let spin = move |command: ThreadOwner| {
             if !command.outlasts(SPINNER_DELAY) {
                 return;
             }
@@ -33,7 +32,7 @@ impl Spinner {
                 }
             }
         };
-        Spinner { _thread: SideThread::start(spin) }
+        Spinner { _thread: start_on_terminal(spin) }
     }
 }
 
@@ -50,7 +49,7 @@ impl ReleaseNote {
             return ReleaseNote { _thread: None };
         }
 
-        let show = |command: RunningCommand| {
+        let show = |command: ThreadOwner| {
             if command.outlasts(NOTE_DELAY) && !IS_SHOWN.swap(true, Ordering::Relaxed) {
                 // The note takes the line of the spinner or the progress bar, which is drawn again below it.
                 let terminal = Term::buffered_stderr();
@@ -62,43 +61,13 @@ impl ReleaseNote {
                 let _ = terminal.flush();
             }
         };
-        ReleaseNote { _thread: SideThread::start(show) }
+        ReleaseNote { _thread: start_on_terminal(show) }
     }
 }
 
-/// A thread that writes to the terminal while a command runs. Dropping it ends the thread.
-struct SideThread(Option<(Sender<()>, JoinHandle<()>)>);
-
-impl SideThread {
-    /// Returns `None` if standard error is not a terminal, or if no thread can be started. The command runs all the same.
-    fn start(write: impl FnOnce(RunningCommand) + Send + 'static) -> Option<SideThread> {
-        if !io::stderr().is_terminal() {
-            return None;
-        }
-        let (sender, receiver) = channel();
-        let thread = thread::Builder::new().spawn(|| write(RunningCommand(receiver))).ok()?;
-        Some(SideThread(Some((sender, thread))))
-    }
-}
-
-impl Drop for SideThread {
-    fn drop(&mut self) {
-        if let Some((sender, thread)) = self.0.take() {
-            drop(sender);
-            // The thread must have finished with the terminal before the answer is printed.
-            let _ = thread.join();
-        }
-    }
-}
-
-/// The command, as its [`SideThread`] sees it.
-struct RunningCommand(Receiver<()>);
-
-impl RunningCommand {
-    /// Waits until the command ends, or for `time`. Returns true if it still runs.
-    fn outlasts(&self, time: Duration) -> bool {
-        self.0.recv_timeout(time) == Err(RecvTimeoutError::Timeout)
-    }
+/// Returns `None` if standard error is not a terminal, or if no thread can be started. The command runs all the same.
+fn start_on_terminal(write: impl FnOnce(ThreadOwner) + Send + 'static) -> Option<SideThread> {
+    if io::stderr().is_terminal() { SideThread::start(write).ok() } else { None }
 }
 
 const SPINNER_DELAY: Duration = Duration::from_secs(1);
