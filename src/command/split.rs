@@ -151,7 +151,8 @@ impl<'a> Statements<'a> {
         let is_plain = |byte: &u8| (b'('..=b'~').contains(byte) & (*byte != b';');
         let are_plain = |chunk: &&[u8]| chunk.iter().fold(true, |all, byte| all & is_plain(byte));
         let skipped: usize = self.rest.chunks(32).take_while(are_plain).map(<[u8]>::len).sum();
-        let end = (skipped..self.rest.len()).find(|at| is_end(&self.rest[*at..])).unwrap_or(self.rest.len());
+        let ends_at = |at: &usize| !is_plain(&self.rest[*at]) && is_end(&self.rest[*at..]);
+        let end = (skipped..self.rest.len()).find(ends_at).unwrap_or(self.rest.len());
         self.rest.split_off(..end).unwrap_or_default()
     }
 }

@@ -41,13 +41,13 @@ pub fn lines(bytes: &[u8]) -> Cow<'_, str> {
 
 /// Returns `bytes` as a word that can be typed at the prompt again, in double quotes if it needs them.
 pub fn word(bytes: &[u8]) -> String {
-    let text = escaped(bytes);
-    let plain = |c: char| !c.is_whitespace() && !matches!(c, '"' | '\'' | ';');
-    let starts_plain = !text.is_empty() && !text.starts_with(['#', '-']);
-    if starts_plain && text.as_bytes() == bytes && text.chars().all(plain) {
-        return text;
+    let is_special = |c: char| c.is_whitespace() || matches!(c, '"' | '\'' | ';');
+    match plain_text(bytes, false) {
+        Some(text) if !text.is_empty() && !text.starts_with(['#', '-']) && !text.contains(is_special) => {
+            text.to_owned()
+        }
+        _ => quoted(bytes),
     }
-    quoted(bytes)
 }
 
 /// Returns `bytes` in double quotes, as the prompt reads them.
@@ -85,21 +85,23 @@ pub fn json(json: &str) -> String {
 
 /// Returns `bytes` as text if they need no escape. Most do not, and a copy is ten times as fast as [`escape`].
 fn plain_text(bytes: &[u8], allows_line_ends: bool) -> Option<&str> {
-    let is_control = |byte: u8| byte.is_ascii_control() & !(allows_line_ends & (byte == b'\n'));
-    // A loop without a branch tests many bytes at once.
-    let has_control = bytes.iter().fold(false, |found, byte| found | is_control(*byte));
-    let text = str::from_utf8(bytes).ok().filter(|_| !has_control)?;
+    let text = str::from_utf8(bytes).ok()?;
     let mut rest = text;
-    while let Some(at) = find_non_ascii(rest.as_bytes()) {
-        rest = rest[at..].strip_prefix(|c| !is_unsafe(c))?;
+    while let Some(at) = skip_printable_ascii(rest.as_bytes()) {
+        rest = rest[at..].strip_prefix(|c| !is_unsafe(c) || (allows_line_ends && c == '\n'))?;
     }
     Some(text)
 }
 
-/// Returns the index of the first byte outside ASCII. It tests eight bytes at once.
-fn find_non_ascii(bytes: &[u8]) -> Option<usize> {
-    let skipped = 8 * bytes.as_chunks::<8>().0.iter().take_while(|chunk| chunk.is_ascii()).count();
-    bytes[skipped..].iter().position(|byte| !byte.is_ascii()).map(|at| skipped + at)
+/// Returns the index of the first byte that is not printable ASCII. It tests eight bytes at once.
+fn skip_printable_ascii(bytes: &[u8]) -> Option<usize> {
+    let are_printable = |chunk: &&[u8; 8]| {
+        let [word, spaces, ones, high_bits] = [**chunk, [b' '; 8], [1; 8], [0x80; 8]].map(u64::from_ne_bytes);
+        // The difference sets the high bit of a byte below the space, and the sum that of a byte above the tilde.
+        (word | word.wrapping_sub(spaces) | word.wrapping_add(ones)) & high_bits == 0
+    };
+    let skipped = 8 * bytes.as_chunks().0.iter().take_while(are_printable).count();
+    bytes[skipped..].iter().position(|byte| !(b' '..=b'~').contains(byte)).map(|at| skipped + at)
 }
 
 /// Escapes the unsafe characters, and puts a backslash before each of `special`.

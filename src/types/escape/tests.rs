@@ -15,6 +15,18 @@ fn unsafe_characters_are_escaped() {
     assert_eq!(escaped("👩\u{200d}🚀".as_bytes()), "👩\u{200d}🚀", "joiners hold emoji together");
 }
 
+/// Eight bytes are tested at once, and one of them must not hide another.
+#[test]
+fn every_pair_of_ascii_bytes_is_judged_right_at_every_place() {
+    for (first, second) in (0..128).flat_map(|first| (0..128).map(move |second| (first, second))) {
+        for at in 0..9 {
+            let mut bytes = *b"0123456789";
+            (bytes[at], bytes[at + 1]) = (first, second);
+            assert_eq!(plain_text(&bytes, false).is_some(), !bytes.iter().any(u8::is_ascii_control), "{bytes:?}");
+        }
+    }
+}
+
 #[test]
 fn words_are_quoted_when_needed() {
     assert_eq!(word(b"city:1796236"), "city:1796236");
