@@ -501,11 +501,14 @@ impl SegmentHeader {
 fn has_damaged_signature(bytes: &[u8]) -> bool {
     let Some(header) = bytes.get(..HEADER_BYTES) else { return false };
     let checksum = (&header[HEADER_BYTES - CHECKSUM_BYTES..]).get_u64_le();
+    if header_checksum(header) == checksum {
+        return false;
+    }
     (1..=FORMAT_VERSION).any(|version| {
         let mut written = MAGIC.to_vec();
         written.put_u32_le(version);
         written.put_slice(&header[written.len()..]);
-        written != header && header_checksum(&written) == checksum
+        header_checksum(&written) == checksum
     })
 }
 

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use super::files::{self, LogFiles};
 use super::reader::{ScanItem, SegmentReader};
 use super::segments::Segment;
-use super::{Location, Log, LogIdentity};
+use super::{Location, Log, LogIdentity, SegmentInfo};
 use crate::storage::StorageError;
 use crate::storage::disk::Disk;
 use crate::storage::record::{HEADER_BYTES, Record};
@@ -104,8 +104,19 @@ pub struct NewRecords {
 impl LogFollower {
     /// Counts the records since the last call, and decodes the `last` of them.
     pub fn read(&mut self, disk: &dyn Disk, identity: &LogIdentity, last: usize) -> NewRecords {
+        self.read_last(disk, segments_on(disk, identity), last)
+    }
+
+    /// Like [`LogFollower::read`], for a log that is open. It knows its segments, which spares two thirds of the system
+    /// calls.
+    pub(in crate::storage) fn read_open(&mut self, disk: &dyn Disk, log: &Log, last: usize) -> NewRecords {
+        let written = |info: &SegmentInfo| Some(Segment { bytes: info.bytes, ..log.segment(info.segment).ok()? });
+        self.read_last(disk, log.segments().iter().map_while(written).collect(), last)
+    }
+
+    fn read_last(&mut self, disk: &dyn Disk, segments: Vec<Segment>, last: usize) -> NewRecords {
         let mut records = VecDeque::new();
-        let (continues, count) = self.read_each(disk, identity, last, &mut |record| {
+        let (continues, count) = self.follow(disk, segments, last, &mut |record| {
             records.push_back(record);
             true
         });
@@ -122,17 +133,16 @@ impl LogFollower {
         last: usize,
         visit: &mut dyn FnMut(Record) -> bool,
     ) -> (bool, usize) {
-        let mut segments: Vec<Segment> = Vec::new();
-        for first in LogFiles::list(disk, &identity.directory).unwrap_or_default().segments {
-            // A crash can leave the inputs of a merge beside its output.
-            let merged_upto = segments.last().and_then(|last| last.header.merged_upto);
-            if merged_upto.is_some_and(|upto| first <= upto) {
-                continue;
-            }
-            let Ok(Ok(segment)) = Segment::load(disk, identity, 0, first) else { break };
-            segments.push(segment);
-        }
+        self.follow(disk, segments_on(disk, identity), last, visit)
+    }
 
+    fn follow(
+        &mut self,
+        disk: &dyn Disk,
+        segments: Vec<Segment>,
+        last: usize,
+        visit: &mut dyn FnMut(Record) -> bool,
+    ) -> (bool, usize) {
         // The old offsets are valid only if the log has done nothing but grow. A merge moves records.
         let known = std::mem::take(&mut self.read);
         let continues = (1..=segments.len()).contains(&known.len())
@@ -180,4 +190,19 @@ impl LogFollower {
         });
         if let Ok(ScanItem::Record(_, record)) = found { record.sequence } else { last.header.previous_last }
     }
+}
+
+/// Returns the segments in a log's directory, up to the first that cannot be loaded.
+fn segments_on(disk: &dyn Disk, identity: &LogIdentity) -> Vec<Segment> {
+    let mut segments: Vec<Segment> = Vec::new();
+    for first in LogFiles::list(disk, &identity.directory).unwrap_or_default().segments {
+        // A crash can leave the inputs of a merge beside its output.
+        let merged_upto = segments.last().and_then(|last| last.header.merged_upto);
+        if merged_upto.is_some_and(|upto| first <= upto) {
+            continue;
+        }
+        let Ok(Ok(segment)) = Segment::load(disk, identity, 0, first) else { break };
+        segments.push(segment);
+    }
+    segments
 }

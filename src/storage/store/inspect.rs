@@ -4,7 +4,7 @@ use super::merge::is_in_force;
 use super::recover::replay;
 use super::*;
 use crate::storage::cache::{CacheStats, ShardOrder};
-use crate::storage::log::LogProgress;
+use crate::storage::log::{LogFollower, LogProgress, NewRecords};
 use crate::storage::record::encoded_len;
 
 impl Store {
@@ -21,6 +21,11 @@ impl Store {
     /// Returns how far the log is appended, written and synced.
     pub fn log_progress(&self) -> LogProgress {
         self.log.progress()
+    }
+
+    /// Lets `follower` [read](LogFollower::read) the log from `disk`, which has its files. Nothing may be merged meanwhile.
+    pub fn follow_log(&self, follower: &mut LogFollower, disk: &dyn Disk, last: usize) -> NewRecords {
+        follower.read_open(disk, &self.log, last)
     }
 
     /// Returns the records that are not written yet, in order. A log that has failed has none: it never writes them.

@@ -126,8 +126,11 @@ impl LogTail {
 
     /// Returns the number of new records; `None` if the log was read from its beginning.
     fn read(&mut self, world: &World, host: &Host) -> Option<usize> {
-        let identity = world.log_identity(host);
-        let NewRecords { continues, count, last } = self.follower.read(&*world.dir.disk(), &identity, MAX_RECORDS);
+        let disk = world.dir.disk();
+        let NewRecords { continues, count, last } = match &host.process {
+            Some(process) => process.replica().store().follow_log(&mut self.follower, &*disk, MAX_RECORDS),
+            None => self.follower.read(&*disk, &world.log_identity(host), MAX_RECORDS),
+        };
 
         if !continues {
             self.records = Vec::new();

@@ -93,9 +93,11 @@ fn merge_preserves_sequence_numbers_and_order() {
 fn follower_resumes_until_merge() {
     let disk = written(60, 400, &[]);
     let (log, ..) = open(&disk, small()).unwrap();
-    let mut follower = LogFollower::default();
+    let (mut follower, mut of_open_log) = (LogFollower::default(), LogFollower::default());
     let mut read = || {
         let new = follower.read(&disk, &identity(), 100);
+        let same = of_open_log.read_open(&disk, &log, 100);
+        assert_eq!((same.continues, same.count, &same.last), (new.continues, new.count, &new.last));
         assert_eq!(new.count, new.last.len());
         (new.continues, Vec::from_iter(new.last.iter().map(|record| record.sequence)))
     };
