@@ -512,6 +512,14 @@ pub fn parse_integer(text: &[u8]) -> Option<i64> {
     str::from_utf8(text).ok()?.parse().ok()
 }
 
+/// Returns the room to reserve for a list of `len` items that can grow to `max`: all the rest, once it is long.
+///
+/// Doubling would copy it again and again. Room that is never written takes addresses, but no memory.
+#[cfg(feature = "cli")]
+pub(crate) fn room_ahead(len: usize, max: usize) -> usize {
+    if len > max / 256 { max.saturating_sub(len) } else { 0 }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

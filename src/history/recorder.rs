@@ -11,7 +11,7 @@ pub use self::origins::Ownership;
 use super::{Action, HistoryFault, Moment, NodeNames, Omissions, OpStatus, RecordedOp, Verdict, judge};
 use crate::api::{Error, KeyAction, OpReport};
 use crate::storage::key_map::KeyMap;
-use crate::types::{Condition, Duration, Key, KeyChange, Time, Value, Version, parse_integer};
+use crate::types::{Condition, Duration, Key, KeyChange, Time, Value, Version, parse_integer, room_ahead};
 
 /// A history that grows. The default has no room, and records nothing.
 #[derive(Debug, Default)]
@@ -19,8 +19,6 @@ pub struct HistoryRecorder {
     operations: Vec<RecordedOp>,
     faults: Vec<HistoryFault>,
     nodes: NodeNames,
-    /// The index of each operation that has no answer yet, by the tick of its start.
-    open: BTreeMap<u64, usize>,
     last: Option<Moment>,
     /// The clients that are not waiting, and the number of all clients so far.
     idle: BTreeSet<u64>,
@@ -43,7 +41,12 @@ pub struct HistoryRecorder {
 
 /// Stands for a request until it ends.
 #[derive(Clone, Copy, Debug)]
-pub struct Ticket(u64);
+pub struct Ticket {
+    /// The index of its operation, until the history is restarted.
+    index: usize,
+    /// The tick of its start.
+    tick: u64,
+}
 
 /// The part of a session's history that can be judged, or the history in a file.
 #[derive(Debug, Default)]
@@ -137,10 +140,10 @@ impl HistoryRecorder {
         let client = self.idle.pop_first().unwrap_or(self.clients);
         self.clients = self.clients.max(client + 1);
         let start = self.next_moment(now);
-        self.open.insert(start.tick, self.operations.len());
+        let ticket = Ticket { index: self.operations.len(), tick: start.tick };
         let outcome = OpStatus::Indeterminate;
         self.push(RecordedOp { client, node: None, key: Some(key), action, outcome, start, end: start, line: 0 });
-        Some(Ticket(start.tick))
+        Some(ticket)
     }
 
     fn push(&mut self, operation: RecordedOp) {
@@ -151,8 +154,16 @@ impl HistoryRecorder {
             Action::CompareAndSet { expected, new } => length(expected) + length(new),
             _ => 0,
         };
+        let _ = self.operations.try_reserve(room_ahead(self.operations.len(), self.max_bytes / OPERATION_BYTES));
         self.operations.push(operation);
         self.versions.push(Version::ZERO);
+    }
+
+    /// Returns the index of a ticket's operation, unless that has its answer or is forgotten.
+    fn unanswered(&self, ticket: Option<Ticket>) -> Option<usize> {
+        let Ticket { index, tick } = ticket?;
+        let operation = self.operations.get(index)?;
+        (operation.start.tick == tick && operation.end == operation.start).then_some(index)
     }
 
     /// Records the answer to a request. Call it after the answer has come.
@@ -161,7 +172,7 @@ impl HistoryRecorder {
         if self.is_full() {
             return;
         }
-        let Some(index) = ticket.and_then(|Ticket(tick)| self.open.remove(&tick)) else { return };
+        let Some(index) = self.unanswered(ticket) else { return };
         let end = self.next_moment(now);
         let operation = &mut self.operations[index];
         operation.end = end;
@@ -260,8 +271,8 @@ impl HistoryRecorder {
 
     /// Records the node that a request was sent to. Call it before [`HistoryRecorder::end`].
     pub fn note_node(&mut self, ticket: Option<Ticket>, node: &str) {
-        if let Some(index) = ticket.and_then(|Ticket(tick)| self.open.get(&tick)) {
-            self.operations[*index].node = Some(self.nodes.share(node));
+        if let Some(index) = self.unanswered(ticket) {
+            self.operations[index].node = Some(self.nodes.share(node));
         }
     }
 

@@ -91,7 +91,7 @@ impl Printer {
         if self.held.as_ref().is_some_and(|(bytes, since)| bytes.len() >= PART_BYTES || since.elapsed() >= MAX_HELD) {
             self.release()?;
         }
-        self.held.get_or_insert_with(|| (Vec::new(), MonotonicClock::start()));
+        self.held.get_or_insert_with(|| (Vec::with_capacity(PART_BYTES), MonotonicClock::start()));
         Ok(())
     }
 
