@@ -35,6 +35,7 @@ mod session;
 mod side_thread;
 mod simulated;
 mod spinner;
+mod sync_timer;
 mod ui;
 mod undo;
 mod verdict;

@@ -26,7 +26,7 @@ pub use error::StorageError;
 use crate::types::sync::{Mutex, MutexGuard, PoisonError, TryLockError};
 
 /// Locks `mutex` and ignores poisoning: the code in this module keeps its state consistent at every step.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

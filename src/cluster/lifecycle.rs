@@ -119,8 +119,8 @@ impl Cluster {
     /// Syncs the real files. From then on the nodes' syncs of the policy `interval` leave them out, unless a fault or a
     /// ring change is under way.
     ///
-    /// The caller must repeat this, or call [`Cluster::sync_host`], within 100 ms of the wall clock. It must call the
-    /// latter before any command other than a request.
+    /// The caller must sync the real files every 100 ms of the wall clock, and call [`Cluster::sync_host`] before any
+    /// command other than a request. Calling this again moves up the point from which recovery expects a torn end.
     pub(crate) fn defer_syncs(&mut self) -> Result<(), Error> {
         self.world.defer_syncs()
     }

@@ -6,6 +6,7 @@ use super::save::SaveTarget;
 use super::session::{Session, Subject};
 use super::simulated::SimSession;
 use super::spinner::{ReleaseNote, Spinner};
+use super::sync_timer::SyncTimer;
 use super::{Printer, SessionOptions, ShellError};
 use crate::api::error::first_names;
 use crate::api::{Error, OpenReport};
@@ -13,6 +14,7 @@ use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::cluster_flags::DEFAULT_NODES;
 use crate::command::escape;
 use crate::command::numbers::{counted, plural};
+use crate::storage::StorageError;
 use crate::storage::directory::LockedDir;
 use crate::types::clock::boot_id;
 use crate::types::{Level, Levels};
@@ -24,7 +26,7 @@ pub fn session(options: &SessionOptions, mut output: Printer) -> Result<Session,
     // The file of `--save` is checked now. At the end of the session, a wrong name would lose the recording.
     let target = options.save.as_ref().map(|path| SaveTarget::of_flag(path, directory)).transpose()?;
 
-    let locked = directory.map(LockedDir::lock).transpose().map_err(Error::from)?;
+    let (locked, sync_timer) = directory.map(lock_with_timer).transpose().map_err(Error::from)?.unzip();
     let config = ClusterConfig { nodes: nodes.unwrap_or(DEFAULT_NODES), ..options.config.clone() };
     let backing = locked.map_or(Backing::Memory, |locked| Backing::Directory {
         locked,
@@ -60,8 +62,17 @@ pub fn session(options: &SessionOptions, mut output: Printer) -> Result<Session,
     let mut session = Session::new(Subject::Simulated(simulated), output);
     session.save_at_end = target;
     session.data_dir = options.directory.clone();
+    session.sync_timer = sync_timer;
     session.trusts_scripts = options.trusts_scripts;
     Ok(session)
+}
+
+/// Locks a data directory, and starts the timer that syncs its files.
+fn lock_with_timer(path: &Path) -> Result<(LockedDir, SyncTimer), StorageError> {
+    let mut locked = LockedDir::lock(path)?;
+    let timer = SyncTimer::start(locked.disk).map_err(|error| StorageError::creating(&escape::path(path), &error))?;
+    locked.disk = timer.disk();
+    Ok((locked, timer))
 }
 
 /// Returns the first line of a script: `3 nodes, 3 replicas, quorum 2, virtual time, seed 1, in memory`.

@@ -3,8 +3,7 @@
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Cursor, IsTerminal, Read};
 use std::path::Path;
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::time::Duration;
+use std::sync::mpsc::{SyncSender, sync_channel};
 use std::{iter, thread};
 
 use super::LineSource;
@@ -15,13 +14,13 @@ use crate::command::{CommandError, FileAccess, escape};
 /// Lines without their ends; none after the last. An error of the kind `Interrupted` stands for Ctrl-C.
 pub type NextLines = Vec<io::Result<Vec<u8>>>;
 
-/// The next thing that a script gives.
+/// A line of a script.
 #[derive(PartialEq, Eq, Debug)]
-pub enum ScriptInput {
-    /// A line, without its end. `has_next` is true if the input after it is known to need no wait.
-    Line { bytes: Vec<u8>, has_next: bool },
-    /// The next line may take any time to come. Standard input says so after a silence of [`PAUSE`].
-    Pause,
+pub struct ScriptLine {
+    /// Its text, without its end.
+    pub bytes: Vec<u8>,
+    /// True if the input after it is known to need no wait.
+    pub has_next: bool,
 }
 
 /// A source of lines that are not typed at the prompt.
@@ -31,7 +30,7 @@ pub struct Script {
     /// The files that its commands may use.
     pub access: FileAccess,
     /// Reading from it waits until something has arrived.
-    pub input: Box<dyn Iterator<Item = io::Result<ScriptInput>>>,
+    pub input: Box<dyn Iterator<Item = io::Result<ScriptLine>>>,
     /// A channel that ends the wait for the next line of standard input.
     pub waker: Option<SyncSender<NextLines>>,
 }
@@ -41,7 +40,7 @@ impl Script {
         let (name, input, waker): (_, Box<dyn Iterator<Item = _>>, _) = match source {
             LineSource::File(path) => return Script::open(path, is_trusted),
             LineSource::Text(text) => {
-                ("-c", Box::new(lines(Cursor::new(text.clone())).map(|line| as_input(line, true))), None)
+                ("-c", Box::new(lines(Cursor::new(text.clone())).map(|line| script_line(line, true))), None)
             }
             LineSource::Standard | LineSource::Prompt | LineSource::Piped => {
                 // Another thread reads, since a blocked read would not notice Ctrl-C.
@@ -50,7 +49,8 @@ impl Script {
                 let input = batches(BufReader::with_capacity(BATCH_BYTES, io::stdin()));
                 // The waker keeps the channel open, so the end of the input needs a message of its own.
                 thread::spawn(move || input.chain([Vec::new()]).try_for_each(|lines| sender.send(lines)));
-                ("standard input", Box::new(with_pauses(receiver)), Some(waker))
+                let batches = receiver.into_iter().take_while(|batch| !batch.is_empty());
+                ("standard input", Box::new(batches.flat_map(script_lines)), Some(waker))
             }
         };
 
@@ -65,11 +65,10 @@ impl Script {
         let file = File::open(path).map_err(|error| unreadable(&name, &error, 0))?;
         let access = FileAccess::of_script(Some(path), is_trusted);
         let input: Box<dyn Iterator<Item = _>> = if file.metadata().is_ok_and(|metadata| metadata.is_file()) {
-            Box::new(lines(BufReader::new(file)).map(|line| as_input(line, true)))
+            Box::new(lines(BufReader::new(file)).map(|line| script_line(line, true)))
         } else {
             // The name stands for a pipe or a device, so each read may wait.
-            let batches = batches(BufReader::with_capacity(BATCH_BYTES, file));
-            Box::new(batches.flat_map(|batch| inputs_of(batch).chain([Ok(ScriptInput::Pause)])))
+            Box::new(batches(BufReader::with_capacity(BATCH_BYTES, file)).flat_map(script_lines))
         };
         Ok(Script { name, access, input, waker: None })
     }
@@ -117,28 +116,15 @@ fn batches(mut reader: BufReader<impl Read>) -> impl Iterator<Item = NextLines> 
     })
 }
 
-/// Returns the lines of the batches up to the first empty one, and a pause before each batch that is late.
-fn with_pauses(batches: Receiver<NextLines>) -> impl Iterator<Item = io::Result<ScriptInput>> {
-    let mut has_paused = false;
-    let next_batch = move || {
-        let batch = if has_paused { Ok(batches.recv().ok()?) } else { batches.recv_timeout(PAUSE) };
-        has_paused = batch.is_err();
-        Some(batch.map_or(vec![Ok(ScriptInput::Pause)], |batch| inputs_of(batch).collect()))
-    };
-    iter::from_fn(next_batch).take_while(|inputs| !inputs.is_empty()).flatten()
-}
-
-fn inputs_of(batch: NextLines) -> impl Iterator<Item = io::Result<ScriptInput>> {
+fn script_lines(batch: NextLines) -> impl Iterator<Item = io::Result<ScriptLine>> {
     let count = batch.len();
-    (1..).zip(batch).map(move |(number, line)| as_input(line, number < count))
+    (1..).zip(batch).map(move |(number, line)| script_line(line, number < count))
 }
 
-fn as_input(line: io::Result<Vec<u8>>, has_next: bool) -> io::Result<ScriptInput> {
-    line.map(|bytes| ScriptInput::Line { bytes, has_next })
+fn script_line(line: io::Result<Vec<u8>>, has_next: bool) -> io::Result<ScriptLine> {
+    line.map(|bytes| ScriptLine { bytes, has_next })
 }
 
-/// The silence on standard input that counts as a pause.
-const PAUSE: Duration = Duration::from_millis(10);
 /// The most bytes that are skipped after [`MAX_LINE`]. A longer line aborts the script.
 const MAX_SKIPPED: usize = 4 * MAX_LINE;
 /// The batches that are read ahead while one runs. Each has a line of up to [`MAX_LINE`] bytes, and [`BATCH_BYTES`] more.

@@ -17,6 +17,7 @@ use super::editor::LineEditor;
 use super::save::{self, SaveTarget};
 use super::simulated::SimSession;
 use super::spinner::ReleaseNote;
+use super::sync_timer::SyncTimer;
 use super::{CtrlC, OutputFormat, Printer, SessionStatus, ShellError, benchmark, demo, engine};
 use crate::api::backend::unsupported;
 use crate::api::{Backend, Error, OpenTransactions, RealTime};
@@ -179,6 +180,8 @@ pub struct Session {
     pub lesson: Option<OpenLesson>,
     pub save_at_end: Option<SaveTarget>,
     pub data_dir: Option<PathBuf>,
+    /// The timer that syncs the data directory.
+    pub sync_timer: Option<SyncTimer>,
     /// True if scripts and lessons may use any file.
     pub trusts_scripts: bool,
     /// True if standard input is a pipe or a file that only `load -` reads.
@@ -211,6 +214,7 @@ impl Session {
             lesson: None,
             save_at_end: None,
             data_dir: None,
+            sync_timer: None,
             trusts_scripts: false,
             has_data_input: false,
             failures: 0,

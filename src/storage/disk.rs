@@ -90,6 +90,6 @@ pub(super) fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
 }
 
 /// Returns `true` if `name` lies inside `dir`, at any depth.
-fn is_inside(name: &str, dir: &str) -> bool {
+pub(crate) fn is_inside(name: &str, dir: &str) -> bool {
     name.strip_prefix(dir).is_some_and(|rest| rest.starts_with('/'))
 }

@@ -1,4 +1,4 @@
-//! The answers of a long script, which are printed in batches.
+//! Scripts in pipes: the answers of a long one are printed in batches, and a timer syncs the data directory.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -37,4 +37,45 @@ fn answers_and_errors_keep_their_order_in_one_file() {
     let both = fs::read_to_string(folder.path().join("both")).unwrap();
     let (before, after) = both.split_once("KV-E133").unwrap();
     assert!(before.matches("(nil)\n").count() == 300 && after.ends_with("(nil)\n"), "{both}");
+}
+
+/// Only a long series may run ahead of its answers.
+#[test]
+fn short_script_stops_at_a_closed_output() {
+    let folder = tempfile::tempdir().unwrap();
+    let kvsim = |script: &str| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_kvsim"));
+        command.arg("--data-dir").arg(folder.path()).args(["-c", script]).stderr(Stdio::null());
+        command
+    };
+    let (_, closed) = std::io::pipe().unwrap();
+    // A process that another test is starting may hold the other end for a moment.
+    while (&closed).write(b"?").is_ok() {}
+
+    kvsim("put a 1; put b 2").stdout(closed).status().unwrap();
+    assert_eq!(kvsim("get a -q; get b -q").output().unwrap().stdout, b"1\n(nil)\n");
+}
+
+/// The timer opens a log by its name, so it fails once the file is gone. The node keeps its handle, and notices nothing.
+#[cfg(unix)]
+#[test]
+fn failed_sync_of_the_timer_ends_a_script_with_bail() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_kvsim"));
+    command.args(["--nodes", "1", "--bail", "--data-dir"]).arg(folder.path());
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut input = child.stdin.take().unwrap();
+    let mut answers = BufReader::new(child.stdout.take().unwrap()).lines().map_while(Result::ok);
+
+    input.write_all(b"fill 20\ncount\n").unwrap();
+    answers.find(|line| line.starts_with("20 keys")).unwrap();
+    fs::remove_file(folder.path().join("node1/00000000000000000001.wal")).unwrap();
+    input.write_all(b"put a 1\n").unwrap();
+    // No virtual time passes, so only the timer can end this.
+    let is_running = |_: &u32| input.write_all(b"count\n").is_ok() && answers.any(|line| line.starts_with("21 keys"));
+    assert!((0..1_000_000).take_while(is_running).count() < 1_000_000);
+
+    let output = child.wait_with_output().unwrap();
+    let errors = String::from_utf8(output.stderr).unwrap();
+    assert!(output.status.code() == Some(1) && errors.contains("KV-E121"), "{errors}");
 }

@@ -2,7 +2,7 @@
 //!
 //! A node's sync usually reaches the real file too. But a script can make a virtual second pass in 30 ms, and the real
 //! disk would then be synced a thousand times a second. So the shell may *defer* the nodes' syncs of the policy
-//! `interval`: they count only on the simulated disks, and the shell syncs the real files by the wall clock.
+//! `interval`: they count only on the simulated disks, and a timer of the shell syncs the real files by the wall clock.
 //!
 //! Every other sync stays real, so the real files are as under the policy `never`, with one difference: a record may
 //! say that an earlier one was synced, although a real power loss can still tear that one. The note `_DEFERRED` tells

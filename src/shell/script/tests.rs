@@ -42,17 +42,8 @@ fn batch_does_not_wait_for_unfinished_line() {
 }
 
 #[test]
-fn late_batch_follows_a_pause() {
-    let (sender, receiver) = sync_channel(2);
-    let mut inputs = with_pauses(receiver).map(Result::unwrap);
-    let line = |text: &str, has_next| Some(ScriptInput::Line { bytes: text.into(), has_next });
-
-    sender.send(vec![Ok("a".into()), Ok("b".into())]).unwrap();
-    assert_eq!(
-        [inputs.next(), inputs.next(), inputs.next()],
-        [line("a", true), line("b", false), Some(ScriptInput::Pause)]
-    );
-    sender.send(vec![Ok("c".into())]).unwrap();
-    sender.send(Vec::new()).unwrap();
-    assert_eq!([inputs.next(), inputs.next()], [line("c", false), None]);
+fn last_line_of_a_batch_has_no_next() {
+    let line = |text: &str, has_next| ScriptLine { bytes: text.into(), has_next };
+    let lines = script_lines(vec![Ok("a".into()), Ok("b".into())]).map(Result::unwrap);
+    assert_eq!(Vec::from_iter(lines), [line("a", true), line("b", false)]);
 }

@@ -7,7 +7,7 @@ use super::{Flow, LineContext, LineOrigin, Session};
 use crate::command::cluster_flags::ClusterFlags;
 use crate::command::script_header;
 use crate::command::{CommandError, FileAccess};
-use crate::shell::script::{Script, ScriptInput, unreadable};
+use crate::shell::script::{Script, ScriptLine, unreadable};
 use crate::shell::simulated::TYPED_BY_LESSON;
 use crate::shell::{demo, save};
 
@@ -33,10 +33,9 @@ impl Session {
         flow.map(|flow| if flow == Flow::Exit { Flow::Continue } else { flow })
     }
 
-    /// Runs every line of a script; with `bail`, up to the first error. Then it syncs the data directory.
+    /// Runs every line of a script; with `bail`, up to the first error.
     pub fn run_script(&mut self, script: Script, context: LineContext) -> Result<Flow, CommandError> {
         let flow = self.run_lines(script, context);
-        self.sync_written(context)?;
         self.output.release()?;
         flow
     }
@@ -46,12 +45,8 @@ impl Session {
         let mut chapters: u64 = 0;
         let mut number = 0;
         for input in script.input {
-            let (line, has_next) = match input {
-                Ok(ScriptInput::Line { bytes, has_next }) => (bytes, has_next),
-                Ok(ScriptInput::Pause) => {
-                    self.sync_written(context)?;
-                    continue;
-                }
+            let ScriptLine { bytes: line, has_next } = match input {
+                Ok(line) => line,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => return Ok(self.stop_at(Some(number + 1))),
                 Err(error) => return Err(unreadable(&script.name, &error, number)),
             };
@@ -59,11 +54,6 @@ impl Session {
             let context = LineContext { number: Some(number), access: Some(&script.access), has_next, ..context };
             if !has_next {
                 self.output.release()?;
-            }
-            // Any number of comments may come before the next command.
-            self.sync_if_old(context)?;
-            if context.bail && self.failures > 0 {
-                break;
             }
 
             let mut text = line.as_slice();

@@ -1,0 +1,72 @@
+use super::*;
+use crate::storage::disk::{FaultyDisk, MemoryDisk, SyncFault};
+
+/// Returns a disk whose timer is on, and the disk below it, which knows what is synced.
+fn tracked() -> (TrackedDisk, Arc<FaultyDisk>) {
+    let below = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
+    let disk = TrackedDisk::new(Arc::clone(&below) as Arc<dyn Disk>);
+    disk.is_on.store(true, Ordering::Release);
+    (disk, below)
+}
+
+#[test]
+fn round_syncs_only_unsynced_files() {
+    let (disk, below) = tracked();
+    disk.create("closed").unwrap().append(b"abc").unwrap();
+    disk.create("empty").unwrap();
+    let synced = disk.create("synced").unwrap();
+    synced.append(b"abc").and_then(|()| synced.sync()).unwrap();
+
+    let steps = below.steps();
+    disk.sync_written();
+    disk.sync_written();
+    assert_eq!((below.synced("closed").unwrap(), below.steps() - steps), (3, 1));
+}
+
+#[test]
+fn timer_that_is_off_syncs_later() {
+    let (disk, below) = tracked();
+    disk.create("log").unwrap().append(b"abc").unwrap();
+    for (is_on, synced) in [(false, 0), (true, 3)] {
+        disk.is_on.store(is_on, Ordering::Release);
+        disk.sync_written();
+        assert_eq!(below.synced("log").unwrap(), synced);
+    }
+}
+
+#[test]
+fn round_follows_renames_and_removals() {
+    let (disk, below) = tracked();
+    for dir in ["node1", "node10", "node2"] {
+        disk.create_dir(dir).unwrap();
+        disk.create(&format!("{dir}/log")).unwrap().append(b"old").unwrap();
+    }
+    let file = disk.create("node10/new").unwrap();
+    disk.rename("node10/new", "node10/log").unwrap();
+    file.append(b"newer").unwrap();
+    disk.sync_dir("node1").and_then(|()| disk.rename("node1", "aside")).unwrap();
+    disk.remove_dir_all("node2").unwrap();
+    disk.create("note").unwrap().append(b"abc").and_then(|()| disk.remove("note")).unwrap();
+
+    assert_eq!(Vec::from_iter(lock(&disk.files).keys()), ["aside/log", "node10/log"]);
+    disk.sync_written();
+    assert_eq!((below.synced("node10/log").unwrap(), disk.has_failed.load(Ordering::Acquire)), (5, false));
+}
+
+/// The disk below reports the error only once, and then lies.
+#[test]
+fn next_sync_of_any_handle_reports_a_failed_round() {
+    let (disk, below) = tracked();
+    disk.create("log").unwrap().append(b"abc").unwrap();
+    below.fail_syncs(SyncFault::OnceThenLie);
+    disk.sync_written();
+    assert!(disk.has_failed.load(Ordering::Acquire));
+
+    let file = disk.open("log").unwrap();
+    file.append(b"def").unwrap();
+    disk.sync_written();
+    assert!(file.sync().is_err());
+    // Recovery writes the bytes again, and must then be able to sync them.
+    file.rewrite(0, b"abcdef").and_then(|()| file.sync()).unwrap();
+    assert_eq!(below.synced("log").unwrap(), 6);
+}
