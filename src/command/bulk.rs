@@ -26,7 +26,7 @@ use super::response::{DumpSize, LoadProgress, Milestone, ProgressFn, Response};
 use super::{escape, files, paths, units};
 use crate::api::summary::down_note;
 use crate::api::{Backend, Error, KeyAction, KeyRequest, ReadReport, RequestOptions, Scanned, WriteReport};
-use crate::types::{Duration, Key};
+use crate::types::{Duration, Key, Value};
 
 /// The first line of a file in which a carriage return or a byte order mark is data.
 const EXACT: &[u8] = b"# kvsim: every byte counts\n";
@@ -69,7 +69,7 @@ pub(super) fn fill(
 
         let key = format!("key{number}");
         let value = format!("value{number}");
-        let reply = put(backend, key.as_bytes(), value.as_bytes(), options);
+        let reply = put(backend, key.as_bytes(), value.as_bytes().into(), options);
         let report = reply.map_err(|source| CommandError::Fill { number, source })?;
         took = took.plus(report.took);
         if number.is_multiple_of(KEYS_PER_REPORT) {
@@ -432,10 +432,10 @@ pub(super) fn skipped_note(skipped: &[String]) -> Vec<String> {
 pub(super) fn put(
     backend: &mut impl Backend,
     key: &[u8],
-    value: &[u8],
+    value: Value,
     options: &RequestOptions,
 ) -> Result<WriteReport, Error> {
-    let request = KeyRequest::new(key, KeyAction::Put(value.into()), options)?;
+    let request = KeyRequest::new(key, KeyAction::Put(value), options)?;
     Ok(backend.call(request)?.into_written())
 }
 

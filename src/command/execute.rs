@@ -8,9 +8,9 @@ use super::{Command, CommandError, Response, UsageError, bulk, latency, transact
 use crate::api::backend::unsupported;
 use crate::api::{
     AdminCommand, Backend, ChangeUnderWay, Error, Explanation, Fault, Inspection, KeyAction, KeyRequest, MetricsView,
-    OpReport, RealTime, RequestOptions, RequestSender, Scanned, Setting, SettingName, StoppedRequest, WriteReport,
+    OpReport, RealTime, RequestOptions, RequestSender, Scanned, Setting, SettingName, StoppedRequest,
 };
-use crate::types::{Duration, Key, KeyChange, Level, Levels, LimitError, Time};
+use crate::types::{Duration, Key, KeyChange, Level, Levels, LimitError, Time, Value};
 
 /// The events between two reports of an `advance`. They take some hundredths of a second, so a short one shows no bar.
 const EVENTS_PER_REPORT: u64 = 50_000;
@@ -96,7 +96,7 @@ pub fn take_ended(backend: &mut impl Backend) -> Option<(&'static str, Result<Re
             OpReport::Read(read) => Response::Get { read, quiet: matches!(sender, Some(RequestSender::QuietGet)) },
             written => {
                 let report = written.into_written();
-                match report.value.as_ref().or(action.value()).map(|value| value.to_vec()) {
+                match report.value.as_ref().or(action.value()).cloned() {
                     Some(value) => Response::Put(PutResponse { value, report, ttl }),
                     None => Response::Deleted(report),
                 }
@@ -114,10 +114,7 @@ fn access_keys(backend: &mut impl Backend, command: DataCommand) -> Result<Respo
     Ok(match command {
         DataCommand::Get { key, quiet, options } => Response::Get { read: get(backend, &key, &options)?, quiet },
         DataCommand::Exists { key, options } => Response::Exists(get(backend, &key, &options)?),
-        DataCommand::Put { key, value, options } => {
-            let report = put(backend, &key, &value, &options)?;
-            Response::Put(put_response(backend, report, value, &options))
-        }
+        DataCommand::Put { key, value, options } => Response::Put(put_one(backend, &key, value, &options)?),
         DataCommand::Delete { key, options } => {
             Response::Deleted(backend.call(KeyRequest::new(&key, KeyAction::Delete, &options)?)?.into_written())
         }
@@ -445,8 +442,8 @@ fn change_key(
 ) -> Result<Response, Error> {
     let request = KeyRequest::new(key, KeyAction::Change(change.clone()), options)?;
     let report = backend.call(request).map_err(|error| error.with_hint_for(change))?.into_written();
-    Ok(match report.value.as_deref().map(<[u8]>::to_vec) {
-        Some(value) => Response::Put(put_response(backend, report, value, options)),
+    Ok(match report.value.clone() {
+        Some(value) => Response::Put(PutResponse { value, report, ttl: backend.time().and(options.ttl) }),
         None => Response::Deleted(report),
     })
 }
@@ -476,7 +473,7 @@ fn put_many(
 
     let mut results = Vec::new();
     for (key, value) in pairs {
-        let result = put(backend, &key, &value, options).map(|report| put_response(backend, report, value, options));
+        let result = put_one(backend, &key, value.into(), options);
         results.push(KeyResult { key, result });
     }
     Ok(Response::PutMany(results))
@@ -543,13 +540,14 @@ fn interrupted(backend: &mut impl Backend, command: &'static str, error: Error) 
     }
 }
 
-fn put_response(
+fn put_one(
     backend: &mut impl Backend,
-    report: WriteReport,
-    value: Vec<u8>,
+    key: &[u8],
+    value: Value,
     options: &RequestOptions,
-) -> PutResponse {
-    PutResponse { value, report, ttl: backend.time().and(options.ttl) }
+) -> Result<PutResponse, Error> {
+    let report = put(backend, key, Value::clone(&value), options)?;
+    Ok(PutResponse { value, report, ttl: backend.time().and(options.ttl) })
 }
 
 /// Refuses a weight that gives a node no token, or too many.

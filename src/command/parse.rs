@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use super::grammar::{self, ArgKind, Args, Command, Effect, Spec};
-use super::split::{Statement, Word};
+use super::split::{Statement, Word, joined};
 use super::{UsageError, escape, suggest, topics};
 
 /// A command with its specification.
@@ -87,10 +87,6 @@ fn shell_command(typed: String, arguments: &[Word]) -> UsageError {
     let line = joined(&words);
     let line = if line.len() <= MAX_REPEATED { &line } else { ".." };
     UsageError::ShellCommand { typed, line: format!("kvsim {line}").trim_end().to_owned() }
-}
-
-fn joined(words: &[Word]) -> String {
-    words.iter().map(Word::as_typed).collect::<Vec<_>>().join(" ")
 }
 
 /// The longest line that a suggestion repeats.

@@ -224,7 +224,7 @@ pub struct KeyAccess {
 /// The response of one put.
 #[derive(Debug)]
 pub struct PutResponse {
-    pub value: Vec<u8>,
+    pub value: Value,
     pub report: WriteReport,
     /// The time to live, if there is one and it runs in virtual time.
     pub ttl: Option<Duration>,

@@ -27,9 +27,22 @@ pub struct Word {
 impl Word {
     /// Returns the word in a form that reads back the same. A flag stays a flag.
     pub fn as_typed(&self) -> Cow<'_, str> {
-        let plain = escape::printable(&self.bytes);
-        if self.quoted || plain.as_bytes() != self.bytes { escape::word(&self.bytes).into() } else { plain }
+        match escape::printable(&self.bytes) {
+            Cow::Borrowed(plain) if !self.quoted => plain.into(),
+            _ => escape::word(&self.bytes).into(),
+        }
     }
+}
+
+/// Returns the words [as typed](Word::as_typed), with spaces between them.
+pub fn joined(words: &[Word]) -> String {
+    let mut text = String::with_capacity(words.iter().map(|word| word.bytes.len() + 1).sum());
+    for word in words {
+        text.push_str(&word.as_typed());
+        text.push(' ');
+    }
+    text.pop();
+    text
 }
 
 /// The words up to a `;`, a newline or the end of the line. Never empty.

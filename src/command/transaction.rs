@@ -360,7 +360,7 @@ impl<B: Backend> InTransaction<'_, B> {
             DataCommand::GetMany { keys, options } => {
                 keys.into_iter().map(|key| self.get(key, &options)).collect::<Result<_, _>>()?
             }
-            DataCommand::Put { key, value, options } => self.write(vec![(key, Some(value))], &options)?,
+            DataCommand::Put { key, value, options } => self.write(vec![(key, Some(value.to_vec()))], &options)?,
             DataCommand::PutMany { pairs, options } => {
                 self.write(pairs.into_iter().map(|(key, value)| (key, Some(value))).collect(), &options)?
             }

@@ -24,27 +24,24 @@ pub struct KnownNames {
 /// The keys that commands have used, the latest last. A key may be in it several times, since a script is not to pay
 /// for a search with each command.
 #[derive(Debug, Default)]
-pub struct UsedKeys(Vec<Vec<u8>>);
+pub struct UsedKeys(Vec<Key>);
 
 impl UsedKeys {
     pub fn push(&mut self, key: &[u8]) {
         if self.0.len() == 10 * RECENT_KEYS {
-            self.0 = self.latest().into_iter().rev().map(<[u8]>::to_vec).collect();
+            self.0 = self.latest().into_iter().rev().cloned().collect();
         }
-        // A longer one is no key, and could be as large as a line.
-        if key.len() <= Key::MAX_LEN {
-            self.0.push(key.to_vec());
-        }
+        self.0.extend(Key::new(key).ok());
     }
 
     /// Returns the keys used last, the latest first, as they can be typed.
     pub fn words(&self) -> Vec<String> {
-        self.latest().into_iter().map(escape::word).collect()
+        self.latest().into_iter().map(|key| escape::word(key.bytes())).collect()
     }
 
-    fn latest(&self) -> Vec<&[u8]> {
+    fn latest(&self) -> Vec<&Key> {
         let mut seen = BTreeSet::new();
-        self.0.iter().rev().map(Vec::as_slice).filter(|key| seen.insert(*key)).take(RECENT_KEYS).collect()
+        self.0.iter().rev().filter(|key| seen.insert(*key)).take(RECENT_KEYS).collect()
     }
 }
 

@@ -26,7 +26,7 @@ use crate::command::grammar::{
     BulkCommand, DataCommand, HelpSubject, InspectCommand, OperatorCommand, SessionCommand, Spec,
 };
 use crate::command::numbers::{plural, timespan};
-use crate::command::split::{self, Statement, Word};
+use crate::command::split::{self, Statement};
 use crate::command::{
     Command, CommandError, Effect, FileAccess, ParsedCommand, RealCluster, Response, UsageError, escape, parse, paths,
     take_ended,
@@ -342,7 +342,7 @@ impl Session {
     /// Runs a command, or an input to the lesson. Returns the errors of the lesson and of the output; prints the
     /// others.
     fn run_statement(&mut self, statement: Statement, context: LineContext) -> Result<Flow, CommandError> {
-        let text = statement.words.iter().map(Word::as_typed).collect::<Vec<_>>().join(" ");
+        let text = split::joined(&statement.words);
         match context.origin {
             LineOrigin::Answer if !self.skip_to_exercise()? => return Ok(Flow::Exit),
             LineOrigin::User | LineOrigin::Page if let Some(input) = self.lesson_input(&text) => {

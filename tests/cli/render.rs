@@ -73,7 +73,7 @@ fn read(key: &[u8], value: Option<&[u8]>) -> ReadReport {
 }
 
 fn written(key: &[u8], value: &[u8]) -> PutResponse {
-    PutResponse { value: value.to_vec(), report: write(key), ttl: None }
+    PutResponse { value: value.into(), report: write(key), ttl: None }
 }
 
 fn node(id: &str, state: NodeState, keys: u64, primaries: u64, share: f64) -> NodeReport {
@@ -237,7 +237,7 @@ fn answers() -> Vec<(&'static str, Response)> {
             Response::Put(PutResponse {
                 ttl: Some(Duration::from_millis(1_500)),
                 report: WriteReport { newer: Some(version()), ..write(b"apple") },
-                value: b"1".to_vec(),
+                value: b"1"[..].into(),
             }),
         ),
         ("put", Response::Put(PutResponse { report: without_its_primary(), ..written(b"apple", b"1") })),

@@ -67,7 +67,7 @@ proptest! {
         let mut source = cluster();
         for (key, (value, ttl)) in &keys {
             let options = RequestOptions { ttl: ttl.map(Duration::from_micros), ..RequestOptions::default() };
-            put(&mut source, key, value, &options).unwrap();
+            put(&mut source, key, value[..].into(), &options).unwrap();
         }
         let waited = Duration::from_millis(500);
         source.advance(waited);

@@ -190,12 +190,10 @@ impl Args {
     /// Returns the command that writes `value` to `key`, or deletes the key, under the condition that is given.
     pub(super) fn write(&self, key: Vec<u8>, value: Option<Vec<u8>>) -> Result<Command, UsageError> {
         let options = self.request();
-        Ok(Command::Data(match (self.condition()?, value) {
-            (Some(condition), value) => DataCommand::Change {
-                key,
-                change: KeyChange::Write { value: value.map(Into::into), condition },
-                options,
-            },
+        Ok(Command::Data(match (self.condition()?, value.map(Into::into)) {
+            (Some(condition), value) => {
+                DataCommand::Change { key, change: KeyChange::Write { value, condition }, options }
+            }
             (None, Some(value)) => DataCommand::Put { key, value, options },
             (None, None) => DataCommand::Delete { key, options },
         }))

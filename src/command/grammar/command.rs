@@ -10,7 +10,7 @@ use crate::api::{
     ClientsOptions, DiskFault, FailedStep, HealScope, KeyAction, KillStage, OperationKind, RequestOptions, Setting,
     SettingName, Spoils,
 };
-use crate::types::{Duration, KeyChange, Level, Time};
+use crate::types::{Duration, KeyChange, Level, Time, Value};
 
 /// A parsed command, grouped by what it needs. Each group is executed by one match that has no wildcard.
 #[derive(Clone, Debug)]
@@ -29,7 +29,7 @@ pub enum Command {
 #[derive(Clone, Debug)]
 pub enum DataCommand {
     /// `put KEY VALUE`
-    Put { key: Vec<u8>, value: Vec<u8>, options: RequestOptions },
+    Put { key: Vec<u8>, value: Value, options: RequestOptions },
     /// `get KEY [-q]`. With `quiet` only the value is printed.
     Get { key: Vec<u8>, quiet: bool, options: RequestOptions },
     /// `del KEY`

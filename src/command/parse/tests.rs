@@ -36,18 +36,18 @@ fn flags_parse_in_any_position() {
 fn flag_like_words_can_be_values() {
     for line in ["put a -- --ttl", "put a '--ttl'", "put a \"--ttl\""] {
         assert!(
-            matches!(parsed(line), Ok(Command::Data(DataCommand::Put { value, .. })) if value == b"--ttl"),
+            matches!(parsed(line), Ok(Command::Data(DataCommand::Put { value, .. })) if *value == *b"--ttl"),
             "{line}"
         );
     }
-    assert!(matches!(parsed("put a -5"), Ok(Command::Data(DataCommand::Put { value, .. })) if value == b"-5"));
-    assert!(matches!(parsed("put a -q"), Ok(Command::Data(DataCommand::Put { value, .. })) if value == b"-q"));
+    assert!(matches!(parsed("put a -5"), Ok(Command::Data(DataCommand::Put { value, .. })) if *value == *b"-5"));
+    assert!(matches!(parsed("put a -q"), Ok(Command::Data(DataCommand::Put { value, .. })) if *value == *b"-q"));
     assert!(
         matches!(parsed("get -- -q"), Ok(Command::Data(DataCommand::Get { key, quiet: false, .. })) if key == b"-q")
     );
     assert!(matches!(parsed("get -q a"), Ok(Command::Data(DataCommand::Get { key, quiet: true, .. })) if key == b"a"));
     assert!(
-        matches!(parsed("put a '--' --ttl=1s"), Ok(Command::Data(DataCommand::Put { value, .. })) if value == b"--")
+        matches!(parsed("put a '--' --ttl=1s"), Ok(Command::Data(DataCommand::Put { value, .. })) if *value == *b"--")
     );
 }
 
