@@ -79,3 +79,18 @@ fn failed_sync_of_the_timer_ends_a_script_with_bail() {
     let errors = String::from_utf8(output.stderr).unwrap();
     assert!(output.status.code() == Some(1) && errors.contains("KV-E121"), "{errors}");
 }
+
+/// The page goes on after a script without a command, and must not find the syncs deferred.
+#[test]
+fn deferral_ends_with_its_script() {
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join("long"), "get a -q\n".repeat(300)).unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_kvsim"));
+    command.args(["--trust", "--data-dir", "data"]).current_dir(&folder).stderr(Stdio::null());
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+
+    child.stdin.as_mut().unwrap().write_all(b"source long\n").unwrap();
+    assert_eq!(BufReader::new(child.stdout.as_mut().unwrap()).lines().take(300).count(), 300);
+    assert!(!folder.path().join("data/_DEFERRED").exists());
+    assert!(child.wait().unwrap().success());
+}

@@ -24,7 +24,7 @@ pub(super) struct Series {
 }
 
 impl Session {
-    /// Continues the series with `command`, or ends it. `None` is a wrong command.
+    /// Continues the series with `command`, or ends it. `None` is a wrong command, or the end of a script.
     pub(super) fn prepare_for(&mut self, command: Option<&ParsedCommand>, context: LineContext) -> io::Result<()> {
         // A real cluster may take seconds for a request.
         let is_own = self.lesson.is_none() && self.subject.simulated().is_some();

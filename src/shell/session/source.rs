@@ -33,10 +33,10 @@ impl Session {
         flow.map(|flow| if flow == Flow::Exit { Flow::Continue } else { flow })
     }
 
-    /// Runs every line of a script; with `bail`, up to the first error.
+    /// Runs every line of a script; with `bail`, up to the first error. A series of requests ends with it.
     pub fn run_script(&mut self, script: Script, context: LineContext) -> Result<Flow, CommandError> {
         let flow = self.run_lines(script, context);
-        self.output.release()?;
+        self.prepare_for(None, context)?;
         flow
     }
 
