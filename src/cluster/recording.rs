@@ -75,7 +75,7 @@ impl Cluster {
         self.observers.recorder = Some(Box::new(Recorder::new(&self.world)));
     }
 
-    /// Tells the recorder that the next command is no plain request. It samples a long series of those, as it does a `load`.
+    /// Tells the recorder that the next command is no plain request of a script. It samples a long series of those.
     pub(crate) fn end_series(&mut self) {
         if let Some(recorder) = &mut self.observers.recorder {
             recorder.end_series();

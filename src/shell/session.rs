@@ -481,6 +481,7 @@ impl Session {
         let is_recorded = !is_save && !parsed.command.needs_terminal();
         if is_recorded && let Some(simulated) = self.subject.simulated() {
             simulated.record_command(&text);
+            simulated.undo.is_scripted = context.number.is_some();
         }
 
         let step = self.step_of(&parsed.command, &text);

@@ -50,6 +50,8 @@ pub struct UndoLog {
     pub checkpoint: usize,
     /// The flag that stops a replay.
     pub interrupt: CtrlC,
+    /// True while the commands come from a script, and not from a person or a lesson.
+    pub is_scripted: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -67,6 +69,8 @@ pub struct UndoEntry {
     command: Command,
     effect: Effect,
     impact: Impact,
+    /// True if it came from a script.
+    pub is_scripted: bool,
     /// The hash of the file that it loaded.
     file: Option<u64>,
     /// The point at which it was stopped.
@@ -99,6 +103,7 @@ impl UndoEntry {
             command,
             effect,
             impact: Impact::Change,
+            is_scripted: false,
             file: None,
             stop: None,
             began,
@@ -154,7 +159,8 @@ impl UndoLog {
         let hash_before = cluster.event_hash();
         let changes_before = cluster.transactions().changes();
         let file = if let Command::Bulk(BulkCommand::Load { path, .. }) = &command { hash_of(path) } else { None };
-        end_series_before(&command, effect, cluster);
+        let is_scripted = self.is_scripted;
+        end_series_before(&command, effect, is_scripted, cluster);
         cluster.begin_command(None);
         let answer = execute(cluster, command.clone(), progress);
 
@@ -180,7 +186,13 @@ impl UndoLog {
         let (stopped, polls) = cluster.stopped();
         let last_poll = if matches!(command, Command::Bulk(BulkCommand::Dump { .. })) { Some(polls) } else { stopped };
         let stop = last_poll.map(ReplayPoint::Poll);
-        self.log(UndoEntry { impact, file, stop, ..UndoEntry::new(cluster, text, command, effect, began) });
+        self.log(UndoEntry {
+            impact,
+            is_scripted,
+            file,
+            stop,
+            ..UndoEntry::new(cluster, text, command, effect, began)
+        });
         answer
     }
 
@@ -449,7 +461,7 @@ impl UndoLog {
             let cut = cut_at.map(|time| (time, failed_disks(&cluster)));
             // A step that stopped halfway would leave a transaction without it, and the commit would apply the rest.
             let is_step = matches!(entry.command, Command::Data(_)) && cluster.transactions().current().is_some();
-            end_series_before(&entry.command, entry.effect, &mut cluster);
+            end_series_before(&entry.command, entry.effect, entry.is_scripted, &mut cluster);
             cluster.begin_command(cut_at.map(ReplayPoint::Time).or(entry.stop).filter(|_| !is_step));
             repeat(&mut cluster, entry.command.clone(), progress);
             cluster.begin_command(None);
@@ -526,9 +538,11 @@ fn chunks(size: u64) -> impl Iterator<Item = (u64, usize)> {
     (0..size).step_by(CHUNK_BYTES).map(move |at| (at, (size - at).min(CHUNK_BYTES as u64) as usize))
 }
 
-/// Ends a series of plain requests, unless `command` is one more. One that only looks ends none, since a replay lacks it.
-fn end_series_before(command: &Command, effect: Effect, cluster: &mut Cluster) {
-    if effect != Effect::Looks && !matches!(command, Command::Data(_)) {
+/// Ends a script's series of plain requests, unless `command` is one more. One that only looks ends none, since a replay
+/// lacks it.
+fn end_series_before(command: &Command, effect: Effect, is_scripted: bool, cluster: &mut Cluster) {
+    let continues = is_scripted && matches!(command, Command::Data(_));
+    if effect != Effect::Looks && !continues {
         cluster.end_series();
     }
 }

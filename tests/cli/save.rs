@@ -461,9 +461,21 @@ fn long_series_of_requests_is_sampled_until_another_command() {
     assert_eq!(of(&series, "figures").next_back().unwrap()["keys"], 600);
     assert_eq!(of(&series, "store").rfind(|store| store["key"] == "k199").unwrap()["value"], "new");
 
+    for commands in ["put pear 1; put plum 1; back", "put pear 1; config vnodes 8"] {
+        assert!(!is_typed(&events(&format!("{puts} {commands}")), "pear"), "{commands}");
+    }
     for commands in ["advance 1ms; put pear 1", "explain put pear 1", "kill node1; put pear 1; put plum 1; back"] {
         assert!(is_typed(&events(&format!("{puts} {commands}")), "pear"), "{commands}");
     }
+}
+
+#[test]
+fn figures_follow_only_the_first_requests_of_a_series_and_its_end() {
+    let events = events(&String::from_iter((0..100).map(|n| format!("put k{n} v --consistency all; "))));
+    let figures = of(&events, "figures").filter(|figures| figures["node"] == "node1");
+    let keys = BTreeSet::from_iter(figures.filter_map(|figures| figures["keys"].as_u64()));
+    assert!((1..=50).chain([100]).all(|count| keys.contains(&count)) && keys.len() < 75, "{keys:?}");
+    assert_eq!(of(&events, "start").filter(|start| start["sample"] != true).count(), 100);
 }
 
 #[test]

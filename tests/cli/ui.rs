@@ -327,3 +327,16 @@ fn lessons_accept_only_correct_solutions() {
     }
     assert_eq!(ui.run("leave")["lesson"], Value::Null);
 }
+
+/// Only the requests of a script are sampled when they are many.
+#[test]
+#[ignore = "slow"]
+fn typed_requests_are_not_sampled_even_after_back() {
+    let mut ui = Ui::start(&[]);
+    let puts: String = (0..210).map(|n| format!("put k{n} v; ")).collect();
+    for (line, key) in [(puts.as_str(), "k209"), ("back", "k208")] {
+        ui.run(line);
+        let mut starts = ui.events.iter().filter(|event| event["type"] == "start" && event["sample"] != true);
+        assert_eq!(starts.next_back().unwrap()["key"], key);
+    }
+}

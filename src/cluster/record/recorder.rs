@@ -61,7 +61,7 @@ pub(in crate::cluster) struct Recorder {
     active_agent: Option<NodeId>,
     /// The number of operations that this command has started itself.
     own_operations: u32,
-    /// The number of commands in a row that have only sent requests. A long series is sampled like one long command.
+    /// The number of a script's commands in a row that have only sent requests. A long series is sampled like a `load`.
     series: u32,
     /// True while a simulated client starts its operation.
     is_client_turn: bool,
@@ -254,9 +254,9 @@ impl Recorder {
     pub fn between_commands(&mut self, world: &World) {
         self.series = self.series.saturating_add((self.own_operations > 0).into());
         self.own_operations = 0;
-        self.logs.commits_left = if self.is_long_series() { 0 } else { COMMITS_PER_COMMAND };
+        self.logs.commits_left = if self.is_detailed() { COMMITS_PER_COMMAND } else { 0 };
         self.record_untyped_writes(world);
-        self.record_state(world, !self.is_long_series());
+        self.record_state(world, self.is_detailed());
     }
 
     /// Records the commands from now on in full again.
@@ -266,7 +266,7 @@ impl Recorder {
 
     /// Records the present figures, and the values of the followed keys, if a long series has left them out.
     pub fn catch_up(&mut self, world: &World) {
-        if self.is_long_series() {
+        if !self.is_detailed() {
             self.record_state(world, true);
             for (node, _) in world.processes() {
                 self.record_keys(world, node, "earlier");
@@ -274,8 +274,9 @@ impl Recorder {
         }
     }
 
-    fn is_long_series(&self) -> bool {
-        self.series >= TYPED_PER_SERIES
+    /// Returns true if the logs and figures of this command do not wait for their rate limits.
+    fn is_detailed(&self) -> bool {
+        self.series < DETAILED_PER_SERIES
     }
 
     /// Returns true if some state waits to be recorded. This is asked after every event, and the answer is mostly no.
@@ -374,7 +375,7 @@ impl Recorder {
         if self.is_client_turn {
             self.attempts.insert(op);
         }
-        let is_within = |limit| self.own_operations <= limit && !self.is_long_series();
+        let is_within = |limit| self.own_operations <= limit && self.series < TYPED_PER_SERIES;
         let is_typed = !self.is_client_turn && is_within(TYPED_PER_COMMAND);
         let replicas = world.topology.replicas(key.token()).as_slice();
         if self.is_client_turn || is_within(MARKABLE_PER_COMMAND) {
@@ -528,7 +529,9 @@ const TYPED_PER_COMMAND: u32 = 16;
 /// Of the further operations of a command only the sample is recorded, and the others cannot be marked. Keeping each for a
 /// while would take a third of the time of a long `load`.
 const MARKABLE_PER_COMMAND: u32 = 10_000;
-/// Nobody types more requests in a row, and recording one in full takes as long as serving it.
+/// The further requests of a script are sampled.
 const TYPED_PER_SERIES: u32 = 200;
+/// Recording the logs and figures at each step of a request takes three times as long as serving it.
+const DETAILED_PER_SERIES: u32 = 50;
 /// Enough for the typed operations of a command, on three replicas.
 const COMMITS_PER_COMMAND: u32 = 3 * TYPED_PER_COMMAND;

@@ -252,6 +252,7 @@ impl SimSession {
             new.narrate_until(&mut lesson, self.undo.entries.get(index).map_or(u64::MAX, |entry| entry.position));
             if let Some((text, command, effect)) = commands.next() {
                 new.record_command(&text);
+                new.undo.is_scripted = self.undo.entries[index].is_scripted;
                 let answer = new.undo.execute(&mut new.cluster, &text, command, effect, &mut |_| Ok(()));
                 if self.undo.interrupt.is_set() {
                     return Err(CommandError::stopped_unchanged("the replay"));
