@@ -60,9 +60,6 @@ impl Row<'_> {
             // Rounded down, so that 100 % means no miss.
             text += &format!("; {} % cache hits", (rate * 100.0).floor());
         }
-        if self.keys < self.settings.keys {
-            text += &format!("; only {}", counted(self.keys.into(), "key"));
-        }
         text
     }
 
@@ -123,6 +120,11 @@ pub fn text(settings: &Settings, rows: &[Row<'_>], style: TextStyle) -> Vec<u8> 
     table(&mut out, rows, if style.terminal { style.width } else { usize::MAX });
     out.row("");
 
+    let short = rows.iter().filter(|row| row.keys < settings.keys);
+    let short = Vec::from_iter(short.map(|row| format!("{} {}", row.workload.name(), grouped(row.keys.into()))));
+    if !short.is_empty() {
+        out.line(&format!("fewer keys, for lack of time: {}", short.join(", ")));
+    }
     out.dim("p50, p99: 50 % and 99 % of the operations took at most this many microseconds");
     if rows.iter().any(|row| row.workload == BenchWorkload::Addnode) {
         let fair = percent(settings.fair_share());

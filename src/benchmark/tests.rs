@@ -64,7 +64,7 @@ fn slow_loading_reports_fewer_keys() {
     let object: serde_json::Value = serde_json::from_slice(&report::json(&rows, true)).unwrap();
     assert_eq!([0, 1].map(|row| object["results"][row]["keys"].as_u64()), [Some(256), Some(1)]);
     let page = String::from_utf8(report::text(&settings, &rows, TextStyle::default())).unwrap();
-    assert!(page.contains("gets; only 256 keys\n"), "{page}");
+    assert!(page.contains("\nfewer keys, for lack of time: read 256, simulated 1\n"), "{page}");
 }
 
 /// A sixth node gets about a sixth of the copies. The default cache holds all of 100 keys.

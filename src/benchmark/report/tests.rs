@@ -58,3 +58,17 @@ fn narrow_terminal_keeps_figures_and_notes() {
     assert!(page.contains("\nread           1,545,595    1.50     250\n"), "{page}");
     assert!(page.contains("\nread_cold: gets from the log files\n"), "{page}");
 }
+
+#[test]
+fn rows_that_lacked_time_for_all_keys_still_fit_one_screen() {
+    let settings = Settings { temporary: "/tmp".into(), keys: 10_000, ..settings() };
+    let row = |workload| {
+        let mut measured = Measurement { hit_rate: Some(1.0), ..Measurement::default() };
+        measured.record(10, Duration::from_nanos(1_500));
+        Row { settings: &settings, workload, keys: 9_728, measured }
+    };
+    let rows = [BenchWorkload::Read, BenchWorkload::Mixed].map(row);
+    let page = text(&settings, &rows, TextStyle { terminal: true, color: false, width: 80 });
+    let end = "  half puts, half gets; 100 % cache hits\n\nfewer keys, for lack of time: read 9,728, mixed 9,728\n";
+    assert!(String::from_utf8_lossy(&page).contains(end), "{}", String::from_utf8_lossy(&page));
+}
