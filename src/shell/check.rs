@@ -42,6 +42,10 @@ pub fn check_history(path: &Path, format: OutputFormat, save: Option<&Path>) -> 
 fn read_and_judge(path: &Path, output: &mut Printer) -> Result<(RecordedHistory, Verdict), CommandError> {
     let name = escape::path(path);
     let failure = |problem: String, remedy| CommandError::file(&name, &problem, "nothing was checked", remedy);
+    if path.is_dir() {
+        let remedy = "to check a data directory, run kvsim --data-dir DIR -c check";
+        return Err(failure("it is a directory, not the file of a history".to_owned(), remedy));
+    }
     let _note = ReleaseNote::start();
     let clock = MonotonicClock::start();
     let mut report = |done: usize, all: usize| {

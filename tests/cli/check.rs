@@ -107,6 +107,14 @@ fn malformed_history_exits_with_2() {
     assert!(kvsim::guide::page("histories").is_some());
 }
 
+#[test]
+fn directory_gets_the_command_that_checks_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let output = kvsim(folder.path()).args(["check", "."]).output().unwrap();
+    assert_eq!(output.status.code(), Some(2));
+    assert!(text(&output.stderr).ends_with("run kvsim --data-dir DIR -c check\n"), "{}", text(&output.stderr));
+}
+
 /// The histories of Knossos (<https://github.com/jepsen-io/knossos>), in the directories `good` and `bad`.
 #[test]
 #[ignore = "slow"]
