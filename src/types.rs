@@ -525,6 +525,12 @@ mod tests {
     use super::*;
 
     #[test]
+    #[cfg(feature = "cli")]
+    fn only_a_long_list_reserves_all_its_room() {
+        assert_eq!([4, 5, 1_024, 2_000].map(|len| room_ahead(len, 1_024)), [0, 1_019, 0, 0]);
+    }
+
+    #[test]
     fn parse_integer_accepts_only_canonical_form() {
         for number in [0, 1, -1, 10, 100_000, i64::MAX, i64::MIN] {
             assert_eq!(parse_integer(number.to_string().as_bytes()), Some(number));
