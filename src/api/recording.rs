@@ -136,10 +136,15 @@ pub enum RecordedEvent {
     Figures {
         node: Label,
         keys: u64,
+        /// The number of values with a TTL, if there are any. `keys` counts them also after they have expired.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        expiring: Option<u64>,
         log_bytes: u64,
         #[serde(skip_serializing_if = "Option::is_none")]
         hints: Option<BTreeMap<Label, u64>>,
     },
+    /// The figures of a node may have changed. They are not known until it has new ones.
+    Uncounted { node: Label },
     /// Simulated clients begin or end. They begin no request after `until_us`.
     Clients {
         running: bool,
@@ -182,7 +187,14 @@ pub enum RecordedEvent {
         error: Option<&'static str>,
     },
     /// The keys of a commit, and the number of those that are left out.
-    Commit { op: u64, keys: Vec<KeyReplicas>, omitted: usize },
+    Commit {
+        op: u64,
+        keys: Vec<KeyReplicas>,
+        omitted: usize,
+        /// The sequence number from which on the page needs the `store` events of these keys.
+        #[serde(skip)]
+        first_store: u64,
+    },
     /// An attempt of a commit creates its record.
     Record {
         op: u64,
@@ -214,10 +226,19 @@ pub enum RecordedEvent {
         version: Option<AsText<Version>>,
         #[serde(skip_serializing_if = "Option::is_none")]
         value: Option<AsText<ShortValue>>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        expires_us: Option<Time>,
         /// The old value and that of the intent. Boxed, since a recording has many events and few intents.
         #[serde(skip_serializing_if = "Option::is_none")]
         intent: Option<Box<[Option<AsText<ShortValue>>; 2]>>,
         cause: &'static str,
+    },
+    /// The `Store` with this version no longer holds. The recording may lack what the node holds now.
+    Replaced {
+        node: Label,
+        key: AsText<ShortKey>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        version: Option<AsText<Version>>,
     },
     /// A node stores a hint, or is done with it.
     Hint { node: Label, target: Label, key: AsText<ShortKey>, what: &'static str },
@@ -469,7 +490,8 @@ pub fn figures_event(node: &Node, label: impl Fn(NodeId) -> Label) -> RecordedEv
     }
     let hints = Some(hints.into_iter().map(|(target, count)| (label(target), count)).collect());
 
-    RecordedEvent::Figures { node: label(node.id()), keys: stats.keys, log_bytes: stats.log_bytes, hints }
+    let expiring = Some(stats.expiring).filter(|count| *count > 0);
+    RecordedEvent::Figures { node: label(node.id()), keys: stats.keys, expiring, log_bytes: stats.log_bytes, hints }
 }
 
 /// Returns a node's view of the others. `now` is its monotonic time.

@@ -5,6 +5,7 @@
 //! that moves over to the replayed cluster.
 
 mod caches;
+mod held;
 mod keys;
 pub(in crate::cluster) mod logs;
 mod sample;
@@ -16,6 +17,7 @@ mod transcript;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use self::held::HeldVersions;
 use self::keys::{PendingWrite, TypedKeys};
 use self::logs::LogRecorder;
 use self::sample::KeySampler;
@@ -68,6 +70,7 @@ pub(in crate::cluster) struct Recorder {
     /// The open operations of simulated clients. These count a request themselves, after its last attempt.
     attempts: BTreeSet<u64>,
     typed: TypedKeys,
+    held: HeldVersions,
     /// The numbers of writes lost to conflicts and to clock skew that were recorded.
     losses: [u64; 2],
 }
@@ -86,6 +89,11 @@ impl Recorder {
     pub fn recording(&self, world: &World, title: &str, event_hash: u64) -> Recording {
         let mut events: Vec<TimedEvent> = self.transcript.iter().map(|(_, event)| event.clone()).collect();
         events.extend(self.tape.events(world.now).chain(self.typed.events.iter().cloned()));
+        // The picture of a commit would show a key without its `store` events as empty.
+        events.retain(|timed| match timed.event {
+            RecordedEvent::Commit { first_store, .. } => first_store >= self.typed.complete_from(),
+            _ => true,
+        });
         events.sort_by_key(|event| (event.virtual_us, event.sequence));
 
         let header = RecordingHeader {
@@ -152,16 +160,16 @@ impl Recorder {
                 self.on_arrive(world, envelope, number, "delivered");
                 if is_trusted {
                     self.pending_write = self.before_request(world, envelope);
+                    // Most puts under load become no pending write.
+                    if self.logs.commits_left == 0 && matches!(envelope.body, Body::Request(Request::Put { .. })) {
+                        self.state.mark_uncounted(world, &mut self.tape, envelope.to);
+                    }
                     self.active_agent = matches!(envelope.body, Body::Agent(_)).then_some(envelope.to);
                 }
             }
             Observation::Received(node) => {
                 if let Some(write) = self.pending_write.take() {
-                    // Slow motion shows a typed write, and the count of copies must not lag behind it.
-                    if self.logs.commits_left > 0 {
-                        self.state.figures_limit.has_changed = true;
-                        self.state.record_figures(world, &mut self.tape, true);
-                    }
+                    self.count_write(world, node);
                     self.after_request(world, node, write);
                 }
                 self.after_agent(world);
@@ -184,9 +192,13 @@ impl Recorder {
             Observation::Leaving(node) => self.mark_node(world, node, MarkKind::Ring, "begins to leave the ring"),
             Observation::Crashed { node, crash: Crash::PowerLoss } => {
                 self.sampler.has_lost_power = true;
+                self.state.mark_uncounted(world, &mut self.tape, node);
                 self.mark_node(world, node, MarkKind::Fault, "loses power");
             }
-            Observation::Crashed { node, .. } => self.mark_node(world, node, MarkKind::Fault, "is killed"),
+            Observation::Crashed { node, .. } => {
+                self.state.mark_uncounted(world, &mut self.tape, node);
+                self.mark_node(world, node, MarkKind::Fault, "is killed");
+            }
             Observation::Restarted { node, .. } => {
                 self.sampler.on_restart(world, node);
                 self.record_keys(world, node, "restart");
@@ -246,6 +258,15 @@ impl Recorder {
         self.state.figures_limit.has_changed = true;
     }
 
+    /// Slow motion shows a typed write, so its copies are counted at once. Other writes wait for the rate limit.
+    fn count_write(&mut self, world: &World, node: NodeId) {
+        self.state.figures_limit.has_changed = true;
+        self.state.record_figures(world, &mut self.tape, self.logs.commits_left > 0);
+        if self.state.figures_limit.has_changed {
+            self.state.mark_uncounted(world, &mut self.tape, node);
+        }
+    }
+
     fn mark_node(&mut self, world: &World, node: NodeId, kind: MarkKind, what: &str) {
         self.is_state_stale = true;
         self.marks.push(mark(kind, format!("{} {what}", world.label(node))));
@@ -290,6 +311,8 @@ impl Recorder {
     fn record_state(&mut self, world: &World, is_forced: bool) {
         if std::mem::take(&mut self.is_state_stale) {
             self.state.record_shape(world, &mut self.tape);
+            // A restart, a failed write and the removal of a node take versions away without a request.
+            self.record_all_replaced(world);
         }
         // A mark follows the state that it describes, so that state must not wait for the rate limit.
         let is_forced = is_forced || !self.marks.is_empty();
@@ -304,7 +327,7 @@ impl Recorder {
     fn on_hint(&mut self, world: &World, node: NodeId, target: NodeId, key: &Key, end: Option<HintOutcome>) {
         self.state.figures_limit.has_changed = true;
         if !self.follows(key) {
-            return;
+            return self.state.mark_uncounted(world, &mut self.tape, node);
         }
 
         let node = world.shared_label(node);
@@ -535,3 +558,6 @@ const TYPED_PER_SERIES: u32 = 200;
 const DETAILED_PER_SERIES: u32 = 50;
 /// Enough for the typed operations of a command, on three replicas.
 const COMMITS_PER_COMMAND: u32 = 3 * TYPED_PER_COMMAND;
+
+#[cfg(test)]
+mod tests;

@@ -111,6 +111,16 @@ impl StateRecorder {
         });
     }
 
+    /// Records that the figures of a node no longer hold, unless the recording says so.
+    #[inline]
+    pub fn mark_uncounted(&mut self, world: &World, tape: &mut Tape, node: NodeId) {
+        // Without its last figures the next ones are recorded, even if they are the same.
+        if self.figures.remove(&node).is_some() {
+            self.figures_limit.has_changed = true;
+            tape.keep(world.now, [RecordedEvent::Uncounted { node: world.shared_label(node) }]);
+        }
+    }
+
     /// Records the lengths of the queues, if they have changed and a sample is due.
     #[cold]
     fn record_queues(&mut self, world: &World, tape: &mut Tape, is_forced: bool) {

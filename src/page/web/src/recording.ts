@@ -147,8 +147,20 @@ export type Event = { virtual_us: number } & (
   | { type: "node"; node: string; state: string; faults: string[] }
   /** The beliefs that all `nodes` have from now on. They take the others for up. A node that names itself leads. */
   | { type: "beliefs"; nodes: string[]; leader?: string; term: number; suspects: string[]; dead: string[] }
-  /** `hints` counts by the node that they are kept for. Real nodes do not tell everything. */
-  | { type: "figures"; node: string; keys: number; log_bytes: number; hints?: Record<string, number> }
+  /**
+   * `hints` counts by the node that they are kept for. Real nodes do not tell everything. `expiring` values have a TTL,
+   * and `keys` counts them until the node removes them.
+   */
+  | {
+      type: "figures";
+      node: string;
+      keys: number;
+      expiring?: number;
+      log_bytes: number;
+      hints?: Record<string, number>;
+    }
+  /** The figures of a node may have changed. They are not known until it has new ones. */
+  | { type: "uncounted"; node: string }
   /** Simulated clients begin or end. They begin no request after `until_us`. */
   | { type: "clients"; running: boolean; until_us?: number }
   /** A sample of the requests that wait at each node, if nodes have a capacity. Nodes without any are left out. */
@@ -228,9 +240,12 @@ export type Event = { virtual_us: number } & (
       key: Text;
       version?: Version;
       value?: Text;
+      expires_us?: number;
       intent?: [Text | null, Text | null];
       cause: string;
     }
+  /** The "store" with this version no longer holds. If it was the last one, the recording lacks what the node holds. */
+  | { type: "replaced"; node: string; key: Text; version?: Version }
   /** `what` is "kept", or how the hint ended: "delivered", "expired" and so on. A node that dies loses its hints. */
   | { type: "hint"; node: string; target: string; key: Text; what: string }
   /** `ops` are the operations involved, if they were kept: the lost write or stale read first, then the newer write. */

@@ -140,11 +140,65 @@ pageTest("a node shows its cache, and which records are obsolete or not synced",
   await button(page, "drop 1%").click();
   await shows(page, ".cache", /^Latest firstbaEvicted nexta$/);
   await page.keyboard.press("End");
-  await shows(page, ".details h3", "Cache: 2 of 2 values, 0 hits, 3 misses");
+  await shows(page, ".details h3", /^Cache at 1\.\d{6} s: 2 of 2 values, 0 hits, 3 misses/);
   await shows(page, ".cache", /^Latest firstcbEvicted nextb$/);
   await shows(page, ".wal tr", /puta 1obsolete, not synced$/);
   await shows(page, ".wal tr", /puta 4not synced$/);
   await assertAccessible(page);
+});
+
+const repeated = (count, text) => Array.from({ length: count }, (_, n) => text(n)).join(" ");
+const seekCommand = (page, text) => page.locator(".command", { hasText: text }).locator(".time").click();
+
+pageTest("a value is not shown after a write that the recording lacks", async (page) => {
+  const others = repeated(70, (n) => `put k${n} v;`);
+  const overwrite = `mput ${repeated(601, (n) => `m${n} v`)} apple new`;
+  await openAtEnd(page, save("-c", `put apple old; ${others} where apple; ${overwrite}; advance 1s; where apple`));
+  await shows(page, ".caption h2", "apple belongs on");
+  assert.deepEqual(await values(page), []);
+  await seekCommand(page, "mput");
+  assert.deepEqual(await values(page), ["old", "old", "old"]);
+});
+
+pageTest("a count that may have changed says when it was made", async (page) => {
+  await openAtEnd(
+    page,
+    save(
+      "-c",
+      repeated(100, (n) => `put k${n} v --consistency all;`),
+    ),
+  );
+  const count = () => node(page, "node1").locator(".count").textContent();
+  assert.equal(await count(), "100 copies");
+  const seen = [];
+  for (const n of [40, 70, 71, 72]) {
+    await seekCommand(page, `put k${n} `);
+    seen.push(await count());
+    assert.match(seen.at(-1), new RegExp(`^${n} copies$|^\\d+ copies at 0\\.\\d\\d s$`));
+  }
+  assert.deepEqual([seen[0], seen.some((text) => text.includes(" at "))], ["40 copies", true]);
+});
+
+pageTest("a card claims nothing that a TTL, a full disk or a power loss may have taken", async (page) => {
+  const card = () => node(page, "node1").getAttribute("title");
+  await openAtEnd(page, save("-c", "put a 1 --ttl 50ms; advance 1s"));
+  assert.match(await card(), /at most 1 copy, holds \(expired\)$/);
+  await seekCommand(page, "advance");
+  assert.ok((await values(page)).includes("1"));
+
+  await openAtEnd(page, save("-c", "put a 1; disk node1 full; put a 2"));
+  assert.deepEqual(await values(page), ["2", "2"]);
+  assert.doesNotMatch(await page.textContent(".caption h2"), /every replica/);
+
+  await openAtEnd(page, save("-c", "put a 1; advance 1s; put b 1 --consistency all; kill node1 --power-loss"));
+  assert.match(await card(), /2 copies at 1\.00 s$/);
+});
+
+pageTest("no replica is said to lack a write because the recording has dropped its changes", async (page) => {
+  const series = repeated(150, (n) => `put k${n} v;`);
+  await page.goto(save("-c", `put apple red; ${series} advance 1ms; ${series}`));
+  while (!(await page.textContent(".caption h2")).includes("acknowledged")) await page.keyboard.press("ArrowRight");
+  assert.equal((await page.textContent(".caption h2")).trim(), "The write is acknowledged");
 });
 
 pageTest("the cache and the log take the place of the ring on one node, and when they are asked for", async (page) => {

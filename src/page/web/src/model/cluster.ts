@@ -12,6 +12,8 @@ export interface Node {
   leader?: boolean;
   beliefs?: Entry<"beliefs">;
   figures?: Entry<"figures">;
+  /** True if the figures may have changed since they were recorded. The hints are then those of the figures. */
+  isUncounted?: boolean;
   /** The number of hints for each other node. */
   hints: Map<string, number>;
   /** The number of requests that wait, if nodes have a capacity. */
@@ -53,6 +55,11 @@ interface Playback {
 
 export const isDown = (node: Node) => node.state === "down" || node.state === "stopped";
 export const isProblem = (mark: Entry<"mark">) => ["stale", "lost", "failed"].includes(mark.kind);
+
+/** Returns the words before a node's number of copies, which includes expired values until the node removes them. */
+export const atMost = ({ figures }: Node) => (figures?.expiring && figures.keys ? "at most " : "");
+
+const hintsOf = (figures?: Entry<"figures">) => new Map(Object.entries(figures?.hints ?? {}));
 
 /** A mark that is not featured counts only if playback is `paused` on it. It would flash by otherwise. */
 export function clusterAt({ run, featured }: Playback, index: number, paused: boolean): Cluster {
@@ -101,13 +108,17 @@ export function clusterAt({ run, featured }: Playback, index: number, paused: bo
         if (event.state === "down") node(event.node).hints.clear();
         break;
       case "figures":
-        Object.assign(node(event.node), { figures: event, hints: new Map(Object.entries(event.hints ?? {})) });
+        Object.assign(node(event.node), { figures: event, hints: hintsOf(event), isUncounted: false });
+        break;
+      case "uncounted":
+        Object.assign(node(event.node), { hints: hintsOf(node(event.node).figures), isUncounted: true });
         break;
       case "queues":
         queues = event;
         break;
       case "hint": {
-        const { hints } = node(event.node);
+        const { hints, isUncounted } = node(event.node);
+        if (isUncounted) break;
         const count = (hints.get(event.target) ?? 0) + (event.what === "kept" ? 1 : -1);
         if (count > 0) hints.set(event.target, count);
         else hints.delete(event.target);

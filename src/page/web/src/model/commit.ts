@@ -8,7 +8,10 @@ export const recordOf = ({ records }: Operation, index: number) => records.findL
 
 /** Returns the last change of a key at each of its replicas, up to the event `index`. */
 export const heldBy = (run: Run, { key, replicas }: KeyReplicas, index: number) =>
-  replicas.toSorted(byName).map((node) => ({ node, store: run.survivingStores(key, node, index).at(-1) }));
+  replicas.toSorted(byName).map((node) => {
+    const store = run.survivingStores(key, node, index).at(-1);
+    return { node, store, isUnknown: !store && !!run.gap(key, node, index) };
+  });
 
 /** Returns the newest version that any replica has. */
 function newest(run: Run, key: KeyReplicas, index: number) {

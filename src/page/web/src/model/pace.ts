@@ -163,7 +163,7 @@ function chooseFeatured(run: Run): Set<Entry> {
       return has(run.operations.get(event.op!)?.start) && allow(kind, 1);
     }
     return (
-      !["mark", "focus"].includes(event.type) &&
+      !["mark", "focus", "replaced"].includes(event.type) &&
       "key" in event &&
       keys.includes(event.key) &&
       allow("key", 8 * Math.min(keys.length, 4))

@@ -27,6 +27,8 @@ export interface Value {
 interface KeyHistory {
   operations: Operation[];
   stores: Entry<"store">[];
+  /** The changes whose new version the recording lacks. */
+  gaps: Entry<"replaced">[];
   values: Map<Version, Value>;
 }
 
@@ -59,9 +61,16 @@ export class Run {
     return send.what.startsWith("prepare") ? undefined : this.value(key, send.version);
   }
 
-  /** Returns the changes of a key at a node, up to the event `index`. */
+  /** Returns the last change of a key at a node whose new version is not known, up to the event `index`. */
+  gap(key: Text, node: string, index: number): Entry<"replaced"> | undefined {
+    return this.keys.get(key)?.gaps.findLast((gap) => gap.node === node && gap.index <= index);
+  }
+
+  /** Returns the changes of a key at a node after that gap, up to the event `index`. */
   stores(key: Text, node: string, index: number): Entry<"store">[] {
-    return this.keys.get(key)?.stores.filter((store) => store.node === node && store.index <= index) ?? [];
+    const from = this.gap(key, node, index)?.index ?? -1;
+    const { stores = [] } = this.keys.get(key) ?? {};
+    return stores.filter((store) => store.node === node && store.index > from && store.index <= index);
   }
 
   /** Returns those of these changes that no crash has taken. The node itself reports a loss only when it restarts. */
@@ -75,6 +84,11 @@ export class Run {
       });
     const stores = this.stores(key, node, index);
     return stores.slice(0, stores.findLastIndex((store) => !isLost(store)) + 1);
+  }
+
+  /** Returns true if a stored value has expired by the event `index`. */
+  hasExpired(store: Entry<"store"> | undefined, index: number): boolean {
+    return store?.expires_us !== undefined && !store.intent && store.expires_us <= this.events[index].virtual_us;
   }
 
   /** Returns the typed operations of a command. */
@@ -143,6 +157,11 @@ export class Run {
       case "log":
         if (event.lost) this.losses.push(event);
         break;
+      case "replaced": {
+        const { stores, gaps } = this.history(event.key);
+        if (stores.findLast(({ node }) => node === event.node)?.version === event.version) gaps.push(event);
+        break;
+      }
       case "store":
         this.history(event.key).stores.push(event);
         this.addValue(event.key, event.version, event.value);
@@ -150,7 +169,7 @@ export class Run {
   }
 
   private history(key: Text): KeyHistory {
-    if (!this.keys.has(key)) this.keys.set(key, { operations: [], stores: [], values: new Map() });
+    if (!this.keys.has(key)) this.keys.set(key, { operations: [], stores: [], gaps: [], values: new Map() });
     return this.keys.get(key)!;
   }
 

@@ -1,4 +1,4 @@
-import { isDown, type Node } from "../model/cluster";
+import { atMost, isDown, type Node } from "../model/cluster";
 import { counted, number, quoted, seconds } from "../model/text";
 import { cluster, data, index, run } from "../player";
 import { arcs, focus } from "../scene";
@@ -68,7 +68,8 @@ function Figures({ node }: { node: Node }) {
         State: condition(node),
         Ring: counted(node.vnodes, "virtual node") + (share ? `, primary for ${share}` : ""),
         Queue: node.queue !== undefined && counted(node.queue, "request"),
-        Copies: figures !== undefined && number(figures.keys),
+        "Counted at": node.isUncounted && figures && seconds(figures.virtual_us),
+        Copies: figures !== undefined && atMost(node) + number(figures.keys),
         Log: figures && counted(figures.log_bytes, "byte"),
         Hints: hints || ((data.mode !== "watch" || figures?.hints) && "none"),
       }}
@@ -158,7 +159,7 @@ export function NodeList() {
                 </button>
               </td>
               <td>{condition(node)}</td>
-              <td>{node.figures === undefined ? "–" : number(node.figures.keys)}</td>
+              <td>{node.figures === undefined ? "–" : atMost(node) + number(node.figures.keys)}</td>
               <td>{node.figures ? counted(node.figures.log_bytes, "byte") : "–"}</td>
             </tr>
           ))}

@@ -13,12 +13,13 @@ export function Cache({ node }: { node: Node }) {
   if (!cache) return null;
   if (isDown(node)) return <h3>Cache: lost with the process</h3>;
   const { entries, capacity, hits, misses, newest, oldest } = cache;
-  if (capacity > 0 && entries + hits + misses === 0) return <h3>Cache: empty until a value is read</h3>;
+  const name = `Cache at ${seconds(cache.virtual_us)}`;
+  if (capacity > 0 && entries + hits + misses === 0) return <h3>{name}: empty until a value is read</h3>;
   const between = entries - newest.length - 1;
   return (
     <>
       <h3>
-        Cache: {number(entries)} of {counted(capacity, "value")}, {counted(hits, "hit")}, {number(misses)}{" "}
+        {name}: {number(entries)} of {counted(capacity, "value")}, {counted(hits, "hit")}, {number(misses)}{" "}
         {misses === 1 ? "miss" : "misses"}
       </h3>
       {hits + misses > 0 && (

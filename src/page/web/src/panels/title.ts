@@ -141,8 +141,14 @@ function ofRequest(request: Operation): string {
   if (start.what === "get")
     return `The ${what} ${end.value === undefined ? "finds no value" : `returns ${shorten(end.value, 24)}`}`;
 
-  const has = (node: string) => run.value.stores(start.key, node, index.value).at(-1)?.version === end.version;
-  const lacking = start.replicas.filter((node) => !has(node));
+  const held = (node: string) => run.value.stores(start.key, node, index.value).at(-1);
+  // A recording lacks the oldest changes of typed keys, and most changes of other keys.
+  const hasStored = (node: string) =>
+    request.messages.some(({ send }) => send.from === node && send.what === "stored" && send.index <= index.value);
+  const isUnknown = (node: string) =>
+    !held(node) && (start.sample || hasStored(node) || run.value.gap(start.key, node, index.value));
+  if (start.replicas.some(isUnknown)) return `The ${what} is acknowledged`;
+  const lacking = start.replicas.filter((node) => held(node)?.version !== end.version);
   if (lacking.length)
     return `The ${what} is acknowledged; ${listed(lacking)} ${lacking.length === 1 ? "does" : "do"} not have it`;
   return `The ${what} is acknowledged, and every replica has it`;

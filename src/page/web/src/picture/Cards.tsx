@@ -1,6 +1,6 @@
 // The nodes. They are buttons, so that a keyboard reaches them.
 import { computed, type ReadonlySignal } from "@preact/signals";
-import { isDown, type Node } from "../model/cluster";
+import { atMost, isDown, type Node } from "../model/cluster";
 import { isRefused } from "../model/run";
 import { copies, counted, number } from "../model/text";
 import { Badge, Chip, classes } from "../panels/parts";
@@ -32,6 +32,7 @@ function holding(name: string) {
   if (!focus.value || draft.value || !showsKey.value) return {};
   const { key } = focus.value;
   const [last, before] = run.value.survivingStores(key, name, index.value).reverse();
+  if (run.value.hasExpired(last, index.value)) return { value: { text: "(expired)", tone: "hollow" } };
   const fresh = last && last.index > (cluster.value.command?.index ?? Infinity) && last.version !== before?.version;
   // A refused update stores the value that it found once more, under a new version.
   const end = operation.value?.end;
@@ -55,12 +56,23 @@ const copiesOf = ({ name, figures }: Node) =>
 /** A real node does not know the copies of the others, so a cluster is empty only if all say so. */
 const isEmpty = computed(() => cluster.value.nodes.every((node) => copiesOf(node) === 0));
 
+/** Adds the time to a count that may have changed since. */
+const dated = ({ isUncounted, figures }: Node, count: string) =>
+  isUncounted && figures ? `${count} at ${(figures.virtual_us / 1e6).toFixed(2)} s` : count;
+
 /** Returns a node's number of copies. While there are none, its share of the ring says more. */
 function loadOf(node: Node) {
   const share = arcs.value?.shares.find(([name]) => name === node.name)?.[1];
   if (isEmpty.value && share && !operation.value) return { size: parseFloat(share), text: `${share} of the ring` };
   const size = copiesOf(node);
-  return size === undefined ? undefined : { size, text: copies(size) };
+  return size === undefined
+    ? undefined
+    : { size, text: preview.value ? copies(size) : dated(node, atMost(node) + copies(size)) };
+}
+
+function hintsOf(node: Node) {
+  const count = [...node.hints.values()].reduce((sum, count) => sum + count, 0);
+  return count > 0 ? dated(node, counted(count, "hint")) : undefined;
 }
 
 function appearance(node: Node) {
@@ -77,7 +89,7 @@ function appearance(node: Node) {
     condition: [state, ...faults].filter((word) => word !== "up").join(", "),
     faulty: faults.length > 0 || !["up", "joining", "leaving"].includes(state),
     load: loadOf(node),
-    hints: [...node.hints.values()].reduce((sum, count) => sum + count, 0),
+    hints: hintsOf(node),
     queue: node.queue ? `${number(node.queue)} queued` : undefined,
     lane: laneOf(node),
     ...holding(name),
@@ -178,7 +190,7 @@ function Face({
           {!down && (lane || queue) && <b class="queue">{lane?.text ?? queue}</b>}
           {!down && !lane && load && !condition && !hints && <span class={`bar h${hue ?? 0}`} />}
           {!down && !lane && load && <span class="count">{load.text}</span>}
-          {hints > 0 && !lane && <b>{counted(hints, "hint")}</b>}
+          {hints && !lane && <b>{hints}</b>}
         </span>
       </span>
       {quorums.map((quorum) => (

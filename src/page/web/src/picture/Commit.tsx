@@ -43,10 +43,10 @@ function Replicas({ of, show }: { of: KeyReplicas; show: (store: Store) => Compo
   const down = cluster.value.nodes.filter(isDown).map(({ name }) => name);
   return (
     <ul>
-      {heldBy(run.value, of, index.value).map(({ node, store }) => (
+      {heldBy(run.value, of, index.value).map(({ node, store, isUnknown }) => (
         <li class={classes({ down: down.includes(node) })} title={down.includes(node) ? `${node}, down` : node}>
           <Badge name={node} hue={hueOf(node)} />
-          {show(store)}
+          {isUnknown ? <span class="note">not recorded</span> : show(store)}
         </li>
       ))}
     </ul>
@@ -66,6 +66,7 @@ function state(store: Store) {
 
 function value(store: Store) {
   const shown = (text?: string | null) => (text === "" ? '""' : (text ?? "(nil)"));
+  if (run.value.hasExpired(store, index.value)) return chip("hollow", "(expired)");
   if (!store?.intent) return chip("hollow", shown(store?.value));
   return [chip("hollow", shown(store.intent[0])), chip("intent", shown(store.intent[1]))];
 }
