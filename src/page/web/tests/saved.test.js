@@ -179,6 +179,22 @@ pageTest("a count that may have changed says when it was made", async (page) => 
   assert.deepEqual([seen[0], seen.some((text) => text.includes(" at "))], ["40 copies", true]);
 });
 
+pageTest("hints and a node's panel say when they were counted", async (page) => {
+  const puts = repeated(100, (n) => `put k${n} v --via node1;`);
+  await openAtEnd(page, save("-c", `kill node2; advance 10s; ${puts}`));
+  assert.match(await node(page, "node1").textContent(), /\d+ hints(?! at)/);
+  await seekCommand(page, "put k71 ");
+  assert.match(await node(page, "node1").textContent(), /\d+ hints at 10\.\d\d s/);
+  await node(page, "node1").click();
+  await shows(page, ".details dl", /Counted at10\.\d{6} s/);
+});
+
+pageTest("a commit does not show a value that is not recorded as empty", async (page) => {
+  await openAtEnd(page, save("-c", "begin; put ann 1; put bob 1; commit; disk node1 full; put ann 5"));
+  const ann = page.locator(".row-of-key", { hasText: "ann" }).locator(".chip, .note");
+  assert.deepEqual(await ann.allTextContents(), ["not recorded", "5", "5"]);
+});
+
 pageTest("a card claims nothing that a TTL, a full disk or a power loss may have taken", async (page) => {
   const card = () => node(page, "node1").getAttribute("title");
   await openAtEnd(page, save("-c", "put a 1 --ttl 50ms; advance 1s"));
