@@ -181,8 +181,8 @@ impl ShellError {
 
 /// Runs a session on a simulated cluster.
 ///
-/// A reader that goes away (`kvsim .. | head -1`) ends the session quietly. In every case the cluster is closed and
-/// its logs are synced before this returns.
+/// A reader that goes away (`kvsim .. | head -1`) ends the session without an error. In every case the cluster is
+/// closed and its logs are synced before this returns.
 pub fn run(options: &SessionOptions) -> Result<SessionStatus, ShellError> {
     run_to_the_end(open::session(options, options.printer())?, options)
 }

@@ -266,16 +266,17 @@ impl Session {
         let saved = if matches!(ran, Ok(_) | Err(ShellError::Output(_))) { self.save() } else { Ok(()) };
         self.leave_lesson();
         self.note_unfinished_transactions();
+        // A reader that goes away, such as `head`, is no error. But the user must not count on writes that never ran.
+        let has_lost_reader = matches!(&ran, Err(ShellError::Output(why)) if why.kind() == io::ErrorKind::BrokenPipe);
+        if has_lost_reader && (self.data_dir.is_some() || self.subject.real().is_some()) {
+            self.output.notice("stopped because standard output was closed: no further command has run");
+        }
         let closed = self.subject.close(self.data_dir.as_deref());
         if let Ok(Some(line)) = &closed {
             self.output.notice(line);
         }
 
-        // A reader that goes away, such as `head`, ends the session quietly.
-        let was_stopped = match ran {
-            Err(ShellError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => false,
-            ran => ran? == Flow::Interrupted,
-        };
+        let was_stopped = !has_lost_reader && ran? == Flow::Interrupted;
         closed?;
         saved?;
         Ok(match self.failures {

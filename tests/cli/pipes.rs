@@ -1,7 +1,7 @@
 //! Scripts in pipes: the answers of a long one are printed in batches, and a timer syncs the data directory.
 
 use std::fs;
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader, PipeWriter, Write};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -48,12 +48,33 @@ fn short_script_stops_at_a_closed_output() {
         command.arg("--data-dir").arg(folder.path()).args(["-c", script]).stderr(Stdio::null());
         command
     };
-    let (_, closed) = std::io::pipe().unwrap();
+    kvsim("put a 1; put b 2").stdout(closed_pipe()).status().unwrap();
+    assert_eq!(kvsim("get a -q; get b -q").output().unwrap().stdout, b"1\n(nil)\n");
+}
+
+#[test]
+fn closed_output_is_reported_unless_the_data_is_in_memory() {
+    let is_reported = |flags: &[&str]| {
+        let folder = tempfile::tempdir().unwrap();
+        let mut command = Command::new(env!("CARGO_BIN_EXE_kvsim"));
+        command.args(flags).args(["-c", "put a 1; put b 2"]).current_dir(&folder);
+        let output = command.stdout(closed_pipe()).output().unwrap();
+        let notes = String::from_utf8(output.stderr).unwrap();
+        assert!(output.status.success(), "{notes}");
+        notes.contains("standard output was closed: no further command has run")
+    };
+    assert!(!is_reported(&["--ephemeral"]));
+    assert!(is_reported(&["--data-dir", "data"]));
+    #[cfg(unix)]
+    assert!(is_reported(&["--engine", "kvsim", "--timeout", "10s"]));
+}
+
+/// Returns a pipe whose reader has gone.
+fn closed_pipe() -> PipeWriter {
+    let (_, closed) = std::io::pipe().expect("a pipe");
     // A process that another test is starting may hold the other end for a moment.
     while (&closed).write(b"?").is_ok() {}
-
-    kvsim("put a 1; put b 2").stdout(closed).status().unwrap();
-    assert_eq!(kvsim("get a -q; get b -q").output().unwrap().stdout, b"1\n(nil)\n");
+    closed
 }
 
 /// The timer opens a log by its name, so it fails once the file is gone. The node keeps its handle, and notices nothing.
