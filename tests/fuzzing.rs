@@ -1,5 +1,6 @@
-//! What must hold of any bytes, whoever makes them: proptest in `tests/fuzzing/smoke.rs`, libFuzzer in `tests/fuzz`,
-//! `tests/stress/parsers.rs` where it is counted. Each `judge` panics where it does not hold.
+//! Properties that must hold for any input. Each `judge` panics if its property does not hold.
+//!
+//! `tests/fuzzing/smoke.rs` generates a few inputs with proptest, and `tests/stress/parsers.rs` generates many.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "what fails here fails the test")]
 

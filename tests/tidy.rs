@@ -91,7 +91,7 @@ fn sibling_cycles_are_found() {
 fn every_file_is_compiled() {
     let files = [sources("src"), sources("tests")].concat();
     let manifest = include_str!("../Cargo.toml");
-    for (path, _) in files.iter().filter(|(path, _)| !path.starts_with("tests/fuzz/")) {
+    for (path, _) in &files {
         let (directory, name) = path.trim_end_matches(".rs").rsplit_once('/').expect("a file in a directory");
         let roots = [format!("{directory}.rs"), format!("{directory}/main.rs"), format!("{directory}/lib.rs")];
         let mut parents = files.iter().filter(|(parent, _)| roots.contains(parent) || parent == "tests/integration.rs");

@@ -1,4 +1,4 @@
-//! Runs the fuzz targets briefly on a stable compiler. `tests/fuzz/README.md` describes longer runs.
+//! Checks the properties of this module on inputs that proptest generates.
 //!
 //! Bytes alone seldom make a command or a record. So most of what is judged here is made of parts that are right.
 
