@@ -512,23 +512,9 @@ pub fn parse_integer(text: &[u8]) -> Option<i64> {
     str::from_utf8(text).ok()?.parse().ok()
 }
 
-/// Returns the room to reserve for a list of `len` items that can grow to `max`: all the rest, once it is long.
-///
-/// Doubling would copy it again and again. Room that is never written takes addresses, but no memory.
-#[cfg(feature = "cli")]
-pub(crate) fn room_ahead(len: usize, max: usize) -> usize {
-    if len > max / 256 { max.saturating_sub(len) } else { 0 }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    #[cfg(feature = "cli")]
-    fn only_a_long_list_reserves_all_its_room() {
-        assert_eq!([4, 5, 1_024, 2_000].map(|len| room_ahead(len, 1_024)), [0, 1_019, 0, 0]);
-    }
 
     #[test]
     fn parse_integer_accepts_only_canonical_form() {

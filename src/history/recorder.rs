@@ -11,7 +11,7 @@ pub use self::origins::Ownership;
 use super::{Action, HistoryFault, Moment, NodeNames, Omissions, OpStatus, RecordedOp, Verdict, judge};
 use crate::api::{Error, KeyAction, OpReport};
 use crate::storage::key_map::KeyMap;
-use crate::types::{Condition, Duration, Key, KeyChange, Time, Value, Version, parse_integer, room_ahead};
+use crate::types::{Condition, Duration, Key, KeyChange, Time, Value, Version, parse_integer};
 
 /// A history that grows. The default has no room, and records nothing.
 #[derive(Debug, Default)]
@@ -154,7 +154,6 @@ impl HistoryRecorder {
             Action::CompareAndSet { expected, new } => length(expected) + length(new),
             _ => 0,
         };
-        let _ = self.operations.try_reserve(room_ahead(self.operations.len(), self.max_bytes / OPERATION_BYTES));
         self.operations.push(operation);
         self.versions.push(Version::ZERO);
     }

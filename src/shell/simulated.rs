@@ -21,7 +21,7 @@ use crate::command::numbers::duration_literal;
 use crate::command::render::{TextStyle, clients_with_plots, text};
 use crate::command::{Command, CommandError, Effect, ParsedCommand, Response, UsageError, escape, paths, take_ended};
 use crate::page::{self, svg};
-use crate::types::{Duration, Key, Level, Levels, Time, room_ahead};
+use crate::types::{Duration, Key, Level, Levels, Time};
 
 /// An open cluster that is being recorded.
 pub struct SimSession {
@@ -417,7 +417,6 @@ impl ReplayScript {
         if self.is_full() {
             return;
         }
-        let _ = self.lines.try_reserve(room_ahead(self.lines.len(), MAX_SCRIPT_MIB << 20));
         self.lines.push_str(line);
         if self.is_lesson_typing {
             self.lines.push_str(TYPED_BY_LESSON);

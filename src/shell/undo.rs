@@ -29,7 +29,7 @@ use crate::command::{
 };
 use crate::storage::directory::{LockedDir, rewrite};
 use crate::storage::disk::Disk;
-use crate::types::{Duration, ErrorCode, Time, room_ahead};
+use crate::types::{Duration, ErrorCode, Time};
 
 /// The commands that have changed a session's cluster.
 #[derive(Default)]
@@ -208,7 +208,6 @@ impl UndoLog {
     fn log(&mut self, entry: UndoEntry) {
         if self.bytes < MAX_LOG_BYTES {
             self.bytes += entry.bytes();
-            let _ = self.entries.try_reserve(room_ahead(self.entries.len(), MAX_LOG_BYTES / size_of::<UndoEntry>()));
             self.entries.push(entry);
         } else {
             self.unlogged.get_or_insert(UnloggedCommands { count: 0, since: entry.began }).count += 1;
