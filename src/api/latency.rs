@@ -101,12 +101,12 @@ impl Latency {
 
     fn sample_us(&self, rng: &mut Rng) -> f64 {
         match self {
-            Latency::Tailed { least, tail_us } => least.as_micros() as f64 + (rng.exponential() * tail_us).floor(),
+            Latency::Tailed { least, tail_us } => least.as_micros() as f64 + (exponential(rng) * tail_us).floor(),
             Latency::Constant { ms } => ms * US,
             Latency::Uniform { from, to } => (from + (to - from) * rng.unit()) * US,
-            Latency::Exponential { rate } => rng.exponential() / rate * US,
+            Latency::Exponential { rate } => exponential(rng) / rate * US,
             // Faster than `pow`.
-            Latency::Pareto { least, alpha } => least * libm::exp(rng.exponential() / alpha) * US,
+            Latency::Pareto { least, alpha } => least * libm::exp(exponential(rng) / alpha) * US,
             Latency::Mix(parts) => {
                 let mut left = rng.unit() * 100.0;
                 for (percent, part) in parts {
@@ -208,6 +208,12 @@ fn parse_number<'a>(text: &'a str, range: RangeInclusive<f64>, expected: &'stati
     // The parser of `f64` also accepts signs, exponents, "inf" and "NaN".
     let is_plain = text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
     text.parse().ok().filter(|number| is_plain && range.contains(number)).ok_or((text, expected))
+}
+
+/// Draws from the exponential distribution with a mean of 1.
+pub(crate) fn exponential(rng: &mut Rng) -> f64 {
+    // 1 - unit is above 0, so the logarithm is finite.
+    -libm::log(1.0 - rng.unit())
 }
 
 /// The longest sample: an hour, far beyond any timeout. Without a limit a heavy tail could stall a run for ever.

@@ -31,6 +31,7 @@ use super::report::{
 use super::request::KeyAction;
 use super::stats::{OpStats, OpStatus};
 use crate::api::OperationKind;
+use crate::api::latency::exponential;
 use crate::types::rng::Rng;
 use crate::types::{Duration, KeyChange, LimitError, Time};
 
@@ -174,7 +175,7 @@ impl Workload {
 
     /// Draws the time of the next request of an open loop, or the end of the run if that comes first.
     pub(crate) fn next_arrival(&mut self, rate: usize, rng: &mut Rng) -> Duration {
-        self.last_arrival_us += rng.exponential() * Duration::SECOND.as_micros() as f64 / rate as f64;
+        self.last_arrival_us += exponential(rng) * Duration::SECOND.as_micros() as f64 / rate as f64;
         Duration::from_micros(self.last_arrival_us as u64).min(self.options.duration)
     }
 

@@ -59,13 +59,6 @@ impl Rng {
         (self.next_u64() >> 11) as f64 / (1u64 << 53) as f64
     }
 
-    /// Returns an exponentially distributed number with the mean 1.
-    #[cfg(feature = "cli")]
-    pub fn exponential(&mut self) -> f64 {
-        // 1 - unit is above 0, so the logarithm is finite.
-        -libm::log(1.0 - self.unit())
-    }
-
     /// Returns a uniform number in `0..bound`, or 0 if `bound` is 0 (Lemire, "Fast Random Integer Generation in an
     /// Interval", 2019).
     pub fn below(&mut self, bound: u64) -> u64 {

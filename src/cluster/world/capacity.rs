@@ -21,6 +21,7 @@ use super::World;
 use super::event::SimEvent;
 use super::observation::{LossCause, Observation, Sink};
 use super::queue::EventId;
+use crate::api::latency::exponential;
 use crate::api::{MessageKind, QueueCounts};
 use crate::protocol::envelope::{Body, Envelope, RequestId};
 use crate::protocol::message::Request;
@@ -221,7 +222,7 @@ impl World {
                 if self.config.draws_per_message {
                     self.service_rng = self.streams.for_event("service", &[now.0, node.0.into()]);
                 }
-                service_us *= self.service_rng.exponential();
+                service_us *= exponential(&mut self.service_rng);
             }
             let cost_us = service_us + capacity.transfer_us(bytes);
             queue.charge(now, cost_us * self.faults.slowness(node));
