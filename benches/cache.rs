@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use kvsim::Value;
-use kvsim::internals::storage::{Cache, CacheIndex, CacheLimit};
-use kvsim::internals::types::{Key, Version};
+use kvsim_core::storage::cache::{Cache, CacheIndex, CacheLimit};
+use kvsim_core::types::{Key, Version};
 
 fn keys(from: u32, count: u32) -> Vec<Key> {
     (from..from + count).filter_map(|number| Key::new(number.to_be_bytes().as_slice()).ok()).collect()

@@ -4,8 +4,9 @@ use std::hint::black_box;
 
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use kvsim::Ring;
-use kvsim::internals::ring::{Member, Stage, Topology, TopologyRecord};
-use kvsim::internals::types::NodeId;
+use kvsim_core::ring::Member;
+use kvsim_core::ring::topology::{Stage, Topology, TopologyRecord};
+use kvsim_core::types::NodeId;
 
 const VNODES: u16 = 128;
 const COPIES: u8 = 3;

@@ -7,8 +7,12 @@ use std::sync::Arc;
 
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
 use kvsim::Time;
-use kvsim::internals::storage::{CacheLimit, LogIdentity, LogOptions, MemoryDisk, PutResult, Store, StoreOptions};
-use kvsim::internals::types::{Entry, Epoch, Key, NodeId, Rng, Token, TokenRange, Version};
+use kvsim_core::storage::cache::CacheLimit;
+use kvsim_core::storage::disk::MemoryDisk;
+use kvsim_core::storage::log::{LogIdentity, LogOptions};
+use kvsim_core::storage::store::{PutResult, Store, StoreOptions};
+use kvsim_core::types::rng::Rng;
+use kvsim_core::types::{Entry, Epoch, Key, NodeId, Token, TokenRange, Version};
 
 const KEYS: u64 = 100_000;
 

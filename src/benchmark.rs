@@ -1,6 +1,6 @@
 //! `kvsim benchmark`: throughput and latency on this machine, by the wall clock.
 //!
-//! Each [`BenchWorkload`] gives one row of the table. The first run the prompt's [`Cluster`](crate::cluster::Cluster), in
+//! Each [`BenchWorkload`] gives one row of the table. The first run the prompt's [`Cluster`](kvsim_sim::cluster::Cluster), in
 //! memory. The others run real threads on a new [`KeyValueStore`](crate::KeyValueStore) with real log files in a scratch
 //! directory. A workload first writes the keys, and then warms up caches and allocators. Neither is measured.
 //!
@@ -39,10 +39,9 @@ use std::time::Instant;
 
 pub use flags::{BenchWorkload, Curve, Flags, Format, Settings};
 use indicatif::{ProgressBar, ProgressStyle};
+use kvsim_sim::api::{Diagnostic, Error};
 use tempfile::TempDir;
 
-use crate::api::Diagnostic;
-use crate::api::Error;
 use crate::command::escape;
 use crate::command::numbers::counted;
 use crate::command::render::{TextStyle, json};

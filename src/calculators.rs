@@ -25,10 +25,11 @@ mod tests;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use crate::cluster::Cluster;
+use kvsim_core::types::{Key, Token};
+use kvsim_sim::cluster::Cluster;
+
 use crate::command::findings::{Figure, FigureTable, Findings, Plot, Scale};
 use crate::command::{CommandError, Query};
-use crate::types::{Key, Token};
 use pool::Pool;
 
 /// So many values are read in some hundredths of a second.

@@ -2,7 +2,7 @@
 //!
 //! 1. [`split`] cuts a line into statements and words.
 //! 2. [`parse()`] checks a statement against the table in [`grammar`], and builds a [`Command`].
-//! 3. [`execute()`] runs it on a [`Backend`](crate::api::Backend), and returns a [`Response`], which is data.
+//! 3. [`execute()`] runs it on a [`Backend`](kvsim_sim::api::Backend), and returns a [`Response`], which is data.
 //!    A backend that lacks what the command needs refuses it, and [`availability`] says what to do instead.
 //! 4. [`render`] turns the response into text or JSON.
 //!
@@ -49,5 +49,5 @@ pub use grammar::{Command, Effect, Query};
 pub use parse::{ParsedCommand, parse};
 pub use response::{Milestone, ProgressFn, Response};
 
-pub use crate::types::escape;
+pub use kvsim_core::types::escape;
 pub use transaction::step_text;

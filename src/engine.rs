@@ -1,6 +1,6 @@
 //! Real key-value stores behind the prompt: etcd, Valkey, Redis, and kvsim's own processes.
 //!
-//! An [`EngineCluster`] is a [`Backend`](crate::api::Backend). Either it has started its nodes on this machine, and can
+//! An [`EngineCluster`] is a [`Backend`](kvsim_sim::api::Backend). Either it has started its nodes on this machine, and can
 //! break them, or it is connected to nodes that somebody else runs. On those it is a guest, unless they are
 //! kvsim's own: there it is the operator. It records every request in a history, except as the operator.
 //!
@@ -44,7 +44,7 @@ pub use self::cluster::{EngineCluster, EngineSettings, PutMode};
 pub use self::room::Demand;
 use self::room::Footprint;
 pub use self::url::EngineUrl;
-use crate::types::named_enum;
+use kvsim_core::types::named_enum;
 
 named_enum! {
     /// A store that kvsim can start.

@@ -5,16 +5,16 @@
 //! `put apple red` at the prompt takes these steps, each in a file of `src/`:
 //!
 //! 1. `shell/session.rs` gets the line, and `command/parse.rs` makes a `Command` of it.
-//! 2. `command/execute.rs` hands a `KeyRequest` to a backend (`api/backend.rs`), here the simulated cluster.
-//! 3. `cluster/requests.rs` chooses a coordinator: the first replica of the key that is up.
-//! 4. `ring/topology.rs` asks the ring for the key's replicas, and says how many must answer.
-//! 5. `node/coordinator.rs` gives the write its version, from a hybrid logical clock.
-//! 6. `protocol/operation/put.rs` decides what to send, when to retry, and when to answer.
-//! 7. `cluster/dispatch.rs` gives the messages to `cluster/world/transport.rs`, which may delay or lose them.
-//! 8. `node/replica.rs` checks the epoch on each replica, and stages the write.
-//! 9. `storage/store.rs` appends a record to the log, and updates the table.
-//! 10. `node/commit.rs` has the log written to its file. Only then does the reply leave.
-//! 11. `protocol/quorum.rs` counts the replies. With a quorum, the put is acknowledged.
+//! 2. `command/execute.rs` hands a `KeyRequest` to a backend (`sim/api/backend.rs`), here the simulated cluster.
+//! 3. `sim/cluster/requests.rs` chooses a coordinator: the first replica of the key that is up.
+//! 4. `core/ring/topology.rs` asks the ring for the key's replicas, and says how many must answer.
+//! 5. `core/node/coordinator.rs` gives the write its version, from a hybrid logical clock.
+//! 6. `core/protocol/operation/put.rs` decides what to send, when to retry, and when to answer.
+//! 7. `sim/cluster/dispatch.rs` gives the messages to `sim/cluster/world/transport.rs`, which may delay or lose them.
+//! 8. `core/node/replica.rs` checks the epoch on each replica, and stages the write.
+//! 9. `core/storage/store.rs` appends a record to the log, and updates the table.
+//! 10. `core/node/commit.rs` has the log written to its file. Only then does the reply leave.
+//! 11. `core/protocol/quorum.rs` counts the replies. With a quorum, the put is acknowledged.
 //! 12. `command/render/text.rs` puts the answer into words.
 //!
 //! `kvsim node` runs the same node, with sockets in step 7. [`KeyValueStore`] runs the same put on the caller's thread.
@@ -24,43 +24,33 @@
 //! `addnode node4` changes the ring while clients go on. It takes these steps:
 //!
 //! 1. `command/execute.rs` hands an `AdminCommand` to the backend, here the simulated cluster.
-//! 2. `cluster/admin/job.rs` is the operator. It waits for an idle leader, starts node4 with an empty log, and
+//! 2. `sim/cluster/admin/job.rs` is the operator. It waits for an idle leader, starts node4 with an empty log, and
 //!    gives the command to `Node::administer`.
-//! 3. `node/admin.rs`, on the leader, checks the name and the weight, and makes a `Change` of the command.
-//! 4. `protocol/agent/leader.rs` runs the change. Each of its four stages is a topology with the next epoch.
-//! 5. `protocol/election.rs` has a majority of the voters commit that topology. So a new leader can resume the change.
-//! 6. `protocol/ring_change/run.rs` sends it to all nodes as a fence: they refuse requests of older epochs from then on.
-//! 7. `protocol/ring_change/rebalance.rs` does the work of the stage, and goes back to step 5 with the next:
+//! 3. `core/node/admin.rs`, on the leader, checks the name and the weight, and makes a `Change` of the command.
+//! 4. `core/protocol/agent/leader.rs` runs the change. Each of its four stages is a topology with the next epoch.
+//! 5. `core/protocol/election.rs` has a majority of the voters commit that topology. So a new leader can resume the change.
+//! 6. `core/protocol/ring_change/run.rs` sends it to all nodes as a fence: they refuse requests of older epochs from then on.
+//! 7. `core/protocol/ring_change/rebalance.rs` does the work of the stage, and goes back to step 5 with the next:
 //!    - *Fencing*: writes go to the old and the new replicas.
-//!    - *Copying*: `protocol/ring_change/stream.rs` copies node4's ranges to it, page by page.
+//!    - *Copying*: `core/protocol/ring_change/stream.rs` copies node4's ranges to it, page by page.
 //!    - *ReadBoth*: reads ask the old and the new replicas too.
 //!    - *Retiring*: only the new replicas serve. The old ones hand over what these lack, and discard the ranges.
 //! 8. A last topology has node4 as a member, and no stage. The leader reports a `ChangeOutcome`.
-//! 9. `cluster/change.rs` makes an `AdminResult` of it, with the keys that `api/movement.rs` has counted.
+//! 9. `sim/cluster/change.rs` makes an `AdminResult` of it, with the keys that `sim/api/movement.rs` has counted.
 //! 10. `command/render/ring_change.rs` puts the result into words.
 //!
 //! `kvsim node PORT --join ADDRESS` asks a running node instead (`server/node/joining.rs`). The leader's
 //! `server/node/event_loop/changes.rs` makes the same `AdminCommand` of that request, and steps 3 to 8 are the same.
 //!
-//! # The modules
+//! # The crates
 //!
-//! Each imports only from the rows below it. The page [`contributing`](guide::contributing) explains how they are tested.
+//! Each depends only on those below it. The page [`contributing`](guide::contributing) lists their modules.
 //!
-//! ```text
-//! cli                          arguments and exit codes
-//! shell                        the prompt, scripts, undo, the demo and the lessons
-//! benchmark, calculators       kvsim benchmark; compare, balance, and the time of a plan
-//! server                       HTTP, kvsim node
-//! page                         the page in the browser
-//! command                      grammar, execution, text and JSON
-//! cluster, engine, embedded    the simulated backend; the real one (kvsim's nodes, etcd, Valkey, Redis); the library
-//! history                      what clients saw, and the verdict on it
-//! api                          requests, reports, errors, the traits of a backend
-//! node                         one node: replica, coordinator, group commit
-//! protocol, storage            state machines and messages; log, table and cache
-//! ring                         tokens, and the replicas of each key
-//! types                        keys, versions, error codes, clocks, locks, random numbers
-//! ```
+//! | crate | begins at | contents |
+//! |---|---|---|
+//! | `kvsim` | `src/cli.rs` | the program: prompt, commands, benchmark, page, real processes |
+//! | `kvsim-sim` | `src/sim/lib.rs` | the simulated cluster |
+//! | `kvsim-core` | `src/core/lib.rs` | ring, storage, protocol, node, and the embedded store |
 //!
 //! # The library
 //!
@@ -94,7 +84,7 @@
 //! # Ok::<(), kvsim::Error>(())
 //! ```
 //!
-//! Only what this documentation shows is public API. One hidden module serves kvsim's own tests, and may change at any time.
+//! Only what this documentation shows is public API. Hidden items serve kvsim itself, and may change at any time.
 //!
 //! # Features
 //!
@@ -105,65 +95,39 @@
 
 // Tests may be long.
 #![cfg_attr(not(test), warn(clippy::too_many_lines))]
-#![cfg_attr(
-    not(feature = "cli"),
-    allow(dead_code, unused_imports, reason = "much of the lower modules serves only the simulator and the nodes")
-)]
 
 pub mod guide;
-#[doc(hidden)]
-pub mod internals;
 
-mod api;
+// The hidden modules are public only for `src/main.rs` and the tests.
 #[cfg(feature = "cli")]
 mod benchmark;
 #[cfg(feature = "cli")]
 mod calculators;
 #[cfg(feature = "cli")]
-mod cli;
+#[doc(hidden)]
+pub mod cli;
 #[cfg(feature = "cli")]
-mod cluster;
+#[doc(hidden)]
+pub mod command;
 #[cfg(feature = "cli")]
-#[allow(missing_docs, rustdoc::private_intra_doc_links, reason = "only `internals` exports it")]
-mod command;
-mod embedded;
-#[cfg(feature = "cli")]
-mod engine;
-#[cfg(feature = "cli")]
-#[allow(missing_docs, reason = "only `internals` exports it")]
-mod history;
-#[allow(missing_docs, rustdoc::private_intra_doc_links, reason = "only `internals` exports it")]
-mod node;
+#[doc(hidden)]
+pub mod engine;
 #[cfg(feature = "cli")]
 mod page;
-#[allow(missing_docs, rustdoc::private_intra_doc_links, reason = "only `internals` exports it")]
-mod protocol;
-mod ring;
 #[cfg(feature = "cli")]
 mod server;
 #[cfg(feature = "cli")]
-mod shell;
-#[allow(missing_docs, rustdoc::private_intra_doc_links, reason = "only `internals` exports it")]
-mod storage;
-#[allow(missing_docs, reason = "only `internals` exports it")]
-mod types;
-
-#[doc(inline)]
-pub use {
-    embedded::{Builder, Error, ErrorKind, Iter, KeyValueStore, ServerStats, Stats, Txn},
-    ring::Ring,
-    storage::log::SyncPolicy,
-    types::{Duration, Level, Time, Value},
-};
-
-// For `src/main.rs` alone: the program's code needs the library's private modules.
-#[cfg(feature = "cli")]
 #[doc(hidden)]
-pub use cli::main as run_program;
+pub mod shell;
 
+#[doc(inline)]
+pub use kvsim_core::{
+    Builder, Duration, Error, ErrorKind, Iter, KeyValueStore, Level, Ring, ServerStats, Stats, SyncPolicy, Time, Txn,
+    Value,
+};
 #[cfg(feature = "cli")]
 #[doc(inline)]
-pub use cluster::Cluster;
+pub use kvsim_sim::Cluster;
 
 /// The types that the methods of a [`Cluster`] take and return.
 ///
@@ -172,16 +136,19 @@ pub use cluster::Cluster;
 #[cfg(feature = "cli")]
 pub mod simulator {
     #[doc(inline)]
-    pub use crate::{
+    pub use kvsim_core::{
+        node::{NodeOutage, RestoreWait},
+        protocol::{envelope::OperationId, ring_change::RepairStats},
+        storage::StorageError,
+        types::{Diagnostic, Epoch, ErrorCode, Found, Invariant, LimitError, NodeId, Version, Violation},
+    };
+    #[doc(inline)]
+    pub use kvsim_sim::{
         api::{
             Absence, CheckReport, DiskFault, Error, HealScope, LostWrite, MissedWrite, NewPrimaries, OpReport,
             PairReport, Placement, ReadReport, RepairReport, RequestOptions, RestartReport, RingChangeReport,
             TransactionReport, WriteReport, WriteSummary,
         },
         cluster::ClusterBuilder,
-        node::{NodeOutage, RestoreWait},
-        protocol::{envelope::OperationId, ring_change::RepairStats},
-        storage::StorageError,
-        types::{Diagnostic, Epoch, ErrorCode, Found, Invariant, LimitError, NodeId, Version, Violation},
     };
 }

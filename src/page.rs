@@ -13,16 +13,16 @@ pub mod svg;
 
 use std::collections::BTreeMap;
 
+use kvsim_core::types::escape;
+use kvsim_sim::api::recording::{PlotImage, Recording, RecordingHeader, TimedEvent};
+use kvsim_sim::history::{RecordedHistory, Verdict};
 use serde::Serialize;
 
 use self::layers::{Layer, RingSettings};
-use crate::api::recording::{PlotImage, Recording, RecordingHeader, TimedEvent};
 use crate::command::Response;
 use crate::command::findings::{FigureTable, Findings};
 use crate::command::numbers::counted;
 use crate::command::render::{Column, TextStyle, text};
-use crate::history::{RecordedHistory, Verdict};
-use crate::types::escape;
 
 /// The data that a page starts with.
 #[derive(Debug, Serialize)]

@@ -52,10 +52,11 @@ pub use self::sandbox::{demo, lesson, save_seed};
 use self::script::Script;
 use self::session::{Flow, LineContext, Session};
 pub use self::ui::run_ui;
-use crate::api::Error;
-use crate::cluster::ClusterConfig;
+use kvsim_core::types::{Diagnostic, ErrorCode, error_with_diagnostic};
+use kvsim_sim::api::Error;
+use kvsim_sim::cluster::ClusterConfig;
+
 use crate::command::CommandError;
-use crate::types::{Diagnostic, ErrorCode, error_with_diagnostic};
 
 /// The settings of a session.
 #[derive(Clone, Debug, Default)]

@@ -3,7 +3,7 @@
 //! A seed gives a [plan](plan::SeedPlan): the requests of clients, and the faults and admin commands between them. The plan
 //! is [played](seed_run) on a [`Cluster`] whose [watcher](crate::watcher) checks every event. Then the faults end, and the
 //! cluster has to recover: all nodes answer, the replicas are equal, a node can join. The requests at quorum on keys without
-//! deletes are also checked for [linearizability](kvsim::internals::history::judge).
+//! deletes are also checked for [linearizability](kvsim_sim::history::judge).
 //!
 //! A seed that fails is reported with the command that replays it on any machine, and then [shrunk](shrink).
 //!
@@ -38,7 +38,10 @@ use std::{num::NonZero, ops::RangeInclusive, time::Duration};
 use clap::value_parser;
 use indicatif::{ProgressBar, ProgressStyle};
 use kvsim::Cluster;
-use kvsim::internals::command::{ArgKind, TextStyle, TextWriter, counted, grouped, parse_duration};
+use kvsim::command::grammar::ArgKind;
+use kvsim::command::numbers::{counted, grouped};
+use kvsim::command::render::{TextStyle, TextWriter};
+use kvsim::command::units::duration as parse_duration;
 
 use self::{
     gate::CoverageGate,

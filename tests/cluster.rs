@@ -40,10 +40,10 @@ mod updates;
 mod views;
 mod workload;
 
-use kvsim::internals::api::{AdminCommand, Fault, KillStage, MessageKind};
-use kvsim::internals::cluster::{Backing, ClusterConfig, Rig, Trap, TrapEffect, TrapEvent};
 use kvsim::simulator::{Error, RequestOptions};
 use kvsim::{Cluster, Duration, Level};
+use kvsim_sim::api::{AdminCommand, Fault, KillStage, MessageKind};
+use kvsim_sim::cluster::{Backing, ClusterConfig, Trap, TrapEffect, TrapEvent};
 
 use crate::watcher::Watch;
 

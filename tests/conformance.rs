@@ -8,10 +8,13 @@ mod map;
 mod output;
 
 use kvsim::Cluster;
-use kvsim::internals::api::{Backend, KeyAction, KeyRequest};
-use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
-use kvsim::internals::command::{CommandError, TextStyle, execute, parse, render_text, statements};
+use kvsim::command::render::TextStyle;
+use kvsim::command::render::text::render as render_text;
+use kvsim::command::split::statements;
+use kvsim::command::{CommandError, execute, parse};
 use kvsim::simulator::{ErrorCode, RequestOptions};
+use kvsim_sim::api::{Backend, KeyAction, KeyRequest};
+use kvsim_sim::cluster::{Backing, ClusterConfig};
 
 #[test]
 fn map_conforms() {
@@ -47,7 +50,7 @@ fn simulated_cluster_conforms() {
 #[cfg(unix)]
 #[test]
 fn live_nodes_conform() {
-    use kvsim::internals::real::{EngineCluster, EngineSettings, EngineUrl};
+    use kvsim::engine::{EngineCluster, EngineSettings, EngineUrl};
 
     let mut world = crate::processes::world::World::new();
     let address = world.cluster_of(&["node1", "node2", "node3"])[0].address();
@@ -248,7 +251,7 @@ fn assert_json_names(backend: &mut impl Backend, lines: &[&str]) {
 fn json(backend: &mut impl Backend, line: &str) -> serde_json::Value {
     let parsed = parse(statements(line.as_bytes()).unwrap().next().unwrap().unwrap()).unwrap();
     let response = execute(backend, parsed.command, &mut |_| Ok(())).unwrap();
-    serde_json::from_slice(&kvsim::internals::command::render_json(parsed.spec.name, &response)).unwrap()
+    serde_json::from_slice(&kvsim::command::render::json::render(parsed.spec.name, &response)).unwrap()
 }
 
 /// Executes one command, and returns its text.

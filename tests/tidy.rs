@@ -9,28 +9,35 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-/// The modules from top to bottom. Each may import only from the rows below its own.
+/// The modules from top to bottom. Each may import only from the rows below its own. Between crates, Cargo enforces that.
 const LAYERS: &[&[&str]] = &[
-    &["lib", "main", "internals"],
+    &["lib", "main"],
+    // kvsim
     &["cli"],
     &["shell"],
     &["benchmark", "calculators"],
     &["server"],
     &["page"],
     &["command"],
-    &["cluster", "engine", "embedded"],
+    &["engine", "guide"],
+    // kvsim-sim
+    &["cluster"],
     &["history"],
     &["api"],
+    // kvsim-core
+    &["embedded"],
+    &["error"],
     &["node"],
     &["protocol", "storage"],
     &["ring"],
-    &["types", "guide"],
+    &["types"],
 ];
 
-/// Imports that point down and are wrong all the same: the paths below `src` that must not have it, the import, and why.
+/// Imports that point down and are wrong all the same: the paths in a crate that must not have it, the import, and why.
 const FORBIDDEN: &[(&[&str], &str, &str)] = &[
     (&["storage"], "crate::ring", "a disk knows ranges of tokens, not their owners"),
-    (&["server/node"], "crate::cluster", "a live node does not depend on the simulator"),
+    (&["server/node", "engine"], "kvsim_sim::cluster", "real processes do not depend on the simulator"),
+    (&["engine", "cluster", "history", "api"], "kvsim_core::embedded", "the backends do not depend on each other"),
     (CLUSTER_PARTS, "impl Cluster {", "a part of the cluster would reach the other parts through it"),
     (&["cluster/world.rs"], "pub struct World ", "the watcher reads it through `WorldView`, and so cannot change it"),
     (CLOCKLESS, "types::clock", "time and randomness are arguments here, or runs do not repeat"),
@@ -38,11 +45,12 @@ const FORBIDDEN: &[(&[&str], &str, &str)] = &[
     (THREADED, "std::thread", "take it from `types::sync`, or shuttle does not see it"),
 ];
 const CLUSTER_PARTS: &[&str] = &["cluster/world", "cluster/check/", "cluster/record/", "cluster/view.rs"];
-const CLOCKLESS: &[&str] = &["page", "command", "cluster", "history", "api", "node", "protocol", "storage", "ring"];
+const CLOCKLESS: &[&str] =
+    &["page", "command", "cluster", "history", "api", "error", "node", "protocol", "storage", "ring"];
 const THREADED: &[&str] = &["embedded", "node", "storage", "types/clock"];
 
 /// The most crates that a program with the store builds, kvsim included.
-const MAX_CRATES: usize = 25;
+const MAX_CRATES: usize = 26;
 
 #[test]
 fn imports_point_down() {
@@ -53,12 +61,12 @@ fn imports_point_down() {
 #[test]
 fn wrong_imports_are_found() {
     let count = |path, text| wrong_imports(path, text).len();
-    assert_eq!(count("src/node/commit.rs", "use crate::storage::Log;\n// See crate::shell."), 0);
-    assert_eq!(count("src/node/commit.rs", "let cluster = crate::cluster::open();"), 1);
-    assert_eq!(count("src/engine.rs", "use crate::cluster::Cluster;"), 1);
-    assert_eq!(count("src/engine.rs", "use crate::{api, cluster};"), 1);
-    assert_eq!(count("src/node.rs", "use std::sync::Mutex;"), 1);
-    assert_eq!(count("src/node/tests.rs", "use std::sync::Mutex;"), 0);
+    assert_eq!(count("src/core/node/commit.rs", "use crate::storage::Log;\n// See crate::shell."), 0);
+    assert_eq!(count("src/core/node/commit.rs", "let store = crate::embedded::open();"), 1);
+    assert_eq!(count("src/engine.rs", "use kvsim_sim::cluster::Cluster;"), 1);
+    assert_eq!(count("src/engine.rs", "use crate::{command, page};"), 1);
+    assert_eq!(count("src/core/node.rs", "use std::sync::Mutex;"), 1);
+    assert_eq!(count("src/core/node/tests.rs", "use std::sync::Mutex;"), 0);
 }
 
 /// A file may use the items that its parent defines. An item that the parent only passes on counts as its sibling's.
@@ -112,34 +120,29 @@ fn tours_name_files_that_exist() {
     assert!(!named.is_empty() && missing.is_empty(), "src/lib.rs names {missing:?}");
 }
 
-/// The compiler counts all that `internals` exports as used, so a needless export hides dead code.
-#[test]
-fn internals_exports_only_what_is_named() {
-    let users = [sources("tests"), sources("benches")].concat();
-    let texts = users.iter().map(|(_, text)| text.as_str());
-    let named: BTreeSet<&str> = texts.flat_map(|text| text.split("internals::").skip(1)).flat_map(used_names).collect();
-
-    let internals = code(include_str!("../src/internals.rs"));
-    assert!(!internals.contains('*'), "src/internals.rs has a glob: export each item by its name");
-    let unused: Vec<&str> =
-        internals.split("pub use ").skip(1).flat_map(used_names).filter(|name| !named.contains(name)).collect();
-    assert!(unused.is_empty(), "src/internals.rs exports {unused:?}, which no test and no benchmark imports");
-}
-
 #[test]
 fn the_store_has_few_dependencies() {
-    let arguments = ["tree", "--no-default-features", "--edges=normal", "--prefix=none", "--locked", "--offline"];
+    let arguments = [
+        "tree",
+        "--package=kvsim",
+        "--no-default-features",
+        "--edges=normal",
+        "--prefix=none",
+        "--locked",
+        "--offline",
+    ];
     let root = env!("CARGO_MANIFEST_DIR");
     let output = Command::new(env!("CARGO")).args(arguments).current_dir(root).output().expect("cargo");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let text = String::from_utf8(output.stdout).expect("text");
     let crates: BTreeSet<&str> = text.lines().map(|line| line.trim_end_matches(" (*)")).collect();
+    assert!(!text.contains("kvsim-sim"), "the store needs the simulator:\n{text}");
     assert!(crates.len() <= MAX_CRATES, "{} crates, {MAX_CRATES} at most: {crates:#?}", crates.len());
 }
 
 /// Describes each import of a file that breaks a rule.
 fn wrong_imports(path: &str, text: &str) -> Vec<String> {
-    let inner = path.trim_start_matches("src/");
+    let inner = path_in_crate(path);
     let own = layer(first_name(inner)).unwrap_or_else(|| panic!("{path} has no place in LAYERS"));
     let mut is_test = inner.contains("test");
     let mut wrong = Vec::new();
@@ -167,7 +170,7 @@ fn sibling_cycles(files: &[(String, String)]) -> Vec<String> {
     let modules: BTreeMap<String, String> = files
         .iter()
         .filter(|(path, _)| !path.contains("test"))
-        .map(|(path, text)| (path.trim_end_matches(".rs").replacen("src", "crate", 1).replace('/', "::"), code(text)))
+        .map(|(path, text)| (module_of(path), code(text)))
         .collect();
 
     let mut imports = BTreeSet::new();
@@ -203,6 +206,16 @@ fn sibling_cycles(files: &[(String, String)]) -> Vec<String> {
     }
 }
 
+/// Returns `ring/topology.rs` for `src/core/ring/topology.rs`.
+fn path_in_crate(path: &str) -> &str {
+    ["src/core/", "src/sim/", "src/"].iter().find_map(|root| path.strip_prefix(root)).expect("a file in `src`")
+}
+
+/// Returns `crate::ring::topology` for `src/core/ring/topology.rs`.
+fn module_of(path: &str) -> String {
+    format!("crate::{}", path_in_crate(path).trim_end_matches(".rs").replace('/', "::"))
+}
+
 /// Returns a file without its comments and its tests.
 fn code(text: &str) -> String {
     let lines = text.lines().take_while(|line| *line != "mod tests {");
@@ -214,13 +227,6 @@ fn imported_names(rest: &str) -> Vec<&str> {
     let Some(list) = rest.strip_prefix('{') else { return vec![first_name(rest)] };
     let list = list.split(';').next().unwrap_or_default();
     list.split(',').map(|item| first_name(item.trim_start())).collect()
-}
-
-/// Returns the names that the rest of a `use` brings into scope: `B` and `d` for `a::{B, c as d};`.
-fn used_names(rest: &str) -> Vec<&str> {
-    let paths = rest.split(';').next().unwrap_or_default().split([',', '{', '}']);
-    let names = paths.filter_map(|path| path.trim().rsplit([':', ' ']).next());
-    names.map(first_name).filter(|name| !name.is_empty()).collect()
 }
 
 /// Returns the module from which `code` imports `name`: `a` for `pub use a::{B, name};`.

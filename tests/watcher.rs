@@ -45,12 +45,15 @@ mod votes;
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 
-use kvsim::internals::api::MessageKind;
-use kvsim::internals::cluster::{MemberBelief, MembershipChecker, Observation, Observer, Rig, WorldView};
-use kvsim::internals::protocol::is_from_future;
-use kvsim::internals::types::{Epoch, Key, NodeId, Version};
 use kvsim::simulator::{CheckReport, OperationId, Violation};
 use kvsim::{Cluster, Time};
+use kvsim_core::protocol::hlc::is_from_future;
+use kvsim_core::types::{Epoch, Key, NodeId, Version};
+use kvsim_sim::api::MessageKind;
+use kvsim_sim::cluster::check::rules::membership::{MemberBelief, MembershipChecker};
+use kvsim_sim::cluster::observers::Observer;
+use kvsim_sim::cluster::view::WorldView;
+use kvsim_sim::cluster::world::observation::Observation;
 
 use self::availability::Impairments;
 use self::changes::ChangeTraffic;

@@ -1,21 +1,20 @@
 //! `kvsim benchmark --curve`: throughput against the number of nodes, and latency against load.
 //!
 //! Unlike the rest of the benchmark, these figures are in virtual time. They follow from the nodes'
-//! [`Capacity`](crate::cluster::Capacity), and are the same on every machine. Each point has a new simulated cluster, whose
+//! [`Capacity`](kvsim_sim::cluster::Capacity), and are the same on every machine. Each point has a new simulated cluster, whose
 //! clients send half puts and half gets.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use indicatif::ProgressBar;
+use kvsim_core::types::Duration;
+use kvsim_sim::api::{ClientsOptions, Error, Load, LoadInterval, MAX_RATE, StorageError, Ycsb};
+use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig, MAX_CLIENTS};
 
 use super::flags::{Curve, Settings};
-use crate::api::MAX_RATE;
-use crate::api::{ClientsOptions, Error, Load, LoadInterval, StorageError, Ycsb};
-use crate::cluster::{Backing, Cluster, ClusterConfig, MAX_CLIENTS};
 use crate::command::capacity_flags::CapacityFlags;
 use crate::command::findings::{Figure, FigureTable, Findings, Plot, Scale};
 use crate::command::numbers::{counted, grouped, percent, plural, timespan};
-use crate::types::Duration;
 
 impl Curve {
     /// The default of `--capacity`.
@@ -245,8 +244,9 @@ const MAX_DURATION: Duration = Duration::from_secs(60);
 
 #[cfg(test)]
 mod tests {
+    use kvsim_sim::api::NodeUtilisation;
+
     use super::*;
-    use crate::api::NodeUtilisation;
 
     #[test]
     fn headline_tells_whose_limit_it_is() {

@@ -4,8 +4,9 @@
 //! bytes that these two numbers choose. So making a value costs one copy, checking it one comparison, and no two rounds of
 //! a key look alike.
 
+use kvsim_core::types::rng::{Rng, RngStreams};
+
 use super::flags::Settings;
-use crate::types::rng::{Rng, RngStreams};
 
 /// Keys by number, and their values by round.
 #[derive(Debug)]

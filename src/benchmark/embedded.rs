@@ -4,15 +4,16 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvsim_core::embedded::{KeyValueStore, Txn};
+use kvsim_core::storage::directory::{ClockKind, Directory, Manifest};
+use kvsim_core::storage::log::{Log, LogOptions};
+use kvsim_core::types::rng::Rng;
+use kvsim_sim::api::Error;
+
 use super::WorkloadRun;
 use super::dataset::Dataset;
 use super::flags::BenchWorkload;
 use super::workers::{self, CacheCounts, Failures, Measurement, RunLength, Worker};
-use crate::api::Error;
-use crate::embedded::{KeyValueStore, Txn};
-use crate::storage::directory::{ClockKind, Directory, Manifest};
-use crate::storage::log::{Log, LogOptions};
-use crate::types::rng::Rng;
 
 /// Measures reads or writes.
 pub fn measure(run: &mut WorkloadRun<'_>) -> Result<Measurement, Error> {

@@ -4,10 +4,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{ValueEnum, value_parser};
+use kvsim_core::storage::log::SyncPolicy;
+use kvsim_core::types::{DEFAULT_MAX_VALUE, Level, MAX_COPIES, MAX_NODES, named_enum};
 
 use crate::command::units;
-use crate::storage::log::SyncPolicy;
-use crate::types::{DEFAULT_MAX_VALUE, Level, MAX_COPIES, MAX_NODES, named_enum};
 
 /// The flags of `kvsim benchmark` itself.
 #[derive(clap::Args, Clone, Debug)]

@@ -1,5 +1,6 @@
 //! Results as text, JSON and CSV.
 
+use kvsim_core::storage::log::SyncPolicy;
 use serde_json::{Value, json};
 
 use super::flags::{BenchWorkload, Settings};
@@ -8,7 +9,6 @@ use crate::command::escape;
 use crate::command::numbers::{counted, grouped, percent, significant};
 use crate::command::render::{TextStyle, TextWriter};
 use crate::command::wrap::widest;
-use crate::storage::log::SyncPolicy;
 
 /// The result of one workload.
 pub struct Row<'a> {

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use kvsim_core::types::Levels;
+use kvsim_core::types::rng::Rng;
+use kvsim_sim::api::{Backend, Condition, Error, KeyAction, KeyChange, KeyRequest, RequestOptions};
+use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
+
 use super::dataset::Dataset;
 use super::workers::{self, CacheCounts, Measurement, Worker};
 use super::{BenchWorkload, Settings, WorkloadRun};
-use crate::api::{Backend, Condition, Error, KeyAction, KeyChange, KeyRequest, RequestOptions};
-use crate::cluster::{Backing, Cluster, ClusterConfig};
-use crate::types::Levels;
-use crate::types::rng::Rng;
 
 /// Measures a join, or requests that one client sends one at a time.
 pub fn measure(run: &mut WorkloadRun<'_>) -> Result<Measurement, Error> {

@@ -90,7 +90,7 @@ fn workload_names_parse() {
 
 #[test]
 fn contradictory_settings_are_rejected() {
-    use crate::types::Level;
+    use kvsim_core::types::Level;
     assert_eq!(settings().validate(), Ok(()));
     assert!(Settings { nodes: 1_024, ..settings() }.validate().is_err_and(|why| why.contains("addnode")));
     assert!(Settings { nodes: 0, ..settings() }.validate().is_err());
@@ -150,7 +150,7 @@ fn in_memory_run_needs_no_directory() {
 
 #[test]
 fn workloads_run_with_edge_case_settings() {
-    use crate::storage::log::SyncPolicy;
+    use kvsim_core::storage::log::SyncPolicy;
     let folder = tempfile::tempdir().unwrap();
     let all = settings().workloads;
     for (sync, value_bytes, nodes) in [(SyncPolicy::Always, 0, 1), (SyncPolicy::Never, 5, 2)] {

@@ -7,12 +7,13 @@ mod hashing;
 mod keys;
 pub mod random_rings;
 
+use kvsim_core::types::MAX_COPIES;
+
 use super::layout::{MAX_DESCRIBED_NODES, MAX_INTERVAL_TOKENS, MAX_TOKENS, NodeLayout, default_copies, featured};
 use super::{QueryContext, bar_plot, line_plot, table};
 use crate::command::findings::{Figure, Findings, Plot, Scale};
 use crate::command::numbers::{bytes, chance, counted, grouped, percent, significant};
 use crate::command::{CommandError, UsageError, units};
-use crate::types::MAX_COPIES;
 use hashing::{HashScheme, KeyLocator};
 use keys::KeySource;
 use random_rings::{INTERVAL, RandomRings, loads, quantile, sorted, spread};

@@ -1,19 +1,20 @@
 //! `compare`: latency, staleness and fault tolerance for every N, R and W. With [`ChoiceLimits`] it chooses one.
 
+use kvsim_core::error::first_names;
+use kvsim_core::protocol::operation::RETRY_EVERY;
+use kvsim_core::types::MAX_COPIES;
+use kvsim_sim::api::Fault;
+use kvsim_sim::cluster::{Cluster, ClusterConfig};
+
 use super::layout::default_copies;
 use super::limits::ChoiceLimits;
 use super::staleness::{
     MAX_REPLICAS, Prediction, QuorumTimes, Quorums, ReadStrategy, StalenessModel, milliseconds_bar, percentiles,
 };
 use super::{QueryContext, bar_plot, line_plot, table};
-use crate::api::Fault;
-use crate::api::error::first_names;
-use crate::cluster::{Cluster, ClusterConfig};
 use crate::command::CommandError;
 use crate::command::findings::{Figure, Findings, Plot, Scale};
 use crate::command::numbers::{chance, counted, duration_literal, significant};
-use crate::protocol::operation::RETRY_EVERY;
-use crate::types::MAX_COPIES;
 
 pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
     let query = context.query;

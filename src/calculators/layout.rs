@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use kvsim_core::ring::Member;
+use kvsim_core::types::{MAX_NODES, MAX_VNODES, NodeId, TokenRange};
+use kvsim_sim::cluster::Cluster;
+
 use super::QueryContext;
-use crate::cluster::Cluster;
 use crate::command::UsageError;
 use crate::command::numbers::grouped;
-use crate::ring::Member;
-use crate::types::{MAX_NODES, MAX_VNODES, NodeId, TokenRange};
 
 /// Nodes with their labels and weights. A node's number is its position.
 #[derive(Clone)]

@@ -6,17 +6,18 @@
 
 use std::collections::BTreeMap;
 
+use kvsim_core::ring::{Member, Ring};
+use kvsim_core::types::{MAX_COPIES, MAX_VNODES, NodeId, Token, TokenRange, check_label};
+use kvsim_sim::api::Error;
+use kvsim_sim::api::movement::transfers;
+use kvsim_sim::cluster::Cluster;
+
 use super::balance::random_rings::{INTERVAL, quantile, sorted};
 use super::layout::{MAX_INTERVAL_TOKENS, NodeLayout, default_copies, featured};
 use super::{QueryContext, bar_plot, table};
-use crate::api::Error;
-use crate::api::movement::transfers;
-use crate::cluster::Cluster;
 use crate::command::findings::{Figure, Findings};
 use crate::command::numbers::{bytes, counted, grouped, significant};
 use crate::command::{CommandError, Query, UsageError, escape, grammar, units};
-use crate::ring::{Member, Ring};
-use crate::types::{MAX_COPIES, MAX_VNODES, NodeId, Token, TokenRange, check_label};
 
 pub fn answer(context: &QueryContext<'_>, cluster: &Cluster) -> Result<Findings, CommandError> {
     let change = PlannedChange::read(context, cluster)?;

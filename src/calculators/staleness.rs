@@ -7,19 +7,19 @@
 
 use std::sync::{Mutex, PoisonError};
 
+use kvsim_core::protocol::operation::WIDEN_AFTER;
+use kvsim_core::types::Duration;
+use kvsim_core::types::rng::{Rng, RngStreams};
+use kvsim_sim::api::latency::Latency;
+use kvsim_sim::cluster::Cluster;
+use kvsim_sim::cluster::delays::Delays;
 use serde_json::Value;
 
 use super::distribution::{Distribution, TimeCounter};
 use super::{Pool, QueryContext};
-use crate::api::latency::Latency;
-use crate::cluster::Cluster;
-use crate::cluster::delays::Delays;
 use crate::command::findings::Figure;
 use crate::command::numbers::{chance, counted, grouped, significant};
 use crate::command::{CommandError, Query, UsageError, latency, units};
-use crate::protocol::operation::WIDEN_AFTER;
-use crate::types::Duration;
-use crate::types::rng::{Rng, RngStreams};
 
 /// The number of replicas, and how many of them answer a read and a write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -1,10 +1,10 @@
 //! Ways for tests to ask, and to read the answers.
 
+use kvsim_sim::api::RequestOptions;
+use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
 use serde_json::Value;
 
 use super::{QueryContext, answer};
-use crate::api::RequestOptions;
-use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::findings::{FigureTable, Findings};
 use crate::command::grammar::SessionCommand;
 use crate::command::{Command, CommandError, Query, parse, split};

@@ -5,8 +5,9 @@ use std::process::{self, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use kvsim_sim::api::{Diagnostic, ErrorCode};
+
 use super::{Cli, CliCommand, command, help};
-use crate::api::{Diagnostic, ErrorCode};
 use crate::benchmark;
 use crate::command::render::json;
 use crate::command::{CommandError, escape};

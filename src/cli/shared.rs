@@ -7,16 +7,16 @@ use std::path::PathBuf;
 
 use clap::builder::{PathBufValueParser, PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueHint};
+use kvsim_core::storage::log::SyncPolicy;
+use kvsim_core::types::{Duration, Level, Levels, MAX_VALUE_CAP};
+use kvsim_sim::cluster::ClusterConfig;
 
 use crate::benchmark;
-use crate::cluster::ClusterConfig;
 use crate::command::cluster_flags::{ClusterFlags, SHARED};
 use crate::command::{grammar, paths, settings, units};
 use crate::engine::{EngineKind, EngineSettings};
 use crate::server::node;
 use crate::shell::{LineSource, OutputFormat, SessionOptions};
-use crate::storage::log::SyncPolicy;
-use crate::types::{Duration, Level, Levels, MAX_VALUE_CAP};
 
 /// All shared flags, as the prompt and scripts take them. Those of the other subcommands are parts of these.
 #[derive(Args, Clone, Debug, Default)]

@@ -2,9 +2,10 @@
 //!
 //! A backend only says that it lacks something. The words for the user come from the command's row of the table.
 
+use kvsim_sim::api::Error;
+
 use super::CommandError;
 use super::grammar::{Need, Spec, USE_SIMULATOR};
-use crate::api::Error;
 
 /// A kind of real cluster. The simulated one offers every command.
 #[derive(Clone, Copy, Debug)]

@@ -19,14 +19,15 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, ErrorKind, Read, Write};
 use std::path::Path;
 
+use kvsim_core::types::{Duration, Key, Value};
+use kvsim_sim::api::summary::down_note;
+use kvsim_sim::api::{Backend, Error, KeyAction, KeyRequest, ReadReport, RequestOptions, Scanned, WriteReport};
+
 use self::window::{FailedPut, PutWindow};
 use super::error::{CommandError, lines_are};
 use super::numbers::{counted, duration_literal};
 use super::response::{DumpSize, LoadProgress, Milestone, ProgressFn, Response};
 use super::{escape, files, paths, units};
-use crate::api::summary::down_note;
-use crate::api::{Backend, Error, KeyAction, KeyRequest, ReadReport, RequestOptions, Scanned, WriteReport};
-use crate::types::{Duration, Key, Value};
 
 /// The first line of a file in which a carriage return or a byte order mark is data.
 const EXACT: &[u8] = b"# kvsim: every byte counts\n";

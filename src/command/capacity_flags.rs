@@ -3,11 +3,12 @@
 
 use std::fmt;
 
+use kvsim_core::types::Duration;
+use kvsim_sim::api::ResendOptions;
+use kvsim_sim::cluster::{Capacity, ClusterConfig, ServiceTime};
+
 use super::numbers::duration_literal;
 use super::units;
-use crate::api::ResendOptions;
-use crate::cluster::{Capacity, ClusterConfig, ServiceTime};
-use crate::types::Duration;
 
 /// The values that were given.
 #[derive(clap::Args, Clone, Copy, PartialEq, Debug, Default)]

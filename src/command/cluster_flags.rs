@@ -3,12 +3,12 @@
 //! A flag that some subcommand takes without the others is a group of its own.
 
 use clap::{Args, value_parser};
+use kvsim_core::types::{MAX_COPIES, MAX_NODES};
+use kvsim_sim::api::latency::Latency;
+use kvsim_sim::cluster::ClusterConfig;
 
 use super::capacity_flags::CapacityFlags;
 use super::{CommandError, UsageError, latency, settings};
-use crate::api::latency::Latency;
-use crate::cluster::ClusterConfig;
-use crate::types::{MAX_COPIES, MAX_NODES};
 
 /// The settings of a simulated cluster that were given.
 #[derive(Args, Clone, PartialEq, Debug, Default)]

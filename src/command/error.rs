@@ -2,11 +2,12 @@
 
 use std::io;
 
+use kvsim_core::error::first_names;
+use kvsim_core::types::{Diagnostic, ErrorCode, error_with_diagnostic};
+use kvsim_sim::api::Error;
+
 use super::numbers::counted;
 use super::suggest;
-use crate::api::Error;
-use crate::api::error::first_names;
-use crate::types::{Diagnostic, ErrorCode, error_with_diagnostic};
 
 /// E401: a line is not a valid command. Nothing was changed.
 ///
@@ -72,7 +73,7 @@ impl UsageError {
     /// Returns E401 unless `weight` times `vnodes` rounds to a valid number of virtual nodes.
     pub(crate) fn check_weight(weight: f64, vnodes: u16) -> Result<(), UsageError> {
         let tokens = (weight * f64::from(vnodes)).round();
-        let is_valid = (1.0..=f64::from(crate::types::MAX_VNODES)).contains(&tokens);
+        let is_valid = (1.0..=f64::from(kvsim_core::types::MAX_VNODES)).contains(&tokens);
         if is_valid { Ok(()) } else { Err(UsageError::BadWeight { weight, tokens, vnodes }) }
     }
 
@@ -187,7 +188,7 @@ impl UsageError {
             }
             Self::BadWeight { weight, tokens, vnodes } => {
                 error(format!("weight {weight} times {vnodes} is {tokens} virtual nodes"))
-                    .hint(format!("choose a weight that gives 1 to {}", crate::types::MAX_VNODES))
+                    .hint(format!("choose a weight that gives 1 to {}", kvsim_core::types::MAX_VNODES))
             }
         }
     }

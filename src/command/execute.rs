@@ -1,16 +1,17 @@
 //! Executes commands on a [`Backend`]. The results are data; nothing is printed here.
 
+use kvsim_core::types::{Duration, Key, KeyChange, Level, Levels, LimitError, Time, Value};
+use kvsim_sim::api::backend::unsupported;
+use kvsim_sim::api::{
+    AdminCommand, Backend, ChangeUnderWay, Error, Explanation, Fault, Inspection, KeyAction, KeyRequest, MetricsView,
+    OpReport, RealTime, RequestOptions, RequestSender, Scanned, Setting, SettingName, StoppedRequest,
+};
+
 use super::bulk::{get, put};
 use super::grammar::{BulkCommand, DataCommand, FaultCommand, InspectCommand, OperatorCommand, TimeCommand};
 use super::numbers::{clock, counted};
 use super::response::{KeyResult, Milestone, ProgressFn, PutResponse, StoreResponse};
 use super::{Command, CommandError, Response, UsageError, bulk, latency, transaction};
-use crate::api::backend::unsupported;
-use crate::api::{
-    AdminCommand, Backend, ChangeUnderWay, Error, Explanation, Fault, Inspection, KeyAction, KeyRequest, MetricsView,
-    OpReport, RealTime, RequestOptions, RequestSender, Scanned, Setting, SettingName, StoppedRequest,
-};
-use crate::types::{Duration, Key, KeyChange, Level, Levels, LimitError, Time, Value};
 
 /// The events between two reports of an `advance`. They take some hundredths of a second, so a short one shows no bar.
 const EVENTS_PER_REPORT: u64 = 50_000;

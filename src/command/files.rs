@@ -12,11 +12,11 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Component, Path, PathBuf};
 
+use kvsim_core::storage::directory::{FORMAT, LOCK};
 use tempfile::NamedTempFile;
 
 use super::paths::is_stream;
 use super::{CommandError, ParsedCommand, escape};
-use crate::storage::directory::{FORMAT, LOCK};
 
 /// The files that the commands of one source may use.
 #[derive(Clone, Debug, Default)]

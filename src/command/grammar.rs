@@ -18,11 +18,12 @@ pub use command::{
 pub use query::Query;
 pub use table::SPECS;
 
+use kvsim_core::types::{Duration, Level, Version, named_enum};
+use kvsim_sim::api::{HealScope, KillStage, SettingName, Ycsb};
+use kvsim_sim::cluster::EventKind;
+
 use super::topics::{self, TOPICS, Topic};
 use super::{UsageError, paths, suggest, units};
-use crate::api::{HealScope, KillStage, SettingName, Ycsb};
-use crate::cluster::EventKind;
-use crate::types::{Duration, Level, Version, named_enum};
 
 /// The specification of one command: its syntax, its help, and how to build it.
 #[derive(Clone, Copy, Debug)]

@@ -1,8 +1,9 @@
 //! Parses a latency distribution as users type it, and reads the file that it may name.
 
+use kvsim_sim::api::latency::Latency;
+
 use super::paths::FILE_PREFIX;
 use super::{CommandError, UsageError, escape, files, paths};
-use crate::api::latency::Latency;
 
 /// Parses `const:1`, `file:PATH` and so on.
 ///

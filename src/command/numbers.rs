@@ -1,6 +1,6 @@
 //! Formats numbers for people. The same number gives the same text on any machine.
 
-use crate::types::{Duration, Time};
+use kvsim_core::types::{Duration, Time};
 
 /// Formats a number with commas: `2,154`.
 pub fn grouped(number: u64) -> String {

@@ -31,8 +31,9 @@ pub use tips::tip;
 pub use verdict::{ProofDiagram, operation_label};
 pub use writer::{TextStyle, TextWriter, with_prefix};
 
+use kvsim_core::types::Duration;
+
 use super::numbers::timespan;
-use crate::types::Duration;
 
 /// The clock that measured the durations in a response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

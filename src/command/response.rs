@@ -1,16 +1,16 @@
 //! The responses of commands, as data. [`render`](super::render) turns them into text or JSON.
 
-use serde::Serialize;
-
-use super::grammar::HelpSubject;
-use crate::api::{
+use kvsim_core::types::{Duration, Key, Levels, Time, Value};
+use kvsim_sim::api::{
     AdminResult, CacheReport, ChangeUnderWay, CheckReport, ClientsOptions, ClientsReport, Error, EventReport,
     Explanation, FailoverReport, FaultReport, HealReport, InFlightReport, LeaderReport, LogReport, MembersReport,
     MetricsReport, NodeCounters, OperationKind, Placement, PowerLossReport, ReadReport, ReplicaCopy, RingPlan,
     RingReport, ServersReport, Setting, SettingChange, StatsReport, StatusReport, WriteReport, fields,
 };
-use crate::history::Verdict;
-use crate::types::{Duration, Key, Levels, Time, Value};
+use kvsim_sim::history::Verdict;
+use serde::Serialize;
+
+use super::grammar::HelpSubject;
 
 /// The response of one command. Each variant names the command; `now` is always virtual time.
 /// With `verbose`, the text has hashes, versions and epochs too.

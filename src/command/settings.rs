@@ -1,11 +1,12 @@
 //! The values of the settings that both `config` and the program's flags take, as they are typed.
 
+use kvsim_core::storage::log::SyncPolicy;
+use kvsim_core::types::{Duration, MAX_VNODES};
+use kvsim_sim::api::{Setting, SettingName};
+
 use super::capacity_flags::{self, OrOff};
 use super::numbers::duration_literal;
 use super::units;
-use crate::api::{Setting, SettingName};
-use crate::storage::log::SyncPolicy;
-use crate::types::{Duration, MAX_VNODES};
 
 /// Parses the value of a setting. An error says what was expected.
 pub fn parse(name: SettingName, text: &str) -> Result<Setting, String> {

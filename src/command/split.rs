@@ -58,7 +58,7 @@ pub struct Statement {
 pub const MAX_WORDS: usize = 65_536;
 
 /// The longest line, in bytes: the largest value with each byte written `\xHH`, and room for its command.
-pub const MAX_LINE: usize = 4 * crate::types::MAX_VALUE_CAP + (64 << 10);
+pub const MAX_LINE: usize = 4 * kvsim_core::types::MAX_VALUE_CAP + (64 << 10);
 
 /// Returns the statements of `line`.
 ///

@@ -9,16 +9,17 @@
 //! After an indeterminate commit, `commit NAME` sends the same conditions and writes again. A new transaction would not be
 //! safe: it may read the writes of the first, and with other clients about no read can show whether that has committed.
 
+use kvsim_core::types::{Key, KeyChange, KeyWrite, Transaction, TransactionDraft, Value};
+use kvsim_sim::api::backend::unsupported;
+use kvsim_sim::api::{
+    Backend, Diagnostic, Error, ErrorCode, FailedStep, KeyAction, KeyRequest, OpReport, OpenTransaction,
+    OpenTransactions, OperationKind, RequestOptions, RequestSender, Spoils, StorageError, TransactionReport,
+};
+
 use super::availability::WITHOUT_TRANSACTIONS;
 use super::grammar::{BulkCommand, DataCommand, OperatorCommand, TimeCommand, TransactionCommand};
 use super::response::{KeyAccess, TransactionResponse};
 use super::{Command, CommandError, Response, UsageError, escape};
-use crate::api::backend::unsupported;
-use crate::api::{
-    Backend, Diagnostic, Error, ErrorCode, FailedStep, KeyAction, KeyRequest, OpReport, OpenTransaction,
-    OpenTransactions, OperationKind, RequestOptions, RequestSender, Spoils, StorageError, TransactionReport,
-};
-use crate::types::{Key, KeyChange, KeyWrite, Transaction, TransactionDraft, Value};
 
 /// Executes `begin`, `switch`, `commit` or `abort`.
 pub(super) fn control(backend: &mut impl Backend, command: TransactionCommand) -> Result<Response, CommandError> {

@@ -3,7 +3,7 @@
 //! Durations and sizes are exact: there is no floating point and no overflow.
 //! Each parser returns `None` for invalid input.
 
-use crate::types::{Duration, Time};
+use kvsim_core::types::{Duration, Time};
 
 /// The longest duration that can be typed: a hundred years. The sum of a few of them does not overflow.
 pub const MAX_DURATION: Duration = Duration::from_secs(100 * 365 * 86_400);

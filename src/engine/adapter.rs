@@ -18,12 +18,13 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 
-use crate::api::{
+use kvsim_core::types::clock::time::MonotonicClock;
+use kvsim_core::types::{Duration, Key, Level, Levels, Value, Version};
+use kvsim_sim::api::{
     Diagnostic, Error, ErrorCode, KeyAction, NodeState, OpReport, ReadReport, Role, Scanned, WriteReport,
 };
+
 use crate::engine::live::LiveClient;
-use crate::types::clock::time::MonotonicClock;
-use crate::types::{Duration, Key, Level, Levels, Value, Version};
 
 /// One kind of store.
 pub trait Engine: Sync {

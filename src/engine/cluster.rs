@@ -12,6 +12,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
+use kvsim_core::ring::{Member, Ring};
+use kvsim_core::types::clock::time::MonotonicClock;
+use kvsim_core::types::{Duration, Key, Level, Levels, MAX_COPIES, NodeId, check_label};
+use kvsim_sim::api::workload::{KEY_PREFIX, Workload};
+use kvsim_sim::api::{
+    Backend, ClientsOptions, ClientsReport, ClusterSettings, Error, ErrorCode, FailoverReport, KeyAction, KeyRequest,
+    Load, NodeState, OpReport, OpenTransactions, Role, ServerChangeReport, ServerReport,
+};
+use kvsim_sim::history::{HistoryRecorder, Ownership, RecordedHistory};
+
 use super::adapter::{
     Access, Client, Endpoint, Engine, MAX_WAIT, NodeView, Placement, Request, Retry, Site, error, locked, unsupported,
 };
@@ -21,15 +31,6 @@ use super::read_back::{self, ReadBack};
 use super::room::{Demand, Permit, Room};
 use super::workload::{self, BackgroundClients, ClientsPlan, SharedHistory};
 use super::{EngineKind, EngineUrl, kvsim};
-use crate::api::workload::{KEY_PREFIX, Workload};
-use crate::api::{
-    Backend, ClientsOptions, ClientsReport, ClusterSettings, Error, ErrorCode, FailoverReport, KeyAction, KeyRequest,
-    Load, NodeState, OpReport, OpenTransactions, Role, ServerChangeReport, ServerReport,
-};
-use crate::history::{HistoryRecorder, Ownership, RecordedHistory};
-use crate::ring::{Member, Ring};
-use crate::types::clock::time::MonotonicClock;
-use crate::types::{Duration, Key, Level, Levels, MAX_COPIES, NodeId, check_label};
 
 /// The settings of a cluster. Where one is `None`, the engine's own default counts.
 #[derive(Clone, Debug, Default)]
@@ -289,7 +290,7 @@ impl EngineCluster {
         self.settle(&mut |_, _| ()).map(drop)
     }
 
-    /// Carries out [`RealTime::wait_for_failover`](crate::api::RealTime::wait_for_failover).
+    /// Carries out [`RealTime::wait_for_failover`](kvsim_sim::api::RealTime::wait_for_failover).
     fn settle(&mut self, progress: &mut dyn FnMut(Duration, Duration)) -> Result<FailoverReport, Error> {
         let clock = MonotonicClock::start();
         let retry = self.retry.clone();
@@ -461,7 +462,7 @@ impl EngineCluster {
     /// Checks that the `needed` nodes are up and no link is cut. Returns the places of the keys before the change.
     fn prepare_change(&mut self, needed: &[Site]) -> Result<Placement, Error> {
         let local = self.local()?;
-        if let Some(fault) = local.faults.iter().find(|fault| !matches!(fault, crate::api::Fault::Latency(_))) {
+        if let Some(fault) = local.faults.iter().find(|fault| !matches!(fault, kvsim_sim::api::Fault::Latency(_))) {
             return Err(error(ErrorCode::NodeState, format!("a fault is on: {fault}"), "heal it first"));
         }
         if let Some(site) = needed.iter().find(|site| local.state(&site.name) == NodeState::Down) {

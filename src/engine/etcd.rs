@@ -23,12 +23,13 @@ use serde_json::Value as Json;
 use self::call::{Bytes, Call, Compare, Delete, Id, Number, Put, Range, Write};
 use self::gateway::{Gateway, member_id};
 pub use self::room::FOOTPRINT;
+use kvsim_core::types::{Duration, Entry, Found, KeyChange, Level, Levels, Time, Version};
+use kvsim_sim::api::{Error, ErrorCode, KeyAction, OpReport, Role, Scanned};
+
 use super::adapter::{
     ADMIN_TIMEOUT, Access, Answer, BatchResults, Client, Endpoint, Engine, Launch, NodeView, PreferredNode, Request,
     Retry, Site, error, no_transactions, one_group, unproven, unsupported,
 };
-use crate::api::{Error, ErrorCode, KeyAction, OpReport, Role, Scanned};
-use crate::types::{Duration, Entry, Found, KeyChange, Level, Levels, Time, Version};
 
 pub struct Etcd;
 

@@ -4,15 +4,15 @@ use std::process::Command;
 use std::sync::Arc;
 use std::{env, io};
 
+use kvsim_core::types::{Duration, Key, Level, Levels};
+use kvsim_sim::api::{ClusterSettings, Error, MemberState, NodeState, OpReport, RequestOptions, Role, Scanned};
 use serde::de::DeserializeOwned;
 
 use super::adapter::{
     Access, Client, Endpoint, Engine, Launch, MAX_WAIT, NodeView, Request, Retry, Site, one_group, refused,
 };
-use crate::api::{ClusterSettings, Error, MemberState, NodeState, OpReport, RequestOptions, Role, Scanned};
 use crate::engine::live::messages::{MembersPage, StatusPage};
 use crate::engine::live::{ClientSettings, LiveClient, NodeAddr, NodeRequest, RoutingTable, sender_name};
-use crate::types::{Duration, Key, Level, Levels};
 
 pub struct Kvsim;
 

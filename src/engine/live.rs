@@ -8,7 +8,7 @@
 //! newer version, and hide another client's write in between.
 //!
 //! Any node can report the ring's members, and the client computes the tokens with the nodes' own
-//! [`Ring`](crate::ring::Ring). It fetches the ring again every second while commands come, and at once when an answer
+//! [`Ring`](kvsim_core::ring::Ring). It fetches the ring again every second while commands come, and at once when an answer
 //! does not fit it. So it finds nodes that join later. With `--static` the peers are the whole ring, with one copy of
 //! each key, and only a key's owner is asked.
 //!
@@ -45,8 +45,8 @@ pub use self::http::{NodeRequest, NodeResponse, peer_agent, peer_config, sender_
 pub use self::identity::{Identity, is_node_address};
 use self::messages::{RingPage, StatusPage};
 pub use self::routing_table::RoutingTable;
-use crate::api::Error;
-use crate::types::{Duration, Time};
+use kvsim_core::types::{Duration, Time};
+use kvsim_sim::api::Error;
 
 /// A node that can be asked.
 #[derive(Clone, PartialEq, Eq, Debug)]

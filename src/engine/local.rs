@@ -6,15 +6,16 @@ use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::process::Command;
 use std::{fs, iter};
 
+use kvsim_core::types::Time;
+use kvsim_core::types::clock::boot_id;
+use kvsim_core::types::rng::Rng;
+use kvsim_sim::api::{
+    Error, ErrorCode, Fault, FaultInjection, FaultReport, HealReport, HealScope, NodeState, PowerLossReport,
+};
+
 use super::adapter::{Engine, Launch, Port, Site, error, unsupported};
 use super::process::{Processes, Signal, last_words};
 use super::proxy::Network;
-use crate::api::{
-    Error, ErrorCode, Fault, FaultInjection, FaultReport, HealReport, HealScope, NodeState, PowerLossReport,
-};
-use crate::types::Time;
-use crate::types::clock::boot_id;
-use crate::types::rng::Rng;
 
 pub struct LocalCluster {
     engine: &'static dyn Engine,

@@ -12,6 +12,8 @@ use std::net::Ipv4Addr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use kvsim_core::types::rng::Rng;
+use kvsim_sim::api::latency::Latency;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -21,8 +23,6 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::adapter::Port;
-use crate::api::latency::Latency;
-use crate::types::rng::Rng;
 
 /// The proxies of a cluster. They run on a thread of their own.
 pub struct Network {

@@ -3,10 +3,11 @@
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::thread;
 
+use kvsim_core::types::{Key, Level};
+use kvsim_sim::api::{Error, ErrorCode, KeyAction};
+
 use super::adapter::{Client, Request, Retry};
 use super::workload::SharedHistory;
-use crate::api::{Error, ErrorCode, KeyAction};
-use crate::types::{Key, Level};
 
 /// The keys to read, which several clients take in turn.
 pub struct ReadBack<'a> {

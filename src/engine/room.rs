@@ -17,9 +17,10 @@ use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
+use kvsim_core::types::Duration;
+use kvsim_sim::api::{ClientsOptions, Diagnostic, Error, ErrorCode, Ycsb};
+
 use super::adapter::{Access, Endpoint, Request, error, full, locked};
-use crate::api::{ClientsOptions, Diagnostic, Error, ErrorCode, Ycsb};
-use crate::types::Duration;
 
 /// The way in which a kind of store uses up its room.
 pub struct Footprint {

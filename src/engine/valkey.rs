@@ -18,12 +18,13 @@ use xxhash_rust::xxh3::xxh3_128;
 use self::client::ValkeyClient;
 use self::connection::{Connection, field};
 pub use self::room::FOOTPRINT;
+use kvsim_core::types::{Level, Levels};
+use kvsim_sim::api::{Error, ErrorCode};
+
 use self::slots::{SLOTS, SlotMap};
 use super::adapter::{
     ADMIN_TIMEOUT, Access, Client, Engine, Launch, Request, Retry, Site, error, locked, refused, unsupported,
 };
-use crate::api::{Error, ErrorCode};
-use crate::types::{Level, Levels};
 
 /// One of the two servers. They differ only in their packages, and in whether kvsim can move their slots.
 pub struct Valkey {

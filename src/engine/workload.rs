@@ -4,14 +4,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::thread::{self, JoinHandle};
 
+use kvsim_core::types::clock::time::MonotonicClock;
+use kvsim_core::types::rng::Rng;
+use kvsim_core::types::{Duration, Key, Levels, Time, Value, escape};
+use kvsim_sim::api::workload::{FaultLog, Workload, WorkloadRequest};
+use kvsim_sim::api::{ClientsOptions, ClientsReport, Diagnostic, Error, ErrorCode, KeyAction, Load, OpReport};
+use kvsim_sim::history::{HistoryRecorder, Ticket};
+
 use super::adapter::{Access, Client, Request, Retry, error, locked};
 use super::room::Permit;
-use crate::api::workload::{FaultLog, Workload, WorkloadRequest};
-use crate::api::{ClientsOptions, ClientsReport, Diagnostic, Error, ErrorCode, KeyAction, Load, OpReport};
-use crate::history::{HistoryRecorder, Ticket};
-use crate::types::clock::time::MonotonicClock;
-use crate::types::rng::Rng;
-use crate::types::{Duration, Key, Levels, Time, Value, escape};
 
 /// A history that several threads add to, and the clock of its times.
 pub struct SharedHistory {

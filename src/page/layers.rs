@@ -14,16 +14,16 @@
 use std::collections::BTreeMap;
 use std::mem;
 
+use kvsim_core::ring::Member;
+use kvsim_core::types::{Key, MAX_VNODES, escape};
+use kvsim_sim::api::recording::{KeySample, Label, RecordedEvent, Recording, RingMember, ShortKey};
+use kvsim_sim::api::summary::copies_by_node;
+use kvsim_sim::cluster::Cluster;
 use serde::Serialize;
 
 use super::svg::ring::dial::{Arcs, Dial};
 use super::svg::ring::movement::{self, Panel};
 use super::svg::ring::walk::{self, Walk};
-use crate::api::recording::{KeySample, Label, RecordedEvent, Recording, RingMember, ShortKey};
-use crate::api::summary::copies_by_node;
-use crate::cluster::Cluster;
-use crate::ring::Member;
-use crate::types::{Key, MAX_VNODES, escape};
 
 /// One drawing.
 #[derive(Debug, Serialize)]

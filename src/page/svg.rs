@@ -5,10 +5,11 @@ mod plots;
 pub(super) mod ring;
 mod timeline;
 
-use crate::api::{Error, ErrorCode, Explanation, MessageEnd, OpReport, TracedMessage};
+use kvsim_core::types::{Time, escape};
+use kvsim_sim::api::{Error, ErrorCode, Explanation, MessageEnd, OpReport, TracedMessage};
+
 use crate::command::numbers::timespan;
 use crate::command::render::{is_same_loss, participants};
-use crate::types::{Time, escape};
 pub use history::violation;
 pub use plots::{findings, plot};
 pub use ring::file::{last_movement, ring};

@@ -63,6 +63,8 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::http::{HeaderName, HeaderValue};
+use kvsim_core::protocol::wire::MAX_CONTENT_BYTES;
+use kvsim_core::types::DEFAULT_MAX_VALUE;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
@@ -71,8 +73,6 @@ use self::counters::HttpCounters;
 use super::limits::{ByteBudget, descriptors_for_connections};
 use super::service::Service;
 use crate::engine::live::Identity;
-use crate::protocol::wire::MAX_CONTENT_BYTES;
-use crate::types::DEFAULT_MAX_VALUE;
 
 /// The limits on what clients may take of the server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -1,12 +1,12 @@
 //! `kvsim node`: one node of a cluster as a process of its own.
 //!
-//! It is the [`Node`](crate::node::Node) of the simulation, driven by the machine's clock, on real files. An
+//! It is the [`Node`](kvsim_core::node::Node) of the simulation, driven by the machine's clock, on real files. An
 //! acknowledged write survives `kill -9` under every sync policy. On a graceful stop the node informs the others,
 //! finishes its operations and syncs its log.
 //!
 //! One thread, the event loop, does all of the node's work, with one commit for everything that has arrived. Clients
 //! and other nodes reach it over HTTP. Its own messages go out over one persistent connection to each peer. They are
-//! frames of [`wire`](crate::protocol::wire), and may be lost.
+//! frames of [`wire`](kvsim_core::protocol::wire), and may be lost.
 //!
 //! # Caveats
 //! - Loopback only, without encryption or users: every program on this machine can use the cluster.
@@ -33,13 +33,14 @@ use std::{io, thread};
 use tokio::runtime::{Builder, Runtime};
 
 pub use self::error::NodeError;
+use kvsim_core::types::check_label;
+use kvsim_sim::api::ClusterSettings;
+
 use self::event_loop::{NodeExit, NodeLoop};
 use self::handle::NodeHandle;
 use super::Termination;
 use super::http::{HttpLimits, HttpServer};
-use crate::api::ClusterSettings;
 use crate::engine::live::is_node_address;
-use crate::types::check_label;
 
 /// The flags of `kvsim node` itself.
 #[derive(clap::Args, Clone, Debug)]

@@ -4,12 +4,13 @@ use std::io::ErrorKind;
 use std::net::TcpStream;
 use std::sync::Arc;
 
-use crate::api::recording::Recording;
-use crate::api::{AdminCommand, Diagnostic, Error, ErrorCode, KeyRequest, OpReport};
+use kvsim_sim::api::recording::Recording;
+use kvsim_sim::api::{AdminCommand, Diagnostic, Error, ErrorCode, KeyRequest, OpReport};
+
 use crate::engine::live::Identity;
 use crate::engine::live::messages::{MembersPage, RingPage, RpcResponse, StatusPage};
-pub use crate::storage::store::KeyListing;
-use crate::types::{Duration, Key};
+pub use kvsim_core::storage::store::KeyListing;
+use kvsim_core::types::{Duration, Key};
 
 /// The requests of clients, operators and other nodes. A service is cheap to clone, may be called from any task, and answers each
 /// call by its deadline. It begins no write and no change once the `client` has closed its connection.

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use kvsim_sim::cluster::{Cluster, ClusterConfig};
+
 use super::{CtrlC, OutputFormat, Printer, check_range, demo};
 use crate::benchmark::{self, BenchError};
-use crate::cluster::{Cluster, ClusterConfig};
 use crate::command::render::TextStyle;
 use crate::command::{CommandError, Response};
 

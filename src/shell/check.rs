@@ -5,13 +5,14 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
+use kvsim_core::types::Duration;
+use kvsim_core::types::clock::time::MonotonicClock;
+use kvsim_sim::history::{self, RecordedHistory, Verdict};
+
 use super::save::SaveTarget;
 use super::spinner::ReleaseNote;
 use super::{OutputFormat, Printer, SessionStatus, ShellError};
 use crate::command::{CommandError, Milestone, Response, escape, files};
-use crate::history::{self, RecordedHistory, Verdict};
-use crate::types::Duration;
-use crate::types::clock::time::MonotonicClock;
 
 /// Prints the verdict on the history in a file.
 ///

@@ -4,11 +4,12 @@
 
 use std::collections::BTreeSet;
 
-use crate::api::{DiskFault, HealScope, KillStage, SettingName, Ycsb};
-use crate::cluster::EventKind;
+use kvsim_core::types::{Key, Level};
+use kvsim_sim::api::{DiskFault, HealScope, KillStage, SettingName, Ycsb};
+use kvsim_sim::cluster::EventKind;
+
 use crate::command::escape;
 use crate::command::grammar::{self, ArgKind, SPECS, Spec};
-use crate::types::{Key, Level};
 
 /// The number of keys that are remembered.
 const RECENT_KEYS: usize = 200;

@@ -16,9 +16,10 @@ pub use self::chapters::{
     Chapter, ChapterStep, Exercise, first_on_cluster, hides_answers, is_lesson, lessons, read, tour, verdict,
 };
 pub use self::goal::{Baseline, ExerciseGoal};
+use kvsim_sim::api::Error;
+
 use super::check_range;
 use super::script::{file_name, unreadable};
-use crate::api::Error;
 use crate::command::{CommandError, FileAccess, Response, files};
 
 /// The user's choice after a chapter of the demo.

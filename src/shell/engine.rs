@@ -9,15 +9,16 @@ mod reports;
 use std::collections::BTreeSet;
 
 pub(super) use self::reports::{comparison, opening, removed_keys};
+use kvsim_core::error::unchanged;
+use kvsim_core::types::Duration;
+use kvsim_sim::api::{Backend, ClientsOptions, ClientsReport, Error, ErrorCode, Load, RealTime};
+
 use super::{Printer, check_range, verdict};
-use crate::api::error::unchanged;
-use crate::api::{Backend, ClientsOptions, ClientsReport, Error, ErrorCode, Load, RealTime};
 use crate::command::error::lines_are;
 use crate::command::grammar::{BulkCommand, SessionCommand, Spec, TimeCommand};
 use crate::command::numbers::counted;
 use crate::command::{self, Command, CommandError, Effect, Milestone, Response};
 use crate::engine::{EngineCluster, EngineKind, PutMode};
-use crate::types::Duration;
 
 /// Executes a command.
 pub(super) fn execute(

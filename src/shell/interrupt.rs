@@ -1,6 +1,6 @@
 //! Ctrl-C while a command runs, or while a script waits for its next line.
 //!
-//! The signal sets a flag. The [`Cluster`](crate::cluster::Cluster) checks it between events, and the client of live
+//! The signal sets a flag. The [`Cluster`](kvsim_sim::cluster::Cluster) checks it between events, and the client of live
 //! nodes while it waits. At the prompt itself no signal comes: the line editor reads Ctrl-C as a key.
 //!
 //! Work without events checks it too: a listing between shards, a replay between records, and `check` between logs. The

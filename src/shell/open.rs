@@ -2,22 +2,23 @@
 
 use std::path::Path;
 
+use kvsim_core::error::first_names;
+use kvsim_core::storage::StorageError;
+use kvsim_core::storage::directory::LockedDir;
+use kvsim_core::types::clock::boot_id;
+use kvsim_core::types::{Level, Levels};
+use kvsim_sim::api::{Error, OpenReport};
+use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
+
 use super::save::SaveTarget;
 use super::session::{Session, Subject};
 use super::simulated::SimSession;
 use super::spinner::{ReleaseNote, Spinner};
 use super::sync_timer::SyncTimer;
 use super::{Printer, SessionOptions, ShellError};
-use crate::api::error::first_names;
-use crate::api::{Error, OpenReport};
-use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::cluster_flags::DEFAULT_NODES;
 use crate::command::escape;
 use crate::command::numbers::{counted, plural};
-use crate::storage::StorageError;
-use crate::storage::directory::LockedDir;
-use crate::types::clock::boot_id;
-use crate::types::{Level, Levels};
 
 /// Opens the session. A new cluster gets the nodes `node1` and so on; a recovered one keeps its own.
 pub fn session(options: &SessionOptions, mut output: Printer) -> Result<Session, ShellError> {

@@ -6,6 +6,8 @@ use std::io::{self, IsTerminal, Write};
 use anstream::{AutoStream, ColorChoice};
 use console::Term;
 use indicatif::{ProgressBar, ProgressStyle};
+use kvsim_core::types::Duration;
+use kvsim_core::types::clock::time::MonotonicClock;
 
 use super::interrupt::CtrlC;
 use super::spinner::Spinner;
@@ -13,8 +15,6 @@ use crate::command::numbers::{bytes, grouped, seconds};
 use crate::command::render::{TextStyle, TextWriter, json, text, tip, with_prefix};
 use crate::command::response::LoadProgress;
 use crate::command::{CommandError, Milestone, Response, escape};
-use crate::types::Duration;
-use crate::types::clock::time::MonotonicClock;
 
 /// The value of `--format`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -9,13 +9,13 @@
 
 use std::io::{self, IsTerminal};
 
+use kvsim_core::types::clock::time::MonotonicClock;
+use kvsim_core::types::{Duration, ErrorCode};
 use rustyline::error::ReadlineError;
 
 use super::editor::{LineEditor, PROMPT, typed_in};
 use super::session::{Flow, LineOrigin, Session};
 use super::{CtrlC, ShellError};
-use crate::types::clock::time::MonotonicClock;
-use crate::types::{Duration, ErrorCode};
 
 /// The note on a line that the editor cannot decode.
 const NOT_UTF8: &str = r#"the line is not UTF-8 and was not run; write other bytes as in "caf\xe9""#;

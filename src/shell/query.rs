@@ -3,12 +3,13 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
+use kvsim_sim::cluster::ClusterConfig;
+
 use super::save::SaveTarget;
 use super::spinner::ReleaseNote;
 use super::{CtrlC, OutputFormat, Printer, SessionStatus, ShellError, demo, editor};
 use crate::benchmark::{Curve, Settings};
 use crate::calculators;
-use crate::cluster::ClusterConfig;
 use crate::command::capacity_flags::CapacityFlags;
 use crate::command::findings::Findings;
 use crate::command::{CommandError, Query, Response};

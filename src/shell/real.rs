@@ -2,13 +2,14 @@
 
 use std::env;
 
+use kvsim_sim::api::ErrorCode;
+use kvsim_sim::history::Verdict;
+
 use super::save::SaveTarget;
 use super::session::{Flow, Session, Subject};
 use super::{CtrlC, SessionOptions, SessionStatus, ShellError, engine, open, run_script, run_to_the_end};
-use crate::api::ErrorCode;
 use crate::command::Response;
 use crate::engine::{EngineCluster, EngineKind, EngineSettings, EngineUrl};
-use crate::history::Verdict;
 use crate::server::limits::descriptors_for_connections;
 
 /// Runs a session on a cluster that somebody else runs.

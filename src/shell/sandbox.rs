@@ -5,13 +5,14 @@ use std::io;
 use std::path::Path;
 use std::rc::Rc;
 
+use kvsim_sim::cluster::Cluster;
+
 use super::demo::{self, Chapter, LESSON_SEED, read_chapters};
 use super::editor::{LineEditor, next_chapter};
 use super::save::{SaveTarget, SessionExport, not_written};
 use super::script::{Script, file_name};
 use super::session::{Flow, LineContext, LineOrigin, Session};
 use super::{CtrlC, LineSource, OutputFormat, Printer, SessionOptions, SessionStatus, ShellError, open};
-use crate::cluster::Cluster;
 use crate::command::{CommandError, Response};
 use crate::page::svg;
 

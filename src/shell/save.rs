@@ -4,13 +4,14 @@ use std::ffi::OsString;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use kvsim_sim::api::recording::{RecordedEvent, Recording};
+use kvsim_sim::history::{self, HistoryFormat, RecordedHistory, Verdict};
+
 use super::script::file_name;
 use super::{editor, verdict};
-use crate::api::recording::{RecordedEvent, Recording};
 use crate::command::files::{is_data_dir, parent, sync_name, temporary_beside};
 use crate::command::findings::Findings;
 use crate::command::{CommandError, Query, Response, escape};
-use crate::history::{self, HistoryFormat, RecordedHistory, Verdict};
 use crate::page::{self, FindingsPage, PageData, svg};
 
 /// A session in every form in which it can be saved.

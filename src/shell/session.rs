@@ -9,6 +9,12 @@ mod steps;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use kvsim_core::types::clock::time::MonotonicClock;
+use kvsim_core::types::{ErrorCode, Key};
+use kvsim_sim::api::backend::unsupported;
+use kvsim_sim::api::{Backend, Error, OpenTransactions, RealTime};
+use kvsim_sim::history::Verdict;
+
 use self::lesson::OpenLesson;
 use self::roles::Roles;
 use self::series::Series;
@@ -19,8 +25,6 @@ use super::simulated::SimSession;
 use super::spinner::ReleaseNote;
 use super::sync_timer::SyncTimer;
 use super::{CtrlC, OutputFormat, Printer, SessionStatus, ShellError, benchmark, demo, engine};
-use crate::api::backend::unsupported;
-use crate::api::{Backend, Error, OpenTransactions, RealTime};
 use crate::calculators;
 use crate::command::grammar::{
     BulkCommand, DataCommand, HelpSubject, InspectCommand, OperatorCommand, SessionCommand, Spec,
@@ -32,9 +36,6 @@ use crate::command::{
     take_ended,
 };
 use crate::engine::EngineCluster;
-use crate::history::Verdict;
-use crate::types::clock::time::MonotonicClock;
-use crate::types::{ErrorCode, Key};
 
 /// The way to go on after a command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

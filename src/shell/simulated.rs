@@ -5,15 +5,17 @@ mod branch;
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
 
+use kvsim_core::types::{Duration, Key, Level, Levels, Time};
+use kvsim_sim::api::latency::Latency;
+use kvsim_sim::api::recording::{AsText, RecordedEvent, ShortKey};
+use kvsim_sim::api::{AdminResult, Backend, ClientsReport, Error, FailedStep, OpenReport, RequestOptions, Spoils};
+use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
+
 use self::branch::{Branch, EarlierRing};
 use super::demo::ChapterStep;
 use super::save::{SaveTarget, SessionExport};
 use super::undo::{UndoLog, is_refusal};
 use super::{CtrlC, Printer, verdict};
-use crate::api::latency::Latency;
-use crate::api::recording::{AsText, RecordedEvent, ShortKey};
-use crate::api::{AdminResult, Backend, ClientsReport, Error, FailedStep, OpenReport, RequestOptions, Spoils};
-use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::capacity_flags::CapacityFlags;
 use crate::command::findings::Findings;
 use crate::command::grammar::{DataCommand, TimeCommand, TransactionCommand};
@@ -21,7 +23,6 @@ use crate::command::numbers::duration_literal;
 use crate::command::render::{TextStyle, clients_with_plots, text};
 use crate::command::{Command, CommandError, Effect, ParsedCommand, Response, UsageError, escape, paths, take_ended};
 use crate::page::{self, svg};
-use crate::types::{Duration, Key, Level, Levels, Time};
 
 /// An open cluster that is being recorded.
 pub struct SimSession {

@@ -9,13 +9,14 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use kvsim_core::storage::disk::{Disk, DiskFile, is_inside};
+use kvsim_core::storage::lock;
+
 use super::side_thread::SideThread;
-use crate::storage::disk::{Disk, DiskFile, is_inside};
-use crate::storage::lock;
-use crate::types::sync::atomic::{AtomicBool, Ordering};
-use crate::types::sync::{Arc, Mutex};
 
 /// The thread that syncs a disk. It ends when this is dropped.
 pub struct SyncTimer {

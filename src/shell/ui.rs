@@ -4,6 +4,9 @@ use std::sync::mpsc::RecvTimeoutError;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::{io, mem};
 
+use kvsim_core::types::clock::time::MonotonicClock;
+use kvsim_core::types::{Duration, Time};
+
 use super::complete::{self, KnownNames};
 use super::demo::{self, LESSON_SEED, read_chapters};
 use super::session::{Flow, LineContext, LineOrigin, Session};
@@ -12,8 +15,6 @@ use crate::command::files;
 use crate::page::layers::{self, RingSettings};
 use crate::page::{self, Controls, LiveState, PageData};
 use crate::server::http::ui::{Completion, OtherRing, PageInput, PastMoment, UiServer};
-use crate::types::clock::time::MonotonicClock;
-use crate::types::{Duration, Time};
 
 /// Serves the page on `port` of 127.0.0.1 (0 for any free one), and runs its commands until Ctrl-C.
 ///

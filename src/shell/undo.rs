@@ -15,21 +15,21 @@ use std::fs::File;
 use std::io::{self, Read, Seek, Write};
 use std::path::Path;
 
+use kvsim_core::storage::directory::{LockedDir, rewrite};
+use kvsim_core::storage::disk::Disk;
+use kvsim_core::types::{Duration, ErrorCode, Time};
+use kvsim_sim::api::{Fault, Spoils};
+use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig, ReplayPoint};
 use tempfile::SpooledTempFile;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::CtrlC;
-use crate::api::{Fault, Spoils};
-use crate::cluster::{Backing, Cluster, ClusterConfig, ReplayPoint};
 use crate::command::grammar::{BulkCommand, TimeCommand, TransactionCommand};
 use crate::command::numbers::{counted, duration_literal};
 use crate::command::{
     Command, CommandError, Effect, ProgressFn, Response, UsageError, escape, execute, paths, repeat, step_text,
     take_ended,
 };
-use crate::storage::directory::{LockedDir, rewrite};
-use crate::storage::disk::Disk;
-use crate::types::{Duration, ErrorCode, Time};
 
 /// The commands that have changed a session's cluster.
 #[derive(Default)]

@@ -1,9 +1,10 @@
 //! The verdict on a session's own history, on any cluster.
 
-use crate::api::error::first_names;
+use kvsim_core::error::first_names;
+use kvsim_sim::history::{Omissions, RecordedHistory};
+
 use crate::command::numbers::counted;
 use crate::command::{Response, escape};
-use crate::history::{Omissions, RecordedHistory};
 
 /// Judges a history that ends with a read of every key. Of these reads, `unread` have failed.
 pub fn judge(history: &RecordedHistory, unread: usize) -> Response {

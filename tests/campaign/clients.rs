@@ -2,13 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kvsim::internals::api::{KeyAction, TracedMessage};
-use kvsim::internals::cluster::Rig;
-use kvsim::internals::types::Key;
 use kvsim::simulator::{
     Invariant, OpReport, OperationId, ReadReport, RequestOptions, TransactionReport, Violation, WriteReport,
 };
 use kvsim::{Cluster, Duration, Time};
+use kvsim_core::types::Key;
+use kvsim_sim::api::{KeyAction, TracedMessage};
 
 use super::history::PeriodHistory;
 use super::plan::{PlanOp, PlanRequest, value_of};
@@ -152,7 +151,7 @@ const GRACE: Duration = Duration::SECOND;
 #[cfg(test)]
 mod tests {
     use kvsim::Level;
-    use kvsim::internals::cluster::{Backing, ClusterConfig};
+    use kvsim_sim::cluster::{Backing, ClusterConfig};
 
     use super::*;
 

@@ -2,11 +2,13 @@
 
 use std::collections::VecDeque;
 
-use kvsim::internals::api::{DiskCorruption, Fault, KillStage, Latency, MessageKind};
-use kvsim::internals::cluster::{ClusterConfig, Trap, TrapEffect, TrapEvent};
-use kvsim::internals::types::{Limits, Rng, RngStreams};
 use kvsim::simulator::{DiskFault, HealScope};
 use kvsim::{Duration, Level, SyncPolicy};
+use kvsim_core::types::Limits;
+use kvsim_core::types::rng::{Rng, RngStreams};
+use kvsim_sim::api::latency::Latency;
+use kvsim_sim::api::{DiskCorruption, Fault, KillStage, MessageKind};
+use kvsim_sim::cluster::{ClusterConfig, Trap, TrapEffect, TrapEvent};
 
 use super::plan::{LastingFault, NemesisOp, PlanOp, PlanRequest, PlanStep, SeedPlan};
 use super::profile::{NemesisKind, Profile, RequestMix};

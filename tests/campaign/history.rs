@@ -6,11 +6,11 @@
 use std::collections::BTreeMap;
 
 use kvsim::Time;
-use kvsim::internals::api::KeyAction;
-use kvsim::internals::command::counted;
-use kvsim::internals::history::{Action, HistoryRecorder, OpStatus, Ownership, RecordedOp, Ticket, Verdict, judge};
-use kvsim::internals::types::Key;
+use kvsim::command::numbers::counted;
 use kvsim::simulator::{Error, Invariant, OpReport, OperationId, Violation};
+use kvsim_core::types::Key;
+use kvsim_sim::api::KeyAction;
+use kvsim_sim::history::{Action, HistoryRecorder, OpStatus, Ownership, RecordedOp, Ticket, Verdict, judge};
 
 /// The puts and gets so far. Each put has its own value.
 #[derive(Debug)]

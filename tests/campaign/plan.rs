@@ -8,11 +8,12 @@
 
 use std::fmt;
 
-use kvsim::internals::api::{AdminCommand, DiskCorruption, Fault, FaultInjection};
-use kvsim::internals::cluster::{ClusterConfig, DiskFailure, Rig, Trap, TrapEffect};
-use kvsim::internals::types::named_enum;
 use kvsim::simulator::{DiskFault, Error, HealScope};
 use kvsim::{Cluster, Duration, Level};
+use kvsim_core::types::named_enum;
+use kvsim_sim::api::{AdminCommand, DiskCorruption, Fault, FaultInjection};
+use kvsim_sim::cluster::world::disk_faults::DiskFailure;
+use kvsim_sim::cluster::{ClusterConfig, Trap, TrapEffect};
 
 /// The plan of one seed.
 #[derive(Clone, Debug)]

@@ -1,6 +1,7 @@
 //! Profiles: the faults that a campaign may turn on, and how often each is drawn.
 
-use kvsim::internals::types::{Rng, RngStreams, named_enum};
+use kvsim_core::types::named_enum;
+use kvsim_core::types::rng::{Rng, RngStreams};
 
 named_enum! {
     /// A set of faults for a campaign.

@@ -4,9 +4,10 @@
 //! the plan. Each has a stream of its own, and is on in half of the seeds.
 
 use kvsim::Duration;
-use kvsim::internals::api::{DiskCorruption, Fault, MessageKind};
-use kvsim::internals::cluster::{DiskFailure, Trap, TrapEffect, TrapEvent};
-use kvsim::internals::types::{Rng, RngStreams};
+use kvsim_core::types::rng::{Rng, RngStreams};
+use kvsim_sim::api::{DiskCorruption, Fault, MessageKind};
+use kvsim_sim::cluster::world::disk_faults::DiskFailure;
+use kvsim_sim::cluster::{Trap, TrapEffect, TrapEvent};
 
 use super::draw::pick;
 use super::plan::{NemesisOp, PlanStep, SeedPlan};

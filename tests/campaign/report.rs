@@ -3,10 +3,14 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use kvsim::internals::cluster::ClusterConfig;
-use kvsim::internals::command::{CapacityFlags, TextWriter, counted, diagram, fold, grouped, json_line, timespan};
+use kvsim::command::capacity_flags::CapacityFlags;
+use kvsim::command::numbers::{counted, grouped, timespan};
+use kvsim::command::render::json::line as json_line;
+use kvsim::command::render::{TextWriter, diagram};
+use kvsim::command::wrap::fold;
 use kvsim::simulator::Violation;
 use kvsim::{Duration, Time};
+use kvsim_sim::cluster::ClusterConfig;
 use serde_json::{Value, json};
 
 use super::gate::MAX_UNDECIDED_PERCENT;

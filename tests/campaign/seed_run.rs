@@ -13,11 +13,12 @@ use std::fmt::Display;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::Arc;
 
-use kvsim::internals::api::{RecordedEvent, Simulator, TracedMessage};
-use kvsim::internals::cluster::{AdminJob, Backing, Rig};
-use kvsim::internals::storage::MemoryDisk;
 use kvsim::simulator::{Error, ErrorCode, Invariant, Violation};
 use kvsim::{Cluster, Duration, Time};
+use kvsim_core::storage::disk::MemoryDisk;
+use kvsim_sim::api::recording::RecordedEvent;
+use kvsim_sim::api::{Simulator, TracedMessage};
+use kvsim_sim::cluster::{AdminJob, Backing};
 
 use super::clients::PlanClients;
 use super::plan::{NemesisOp, PlanStep, SeedPlan};

@@ -5,7 +5,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use kvsim::internals::types::MAX_NODES;
+use kvsim_core::types::MAX_NODES;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::plan::{PlanStep, SeedPlan};

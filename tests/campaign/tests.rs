@@ -1,7 +1,7 @@
-use kvsim::internals::api::{DiskCorruption, MessageEnd, MessageKind, TracedMessage};
-use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
 use kvsim::simulator::{Invariant, Violation};
 use kvsim::{Cluster, Duration, Level, SyncPolicy, Time};
+use kvsim_sim::api::{DiskCorruption, MessageEnd, MessageKind, TracedMessage};
+use kvsim_sim::cluster::{Backing, ClusterConfig};
 
 use super::plan::{Mechanism, NemesisOp, PlanOp, PlanStep, SeedPlan};
 use super::profile::Profile;

@@ -9,10 +9,11 @@
 
 use std::collections::BTreeMap;
 
-use kvsim::internals::api::{Backend, Condition, KeyAction, KeyChange, KeyRequest, KeyWrite, Transaction};
-use kvsim::internals::types::{Key, Limits, Rng, parse_integer};
 use kvsim::simulator::{Error, Invariant, OpReport, OperationId, RequestOptions, Violation};
 use kvsim::{Cluster, Duration, Level, Time, Value};
+use kvsim_core::types::rng::Rng;
+use kvsim_core::types::{Key, Limits, parse_integer};
+use kvsim_sim::api::{Backend, Condition, KeyAction, KeyChange, KeyRequest, KeyWrite, Transaction};
 
 use super::dependencies::{ObservedTransaction, find_isolation_anomaly};
 use super::plan::{PlanOp, PlanRequest, PlanStep, SeedPlan, TransactionOp, number_of, value_of};

@@ -8,11 +8,12 @@
 
 use std::collections::BTreeMap;
 
-use kvsim::internals::api::{Backend, Condition, KeyAction, KeyChange, KeyRequest};
-use kvsim::internals::history::{HistoryRecorder, Ownership, Ticket};
-use kvsim::internals::types::{Key, Rng, Version};
 use kvsim::simulator::{Error, Invariant, OpReport, OperationId, RequestOptions, Violation};
 use kvsim::{Cluster, Duration, Level, Time, Value};
+use kvsim_core::types::rng::Rng;
+use kvsim_core::types::{Key, Version};
+use kvsim_sim::api::{Backend, Condition, KeyAction, KeyChange, KeyRequest};
+use kvsim_sim::history::{HistoryRecorder, Ownership, Ticket};
 
 use super::history::judge_keys;
 use super::plan::{HotOp, PlanOp, PlanStep, SeedPlan, value_of};

@@ -6,10 +6,11 @@
 use std::collections::BTreeSet;
 
 use kvsim::Duration;
-use kvsim::internals::api::{Fault, Latency, MessageKind};
-use kvsim::internals::cluster::{Capacity, ServiceTime, Trap, TrapEffect, TrapEvent};
-use kvsim::internals::types::{Rng, RngStreams};
 use kvsim::simulator::HealScope;
+use kvsim_core::types::rng::{Rng, RngStreams};
+use kvsim_sim::api::latency::Latency;
+use kvsim_sim::api::{Fault, MessageKind};
+use kvsim_sim::cluster::{Capacity, ServiceTime, Trap, TrapEffect, TrapEvent};
 
 use super::draw::{ENTRY_BYTES, pick, tiny};
 use super::plan::{Mechanism, NemesisOp, PlanOp, PlanRequest, PlanStep, SeedPlan};

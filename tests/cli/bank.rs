@@ -4,7 +4,7 @@
 
 use std::ops::Range;
 
-use kvsim::internals::types::Rng;
+use kvsim_core::types::rng::Rng;
 use serde_json::Value;
 
 use crate::cli::json;

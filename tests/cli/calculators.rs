@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Output;
 
-use kvsim::internals::command::statements;
+use kvsim::command::split::statements;
 
 use crate::cli::{json, kvsim, objects, run, text};
 

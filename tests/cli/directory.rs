@@ -9,8 +9,8 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use kvsim::Cluster;
-use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
-use kvsim::internals::storage::LockedDir;
+use kvsim_core::storage::directory::LockedDir;
+use kvsim_sim::cluster::{Backing, ClusterConfig};
 
 use crate::cli::{kvsim, objects, text};
 

@@ -7,8 +7,8 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use kvsim::internals::command::SPECS;
-use kvsim::internals::types::Rng;
+use kvsim::command::grammar::SPECS;
+use kvsim_core::types::rng::Rng;
 
 use crate::cli::{self, json, kvsim, objects, parsed, run, text};
 

@@ -2,9 +2,13 @@
 
 #![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
 
+use kvsim::command::grammar::{HelpSubject, SPECS, find as find_spec};
+use kvsim::command::help::text as help_text;
+use kvsim::command::parse;
+use kvsim::command::split::statements;
+use kvsim_sim::cluster::record::trace::EventKind;
+
 use crate::cli::{kvsim, text};
-use kvsim::internals::cluster::EventKind;
-use kvsim::internals::command::{HelpSubject, SPECS, find_spec, help_text, parse, statements};
 
 #[test]
 fn overview() {

@@ -4,8 +4,8 @@
 
 use std::{fs, slice};
 
-use kvsim::internals::command::{SPECS, find_spec};
-use kvsim::internals::shell::{ChapterStep, lessons};
+use kvsim::command::grammar::{SPECS, find as find_spec};
+use kvsim::shell::demo::{ChapterStep, lessons};
 
 use crate::cli::{kvsim, run, text};
 

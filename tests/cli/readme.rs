@@ -13,8 +13,17 @@ use std::process::Command;
 use std::sync::Mutex;
 
 use kvsim::guide;
+use kvsim::simulator::Invariant;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+
+#[test]
+fn guide_explains_every_invariant() {
+    let page = include_str!("../../src/guide/testing.md");
+    for invariant in Invariant::ALL.into_iter().filter(|invariant| *invariant != Invariant::Panic) {
+        assert!(page.contains(&format!("`{}`", invariant.name())), "{invariant:?}");
+    }
+}
 
 #[test]
 fn readme_transcripts_are_up_to_date() {

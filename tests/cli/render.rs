@@ -1,21 +1,26 @@
 //! Renders hand-made responses as text and JSON. They cover every response type, including rare cases.
 
-use kvsim::internals::api::{
-    AdminResult, ChangeUnderWay, EventReport, Fault, FaultReport, HealReport, Latency, LeaderReport, LeaderView,
-    MemberViewReport, MembersReport, NoLeaderReason, NodeCounters, NodeReport, NodeState, OperationCounts, StatsReport,
-    StatusReport, VoterReport,
-};
-use kvsim::internals::command::{
-    HelpSubject, KeyResult, LoadProgress, PutResponse, Response, SPECS, TextStyle, render_json, render_text,
-};
-use kvsim::internals::protocol::MemberState;
-use kvsim::internals::ring::Stage;
-use kvsim::internals::types::{Epoch, Levels, NodeId, Version, is_unsafe};
+use kvsim::command::Response;
+use kvsim::command::grammar::{HelpSubject, SPECS};
+use kvsim::command::render::TextStyle;
+use kvsim::command::render::json::render as render_json;
+use kvsim::command::render::text::render as render_text;
+use kvsim::command::response::{KeyResult, LoadProgress, PutResponse};
 use kvsim::simulator::{
     Absence, CheckReport, DiskFault, Error, Invariant, NewPrimaries, PairReport, Placement, ReadReport, RepairReport,
     RepairStats, RestartReport, RingChangeReport, Violation, WriteReport,
 };
 use kvsim::{Duration, Level, Time};
+use kvsim_core::protocol::membership::MemberState;
+use kvsim_core::ring::topology::Stage;
+use kvsim_core::types::escape::is_unsafe;
+use kvsim_core::types::{Epoch, Levels, NodeId, Version};
+use kvsim_sim::api::latency::Latency;
+use kvsim_sim::api::{
+    AdminResult, ChangeUnderWay, EventReport, Fault, FaultReport, HealReport, LeaderReport, LeaderView,
+    MemberViewReport, MembersReport, NoLeaderReason, NodeCounters, NodeReport, NodeState, OperationCounts, StatsReport,
+    StatusReport, VoterReport,
+};
 
 const PIPE: TextStyle = TextStyle { terminal: false, color: false, width: 80 };
 const TERMINAL: TextStyle = TextStyle { terminal: true, color: false, width: 80 };

@@ -4,7 +4,7 @@
 
 use std::path::Path;
 
-use kvsim::internals::command::grouped;
+use kvsim::command::numbers::grouped;
 use serde_json::Value;
 
 use crate::cli::{json, kvsim, run, text};

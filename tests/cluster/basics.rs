@@ -1,11 +1,11 @@
 //! Basic cluster operations, run one at a time.
 
-use kvsim::internals::api::{Administration, Inspection, NodeState, Simulator};
-use kvsim::internals::cluster::{Backing, ClusterConfig, MAX_IN_FLIGHT, Rig};
-use kvsim::internals::ring::Stage;
-use kvsim::internals::types::Levels;
 use kvsim::simulator::{Error, RequestOptions};
 use kvsim::{Cluster, Duration, Level, Time};
+use kvsim_core::ring::topology::Stage;
+use kvsim_core::types::Levels;
+use kvsim_sim::api::{Administration, Inspection, NodeState, Simulator};
+use kvsim_sim::cluster::{Backing, ClusterConfig, MAX_IN_FLIGHT};
 
 use super::workload::assert_sound;
 use super::{at, cluster_of, fill, small};

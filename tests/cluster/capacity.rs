@@ -1,12 +1,13 @@
 //! Nodes that get busy. The expected figures come from queueing theory; a client's way there and back adds 1 ms.
 
-use kvsim::internals::api::{
-    ClientsOptions, ClientsReport, Fault, FaultInjection, HintOutcome, Latency, Load, LoadInterval, ResendOptions,
-    Simulator, Ycsb,
-};
-use kvsim::internals::cluster::{Backing, Capacity, ClusterConfig, MAX_IN_FLIGHT, Rig, ServiceTime};
 use kvsim::simulator::RequestOptions;
 use kvsim::{Cluster, Duration, Level};
+use kvsim_sim::api::latency::Latency;
+use kvsim_sim::api::{
+    ClientsOptions, ClientsReport, Fault, FaultInjection, HintOutcome, Load, LoadInterval, ResendOptions, Simulator,
+    Ycsb,
+};
+use kvsim_sim::cluster::{Backing, Capacity, ClusterConfig, MAX_IN_FLIGHT, ServiceTime};
 
 use super::workload::assert_sound;
 use super::{at, cluster_of, small};

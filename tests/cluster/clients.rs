@@ -1,9 +1,10 @@
 //! Simulated clients.
 
-use kvsim::internals::api::{ClientsOptions, ClientsReport, Latency, Load, Simulator};
-use kvsim::internals::cluster::{ClusterConfig, Rig};
 use kvsim::simulator::RequestOptions;
 use kvsim::{Cluster, Duration, Level};
+use kvsim_sim::api::latency::Latency;
+use kvsim_sim::api::{ClientsOptions, ClientsReport, Load, Simulator};
+use kvsim_sim::cluster::ClusterConfig;
 
 use super::workload::assert_sound;
 use super::{cluster_of, small};

@@ -1,9 +1,8 @@
 //! Large clock skew: clocks that jump back, run ahead, and are corrected.
 
-use kvsim::internals::api::{Backend, KeyAction, KeyChange, KeyRequest};
-use kvsim::internals::cluster::Rig;
 use kvsim::simulator::{Error, HealScope, RequestOptions};
 use kvsim::{Cluster, Duration, Level};
+use kvsim_sim::api::{Backend, KeyAction, KeyChange, KeyRequest};
 
 use super::workload::assert_sound;
 use super::{at, clear_unknown_to, cluster_of, fill, small};

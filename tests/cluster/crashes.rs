@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use kvsim::internals::api::{DiskCorruption, NodeState, OpenReport};
-use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
-use kvsim::internals::ring::Stage;
-use kvsim::internals::storage::{CrashEffect, Disk, FaultyDisk, LockedDir, MemoryDisk};
 use kvsim::simulator::RequestOptions;
 use kvsim::{Cluster, Duration, Level, SyncPolicy};
+use kvsim_core::ring::topology::Stage;
+use kvsim_core::storage::directory::LockedDir;
+use kvsim_core::storage::disk::{CrashEffect, Disk, FaultyDisk, MemoryDisk};
+use kvsim_sim::api::{DiskCorruption, NodeState, OpenReport};
+use kvsim_sim::cluster::{Backing, ClusterConfig};
 
 use super::workload::{TestClients, assert_sound, none};
 use super::{assert_filled, at, cluster_on, fill, small};

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use kvsim::internals::api::Simulator;
-use kvsim::internals::cluster::{Backing, Rig};
-use kvsim::internals::storage::{Disk, FaultyDisk, MemoryDisk, SyncFault};
 use kvsim::simulator::RequestOptions;
 use kvsim::{Cluster, Duration};
+use kvsim_core::storage::disk::{Disk, FaultyDisk, MemoryDisk, SyncFault};
+use kvsim_sim::api::Simulator;
+use kvsim_sim::cluster::Backing;
 
 use super::{cluster_on, small};
 use crate::watcher::Watch;

@@ -1,10 +1,10 @@
 //! The same seed and the same commands give the same run, event by event (DET-1).
 
-use kvsim::internals::api::Simulator;
-use kvsim::internals::cluster::{Backing, Rig};
-use kvsim::internals::storage::LockedDir;
 use kvsim::simulator::Error;
 use kvsim::{Cluster, Duration, Level, Time};
+use kvsim_core::storage::directory::LockedDir;
+use kvsim_sim::api::Simulator;
+use kvsim_sim::cluster::Backing;
 
 use super::workload::{TestClients, assert_sound};
 use super::{cluster_on, small};

@@ -3,12 +3,12 @@
 use std::io;
 use std::sync::Arc;
 
-use kvsim::internals::api::{DiskCorruption, FaultInjection, NodeState, NodeViews, OpenReport};
-use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
-use kvsim::internals::protocol::MemberState;
-use kvsim::internals::storage::{Disk, DiskFile, FaultyDisk, MemoryDisk, SyncFault};
 use kvsim::simulator::{Absence, DiskFault, Error, RequestOptions};
 use kvsim::{Cluster, Duration, Level};
+use kvsim_core::protocol::membership::MemberState;
+use kvsim_core::storage::disk::{Disk, DiskFile, FaultyDisk, MemoryDisk, SyncFault};
+use kvsim_sim::api::{DiskCorruption, FaultInjection, NodeState, NodeViews, OpenReport};
+use kvsim_sim::cluster::{Backing, ClusterConfig};
 
 use super::workload::assert_sound;
 use super::{assert_filled, at, cluster_of, cluster_on, fill, small};

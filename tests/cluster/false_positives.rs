@@ -3,18 +3,18 @@
 //!
 //! Where the order of a few messages matters, a test tries many moments.
 
-use NemesisOp::{BackUp, Join, Repair, Restart, Together};
-use PlanStep::{Advance, Nemesis};
-use kvsim::internals::api::{DiskCorruption, Fault, KillStage, MessageKind};
-use kvsim::internals::cluster::{Backing, ClusterConfig, Rig, Trap, TrapEffect, TrapEvent};
-use kvsim::internals::types::Limits;
 use kvsim::simulator::{HealScope, RequestOptions};
 use kvsim::{Cluster, Duration, Level, SyncPolicy};
+use kvsim_core::types::Limits;
+use kvsim_sim::api::{DiskCorruption, Fault, KillStage, MessageKind};
+use kvsim_sim::cluster::{Backing, ClusterConfig, Trap, TrapEffect, TrapEvent};
 
 use crate::campaign::plan::{NemesisOp, PlanOp, PlanRequest, PlanStep, SeedPlan};
 use crate::campaign::seed_run::{SeedOutcome, play};
 use crate::watcher::Watch;
 use crate::watcher::probes::Probe;
+use NemesisOp::{BackUp, Join, Repair, Restart, Together};
+use PlanStep::{Advance, Nemesis};
 
 /// Plays the steps and the healing on a cluster of `nodes`. No invariant may be violated.
 #[track_caller]

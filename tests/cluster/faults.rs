@@ -1,13 +1,14 @@
 //! Injected faults, alone and combined. Checks client errors and operator reports, and that no acknowledged write is
 //! lost.
 
-use kvsim::internals::api::{Fault, FaultInjection, Latency, NodeState, Simulator};
-use kvsim::internals::cluster::{ClusterConfig, Rig};
-use kvsim::internals::protocol::MembershipOptions;
-use kvsim::internals::ring::Stage;
-use kvsim::internals::types::Rng;
 use kvsim::simulator::{DiskFault, Error, HealScope, RequestOptions};
 use kvsim::{Cluster, Duration, Level, SyncPolicy};
+use kvsim_core::protocol::membership::MembershipOptions;
+use kvsim_core::ring::topology::Stage;
+use kvsim_core::types::rng::Rng;
+use kvsim_sim::api::latency::Latency;
+use kvsim_sim::api::{Fault, FaultInjection, NodeState, Simulator};
+use kvsim_sim::cluster::ClusterConfig;
 
 use super::workload::{TestClients, assert_sound};
 use super::{at, cluster_of, fill, small};
@@ -266,7 +267,7 @@ fn kill_ends_pause() {
 #[ignore = "slow"]
 fn paused_node_queue_is_bounded() {
     // Only unlimited re-sends can fill the queue.
-    let resends = kvsim::internals::api::ResendOptions { budget: None, ..Default::default() };
+    let resends = kvsim_sim::api::ResendOptions { budget: None, ..Default::default() };
     let mut cluster = cluster_of(3, ClusterConfig { timeout: Duration::from_secs(5), resends, ..small(1) });
     cluster.pause("node3").unwrap();
     let started: Vec<_> = (0..3_000)

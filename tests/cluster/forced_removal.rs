@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use kvsim::internals::api::{AdminCommand, DiskCorruption, FaultInjection, NodeState};
-use kvsim::internals::cluster::{Backing, Rig};
-use kvsim::internals::ring::Stage;
-use kvsim::internals::storage::{Disk, MemoryDisk};
-use kvsim::internals::types::{NodeId, Rng};
 use kvsim::simulator::{DiskFault, Error, HealScope, RequestOptions, RingChangeReport};
 use kvsim::{Duration, Level};
+use kvsim_core::ring::topology::Stage;
+use kvsim_core::storage::disk::{Disk, MemoryDisk};
+use kvsim_core::types::NodeId;
+use kvsim_core::types::rng::Rng;
+use kvsim_sim::api::{AdminCommand, DiskCorruption, FaultInjection, NodeState};
+use kvsim_sim::cluster::Backing;
 
 use super::workload::assert_sound;
 use super::*;

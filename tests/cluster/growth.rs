@@ -1,8 +1,8 @@
 //! Growing from nothing to four nodes and shrinking to one, with clients at every level throughout.
 
-use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
 use kvsim::simulator::Error;
 use kvsim::{Cluster, Level};
+use kvsim_sim::cluster::{Backing, ClusterConfig};
 
 use super::workload::{TestClients, assert_sound};
 

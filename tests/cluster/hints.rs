@@ -1,9 +1,9 @@
 //! Hinted handoff (HINT-1, HINT-2): how a coordinator stores, delivers and drops hints.
 
-use kvsim::internals::api::{HintCounts, HintOptions, HintOutcome};
-use kvsim::internals::cluster::{ClusterConfig, Rig};
 use kvsim::simulator::{Error, RequestOptions};
 use kvsim::{Cluster, Duration, Level};
+use kvsim_sim::api::{HintCounts, HintOptions, HintOutcome};
+use kvsim_sim::cluster::ClusterConfig;
 
 use super::{at, cluster_of, small};
 

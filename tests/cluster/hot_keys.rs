@@ -1,10 +1,12 @@
 //! A busy key returns to plain requests after an update or a transaction, whatever became of its coordinator.
 
-use kvsim::internals::api::{Backend, Fault, FaultInjection, KeyAction, KeyChange, KeyRequest, Latency};
-use kvsim::internals::cluster::{ClusterConfig, Rig};
-use kvsim::internals::types::{Key, RngStreams, Version};
 use kvsim::simulator::RequestOptions;
 use kvsim::{Cluster, Duration, Level};
+use kvsim_core::types::rng::RngStreams;
+use kvsim_core::types::{Key, Version};
+use kvsim_sim::api::latency::Latency;
+use kvsim_sim::api::{Backend, Fault, FaultInjection, KeyAction, KeyChange, KeyRequest};
+use kvsim_sim::cluster::ClusterConfig;
 
 use super::workload::assert_sound;
 use super::{at, cluster_of, small};

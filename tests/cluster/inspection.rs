@@ -1,13 +1,13 @@
 //! Read-only inspection of a cluster: plans, ownership, metrics and `explain` traces.
 
-use kvsim::internals::api::{
-    Explanation, Inspection, MessageEnd, MessageKind, NodeState, PlannedMember, Simulator, TracedMessage,
-};
-use kvsim::internals::cluster::Rig;
-use kvsim::internals::command::{Response, execute, parse, statements};
-use kvsim::internals::ring::Stage;
+use kvsim::command::split::statements;
+use kvsim::command::{Response, execute, parse};
 use kvsim::simulator::{OpReport, RequestOptions};
 use kvsim::{Cluster, Duration, Level};
+use kvsim_core::ring::topology::Stage;
+use kvsim_sim::api::{
+    Explanation, Inspection, MessageEnd, MessageKind, NodeState, PlannedMember, Simulator, TracedMessage,
+};
 
 use super::{at, cluster_of, fill, small};
 
@@ -232,7 +232,7 @@ fn explain_traces_every_message() {
             .filter(|message| message.kind == MessageKind::Put)
             .all(|put| put.version == Some(report.version))
     );
-    let answered = |message: &&kvsim::internals::api::TracedMessage| {
+    let answered = |message: &&kvsim_sim::api::TracedMessage| {
         message.kind == MessageKind::Stored
             && matches!(message.end, MessageEnd::Arrived(at) if at <= story.started.plus(story.took))
     };

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use kvsim::internals::cluster::Rig;
 use kvsim::simulator::{Error, RequestOptions};
 use kvsim::{Cluster, Duration};
 

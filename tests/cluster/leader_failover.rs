@@ -1,11 +1,10 @@
 //! Leader failures at every stage of a ring change: kill, pause and partition. A new leader is elected, and the change
 //! completes or is rolled back (MOVE-4). Only requests that the old leader coordinated may fail.
 
-use kvsim::internals::api::{FaultInjection, KillStage, NodeState, Simulator};
-use kvsim::internals::cluster::Rig;
-use kvsim::internals::protocol::ELECTION_BOUND;
 use kvsim::simulator::{Error, HealScope};
 use kvsim::{Cluster, Duration, Level, Time};
+use kvsim_core::protocol::election::ELECTION_BOUND;
+use kvsim_sim::api::{FaultInjection, KillStage, NodeState, Simulator};
 
 use super::workload::{TestClients, assert_sound, none};
 use super::{assert_filled, cluster_of, fill, kill_at, small};

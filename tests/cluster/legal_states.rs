@@ -3,12 +3,13 @@
 //! Each test leads a cluster into its state, asserts that it is there, and then asks the checkers. It waits for
 //! conditions and not for moments, so that it survives a change of timing.
 
-use kvsim::internals::api::{AdminCommand, DiskCorruption, MessageKind};
-use kvsim::internals::cluster::{Backing, ClusterConfig, Rig, Trap, TrapEffect, TrapEvent, WorldView};
-use kvsim::internals::ring::Stage;
-use kvsim::internals::types::{Key, NodeId, Version};
 use kvsim::simulator::{Error, HealScope, OpReport, RequestOptions};
 use kvsim::{Cluster, Duration, Level, SyncPolicy};
+use kvsim_core::ring::topology::Stage;
+use kvsim_core::types::{Key, NodeId, Version};
+use kvsim_sim::api::{AdminCommand, DiskCorruption, MessageKind};
+use kvsim_sim::cluster::view::WorldView;
+use kvsim_sim::cluster::{Backing, ClusterConfig, Trap, TrapEffect, TrapEvent};
 
 use super::at;
 use crate::watcher::Watch;

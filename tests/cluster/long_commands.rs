@@ -4,11 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use kvsim::Cluster;
-use kvsim::internals::api::{NodeState, Simulator};
-use kvsim::internals::cluster::{ClusterConfig, Rig};
-use kvsim::internals::command::{BulkCommand, Command, CommandError, Milestone, Response, execute, parse, statements};
-use kvsim::internals::types::Limits;
+use kvsim::command::grammar::BulkCommand;
+use kvsim::command::split::statements;
+use kvsim::command::{Command, CommandError, Milestone, Response, execute, parse};
 use kvsim::simulator::RequestOptions;
+use kvsim_core::types::Limits;
+use kvsim_sim::api::{NodeState, Simulator};
+use kvsim_sim::cluster::ClusterConfig;
 
 use super::{cluster_of, small};
 use crate::watcher::Watch;

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use kvsim::internals::cluster::{Backing, Rig};
-use kvsim::internals::command::{
-    BulkCommand, Command, CommandError, LoadProgress, Milestone, Response, execute, parse, statements,
-};
-use kvsim::internals::storage::{FaultyDisk, MemoryDisk};
+use kvsim::command::grammar::BulkCommand;
+use kvsim::command::response::LoadProgress;
+use kvsim::command::split::statements;
+use kvsim::command::{Command, CommandError, Milestone, Response, execute, parse};
 use kvsim::simulator::RequestOptions;
 use kvsim::{Cluster, Duration};
+use kvsim_core::storage::disk::{FaultyDisk, MemoryDisk};
+use kvsim_sim::cluster::Backing;
 
 use super::{cluster_on, small};
 use crate::watcher::Watch;

@@ -1,11 +1,11 @@
 //! Node failures: kill, restart and forced removal.
 
-use kvsim::internals::api::Simulator;
-use kvsim::internals::cluster::{ClusterConfig, Rig};
-use kvsim::internals::ring::Stage;
-use kvsim::internals::types::Rng;
 use kvsim::simulator::{Absence, Error, HealScope, OpReport, RequestOptions};
 use kvsim::{Cluster, Duration, Level};
+use kvsim_core::ring::topology::Stage;
+use kvsim_core::types::rng::Rng;
+use kvsim_sim::api::Simulator;
+use kvsim_sim::cluster::ClusterConfig;
 
 use super::workload::{TestClients, assert_sound};
 use super::{assert_filled, at, cluster_of, fill, small};

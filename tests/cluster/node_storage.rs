@@ -2,12 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use kvsim::internals::api::{CacheResult, FaultInjection, LogRecord, LogReport, Simulator};
-use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
-use kvsim::internals::command::{Response, TextStyle, execute, parse, render_text, statements};
-use kvsim::internals::types::{Key, Rng};
+use kvsim::command::render::TextStyle;
+use kvsim::command::render::text::render as render_text;
+use kvsim::command::split::statements;
+use kvsim::command::{Response, execute, parse};
 use kvsim::simulator::RequestOptions;
 use kvsim::{Cluster, Duration, SyncPolicy};
+use kvsim_core::types::Key;
+use kvsim_core::types::rng::Rng;
+use kvsim_sim::api::{CacheResult, FaultInjection, LogRecord, LogReport, Simulator};
+use kvsim_sim::cluster::{Backing, ClusterConfig};
 
 use super::small;
 

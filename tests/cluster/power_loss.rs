@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use kvsim::internals::api::{DiskCorruption, FaultInjection, NodeState};
-use kvsim::internals::cluster::{Backing, ClusterConfig, ReplayPoint, Rig};
-use kvsim::internals::storage::{Disk, LockedDir, MemoryDisk};
-use kvsim::internals::types::Rng;
 use kvsim::simulator::{Error, OpReport, OperationId, RequestOptions};
 use kvsim::{Cluster, Duration, Level, SyncPolicy, Time};
+use kvsim_core::storage::directory::LockedDir;
+use kvsim_core::storage::disk::{Disk, MemoryDisk};
+use kvsim_core::types::rng::Rng;
+use kvsim_sim::api::{DiskCorruption, FaultInjection, NodeState};
+use kvsim_sim::cluster::{Backing, ClusterConfig, ReplayPoint};
 
 use super::workload::{TestClients, assert_sound};
 use super::{assert_filled, at, cluster_of, cluster_on, fill, small};

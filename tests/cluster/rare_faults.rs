@@ -1,10 +1,11 @@
 //! The faults that only campaigns have: each strikes, and the cluster survives it.
 
-use kvsim::internals::api::MessageKind;
-use kvsim::internals::cluster::{ClusterConfig, DiskFailure, Rig, Trap, TrapEffect, TrapEvent};
-use kvsim::internals::types::Key;
 use kvsim::simulator::RequestOptions;
 use kvsim::{Cluster, Duration, Level, SyncPolicy};
+use kvsim_core::types::Key;
+use kvsim_sim::api::MessageKind;
+use kvsim_sim::cluster::world::disk_faults::DiskFailure;
+use kvsim_sim::cluster::{ClusterConfig, Trap, TrapEffect, TrapEvent};
 
 use super::workload::assert_sound;
 use super::{at, cluster_of, small};

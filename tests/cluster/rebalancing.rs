@@ -1,8 +1,8 @@
 //! Data movement in ring changes: only the minimum is copied, and nothing moves between uninvolved nodes.
 
-use kvsim::internals::cluster::{ClusterConfig, Rig};
 use kvsim::simulator::{RequestOptions, RingChangeReport};
 use kvsim::{Cluster, Duration, Level};
+use kvsim_sim::cluster::ClusterConfig;
 
 use super::workload::assert_sound;
 use super::{assert_filled, at, cluster_of, fill, small};

@@ -1,10 +1,11 @@
 //! Anti-entropy repair, manual and periodic.
 
-use kvsim::internals::api::HintOptions;
-use kvsim::internals::cluster::{ClusterConfig, Rig};
-use kvsim::internals::types::{Limits, Rng};
 use kvsim::simulator::{DiskFault, Error, HealScope, Invariant, RequestOptions};
 use kvsim::{Duration, Level};
+use kvsim_core::types::Limits;
+use kvsim_core::types::rng::Rng;
+use kvsim_sim::api::HintOptions;
+use kvsim_sim::cluster::ClusterConfig;
 
 use super::workload::assert_sound;
 use super::{at, cluster_of, fill, small};

@@ -6,14 +6,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kvsim::internals::node::{Durability, Replica};
-use kvsim::internals::protocol::{
-    Change, ChangeOutcome, ChangeStep, Origin, Refusal, Reply, Request, RingChange, SILENCE_TIMEOUT, TransferStats,
-};
-use kvsim::internals::ring::{Member, NaiveRing, Stage, Topology, TopologyRecord};
-use kvsim::internals::storage::{CacheLimit, Disk, LogOptions, MemoryDisk, StoreOptions};
-use kvsim::internals::types::{Entry, Epoch, Key, Limits, NodeId, Rng, TokenRange, Version};
 use kvsim::{Level, SyncPolicy, Time};
+use kvsim_core::node::{Durability, Replica};
+use kvsim_core::protocol::message::{Origin, Refusal, Reply, Request};
+use kvsim_core::protocol::ring_change::{
+    Change, ChangeOutcome, ChangeStep, RingChange, SILENCE_TIMEOUT, TransferStats,
+};
+use kvsim_core::ring::Member;
+use kvsim_core::ring::naive::NaiveRing;
+use kvsim_core::ring::topology::{Stage, Topology, TopologyRecord};
+use kvsim_core::storage::cache::CacheLimit;
+use kvsim_core::storage::disk::{Disk, MemoryDisk};
+use kvsim_core::storage::log::LogOptions;
+use kvsim_core::storage::store::StoreOptions;
+use kvsim_core::types::rng::Rng;
+use kvsim_core::types::{Entry, Epoch, Key, Limits, NodeId, TokenRange, Version};
 
 /// Replicas, the leader's topology, and a network that misbehaves by a seed.
 struct World {

@@ -3,11 +3,12 @@
 
 use std::collections::BTreeSet;
 
-use kvsim::internals::api::Simulator;
-use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
-use kvsim::internals::protocol::{ELECTION_BOUND, MembershipOptions};
-use kvsim::internals::types::Rng;
 use kvsim::{Cluster, Duration, Time};
+use kvsim_core::protocol::election::ELECTION_BOUND;
+use kvsim_core::protocol::membership::MembershipOptions;
+use kvsim_core::types::rng::Rng;
+use kvsim_sim::api::Simulator;
+use kvsim_sim::cluster::{Backing, ClusterConfig};
 
 use super::{cluster_of, small};
 

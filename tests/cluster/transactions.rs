@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use kvsim::internals::api::{Backend, Condition, KeyAction, KeyChange, KeyRequest, KeyWrite, Simulator, Transaction};
-use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
-use kvsim::internals::storage::MemoryDisk;
-use kvsim::internals::types::{Key, Rng};
 use kvsim::simulator::{ErrorCode, RequestOptions};
 use kvsim::{Cluster, Duration, Time};
+use kvsim_core::storage::disk::MemoryDisk;
+use kvsim_core::types::Key;
+use kvsim_core::types::rng::Rng;
+use kvsim_sim::api::{Backend, Condition, KeyAction, KeyChange, KeyRequest, KeyWrite, Simulator, Transaction};
+use kvsim_sim::cluster::{Backing, ClusterConfig};
 
 use super::hot_keys::{Load, set_latency};
 use super::workload::assert_sound;

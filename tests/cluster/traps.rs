@@ -1,9 +1,9 @@
 //! Precisely timed faults: a chosen message, a rare branch, or a clock step before a sync.
 
-use kvsim::internals::api::{FaultInjection, KillStage, MessageKind};
-use kvsim::internals::cluster::{ClusterConfig, Rig, Trap, TrapEffect, TrapEvent};
 use kvsim::simulator::{HealScope, RequestOptions};
 use kvsim::{Duration, Level, Time};
+use kvsim_sim::api::{FaultInjection, KillStage, MessageKind};
+use kvsim_sim::cluster::{ClusterConfig, Trap, TrapEffect, TrapEvent};
 
 use super::workload::assert_sound;
 use super::{at, cluster_of, kill_at, small};

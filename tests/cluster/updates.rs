@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use kvsim::internals::api::{Backend, Condition, KeyAction, KeyChange, KeyRequest};
-use kvsim::internals::cluster::{Backing, Rig};
-use kvsim::internals::storage::MemoryDisk;
 use kvsim::simulator::{Error, OpReport, RequestOptions};
 use kvsim::{Cluster, Duration};
+use kvsim_core::storage::disk::MemoryDisk;
+use kvsim_sim::api::{Backend, Condition, KeyAction, KeyChange, KeyRequest};
+use kvsim_sim::cluster::Backing;
 
 use super::workload::assert_sound;
 use super::{cluster_of, cluster_on, small};

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use kvsim::internals::api::{MembersReport, NodeState, NodeViews, Simulator};
-use kvsim::internals::cluster::{EventKind, Rig};
-use kvsim::internals::protocol::{ELECTION_BOUND, MemberState, MembershipOptions};
-use kvsim::internals::ring::Stage;
 use kvsim::simulator::HealScope;
 use kvsim::{Cluster, Duration};
+use kvsim_core::protocol::election::ELECTION_BOUND;
+use kvsim_core::protocol::membership::{MemberState, MembershipOptions};
+use kvsim_core::ring::topology::Stage;
+use kvsim_sim::api::{MembersReport, NodeState, NodeViews, Simulator};
+use kvsim_sim::cluster::record::trace::EventKind;
 
 use super::workload::assert_sound;
 use super::{cluster_of, small};

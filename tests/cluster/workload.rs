@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use kvsim::internals::api::{KeyAction, Simulator};
-use kvsim::internals::history::{HistoryRecorder, Ownership, Ticket};
-use kvsim::internals::types::{Key, Rng};
 use kvsim::simulator::{Error, OpReport, OperationId, RequestOptions};
 use kvsim::{Cluster, Duration, Level, Time};
+use kvsim_core::types::Key;
+use kvsim_core::types::rng::Rng;
+use kvsim_sim::api::{KeyAction, Simulator};
+use kvsim_sim::history::{HistoryRecorder, Ownership, Ticket};
 
 /// Clients at work on one cluster.
 pub(crate) struct TestClients {

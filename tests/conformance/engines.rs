@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use kvsim::internals::real::{EngineCluster, EngineKind, EngineSettings};
+use kvsim::engine::{EngineCluster, EngineKind, EngineSettings};
 
 use serde_json::Value;
 

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use kvsim::internals::api::{Backend, KeyAction, KeyRequest, Scanned};
-use kvsim::internals::types::Key;
 use kvsim::simulator::{Error, OpReport, ReadReport, WriteReport};
+use kvsim_core::types::Key;
+use kvsim_sim::api::{Backend, KeyAction, KeyRequest, Scanned};
 
 #[derive(Default)]
 pub(super) struct MapBackend(BTreeMap<Vec<u8>, std::sync::Arc<[u8]>>);

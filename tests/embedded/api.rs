@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
-use kvsim::internals::types::{DEFAULT_MAX_VALUE, MAX_VALUE_CAP};
 use kvsim::{Error, KeyValueStore, Level};
+use kvsim_core::types::{DEFAULT_MAX_VALUE, MAX_VALUE_CAP};
 
 fn store_with(servers: usize) -> KeyValueStore {
     let store = KeyValueStore::new();

@@ -1,5 +1,5 @@
 //! The rules for the closures of `transaction` and `update`: a failed step cannot be ignored, the store refuses their
-//! calls, and they cannot make it hang. `src/embedded/tests/bank.rs` mixes these at random.
+//! calls, and they cannot make it hang. `src/core/embedded/tests/bank.rs` mixes these at random.
 
 #![expect(clippy::unwrap_used, reason = "a call that fails fails its test")]
 
@@ -154,7 +154,7 @@ fn without_error<T>(_answer: T) -> Option<Error> {
 /// A new method of the store fails this test until it is in one of the lists.
 #[test]
 fn every_method_is_refused_or_allowed() {
-    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/src/embedded");
+    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/src/core/embedded");
     let files = std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).filter(|path| path.is_file());
     let mut methods = Vec::new();
     for file in files.chain([format!("{directory}.rs").into()]) {

@@ -6,8 +6,8 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use kvsim::internals::storage::{ClockKind, Directory, Manifest};
 use kvsim::{Error, KeyValueStore, SyncPolicy};
+use kvsim_core::storage::directory::{ClockKind, Directory, Manifest};
 
 fn open(path: &Path) -> KeyValueStore {
     KeyValueStore::builder().directory(path).build().unwrap()

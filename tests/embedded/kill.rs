@@ -10,7 +10,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use kvsim::KeyValueStore;
-use kvsim::internals::types::Rng;
+use kvsim_core::types::rng::Rng;
 
 use crate::cities::cities;
 

@@ -11,8 +11,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
 use kvsim::KeyValueStore;
-use kvsim::internals::history::{Action, OpStatus, RecordedOp, judge};
-use kvsim::internals::types::Rng;
+use kvsim_core::types::rng::Rng;
+use kvsim_sim::history::{Action, OpStatus, RecordedOp, judge};
 
 const THREADS: u64 = 16;
 /// Keys that all threads read and write; their histories are checked.

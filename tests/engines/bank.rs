@@ -1,6 +1,6 @@
 //! The careless bank on kvsim's own processes, under partitions and `kill -9`.
 
-use kvsim::internals::types::Rng;
+use kvsim_core::types::rng::Rng;
 use serde_json::Value;
 
 use super::Run;

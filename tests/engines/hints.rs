@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use kvsim::internals::command::SPECS;
+use kvsim::command::grammar::SPECS;
 use serde_json::Value;
 
 use super::connect::Server;

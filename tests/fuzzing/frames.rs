@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use kvsim::Time;
-use kvsim::internals::protocol::{
-    AgentMessage, Body, Envelope, Frame, FrameError, Frames, Origin, PeerAddr, PeerList, Refusal, Reply, Request,
-    RequestId, TaskId, WIRE_VERSION,
-};
-use kvsim::internals::ring::Topology;
-use kvsim::internals::types::{Entry, Epoch, Key, NodeId, RunId, Token, TokenRange, Version};
 use kvsim::simulator::OperationId;
+use kvsim_core::protocol::agent::AgentMessage;
+use kvsim_core::protocol::envelope::{Body, Envelope, RequestId, TaskId};
+use kvsim_core::protocol::message::{Origin, Refusal, Reply, Request};
+use kvsim_core::protocol::wire::{Frame, FrameError, Frames, PeerAddr, PeerList, VERSION as WIRE_VERSION};
+use kvsim_core::ring::topology::Topology;
+use kvsim_core::types::{Entry, Epoch, Key, NodeId, RunId, Token, TokenRange, Version};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::messages::record;

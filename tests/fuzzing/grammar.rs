@@ -2,12 +2,16 @@
 
 use std::str;
 
-use kvsim::internals::api::{Latency, MAX_LATENCY};
-use kvsim::internals::command::{
-    MAX_DURATION, MAX_OFFSET, ParsedCommand, Statement, UsageError, Word, is_open, parse, parse_duration, parse_factor,
-    parse_latency, parse_mix, parse_offset, parse_percent, parse_sides, parse_size, statements,
+use kvsim::command::latency::read as parse_latency;
+use kvsim::command::split::{Statement, Word, is_open, statements};
+use kvsim::command::units::{
+    MAX_DURATION, MAX_OFFSET, duration as parse_duration, factor as parse_factor, mix as parse_mix,
+    offset as parse_offset, percent as parse_percent, sides as parse_sides, size as parse_size,
 };
-use kvsim::internals::types::{Rng, escaped, escaped_word, is_unsafe};
+use kvsim::command::{ParsedCommand, UsageError, parse};
+use kvsim_core::types::escape::{escaped, is_unsafe, word as escaped_word};
+use kvsim_core::types::rng::Rng;
+use kvsim_sim::api::latency::{Latency, MAX_LATENCY};
 
 /// A line is refused with E401 or read; reading it again gives the same. So it is with each figure, which is within
 /// its limits.

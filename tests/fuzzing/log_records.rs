@@ -2,13 +2,17 @@
 
 use std::sync::Arc;
 
-use kvsim::internals::storage::{
-    CacheLimit, FRAME_BYTES, HEADER_BYTES, Log, LogIdentity, LogOptions, LogRecovery, LostData, MemoryDisk, PutResult,
-    Record, RecordBody, SegmentHeader, Store, StoreOptions, decode_record, encode_record, record_seed,
-};
-use kvsim::internals::types::{Entry, Epoch, Key, NodeId, Token, TokenRange, Version};
 use kvsim::simulator::StorageError;
 use kvsim::{SyncPolicy, Time};
+use kvsim_core::storage::cache::CacheLimit;
+use kvsim_core::storage::disk::MemoryDisk;
+use kvsim_core::storage::log::{Log, LogIdentity, LogOptions, LogRecovery};
+use kvsim_core::storage::record::{
+    FRAME_BYTES, HEADER_BYTES, LostData, Record, RecordBody, SegmentHeader, decode as decode_record,
+    encode as encode_record, seed as record_seed,
+};
+use kvsim_core::storage::store::{PutResult, Store, StoreOptions};
+use kvsim_core::types::{Entry, Epoch, Key, NodeId, Token, TokenRange, Version};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::supply::{Supply, damaged};

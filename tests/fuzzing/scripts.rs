@@ -5,9 +5,9 @@ use std::io::{self, Write};
 use std::rc::Rc;
 
 use kvsim::SyncPolicy;
-use kvsim::internals::cluster::ClusterConfig;
-use kvsim::internals::shell::{LineSource, OutputFormat, Printer, SessionOptions, SessionStatus, run_into};
-use kvsim::internals::types::MAX_COPIES;
+use kvsim::shell::{LineSource, OutputFormat, Printer, SessionOptions, SessionStatus, run_into};
+use kvsim_core::types::MAX_COPIES;
+use kvsim_sim::cluster::ClusterConfig;
 use serde_json::Value;
 
 use super::supply::Supply;

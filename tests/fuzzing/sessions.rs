@@ -3,8 +3,8 @@
 //! Each runs scripts that differ in a few commands, and compares what they print.
 
 use kvsim::Duration;
-use kvsim::internals::cluster::ClusterConfig;
-use kvsim::internals::shell::{LineSource, OutputFormat, Printer, SessionOptions, run_into};
+use kvsim::shell::{LineSource, OutputFormat, Printer, SessionOptions, run_into};
+use kvsim_sim::cluster::ClusterConfig;
 use serde_json::Value;
 
 use super::scripts::{FORMS, LOOKS, Written, command, config};

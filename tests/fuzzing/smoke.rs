@@ -4,7 +4,7 @@
 
 #![cfg(feature = "cli")]
 
-use kvsim::internals::command::SPECS;
+use kvsim::command::grammar::SPECS;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;

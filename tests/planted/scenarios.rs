@@ -3,9 +3,9 @@
 //!
 //! Caveat: what is refused in a scene is part of it; only the checks judge.
 
-use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
 use kvsim::simulator::{DiskFault, HealScope, RequestOptions, Violation};
 use kvsim::{Cluster, Duration, Level, SyncPolicy};
+use kvsim_sim::cluster::{Backing, ClusterConfig};
 
 use crate::watcher::Watch;
 

@@ -8,12 +8,12 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Output, Stdio};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use crate::processes::world::{self, Node, World};
 use expectrl::{Eof, Expect, Session};
-use kvsim::internals::types::Rng;
+use kvsim_core::types::rng::Rng;
 use serde_json::Value as Json;
 
 use crate::cli::{self, bank};
+use crate::processes::world::{self, Node, World};
 
 /// `--peers` of these nodes.
 fn peers(nodes: &[Node]) -> String {

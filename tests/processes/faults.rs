@@ -15,8 +15,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use kvsim::Value;
-use kvsim::internals::history::{Action, OpStatus, RecordedOp, judge};
-use kvsim::internals::types::{Rng, RngStreams};
+use kvsim_core::types::rng::{Rng, RngStreams};
+use kvsim_sim::history::{Action, OpStatus, RecordedOp, judge};
 
 use super::load::Over;
 use super::transactions::HotKeys;

@@ -9,7 +9,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::thread;
 
-use kvsim::internals::types::Rng;
+use kvsim_core::types::rng::Rng;
 use serde_json::{Value as Json, json};
 
 use super::load::Over;

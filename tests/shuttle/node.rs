@@ -3,16 +3,19 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use kvsim::internals::embedded::InlineDriver;
-use kvsim::internals::node::Replica;
-use kvsim::internals::protocol::{Origin, Outcome, Refusal, Request};
-use kvsim::internals::ring::{Member, Topology, TopologyRecord};
-use kvsim::internals::storage::{
-    CacheLimit, Disk, Log, LogIdentity, LogOptions, MemoryDisk, PutResult, Record, RecordBody, Store, StoreOptions,
-    StoreRefusal,
-};
-use kvsim::internals::types::{Entry, Epoch, Key, NodeId, TokenRange, Version};
 use kvsim::{Level, SyncPolicy, Time, Value};
+use kvsim_core::embedded::inline::InlineDriver;
+use kvsim_core::node::Replica;
+use kvsim_core::protocol::message::{Origin, Refusal, Request};
+use kvsim_core::protocol::operation::Outcome;
+use kvsim_core::ring::Member;
+use kvsim_core::ring::topology::{Topology, TopologyRecord};
+use kvsim_core::storage::cache::CacheLimit;
+use kvsim_core::storage::disk::{Disk, MemoryDisk};
+use kvsim_core::storage::log::{Log, LogIdentity, LogOptions};
+use kvsim_core::storage::record::{Record, RecordBody};
+use kvsim_core::storage::store::{PutResult, Store, StoreOptions, StoreRefusal};
+use kvsim_core::types::{Entry, Epoch, Key, NodeId, TokenRange, Version};
 use shuttle::rand::{Rng, thread_rng};
 use shuttle::thread;
 

@@ -34,7 +34,7 @@ fn run(scheduler: impl Scheduler + 'static, test: fn()) {
     let mut config = Config::new();
     config.stack_size = STACK_BYTES;
     config.failure_persistence = FailurePersistence::File(Some(PathBuf::from(env!("CARGO_TARGET_TMPDIR"))));
-    // That too weak an ordering is not found is said in src/types/sync.rs.
+    // That too weak an ordering is not found is said in src/core/types/sync.rs.
     config.silence_warnings = true;
     Runner::new(scheduler, config).run(test);
 }

@@ -6,12 +6,12 @@
 
 use std::sync::Arc;
 
-use kvsim::internals::api::OpenReport;
-use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
-use kvsim::internals::storage::{Disk, MemoryDisk};
-use kvsim::internals::types::Rng;
 use kvsim::simulator::RequestOptions;
 use kvsim::{Cluster, Duration, Level, SyncPolicy};
+use kvsim_core::storage::disk::{Disk, MemoryDisk};
+use kvsim_core::types::rng::Rng;
+use kvsim_sim::api::OpenReport;
+use kvsim_sim::cluster::{Backing, ClusterConfig};
 
 use crate::log_damage::overwritten_headers;
 use crate::{Row, grouped, is_hour, on_all_cores};

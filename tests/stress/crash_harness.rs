@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
-use kvsim::internals::storage::{CrashEffect, FaultyDisk, MemoryDisk};
+use kvsim_core::storage::disk::{CrashEffect, FaultyDisk, MemoryDisk};
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::{grouped, on_all_cores};

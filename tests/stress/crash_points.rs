@@ -6,13 +6,14 @@
 
 use std::sync::Arc;
 
-use kvsim::internals::storage::{
-    CacheLimit, Disk, FaultyDisk, HEADER_BYTES, Location, Log, LogIdentity, LogOptions, LogPosition, MemoryDisk,
-    PutResult, Record, RecoveredState, Store, StoreOptions, StoreRefusal,
-};
-use kvsim::internals::types::{Entry, Epoch, Key, NodeId, RangeFloor, Token, TokenRange, Version};
 use kvsim::simulator::StorageError;
 use kvsim::{SyncPolicy, Time};
+use kvsim_core::storage::cache::CacheLimit;
+use kvsim_core::storage::disk::{Disk, FaultyDisk, MemoryDisk};
+use kvsim_core::storage::log::{Location, Log, LogIdentity, LogOptions, LogPosition};
+use kvsim_core::storage::record::{HEADER_BYTES, Record};
+use kvsim_core::storage::store::{PutResult, RecoveredState, Store, StoreOptions, StoreRefusal};
+use kvsim_core::types::{Entry, Epoch, Key, NodeId, RangeFloor, Token, TokenRange, Version};
 
 use crate::Row;
 use crate::crash_harness::{Points, Remains, everywhere};

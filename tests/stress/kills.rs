@@ -10,7 +10,7 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use kvsim::internals::types::Rng;
+use kvsim_core::types::rng::Rng;
 use serde_json::Value;
 
 use crate::{Row, grouped, is_hour, on_all_cores};

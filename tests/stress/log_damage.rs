@@ -4,12 +4,13 @@
 
 use std::sync::Arc;
 
-use kvsim::internals::storage::{
-    HEADER_BYTES, Location, Log, LogIdentity, LogOptions, MemoryDisk, Record, RecordBody, SegmentHeader,
-};
-use kvsim::internals::types::{Entry, Epoch, Key, NodeId, Rng, Token, TokenRange, Version};
 use kvsim::simulator::StorageError;
 use kvsim::{SyncPolicy, Time};
+use kvsim_core::storage::disk::MemoryDisk;
+use kvsim_core::storage::log::{Location, Log, LogIdentity, LogOptions};
+use kvsim_core::storage::record::{HEADER_BYTES, Record, RecordBody, SegmentHeader};
+use kvsim_core::types::rng::Rng;
+use kvsim_core::types::{Entry, Epoch, Key, NodeId, Token, TokenRange, Version};
 
 use crate::{Row, grouped, is_hour, on_all_cores};
 

@@ -3,8 +3,8 @@
 //!
 //! Most input is made of parts that are right and then damaged; bytes alone seldom get past the first check.
 
-use kvsim::internals::command::SPECS;
-use kvsim::internals::types::Rng;
+use kvsim::command::grammar::SPECS;
+use kvsim_core::types::rng::Rng;
 
 use crate::properties::{grammar, log_records, messages};
 use crate::{Row, is_hour, on_all_cores};

@@ -6,10 +6,10 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
-use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
-use kvsim::internals::storage::{Disk, FaultyDisk, MemoryDisk};
 use kvsim::simulator::{OpReport, OperationId, RequestOptions};
 use kvsim::{Cluster, Duration, SyncPolicy};
+use kvsim_core::storage::disk::{Disk, FaultyDisk, MemoryDisk};
+use kvsim_sim::cluster::{Backing, ClusterConfig};
 
 use crate::crash_harness::{Points, Remains, everywhere};
 use crate::{Row, is_hour};
@@ -89,7 +89,7 @@ fn founded(nodes: usize) -> MemoryDisk {
     disk
 }
 
-fn open(disk: Arc<dyn Disk>) -> Result<(Cluster, kvsim::internals::api::OpenReport), kvsim::simulator::Error> {
+fn open(disk: Arc<dyn Disk>) -> Result<(Cluster, kvsim_sim::api::OpenReport), kvsim::simulator::Error> {
     Cluster::open(config(), Backing::Disk(disk))
 }
 

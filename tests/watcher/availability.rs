@@ -16,14 +16,17 @@
 
 use std::collections::BTreeMap;
 
-use kvsim::internals::api::{Fault, Latency};
-use kvsim::internals::cluster::{WorldView, asked, shown};
-use kvsim::internals::node::ClientAnswer;
-use kvsim::internals::protocol::{Envelope, MAX_NEW_VERSIONS, Outcome, RequestId};
-use kvsim::internals::ring::Topology;
-use kvsim::internals::types::{Epoch, NodeId, Replicas};
 use kvsim::simulator::{DiskFault, Invariant, Violation};
 use kvsim::{Duration, Time};
+use kvsim_core::node::ClientAnswer;
+use kvsim_core::protocol::envelope::{Envelope, RequestId};
+use kvsim_core::protocol::operation::{MAX_NEW_VERSIONS, Outcome};
+use kvsim_core::ring::topology::Topology;
+use kvsim_core::types::{Epoch, NodeId, Replicas};
+use kvsim_sim::api::Fault;
+use kvsim_sim::api::latency::Latency;
+use kvsim_sim::cluster::check::rules::{asked, shown};
+use kvsim_sim::cluster::view::WorldView;
 
 use super::Watcher;
 use super::probes::Probe;

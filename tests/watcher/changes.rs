@@ -10,11 +10,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kvsim::Time;
-use kvsim::internals::api::Latency;
-use kvsim::internals::cluster::{WorldView, shown};
-use kvsim::internals::protocol::{ChangeId, ChangeOutcome, Envelope, RESEND_AFTER, Refusal, Reply, RequestId};
-use kvsim::internals::types::{Epoch, NodeId};
 use kvsim::simulator::{Invariant, Violation};
+use kvsim_core::protocol::agent::ChangeId;
+use kvsim_core::protocol::envelope::{Envelope, RequestId};
+use kvsim_core::protocol::message::{Refusal, Reply};
+use kvsim_core::protocol::ring_change::{ChangeOutcome, RESEND_AFTER};
+use kvsim_core::types::{Epoch, NodeId};
+use kvsim_sim::api::latency::Latency;
+use kvsim_sim::cluster::check::rules::shown;
+use kvsim_sim::cluster::view::WorldView;
 
 use super::Watcher;
 use super::availability::Impairment;

@@ -1,13 +1,17 @@
 //! ELECT, MEM and RING-7, event by event: elections, gossip and topologies.
 
 use kvsim::Duration;
-use kvsim::internals::cluster::{
-    GroundTruth, MemberBelief, WorldView, believed, check_elected, is_removed, promises_in_memory,
-};
-use kvsim::internals::protocol::{Agent, AgentMessage, ElectionMessage, Envelope, MemberView};
-use kvsim::internals::ring::Topology;
-use kvsim::internals::types::{Epoch, NodeId};
 use kvsim::simulator::{Invariant, Violation};
+use kvsim_core::protocol::agent::{Agent, AgentMessage};
+use kvsim_core::protocol::election::ElectionMessage;
+use kvsim_core::protocol::envelope::Envelope;
+use kvsim_core::protocol::membership::MemberView;
+use kvsim_core::ring::topology::Topology;
+use kvsim_core::types::{Epoch, NodeId};
+use kvsim_sim::cluster::check::rules::election::check_elected;
+use kvsim_sim::cluster::check::rules::membership::{GroundTruth, MemberBelief};
+use kvsim_sim::cluster::check::truth::{believed, is_removed, promises_in_memory};
+use kvsim_sim::cluster::view::WorldView;
 
 use super::Watcher;
 use super::disks::promises_on_disk;

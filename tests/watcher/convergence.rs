@@ -1,11 +1,13 @@
 //! AV-2: the state that a cluster must reach by itself once its faults have ended, or have left it a quorum.
 
 use kvsim::Cluster;
-use kvsim::internals::cluster::{Rig, WorldView, believed, shown, shown_version};
-use kvsim::internals::ring::TopologyRecord;
-use kvsim::internals::storage::Store;
-use kvsim::internals::types::{Entry, Key, NodeId, TokenRange, Version};
 use kvsim::simulator::{Invariant, OperationId, Violation};
+use kvsim_core::ring::topology::TopologyRecord;
+use kvsim_core::storage::store::Store;
+use kvsim_core::types::{Entry, Key, NodeId, TokenRange, Version};
+use kvsim_sim::cluster::check::rules::{shown, shown_version};
+use kvsim_sim::cluster::check::truth::believed;
+use kvsim_sim::cluster::view::WorldView;
 
 /// Describes the first thing that background work has yet to do: elect a leader, end a ring change, restore a node,
 /// deliver hints, make replicas equal, merge logs. It ignores the `absent` nodes, and work that needs them.

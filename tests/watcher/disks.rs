@@ -6,9 +6,11 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use kvsim::internals::cluster::{VoterPromises, WorldView, written_promises};
-use kvsim::internals::storage::Store;
-use kvsim::internals::types::{Epoch, Key, NodeId, TokenRange, Version};
+use kvsim_core::storage::store::Store;
+use kvsim_core::types::{Epoch, Key, NodeId, TokenRange, Version};
+use kvsim_sim::cluster::check::disks::written_promises;
+use kvsim_sim::cluster::check::rules::election::VoterPromises;
+use kvsim_sim::cluster::view::WorldView;
 
 /// Returns a function that gives the version of a key on a node's disk. It reads each disk at most once.
 pub fn durable_versions(world: &WorldView) -> impl Fn(NodeId, &Key) -> Option<Version> {

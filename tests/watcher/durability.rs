@@ -10,11 +10,14 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use kvsim::internals::cluster::{Observer, WorldView, shown, shown_version};
-use kvsim::internals::protocol::{Body, Envelope, Refusal, Reply, RequestId};
-use kvsim::internals::types::{Epoch, Key, NodeId, Version};
 use kvsim::simulator::{Invariant, Violation};
 use kvsim::{Duration, Level, SyncPolicy, Time};
+use kvsim_core::protocol::envelope::{Body, Envelope, RequestId};
+use kvsim_core::protocol::message::{Refusal, Reply};
+use kvsim_core::types::{Epoch, Key, NodeId, Version};
+use kvsim_sim::cluster::check::rules::{shown, shown_version};
+use kvsim_sim::cluster::observers::Observer;
+use kvsim_sim::cluster::view::WorldView;
 
 use super::Watcher;
 use super::availability::Impairment;

@@ -12,10 +12,13 @@
 use std::collections::BTreeMap;
 
 use kvsim::Time;
-use kvsim::internals::cluster::WorldView;
-use kvsim::internals::protocol::{Envelope, Hints, MAX_PAUSE, QUICK_ANSWER, Refusal, Reply, Request, RequestId};
-use kvsim::internals::types::{Epoch, NodeId};
 use kvsim::simulator::{Invariant, Violation};
+use kvsim_core::protocol::envelope::{Envelope, RequestId};
+use kvsim_core::protocol::hints::Hints;
+use kvsim_core::protocol::message::{Refusal, Reply, Request};
+use kvsim_core::protocol::pacing::{MAX_PAUSE, QUICK_ANSWER};
+use kvsim_core::types::{Epoch, NodeId};
+use kvsim_sim::cluster::view::WorldView;
 
 /// The hints that one process has sent.
 #[derive(Debug, Default)]

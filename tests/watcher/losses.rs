@@ -1,9 +1,10 @@
 //! Notes the faults and commands that may take writes, votes or incarnations, so that no check asks for those.
 
-use kvsim::internals::cluster::{Crash, WorldView};
-use kvsim::internals::ring::Topology;
-use kvsim::internals::types::NodeId;
 use kvsim::{SyncPolicy, Time};
+use kvsim_core::ring::topology::Topology;
+use kvsim_core::types::NodeId;
+use kvsim_sim::cluster::view::WorldView;
+use kvsim_sim::cluster::world::observation::Crash;
 
 use super::Watcher;
 

@@ -1,11 +1,13 @@
 //! Gives each message, and each event that a node reports, to the checks of its preconditions.
 
-use kvsim::internals::cluster::WorldView;
-use kvsim::internals::node::NodeEvent;
-use kvsim::internals::protocol::MembershipEvent::{Refuted, Returned};
-use kvsim::internals::protocol::{AgentEvent, AgentMessage, Body, Envelope, Request, RequestId};
-use kvsim::internals::types::NodeId;
 use kvsim::simulator::{Invariant, Violation};
+use kvsim_core::node::NodeEvent;
+use kvsim_core::protocol::agent::{AgentEvent, AgentMessage};
+use kvsim_core::protocol::envelope::{Body, Envelope, RequestId};
+use kvsim_core::protocol::membership::MembershipEvent::{Refuted, Returned};
+use kvsim_core::protocol::message::Request;
+use kvsim_core::types::NodeId;
+use kvsim_sim::cluster::view::WorldView;
 
 use super::Watcher;
 use super::hints::check_capacity;

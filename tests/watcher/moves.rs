@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use kvsim::Level;
-use kvsim::internals::cluster::WorldView;
-use kvsim::internals::node::{ClientAnswer, Replica};
-use kvsim::internals::protocol::Request;
-use kvsim::internals::ring::{Stage, Topology};
-use kvsim::internals::types::{Epoch, Key, NodeId, TokenRange, Version};
 use kvsim::simulator::Violation;
+use kvsim_core::node::{ClientAnswer, Replica};
+use kvsim_core::protocol::message::Request;
+use kvsim_core::ring::topology::{Stage, Topology};
+use kvsim_core::types::{Epoch, Key, NodeId, TokenRange, Version};
+use kvsim_sim::cluster::view::WorldView;
 
 use super::Watcher;
 use super::disks::durable_versions;

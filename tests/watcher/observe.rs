@@ -1,14 +1,20 @@
 //! Reads the observations of the world, and gives each to the checks that need it.
 
-use kvsim::internals::api::HintOutcome;
-use kvsim::internals::cluster::{ChangeOrigin, Crash, HostProcess, Observation, SimEvent, WorldView};
-use kvsim::internals::node::{ClientAnswer, CommitResult, NodeEvent};
-use kvsim::internals::protocol::{
-    AgentEvent, Body, Change, ChangeOutcome, Envelope, MembershipEvent, Outcome, Reply, Request, RequestId,
-    is_from_future,
-};
-use kvsim::internals::types::{Key, NodeId, Version};
 use kvsim::simulator::{Error, ErrorCode};
+use kvsim_core::node::{ClientAnswer, CommitResult, NodeEvent};
+use kvsim_core::protocol::agent::AgentEvent;
+use kvsim_core::protocol::envelope::{Body, Envelope, RequestId};
+use kvsim_core::protocol::hlc::is_from_future;
+use kvsim_core::protocol::membership::MembershipEvent;
+use kvsim_core::protocol::message::{Reply, Request};
+use kvsim_core::protocol::operation::Outcome;
+use kvsim_core::protocol::ring_change::{Change, ChangeOutcome};
+use kvsim_core::types::{Key, NodeId, Version};
+use kvsim_sim::api::HintOutcome;
+use kvsim_sim::cluster::view::WorldView;
+use kvsim_sim::cluster::world::event::SimEvent;
+use kvsim_sim::cluster::world::host::HostProcess;
+use kvsim_sim::cluster::world::observation::{ChangeOrigin, Crash, Observation};
 
 use super::Watcher;
 use super::control_plane::StateBefore;

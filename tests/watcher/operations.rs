@@ -1,7 +1,7 @@
 //! Compares each answer to a client with the messages of its operation (KV-13), and checks what an operation may cost (AV-3).
 //!
 //! It checks what safety or cost rests on. Fields that only explain an answer, such as the repaired replicas or the
-//! reason why one is missing, are shown by the scripts in `src/protocol/operation/scripts`. To derive them here would
+//! reason why one is missing, are shown by the scripts in `src/core/protocol/operation/scripts`. To derive them here would
 //! take a second copy of each operation.
 //!
 //! | step | precondition | invariant |
@@ -20,15 +20,17 @@
 
 use std::collections::BTreeSet;
 
-use kvsim::internals::api::Latency;
-use kvsim::internals::cluster::{PendingClient, WorldView, is_majority, needed, shortfall, shown, shown_version};
-use kvsim::internals::node::{ClientAnswer, ClientOp};
-use kvsim::internals::protocol::{
-    Envelope, NodeList, Origin, Outcome, Refusal, Reply, Request, RequestId, TaskId, Unavailable, WIDEN_AFTER,
-};
-use kvsim::internals::types::{Entry, NodeId, Replicas, Version};
 use kvsim::simulator::{Invariant, OperationId, Violation};
 use kvsim::{Duration, Level, Time};
+use kvsim_core::node::{ClientAnswer, ClientOp};
+use kvsim_core::protocol::envelope::{Envelope, RequestId, TaskId};
+use kvsim_core::protocol::message::{Origin, Refusal, Reply, Request};
+use kvsim_core::protocol::operation::{NodeList, Outcome, Unavailable, WIDEN_AFTER};
+use kvsim_core::types::{Entry, NodeId, Replicas, Version};
+use kvsim_sim::api::latency::Latency;
+use kvsim_sim::cluster::check::rules::{is_majority, needed, shortfall, shown, shown_version};
+use kvsim_sim::cluster::view::WorldView;
+use kvsim_sim::cluster::world::clients::PendingClient;
 
 use super::Watcher;
 

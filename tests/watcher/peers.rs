@@ -12,12 +12,14 @@
 use std::collections::BTreeMap;
 
 use kvsim::Time;
-use kvsim::internals::cluster::WorldView;
-use kvsim::internals::protocol::{
-    AgentEvent, AgentMessage, Body, ElectionMessage, Envelope, LeaderTask, LogMark, MemberState, MembershipEvent,
-};
-use kvsim::internals::types::{Epoch, NodeId, RunId};
 use kvsim::simulator::{Invariant, Violation};
+use kvsim_core::protocol::agent::{AgentEvent, AgentMessage, LeaderTask};
+use kvsim_core::protocol::election::ElectionMessage;
+use kvsim_core::protocol::envelope::{Body, Envelope};
+use kvsim_core::protocol::membership::{MemberState, MembershipEvent};
+use kvsim_core::protocol::witness::LogMark;
+use kvsim_core::types::{Epoch, NodeId, RunId};
+use kvsim_sim::cluster::view::WorldView;
 
 use super::votes::{minority, voter_sets};
 

@@ -8,12 +8,14 @@
 
 use std::collections::BTreeMap;
 
-use kvsim::internals::api::HintOutcome;
-use kvsim::internals::cluster::{DiskFailure, Trap, TrapEffect, TrapEvent, WorldView};
-use kvsim::internals::protocol::Refusal;
-use kvsim::internals::ring::Stage;
-use kvsim::internals::types::{Key, NodeId, Version, named_enum};
 use kvsim::simulator::ErrorCode;
+use kvsim_core::protocol::message::Refusal;
+use kvsim_core::ring::topology::Stage;
+use kvsim_core::types::{Key, NodeId, Version, named_enum};
+use kvsim_sim::api::HintOutcome;
+use kvsim_sim::cluster::view::WorldView;
+use kvsim_sim::cluster::world::disk_faults::DiskFailure;
+use kvsim_sim::cluster::{Trap, TrapEffect, TrapEvent};
 
 use super::Watcher;
 use super::convergence::stale_replica;

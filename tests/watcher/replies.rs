@@ -14,10 +14,13 @@
 //! [`durability`](super::durability) checks the versions that `Stored`, `Absorbed` and `Done` confirm,
 //! and [`transfers`](super::transfers) the content of the replies to a leader.
 
-use kvsim::internals::cluster::{DiskFailure, WorldView, shown, shown_version};
-use kvsim::internals::protocol::{Envelope, Refusal, Reply, Request, RequestId};
-use kvsim::internals::types::{Epoch, Key, NodeId, TokenRange, Version};
 use kvsim::simulator::{ErrorCode, Invariant, Violation};
+use kvsim_core::protocol::envelope::{Envelope, RequestId};
+use kvsim_core::protocol::message::{Refusal, Reply, Request};
+use kvsim_core::types::{Epoch, Key, NodeId, TokenRange, Version};
+use kvsim_sim::cluster::check::rules::{shown, shown_version};
+use kvsim_sim::cluster::view::WorldView;
+use kvsim_sim::cluster::world::disk_faults::DiskFailure;
 
 use super::Watcher;
 use super::disks::epoch_on_disk;

@@ -19,10 +19,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kvsim::Time;
-use kvsim::internals::cluster::{WorldView, shown, shown_version};
-use kvsim::internals::protocol::{Envelope, Request, RequestId};
-use kvsim::internals::types::{Epoch, Key, NodeId, Token, TokenRange, Version};
 use kvsim::simulator::{Invariant, Violation};
+use kvsim_core::protocol::envelope::{Envelope, RequestId};
+use kvsim_core::protocol::message::Request;
+use kvsim_core::types::{Epoch, Key, NodeId, Token, TokenRange, Version};
+use kvsim_sim::cluster::check::rules::{shown, shown_version};
+use kvsim_sim::cluster::view::WorldView;
 
 use super::Watcher;
 use super::values::replica_at_epoch;

@@ -12,12 +12,20 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use kvsim::internals::cluster::{Crash, VoterPromises, WorldView, promises_in_memory, shown, written_promises};
-use kvsim::internals::protocol::{AgentMessage, Body, ElectionMessage, Envelope, Reply, Request, RequestId};
-use kvsim::internals::ring::TopologyRecord;
-use kvsim::internals::storage::Store;
-use kvsim::internals::types::{Entry, Epoch, Key, NodeId, RangeFloor, TokenRange, Version};
 use kvsim::simulator::{Invariant, Violation};
+use kvsim_core::protocol::agent::AgentMessage;
+use kvsim_core::protocol::election::ElectionMessage;
+use kvsim_core::protocol::envelope::{Body, Envelope, RequestId};
+use kvsim_core::protocol::message::{Reply, Request};
+use kvsim_core::ring::topology::TopologyRecord;
+use kvsim_core::storage::store::Store;
+use kvsim_core::types::{Entry, Epoch, Key, NodeId, RangeFloor, TokenRange, Version};
+use kvsim_sim::cluster::check::disks::written_promises;
+use kvsim_sim::cluster::check::rules::election::VoterPromises;
+use kvsim_sim::cluster::check::rules::shown;
+use kvsim_sim::cluster::check::truth::promises_in_memory;
+use kvsim_sim::cluster::view::WorldView;
+use kvsim_sim::cluster::world::observation::Crash;
 
 use super::Watcher;
 use super::probes::Probe;

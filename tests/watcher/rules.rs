@@ -7,7 +7,7 @@ pub mod moves;
 pub mod values;
 
 use kvsim::Level;
-use kvsim::internals::types::{Epoch, Key, NodeId, Version};
+use kvsim_core::types::{Epoch, Key, NodeId, Version};
 
 /// A step that is correct only if enough replicas hold a version: acknowledging it, returning it, or dropping a copy.
 #[derive(Clone, Copy, Debug)]

@@ -9,16 +9,18 @@ mod restarts;
 
 use std::sync::Arc;
 
-use kvsim::internals::cluster::{AckHistory, Backing, ClusterConfig, Rig, UnsyncedLoss};
-use kvsim::internals::node::Durability;
-use kvsim::internals::protocol::{
-    AgentMessage, Body, ELECTION_BOUND, ElectionMessage, Envelope, Origin, Request, RequestId, TopologyOrder,
-};
-use kvsim::internals::ring::{Stage, Topology};
-use kvsim::internals::storage::{Disk, MemoryDisk};
-use kvsim::internals::types::{Entry, RunId, TokenRange};
 use kvsim::simulator::{Invariant, RequestOptions};
 use kvsim::{Duration, Level, SyncPolicy};
+use kvsim_core::node::Durability;
+use kvsim_core::protocol::agent::AgentMessage;
+use kvsim_core::protocol::election::{ELECTION_BOUND, ElectionMessage, TopologyOrder};
+use kvsim_core::protocol::envelope::{Body, Envelope, RequestId};
+use kvsim_core::protocol::message::{Origin, Request};
+use kvsim_core::ring::topology::{Stage, Topology};
+use kvsim_core::storage::disk::{Disk, MemoryDisk};
+use kvsim_core::types::{Entry, RunId, TokenRange};
+use kvsim_sim::cluster::check::ack_history::{AckHistory, UnsyncedLoss};
+use kvsim_sim::cluster::{Backing, ClusterConfig};
 
 use super::rules::QuorumClaim;
 use super::*;

@@ -12,10 +12,12 @@
 //! Caveat: the floors of a recovering replica prove less, and an `Absorb` with floors may drop entries. So `Missing` and
 //! `Absorbed` are not checked then.
 
-use kvsim::internals::cluster::{WorldView, shown};
-use kvsim::internals::protocol::{Envelope, Refusal, Reply, Request, RequestId};
-use kvsim::internals::types::{Entry, Key, NodeId, Version};
 use kvsim::simulator::{Invariant, Violation};
+use kvsim_core::protocol::envelope::{Envelope, RequestId};
+use kvsim_core::protocol::message::{Refusal, Reply, Request};
+use kvsim_core::types::{Entry, Key, NodeId, Version};
+use kvsim_sim::cluster::check::rules::shown;
+use kvsim_sim::cluster::view::WorldView;
 
 use super::Watcher;
 

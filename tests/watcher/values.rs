@@ -1,11 +1,16 @@
 //! Feeds the [`VersionChecker`] with the answers to clients and the versions on replicas, and checks each entry that a
 //! node sends (KV-4).
 
-use kvsim::internals::cluster::{Observer, UNWRITTEN_ENTRY, WRITTEN_ENTRY, WorldView, asked, shown};
-use kvsim::internals::node::{ClientAnswer, Replica};
-use kvsim::internals::protocol::{Body, Envelope, Reply, Request, RequestId, is_from_future};
-use kvsim::internals::types::{Entry, Epoch, Key, NodeId, RangeFloor, Replicas, Version};
 use kvsim::simulator::{Invariant, Violation};
+use kvsim_core::node::{ClientAnswer, Replica};
+use kvsim_core::protocol::envelope::{Body, Envelope, RequestId};
+use kvsim_core::protocol::hlc::is_from_future;
+use kvsim_core::protocol::message::{Reply, Request};
+use kvsim_core::types::{Entry, Epoch, Key, NodeId, RangeFloor, Replicas, Version};
+use kvsim_sim::cluster::check::rules::values::{UNWRITTEN_ENTRY, WRITTEN_ENTRY};
+use kvsim_sim::cluster::check::rules::{asked, shown};
+use kvsim_sim::cluster::observers::Observer;
+use kvsim_sim::cluster::view::WorldView;
 
 use super::Watcher;
 use super::rules::QuorumClaim;

@@ -22,11 +22,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kvsim::Time;
-use kvsim::internals::cluster::WorldView;
-use kvsim::internals::protocol::{Election, ElectionMessage, Envelope, TopologyOrder};
-use kvsim::internals::ring::TopologyRecord;
-use kvsim::internals::types::{Epoch, NodeId};
 use kvsim::simulator::{Invariant, Violation};
+use kvsim_core::protocol::election::{Election, ElectionMessage, TopologyOrder};
+use kvsim_core::protocol::envelope::Envelope;
+use kvsim_core::ring::topology::TopologyRecord;
+use kvsim_core::types::{Epoch, NodeId};
+use kvsim_sim::cluster::view::WorldView;
 
 use super::Watcher;
 use super::disks::promises_on_disk;

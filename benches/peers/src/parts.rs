@@ -7,9 +7,10 @@ use std::sync::Mutex;
 use std::time::Instant;
 
 use anyhow::{Context, Result};
-use kvsim::internals::storage::{Cache, CacheIndex, CacheLimit, KeyMap};
-use kvsim::internals::types::{ByToken, Key, Version};
 use kvsim::{Ring, Value};
+use kvsim_core::storage::cache::{Cache, CacheIndex, CacheLimit};
+use kvsim_core::storage::key_map::KeyMap;
+use kvsim_core::types::{ByToken, Key, Version};
 
 use crate::data::{key, scatter, value};
 use crate::table::{Plan, median, print_head, print_row, rate};

@@ -4,13 +4,13 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::hint::black_box;
 
+use kvsim_core::ring::Ring;
+use kvsim_core::types::clock::time::MonotonicClock;
+use kvsim_core::types::rng::Rng;
+use kvsim_core::types::{Duration, Token};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::calculators::layout::{NodeLayout, normalized, width};
-use crate::ring::Ring;
-use crate::types::clock::time::MonotonicClock;
-use crate::types::rng::Rng;
-use crate::types::{Duration, Token};
 
 /// A kind of consistent hashing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -6,13 +6,13 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
+use kvsim_core::types::MAX_VALUE_CAP;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::hashing::KeyLocator;
 use crate::calculators::layout::normalized;
 use crate::calculators::{Pool, QueryContext};
 use crate::command::{CommandError, bulk, escape, paths, units};
-use crate::types::MAX_VALUE_CAP;
 
 /// The keys to count.
 pub enum KeySource {

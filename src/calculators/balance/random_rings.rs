@@ -4,12 +4,13 @@
 //! therefore in proportion to a sum of these, which has a gamma distribution. So a ring costs one draw a node, and no
 //! tokens. With more copies the shares of neighbours depend on each other, and the rings are built.
 
+use kvsim_core::ring::Ring;
+use kvsim_core::types::rng::{Rng, RngStreams};
+
 use super::hashing::KeyLocator;
 use crate::calculators::QueryContext;
 use crate::calculators::layout::{NodeLayout, normalized};
 use crate::command::CommandError;
-use crate::ring::Ring;
-use crate::types::rng::{Rng, RngStreams};
 
 /// Loads in many random rings, sorted.
 pub struct RandomRings {

@@ -1,9 +1,10 @@
+use kvsim_core::ring::naive::NaiveRing;
+use kvsim_core::types::Key;
+use kvsim_core::types::rng::Rng;
+
 use super::*;
 use crate::calculators::layout::normalized;
 use crate::calculators::testing::{ask, *};
-use crate::ring::naive::NaiveRing;
-use crate::types::Key;
-use crate::types::rng::Rng;
 
 fn shares(findings: &Findings) -> Vec<Vec<f64>> {
     serde_json::from_value(cells(&findings.tables[0], "shares").into()).unwrap()

@@ -1,7 +1,8 @@
-use crate::api::{RequestOptions, RingChangeReport};
+use kvsim_sim::api::{RequestOptions, RingChangeReport};
+use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
+
 use crate::calculators::answer;
 use crate::calculators::testing::*;
-use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::findings::Findings;
 
 /// Compares the row of the session's 8 virtual nodes with a report of the cluster.

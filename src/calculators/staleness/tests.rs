@@ -1,12 +1,12 @@
 //! Tests the staleness model against closed-form cases, and the simulated cluster against the model.
 
+use kvsim_core::types::{Duration, Level};
+use kvsim_sim::api::{ClientsOptions, Fault, FaultInjection, Load, OperationKind};
+use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
 use serde_json::Value;
 
-use crate::api::{ClientsOptions, Fault, FaultInjection, Load, OperationKind};
 use crate::calculators::testing::{ask, ask_about, ask_json, numbers};
-use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::latency;
-use crate::types::{Duration, Level};
 
 fn figure(answer: &Value, (r, w): (u64, u64), field: &str) -> f64 {
     let mut rows = answer["rows"].as_array().unwrap().iter();

@@ -5,15 +5,16 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::api::{Error, OpReport, RequestOptions};
+use kvsim_core::ring::{Member, Ring};
+use kvsim_core::types::rng::RngStreams;
+use kvsim_core::types::{Duration, Key, Level, Levels, NodeId, Time};
+use kvsim_sim::api::{Error, OpReport, RequestOptions};
+use kvsim_sim::cluster::delays::Delays;
+use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
+
 use crate::calculators::distribution::{Distribution, TimeCounter, share_range};
 use crate::calculators::staleness::{Prediction, QUANTILES, QuorumTimes, Quorums, StalenessModel, percentiles};
 use crate::calculators::testing::with_context;
-use crate::cluster::delays::Delays;
-use crate::cluster::{Backing, Cluster, ClusterConfig};
-use crate::ring::{Member, Ring};
-use crate::types::rng::RngStreams;
-use crate::types::{Duration, Key, Level, Levels, NodeId, Time};
 
 #[test]
 fn cluster_matches_model() {

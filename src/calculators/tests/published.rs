@@ -4,12 +4,13 @@
 
 use std::collections::BTreeSet;
 
+use kvsim_sim::cluster::delays::Delays;
+
 use crate::calculators::balance::random_rings::{INTERVAL, RandomRings, quantile, spread};
 use crate::calculators::distribution::Distribution;
 use crate::calculators::layout::NodeLayout;
 use crate::calculators::staleness::{Prediction, ReadStrategy, StalenessModel};
 use crate::calculators::testing::with_seed;
-use crate::cluster::delays::Delays;
 use crate::command::latency;
 
 #[test]

@@ -1,9 +1,9 @@
 use std::fs;
 
+use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
 use proptest::prelude::*;
 
 use super::*;
-use crate::cluster::{Backing, Cluster, ClusterConfig};
 
 fn cluster() -> Cluster {
     let config = ClusterConfig { nodes: 1, replicas: 1, vnodes: 1, ..ClusterConfig::default() };

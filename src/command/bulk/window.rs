@@ -5,10 +5,9 @@
 
 use std::collections::{BTreeSet, HashSet, VecDeque};
 
+use kvsim_core::types::{ByToken, Duration, Key, Time};
+use kvsim_sim::api::{Backend, Error, KeyAction, KeyRequest, OpReport, RequestOptions};
 use xxhash_rust::xxh3::xxh3_128;
-
-use crate::api::{Backend, Error, KeyAction, KeyRequest, OpReport, RequestOptions};
-use crate::types::{ByToken, Duration, Key, Time};
 
 /// The puts in flight. They are numbered from 1, and count as acknowledged in that order.
 pub(super) struct PutWindow<B: Backend> {

@@ -4,11 +4,12 @@ use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::vec::IntoIter;
 
+use kvsim_core::types::{Condition, KeyChange};
+use kvsim_sim::api::RequestOptions;
+
 use super::{ArgKind, Command, DataCommand, Effect, Flag, HelpSubject, Need, Query, SessionCommand, Spec, level};
-use crate::api::RequestOptions;
 use crate::command::split::Word;
 use crate::command::{UsageError, escape, paths, suggest, units};
-use crate::types::{Condition, KeyChange};
 
 /// The arguments and flags of one command. Each is valid for its [`ArgKind`], and in its normal spelling.
 ///

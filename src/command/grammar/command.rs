@@ -4,13 +4,14 @@
 
 use std::path::{Path, PathBuf};
 
-use super::HelpSubject;
-use super::query::Query;
-use crate::api::{
+use kvsim_core::types::{Duration, KeyChange, Level, Time, Value};
+use kvsim_sim::api::{
     ClientsOptions, DiskFault, FailedStep, HealScope, KeyAction, KillStage, OperationKind, RequestOptions, Setting,
     SettingName, Spoils,
 };
-use crate::types::{Duration, KeyChange, Level, Time, Value};
+
+use super::HelpSubject;
+use super::query::Query;
 
 /// A parsed command, grouped by what it needs. Each group is executed by one match that has no wildcard.
 #[derive(Clone, Debug)]

@@ -2,18 +2,19 @@
 //!
 //! A row begins with the group in `help`, the name, what the command needs, and what it does to the cluster.
 
+use kvsim_core::types::KeyChange;
+use kvsim_sim::api::{
+    ClientsOptions, DiskFault, HealScope, KeyAction, KillStage, Load, OperationKind, Setting, SettingName, Ycsb,
+};
+
 use super::Effect::{self, Looks, Reads, Waits, Writes};
 use super::HelpGroup::{self, Break, Choose, Data, Learn, Look, Ring, Session, Time};
 use super::{
     ArgKind, Args, Argument, BulkCommand, Command, DataCommand, FaultCommand, Flag, HelpSubject, InspectCommand, Need,
     OperatorCommand, SessionCommand, Spec, TimeCommand, TransactionCommand, USE_SIMULATOR, find, level,
 };
-use crate::api::{
-    ClientsOptions, DiskFault, HealScope, KeyAction, KillStage, Load, OperationKind, Setting, SettingName, Ycsb,
-};
 use crate::command::units::{self, whole_number};
 use crate::command::{UsageError, escape, settings};
-use crate::types::KeyChange;
 
 /// All commands.
 pub static SPECS: &[Spec] = &[

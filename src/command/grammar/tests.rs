@@ -162,7 +162,7 @@ fn events_help_lists_every_kind() {
     let flag = find("events").and_then(|spec| spec.flag("--kind")).unwrap();
     let (_, named) = flag.summary.split_once(": ").unwrap();
     let mut named: Vec<&str> = named.split([',', ';']).map(str::trim).collect();
-    let mut kinds: Vec<&str> = crate::cluster::EventKind::ALL.map(|kind| kind.name()).into();
+    let mut kinds: Vec<&str> = kvsim_sim::cluster::EventKind::ALL.map(|kind| kind.name()).into();
     named.sort_unstable();
     kinds.sort_unstable();
     assert_eq!(named, kinds);

@@ -1,3 +1,4 @@
+use kvsim_core::types::Level;
 use proptest::prelude::*;
 
 use super::*;
@@ -5,7 +6,6 @@ use crate::command::grammar::{
     BulkCommand, DataCommand, HelpSubject, InspectCommand, OperatorCommand, SessionCommand, TimeCommand,
 };
 use crate::command::split::statements;
-use crate::types::Level;
 
 fn parsed(line: &str) -> Result<Command, UsageError> {
     let statement = statements(line.as_bytes())?.next().unwrap()?;

@@ -1,12 +1,15 @@
 //! The start and the report of `clients`.
 
+use kvsim_core::types::{Duration, Time};
+use kvsim_sim::api::{
+    ClientsOptions, ClientsReport, FrequentError, Load, LoadInterval, MAX_RATE, NodeUtilisation, OperationMetrics,
+    Stall, Ycsb,
+};
+
 use super::metrics::by_kind;
 use super::{TextStyle, TextWriter, TimeBase, plot};
-use crate::api::{ClientsOptions, ClientsReport, Load, LoadInterval, NodeUtilisation, OperationMetrics, Stall, Ycsb};
-use crate::api::{FrequentError, MAX_RATE};
 use crate::command::findings::{Plot, Scale};
 use crate::command::numbers::{clock, counted, duration_literal, grouped, percent, share, timespan};
-use crate::types::{Duration, Time};
 
 pub(super) fn started(out: &mut TextWriter, options: &ClientsOptions, until: Time) {
     let mix = options.ycsb.map_or_else(|| format!("{} reads", percent(options.reads)), |ycsb| ycsb.name().to_owned());

@@ -1,11 +1,12 @@
 //! `explain`: a sequence diagram with a lifeline for each node, and a row for each message when it arrives or is lost.
 
+use kvsim_core::protocol::transaction::Phase;
+use kvsim_core::types::{Duration, Time};
+use kvsim_sim::api::{Explanation, MessageEnd, MessageKind, OpReport, OperationKind, TracedMessage, TracedPhase};
+
 use super::{TextWriter, metrics, ring, storage};
-use crate::api::{Explanation, MessageEnd, MessageKind, OpReport, OperationKind, TracedMessage, TracedPhase};
 use crate::command::escape;
 use crate::command::numbers::{counted, duration_literal, timespan};
-use crate::protocol::transaction::Phase;
-use crate::types::{Duration, Time};
 
 /// Explains an `operation` on `key`, such as a put of the value `put`; or the commit of the transaction called `key`.
 pub(super) fn explained(

@@ -1,9 +1,10 @@
 //! The responses of fault commands: the new state.
 
+use kvsim_core::types::Duration;
+use kvsim_sim::api::{DiskFault, Fault, FaultReport, HealReport};
+
 use super::{TextWriter, metrics};
-use crate::api::{DiskFault, Fault, FaultReport, HealReport};
 use crate::command::numbers::{counted, timespan};
-use crate::types::Duration;
 
 /// Shows a fault that was injected, changed or ended.
 pub(super) fn faulted(out: &mut TextWriter, report: &FaultReport) {

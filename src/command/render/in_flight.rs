@@ -1,10 +1,11 @@
 //! The requests in the middle of which `goto` has stopped.
 
+use kvsim_core::types::Time;
+use kvsim_sim::api::{InFlightReport, IntentReport};
+
 use super::TextWriter;
-use crate::api::{InFlightReport, IntentReport};
 use crate::command::escape;
 use crate::command::numbers::{counted, precise_clock};
-use crate::types::Time;
 
 /// Shows the virtual time to the microsecond, and how far each request is.
 pub(super) fn moment(out: &mut TextWriter, now: Time, requests: &[InFlightReport]) {

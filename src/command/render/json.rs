@@ -10,24 +10,24 @@ mod storage;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde::Serialize;
-use serde_json::{Map, Value, json};
-
-use super::{TimeBase, findings};
-use crate::api::fields::{Hex, NamedBytes};
-use crate::api::{
+use kvsim_core::protocol::hints::HintOutcome;
+use kvsim_core::types::{Level, Levels, Time, Version};
+use kvsim_sim::api::fields::{Hex, NamedBytes};
+use kvsim_sim::api::{
     AdminResult, CheckReport, ClientsOptions, ClientsReport, Diagnostic, DiskFault, Explanation, Fault, FaultReport,
     InFlightReport, MessageEnd, MetricsReport, NodeReport, OpReport, OperationKind, PlannedTraffic, ReadReport,
     RepairReport, RingChangeReport, RingPlan, Setting, SettingChange, StatusReport, TracedMessage, TracedPhase,
     WriteReport, Ycsb,
 };
+use kvsim_sim::history::{Action, Omissions, Outage, Proof, RecordedOp, Verdict};
+use serde::Serialize;
+use serde_json::{Map, Value, json};
+
+use super::{TimeBase, findings};
 use crate::command::error::CommandError;
 use crate::command::escape;
 use crate::command::grammar::{HelpSubject, SPECS, Spec};
 use crate::command::response::{KeyResult, LoadProgress, Response, StoreResponse};
-use crate::history::{Action, Omissions, Outage, Proof, RecordedOp, Verdict};
-use crate::protocol::hints::HintOutcome;
-use crate::types::{Level, Levels, Time, Version};
 
 /// Returns the line for a command's response.
 pub fn render(command: &str, response: &Response) -> Vec<u8> {
@@ -241,7 +241,7 @@ fn history_operation(RecordedOp { line, client, outcome, action, .. }: &Recorded
     json!({ "line": line, "process": client, "type": outcome.event_type(), "f": action.function(), "value": value })
 }
 
-fn text_or_null(text: &Option<crate::types::Value>) -> Value {
+fn text_or_null(text: &Option<kvsim_core::types::Value>) -> Value {
     json!(text.as_deref().map(String::from_utf8_lossy))
 }
 
@@ -371,7 +371,7 @@ fn node_state(StatusReport { node, owns, host_id }: &StatusReport) -> Value {
 /// A node that is down cannot be asked, so its own figures are null and not 0.
 fn node_figures(node: &NodeReport) -> Value {
     let mut figures = json!(node);
-    if node.state == crate::api::NodeState::Down {
+    if node.state == kvsim_sim::api::NodeState::Down {
         for unknown in ["keys", "cache_hits", "cache_misses", "log_bytes"] {
             figures[unknown] = Value::Null;
         }

@@ -2,9 +2,12 @@
 
 use std::borrow::Borrow;
 
+use kvsim_core::error::first_names;
+use kvsim_sim::api::{
+    LeaderReport, LeaderView, MemberState, MemberViewReport, MembersReport, NoLeaderReason, NodeState,
+};
+
 use super::TextWriter;
-use crate::api::error::first_names;
-use crate::api::{LeaderReport, LeaderView, MemberState, MemberViewReport, MembersReport, NoLeaderReason, NodeState};
 
 pub(super) fn leader(out: &mut TextWriter, report: &LeaderReport) {
     let term = report.term;

@@ -1,14 +1,15 @@
 //! `metrics`: operations by kind, their latencies, and writes that were lost.
 
-use super::TextWriter;
-use crate::api::{
+use kvsim_core::protocol::hints::{HintCounts, HintOutcome};
+use kvsim_core::types::Duration;
+use kvsim_sim::api::{
     LossesReport, LostWrite, MetricsReport, NodeCounters, NodeMetrics, OperationMetrics, QueueCounts, ReadReport,
     WriteSummary,
 };
+
+use super::TextWriter;
 use crate::command::escape;
 use crate::command::numbers::{bytes, clock, counted, grouped, precise_clock, share, timespan};
-use crate::protocol::hints::{HintCounts, HintOutcome};
-use crate::types::Duration;
 
 pub(super) fn node_counters(out: &mut TextWriter, nodes: &[NodeCounters]) {
     let rows = nodes.iter().map(|node| {

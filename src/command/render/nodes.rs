@@ -1,8 +1,10 @@
 //! `nodes` and `stats`: tables with a row for each node.
 
+use kvsim_sim::api::{
+    ChangeUnderWay, Fault, NodeReport, NodeState, OperationCounts, StatsReport, StatusReport, stage_name,
+};
+
 use super::{TextWriter, TimeBase};
-use crate::api::stage_name;
-use crate::api::{ChangeUnderWay, Fault, NodeReport, NodeState, OperationCounts, StatsReport, StatusReport};
 use crate::command::numbers::{bytes, counted, grouped, percent, share};
 
 pub(super) fn nodes(out: &mut TextWriter, nodes: &[StatusReport], change: Option<&ChangeUnderWay>) {

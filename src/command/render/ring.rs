@@ -2,12 +2,13 @@
 //!
 //! The picture has a row for each node, and shows a part of the ring from left to right, to scale.
 
+use kvsim_core::types::Key;
+use kvsim_sim::api::{OwnerReport, Placement, RingReport};
+
 use super::TextWriter;
-use crate::api::{OwnerReport, Placement, RingReport};
 use crate::command::escape;
 use crate::command::numbers::{counted, percent, significant};
 use crate::command::wrap::{clipped, widest};
-use crate::types::Key;
 
 pub(super) fn placement(out: &mut TextWriter, key: &[u8], placement: &Placement, verbose: bool) {
     out.line(&belongs_on(key, &placement.replicas));
@@ -201,7 +202,7 @@ impl<'a> RingWindow<'a> {
     }
 }
 
-const RANKS: [&str; crate::types::MAX_COPIES] = ["1st", "2nd", "3rd", "4th", "5th", "6th", "7th"];
+const RANKS: [&str; kvsim_core::types::MAX_COPIES] = ["1st", "2nd", "3rd", "4th", "5th", "6th", "7th"];
 /// The number of hashes.
 const WHOLE_RING: u128 = 1 << 64;
 /// A ring with at most so many tokens is drawn whole.

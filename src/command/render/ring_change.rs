@@ -1,11 +1,12 @@
 //! `addnode`, `removenode`, `plan` and `repair`: the data that moved, compared with the minimum and with `hash mod N`.
 
+use kvsim_core::protocol::ring_change::RepairStats;
+use kvsim_core::types::Duration;
+use kvsim_sim::api::{NewPrimaries, PairReport, PlannedStatus, RepairReport, RingChangeReport, RingPlan};
+
 use super::{TextWriter, TimeBase};
-use crate::api::{NewPrimaries, PairReport, PlannedStatus, RepairReport, RingChangeReport, RingPlan};
 use crate::command::escape;
 use crate::command::numbers::{bytes, counted, grouped, percent, share};
-use crate::protocol::ring_change::RepairStats;
-use crate::types::Duration;
 
 pub(super) fn added(out: &mut TextWriter, report: &RingChangeReport) {
     out.lead(&format!("Node added: {} ({})", report.nodes.join(", "), counted(report.tokens.into(), "virtual node")));

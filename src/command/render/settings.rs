@@ -1,10 +1,11 @@
 //! The answers of `config`.
 
+use kvsim_core::storage::log::{SYNC_INTERVAL, SyncPolicy};
+use kvsim_sim::api::{Setting, SettingChange};
+
 use super::TextWriter;
-use crate::api::{Setting, SettingChange};
 use crate::command::numbers::{counted, duration_literal, percent};
 use crate::command::settings::literal;
-use crate::storage::log::{SYNC_INTERVAL, SyncPolicy};
 
 pub(super) fn list(out: &mut TextWriter, settings: &[Setting]) {
     if let [setting] = settings {

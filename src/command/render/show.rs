@@ -1,7 +1,8 @@
 //! `show`: where the data is, in the whole cluster, on one node, or of one key.
 
+use kvsim_sim::api::{CopyState, NodeReport, NodeState, ReplicaCopy, StatsReport};
+
 use super::{TextWriter, nodes};
-use crate::api::{CopyState, NodeReport, NodeState, ReplicaCopy, StatsReport};
 use crate::command::escape;
 use crate::command::numbers::{counted, grouped, percent};
 use crate::command::wrap::{flow, widest};

@@ -2,15 +2,17 @@
 
 use anstyle::Style;
 use console::{Alignment, pad_str};
+use kvsim_core::storage::cache::ShardOrder;
+use kvsim_core::storage::log::{LogProgress, SYNC_INTERVAL, SyncPolicy};
+use kvsim_core::types::{Key, Time, Value};
+use kvsim_sim::api::{
+    CacheReport, CacheResult, LogLoss, LogRecord, LogReport, TracedAppend, TracedLookup, TracedStorage,
+};
 
 use super::TextWriter;
-use crate::api::{CacheReport, CacheResult, LogLoss, LogRecord, LogReport, TracedAppend, TracedLookup, TracedStorage};
 use crate::command::escape;
 use crate::command::numbers::{bytes, clock, counted, grouped, timespan};
 use crate::command::wrap::{clipped, widest};
-use crate::storage::cache::ShardOrder;
-use crate::storage::log::{LogProgress, SYNC_INTERVAL, SyncPolicy};
-use crate::types::{Key, Time, Value};
 
 /// A line of a list of records or values.
 struct Row {

@@ -2,9 +2,9 @@
 //!
 //! Their JSON has every name that a simulated cluster's has. A figure that the store does not tell is null.
 
+use kvsim_sim::api::{FailoverReport, NodeState, Role, ServerChangeReport, ServerReport, ServersReport};
 use serde_json::{Value, json};
 
-use crate::api::{FailoverReport, NodeState, Role, ServerChangeReport, ServerReport, ServersReport};
 use crate::command::escape;
 use crate::command::findings::{Figure, FigureTable, Findings};
 use crate::command::numbers::{bytes, counted, grouped, percent, plural, timespan};

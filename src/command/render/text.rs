@@ -4,19 +4,20 @@
 
 use std::fmt::{self, Display, Write};
 
+use kvsim_core::types::{Duration, Time};
+use kvsim_sim::api::{AdminResult, CheckReport, EventReport, InFlightReport, PowerLossReport, ReadReport, WriteReport};
+
 use super::writer::TEXT_WIDTH;
 use super::{
     TextStyle, TextWriter, TimeBase, clients, explain, faults, findings, group_by_key, membership, metrics, nodes,
     ring, ring_change, settings, show, storage, transaction, verdict,
 };
-use crate::api::{AdminResult, CheckReport, EventReport, InFlightReport, PowerLossReport, ReadReport, WriteReport};
 use crate::command::error::CommandError;
 use crate::command::grammar::HelpSubject;
 use crate::command::numbers::{bytes, clock, counted, grouped, precise_clock};
 use crate::command::response::{DumpSize, KeyResult, LoadProgress, PutResponse, Response};
 use crate::command::wrap::flow;
 use crate::command::{escape, help};
-use crate::types::{Duration, Time};
 
 /// Enough for most lines of a put.
 const LINE_BYTES: usize = 160;

@@ -1,10 +1,11 @@
 //! Tips for a person at the prompt: what to try after a command. They are no part of its response.
 
-use crate::api::{AdminResult, DiskFault, Fault, WriteReport};
+use kvsim_core::protocol::hlc::MAX_AHEAD;
+use kvsim_core::types::Duration;
+use kvsim_sim::api::{AdminResult, DiskFault, Fault, WriteReport};
+
 use crate::command::numbers::duration_literal;
 use crate::command::response::{PutResponse, Response};
-use crate::protocol::hlc::MAX_AHEAD;
-use crate::types::Duration;
 
 /// A suggestion, which a session shows once.
 #[derive(Debug)]

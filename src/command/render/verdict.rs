@@ -1,15 +1,15 @@
 //! The verdict on a history: whether it is linearizable, its anomalies, and a diagram of each proof.
 
 use console::{Alignment, pad_str};
+use kvsim_core::error::first_names;
+use kvsim_core::types::Value;
+use kvsim_sim::history::{Action, Anomalies, Omissions, OpStatus, Outage, Proof, RecordedOp, Verdict};
 
 use super::TextWriter;
 use super::writer::TEXT_WIDTH;
-use crate::api::error::first_names;
 use crate::command::escape;
 use crate::command::numbers::{clock, counted, grouped, share, timespan};
 use crate::command::wrap::widest;
-use crate::history::{Action, Anomalies, Omissions, OpStatus, Outage, Proof, RecordedOp, Verdict};
-use crate::types::Value;
 
 /// Writes a verdict. Hints on how to record a history are left out if it `is_own`.
 pub(super) fn text(out: &mut TextWriter, verdict: &Verdict, is_own: bool) {
@@ -243,9 +243,10 @@ const MAX_STEP: usize = 4;
 
 #[cfg(test)]
 mod tests {
+    use kvsim_sim::history;
+
     use super::*;
     use crate::command::render::TextStyle;
-    use crate::history;
 
     /// Fourteen indeterminate writes could each explain the first read. Nothing explains the second.
     #[test]

@@ -2,9 +2,9 @@
 
 use anstyle::{AnsiColor, Style};
 use console::{Alignment, pad_str};
+use kvsim_sim::api::Diagnostic;
 
 use super::TimeBase;
-use crate::api::Diagnostic;
 use crate::command::escape;
 use crate::command::wrap::{fold, widest};
 

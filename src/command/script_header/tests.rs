@@ -1,5 +1,6 @@
+use kvsim_sim::cluster::ClusterConfig;
+
 use super::*;
-use crate::cluster::ClusterConfig;
 use crate::command::capacity_flags::CapacityFlags;
 use crate::command::cluster_flags::{NodesFlag, SeedFlag};
 

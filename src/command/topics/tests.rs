@@ -34,7 +34,7 @@ fn command_help_includes_matching_topic() {
 #[test]
 #[ignore = "slow"]
 fn examples_run_on_new_cluster() {
-    use crate::cluster::{Backing, Cluster, ClusterConfig};
+    use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
     for topic in TOPICS.iter() {
         let config = ClusterConfig { nodes: 3, ..ClusterConfig::default() };
         let mut cluster = Cluster::open(config, Backing::Memory).unwrap().0;

@@ -2,18 +2,19 @@
 
 use std::sync::Arc;
 
-use super::{EngineCluster, check_sees_roles};
-use crate::api::backend::unsupported;
-use crate::api::{
+use kvsim_core::types::clock::time::MonotonicClock;
+use kvsim_core::types::{Duration, Key, Levels};
+use kvsim_sim::api::backend::unsupported;
+use kvsim_sim::api::{
     AdminCommand, AdminResult, Administration, Backend, ClientsOptions, ClientsReport, ClusterSettings, Error,
     ErrorCode, FailoverReport, FaultInjection, Inspection, KeyRequest, NodeViews, OpReport, OpenTransactions,
     ReadReport, RealTime, Scanned, Servers, ServersReport,
 };
+
+use super::{EngineCluster, check_sees_roles};
 use crate::engine::EngineKind;
 use crate::engine::adapter::{self, error};
 use crate::engine::workload::BackgroundClients;
-use crate::types::clock::time::MonotonicClock;
-use crate::types::{Duration, Key, Levels};
 
 /// It blocks in `start`.
 impl Backend for EngineCluster {

@@ -1,12 +1,13 @@
 //! The puts of a `load`: many at a time, and none over a value that somebody else has written.
 
+use kvsim_core::types::Key;
+use kvsim_sim::api::{Error, KeyRequest, OpReport};
+
 use super::{EngineCluster, PutMode};
-use crate::api::{Error, KeyRequest, OpReport};
 use crate::engine::adapter::Request;
-use crate::types::Key;
 
 impl EngineCluster {
-    /// Carries out [`Backend::put_batch`](crate::api::Backend::put_batch). The puts differ in no option but their TTL.
+    /// Carries out [`Backend::put_batch`](kvsim_sim::api::Backend::put_batch). The puts differ in no option but their TTL.
     pub(super) fn send_batch(&mut self, puts: &[KeyRequest]) -> Vec<Result<OpReport, Error>> {
         let mut requests = Vec::from_iter(puts.iter().map(|put| Request {
             ttl: put.options.ttl,

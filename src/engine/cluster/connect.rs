@@ -2,16 +2,17 @@
 
 use std::sync::Arc;
 
+use kvsim_core::types::clock::boot_id;
+use kvsim_core::types::clock::time::MonotonicClock;
+use kvsim_core::types::{Duration, Key};
+use kvsim_sim::api::{Error, ErrorCode, KeyAction};
+use kvsim_sim::history::Ownership;
+
 use super::{EngineCluster, EngineSettings, new_history};
-use crate::api::{Error, ErrorCode, KeyAction};
 use crate::engine::EngineUrl;
 use crate::engine::adapter::{Access, Endpoint, NodeView, Request, error, locked};
 use crate::engine::process::KeyCleaner;
 use crate::engine::room::{Demand, Permit, Room};
-use crate::history::Ownership;
-use crate::types::clock::boot_id;
-use crate::types::clock::time::MonotonicClock;
-use crate::types::{Duration, Key};
 
 impl EngineCluster {
     /// Connects to a running cluster, and finds its other nodes. `login` is a user and a password, for a URL without them.

@@ -1,13 +1,14 @@
 //! The things that only kvsim's own nodes offer, whoever has started them.
 
+use kvsim_sim::api::backend::unsupported;
+use kvsim_sim::api::{AdminResult, ClusterSettings, Error};
+use kvsim_sim::history::HistoryRecorder;
+
 use super::{EngineCluster, EngineSettings};
-use crate::api::backend::unsupported;
-use crate::api::{AdminResult, ClusterSettings, Error};
 use crate::engine::EngineUrl;
 use crate::engine::adapter::{Access, Endpoint, locked};
 use crate::engine::live::{ClientSettings, LiveClient, parse_peer};
 use crate::engine::workload::SharedHistory;
-use crate::history::HistoryRecorder;
 
 impl EngineCluster {
     /// Connects to nodes that somebody else has started.

@@ -1,7 +1,8 @@
 //! The replicas of a primary, which join and leave with it. So every shard keeps the same number of nodes.
 
+use kvsim_sim::api::Error;
+
 use super::{EngineCluster, unfinished};
-use crate::api::Error;
 use crate::engine::adapter::Site;
 
 impl EngineCluster {

@@ -5,12 +5,12 @@
 
 use std::sync::Arc;
 
+use kvsim_sim::api::{Error, ErrorCode};
 use serde_json::Value as Json;
 use ureq::Agent;
 
 use super::call::Call;
 use super::number;
-use crate::api::{Error, ErrorCode};
 use crate::engine::adapter::{
     Access, Endpoint, PreferredNode, denied, full, no_response, refused, unconfirmed, unproven,
 };

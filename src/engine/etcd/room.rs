@@ -5,10 +5,11 @@
 
 use std::sync::Arc;
 
+use kvsim_sim::api::Error;
+
 use super::call::Call;
 use super::gateway::Gateway;
 use super::{items, number};
-use crate::api::Error;
 use crate::engine::adapter::{Access, Endpoint, refused};
 use crate::engine::room::{Footprint, Gauge, Space};
 

@@ -2,16 +2,17 @@
 //!
 //! Ctrl-C ends the client's wait, not the command.
 
+use kvsim_core::protocol::membership::MemberState;
+use kvsim_core::protocol::ring_change::{Change, RepairStats};
+use kvsim_core::ring::topology::{Topology, TopologyRecord};
+use kvsim_core::types::{Duration, Time};
+use kvsim_sim::api::movement::MoveTracker;
+use kvsim_sim::api::{AdminResult, Diagnostic, Error, RepairReport, RingChangeReport};
+
 use super::http::{NoResponse, NodeRequest, NodeResponse};
 use super::keys::percent_encoded;
 use super::messages::{ClearReply, GossipMember, MembersPage, RemovalReply, RepairReply, StatusPage};
 use super::{LiveClient, NodeAddr, undelivered};
-use crate::api::movement::MoveTracker;
-use crate::api::{AdminResult, Diagnostic, Error, RepairReport, RingChangeReport};
-use crate::protocol::membership::MemberState;
-use crate::protocol::ring_change::{Change, RepairStats};
-use crate::ring::topology::{Topology, TopologyRecord};
-use crate::types::{Duration, Time};
 
 impl LiveClient {
     /// Removes nodes from the ring in one change. Several can be removed only if all of them are down.

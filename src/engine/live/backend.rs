@@ -2,17 +2,18 @@
 //!
 //! For a report, all nodes are asked for their pages at once, and a node that does not answer counts as down.
 
-use super::messages::{MembersPage, StatusPage};
-use super::{LiveClient, NodeAddr};
-use crate::api::error::leader::LostMajority;
-use crate::api::summary::outage_note;
-use crate::api::{
+use kvsim_core::error::leader::LostMajority;
+use kvsim_core::storage::directory::node_uid;
+use kvsim_core::types::{Key, Level};
+use kvsim_sim::api::summary::outage_note;
+use kvsim_sim::api::{
     Error, Inspection, LeaderReport, LeaderView, MemberViewReport, MembersReport, MetricsView, NoLeaderReason,
     NodeCounters, NodeReport, NodeState, NodeViews, OperationCounts, Placement, ReplicaCopy, RequestOptions,
     RingReport, Scanned, StatsReport, StatusReport, StoredKeys, VoterReport,
 };
-use crate::storage::directory::node_uid;
-use crate::types::{Key, Level};
+
+use super::messages::{MembersPage, StatusPage};
+use super::{LiveClient, NodeAddr};
 
 impl LiveClient {
     /// Returns all keys that have a value, in byte order.

@@ -13,6 +13,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Sender, channel};
 use std::thread;
 
+use kvsim_core::types::clock::time::MonotonicClock;
+use kvsim_core::types::{Duration, Time};
+use kvsim_sim::api::{Diagnostic, Error, ErrorCode};
 use serde::de::DeserializeOwned;
 use ureq::Agent;
 use ureq::config::ConfigBuilder;
@@ -21,11 +24,7 @@ use ureq::typestate::AgentScope;
 
 use super::NodeAddr;
 use super::messages::{BadField, ErrorReply, decode};
-use crate::api::{Diagnostic, Error, ErrorCode};
 use crate::engine::live::Identity;
-use crate::types::Duration;
-use crate::types::Time;
-use crate::types::clock::time::MonotonicClock;
 
 /// An HTTP request to a node.
 #[derive(Clone)]

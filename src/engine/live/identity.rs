@@ -5,8 +5,7 @@ use std::fmt;
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
-
-use crate::types::NodeId;
+use kvsim_core::types::NodeId;
 
 /// A node of a cluster, wherever it listens.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

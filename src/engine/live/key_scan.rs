@@ -2,15 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kvsim_core::node::MergedScan;
+use kvsim_core::storage::StorageError;
+use kvsim_core::storage::store::KeyListing;
+use kvsim_core::types::{Key, Value};
+use kvsim_sim::api::Error;
+
 use super::http::NodeRequest;
 use super::keys::percent_encoded;
 use super::messages::KeysPage;
 use super::{LiveClient, unanswered};
-use crate::api::Error;
-use crate::node::MergedScan;
-use crate::storage::StorageError;
-use crate::storage::store::KeyListing;
-use crate::types::{Key, Value};
 
 /// The merged key listings of several nodes.
 pub struct MergedKeys {
@@ -105,8 +106,9 @@ const PAGE_KEYS: usize = 2_000;
 
 #[cfg(test)]
 mod tests {
+    use kvsim_core::types::{Time, Version};
+
     use super::*;
-    use crate::types::{Time, Version};
 
     #[test]
     fn newest_version_decides_visibility() {

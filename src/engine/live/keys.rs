@@ -2,18 +2,18 @@
 
 use axum::http::HeaderName;
 use axum::http::header::ETAG;
+use kvsim_core::types::{
+    Condition, Duration, Found, Key, KeyChange, Level, MAX_VALUE_CAP, Time, Transaction, Unchanged, Value, Version,
+};
+use kvsim_sim::api::{
+    Absence, Error, ErrorCode, KeyAction, OpReport, ReadReport, RequestOptions, TransactionReport, WriteReport,
+};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 
 use super::http::{NoResponse, NodeRequest, NodeResponse};
 use super::messages::{BadField, EXPIRES, ErrorReply, Quorum, TTL, WriteReply, header};
 use super::transaction::{decode_response, encode_request};
 use super::{LiveClient, NodeAddr, SILENT_FOR, not_static};
-use crate::api::{
-    Absence, Error, ErrorCode, KeyAction, OpReport, ReadReport, RequestOptions, TransactionReport, WriteReport,
-};
-use crate::types::{
-    Condition, Duration, Found, Key, KeyChange, Level, MAX_VALUE_CAP, Time, Transaction, Unchanged, Value, Version,
-};
 
 impl NodeRequest {
     /// Returns a request for a key. The node waits for the replicas up to `timeout`.

@@ -7,15 +7,15 @@
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use kvsim_core::protocol::wire::PeerAddr;
+use kvsim_core::ring::topology::Stage;
+use kvsim_core::storage::store::KeyListing;
+use kvsim_core::types::{Epoch, Key, NodeId, Value};
+use kvsim_sim::api::{AdminCommand, Diagnostic, ErrorCode, MemberState, NodeState, OperationCounts, PairReport};
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::identity::cluster_number;
-use crate::api::{AdminCommand, Diagnostic, ErrorCode, MemberState, NodeState, OperationCounts, PairReport};
-use crate::protocol::wire::PeerAddr;
-use crate::ring::topology::Stage;
-use crate::storage::store::KeyListing;
-use crate::types::{Epoch, Key, NodeId, Value};
 
 /// `GET /status`: a node's report on itself.
 #[derive(Debug, Serialize, Deserialize)]
@@ -357,10 +357,9 @@ impl<'de> Deserialize<'de> for ClusterId {
 
 /// A node says of itself `serving`, where the prompt says `up`.
 mod own_state {
+    use kvsim_sim::api::NodeState;
     use serde::de::IntoDeserializer;
     use serde::{Deserialize, Deserializer, Serializer};
-
-    use crate::api::NodeState;
 
     pub fn serialize<S: Serializer>(state: &NodeState, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(if *state == NodeState::Up { SERVING } else { state.name() })

@@ -5,13 +5,14 @@
 
 use std::collections::BTreeMap;
 
+use kvsim_core::ring::topology::Stage;
+use kvsim_core::ring::{Member, Ring};
+use kvsim_core::types::{Epoch, Key, MAX_COPIES, MAX_NODES, MAX_VNODES, NodeId};
+use kvsim_sim::api::Placement;
+
 use super::NodeAddr;
 use super::messages::RingPage;
-use crate::api::Placement;
 use crate::engine::live::{Identity, is_node_address};
-use crate::ring::topology::Stage;
-use crate::ring::{Member, Ring};
-use crate::types::{Epoch, Key, MAX_COPIES, MAX_NODES, MAX_VNODES, NodeId};
 
 #[derive(Debug)]
 pub struct RoutingTable {

@@ -5,12 +5,12 @@ use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
 use std::thread;
 
+use kvsim_core::types::{Condition, Key, KeyChange, KeyWrite, Level, Transaction};
+use kvsim_sim::api::{Inspection, NodeViews, RequestOptions};
 use serde_json::json;
 
 use super::messages::tests::status;
 use super::*;
-use crate::api::{Inspection, NodeViews, RequestOptions};
-use crate::types::{Condition, Key, KeyChange, KeyWrite, Level, Transaction};
 
 /// What a node says to a request: `GET /kv/a?consistency=quorum` and its body. None where it breaks off.
 type Words = dyn Fn(&str, &[u8]) -> Option<(u16, String, String)> + Send;

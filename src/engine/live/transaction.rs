@@ -12,11 +12,13 @@
 //! control character.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use kvsim_core::types::{
+    Condition, Duration, Expiry, Found, Key, KeyWrite, LimitError, Time, Transaction, Value, escape,
+};
+use kvsim_sim::api::{Diagnostic, Error, ErrorCode};
 use serde::{Deserialize, Serialize};
 
 use super::messages::{BadField, MAX_PROBLEM_CHARS, bytes_of, decode, text_or_base64};
-use crate::api::{Diagnostic, Error, ErrorCode};
-use crate::types::{Condition, Duration, Expiry, Found, Key, KeyWrite, LimitError, Time, Transaction, Value, escape};
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]

@@ -6,17 +6,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use kvsim_core::types::{Condition, Duration, KeyChange, Level, Unchanged, Value, Version};
+use kvsim_sim::api::{Error, ErrorCode, KeyAction, OpReport, Role, Scanned};
 use redis_protocol::redis_keyslot;
 
 use super::connection::{Connection, Reply, UNEXPECTED, field};
 use super::server::Server;
 use super::slots::SlotMap;
-use crate::api::{Error, ErrorCode, KeyAction, OpReport, Role, Scanned};
 use crate::engine::adapter::{
     Access, Answer, BatchResults, Client, Endpoint, NodeView, Request, error, no_transactions, refused, unconfirmed,
     unsupported,
 };
-use crate::types::{Condition, Duration, KeyChange, Level, Unchanged, Value, Version};
 
 pub struct ValkeyClient {
     access: Arc<Access>,

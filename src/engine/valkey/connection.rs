@@ -8,7 +8,8 @@ use std::net::{TcpStream, ToSocketAddrs};
 use redis_protocol::resp2::decode::decode;
 pub use redis_protocol::resp2::types::OwnedFrame as Reply;
 
-use crate::api::{Error, ErrorCode};
+use kvsim_sim::api::{Error, ErrorCode};
+
 use crate::engine::adapter::{
     Access, Endpoint, Socket, denied, describe, error, full, refused, unconfirmed, unproven, unreachable,
 };

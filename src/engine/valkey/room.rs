@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use kvsim_sim::api::Error;
+
 use super::connection::{Connection, field};
-use crate::api::Error;
 use crate::engine::adapter::{Access, Endpoint, refused};
 use crate::engine::room::{Footprint, Gauge, Space};
 

@@ -1,7 +1,8 @@
 //! What a server tells about itself. `INFO` counts as dangerous, so many users may not run it. All may run `HELLO`.
 
+use kvsim_sim::api::Error;
+
 use super::connection::{Connection, Reply, field};
-use crate::api::Error;
 use crate::engine::adapter::unsupported;
 
 pub struct Server {

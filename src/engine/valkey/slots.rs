@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::atomic::Ordering;
 
+use kvsim_core::types::Key;
+use kvsim_sim::api::{Error, ErrorCode};
 use redis_protocol::redis_keyslot;
 
 use super::connection::{Connection, field, replication_id};
 use super::server::Server;
-use crate::api::{Error, ErrorCode};
 use crate::engine::adapter::{Access, Endpoint, error, locked, unproven};
-use crate::types::Key;
 
 pub const SLOTS: u16 = 16_384;
 

@@ -1,10 +1,11 @@
 //! The proof that a key is not linearizable, as a picture: a row for each operation, with a bar from its start to its end.
 
+use kvsim_sim::api::recording::PlotImage;
+use kvsim_sim::history::{Action, OpStatus, Proof, RecordedOp};
+
 use super::{COLORS, DASHED, INK, Svg, short};
-use crate::api::recording::PlotImage;
 use crate::command::numbers::precise_clock;
 use crate::command::render::{ProofDiagram, operation_label};
-use crate::history::{Action, OpStatus, Proof, RecordedOp};
 
 /// Draws a proof. Only the order of the moments is to scale.
 pub fn violation(violation: &Proof) -> PlotImage {

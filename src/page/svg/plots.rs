@@ -1,11 +1,12 @@
 //! The plots of [`Findings`] as SVG. The page shows these same pictures.
 
+use kvsim_core::types::escape;
+use kvsim_sim::api::recording::PlotImage;
+
 use super::{COLORS, INK, Point, Svg};
-use crate::api::recording::PlotImage;
 use crate::command::findings::{Findings, Plot};
 use crate::command::render::{PlotLayout, bar_scale};
 use crate::command::wrap::{clipped, fold, widest};
-use crate::types::escape;
 
 /// Draws the headline with all plots below it.
 pub fn findings(findings: &Findings) -> String {

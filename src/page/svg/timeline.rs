@@ -4,13 +4,14 @@
 
 use std::collections::BTreeMap;
 
+use kvsim_core::types::Duration;
+use kvsim_sim::api::recording::PlotImage;
+use kvsim_sim::history::{Action, HistoryFault, Moment, OpStatus, Proof, RecordedHistory, RecordedOp};
+
 use super::{COLORS, INK, Svg, short};
-use crate::api::recording::PlotImage;
 use crate::command::findings::Scale;
 use crate::command::numbers::{counted, grouped};
 use crate::command::render::{PlotLayout, ProofDiagram};
-use crate::history::{Action, HistoryFault, Moment, OpStatus, Proof, RecordedHistory, RecordedOp};
-use crate::types::Duration;
 
 /// Draws a history, unless it is empty.
 pub fn timeline(history: &RecordedHistory, violations: &[Proof]) -> Option<PlotImage> {

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use kvsim_core::types::named_enum;
+
 use crate::server::prometheus::{family, figure};
-use crate::types::named_enum;
 
 named_enum! {
     /// The reason why a request was rejected, or its connection cut, before it reached the service.

@@ -4,10 +4,10 @@ use axum::Extension;
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
+use kvsim_sim::api::{Diagnostic, Error, ErrorCode};
 
 use super::counters::HostileKind;
 use super::{ISOLATION_HEADERS, JSON};
-use crate::api::{Diagnostic, Error, ErrorCode};
 use crate::command::render::json;
 use crate::engine::live::messages::{ErrorReply, encode};
 

@@ -7,14 +7,14 @@ use axum::body::{Body, HttpBody as _};
 use axum::http::header::{HOST, IF_MATCH, IF_NONE_MATCH, ORIGIN};
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use http_body_util::BodyExt as _;
+use kvsim_core::types::{Condition, Duration, Key, LimitError, Version};
+use kvsim_sim::api::{Error, RequestOptions};
 
 use super::counters::HostileKind;
 use super::error::HttpError;
-use crate::api::{Error, RequestOptions};
 use crate::command::grammar::{self, ArgKind};
 use crate::command::{escape, units};
 use crate::engine::live::transaction::{MAX_TRANSACTION_BODY, body_too_large};
-use crate::types::{Condition, Duration, Key, LimitError, Version};
 
 /// Rejects a request that a page of another origin makes.
 pub fn check_origin(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<(), HttpError> {

@@ -9,13 +9,16 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{delete, get, post};
 use axum::{Extension, Router};
+use kvsim_core::types::{Duration, Value, Version};
+use kvsim_sim::api::{
+    AdminCommand, Diagnostic, Error, ErrorCode, KeyAction, KeyChange, KeyRequest, OpReport, WriteReport,
+};
 use serde::Serialize;
 
 use super::counters::HttpCounters;
 use super::error::HttpError;
 use super::request::{self, Parameters};
 use super::{HttpLimits, HttpServer, JSON, MAX_PEER_BODY, ui};
-use crate::api::{AdminCommand, Diagnostic, Error, ErrorCode, KeyAction, KeyChange, KeyRequest, OpReport, WriteReport};
 use crate::command::escape;
 use crate::command::render::json;
 use crate::engine::live::Identity;
@@ -23,7 +26,6 @@ use crate::engine::live::messages::{EXPIRES, ErrorReply, KeysPage, Quorum, RpcRe
 use crate::engine::live::transaction::{decode_request, encode_response};
 use crate::page::{LiveState, PageData, html};
 use crate::server::service::{ClientConnection, Service};
-use crate::types::{Duration, Value, Version};
 
 /// The state that all handlers share.
 struct AppState<S> {

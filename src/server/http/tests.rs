@@ -2,16 +2,17 @@
 
 mod fake;
 mod hostile;
+#[path = "../../core/types/testing.rs"]
+mod testing;
 
-use crate::api::Error;
-use crate::engine::live::messages::tests as samples;
-use crate::storage::StorageError;
-use crate::types::LimitError;
-use crate::types::testing::wait_until;
-
+use kvsim_core::storage::StorageError;
+use kvsim_core::types::LimitError;
+use kvsim_sim::api::Error;
 use proptest::prelude::*;
 
+use self::testing::wait_until;
 use super::*;
+use crate::engine::live::messages::tests as samples;
 use fake::{Client, Server};
 
 fn server() -> Server {

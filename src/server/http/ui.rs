@@ -30,6 +30,9 @@ use axum::middleware::{self, Next};
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::{get, post};
 use hyper::body::Frame;
+use kvsim_core::types::clock::boot_id::random;
+use kvsim_core::types::{ErrorCode, MAX_COPIES, MAX_VNODES, Time};
+use kvsim_sim::api::recording::Recording;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tokio::net::TcpListener;
@@ -38,12 +41,9 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::error::HttpError;
 use super::{HttpLimits, HttpServer, JSON, request};
-use crate::api::recording::Recording;
 use crate::page::layers::{self, Preview};
 use crate::page::{LiveState, PageData, html, json};
 use crate::server::Termination;
-use crate::types::clock::boot_id::random;
-use crate::types::{ErrorCode, MAX_COPIES, MAX_VNODES, Time};
 
 /// An input from the page.
 #[derive(Debug)]

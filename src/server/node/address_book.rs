@@ -7,9 +7,10 @@
 
 use std::collections::BTreeMap;
 
+use kvsim_core::protocol::wire::PeerAddr;
+use kvsim_core::types::{Duration, MAX_NODES, NodeId, Time, check_label};
+
 use crate::engine::live::is_node_address;
-use crate::protocol::wire::PeerAddr;
-use crate::types::{Duration, MAX_NODES, NodeId, Time, check_label};
 
 /// The known address of each node.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

@@ -12,26 +12,28 @@
 //! The file FORMAT says whether the node was a member (`nodes: some`). That is written once its join can no longer be
 //! aborted. A node that joins anew gets another number and an empty log.
 
+use std::sync::Arc;
+
+use kvsim_core::node::{Node, NodeConfig, Now};
+use kvsim_core::protocol::agent::AgentOptions;
+use kvsim_core::protocol::election::LOST_VOTE;
+use kvsim_core::protocol::witness::Witness;
+use kvsim_core::ring::Member;
+use kvsim_core::ring::topology::{Topology, TopologyCache, TopologyRecord};
+use kvsim_core::storage::StorageError;
+use kvsim_core::storage::cache::CacheLimit;
+use kvsim_core::storage::directory::{ClockKind, Directory, LogSummary, Manifest, Note};
+use kvsim_core::storage::disk::MemoryDisk;
+use kvsim_core::storage::log::{Log, LogOptions};
+use kvsim_core::storage::store::StoreOptions;
+use kvsim_core::types::clock::boot_id;
+use kvsim_core::types::rng::RngStreams;
+use kvsim_core::types::{Duration, Epoch, Limits, NodeId, check_label};
+use kvsim_sim::api::Error;
+
 use super::address_book::AddressBook;
 use super::{NodeError, NodeSettings};
-use crate::api::Error;
 use crate::engine::live::messages::JoinResponse;
-use crate::node::{Node, NodeConfig, Now};
-use crate::protocol::agent::AgentOptions;
-use crate::protocol::election::LOST_VOTE;
-use crate::protocol::witness::Witness;
-use crate::ring::Member;
-use crate::ring::topology::{Topology, TopologyCache, TopologyRecord};
-use crate::storage::StorageError;
-use crate::storage::cache::CacheLimit;
-use crate::storage::directory::{ClockKind, Directory, LogSummary, Manifest, Note};
-use crate::storage::disk::MemoryDisk;
-use crate::storage::log::{Log, LogOptions};
-use crate::storage::store::StoreOptions;
-use crate::types::clock::boot_id;
-use crate::types::rng::RngStreams;
-use crate::types::sync::Arc;
-use crate::types::{Duration, Epoch, Limits, NodeId, check_label};
 
 /// An open data directory, and the node that it belongs to.
 pub struct NodeDir {
@@ -222,11 +224,12 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
 mod tests {
+    use kvsim_core::protocol::message::Request;
+    use kvsim_core::types::Time;
+    use kvsim_sim::api::ClusterSettings;
+
     use super::*;
-    use crate::api::ClusterSettings;
-    use crate::protocol::message::Request;
     use crate::server::node::NodeFlags;
-    use crate::types::Time;
 
     #[test]
     fn recover_alone_makes_last_member_voter() {
@@ -250,6 +253,6 @@ mod tests {
         let node = start(true);
         assert_eq!(node.replica().topology().record().voters, [me]);
         // It has its vote again, and waits for no other node.
-        assert!(matches!(node.outage(), Some(crate::node::NodeOutage::Recovering(wait)) if wait.nodes.is_empty()));
+        assert!(matches!(node.outage(), Some(kvsim_core::node::NodeOutage::Recovering(wait)) if wait.nodes.is_empty()));
     }
 }

@@ -1,8 +1,8 @@
 //! The errors that keep a node from starting, or end it.
 
-use crate::api::Error;
-use crate::storage::StorageError;
-use crate::types::{Diagnostic, ErrorCode, error_with_diagnostic};
+use kvsim_core::storage::StorageError;
+use kvsim_core::types::{Diagnostic, ErrorCode, error_with_diagnostic};
+use kvsim_sim::api::Error;
 
 /// An error of `kvsim node`. Nothing was changed, unless it is one of the cluster.
 #[derive(Debug)]

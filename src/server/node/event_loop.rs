@@ -18,23 +18,24 @@ use self::changes::PendingChanges;
 pub use self::changes::{RpcReply, no_leader};
 use self::operations::PendingOperations;
 pub use self::operations::QueuedRequest;
+use std::sync::Arc;
+
+use kvsim_core::error::outcome::NodeFacts;
+use kvsim_core::node::{MAX_LINGER, Node, NodeEvent, NodeOutage, NodeOutput, Now};
+use kvsim_core::protocol::agent::AgentMessage;
+use kvsim_core::protocol::envelope::{Body, OperationId, RequestId};
+use kvsim_core::protocol::wire::{Envelope, Frame, PeerAddr, PeerList};
+use kvsim_core::ring::topology::Topology;
+use kvsim_core::types::clock::time::{MonotonicClock, wall_clock};
+use kvsim_core::types::{Duration, NodeId, Time};
+use kvsim_sim::api::Error;
+
 use super::NodeError;
 use super::address_book::AddressBook;
 use super::data_dir::NodeDir;
 use super::peers::{BATCH_BYTES, Peers};
-use crate::api::Error;
-use crate::api::error::outcome::NodeFacts;
 use crate::engine::live::Identity;
 use crate::engine::live::messages::ClusterId;
-use crate::node::{MAX_LINGER, Node, NodeEvent, NodeOutage, NodeOutput, Now};
-use crate::protocol::agent::AgentMessage;
-use crate::protocol::envelope::OperationId;
-use crate::protocol::envelope::{Body, RequestId};
-use crate::protocol::wire::{Envelope, Frame, PeerAddr, PeerList};
-use crate::ring::topology::Topology;
-use crate::types::clock::time::{MonotonicClock, wall_clock};
-use crate::types::sync::Arc;
-use crate::types::{Duration, NodeId, Time};
 
 /// An input to the event loop. A permit holds its share of the queue's
 /// [`ByteBudget`](crate::server::limits::ByteBudget).

@@ -3,20 +3,20 @@
 use std::io::ErrorKind;
 use std::sync::mpsc::SyncSender;
 
+use kvsim_core::protocol::membership::MemberState;
+use kvsim_core::protocol::wire::Frames;
+use kvsim_core::types::{Duration, Key, NodeId};
+use kvsim_sim::api::recording::Recording;
+use kvsim_sim::api::{AdminCommand, Diagnostic, Error, ErrorCode, KeyRequest, OpReport};
 use tokio::sync::oneshot;
 
 use super::event_loop::{NodeInput, NodeLoop, QueuedRequest, RpcReply, no_leader};
 use super::peers::MAX_QUEUED_BYTES;
 use super::rpc::RpcError;
-use crate::api::recording::Recording;
-use crate::api::{AdminCommand, Diagnostic, Error, ErrorCode, KeyRequest, OpReport};
 use crate::engine::live::Identity;
 use crate::engine::live::messages::{MembersPage, RingPage, Rpc, RpcRequest, RpcResponse, StatusPage, decode, encode};
-use crate::protocol::membership::MemberState;
-use crate::protocol::wire::Frames;
 use crate::server::limits::ByteBudget;
 use crate::server::service::{ClientConnection, KeyListing, Service};
-use crate::types::{Duration, Key, NodeId};
 
 /// The sending end of the event loop's queue.
 #[derive(Clone)]

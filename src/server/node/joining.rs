@@ -3,20 +3,21 @@
 use std::sync::mpsc::channel;
 use std::thread;
 
+use kvsim_core::protocol::wire::PeerAddr;
+use kvsim_core::storage::StorageError;
+use kvsim_core::storage::directory::FORMAT;
+use kvsim_core::types::clock::time::MonotonicClock;
+use kvsim_core::types::{Duration, NodeId, Time, check_label};
+use kvsim_sim::api::{Error, ErrorCode};
+
 use super::address_book::AddressBook;
 use super::data_dir::NodeDir;
 use super::event_loop::NodeInput;
 use super::handle::NodeHandle;
 use super::rpc::RpcError;
 use super::{NodeError, NodeSettings};
-use crate::api::{Error, ErrorCode};
 use crate::engine::live::Identity;
 use crate::engine::live::messages::{JoinResponse, Rpc, RpcRequest};
-use crate::protocol::wire::PeerAddr;
-use crate::storage::StorageError;
-use crate::storage::directory::FORMAT;
-use crate::types::clock::time::MonotonicClock;
-use crate::types::{Duration, NodeId, Time, check_label};
 
 /// Opens the directory, and returns it with the node's number; with none if the node is to start a new cluster.
 ///

@@ -13,13 +13,13 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use kvsim_core::protocol::wire::{FrameError, PeerAddr};
+use kvsim_core::types::NodeId;
 use tokio::sync::OwnedSemaphorePermit;
 use ureq::Agent;
 
 use crate::engine::live::{Identity, NodeRequest, sender_agent};
-use crate::protocol::wire::{FrameError, PeerAddr};
 use crate::server::limits::ByteBudget;
-use crate::types::NodeId;
 
 /// The other nodes whose addresses are known.
 pub struct Peers {
@@ -256,7 +256,7 @@ mod tests {
         let print = |line: &str| LINES.lock().unwrap().push(line.to_owned());
         let (mut peers, node) =
             (Peers { cluster: 1, own_address: String::new(), links: BTreeMap::new(), print }, NodeId(2));
-        let since = crate::types::Time(0);
+        let since = kvsim_core::types::Time(0);
         peers.set_address(PeerAddr { node, label: "b".into(), address: "127.0.0.1:1".into(), since });
         (0..2).for_each(|_| peers.report_unsent(node, "b", FrameError::TooLong));
         assert_eq!(*LINES.lock().unwrap(), [format!("a message to node b was not sent: {}", FrameError::TooLong)]);

@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
+use kvsim_sim::api::{AdminCommand, Diagnostic};
 use serde::de::DeserializeOwned;
 
-use crate::api::{AdminCommand, Diagnostic};
 use crate::engine::live::messages::{Rpc, RpcRequest, RpcResponse, encode};
 use crate::engine::live::{Identity, NodeRequest, peer_agent};
 

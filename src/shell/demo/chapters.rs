@@ -3,9 +3,10 @@
 //! The guide describes the marks: [`demo`](crate::guide::demo), and [`lessons`](crate::guide::lessons) for questions
 //! and exercises.
 
+use kvsim_sim::api::recording::QuizQuestion;
+use kvsim_sim::cluster::ClusterConfig;
+
 use super::ExerciseGoal;
-use crate::api::recording::QuizQuestion;
-use crate::cluster::ClusterConfig;
 use crate::command::cluster_flags::{ClusterFlags, DEFAULT_NODES};
 use crate::command::script_header;
 use crate::command::{FileAccess, grammar};

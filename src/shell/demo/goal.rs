@@ -3,11 +3,12 @@
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
-use crate::api::{InFlightReport, OperationKind};
-use crate::cluster::Cluster;
+use kvsim_core::protocol::hints::HintOutcome;
+use kvsim_core::types::Time;
+use kvsim_sim::api::{InFlightReport, OperationKind};
+use kvsim_sim::cluster::Cluster;
+
 use crate::command::escape;
-use crate::protocol::hints::HintOutcome;
-use crate::types::Time;
 
 /// A measure of the cluster, compared with a number or a word.
 #[derive(Clone, Debug)]
@@ -243,8 +244,9 @@ const FORM: &str = "a goal is a measure, a comparison and a value, such as: stal
 mod tests {
     use std::sync::Arc;
 
+    use kvsim_sim::cluster::{Backing, ClusterConfig};
+
     use super::*;
-    use crate::cluster::{Backing, ClusterConfig};
 
     #[test]
     fn interrupt_does_not_change_a_measure() {

@@ -1,13 +1,14 @@
 //! The lines of a session on a real engine: its opening, a benchmark, and the comparison of engines.
 
-use crate::api::{Backend, ClientsReport, FrequentError, OperationMetrics};
+use kvsim_core::types::Duration;
+use kvsim_sim::api::{Backend, ClientsReport, FrequentError, OperationMetrics};
+use kvsim_sim::history::Verdict;
+
 use crate::command::findings::{Figure, FigureTable, Findings};
 use crate::command::numbers::{counted, plural, timespan};
 use crate::command::render::frequent_error;
 use crate::command::{Response, escape};
 use crate::engine::EngineCluster;
-use crate::history::Verdict;
-use crate::types::Duration;
 
 /// Returns the first lines of a session: the engine, and the addresses at which other programs can reach it.
 pub fn opening(cluster: &mut EngineCluster) -> Vec<String> {

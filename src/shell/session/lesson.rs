@@ -7,10 +7,11 @@
 use std::rc::Rc;
 use std::{io, mem};
 
+use kvsim_sim::api::Error;
+use kvsim_sim::api::recording::{QuizQuestion, RecordedEvent};
+use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
+
 use super::{Flow, LineContext, LineOrigin, Session, Subject};
-use crate::api::Error;
-use crate::api::recording::{QuizQuestion, RecordedEvent};
-use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::grammar::{self, TimeCommand, TransactionCommand};
 use crate::command::wrap::fold;
 use crate::command::{Command, CommandError, Effect, ParsedCommand, Response, UsageError};

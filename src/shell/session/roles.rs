@@ -2,8 +2,9 @@
 //!
 //! A role is replaced with the name of its node just before its command runs. No name begins with `@`.
 
+use kvsim_sim::api::{Backend, Diagnostic, Error, ErrorCode};
+
 use super::Subject;
-use crate::api::{Backend, Diagnostic, Error, ErrorCode};
 use crate::command::Command;
 use crate::command::grammar::FaultCommand;
 

@@ -5,15 +5,16 @@
 
 use std::io;
 
+use kvsim_core::storage::log::SyncPolicy;
+use kvsim_core::types::Duration;
+use kvsim_core::types::clock::time::MonotonicClock;
+use kvsim_sim::api::Error;
+use kvsim_sim::cluster::Cluster;
+
 use super::{LineContext, Session};
-use crate::api::Error;
-use crate::cluster::Cluster;
 use crate::command::grammar::DataCommand;
 use crate::command::{Command, ParsedCommand};
 use crate::shell::simulated::SimSession;
-use crate::storage::log::SyncPolicy;
-use crate::types::Duration;
-use crate::types::clock::time::MonotonicClock;
 
 /// The requests that a session has just run in a row.
 #[derive(Default)]

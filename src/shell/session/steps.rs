@@ -6,12 +6,13 @@
 
 use std::io;
 
+use kvsim_core::types::ErrorCode;
+use kvsim_sim::api::{FailedStep, Spoils};
+
 use super::{Flow, LineContext, Session};
-use crate::api::{FailedStep, Spoils};
 use crate::command::grammar::{self, SessionCommand, TransactionCommand};
 use crate::command::split::statements;
 use crate::command::{Command, CommandError, escape, parse, step_text};
-use crate::types::ErrorCode;
 
 impl Session {
     pub(super) fn is_in_transaction(&mut self) -> bool {

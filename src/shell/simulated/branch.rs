@@ -9,15 +9,16 @@
 
 use std::mem;
 
+use kvsim_core::types::{Key, Time};
+use kvsim_sim::api::recording::{RecordedEvent, Transcript};
+use kvsim_sim::api::{CopyState, Setting, SettingChange};
+use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
+
 use super::{Picture, SimSession};
-use crate::api::recording::{RecordedEvent, Transcript};
-use crate::api::{CopyState, Setting, SettingChange};
-use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::numbers::{counted, duration_literal, timespan};
 use crate::command::{CommandError, ProgressFn, Response, UsageError, escape};
 use crate::shell::Printer;
 use crate::shell::undo::UndoEntry;
-use crate::types::{Key, Time};
 
 /// A course of the session that was left.
 pub struct Branch {

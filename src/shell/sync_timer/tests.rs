@@ -1,5 +1,6 @@
+use kvsim_core::storage::disk::{FaultyDisk, MemoryDisk, SyncFault};
+
 use super::*;
-use crate::storage::disk::{FaultyDisk, MemoryDisk, SyncFault};
 
 /// Returns a disk whose timer is on, and the disk below it, which knows what is synced.
 fn tracked() -> (TrackedDisk, Arc<FaultyDisk>) {

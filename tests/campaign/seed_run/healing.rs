@@ -5,12 +5,12 @@
 
 use std::collections::BTreeSet;
 
-use kvsim::internals::api::{DiskCorruption, Fault, LeaderReport, NodeReport, NodeState, RecordedEvent};
-use kvsim::internals::cluster::Rig;
-use kvsim::internals::command::counted;
-use kvsim::internals::node::SWEEP_EVERY;
+use kvsim::command::numbers::counted;
 use kvsim::simulator::{Error, HealScope, Invariant, OpReport, OperationId, RequestOptions, Violation};
 use kvsim::{Cluster, Duration, Level};
+use kvsim_core::node::SWEEP_EVERY;
+use kvsim_sim::api::recording::RecordedEvent;
+use kvsim_sim::api::{DiskCorruption, Fault, LeaderReport, NodeReport, NodeState};
 
 use super::{RunResult, SeedRun, an_error, ensure_none};
 use crate::campaign::plan::{LastingFault, NemesisOp, PlanOp, PlanRequest, PlanStep, TransactionOp};

@@ -7,10 +7,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use kvsim::internals::cluster::{Backing, ClusterConfig, Rig};
-use kvsim::internals::storage::MemoryDisk;
 use kvsim::simulator::{Error, Invariant, RequestOptions, Violation};
 use kvsim::{Cluster, Duration, Level};
+use kvsim_core::storage::disk::MemoryDisk;
+use kvsim_sim::cluster::{Backing, ClusterConfig};
 
 use super::healing::shown_value;
 use super::{RunResult, SeedRun, an_error, ensure_none};

@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 
 use kvsim::Level;
-use kvsim::internals::cluster::Rig;
-use kvsim::internals::types::Version;
 use kvsim::simulator::{Invariant, RequestOptions, Violation};
+use kvsim_core::types::Version;
 
 use super::healing::TIMEOUT;
 use super::{RunResult, SeedRun, an_error};

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use kvsim::internals::api::AdminResult;
-use kvsim::internals::cluster::{Rig, WorldView};
 use kvsim::simulator::{Error, Invariant, Violation};
+use kvsim_sim::api::AdminResult;
+use kvsim_sim::cluster::view::WorldView;
 
 use super::SeedRun;
 use super::healing::POLL_INTERVAL;

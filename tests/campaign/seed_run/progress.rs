@@ -9,11 +9,12 @@
 
 use std::collections::BTreeMap;
 
-use kvsim::internals::api::{Fault, Latency, MessageKind};
-use kvsim::internals::cluster::{Capacity, Rig};
-use kvsim::internals::types::{Rng, RngStreams};
 use kvsim::simulator::{HealScope, Invariant, Violation};
 use kvsim::{Duration, Level};
+use kvsim_core::types::rng::{Rng, RngStreams};
+use kvsim_sim::api::latency::Latency;
+use kvsim_sim::api::{Fault, MessageKind};
+use kvsim_sim::cluster::Capacity;
 
 use super::healing::TIMEOUT;
 use super::{RunResult, SeedRun};

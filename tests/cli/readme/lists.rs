@@ -1,9 +1,10 @@
 //! Generates the guide's lists from the constants of the code.
 
 use kvsim::Duration;
-use kvsim::internals::cluster::EventKind;
-use kvsim::internals::command::fold;
-use kvsim::internals::protocol::{ELECTION_BOUND, MembershipOptions};
+use kvsim::command::wrap::fold;
+use kvsim_core::protocol::election::ELECTION_BOUND;
+use kvsim_core::protocol::membership::MembershipOptions;
+use kvsim_sim::cluster::record::trace::EventKind;
 
 /// What lists there are, sorted.
 pub(crate) const NAMES: [&str; 2] = ["bounds", "kinds of events"];

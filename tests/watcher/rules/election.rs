@@ -7,9 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use kvsim::internals::cluster::VoterPromises;
-use kvsim::internals::types::{Epoch, NodeId};
 use kvsim::simulator::{Invariant, Violation};
+use kvsim_core::types::{Epoch, NodeId};
+use kvsim_sim::cluster::check::rules::election::VoterPromises;
 
 /// All the state in a voter's memory that an election message can change.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use kvsim::Time;
-use kvsim::internals::types::NodeId;
 use kvsim::simulator::{Invariant, Violation};
+use kvsim_core::types::NodeId;
 
 /// Checks gossip, message by message.
 #[derive(Debug, Default)]

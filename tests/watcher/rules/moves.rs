@@ -8,10 +8,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kvsim::Level;
-use kvsim::internals::cluster::{Holds, shortfall, shown, wrong_step};
-use kvsim::internals::ring::{Member, NaiveRing, Stage, TopologyRecord};
-use kvsim::internals::types::{Epoch, NodeId, Replicas, Token, Version};
 use kvsim::simulator::{Invariant, Violation};
+use kvsim_core::ring::Member;
+use kvsim_core::ring::naive::NaiveRing;
+use kvsim_core::ring::topology::{Stage, TopologyRecord};
+use kvsim_core::types::{Epoch, NodeId, Replicas, Token, Version};
+use kvsim_sim::cluster::check::rules::moves::wrong_step;
+use kvsim_sim::cluster::check::rules::{Holds, shortfall, shown};
 
 use super::QuorumClaim;
 

@@ -5,9 +5,9 @@
 use std::collections::BTreeMap;
 
 use kvsim::Level;
-use kvsim::internals::cluster::{Holds, needed, shortfall, shown, shown_version};
-use kvsim::internals::types::{NodeId, Replicas, Version};
 use kvsim::simulator::{Invariant, Violation};
+use kvsim_core::types::{NodeId, Replicas, Version};
+use kvsim_sim::cluster::check::rules::{Holds, needed, shortfall, shown, shown_version};
 
 use super::QuorumClaim;
 

@@ -1,7 +1,7 @@
 //! Each test shows the watcher a rare state that it once took for a violation, and a similar one that is a violation.
 
-use kvsim::internals::api::DiskCorruption;
-use kvsim::internals::cluster::VoterPromises;
+use kvsim_sim::api::DiskCorruption;
+use kvsim_sim::cluster::check::rules::election::VoterPromises;
 
 use super::*;
 use crate::watcher::convergence::unfinished_work;

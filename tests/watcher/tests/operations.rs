@@ -2,14 +2,16 @@
 
 use std::fmt;
 
-use kvsim::internals::api::{Fault, FaultInjection, Latency};
-use kvsim::internals::cluster::Rig;
-use kvsim::internals::node::{ClientAnswer, ClientOp};
-use kvsim::internals::protocol::{
-    FailureReason, MAX_NEW_VERSIONS, MissingReplicas, NodeList, Outcome, Refusal, TaskId, Unavailable,
-};
-use kvsim::internals::ring::Need;
 use kvsim::simulator::{HealScope, Violation};
+use kvsim_core::node::{ClientAnswer, ClientOp};
+use kvsim_core::protocol::envelope::TaskId;
+use kvsim_core::protocol::message::Refusal;
+use kvsim_core::protocol::operation::{
+    FailureReason, MAX_NEW_VERSIONS, MissingReplicas, NodeList, Outcome, Unavailable,
+};
+use kvsim_core::ring::topology::Need;
+use kvsim_sim::api::latency::Latency;
+use kvsim_sim::api::{Fault, FaultInjection};
 
 use super::*;
 

@@ -1,13 +1,17 @@
 //! Each precondition of a message gets a message that breaks it, from a node of a healthy cluster.
 
-use kvsim::internals::api::MessageKind;
-use kvsim::internals::cluster::{ChangeOrigin, Rig, SimEvent, Trap, TrapEffect, TrapEvent};
-use kvsim::internals::node::NodeEvent;
-use kvsim::internals::protocol::{
-    AgentEvent, ChangeId, ChangeOutcome, LeaderTask, LogClaim, LogMark, MembershipEvent, Refusal, Reply,
-};
-use kvsim::internals::types::{RangeDigest, RangeFloor};
 use kvsim::simulator::HealScope;
+use kvsim_core::node::NodeEvent;
+use kvsim_core::protocol::agent::{AgentEvent, ChangeId, LeaderTask};
+use kvsim_core::protocol::membership::MembershipEvent;
+use kvsim_core::protocol::message::{Refusal, Reply};
+use kvsim_core::protocol::ring_change::ChangeOutcome;
+use kvsim_core::protocol::witness::{LogClaim, LogMark};
+use kvsim_core::types::{RangeDigest, RangeFloor};
+use kvsim_sim::api::MessageKind;
+use kvsim_sim::cluster::world::event::SimEvent;
+use kvsim_sim::cluster::world::observation::ChangeOrigin;
+use kvsim_sim::cluster::{Trap, TrapEffect, TrapEvent};
 
 use super::*;
 

@@ -1,7 +1,7 @@
 //! A node restarts with another state than it has promised.
 
-use kvsim::internals::cluster::Crash;
-use kvsim::internals::protocol::Reply;
+use kvsim_core::protocol::message::Reply;
+use kvsim_sim::cluster::world::observation::Crash;
 
 use super::*;
 

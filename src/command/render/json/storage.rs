@@ -1,12 +1,12 @@
 //! The JSON of `log` and `cache`, and the fields of `explain` about both.
 
+use kvsim_core::storage::cache::ShardOrder;
+use kvsim_core::types::{self, Key, Time};
+use kvsim_sim::api::{CacheReport, LogLoss, LogRecord, LogReport, TracedAppend, TracedLookup, TracedStorage};
 use serde_json::{Value, json};
 
 use super::{bytes, list, merge, optional};
-use crate::api::{CacheReport, LogLoss, LogRecord, LogReport, TracedAppend, TracedLookup, TracedStorage};
 use crate::command::render::storage::{durability, record_words};
-use crate::storage::cache::ShardOrder;
-use crate::types::{self, Key, Time};
 
 pub(super) fn log(report: &LogReport) -> Value {
     let LogReport { size, progress, .. } = report;

@@ -1,7 +1,7 @@
+use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
 use proptest::prelude::*;
 
 use super::*;
-use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::render::TextStyle;
 
 proptest! {

@@ -1,5 +1,6 @@
+use kvsim_core::types::Version;
+
 use super::*;
-use crate::types::Version;
 
 fn key(bytes: &[u8]) -> Key {
     Key::new(bytes).unwrap()

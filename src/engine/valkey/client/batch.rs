@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use kvsim_sim::api::Error;
+
 use super::{ValkeyClient, command, is_redirection, wait_for_replicas};
-use crate::api::Error;
 use crate::engine::adapter::{Access, Answer, BatchResults, Endpoint, Request};
 use crate::engine::valkey::connection::{Connection, Reply};
 

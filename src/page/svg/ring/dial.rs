@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::f64::consts::TAU;
 
+use kvsim_core::ring::Ring;
+use kvsim_core::types::{Key, NodeId, Token};
+use kvsim_sim::api::recording::{KeySample, Label, MAX_NAMED_KEYS, RingMember};
+use kvsim_sim::api::summary::primary_shares;
 use serde::Serialize;
 
 use super::drawing::{Drawing, arc, hue_class, line, polar, spread, turn};
-use crate::api::recording::{KeySample, Label, MAX_NAMED_KEYS, RingMember};
-use crate::api::summary::primary_shares;
 use crate::command::numbers::{grouped, percent};
 use crate::page::svg::short;
-use crate::ring::Ring;
-use crate::types::{Key, NodeId, Token};
 
 /// A ring that is being drawn.
 pub struct Dial {

@@ -2,8 +2,9 @@
 
 use std::f64::consts::TAU;
 
+use kvsim_core::types::Token;
+
 use crate::page::svg::{Point, xml};
-use crate::types::Token;
 
 /// Elements of SVG. Colours and sizes of text are classes of `ring.css`.
 #[derive(Default)]

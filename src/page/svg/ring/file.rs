@@ -1,15 +1,16 @@
 //! Whole files. They have a white sheet of their own, so they can be read on any background.
 
+use kvsim_core::types::Key;
+use kvsim_sim::api::recording::{KeySample, MarkKind, RecordedEvent, Recording, RingMember};
+use kvsim_sim::api::{NodeReport, NodeState};
+use kvsim_sim::cluster::Cluster;
+
 use super::dial::Dial;
 use super::drawing::{Drawing, hue_class, listed};
 use super::movement::panels;
 use super::walk::{self, ordinal};
-use crate::api::recording::{KeySample, MarkKind, RecordedEvent, Recording, RingMember};
-use crate::api::{NodeReport, NodeState};
-use crate::cluster::Cluster;
 use crate::command::numbers::counted;
 use crate::page::svg::{Point, short, xml};
-use crate::types::Key;
 
 /// Draws the ring, and a card for each node. With a key, it also shows the walk, and the value on each replica.
 pub fn ring(cluster: &Cluster, key: Option<&[u8]>) -> String {

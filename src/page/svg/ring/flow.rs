@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use kvsim_core::types::NodeId;
+
 use super::drawing::{Drawing, hue_class};
 use crate::command::numbers::{counted, grouped};
 use crate::page::svg::short;
-use crate::types::NodeId;
 
 /// A node, or a group of nodes.
 pub struct Card {

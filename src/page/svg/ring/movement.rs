@@ -5,15 +5,15 @@
 
 use std::collections::BTreeMap;
 
+use kvsim_core::types::NodeId;
+use kvsim_sim::api::recording::{Movement, RingMember};
 use serde::Serialize;
 
 use super::dial::{Dial, MAX_ARCS, MAX_BEADS, RADIUS, WIDTH, bead_on_stalk, bead_places, dot, dot_legend, dot_size};
 use super::drawing::{Drawing, arc, hue_class, listed, turn};
 use super::flow::{Card, Flow};
 use super::strip::{STRIP_SIZE, Strip};
-use crate::api::recording::{Movement, RingMember};
 use crate::command::numbers::{counted, grouped, percent};
-use crate::types::NodeId;
 
 /// The picture of a change under one placement.
 #[derive(Debug, Serialize)]

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use kvsim_core::types::NodeId;
+use kvsim_sim::api::recording::RingMember;
+
 use super::dial::Dial;
 use super::drawing::{Drawing, hue_class, initials};
-use crate::api::recording::RingMember;
 use crate::command::numbers::counted;
-use crate::types::NodeId;
 
 /// Hashes that lie next to each other.
 pub struct Strip {

@@ -1,12 +1,12 @@
+use kvsim_core::ring::Member;
+use kvsim_core::types::{Key, NodeId};
+use kvsim_sim::api::recording::{KeySample, RingMember};
 use proptest::prelude::*;
 
 use super::dial::{BEAD_GAP, BEAD_ORBIT, Dial, bead_places};
 use super::drawing::spread;
 use super::strip::Strip;
 use super::walk;
-use crate::api::recording::{KeySample, RingMember};
-use crate::ring::Member;
-use crate::types::{Key, NodeId};
 
 fn members(nodes: impl IntoIterator<Item = (u32, u16)>) -> Vec<RingMember> {
     let member = |(id, vnodes)| Member { id: NodeId(id), label: format!("node{id}").into(), vnodes };

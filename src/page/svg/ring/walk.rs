@@ -2,13 +2,13 @@
 
 use std::f64::consts::TAU;
 
+use kvsim_core::types::{Key, NodeId, Token};
 use serde::Serialize;
 
 use super::dial::{BEAD_GAP, BEAD_ORBIT, Dial, RADIUS, WIDTH, bead_on_stalk, bead_places};
 use super::drawing::{BEAD_RADIUS, Drawing, arc, hue_class, line, polar, spread, turn};
 use crate::command::numbers::grouped;
 use crate::page::svg::short;
-use crate::types::{Key, NodeId, Token};
 
 /// The drawing of a walk.
 #[derive(Debug, Serialize)]

@@ -1,5 +1,6 @@
+use kvsim_sim::history::{judge, read};
+
 use super::*;
-use crate::history::{judge, read};
 
 fn drawn(file: &str) -> String {
     let history = read(file, &mut |_| ()).unwrap();

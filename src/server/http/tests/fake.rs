@@ -6,17 +6,17 @@ use std::net::{Shutdown, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
+use kvsim_core::types::{Duration, Entry, Epoch, Key, NodeId, Time, Value, Version};
+use kvsim_sim::api::recording::Recording;
+use kvsim_sim::api::{AdminCommand, Error, KeyAction, KeyRequest, OpReport, ReadReport, WriteReport};
 use tokio::sync::{oneshot, watch};
 
 use super::super::counters::HostileKind;
 use super::super::*;
-use crate::api::recording::Recording;
-use crate::api::{AdminCommand, Error, KeyAction, KeyRequest, OpReport, ReadReport, WriteReport};
 use crate::engine::live::messages::{
     ClearReply, MembersPage, RemovalReply, RingPage, RpcResponse, StatusPage, tests as samples,
 };
 use crate::server::service::{ClientConnection, KeyListing};
-use crate::types::{Duration, Entry, Epoch, Key, NodeId, Time, Value, Version};
 
 /// A node of which everything is known.
 #[derive(Clone)]
@@ -117,7 +117,7 @@ impl Service for Fake {
             KeyAction::Transaction(transaction) => {
                 self.note(format!("transaction {asked}"));
                 let values = transaction.reads.iter().map(|key| self.held.lock().unwrap().get(key).cloned()).collect();
-                return Ok(OpReport::Committed(crate::api::TransactionReport { values, took: Duration::ZERO }));
+                return Ok(OpReport::Committed(kvsim_sim::api::TransactionReport { values, took: Duration::ZERO }));
             }
             KeyAction::Delete => {
                 let existed = self.held.lock().unwrap().remove(&key).is_some();

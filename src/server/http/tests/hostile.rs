@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::super::counters::HostileKind;
 use super::super::*;
 use super::fake::{Reply, Server};
-use crate::types::testing::wait_until;
+use super::testing::wait_until;
 
 /// Times that a test can wait for, and that an honest request on a busy machine still keeps.
 fn quick() -> Server {

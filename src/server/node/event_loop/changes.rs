@@ -1,23 +1,23 @@
-//! Answers RPCs. Joins and operators' commands go to [`Node::administer`](crate::node::Node::administer).
+//! Answers RPCs. Joins and operators' commands go to [`Node::administer`](kvsim_core::node::Node::administer).
 //!
 //! The node decides. This file keeps an RPC that has to wait, names the leader's address, and answers when a change ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kvsim_core::error::leader::LostMajority;
+use kvsim_core::error::outcome::{self, NodeFacts, SilentNode};
+use kvsim_core::node::Rejection;
+use kvsim_core::protocol::agent::{AgentEvent, ChangeId, LeaderTask};
+use kvsim_core::protocol::ring_change::{Change, ChangeOutcome, RepairStats, TransferStats};
+use kvsim_core::protocol::wire::PeerAddr;
+use kvsim_core::types::{Duration, NodeId, Time};
+use kvsim_sim::api::{AdminCommand, Error, PairReport};
 use tokio::sync::oneshot;
 
 use super::NodeLoop;
-use crate::api::error::leader::LostMajority;
-use crate::api::error::outcome::{self, NodeFacts, SilentNode};
-use crate::api::{AdminCommand, Error, PairReport};
 use crate::engine::live::is_node_address;
 use crate::engine::live::messages::{ClearReply, JoinResponse, RemovalReply, RepairReply, RpcRequest, RpcResponse};
-use crate::node::Rejection;
-use crate::protocol::agent::{AgentEvent, ChangeId, LeaderTask};
-use crate::protocol::ring_change::{Change, ChangeOutcome, RepairStats, TransferStats};
-use crate::protocol::wire::PeerAddr;
 use crate::server::service::ClientConnection;
-use crate::types::{Duration, NodeId, Time};
 
 pub enum RpcReply {
     Done(RpcResponse),

@@ -1,20 +1,20 @@
-//! Clients' requests for keys. Each becomes an operation of the [`Node`](crate::node::Node), and is answered at its
+//! Clients' requests for keys. Each becomes an operation of the [`Node`](kvsim_core::node::Node), and is answered at its
 //! end.
 
 use std::collections::BTreeMap;
 
+use kvsim_core::error::outcome::{self, NodeFacts, ReadOrWrite};
+use kvsim_core::node::{ClientAnswer, ClientRequest, NodeOutage};
+use kvsim_core::protocol::envelope::OperationId;
+use kvsim_core::protocol::operation::Outcome;
+use kvsim_core::protocol::transaction::Conclusion;
+use kvsim_core::types::{Duration, Entry, NodeId};
+use kvsim_sim::api::stats::OpStatus;
+use kvsim_sim::api::{ClusterSettings, Error, KeyRequest, OpReport, ReadReport, TransactionReport, WriteReport};
 use tokio::sync::oneshot;
 
 use super::NodeLoop;
-use crate::api::error::outcome::{self, NodeFacts, ReadOrWrite};
-use crate::api::stats::OpStatus;
-use crate::api::{ClusterSettings, Error, KeyRequest, OpReport, ReadReport, TransactionReport, WriteReport};
-use crate::node::{ClientAnswer, ClientRequest, NodeOutage};
-use crate::protocol::envelope::OperationId;
-use crate::protocol::operation::Outcome;
-use crate::protocol::transaction::Conclusion;
 use crate::server::service::ClientConnection;
-use crate::types::{Duration, Entry, NodeId};
 
 /// A client's request, on its way to the event loop.
 pub struct QueuedRequest {

@@ -1,17 +1,18 @@
 //! A node's reports on itself: its JSON pages, its keys, its picture of the cluster and its metrics.
 
+use kvsim_core::error::outcome::NodeFacts;
+use kvsim_core::node::NodeOutage;
+use kvsim_core::protocol::membership::{MemberState, MemberView};
+use kvsim_core::ring::Member;
+use kvsim_core::storage::store::KeyListing;
+use kvsim_core::types::{Key, NodeId, TokenRange};
+use kvsim_sim::api::NodeState;
+use kvsim_sim::api::recording::{RecordedEvent, Recording, figures_event, view_of};
+use kvsim_sim::api::summary::primary_shares;
+
 use super::NodeLoop;
-use crate::api::NodeState;
-use crate::api::error::outcome::NodeFacts;
-use crate::api::recording::{RecordedEvent, Recording, figures_event, view_of};
-use crate::api::summary::primary_shares;
 use crate::engine::live::messages::{EndedOperations, GossipMember, MembersPage, RingMember, RingPage, StatusPage};
-use crate::node::NodeOutage;
-use crate::protocol::membership::{MemberState, MemberView};
-use crate::ring::Member;
 use crate::server::prometheus::{family, figure};
-use crate::storage::store::KeyListing;
-use crate::types::{Key, NodeId, TokenRange};
 
 impl NodeLoop {
     pub fn status_page(&self) -> StatusPage {

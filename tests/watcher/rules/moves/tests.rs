@@ -1,8 +1,8 @@
 //! Each test breaks a rule that the checker must detect.
 
 use kvsim::Time;
-use kvsim::internals::ring::Topology;
-use kvsim::internals::types::Key;
+use kvsim_core::ring::topology::Topology;
+use kvsim_core::types::Key;
 
 use super::*;
 

@@ -1,7 +1,7 @@
 //! Each rule broken once.
 
 use kvsim::Time;
-use kvsim::internals::types::{Epoch, Key};
+use kvsim_core::types::{Epoch, Key};
 
 use super::*;
 

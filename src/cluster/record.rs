@@ -1,8 +1,0 @@
-//! Records of a run: the trace with its hash, the metrics, and the recording for the page.
-
-mod digest;
-pub mod explain;
-pub(super) mod metrics;
-pub(super) mod recorder;
-pub(super) mod storage;
-pub(crate) mod trace;

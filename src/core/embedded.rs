@@ -1,0 +1,332 @@
+//! [`KeyValueStore`]: the cluster as an embedded library, on real threads and by the wall clock.
+//!
+//! This module holds the API, the opening and recovery of a store, and the driver (`inline`) that runs the machines of
+//! `protocol` on the caller's thread. Votes, retries and the order of a ring change belong to `protocol`.
+//!
+//! Tests: `tests/embedded` use the public API; `tests/shuttle/main.rs` explores thread schedules; `open/tests.rs` crashes at
+//! every step; `tests.rs` plays random programs against a model; `tests/bank.rs` ignores errors while disks fail;
+//! `inline/tests.rs` covers the driver.
+
+mod batch;
+mod builder;
+mod closure;
+mod error;
+pub mod inline;
+mod inner;
+mod listing;
+mod locks;
+mod maintenance;
+mod open;
+mod repair;
+mod reservations;
+mod servers;
+mod settings;
+mod stats;
+mod transaction;
+mod update;
+
+use std::fmt;
+
+use crate::error::Error as ClusterError;
+use crate::types::sync::Arc;
+use crate::types::{Duration, Key, Time, Value};
+
+pub use builder::Builder;
+pub use error::{Error, ErrorKind};
+pub use listing::Iter;
+pub use stats::{ServerStats, Stats};
+pub use transaction::Txn;
+
+use inner::StoreInner;
+use maintenance::StoreHandle;
+
+/// A replicated key-value store inside this process. Thread-safe; clones are the same store.
+///
+/// Every server is a whole node, with its own log, table and cache. A consistent-hash ring chooses the servers that hold a
+/// key. A quorum of them acknowledges a write, and a read asks a quorum. Calls run on the calling thread. Any number of
+/// threads may call at once, even while servers are added and removed: a ring change moves requests to the new owners
+/// stage by stage, and fails none of them.
+///
+/// With quorum reads and writes (the default) each key is linearizable, and calls that read and write a key, such as
+/// [`update`](KeyValueStore::update), are atomic. With [weaker levels](Builder::read_level) their read may miss an
+/// acknowledged write, which they then overwrite. All writes take their versions from one clock, so none is lost to clock
+/// skew. A [`transaction`](KeyValueStore::transaction) reads and writes several keys atomically. In its
+/// closure, and in that of `update`, the store refuses every call that reads or writes keys, or changes the servers.
+///
+/// Caveats: all servers share this process and its machine; [`Builder::sync`] says what that means for durability. Every
+/// server's table is in memory, so memory grows with the number of keys, and the log with the data.
+///
+/// A store belongs to the process that opened it, even in memory. In a child made by `fork`, every call fails with E111,
+/// or panics with the same text if it returns no `Result`. The child writes nothing, and dropping the store there leaves
+/// the parent's files and their lock alone. So open a store after the fork, in the process that uses it.
+///
+/// ```
+/// # use kvsim_core as kvsim;
+/// use kvsim::KeyValueStore;
+///
+/// let store = KeyValueStore::new();
+/// for label in ["node1", "node2", "node3"] {
+///     store.add_server(label)?;
+/// }
+/// store.set("apple", "red")?;
+/// assert_eq!(store.get("apple")?.as_deref(), Some(&b"red"[..]));
+///
+/// // Servers come and go under load; the data stays.
+/// store.add_server("node4")?;
+/// store.remove_server("node1")?;
+/// assert!(store.exists("apple")?);
+/// # Ok::<(), kvsim::Error>(())
+/// ```
+#[derive(Clone)]
+pub struct KeyValueStore {
+    handle: Arc<StoreHandle>,
+}
+
+impl KeyValueStore {
+    /// Creates a store in memory, without servers. Each server will have 150 tokens, and each key 3 copies.
+    ///
+    /// ```
+    /// # use kvsim_core as kvsim;
+    /// let store = kvsim::KeyValueStore::new();
+    /// assert_eq!(store.server_count(), 0);
+    /// assert_eq!(store.set("apple", "red").unwrap_err().code(), "KV-E135");
+    /// ```
+    pub fn new() -> KeyValueStore {
+        KeyValueStore::start(open::in_memory(settings::StoreSettings::default()))
+    }
+
+    /// Returns a builder for a store on disk, or with other settings.
+    ///
+    /// ```
+    /// # use kvsim_core as kvsim;
+    /// let store = kvsim::KeyValueStore::builder().replicas(2).vnodes(64).build()?;
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    pub fn builder() -> Builder {
+        Builder::default()
+    }
+
+    fn start(inner: StoreInner) -> KeyValueStore {
+        KeyValueStore { handle: Arc::new(StoreHandle::start(inner)) }
+    }
+
+    /// Panics in a fork. Calls that return a `Result` use [`KeyValueStore::try_inner`].
+    fn inner(&self) -> &StoreInner {
+        self.try_inner().unwrap_or_else(|error| panic!("{error}"))
+    }
+
+    /// Fails in a fork. Every call begins here, before it takes a lock that a thread of the parent may have held.
+    #[inline]
+    fn try_inner(&self) -> Result<&StoreInner, ClusterError> {
+        let inner = &self.handle.inner;
+        if inner.owner.is_current() { Ok(inner) } else { Err(ClusterError::Forked) }
+    }
+
+    /// Begins the method `call`, which reads or writes keys, or changes the ring. Fails in a fork, and in a closure of this
+    /// store, which then writes nothing.
+    #[inline]
+    fn enter(&self, call: &'static str) -> Result<&StoreInner, Error> {
+        let inner = self.try_inner()?;
+        closure::check_outside(inner, call)?;
+        Ok(inner)
+    }
+
+    /// Like [`KeyValueStore::enter`], for a method that returns no `Result`. In a closure it goes on: the transaction or
+    /// update reports the refusal, so the answer cannot lead to a write.
+    fn enter_infallible(&self, call: &'static str) -> &StoreInner {
+        let inner = self.inner();
+        let _ = closure::check_outside(inner, call);
+        inner
+    }
+
+    /// Writes `value` under `key`, replacing any earlier value.
+    ///
+    /// When it returns `Ok`, a quorum of the key's servers holds the value, as durably as the [sync policy](Builder::sync) says.
+    ///
+    /// # Errors
+    /// E130, E131: the key or value is outside the limits. E135: there is no server. E201: fewer servers than the write level
+    /// needs can take the write; nothing was written. E202: some server may have it.
+    ///
+    /// ```
+    /// # use kvsim_core as kvsim;
+    /// # let store = kvsim::KeyValueStore::new();
+    /// # store.add_server("node1")?;
+    /// store.set("apple", "red")?;
+    /// store.set(b"\x00any bytes", [1, 2, 3])?;
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    pub fn set(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<(), Error> {
+        self.write("set", key.as_ref(), value.as_ref(), None)
+    }
+
+    /// Returns the value of `key`, or `None` if it has none.
+    ///
+    /// # Errors
+    /// E130: the key is outside the limits. E135: there is no server. E201, E202: fewer servers than the read level needs
+    /// have answered.
+    ///
+    /// ```
+    /// # use kvsim_core as kvsim;
+    /// # let store = kvsim::KeyValueStore::new();
+    /// # store.add_server("node1")?;
+    /// store.set("apple", "red")?;
+    /// assert_eq!(store.get("apple")?, Some(b"red".to_vec()));
+    /// assert_eq!(store.get("pear")?, None);
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    pub fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>, Error> {
+        Ok(self.read("get", key.as_ref())?.map(|value| value.to_vec()))
+    }
+
+    /// Like [`KeyValueStore::get`], without copying: the bytes are shared with the server's cache.
+    ///
+    /// ```
+    /// # use kvsim_core as kvsim;
+    /// # let store = kvsim::KeyValueStore::new();
+    /// # store.add_server("node1")?;
+    /// store.set("apple", "red")?;
+    /// let value: Option<std::sync::Arc<[u8]>> = store.get_shared("apple")?;
+    /// assert_eq!(value.as_deref(), Some(&b"red"[..]));
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    pub fn get_shared(&self, key: impl AsRef<[u8]>) -> Result<Option<Value>, Error> {
+        self.read("get_shared", key.as_ref())
+    }
+
+    /// Returns true if `key` has a value.
+    ///
+    /// ```
+    /// # use kvsim_core as kvsim;
+    /// # let store = kvsim::KeyValueStore::new();
+    /// # store.add_server("node1")?;
+    /// assert!(!store.exists("apple")?);
+    /// store.set("apple", "red")?;
+    /// assert!(store.exists("apple")?);
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    pub fn exists(&self, key: impl AsRef<[u8]>) -> Result<bool, Error> {
+        Ok(self.read("exists", key.as_ref())?.is_some())
+    }
+
+    /// Like [`KeyValueStore::set`], but the value expires after `ttl`. The key then behaves as if it had been removed.
+    ///
+    /// ```
+    /// # use kvsim_core as kvsim;
+    /// # use std::time::Duration;
+    /// # let store = kvsim::KeyValueStore::new();
+    /// # store.add_server("node1")?;
+    /// store.set_with_ttl("session", "ann", Duration::from_secs(1_800))?;
+    /// assert!(store.exists("session")?);
+    /// store.set_with_ttl("session", "ann", Duration::ZERO)?;
+    /// assert!(!store.exists("session")?);
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    pub fn set_with_ttl(
+        &self,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+        ttl: std::time::Duration,
+    ) -> Result<(), Error> {
+        self.write("set_with_ttl", key.as_ref(), value.as_ref(), Some(ttl.into()))
+    }
+
+    /// Returns the time until `key` expires: `None` if it has no value, `Some(None)` if it does not expire.
+    ///
+    /// # Errors
+    /// As [`KeyValueStore::get`].
+    ///
+    /// ```
+    /// # use kvsim_core as kvsim;
+    /// # use std::time::Duration;
+    /// # let store = kvsim::KeyValueStore::new();
+    /// # store.add_server("node1")?;
+    /// assert_eq!(store.ttl("session")?, None);
+    /// store.set("session", "ann")?;
+    /// assert_eq!(store.ttl("session")?, Some(None));
+    /// store.set_with_ttl("session", "ann", Duration::from_secs(60))?;
+    /// let left = store.ttl("session")?.flatten();
+    /// assert!(left.is_some_and(|left| left <= Duration::from_secs(60)));
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    pub fn ttl(&self, key: impl AsRef<[u8]>) -> Result<Option<Option<std::time::Duration>>, Error> {
+        let inner = self.enter("ttl")?;
+        let entry = inner.get(Key::new(key.as_ref())?)?;
+        let left = |at: Time| at.since(inner.now()).into();
+        Ok(entry.map(|entry| entry.expires.map(left)))
+    }
+
+    /// Syncs every server's log now, whatever the policy. Writes acknowledged before then survive a power loss, if the disk is
+    /// honest. Dropping the last clone does the same (unless the policy is `Never`), but cannot report an error.
+    ///
+    /// # Errors
+    /// E120, E121: a log failed; its server takes no more writes until the store is opened again.
+    ///
+    /// ```
+    /// # use kvsim_core as kvsim;
+    /// # let store = kvsim::KeyValueStore::new();
+    /// # store.add_server("node1")?;
+    /// store.set("apple", "red")?;
+    /// store.sync()?;
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    pub fn sync(&self) -> Result<(), Error> {
+        Ok(self.try_inner()?.sync()?)
+    }
+
+    /// Returns notes on what opening the store found and did, one sentence each: a torn last record that was dropped, a damaged
+    /// file that was set aside, data that may be lost. Empty after a clean recovery. A note is added when a new server has
+    /// moved aside a directory of its name.
+    ///
+    /// ```
+    /// # use kvsim_core as kvsim;
+    /// let store = kvsim::KeyValueStore::new();
+    /// assert!(store.recovery_notes().is_empty());
+    /// ```
+    pub fn recovery_notes(&self) -> Vec<String> {
+        let inner = self.inner();
+        let later = inner.directory.iter().flat_map(|directory| directory.notes());
+        inner.notes.iter().cloned().chain(later).collect()
+    }
+
+    /// Declares that the files will be thrown away. Dropping the store then skips the sync, which can take long.
+    #[doc(hidden)]
+    pub fn skip_final_sync(&self) {
+        self.inner().is_scratch.store(true, crate::types::sync::atomic::Ordering::Relaxed);
+    }
+
+    #[inline]
+    fn read(&self, call: &'static str, key: &[u8]) -> Result<Option<Value>, Error> {
+        let inner = self.enter(call)?;
+        let entry = inner.get(Key::new(key)?)?;
+        Ok(entry.and_then(|entry| entry.value))
+    }
+
+    fn write(&self, call: &'static str, key: &[u8], value: &[u8], ttl: Option<Duration>) -> Result<(), Error> {
+        let inner = self.enter(call)?;
+        let key = Key::new(key)?;
+        let value = inner.check_value(value)?;
+
+        inner.reservations.wait([key.token()]);
+        // The stripe keeps this write out of an update of the key. It is taken before the version, because garbage
+        // collection waits on the stripes for all writes that have an older version.
+        let _shared = inner.stripes.share(key.token());
+        Ok(inner.put(key, inner.entry(Some(value), ttl))?)
+    }
+}
+
+impl Default for KeyValueStore {
+    fn default() -> KeyValueStore {
+        KeyValueStore::new()
+    }
+}
+
+impl fmt::Debug for KeyValueStore {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let topology = self.handle.inner.driver.topology();
+        let servers = topology.record().members.iter().map(|member| &member.label);
+        f.debug_struct("KeyValueStore").field("servers", &servers.collect::<Vec<_>>()).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests;

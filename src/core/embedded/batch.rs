@@ -1,0 +1,150 @@
+//! Many keys in one call: the requests share the commits of the logs they touch.
+
+use std::collections::BTreeSet;
+
+use super::{Error, KeyValueStore};
+use crate::types::{Duration, Key, Value};
+
+impl KeyValueStore {
+    /// Writes all pairs, in order: of two pairs with one key the later wins. Faster than as many calls of
+    /// [`set`](KeyValueStore::set), because each server's log is written once for up to 256 pairs.
+    ///
+    /// # Errors
+    /// As [`set`](KeyValueStore::set). A key or value outside the limits is found before anything is written. After
+    /// another error the pairs before the failing one are written, the rest may be.
+    ///
+    /// ```
+    /// # use kvsim_core as kvsim;
+    /// # let store = kvsim::KeyValueStore::new();
+    /// # store.add_server("node1")?;
+    /// store.set_many([("apple", "red"), ("pear", "green")])?;
+    /// assert_eq!(store.len(), 2);
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    pub fn set_many<K, V>(&self, pairs: impl IntoIterator<Item = (K, V)>) -> Result<(), Error>
+    where
+        K: AsRef<[u8]>,
+        V: AsRef<[u8]>,
+    {
+        self.write_many("set_many", pairs.into_iter(), None)
+    }
+
+    /// Like [`KeyValueStore::set_many`], but each pair expires after `ttl`.
+    ///
+    /// # Errors
+    /// As [`KeyValueStore::set_many`].
+    ///
+    /// ```
+    /// # use kvsim_core as kvsim;
+    /// # use std::time::Duration;
+    /// # let store = kvsim::KeyValueStore::new();
+    /// # store.add_server("node1")?;
+    /// store.set_many_with_ttl([("session:1", "ann"), ("session:2", "bob")], Duration::from_secs(1_800))?;
+    /// assert!(store.ttl("session:2")?.flatten().is_some());
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    pub fn set_many_with_ttl<K, V>(
+        &self,
+        pairs: impl IntoIterator<Item = (K, V)>,
+        ttl: std::time::Duration,
+    ) -> Result<(), Error>
+    where
+        K: AsRef<[u8]>,
+        V: AsRef<[u8]>,
+    {
+        self.write_many("set_many_with_ttl", pairs.into_iter(), Some(ttl.into()))
+    }
+
+    fn write_many(
+        &self,
+        call: &'static str,
+        pairs: impl Iterator<Item = (impl AsRef<[u8]>, impl AsRef<[u8]>)>,
+        ttl: Option<Duration>,
+    ) -> Result<(), Error> {
+        let inner = self.enter(call)?;
+        // The user's iterator ends before a stripe is taken.
+        let checked = pairs.map(|(key, value)| Ok((Key::new(key.as_ref())?, inner.check_value(value.as_ref())?)));
+        let pairs: Vec<(Key, Value)> = checked.collect::<Result<_, Error>>()?;
+
+        for chunk in pairs.chunks(CHUNK) {
+            let tokens = || chunk.iter().map(|(key, _)| key.token());
+            inner.reservations.wait(tokens());
+            let _shared = inner.stripes.share_each(tokens());
+            let puts = chunk.iter().map(|(key, value)| (key.clone(), inner.entry(Some(value.clone()), ttl)));
+            for stored in inner.put_all(puts, |op| inner.stored(op)) {
+                stored?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes all keys and returns how many of them were there; a key given twice counts once. Faster than as many
+    /// calls of [`KeyValueStore::remove`].
+    ///
+    /// # Errors
+    /// As [`KeyValueStore::remove`]. A key outside the limits is found before anything is deleted. After another error
+    /// each key may be gone or not; the same call deletes the rest.
+    ///
+    /// ```
+    /// # use kvsim_core as kvsim;
+    /// # let store = kvsim::KeyValueStore::new();
+    /// # store.add_server("node1")?;
+    /// store.set_many([("apple", "red"), ("pear", "green")])?;
+    /// assert_eq!(store.remove_many(["apple", "pear", "plum"])?, 2);
+    /// assert!(store.is_empty());
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    pub fn remove_many<K: AsRef<[u8]>>(&self, keys: impl IntoIterator<Item = K>) -> Result<usize, Error> {
+        let inner = self.enter("remove_many")?;
+        // The set drops repeated keys, which would be counted twice.
+        let keys = keys.into_iter().map(|key| Key::new(key.as_ref())).collect::<Result<BTreeSet<_>, _>>()?;
+
+        let mut removed = 0;
+        for chunk in Vec::from_iter(keys).chunks(CHUNK) {
+            inner.reservations.wait(chunk.iter().map(Key::token));
+            // No other write may come between the read and the delete, or the count would be wrong.
+            let _alone = inner.stripes.own_each(chunk.iter().map(Key::token));
+            let old = inner.get_all(chunk, |op| inner.visible(op)).into_iter().collect::<Result<Vec<_>, _>>()?;
+            let puts = chunk.iter().zip(&old).filter_map(|(key, old)| {
+                let tombstone = inner.removal(old.is_some())?;
+                Some((key.clone(), tombstone))
+            });
+            for stored in inner.put_all(puts, |op| inner.stored(op)) {
+                stored?;
+            }
+            removed += old.iter().flatten().count();
+        }
+        Ok(removed)
+    }
+
+    /// Returns the values of all keys, in the order given; `None` for a key that has none.
+    ///
+    /// # Errors
+    /// As [`get`](KeyValueStore::get).
+    ///
+    /// ```
+    /// # use kvsim_core as kvsim;
+    /// # let store = kvsim::KeyValueStore::new();
+    /// # store.add_server("node1")?;
+    /// store.set("apple", "red")?;
+    /// assert_eq!(store.get_many(["pear", "apple"])?, [None, Some(b"red".to_vec())]);
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    pub fn get_many<K: AsRef<[u8]>>(&self, keys: impl IntoIterator<Item = K>) -> Result<Vec<Option<Vec<u8>>>, Error> {
+        let inner = self.enter("get_many")?;
+        let keys = keys.into_iter().map(|key| Key::new(key.as_ref())).collect::<Result<Vec<_>, _>>()?;
+
+        let mut values = Vec::new();
+        for chunk in keys.chunks(CHUNK) {
+            for found in inner.get_all(chunk, |op| inner.visible(op)) {
+                let value = found?.and_then(|entry| entry.value);
+                values.push(value.map(|value| value.to_vec()));
+            }
+        }
+        Ok(values)
+    }
+}
+
+/// The operations in one round: enough to share the cost of a log write, few enough to hold their stripes and buffers
+/// only briefly.
+const CHUNK: usize = 256;

@@ -1,0 +1,204 @@
+//! Collects and checks the settings of a store, and opens it.
+
+use std::path::PathBuf;
+
+use super::settings::StoreSettings;
+use super::{Error, KeyValueStore, open};
+use crate::error::Error as ClusterError;
+use crate::storage::cache::CacheLimit;
+use crate::storage::log::SyncPolicy;
+use crate::types::{Level, MAX_COPIES, MAX_VALUE_CAP, MAX_VNODES};
+
+/// The settings for a [`KeyValueStore`]. [`Builder::build`] opens the store.
+///
+/// ```
+/// # use kvsim_core as kvsim;
+/// use kvsim::{KeyValueStore, Level, SyncPolicy};
+///
+/// # let directory = tempfile::tempdir().unwrap();
+/// # let path = directory.path();
+/// let store = KeyValueStore::builder()
+///     .directory(path)
+///     .sync(SyncPolicy::Always)
+///     .replicas(3)
+///     .read_level(Level::One)
+///     .write_level(Level::All)
+///     .cache_bytes(256 << 20)
+///     .build()?;
+/// # Ok::<(), kvsim::Error>(())
+/// ```
+#[derive(Clone, Debug, Default)]
+#[must_use]
+pub struct Builder {
+    settings: StoreSettings,
+    directory: Option<PathBuf>,
+    /// Set apart from `settings`, because only values that the caller gave must match those of a directory.
+    tokens: Option<u16>,
+    copies: Option<u8>,
+}
+
+impl Builder {
+    /// Sets the virtual nodes of a server of weight 1: 1 to 4,096, by default 150. More of them spread the
+    /// keys more evenly: with 10 servers of 150 each, the shares differ by about 8 % (one standard deviation).
+    ///
+    /// A directory keeps the number it was made with.
+    pub fn vnodes(self, vnodes: u16) -> Builder {
+        Builder { tokens: Some(vnodes), ..self }
+    }
+
+    /// Sets the replicas of each key, each on another server: 1 to 7, by default 3. With fewer servers there are fewer
+    /// replicas, until more are added.
+    ///
+    /// A directory keeps the number it was made with.
+    pub fn replicas(self, replicas: u8) -> Builder {
+        Builder { copies: Some(replicas), ..self }
+    }
+
+    /// Keeps the data in `path`, which is created if need be, locked while the store is open, and recovered from.
+    /// Without it everything is in memory and ends with the store.
+    ///
+    /// [`Builder::build`] resolves a relative path once: the process may change its working directory
+    /// afterwards. On Unix the directory may also be renamed while the store is open.
+    ///
+    /// After a `fork` only the parent can use the store. In the child every call is refused (E111, see
+    /// the guide's page [`library`](crate::guide::library)), and dropping the store writes and unlocks nothing.
+    ///
+    /// ```
+    /// # use kvsim_core as kvsim;
+    /// # let directory = tempfile::tempdir().unwrap();
+    /// # let path = directory.path();
+    /// use kvsim::KeyValueStore;
+    ///
+    /// let store = KeyValueStore::builder().directory(path).build()?;
+    /// store.add_server("node1")?;
+    /// store.set("apple", "red")?;
+    /// drop(store);
+    ///
+    /// let store = KeyValueStore::builder().directory(path).build()?;
+    /// assert_eq!(store.servers(), ["node1"]);
+    /// assert_eq!(store.get("apple")?.as_deref(), Some(&b"red"[..]));
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    pub fn directory(self, path: impl Into<PathBuf>) -> Builder {
+        Builder { directory: Some(path.into()), ..self }
+    }
+
+    /// Limits each server's LRU cache to so many bytes: by default 32 MiB; 0 turns it off. A value counts with 96 bytes
+    /// more than its length. A read that misses the cache reads the log once.
+    pub fn cache_bytes(mut self, bytes: usize) -> Builder {
+        self.settings.cache = CacheLimit::Bytes(bytes);
+        self
+    }
+
+    /// Limits each server's cache to so many values, whatever their size, in place of [`Builder::cache_bytes`].
+    pub fn cache_entries(mut self, entries: usize) -> Builder {
+        self.settings.cache = CacheLimit::Entries(entries);
+        self
+    }
+
+    /// Sets when logs are synced, and so what `Ok` means on a directory. The default is `Interval`.
+    ///
+    /// | policy | what `Ok` means |
+    /// |---|---|
+    /// | `Always` | The disk reported the write flushed. Survives kill -9 and power loss if the drive is honest. |
+    /// | `Interval` (100 ms) | The operating system has it. Survives kill -9. Power loss can lose about the last 100 ms of acknowledged writes, on every server at once. |
+    /// | `Never` | The operating system has it. Survives kill -9. Power loss can lose what it had not flushed. |
+    ///
+    /// All servers share this process and its machine: copies guard against a damaged log, not against the loss of
+    /// the disk. In memory nothing survives, whatever the policy.
+    ///
+    /// After a power loss under `Interval` or `Never` each server may lack other writes. Opening the store then merges
+    /// every key from all its copies and says so in its [notes](KeyValueStore::recovery_notes): what any copy still
+    /// has is there, what none has is gone. A power loss is detected by the machine's boot id (Linux; elsewhere every
+    /// process that was killed counts as one).
+    pub fn sync(mut self, policy: SyncPolicy) -> Builder {
+        self.settings.sync = policy;
+        self
+    }
+
+    /// Sets how many servers must answer a read. The default is a quorum.
+    ///
+    /// A read sees every write acknowledged before it if read and write level add up to more than the copies.
+    pub fn read_level(mut self, level: Level) -> Builder {
+        self.settings.read_level = level;
+        self
+    }
+
+    /// Sets how many servers must have stored a write before it is acknowledged. The default is a quorum. A write is
+    /// sent to all of its servers in any case.
+    pub fn write_level(mut self, level: Level) -> Builder {
+        self.settings.write_level = level;
+        self
+    }
+
+    /// Sets the size of the largest value, in bytes: by default 1 MiB, at most 16 MiB.
+    pub fn max_value(mut self, bytes: usize) -> Builder {
+        self.settings.max_value = bytes;
+        self
+    }
+
+    /// Accepts a server's log that is damaged or missing, instead of refusing to open the store. The part before the damage is
+    /// kept, the damaged file is set aside, and the server gets the rest from the other copies.
+    ///
+    /// It is off by default, because data that no other copy has is lost. The [notes](KeyValueStore::recovery_notes) then say so.
+    ///
+    /// ```
+    /// # use kvsim_core as kvsim;
+    /// # let directory = tempfile::tempdir().unwrap();
+    /// # let path = directory.path();
+    /// let builder = || kvsim::KeyValueStore::builder().directory(path);
+    /// let store = builder().build()?;
+    /// for label in ["node1", "node2", "node3"] {
+    ///     store.add_server(label)?;
+    /// }
+    /// store.set("apple", "red")?;
+    /// drop(store);
+    /// std::fs::remove_dir_all(path.join("node2")).unwrap();
+    ///
+    /// assert_eq!(builder().build().unwrap_err().code(), "KV-E102");
+    /// let store = builder().recover_prefix(true).build()?;
+    /// assert_eq!(store.recovery_notes().len(), 2);
+    /// assert_eq!(store.keys_for_server("node2")?, [b"apple"]);
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    pub fn recover_prefix(mut self, keep: bool) -> Builder {
+        self.settings.recover_prefix = keep;
+        self
+    }
+
+    /// Opens the store; on a directory, recovers what is there and ends a ring change that was interrupted.
+    ///
+    /// # Errors
+    /// E401: a setting outside its limits, or an empty path. E140: tokens or copies are not those of the directory. E101 to E107: a log
+    /// is damaged, incomplete or foreign. E110: the directory is in use. E120 to E122: the system refuses. The
+    /// directory is as it was before.
+    ///
+    /// ```
+    /// # use kvsim_core as kvsim;
+    /// let refused = kvsim::KeyValueStore::builder().replicas(0).build();
+    /// assert_eq!(refused.unwrap_err().code(), "KV-E401");
+    /// ```
+    pub fn build(self) -> Result<KeyValueStore, Error> {
+        let Builder { mut settings, directory, tokens, copies } = self;
+        settings.tokens = tokens.unwrap_or(settings.tokens);
+        settings.copies = copies.unwrap_or(settings.copies);
+
+        let limits = [
+            ("tokens", settings.tokens.into(), MAX_VNODES.into()),
+            ("copies", settings.copies.into(), MAX_COPIES),
+            ("max_value", settings.max_value, MAX_VALUE_CAP),
+        ];
+        for (setting, given, most) in limits {
+            if !(1..=most).contains(&given) {
+                return Err(ClusterError::Setting { setting, given, least: 1, most }.into());
+            }
+        }
+
+        let inner = match directory {
+            None => open::in_memory(settings),
+            Some(path) if path.as_os_str().is_empty() => return Err(ClusterError::EmptyPath.into()),
+            Some(path) => open::on_disk(&path, settings, (copies, tokens))?,
+        };
+        Ok(KeyValueStore::start(inner))
+    }
+}

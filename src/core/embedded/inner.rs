@@ -1,0 +1,240 @@
+//! The state that all clones of a store share, and the path from a call to its result.
+
+use std::slice;
+
+use super::inline::{FinishedOp, InlineDriver, RunningOp};
+use super::locks::{LockStripes, RingGuard, RingLock};
+use super::reservations::Reservations;
+use super::settings::StoreSettings;
+use crate::error::Error;
+use crate::error::outcome::{self, NodeFacts, ReadOrWrite};
+use crate::protocol::operation::{Outcome, Unavailable};
+use crate::ring::topology::{NoPlan, Topology};
+use crate::storage::StorageError;
+use crate::storage::directory::Directory;
+use crate::storage::disk::Disk;
+use crate::storage::log::SyncPolicy;
+use crate::types::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
+use crate::types::sync::process::OwnerProcess;
+use crate::types::sync::{Arc, RwLock};
+use crate::types::{Duration, Entry, Key, LimitError, NodeId, Time, Value};
+
+/// The state behind a [`KeyValueStore`](super::KeyValueStore).
+#[derive(Debug)]
+pub struct StoreInner {
+    pub driver: InlineDriver,
+    pub settings: StoreSettings,
+    pub stripes: LockStripes,
+    pub reservations: Reservations,
+    /// Shared by the transactions that are committing. A get that meets an intent owns it, to wait for them, and so
+    /// does a clear.
+    pub commits: RwLock<()>,
+    pub ring_lock: RingLock,
+    /// The files of all servers.
+    pub disk: Arc<dyn Disk>,
+    /// The data directory, locked until the last clone is gone; `None` in memory.
+    pub directory: Option<Directory>,
+    /// The process that opened the store. No other may use it.
+    pub owner: OwnerProcess,
+    /// The notes of the recovery.
+    pub notes: Vec<String>,
+    /// The epoch in which a count found all copies of all keys in place.
+    pub complete_at: AtomicU64,
+    /// The progress of the ring change under way, from 0 to 100.
+    pub progress: AtomicU8,
+    /// True if the files will be thrown away, so that dropping the store need not sync them.
+    pub is_scratch: AtomicBool,
+}
+
+impl StoreInner {
+    /// Returns a store without servers.
+    pub fn new(settings: StoreSettings, disk: Arc<dyn Disk>, directory: Option<Directory>) -> StoreInner {
+        StoreInner {
+            driver: InlineDriver::new(Arc::new(Topology::empty(settings.copies, settings.tokens))),
+            settings,
+            stripes: LockStripes::new(),
+            reservations: Reservations::new(),
+            commits: RwLock::new(()),
+            ring_lock: RingLock::default(),
+            disk,
+            directory,
+            owner: OwnerProcess::current(),
+            notes: Vec::new(),
+            complete_at: AtomicU64::new(u64::MAX),
+            progress: AtomicU8::new(0),
+            is_scratch: AtomicBool::new(false),
+        }
+    }
+
+    /// Returns the topology in force, to keep.
+    pub fn topology(&self) -> Arc<Topology> {
+        Arc::clone(&self.driver.topology())
+    }
+
+    /// Returns the store's time, in microseconds since 1970.
+    pub fn now(&self) -> Time {
+        self.driver.clock().now()
+    }
+
+    /// Takes the right to change the ring. Fails with E301 while another caller has it.
+    pub fn try_ring_lock(&self) -> Result<RingGuard<'_>, Error> {
+        self.ring_lock.try_lock().ok_or_else(|| Error::ChangeInProgress { percent: self.progress() })
+    }
+
+    pub fn progress(&self) -> u8 {
+        self.progress.load(Ordering::Relaxed)
+    }
+
+    /// Copies a value. Fails with E131 if it is too large.
+    pub fn check_value(&self, value: &[u8]) -> Result<Value, Error> {
+        let max = self.settings.max_value;
+        if value.len() > max {
+            return Err(LimitError::Value { len: value.len(), max }.into());
+        }
+        Ok(Value::from(value))
+    }
+
+    /// Returns an entry whose version is above all earlier ones.
+    pub fn entry(&self, value: Option<Value>, ttl: Option<Duration>) -> Entry {
+        let version = self.driver.clock().version();
+        Entry::new(value, version, ttl.map(|ttl| version.time.plus(ttl)))
+    }
+
+    /// Writes one entry. The caller must hold the key's stripe.
+    #[inline]
+    pub fn put(&self, key: Key, entry: Entry) -> Result<(), Error> {
+        self.stored(self.run(&mut self.driver.start_put(key, entry, self.settings.write_level)))
+    }
+
+    /// Returns the newest entry of a key, if it has a visible value.
+    #[inline]
+    pub fn get(&self, key: Key) -> Result<Option<Entry>, Error> {
+        self.visible(self.run(&mut self.driver.start_get(key, self.settings.read_level)))
+    }
+
+    /// Runs one operation in place: it is too large to be moved on a hot path.
+    #[inline]
+    pub fn run<'a>(&self, started: &'a mut Result<RunningOp, NoPlan>) -> FinishedOp<'a> {
+        let op = started.as_mut().map_err(|no_plan| *no_plan)?;
+        self.driver.run(slice::from_mut(op));
+        Ok(op)
+    }
+
+    /// Writes entries in order, with one commit of each log, and returns what `finish` makes of each put.
+    pub fn put_all<T>(&self, puts: impl Iterator<Item = (Key, Entry)>, finish: impl Fn(FinishedOp) -> T) -> Vec<T> {
+        let level = self.settings.write_level;
+        self.driver.start_and_run(puts.map(|(key, entry)| self.driver.start_put(key, entry, level)), finish)
+    }
+
+    /// Reads keys together, and returns what `finish` makes of each get.
+    pub fn get_all<T>(&self, keys: &[Key], finish: impl Fn(FinishedOp) -> T) -> Vec<T> {
+        let level = self.settings.read_level;
+        self.driver.start_and_run(keys.iter().map(|key| self.driver.start_get(key.clone(), level)), finish)
+    }
+
+    /// Returns the result of a put.
+    pub fn stored(&self, op: FinishedOp) -> Result<(), Error> {
+        let op = planned(op, ReadOrWrite::Write)?;
+        match op.take_outcome() {
+            Ok(Outcome::Stored { .. }) => Ok(()),
+            failed => Err(self.error(op, &failed, ReadOrWrite::Write)),
+        }
+    }
+
+    /// Returns the result of a get: the newest entry, even if it is a tombstone or has expired.
+    pub fn found(&self, op: FinishedOp) -> Result<Option<Entry>, Error> {
+        let op = planned(op, ReadOrWrite::Read)?;
+        match op.take_outcome() {
+            Ok(Outcome::Found { entry: Some(entry), .. }) if entry.intent().is_some() => {
+                self.read_past_intent(op.key())
+            }
+            Ok(Outcome::Found { entry, .. }) => Ok(entry),
+            failed => Err(self.error(op, &failed, ReadOrWrite::Read)),
+        }
+    }
+
+    /// Returns the result of a get: the newest entry, if it has a visible value.
+    pub fn visible(&self, op: FinishedOp) -> Result<Option<Entry>, Error> {
+        Ok(self.found(op)?.filter(|entry| self.is_visible(entry)))
+    }
+
+    /// Returns true if the entry has a value that has not expired.
+    pub fn is_visible(&self, entry: &Entry) -> bool {
+        // Few values expire, and reading the clock takes a good part of the time of a cached read.
+        entry.value.is_some() && (entry.expires.is_none() || entry.visible(self.now()).is_some())
+    }
+
+    /// Returns the error of an operation that has `failed`.
+    pub fn error(&self, op: &RunningOp, failed: &Result<Outcome, Unavailable>, kind: ReadOrWrite) -> Error {
+        outcome::error(failed, kind, op.coordinator(), &self.driver)
+    }
+
+    /// Syncs every log, whatever the policy. Tries all of them, and returns the first error.
+    pub fn sync(&self) -> Result<(), StorageError> {
+        let mut synced: Result<(), StorageError> = Ok(());
+        for replica in self.driver.nodes().iter() {
+            synced = synced.and(replica.store().sync());
+        }
+        synced
+    }
+}
+
+impl Drop for StoreInner {
+    fn drop(&mut self) {
+        // A fork must not write to the files, which its parent still uses.
+        if !self.owner.is_current() {
+            return;
+        }
+
+        let now = self.now();
+        let may_sync = self.settings.sync != SyncPolicy::Never && !self.is_scratch.load(Ordering::Relaxed);
+        for store in self.driver.nodes().iter().map(|replica| replica.store()) {
+            // Errors cannot be reported here. A caller that must know calls `KeyValueStore::sync` first.
+            if may_sync {
+                let _ = store.sync();
+                let _ = store.log_close(now);
+            }
+            // After a failed opening the log still names an earlier boot. The next opening must see that.
+            if store.boot() == self.settings.boot {
+                // A log that ends with this record lacks nothing, synced or not.
+                let ended = store.log_boot(None);
+                if may_sync {
+                    let _ = store.sync();
+                } else if let Ok(end) = ended {
+                    let _ = store.commit(end);
+                }
+            }
+        }
+
+        // An opening that fails before it has compared all logs with their marks leaves no servers.
+        if may_sync && self.driver.nodes().iter().next().is_some() {
+            self.save_marks();
+            self.note_closed();
+        }
+    }
+}
+
+/// Fails if the operation had no plan: with E135, or with E201 if its level needs more replicas than there are.
+pub fn planned(op: FinishedOp<'_>, kind: ReadOrWrite) -> Result<&mut RunningOp, Error> {
+    let is_write = kind == ReadOrWrite::Write;
+    op.map_err(|no_plan| match no_plan {
+        NoPlan::NoNodes => Error::NoNodes,
+        NoPlan::TooFewReplicas { need, replicas } => Error::NoQuorum {
+            is_write,
+            needed: usize::from(need),
+            reachable: replicas.len(),
+            missing: Vec::new(),
+            restore: None,
+        },
+    })
+}
+
+impl NodeFacts for InlineDriver {
+    fn name(&self, node: NodeId) -> String {
+        self.topology().label(node).map_or("a node that left", |label| label).to_owned()
+    }
+
+    fn is_alive(&self, _: NodeId) -> bool {
+        true
+    }
+}

@@ -1,0 +1,404 @@
+//! Opens a store: in memory, or on a directory, which is recovered first.
+//!
+//! The logs alone say what a directory holds. Each server's log has the last topology that the server adopted. The newest
+//! of these is in force: every server is brought to it, and a change that is under way in it is resumed. A server's
+//! directory that this topology does not name is left over from a removal or from an unpublished join, and is moved
+//! aside. Then each server hands over what it no longer owns, and gets back what it has lost. After a crash the replicas
+//! are also made equal, because a write may have reached only some of them. Last, interrupted transactions are
+//! finished.
+
+use std::path::Path;
+
+use super::inner::StoreInner;
+use super::settings::StoreSettings;
+use crate::error::Error;
+use crate::node::Replica;
+use crate::protocol::ring_change::{Change, RingChange};
+use crate::protocol::witness::Witness;
+use crate::ring::Member;
+use crate::ring::topology::{Topology, TopologyCache};
+use crate::storage::StorageError;
+use crate::storage::directory::{
+    self, ClockKind, ClosedLogs, Directory, IncompleteLogs, LogState, LogSummary, Manifest, Note,
+};
+use crate::storage::disk::MemoryDisk;
+use crate::storage::log::{Log, LogIdentity, SyncPolicy};
+use crate::storage::store::RecoveredState;
+use crate::types::clock::boot_id;
+use crate::types::sync::Arc;
+use crate::types::{Epoch, NodeId, RunId, Time, Version};
+
+/// The size limit of a segment in memory: 4 MiB. Small segments are merged sooner, and so take less memory.
+const MEMORY_SEGMENT_BYTES: u32 = 4 << 20;
+
+/// Returns an empty store whose files are in memory.
+pub fn in_memory(settings: StoreSettings) -> StoreInner {
+    let segment_bytes = settings.segment_bytes.min(MEMORY_SEGMENT_BYTES);
+    // Syncing memory would only copy it.
+    let settings = StoreSettings { sync: SyncPolicy::Never, segment_bytes, ..settings };
+    StoreInner::new(settings, Arc::new(MemoryDisk::new()), None)
+}
+
+/// Opens and recovers the store in `path`. Copies and tokens that the caller has `set` must be those of the directory.
+pub fn on_disk(path: &Path, settings: StoreSettings, set: (Option<u8>, Option<u16>)) -> Result<StoreInner, Error> {
+    let manifest = Manifest {
+        clock: ClockKind::Wall,
+        copies: settings.copies,
+        vnodes: settings.tokens,
+        cluster_uid: boot_id::random(),
+    };
+    let (directory, labels) = Directory::open(path, &manifest)?;
+    directory.refuse_live_node()?;
+    let (given_copies, given_tokens) = set;
+    directory.check_flags(given_copies, given_tokens)?;
+    if directory.is_new {
+        // The store begins without servers, so there is nothing to wait for.
+        directory.finish_creation()?;
+    }
+
+    // An existing directory keeps the copies and tokens that it was made with.
+    let Manifest { copies, vnodes: tokens, .. } = directory.format;
+    let settings = StoreSettings { copies, tokens, boot: Some(boot_id::id()), ..settings };
+    let inner = StoreInner::new(settings, Arc::clone(&directory.disk), Some(directory));
+    recover(inner, &labels)
+}
+
+/// Fills an empty store from the servers' directories `labels`, and ends the ring change that was under way.
+pub fn recover(mut inner: StoreInner, labels: &[String]) -> Result<StoreInner, Error> {
+    let mut found = StoreRecovery::default();
+    if let Some(directory) = &inner.directory {
+        found.marks = Witness::from_text(&directory.read_note(Note::Marks)?);
+        found.closed = directory.closed_logs()?;
+    }
+    let mut incomplete = IncompleteLogs::default();
+    for label in labels {
+        if let Err(error) = found.open(&mut inner, label) {
+            incomplete.defer(label, error)?;
+        }
+    }
+
+    let newest = found.topologies.iter().max_by_key(|topology| topology.epoch());
+    let newest = newest.cloned().unwrap_or_else(|| inner.topology());
+    let members = newest.nodes();
+    let members: Vec<&str> = members.iter().map(|member| &*member.label).collect();
+    incomplete.refuse_needed(&members)?;
+    found.orphans.extend(incomplete.into_labels());
+    if found.topologies.is_empty() {
+        found.expect_empty_store(&inner)?;
+    }
+    found.open_joiner(&mut inner, &newest)?;
+    found.replace_missing(&mut inner, &newest)?;
+
+    // The logs are about to grow. With the note of the last close still there, a crash would make them look foreign.
+    if let Some(directory) = &inner.directory {
+        directory.forget_closed()?;
+    }
+    inner.driver.adopt(Arc::clone(&newest));
+    for (label, replica) in found.opened {
+        let node = replica.id();
+        inner.driver.insert(Arc::new(replica));
+        if newest.label(node).is_none() {
+            inner.retire(node, &label);
+        }
+    }
+    inner.update_manifest();
+    for label in found.orphans.iter().chain(&found.removed) {
+        inner.remove_directory(label);
+    }
+
+    let note = match inner.finish_recovery(&newest, found.cleared_before, found.closed.is_known()) {
+        Err(Error::Storage(StorageError::DiskFull { file })) => Some(inner.stop_writes(&file)),
+        finished => finished?,
+    };
+    inner.notes.extend(note);
+
+    // This process may be killed before it saves the marks at its close. A backup from before this opening must still
+    // be detected as rolled back.
+    inner.save_marks();
+    if let Some(directory) = &inner.directory {
+        inner.notes.extend(directory.finish_recovery());
+    }
+    Ok(inner)
+}
+
+impl StoreInner {
+    /// Moves aside a directory that has the name of a new server. A store in memory deletes it instead.
+    pub fn vacate(&self, label: &str) -> Result<(), StorageError> {
+        match &self.directory {
+            Some(directory) => directory.vacate(label).map(drop),
+            None => Log::remove(&*self.disk, label),
+        }
+    }
+
+    /// Creates the replica of a server that is about to join. No directory may have its name.
+    pub fn open_joiner(&self, member: &Member) -> Result<Replica, StorageError> {
+        let (replica, _) = self.open_replica(member.id, &member.label, &mut TopologyCache::default())?;
+        self.begin_boot(&replica)?;
+        Ok(replica)
+    }
+
+    /// Returns the identity in every header of a server's log.
+    pub fn log_identity(&self, label: &str) -> LogIdentity {
+        let cluster_uid = self.directory.as_ref().map_or(0, |directory| directory.format.cluster_uid);
+        directory::log_identity(cluster_uid, label)
+    }
+
+    /// Saves how far each log is synced. A failure is no error: older marks only miss more rollbacks.
+    pub fn save_marks(&self) {
+        let Some(directory) = &self.directory else { return };
+        let mut marks = Witness::default();
+        for replica in self.driver.nodes().iter() {
+            if let Some(mark) = replica.mark() {
+                // No other process sees these servers, so their runs need not differ.
+                marks.observe(replica.id(), RunId(0), mark);
+            }
+        }
+        let _ = directory.update_note(Note::Marks, &marks.to_text());
+    }
+
+    /// Notes where the logs end. The store must write nothing afterwards.
+    pub fn note_closed(&self) {
+        let Some(directory) = &self.directory else { return };
+        let topology = self.topology();
+        let nodes = self.driver.nodes();
+        let logs = nodes.iter().filter_map(|replica| {
+            let label = topology.label(replica.id())?.to_string();
+            Some((label, replica.synced_state()?))
+        });
+        directory.note_closed(&logs.collect());
+    }
+
+    /// Opens a replica at the store's topology. During recovery that is the empty one, which changes nothing.
+    fn open_replica(&self, node: NodeId, label: &str, cache: &mut TopologyCache) -> OpenedReplica {
+        let disk = Arc::clone(&self.disk);
+        let uid = self.log_identity(label).uid;
+        Replica::open_with(disk, node, label, uid, self.settings.store(), self.topology(), cache)
+    }
+
+    /// Records this boot in the replica's log. That must precede the first acknowledged write.
+    fn begin_boot(&self, replica: &Replica) -> Result<(), StorageError> {
+        let Some(boot) = self.settings.boot else { return Ok(()) };
+        let acknowledges_unsynced = self.settings.sync != SyncPolicy::Always;
+        replica.begin_boot(boot, acknowledges_unsynced)
+    }
+
+    /// Brings every server to `topology`, and finishes what the last process left undone. Returns a note if servers were
+    /// restored.
+    fn finish_recovery(
+        &self,
+        topology: &Arc<Topology>,
+        cleared_before: Option<Version>,
+        was_closed: bool,
+    ) -> Result<Option<String>, Error> {
+        // Each server must learn whether it may have lost data, even if another finds the disk full.
+        let mut logged: Result<(), StorageError> = Ok(());
+        for replica in self.driver.nodes().iter() {
+            logged = logged.and(self.begin_boot(replica));
+        }
+        logged?;
+
+        self.driver.fence(topology).map_err(|node| self.aborted(node, topology))?;
+        let settled = self.finish_clear(&self.settled_topology()?, cleared_before)?;
+        for node in self.servers_where(Replica::has_foreign_data) {
+            self.change(&settled, Change::HandOff(node))?;
+        }
+
+        let mut restored: Vec<&str> = Vec::new();
+        let mut possible_loss = false;
+        for node in self.servers_where(Replica::is_recovering) {
+            possible_loss |= self.change(&settled, Change::Restore(node))?.possible_loss;
+            if let Some(label) = settled.label(node) {
+                restored.push(label);
+            }
+        }
+
+        // An interrupted write must be on all of its replicas or on none. Otherwise a read could miss it, and a later
+        // repair or ring change would bring it back.
+        if !was_closed && !settled.record().members.is_empty() {
+            // No floor is raised, so equal replicas write nothing. Garbage is left to the background thread.
+            let repair = RingChange::repair_before(Arc::clone(&settled), Time(0), self.now());
+            self.complete(&settled, repair)?;
+        }
+
+        self.finish_transactions()?;
+
+        if restored.is_empty() {
+            return Ok(None);
+        }
+
+        let what = if possible_loss {
+            "the last writes may be lost, as after a power loss. All replicas were merged; writes that none of them \
+             kept are gone."
+        } else {
+            "restored the lost writes from the other replicas."
+        };
+        Ok(Some(format!("note: {}: {what}", restored.join(", "))))
+    }
+
+    /// Finishes a clear that a log has recorded, if no topology has. That server has already dropped its keys, so the
+    /// clear cannot be undone. Returns the topology in force afterwards.
+    fn finish_clear(&self, topology: &Arc<Topology>, logged: Option<Version>) -> Result<Arc<Topology>, Error> {
+        if let Some(version) = logged
+            && version > topology.record().cleared_before
+        {
+            self.change(topology, Change::Clear(version))?;
+        }
+        Ok(self.topology())
+    }
+
+    /// Stops all logs, because their common disk had no room for `file`. Reads need nothing more. Returns the note.
+    fn stop_writes(&self, file: &str) -> String {
+        for replica in self.driver.nodes().iter() {
+            replica.store().stop(file, &std::io::ErrorKind::StorageFull.into());
+        }
+        "note: the disk is full: the store is read-only. Free some space, then open the store again.".to_owned()
+    }
+}
+
+type OpenedReplica = Result<(Replica, RecoveredState), StorageError>;
+
+/// The servers' directories, sorted by what was found in them.
+#[derive(Default)]
+struct StoreRecovery {
+    /// Every topology met so far. They agree on the number of each label: a label gets a new number only once the
+    /// directory of the old one is gone.
+    topologies: Vec<Arc<Topology>>,
+    cache: TopologyCache,
+    /// The synced end that each log is known to have reached.
+    marks: Witness,
+    closed: ClosedLogs,
+    /// The newest clear in any log.
+    cleared_before: Option<Version>,
+    opened: Vec<(String, Replica)>,
+    /// Directories of servers that no topology met before them names. Unless a later one does, they never joined.
+    orphans: Vec<String>,
+    /// The orphans whose log has lost data, and may have lost the topology that named them.
+    emptied: Vec<String>,
+    /// Directories whose removal was interrupted.
+    removed: Vec<String>,
+}
+
+impl StoreRecovery {
+    /// Opens the log in the directory `label`, if it is a server's.
+    fn open(&mut self, inner: &mut StoreInner, label: &str) -> Result<(), StorageError> {
+        if Log::is_removed(&*inner.disk, label)? {
+            self.removed.push(label.to_owned());
+            return Ok(());
+        }
+
+        // Opening a directory without a log would begin a new one, which would pass for sound.
+        let number = if Log::exists(&*inner.disk, label)? { self.number(inner, label)? } else { None };
+        let Some(node) = number else {
+            self.orphans.push(label.to_owned());
+            return Ok(());
+        };
+
+        let (replica, mut recovered) = inner.open_replica(node, label, &mut self.cache)?;
+        self.check_origin(label, &replica.topology(), recovered.log.last_sequence, replica.is_recovering())?;
+        replica.check_mark(&self.marks, &mut recovered)?;
+        inner.notes.extend(recovered.log.note(label).into_iter().chain(recovered.rollback_note(label)));
+
+        // New versions must be above those in the log, even if the machine's clock was set back since.
+        let clock = Version { time: recovered.clock, ..Version::ZERO };
+        inner.driver.clock().observe(clock.max(recovered.newest.unwrap_or(clock)));
+
+        self.cleared_before = self.cleared_before.max(recovered.cleared_before);
+        self.topologies.push(replica.topology());
+        self.opened.push((label.to_owned(), replica));
+        Ok(())
+    }
+
+    /// Returns the number of the server `label`, by a topology met before or by the last one in its own log.
+    fn number(&mut self, inner: &mut StoreInner, label: &str) -> Result<Option<NodeId>, StorageError> {
+        if let Some(node) = self.find(label) {
+            return Ok(Some(node));
+        }
+
+        // A replica cannot be opened without its number, so the log is first read on its own.
+        let log = LogSummary::read(Arc::clone(&inner.disk), inner.log_identity(label), inner.settings.store().log)?;
+        inner.notes.extend(log.recovery.note(label));
+
+        if let Some(topology) = log.topology.and_then(|encoded| self.cache.decode(&encoded)) {
+            self.check_origin(label, &topology, log.recovery.last_sequence, log.is_recovering)?;
+            self.topologies.push(topology);
+        }
+        let number = self.find(label);
+        if number.is_none() && log.is_recovering {
+            self.emptied.push(label.to_owned());
+        }
+        Ok(number)
+    }
+
+    /// Fails if a log that ends with `topology` and `sequence` comes from a copy of the directory.
+    fn check_origin(
+        &self,
+        label: &str,
+        topology: &Topology,
+        sequence: u64,
+        is_recovering: bool,
+    ) -> Result<(), StorageError> {
+        self.closed.check(label, LogState::new(topology.epoch(), &topology.encode(), sequence), is_recovering)
+    }
+
+    fn find(&self, label: &str) -> Option<NodeId> {
+        let members = self.topologies.iter().filter_map(|topology| topology.find(label));
+        members.filter(|member| *member.label == *label).map(|member| member.id).max()
+    }
+
+    /// Fails if there have been servers. Call it when no log has a topology.
+    fn expect_empty_store(&self, inner: &StoreInner) -> Result<(), StorageError> {
+        // It may have been the only member, whose data was set aside.
+        if let Some(label) = self.emptied.first() {
+            return Err(StorageError::NothingIntact { label: label.clone() });
+        }
+        directory::expect_empty_cluster(inner.directory.as_ref(), &self.orphans)
+    }
+
+    /// Opens the server that joins in `newest`, if it was taken for an orphan. A crash may come after another log has
+    /// recorded the join, and before its own has.
+    fn open_joiner(&mut self, inner: &mut StoreInner, newest: &Topology) -> Result<(), StorageError> {
+        for joiner in newest.nodes().iter().filter(|node| !newest.record().members.contains(node)) {
+            if let Some(index) = self.orphans.iter().position(|orphan| **orphan == *joiner.label) {
+                self.orphans.remove(index);
+                self.open(inner, &joiner.label)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if the log of a server that `newest` names is gone. With `recover_prefix`, such a server gets an empty log
+    /// instead, and is marked as recovering. Unlike a node, it has no vote to give up.
+    fn replace_missing(&mut self, inner: &mut StoreInner, newest: &Topology) -> Result<(), StorageError> {
+        for member @ Member { id, label, .. } in &newest.nodes() {
+            let found = self.opened.iter().map(|(_, replica)| replica).find(|replica| replica.id() == *id);
+            // A member has a topology in its log. A log without one is not the one that it left.
+            let was_member = newest.record().members.contains(member);
+            if found.is_some_and(|replica| !was_member || replica.topology().epoch() != Epoch(0)) {
+                continue;
+            }
+            if !inner.settings.recover_prefix {
+                return Err(StorageError::missing_log(label));
+            }
+
+            match found {
+                Some(replica) => replica.mark_recovering()?,
+                None => {
+                    if let Some(directory) = &inner.directory {
+                        directory.vacate_if_removed(label)?;
+                    }
+                    // The new log must be on neither list: `recover` moves aside what is removed or an orphan.
+                    self.removed.retain(|removed| **removed != **label);
+                    let (replica, _) = inner.open_replica(*id, label, &mut self.cache)?;
+                    replica.mark_recovering()?;
+                    self.opened.push((label.to_string(), replica));
+                    self.orphans.retain(|orphan| **orphan != **label);
+                }
+            }
+            inner.notes.push(directory::missing_log_note(label));
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,157 @@
+//! Repair and garbage collection: the servers are made equal, and then drop what all of them know to be deleted or expired.
+//!
+//! Until then a tombstone has to stay: otherwise an old value at a server that missed the deletion would look like the newest.
+//! A background thread repairs while there are tombstones or expiring values, so that memory and disk follow the live data.
+
+use super::inner::StoreInner;
+use super::locks::RingGuard;
+use crate::error::Error;
+use crate::node::Replica;
+use crate::protocol::ring_change::{Change, RingChange, TransferStats};
+use crate::types::sync::Arc;
+use crate::types::{Duration, Epoch, Time};
+
+/// The epoch, and the number of writes that missed a server. While both stay the same, equal servers stay equal.
+pub type WriteMark = (Epoch, u64);
+
+impl StoreInner {
+    /// Makes the servers whose logs work equal. Fails if there is no server (E135).
+    pub fn repair(&self, _alone: &RingGuard) -> Result<TransferStats, Error> {
+        let topology = self.settled_topology()?;
+        if topology.record().members.is_empty() {
+            return Err(Error::NoNodes);
+        }
+
+        // A server whose log has failed gets the topology later.
+        let _ = self.driver.fence(&topology);
+        let topology = self.changeable_topology()?;
+        for node in self.servers_where(Replica::has_foreign_data) {
+            // If too few of the owners are there, the server keeps the data for a later hand-off.
+            let _ = self.change(&topology, Change::HandOff(node));
+        }
+
+        let repair = RingChange::repair_before(Arc::clone(&topology), self.quiet_time(), self.now());
+        self.complete(&topology, repair)
+    }
+
+    /// Lets the servers drop what is deleted or expired. Repairs them first, unless they were equal at the mark `equal` and
+    /// no write has missed one since. Returns the mark for the next call.
+    pub fn collect_garbage(&self, alone: &RingGuard, equal: Option<WriteMark>) -> Result<Option<WriteMark>, Error> {
+        // In this order: the writes before `quiet` have ended, so the mark counts those of them that missed a server.
+        let quiet = self.quiet_time();
+        let mark = self.write_mark();
+        if mark.is_none() || mark != equal {
+            let moved = self.repair(alone)?;
+            // A server that the repair left out may still differ from the others.
+            return Ok(if moved.left_out.is_empty() { mark } else { None });
+        }
+
+        let topology = self.settled_topology()?;
+        let collection = RingChange::collect_garbage(Arc::clone(&topology), quiet, self.now());
+        self.complete(&topology, collection)?;
+        Ok(equal)
+    }
+
+    /// Returns `None` while a server may lack data for another reason than a write that missed it.
+    fn write_mark(&self) -> Option<WriteMark> {
+        let topology = self.driver.topology();
+        let nodes = self.driver.nodes();
+        let is_sound = |replica: &Arc<Replica>| {
+            !replica.has_foreign_data() && !replica.is_recovering() && replica.store().failure().is_none()
+        };
+        let are_sound = topology.stage().is_none() && nodes.iter().all(is_sound);
+        are_sound.then(|| (topology.epoch(), self.driver.missed()))
+    }
+
+    /// Returns a time before which no write is under way: each has ended, or has a later version. A floor at that time
+    /// refuses no write at any replica.
+    fn quiet_time(&self) -> Time {
+        let time = self.driver.clock().version().time;
+        self.stripes.wait_for_writes();
+        time
+    }
+
+    /// Returns the entries on all servers, and how many of them are garbage, or will be when they expire.
+    fn gc_counts(&self) -> (u64, u64) {
+        let mut held = 0;
+        let mut garbage = 0;
+        for replica in self.driver.nodes().iter() {
+            let (its_held, its_garbage) = replica.store().gc_counts();
+            held += its_held;
+            garbage += its_garbage;
+        }
+        (held, garbage)
+    }
+}
+
+/// Decides when the background thread collects garbage.
+#[derive(Debug, Default)]
+pub struct GcSchedule {
+    /// The mark at which all servers were last equal.
+    equal: Option<WriteMark>,
+    /// The garbage that the last pass left for a later one.
+    left: u64,
+    /// Before this time, a pass needs much more garbage than that.
+    next_pass: Time,
+    /// The most entries held since memory was last returned to the system.
+    peak: u64,
+    /// The entries held at the last step.
+    held: u64,
+}
+
+impl GcSchedule {
+    /// Collects garbage, and returns free memory to the system, if either is due.
+    pub fn step(&mut self, inner: &StoreInner) {
+        let (held, garbage) = inner.gc_counts();
+        let started = inner.now();
+
+        // While the number of entries still falls, more memory is about to become free.
+        let is_falling = held < self.held;
+        self.peak = self.peak.max(held);
+        self.held = held;
+        if !is_falling && self.peak - held > (held + FEW) / FREE_PARTS {
+            self.peak = held;
+            return_free_memory();
+        }
+
+        // A pass looks at all entries. Waiting until a part of them is garbage bounds the cost for each one that goes.
+        let many = self.left * MANY_TIMES + held / HELD_PARTS + FEW;
+        if garbage == 0 || (started < self.next_pass && garbage <= many) {
+            return;
+        }
+
+        let Some(alone) = inner.ring_lock.try_in_background() else { return };
+        // A log that has failed reports it to the next writer.
+        self.equal = inner.collect_garbage(&alone, self.equal).ok().flatten();
+        let ended = inner.now();
+        let (_, left) = inner.gc_counts();
+        self.left = left;
+        let pause = ended.since(started).times(PAUSE_TIMES).max(MIN_PAUSE);
+        self.next_pass = ended.plus(pause);
+    }
+}
+
+/// Returns free memory to the system. glibc keeps it for reuse: 600 MB after a million short-lived keys. Other allocators
+/// return it by themselves.
+fn return_free_memory() {
+    #[cfg(all(target_os = "linux", target_env = "gnu", not(miri)))]
+    #[expect(unsafe_code, reason = "it takes a call of the C library to give memory back")]
+    // SAFETY: it may be called at any time, from any thread, and touches only free memory.
+    let _ = unsafe { libc::malloc_trim(0) };
+}
+
+/// So many entries are not worth a pass of their own.
+const FEW: u64 = if cfg!(shuttle) { 2 } else { 20_000 };
+/// A pass starts early if the garbage exceeds this multiple of what the last pass left, plus a part of all entries.
+const MANY_TIMES: u64 = 2;
+/// That part is one in so many.
+const HELD_PARTS: u64 = 8;
+/// Memory is returned once the entries that are gone exceed one in so many of those that are left.
+const FREE_PARTS: u64 = 8;
+/// The pause after a pass is so many times its duration, so that passes take at most a twentieth of the time.
+const PAUSE_TIMES: u64 = 20;
+/// The shortest pause after a pass.
+const MIN_PAUSE: Duration = Duration::from_secs(10);
+
+#[cfg(test)]
+mod tests;

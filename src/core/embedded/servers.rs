@@ -1,0 +1,504 @@
+//! Adds and removes servers, and clears the store: the calls that change the topology.
+
+use std::collections::BTreeSet;
+
+use super::inner::StoreInner;
+use super::locks::RingGuard;
+use super::{Error, KeyValueStore, listing};
+use crate::error::Error as ClusterError;
+use crate::error::outcome;
+use crate::node::{self, MemberHealth, Rejection, Replica};
+use crate::protocol::ring_change::{Change, ChangeOutcome, RingChange, TransferStats};
+use crate::ring::topology::{Topology, TopologyRecord};
+use crate::ring::{Member, weighted_vnodes};
+use crate::storage::log::Log;
+use crate::types::sync::atomic::Ordering;
+use crate::types::sync::{Arc, PoisonError, thread};
+use crate::types::{Key, MAX_NODES, MAX_VNODES, NodeId, check_label};
+
+/// The data that a ring change moved, or its error.
+type ChangeResult<T = TransferStats> = Result<T, ClusterError>;
+
+impl KeyValueStore {
+    /// Adds a server and waits until it holds its share of the keys. Returns false if it was there already. Ring
+    /// changes of other threads end first.
+    ///
+    /// Other threads read and write meanwhile, and none of their calls fails because of it. Only the keys that the new server
+    /// gains are copied. A directory of its name is moved aside, with a [note](KeyValueStore::recovery_notes).
+    ///
+    /// # Errors
+    /// E132: the name is invalid (use 1 to 63 of `A-Z a-z 0-9 . _ -`). E134: another server's name differs in case only. E401:
+    /// there are 1,024 servers. E120 to E122: its log cannot be made. The servers are as before. E120 or E121 also when
+    /// another server's log has failed, so that the change can neither end nor be undone: opening the store again ends it.
+    ///
+    /// ```
+    /// # use kvsim_core as kvsim;
+    /// let store = kvsim::KeyValueStore::new();
+    /// assert!(store.add_server("node1")?);
+    /// assert!(!store.add_server("node1")?);
+    /// assert_eq!(store.add_server("NODE1").unwrap_err().code(), "KV-E134");
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    pub fn add_server(&self, label: &str) -> Result<bool, Error> {
+        let inner = self.enter("add_server")?;
+        check_joiner(label, 1.0)?;
+        Ok(inner.add(&inner.ring_lock.wait(), label, 1.0)?)
+    }
+
+    /// Like [`add_server`](KeyValueStore::add_server), for a server that takes `weight` times the keys of one of weight
+    /// 1. Its tokens, `weight` times those of the [builder](super::Builder::vnodes), are rounded and kept within 1 to 4,096.
+    ///
+    /// # Errors
+    /// E401: the weight is not above zero. Others as for [`add_server`](KeyValueStore::add_server).
+    ///
+    /// ```
+    /// # use kvsim_core as kvsim;
+    /// let store = kvsim::KeyValueStore::builder().replicas(1).build()?;
+    /// store.add_server("small")?;
+    /// store.add_weighted_server("large", 2.0)?;
+    /// store.set_many((0..1_000).map(|i| (format!("key{i}"), "x")))?;
+    /// assert!(store.keys_for_server("large")?.len() > store.keys_for_server("small")?.len());
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    pub fn add_weighted_server(&self, label: &str, weight: f64) -> Result<bool, Error> {
+        let inner = self.enter("add_weighted_server")?;
+        check_joiner(label, weight)?;
+        Ok(inner.add(&inner.ring_lock.wait(), label, weight)?)
+    }
+
+    /// Like [`add_server`](KeyValueStore::add_server), but it does not wait for ring changes of other threads.
+    ///
+    /// # Errors
+    /// E301: another thread is changing the ring; nothing was changed. Others as for
+    /// [`add_server`](KeyValueStore::add_server).
+    ///
+    /// ```
+    /// # use kvsim_core as kvsim;
+    /// let store = kvsim::KeyValueStore::new();
+    /// assert!(store.try_add_server("node1")?);
+    /// assert!(!store.try_add_server("node1")?);
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    pub fn try_add_server(&self, label: &str) -> Result<bool, Error> {
+        let inner = self.enter("try_add_server")?;
+        check_joiner(label, 1.0)?;
+        Ok(inner.add(&inner.try_ring_lock()?, label, 1.0)?)
+    }
+
+    /// Removes a server once the others hold everything it held. Returns false if there was no server of that
+    /// name. Ring changes of other threads end first.
+    ///
+    /// Other threads read and write meanwhile, and none of their calls fails because of it. Its files are removed too.
+    ///
+    /// # Errors
+    /// E302: it is the last server and holds keys. The servers are as before. E120, E121: its log, or that of a server that
+    /// should take over, has failed; if the change had come too far to be undone, opening the store again ends it.
+    ///
+    /// ```
+    /// # use kvsim_core as kvsim;
+    /// let store = kvsim::KeyValueStore::new();
+    /// store.add_server("node1")?;
+    /// store.set("apple", "red")?;
+    /// assert_eq!(store.remove_server("node1").unwrap_err().code(), "KV-E302");
+    /// store.add_server("node2")?;
+    /// assert!(store.remove_server("node1")?);
+    /// assert!(!store.remove_server("node1")?);
+    /// assert_eq!(store.get("apple")?.as_deref(), Some(&b"red"[..]));
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    pub fn remove_server(&self, label: &str) -> Result<bool, Error> {
+        let inner = self.enter("remove_server")?;
+        was_there(inner.remove(&inner.ring_lock.wait(), label))
+    }
+
+    /// Like [`remove_server`](KeyValueStore::remove_server), but it does not wait for ring changes of other threads.
+    ///
+    /// # Errors
+    /// E301: another thread is changing the ring; nothing was changed. Others as for
+    /// [`remove_server`](KeyValueStore::remove_server).
+    ///
+    /// ```
+    /// # use kvsim_core as kvsim;
+    /// let store = kvsim::KeyValueStore::new();
+    /// store.add_server("node1")?;
+    /// assert!(store.try_remove_server("node1")?);
+    /// assert!(!store.try_remove_server("node1")?);
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    pub fn try_remove_server(&self, label: &str) -> Result<bool, Error> {
+        let inner = self.enter("try_remove_server")?;
+        was_there(inner.remove(&inner.try_ring_lock()?, label))
+    }
+
+    /// Returns the servers' names, sorted. A server that is being added or removed counts as before until that has ended.
+    ///
+    /// ```
+    /// # use kvsim_core as kvsim;
+    /// let store = kvsim::KeyValueStore::new();
+    /// store.add_server("node2")?;
+    /// store.add_server("node1")?;
+    /// assert_eq!(store.servers(), ["node1", "node2"]);
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    pub fn servers(&self) -> Vec<String> {
+        let topology = self.inner().driver.topology();
+        let mut labels: Vec<String> = topology.record().members.iter().map(|member| member.label.to_string()).collect();
+        labels.sort_unstable();
+        labels
+    }
+
+    /// Returns the number of servers.
+    ///
+    /// ```
+    /// # use kvsim_core as kvsim;
+    /// let store = kvsim::KeyValueStore::new();
+    /// store.add_server("node1")?;
+    /// assert_eq!(store.server_count(), 1);
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    pub fn server_count(&self) -> usize {
+        self.inner().driver.topology().record().members.len()
+    }
+
+    /// Returns the primary server of a key: the first in its preference list.
+    ///
+    /// # Errors
+    /// E130: the key is outside the limits. E135: there is no server.
+    ///
+    /// ```
+    /// # use kvsim_core as kvsim;
+    /// # let store = kvsim::KeyValueStore::new();
+    /// # store.add_server("node1")?;
+    /// assert_eq!(store.server_for_key("apple")?, "node1");
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    pub fn server_for_key(&self, key: impl AsRef<[u8]>) -> Result<String, Error> {
+        self.servers_for_key(key)?.into_iter().next().ok_or_else(|| ClusterError::NoNodes.into())
+    }
+
+    /// Returns the servers that hold a key, in the order of its preference list.
+    ///
+    /// # Errors
+    /// E130: the key is outside the limits. E135: there is no server.
+    ///
+    /// ```
+    /// # use kvsim_core as kvsim;
+    /// # let store = kvsim::KeyValueStore::new();
+    /// # for label in ["node1", "node2", "node3", "node4"] { store.add_server(label)?; }
+    /// assert_eq!(store.servers_for_key("apple")?.len(), 3);
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    pub fn servers_for_key(&self, key: impl AsRef<[u8]>) -> Result<Vec<String>, Error> {
+        let token = Key::new(key.as_ref())?.token();
+        let topology = self.try_inner()?.driver.topology();
+        let replicas = topology.replicas(token).as_slice();
+        if replicas.is_empty() {
+            return Err(ClusterError::NoNodes.into());
+        }
+        Ok(replicas.iter().filter_map(|node| topology.label(*node)).map(|label| label.to_string()).collect())
+    }
+
+    /// Returns the progress of the ring change under way, in percent, or `None` if there is none.
+    ///
+    /// ```
+    /// # use kvsim_core as kvsim;
+    /// let store = kvsim::KeyValueStore::new();
+    /// assert_eq!(store.ring_change(), None);
+    /// ```
+    pub fn ring_change(&self) -> Option<u8> {
+        let inner = self.inner();
+        inner.driver.topology().stage().map(|_| inner.progress())
+    }
+
+    /// Removes all data and all servers, once ring changes of other threads have ended. Calls of other threads meanwhile
+    /// find no server (E135).
+    ///
+    /// # Errors
+    /// E136: a server's log has failed, so the server may be back when the store is opened again.
+    ///
+    /// ```
+    /// # use kvsim_core as kvsim;
+    /// let store = kvsim::KeyValueStore::new();
+    /// store.add_server("node1")?;
+    /// store.set("apple", "red")?;
+    /// store.clear()?;
+    /// assert_eq!(store.server_count(), 0);
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    pub fn clear(&self) -> Result<(), Error> {
+        let inner = self.enter("clear")?;
+        let _alone = inner.ring_lock.wait();
+        let topology = inner.changeable_topology()?;
+        inner.publish_empty_ring(&topology)?;
+        for member in &topology.record().members {
+            inner.retire(member.id, &member.label);
+        }
+        Ok(())
+    }
+
+    /// Removes all keys, once ring changes of other threads have ended; the servers stay. Writes that run at the same time
+    /// may be kept or not; those that begin after it returned are kept. A transaction is kept or removed as a whole.
+    ///
+    /// # Errors
+    /// E136: a server's log has failed.
+    ///
+    /// ```
+    /// # use kvsim_core as kvsim;
+    /// let store = kvsim::KeyValueStore::new();
+    /// store.add_server("node1")?;
+    /// store.set("apple", "red")?;
+    /// store.clear_data()?;
+    /// assert!(store.is_empty());
+    /// assert_eq!(store.server_count(), 1);
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    pub fn clear_data(&self) -> Result<(), Error> {
+        let inner = self.enter("clear_data")?;
+        Ok(inner.clear_data(&inner.ring_lock.wait())?)
+    }
+}
+
+impl StoreInner {
+    /// Returns false if the server is there already.
+    fn add(&self, _: &RingGuard, label: &str, weight: f64) -> ChangeResult<bool> {
+        let topology = self.changeable_topology()?;
+        if topology.find(label).is_some_and(|member| *member.label == *label) {
+            return Ok(false);
+        }
+
+        let record = topology.record();
+        let vnodes = weighted_vnodes(record.vnodes, weight);
+        let member = node::admission(&topology, label, vnodes).map_err(|rejection| rejected(rejection, &topology))?;
+
+        // An old directory of that name is moved aside first, because a failed join deletes the directory.
+        self.vacate(label)?;
+        let opened = self.open_joiner(&member);
+        if opened.is_err() {
+            self.remove_directory(label);
+        }
+        self.admit(&topology, member, opened?)?;
+        Ok(true)
+    }
+
+    /// Brings a new server into the ring. If that fails, its files are removed where that is safe.
+    pub fn admit(&self, topology: &Arc<Topology>, member: Member, replica: Replica) -> ChangeResult<()> {
+        // The replica must be reachable before the change publishes a topology that names it.
+        self.driver.insert(Arc::new(replica));
+
+        let joined = self.change(topology, Change::Add(member.clone()));
+        if joined.is_err() {
+            self.retire_if_known(member.id, &member.label);
+        }
+        joined?;
+        // If this fails, the next opening brings FORMAT up to date.
+        self.update_manifest();
+        Ok(())
+    }
+
+    fn remove(&self, _: &RingGuard, label: &str) -> ChangeResult<()> {
+        let topology = self.changeable_topology()?;
+        let leaver = self.member(label)?.id;
+        if topology.record().members.len() == 1 {
+            self.remove_last(&topology, leaver)?;
+        } else {
+            let change = self.check_removal(&topology, leaver)?;
+            self.change(&topology, change)?;
+        }
+        self.retire(leaver, label);
+        Ok(())
+    }
+
+    /// Returns the change that removes `leaver`, if the [rule](node::removal) allows it. All servers count as up.
+    fn check_removal(&self, topology: &Topology, leaver: NodeId) -> ChangeResult<Change> {
+        node::removal(topology, &BTreeSet::from([leaver]), false, &|_| MemberHealth::UP, || listing::count(self))
+            .map_err(|rejection| rejected(rejection, topology))
+    }
+
+    /// Removes the last server, if it has no keys. No write runs between the count and the fence, so the count decides,
+    /// and a refusal is invisible to other threads. Writes that waited are refused by the fence.
+    fn remove_last(&self, topology: &Topology, last: NodeId) -> ChangeResult<()> {
+        let _alone = self.stripes.own_all();
+        self.check_removal(topology, last)?;
+
+        // A log that has failed could not record that its server is gone.
+        self.sync()?;
+        self.publish_empty_ring(topology)
+    }
+
+    pub fn clear_data(&self, _: &RingGuard) -> ChangeResult<()> {
+        let topology = self.changeable_topology()?;
+        if topology.record().members.is_empty() {
+            return Ok(());
+        }
+        // A commit writes its keys at many versions. A clear between two of them would keep only a part.
+        let _no_commits = self.commits.write().unwrap_or_else(PoisonError::into_inner);
+        // A new version is above that of every write so far, so the clear covers them all.
+        let version = self.driver.clock().version();
+        self.change(&topology, Change::Clear(version))?;
+        Ok(())
+    }
+
+    /// Publishes a topology without members, without moving any data, and brings every server to it.
+    fn publish_empty_ring(&self, topology: &Topology) -> ChangeResult<()> {
+        let next = Arc::new(Topology::new(TopologyRecord { members: Vec::new(), ..topology.next_record() }));
+        self.driver.fence(&next).map_err(|node| self.aborted(node, topology))
+    }
+
+    /// Returns the member called `label`. Fails with E133 if there is none.
+    pub fn member(&self, label: &str) -> Result<Member, ClusterError> {
+        let topology = self.driver.topology();
+        // `find` ignores case, but the caller must give the exact name.
+        if let Some(member) = topology.find(label)
+            && *member.label == *label
+        {
+            return Ok(member.clone());
+        }
+        let known = topology.nodes().into_iter().map(|member| member.label.to_string()).collect();
+        Err(ClusterError::UnknownNode { label: label.to_owned(), known })
+    }
+
+    /// Returns the servers that `selects` accepts.
+    pub fn servers_where(&self, selects: impl Fn(&Replica) -> bool) -> Vec<NodeId> {
+        self.driver.nodes().iter().filter(|replica| selects(replica)).map(|replica| replica.id()).collect()
+    }
+
+    /// Returns the topology from which a change may start.
+    ///
+    /// Fails while a server is kept that no topology names, because no log could record that it is gone. That is settled
+    /// once a log works again, or the store is opened again.
+    pub fn changeable_topology(&self) -> ChangeResult<Arc<Topology>> {
+        let topology = self.settled_topology()?;
+        let is_kept = |replica: &&Arc<Replica>| topology.label(replica.id()).is_none();
+        // Such a server knows its label from the change that failed.
+        let with_label = |replica: &Arc<Replica>| Some((replica.id(), replica.topology().label(replica.id())?.clone()));
+        // They are collected first: `retire` would wait for ever while this thread holds the table of nodes.
+        let kept: Vec<(NodeId, Arc<str>)> = self.driver.nodes().iter().filter(is_kept).filter_map(with_label).collect();
+        for (node, label) in &kept {
+            self.retire_if_known(*node, label);
+        }
+
+        let nodes = self.driver.nodes();
+        let Some(kept) = nodes.iter().find(is_kept) else { return Ok(topology) };
+        let failure = nodes.iter().find_map(|replica| replica.store().failure());
+        Err(failure.map_or_else(|| self.aborted(kept.id(), &topology), ClusterError::Storage))
+    }
+
+    /// Returns the topology with no change under way. A change that a panic or a crash interrupted is ended first, and the
+    /// server that it leaves behind is removed. The caller must hold the right to change the ring.
+    pub fn settled_topology(&self) -> ChangeResult<Arc<Topology>> {
+        let found = self.topology();
+        if found.stage().is_some() {
+            // An abort ends it too: the old ring is then in force.
+            self.drive(&found, RingChange::resume(Arc::clone(&found), self.now()))?;
+            for member in found.nodes().iter().filter(|member| self.topology().label(member.id).is_none()) {
+                self.retire(member.id, &member.label);
+            }
+        }
+        Ok(self.topology())
+    }
+
+    /// Runs `change` on `topology` to its end. An abort is an error.
+    pub fn change(&self, topology: &Arc<Topology>, change: Change) -> ChangeResult {
+        self.complete(topology, RingChange::new(Arc::clone(topology), change, self.now()))
+    }
+
+    /// Like [`StoreInner::change`], for a machine that the caller has made.
+    pub fn complete(&self, topology: &Topology, change: RingChange) -> ChangeResult {
+        match self.drive(topology, change)? {
+            ChangeOutcome::Complete(moved) => Ok(moved),
+            ChangeOutcome::Aborted { silent } => Err(self.aborted(silent, topology)),
+        }
+    }
+
+    /// Runs a change. After an error it stays under way.
+    fn drive(&self, topology: &Topology, change: RingChange) -> ChangeResult<ChangeOutcome> {
+        self.progress.store(0, Ordering::Relaxed);
+        let on_progress = |change: &RingChange| self.progress.store(change.percent(), Ordering::Relaxed);
+        self.driver.change(change, on_progress).map_err(|silent| self.aborted(silent, topology))
+    }
+
+    /// Returns the error of a change that needed the server `silent`: the failure of its log, or else E136.
+    pub fn aborted(&self, silent: NodeId, topology: &Topology) -> ClusterError {
+        let failure = self.driver.nodes().get(silent).and_then(|replica| replica.store().failure());
+        failure.map_or(ClusterError::ChangeAborted { label: label_in(topology, silent) }, ClusterError::Storage)
+    }
+
+    /// Removes a server whose join has failed, if another log has recorded the abort. Otherwise the other logs still name
+    /// the server, and it must be there when the store is opened again. A join that is stuck still needs it too.
+    fn retire_if_known(&self, node: NodeId, label: &str) {
+        let topology = self.topology();
+        if topology.label(node).is_none() && self.is_known_to_others(node, &topology) {
+            self.retire(node, label);
+        }
+    }
+
+    /// Returns true if a server other than `node` has synced `topology` or a newer one, or if there is no other server.
+    fn is_known_to_others(&self, node: NodeId, topology: &Topology) -> bool {
+        let nodes = self.driver.nodes();
+        let mut others = nodes.iter().filter(|other| other.id() != node).map(|other| other.store()).peekable();
+        others.peek().is_none() || others.any(|store| store.epoch() >= topology.epoch() && store.sync().is_ok())
+    }
+
+    /// Removes a server that no topology names any more, with its files. Waits for the calls that still use it: nothing
+    /// may write to its directory afterwards, because the name may be given again.
+    pub fn retire(&self, node: NodeId, label: &str) {
+        let Some(mut replica) = self.driver.withdraw(node) else { return };
+        while let Err(in_use) = Arc::try_unwrap(replica) {
+            replica = in_use;
+            thread::yield_now();
+        }
+        self.remove_directory(label);
+    }
+
+    /// Removes a server's files, or moves them aside during recovery. If that fails, the next opening moves them aside.
+    pub fn remove_directory(&self, label: &str) {
+        if self.update_manifest() {
+            let _ = match &self.directory {
+                Some(directory) => directory.remove_node(label),
+                None => Log::remove(&*self.disk, label),
+            };
+        }
+    }
+
+    /// Records in FORMAT whether there are servers. Returns false if it failed to record that there are none: the last
+    /// server's files must then stay.
+    pub fn update_manifest(&self) -> bool {
+        let has_nodes = !self.topology().nodes().is_empty();
+        let Some(directory) = &self.directory else { return true };
+        let is_recorded = directory.set_has_nodes(has_nodes).is_ok();
+        is_recorded || has_nodes
+    }
+}
+
+fn check_joiner(label: &str, weight: f64) -> Result<(), ClusterError> {
+    check_label(label)?;
+    // NaN fails this comparison too.
+    if weight > 0.0 {
+        return Ok(());
+    }
+    Err(ClusterError::Setting { setting: "weight times tokens", given: 0, least: 1, most: MAX_VNODES.into() })
+}
+
+/// Turns the result of a removal into true, or into false if there was no such server.
+fn was_there(removed: ChangeResult<()>) -> Result<bool, Error> {
+    match removed {
+        Ok(()) => Ok(true),
+        Err(ClusterError::UnknownNode { .. }) => Ok(false),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Returns the error for a join or a removal that the rules refuse.
+fn rejected(rejection: Rejection, topology: &Topology) -> ClusterError {
+    match rejection {
+        // The library says "servers".
+        Rejection::RingFull => {
+            ClusterError::Setting { setting: "servers", given: MAX_NODES + 1, least: 0, most: MAX_NODES }
+        }
+        other => outcome::rejected(other, &|node| label_in(topology, node)),
+    }
+}
+
+fn label_in(topology: &Topology, node: NodeId) -> String {
+    topology.label(node).map_or("the new server", |label| label).to_owned()
+}

@@ -1,0 +1,113 @@
+//! Statistics of the store and of each server.
+
+use std::collections::BTreeMap;
+
+use super::{KeyValueStore, listing};
+use crate::types::NodeId;
+
+/// A snapshot of a store's keys and servers, from [`KeyValueStore::stats`].
+///
+/// ```
+/// # use kvsim_core as kvsim;
+/// # let store = kvsim::KeyValueStore::new();
+/// # store.add_server("node1")?;
+/// store.set("apple", "red")?;
+/// let kvsim::Stats { keys, servers, .. } = store.stats();
+/// assert_eq!(keys, 1);
+/// assert_eq!((servers[0].label.as_str(), servers[0].share), ("node1", 1.0));
+/// # Ok::<(), kvsim::Error>(())
+/// ```
+#[derive(Clone, PartialEq, Debug)]
+pub struct Stats {
+    /// Distinct keys with a value.
+    pub keys: u64,
+    /// Copies of them on all servers.
+    pub copies: u64,
+    /// The number of topologies so far. Each stage of a ring change is one.
+    pub epoch: u64,
+    /// The servers, sorted by name.
+    pub servers: Vec<ServerStats>,
+}
+
+/// The figures of one server in [`Stats`].
+#[derive(Clone, PartialEq, Debug)]
+pub struct ServerStats {
+    /// Its name.
+    pub label: String,
+    /// The number of its virtual nodes.
+    pub vnodes: u16,
+    /// Keys of which it holds a value.
+    pub keys: u64,
+    /// Keys of which it is the primary: the first in their preference list.
+    pub primaries: u64,
+    /// Its share of all primaries, 0 to 1; 0 while there is no key.
+    pub share: f64,
+    /// Reads of values that its cache answered.
+    pub cache_hits: u64,
+    /// Reads of values that missed its cache. A read of a version alone is neither a hit nor a miss.
+    pub cache_misses: u64,
+    /// Bytes of its log.
+    pub log_bytes: u64,
+}
+
+/// The keys of one server, while they are counted.
+#[derive(Default)]
+struct ServerCounts {
+    /// The keys of which it holds a value.
+    held: u64,
+    /// The keys of which it is the primary.
+    primaries: u64,
+}
+
+impl KeyValueStore {
+    /// Returns the numbers of keys and copies, and how they are spread. Takes O(keys).
+    ///
+    /// It only inspects, so the closure of a transaction may call it. The commit does not check the figures.
+    ///
+    /// ```
+    /// # use kvsim_core as kvsim;
+    /// # let store = kvsim::KeyValueStore::new();
+    /// # for label in ["node1", "node2", "node3", "node4"] { store.add_server(label)?; }
+    /// store.set_many((0..100).map(|i| (format!("key{i}"), "x")))?;
+    /// let stats = store.stats();
+    /// assert_eq!((stats.keys, stats.copies), (100, 300));
+    /// assert_eq!(stats.servers.iter().map(|server| server.primaries).sum::<u64>(), 100);
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    pub fn stats(&self) -> Stats {
+        let inner = self.inner();
+        let topology = inner.driver.topology();
+
+        let mut keys = 0_u64;
+        let mut copies = 0_u64;
+        let mut counts = BTreeMap::<NodeId, ServerCounts>::new();
+        listing::each_key(inner, |token, holders| {
+            keys += 1;
+            copies += holders.len() as u64;
+            for holder in holders {
+                counts.entry(*holder).or_default().held += 1;
+            }
+            if let Some(primary) = topology.replicas(token).as_slice().first() {
+                counts.entry(*primary).or_default().primaries += 1;
+            }
+        });
+
+        let mut servers = Vec::new();
+        for member in &topology.record().members {
+            let stored = inner.driver.nodes().get(member.id).map(|replica| replica.store().stats()).unwrap_or_default();
+            let ServerCounts { held, primaries } = counts.remove(&member.id).unwrap_or_default();
+            servers.push(ServerStats {
+                label: member.label.to_string(),
+                vnodes: member.vnodes,
+                keys: held,
+                primaries,
+                share: primaries as f64 / keys.max(1) as f64,
+                cache_hits: stored.hits,
+                cache_misses: stored.misses,
+                log_bytes: stored.log_bytes,
+            });
+        }
+        servers.sort_unstable_by(|a, b| a.label.cmp(&b.label));
+        Stats { keys, copies, epoch: topology.epoch().0, servers }
+    }
+}

@@ -1,0 +1,382 @@
+//! Transactions: the library's call, and the driver of their [procedures](crate::protocol::transaction).
+//!
+//! A commit owns the stripes of all its keys, so no other write comes between its steps, and an update is a read and a put.
+//! The intents and the record make it atomic across a crash: opening the store finishes what they describe.
+//!
+//! A get takes no stripe. If it meets an intent, it waits for the running commits, and reads again.
+
+use std::collections::BTreeMap;
+
+use super::closure::ClosureRun;
+use super::inline::FinishedOp;
+use super::inner::{StoreInner, planned};
+use super::reservations::Retries;
+use super::{Error, KeyValueStore};
+use crate::error::Error as ClusterError;
+use crate::error::outcome::{self, ReadOrWrite};
+use crate::protocol::operation::{Outcome, Unavailable};
+use crate::protocol::transaction::{
+    Blocker, Clocks, Demand, KeyStep, Procedure, StepFailure, StepResult, StepSuccess, TransactionError, WINDOW,
+};
+use crate::types::sync::{Arc, PoisonError};
+use crate::types::{
+    Duration, Entry, Expiry, Found, Key, KeyChange, KeyWrite, Level, NodeId, Token, Transaction, TransactionDraft,
+    TransactionId, escape, parse_integer,
+};
+
+/// The reads and writes of one run of a [transaction](KeyValueStore::transaction).
+///
+/// A key is read from the store at most once. Writes wait for the commit, and later reads of the same run see them.
+///
+/// Each call is a *step*. Once a step has failed, all later steps fail with E141, and the transaction writes nothing, even
+/// if the closure ignores the errors.
+#[derive(Debug)]
+pub struct Txn<'a> {
+    inner: &'a StoreInner,
+    draft: TransactionDraft,
+    run: ClosureRun,
+}
+
+impl Txn<'_> {
+    /// Returns the value of `key`, or `None` if it has none.
+    ///
+    /// # Errors
+    /// As [`KeyValueStore::get`].
+    pub fn get(&mut self, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>, Error> {
+        self.step("get", key.as_ref(), |txn, key| Ok(txn.read(&key)?.value.map(|value| value.to_vec())))
+    }
+
+    /// Returns true if `key` has a value.
+    ///
+    /// # Errors
+    /// As [`KeyValueStore::get`].
+    pub fn exists(&mut self, key: impl AsRef<[u8]>) -> Result<bool, Error> {
+        self.step("exists", key.as_ref(), |txn, key| Ok(txn.read(&key)?.value.is_some()))
+    }
+
+    /// Returns the time until `key` expires: `None` if it has no value, `Some(None)` if it does not expire. A TTL that this
+    /// transaction has set is returned whole, because it begins at the commit.
+    ///
+    /// # Errors
+    /// As [`KeyValueStore::get`].
+    pub fn ttl(&mut self, key: impl AsRef<[u8]>) -> Result<Option<Option<std::time::Duration>>, Error> {
+        self.step("ttl", key.as_ref(), |txn, key| {
+            let found = txn.read(&key)?;
+            let now = txn.inner.now();
+            let left = found.expires(now).map(|at| at.since(now).into());
+            Ok(found.value.map(|_| left))
+        })
+    }
+
+    /// Writes `value` under `key` at the commit. The value has no TTL.
+    ///
+    /// # Errors
+    /// E130, E131: the key or value is outside the limits.
+    pub fn set(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<(), Error> {
+        self.step("set", key.as_ref(), |txn, key| txn.write(key, value.as_ref(), Expiry::Never))
+    }
+
+    /// Like [`Txn::set`], but the value expires `ttl` after the commit.
+    ///
+    /// # Errors
+    /// As [`Txn::set`].
+    pub fn set_with_ttl(
+        &mut self,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+        ttl: std::time::Duration,
+    ) -> Result<(), Error> {
+        self.step("set_with_ttl", key.as_ref(), |txn, key| txn.write(key, value.as_ref(), Expiry::After(ttl.into())))
+    }
+
+    /// Like [`Txn::set`], but the value expires when the key's present value would have, as with `KEEPTTL` in Redis. It
+    /// reads the key.
+    ///
+    /// # Errors
+    /// As [`Txn::get`] and [`Txn::set`].
+    pub fn set_keep_ttl(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<(), Error> {
+        self.step("set_keep_ttl", key.as_ref(), |txn, key| {
+            let expiry = txn.read(&key)?.expiry;
+            txn.write(key, value.as_ref(), expiry)
+        })
+    }
+
+    /// Adds `by` to the number under `key` at the commit, and returns the sum. An absent key counts as 0, and a TTL stays as
+    /// it is, as for [`KeyValueStore::increment`].
+    ///
+    /// # Errors
+    /// E137: the value is not a whole number of 64 bits, or the sum would not be. Others as for [`Txn::get`] and
+    /// [`Txn::set`].
+    pub fn increment(&mut self, key: impl AsRef<[u8]>, by: i64) -> Result<i64, Error> {
+        self.step("increment", key.as_ref(), |txn, key| {
+            txn.read(&key)?;
+            let changed = txn.draft.changed(&key, &KeyChange::Increment(by), None);
+            let KeyWrite { value, expiry } = changed.map_err(|reason| ClusterError::unchanged(&key, reason))?;
+            let text = value.unwrap_or_default();
+            let Some(sum) = parse_integer(&text) else { unreachable!("an increment writes an integer") };
+            txn.write(key, &text, expiry)?;
+            Ok(sum)
+        })
+    }
+
+    /// Deletes `key` at the commit.
+    ///
+    /// # Errors
+    /// E130: the key is outside the limits.
+    pub fn remove(&mut self, key: impl AsRef<[u8]>) -> Result<(), Error> {
+        self.step("remove", key.as_ref(), |txn, key| {
+            txn.draft.write(key, KeyWrite::DELETE);
+            Ok(())
+        })
+    }
+
+    /// Does the `work` of the method `name`, unless an earlier step has failed. Every public method goes through here, so
+    /// that no error can be ignored.
+    fn step<T>(
+        &mut self,
+        name: &str,
+        key: &[u8],
+        work: impl FnOnce(&mut Self, Key) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        self.run.check()?;
+        let result = Key::new(key).map_err(Error::from).and_then(|key| work(self, key));
+        if let Err(cause) = &result {
+            self.run.fail(&format!("{name} {}", escape::abbreviated(key)), cause);
+        }
+        result
+    }
+
+    /// Returns the key's value as the transaction sees it. It asks the servers only the first time.
+    fn read(&mut self, key: &Key) -> Result<KeyWrite, Error> {
+        if !self.draft.knows(key) {
+            let started = &mut self.inner.driver.start_get(key.clone(), self.inner.majority());
+            let entry = self.inner.visible(self.inner.run(started))?;
+            let expires = entry.as_ref().and_then(|entry| entry.expires);
+            let found = entry.and_then(|entry| Some((entry.value.clone()?, entry.id())));
+            self.draft.observe(key.clone(), found, expires);
+        }
+        Ok(self.draft.get(key))
+    }
+
+    fn write(&mut self, key: Key, value: &[u8], expiry: Expiry) -> Result<(), Error> {
+        self.draft.write(key, KeyWrite { value: Some(self.inner.check_value(value)?), expiry });
+        Ok(())
+    }
+}
+
+impl KeyValueStore {
+    /// Runs `body` as a transaction, and returns its result. All its reads and writes take effect at one moment, or none
+    /// does, even if the process is killed. After a power loss that holds only with [`SyncPolicy::Always`](crate::SyncPolicy).
+    ///
+    /// Nothing is written if `body` returns an error or panics, or if a step of its [`Txn`] has failed.
+    ///
+    /// ```
+    /// # use kvsim_core as kvsim;
+    /// # let store = kvsim::KeyValueStore::new();
+    /// # store.add_server("node1")?;
+    /// store.set("ann", "100")?;
+    /// let has_paid = store.transaction(|txn| {
+    ///     if txn.exists("paid:17")? {
+    ///         return Ok(false);
+    ///     }
+    ///     txn.increment("ann", -30)?;
+    ///     txn.increment("bob", 30)?;
+    ///     txn.set("paid:17", "")?;
+    ///     Ok::<_, kvsim::Error>(true)
+    /// })?;
+    /// assert!(has_paid && store.get("ann")? == Some(b"70".to_vec()));
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    ///
+    /// # Conflicts
+    /// If a key that `body` has read changes before the commit, `body` runs again, also if it has failed. So it must have no
+    /// other effects, and a run that is discarded may see values that never held together.
+    ///
+    /// The store holds no lock while `body` runs. After four conflicts the transaction reserves its keys: other writes of
+    /// these keys wait until it ends, but at most one second for each reservation. It gives up when three reservations have
+    /// run out. So a `body` that uses busy keys should take well under a second.
+    ///
+    /// # Calls on the store
+    /// `body` must reach keys through its `Txn`. The store and its clones refuse with E401 every call from `body` that reads
+    /// or writes keys or changes the servers, including `transaction` and an [`Iter`](crate::Iter) that was made earlier. The
+    /// refusal is a failed step. [`len`](KeyValueStore::len) and [`is_empty`](KeyValueStore::is_empty) still answer, but
+    /// are failed steps too. Calls that only inspect, such as [`stats`](KeyValueStore::stats) and
+    /// [`servers`](KeyValueStore::servers), are allowed, and so is [`sync`](KeyValueStore::sync).
+    ///
+    /// Two kinds of calls are neither refused nor part of the transaction: calls on another store, and calls from another
+    /// thread, even one that `body` has started. The commit does not check their reads. Their writes happen once in each
+    /// run, and stay if the transaction fails. To take part, a scoped thread can borrow the `Txn`.
+    ///
+    /// # Errors
+    /// The error of `body`. E141: `body` has ignored a failed step, which the error names. E131: it names more than 100,000
+    /// keys. E201, E120: a key has no majority of working servers. E203: it has given up after conflicts. Nothing was written
+    /// after these.
+    ///
+    /// E202: it may have committed. The example above is safe to repeat then, because it marks itself as done: see
+    /// [`Error::is_indeterminate`].
+    pub fn transaction<T, E: From<Error>>(&self, mut body: impl FnMut(&mut Txn) -> Result<T, E>) -> Result<T, E> {
+        let inner = self.enter("transaction")?;
+        let mut retries = Retries::new(&inner.reservations);
+        loop {
+            let run = ClosureRun::new("transaction");
+            let mut txn = Txn { inner, draft: TransactionDraft::default(), run: run.clone() };
+            let result = run.call(inner, || body(&mut txn));
+            let steps = run.check();
+
+            let mut transaction = txn.draft.into_transaction();
+            // A failed run is validated too: its error may come from values that never held together.
+            if result.is_err() || steps.is_err() {
+                transaction.writes.clear();
+            }
+            let tokens: Vec<Token> = transaction.keys().into_iter().map(Key::token).collect();
+            retries.wait_to_write(transaction.writes.keys().map(Key::token));
+            // The stripes are released before the user's code converts an error or drops a result.
+            let committed = {
+                let _alone = inner.stripes.own_each(tokens.iter().copied());
+                inner.commit(transaction)
+            };
+
+            match (committed, steps) {
+                (Err(ClusterError::ConditionFailed { .. }), _) => retries.on_conflict(tokens)?,
+                // The failed step comes first, even if its cause has made the validation fail too.
+                (_, Err(failure)) => return result.and_then(|_| Err(failure.into())),
+                (Err(error), Ok(())) => return Err(Error::from(error).into()),
+                (Ok(_), Ok(())) => return result,
+            }
+        }
+    }
+}
+
+impl StoreInner {
+    /// Commits a transaction, and returns the values of its reads. The caller keeps other writes of its keys away.
+    pub fn commit(&self, transaction: Transaction) -> Result<Vec<Found>, ClusterError> {
+        transaction.check_limits(self.settings.max_value)?;
+        let _running = self.commits.read().unwrap_or_else(PoisonError::into_inner);
+        // An intent on a key of this transaction was left by one that has failed, so waiting would not help.
+        let conclusion = self.run_procedure(Procedure::commit(Arc::new(transaction), Duration::ZERO, WINDOW));
+        conclusion.map_err(|error| self.transaction_error(error))
+    }
+
+    /// Reads a key again that had an intent. Returns its entry as it is once that intent is resolved.
+    #[cold]
+    pub fn read_past_intent(&self, key: &Key) -> Result<Option<Entry>, ClusterError> {
+        // A commit takes this lock after its stripes, so the caller may hold any stripe.
+        let _no_commits = self.commits.write().unwrap_or_else(PoisonError::into_inner);
+        let started = &mut self.driver.start_get(key.clone(), self.majority());
+        let op = planned(self.run(started), ReadOrWrite::Read)?;
+        let entry = match op.take_outcome() {
+            Ok(Outcome::Found { entry, .. }) => entry,
+            failed => return Err(self.error(op, &failed, ReadOrWrite::Read)),
+        };
+        let Some(entry) = entry else { return Ok(None) };
+        let Some(intent) = entry.intent() else { return Ok(Some(entry)) };
+
+        // A disk has failed during its commit. The intent stays, because writing the key would need its stripe.
+        let decided = self.run_procedure(Procedure::decide(intent.transaction));
+        let is_committed = decided.map_err(|failure| self.transaction_error(failure.into()))?;
+        Ok(Some(if is_committed { Entry::new(intent.value.clone(), entry.version, intent.expires) } else { entry }))
+    }
+
+    /// Finishes the transactions that a crash has interrupted. Nothing else may write meanwhile.
+    pub fn finish_transactions(&self) -> Result<(), ClusterError> {
+        let mut transactions: BTreeMap<TransactionId, Vec<Key>> = BTreeMap::new();
+        for store in self.driver.nodes().iter().map(|replica| replica.store()) {
+            for (transaction, keys) in store.transactions_of(store.unfinished().iter().map(|(key, _)| key))? {
+                transactions.entry(transaction).or_default().extend(keys);
+            }
+        }
+        // If a disk fails, the intents stay. Reads get past them, and the next write reports the failure.
+        let _ = self.run_procedure(Procedure::finish(transactions));
+        Ok(())
+    }
+
+    /// Returns the level of a transaction's steps.
+    fn majority(&self) -> Level {
+        self.settings.write_level.or_quorum(self.settings.copies)
+    }
+
+    fn transaction_error(&self, error: TransactionError) -> ClusterError {
+        // All servers reach each other, so none is named as the coordinator.
+        outcome::transaction_error(error, NodeId(0), &self.driver)
+    }
+
+    /// Runs a procedure to its end.
+    fn run_procedure<T>(&self, mut procedure: Procedure<T>) -> T {
+        let mut results = Vec::new();
+        loop {
+            let version = self.driver.clock().version();
+            results = match procedure.resume(Clocks { now: self.now(), version }, results) {
+                Demand::Run(_, steps) => self.run_steps(&steps),
+                Demand::Unblock(blocker) => Blocker::results(&self.run_procedure(Procedure::unblock(blocker))),
+                // Clean-up is left over only if a disk has failed. Opening the store finishes it.
+                Demand::Pause(_) | Demand::Defer(_) => Vec::new(),
+                Demand::Done(output) => return output,
+            };
+        }
+    }
+
+    /// Reads the keys of all steps, and then writes those that change, with one commit of each log.
+    fn run_steps(&self, steps: &[(Key, KeyStep)]) -> Vec<StepResult> {
+        let level = self.majority();
+        let gets = steps.iter().map(|(key, _)| self.driver.start_get(key.clone(), level));
+        let olds = self.driver.start_and_run(gets, found);
+
+        let mut results = Vec::with_capacity(steps.len());
+        let mut writes = Vec::new();
+        for ((key, step), old) in steps.iter().zip(olds) {
+            let next = old.as_ref().ok().and_then(|old| self.successor_by(step, old));
+            let has_written = next.is_some();
+            if let Some(next) = &next {
+                writes.push((results.len(), key.clone(), next.clone()));
+            }
+            let failure = |outcome: Failure| Box::new(StepFailure { key: key.clone(), outcome: *outcome });
+            results.push(old.map(|old| StepSuccess { entry: next.unwrap_or(old), has_written }).map_err(failure));
+        }
+
+        let puts = writes.iter().map(|(_, key, entry)| self.driver.start_put(key.clone(), entry.clone(), level));
+        let outcomes = self.driver.start_and_run(puts, stored);
+        for ((index, key, _), outcome) in writes.into_iter().zip(outcomes) {
+            if let Err(outcome) = outcome {
+                results[index] = Err(Box::new(StepFailure { key, outcome: *outcome }));
+            }
+        }
+        results
+    }
+
+    /// Returns the entry that a step writes in place of `old`.
+    fn successor_by(&self, step: &KeyStep, old: &Entry) -> Option<Entry> {
+        let (value, expires) = match step {
+            KeyStep::Get => return None,
+            KeyStep::Put { value, expires } => (value.clone(), *expires),
+            KeyStep::Change { .. } if old.intent().is_some() => return None,
+            KeyStep::Change { change, expires } => change.apply(Some(old), self.now(), *expires).ok()?,
+            KeyStep::Intent(change) => {
+                let next = change.apply(old, self.driver.clock().version())?;
+                // Nothing is repeated here, so a new value needs no lineage. Without one it can be cached.
+                return Some(if next.id() == next.version { Entry { lineage: None, ..next } } else { next });
+            }
+        };
+        Some(Entry::new(value, self.driver.clock().version(), expires))
+    }
+}
+
+/// The outcome of an operation that has failed.
+type Failure = Box<Result<Outcome, Unavailable>>;
+
+/// Returns the entry that a get has found; for a missing key, a tombstone at its floor.
+fn found(op: FinishedOp) -> Result<Entry, Failure> {
+    let op = op.map_err(|no_plan| Box::new(Err(no_plan.into())))?;
+    match op.take_outcome() {
+        Ok(Outcome::Found { entry, .. }) => Ok(entry.unwrap_or(Entry::new(None, op.floor(), None))),
+        // The step has written nothing, even if its read has timed out.
+        Ok(Outcome::Indeterminate(missing)) => Err(Box::new(Ok(Outcome::Failed(missing)))),
+        failed => Err(Box::new(failed)),
+    }
+}
+
+fn stored(op: FinishedOp) -> Result<(), Failure> {
+    match op.map_err(|no_plan| Box::new(Err(no_plan.into())))?.take_outcome() {
+        Ok(Outcome::Stored { .. }) => Ok(()),
+        failed => Err(Box::new(failed)),
+    }
+}

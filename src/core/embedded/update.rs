@@ -1,0 +1,255 @@
+//! Atomic updates of one key: it is read and written, and no other write of the key comes between.
+
+use std::time::Duration;
+
+use super::closure::ClosureRun;
+use super::inner::StoreInner;
+use super::reservations::Retries;
+use super::{Error, KeyValueStore};
+use crate::error::Error as ClusterError;
+use crate::types::{Entry, Key, parse_integer};
+
+impl KeyValueStore {
+    /// Deletes `key`. Returns true if it was there. If several threads remove it at once, only one gets true.
+    ///
+    /// # Errors
+    /// As [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 the key may be gone or not.
+    ///
+    /// ```
+    /// # use kvsim_core as kvsim;
+    /// # let store = kvsim::KeyValueStore::new();
+    /// # store.add_server("node1")?;
+    /// store.set("apple", "red")?;
+    /// assert!(store.remove("apple")?);
+    /// assert!(!store.remove("apple")?);
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    pub fn remove(&self, key: impl AsRef<[u8]>) -> Result<bool, Error> {
+        let inner = self.enter("remove")?;
+        inner.update(key.as_ref(), |old| {
+            let existed = old.is_some();
+            Ok((inner.removal(existed), existed))
+        })
+    }
+
+    /// Writes `value` under `key` if the key has no value. Returns true if it was written. If several threads set it at
+    /// once, only one gets true.
+    ///
+    /// # Errors
+    /// As [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 some server may have the value.
+    ///
+    /// ```
+    /// # use kvsim_core as kvsim;
+    /// # let store = kvsim::KeyValueStore::new();
+    /// # store.add_server("node1")?;
+    /// assert!(store.set_if_absent("lock", "ann")?);
+    /// assert!(!store.set_if_absent("lock", "bob")?);
+    /// assert_eq!(store.get("lock")?.as_deref(), Some(&b"ann"[..]));
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    pub fn set_if_absent(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<bool, Error> {
+        let inner = self.enter("set_if_absent")?;
+        let value = inner.check_value(value.as_ref())?;
+        inner.update(key.as_ref(), |old| {
+            if old.is_some() {
+                return Ok((None, false));
+            }
+            Ok((Some(inner.entry(Some(value), None)), true))
+        })
+    }
+
+    /// Writes `new` under `key` if its value is `expected`. Returns true if it was written. As `expected`, `None` means
+    /// that the key must be absent; as `new`, it removes the key.
+    ///
+    /// The new value has no TTL, as after [`KeyValueStore::set`].
+    ///
+    /// # Errors
+    /// As [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 some server may have the new value.
+    ///
+    /// ```
+    /// # use kvsim_core as kvsim;
+    /// # let store = kvsim::KeyValueStore::new();
+    /// # store.add_server("node1")?;
+    /// assert!(store.compare_and_set("apple", None, Some(b"red"))?);
+    /// assert!(!store.compare_and_set("apple", Some(b"green"), Some(b"brown"))?);
+    /// assert!(store.compare_and_set("apple", Some(b"red"), None)?);
+    /// assert!(!store.exists("apple")?);
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    pub fn compare_and_set(
+        &self,
+        key: impl AsRef<[u8]>,
+        expected: Option<&[u8]>,
+        new: Option<&[u8]>,
+    ) -> Result<bool, Error> {
+        let inner = self.enter("compare_and_set")?;
+        let new = new.map(|value| inner.check_value(value)).transpose()?;
+        inner.update(key.as_ref(), |old| {
+            if old.and_then(|old| old.value.as_deref()) != expected {
+                return Ok((None, false));
+            }
+            let next = match new {
+                Some(value) => Some(inner.entry(Some(value), None)),
+                None => inner.removal(old.is_some()),
+            };
+            Ok((next, true))
+        })
+    }
+
+    /// Replaces the value of `key` by what `change` makes of it, and returns the new value. `None` means no value: `change`
+    /// gets it where the key is absent, and returns it to remove the key.
+    ///
+    /// A TTL stays as it is. `change` follows the rules for the closure of a [`transaction`](KeyValueStore::transaction): it
+    /// runs again if the value changes meanwhile, so it must have no other effects, and it must not read or write keys of
+    /// this store. If it panics, the key is unchanged.
+    ///
+    /// # Errors
+    /// E141: `change` has called the store. E203: `change` is too slow for so busy a key. Nothing was written after these.
+    /// Others as for [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 some server may have the new value.
+    ///
+    /// ```
+    /// # use kvsim_core as kvsim;
+    /// # let store = kvsim::KeyValueStore::new();
+    /// # store.add_server("node1")?;
+    /// let append = |old: Option<&[u8]>| Some([old.unwrap_or_default(), b"x"].concat());
+    /// store.update("log", append)?;
+    /// assert_eq!(store.update("log", append)?, Some(b"xx".to_vec()));
+    /// assert_eq!(store.update("log", |_| None)?, None);
+    /// assert!(!store.exists("log")?);
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    pub fn update(
+        &self,
+        key: impl AsRef<[u8]>,
+        mut change: impl FnMut(Option<&[u8]>) -> Option<Vec<u8>>,
+    ) -> Result<Option<Vec<u8>>, Error> {
+        let inner = self.enter("update")?;
+        let key = Key::new(key.as_ref())?;
+        let mut retries = Retries::new(&inner.reservations);
+        loop {
+            let seen = inner.get(key.clone())?.and_then(|entry| entry.value);
+            let run = ClosureRun::new("update");
+            let new = run.call(inner, || change(seen.as_deref()));
+            run.check()?;
+
+            retries.wait_to_write([key.token()]);
+            let is_done = inner.read_and_write(key.clone(), |old| {
+                // `change` has seen only the value, so a newer version of the same value is no conflict.
+                if old.and_then(|old| old.value.as_ref()) != seen.as_ref() {
+                    return Ok((None, false));
+                }
+                let next = match &new {
+                    Some(value) => Some(inner.successor(old, value)?),
+                    None => inner.removal(old.is_some()),
+                };
+                Ok((next, true))
+            })?;
+            if is_done {
+                return Ok(new);
+            }
+            retries.on_conflict([key.token()])?;
+        }
+    }
+
+    /// Adds `by` to the number under `key`, and returns the sum. An absent key counts as 0. The value is decimal text, as
+    /// for the Redis command `INCRBY`; a TTL stays as it is.
+    ///
+    /// # Errors
+    /// E137: the value is not a whole number of 64 bits, or the sum would not be; nothing was changed. Others as for
+    /// [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 the number may be increased or not, so a
+    /// repeated call may count twice: see [`Error::is_indeterminate`].
+    ///
+    /// ```
+    /// # use kvsim_core as kvsim;
+    /// # let store = kvsim::KeyValueStore::new();
+    /// # store.add_server("node1")?;
+    /// assert_eq!(store.increment("visits", 1)?, 1);
+    /// assert_eq!(store.increment("visits", 10)?, 11);
+    /// assert_eq!(store.increment("visits", 0)?, 11); // reads it
+    /// assert_eq!(store.get("visits")?.as_deref(), Some(&b"11"[..]));
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    pub fn increment(&self, key: impl AsRef<[u8]>, by: i64) -> Result<i64, Error> {
+        let inner = self.enter("increment")?;
+        let key = key.as_ref();
+        inner.update(key, |old| {
+            let name = || key.escape_ascii().to_string();
+            let number = match old.and_then(|old| old.value.as_deref()) {
+                Some(text) => parse_integer(text).ok_or_else(|| ClusterError::NotANumber { key: name() })?,
+                None => 0,
+            };
+            let sum = number.checked_add(by).ok_or_else(|| ClusterError::Overflow { key: name(), number, by })?;
+            Ok((Some(inner.successor(old, sum.to_string().as_bytes())?), sum))
+        })
+    }
+
+    /// Makes `key` expire after `ttl`, or never if that is `None`. Its value stays, and is written again. Returns true if
+    /// the key was there.
+    ///
+    /// # Errors
+    /// As [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 the TTL may be the old or the new one.
+    ///
+    /// ```
+    /// # use kvsim_core as kvsim;
+    /// # use std::time::Duration;
+    /// # let store = kvsim::KeyValueStore::new();
+    /// # store.add_server("node1")?;
+    /// store.set_with_ttl("session", "ann", Duration::from_secs(60))?;
+    /// assert!(store.set_ttl("session", None)?);
+    /// assert_eq!(store.ttl("session")?, Some(None));
+    /// assert!(store.set_ttl("session", Some(Duration::ZERO))?);
+    /// assert!(!store.set_ttl("session", None)?);
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    pub fn set_ttl(&self, key: impl AsRef<[u8]>, ttl: Option<Duration>) -> Result<bool, Error> {
+        let inner = self.enter("set_ttl")?;
+        inner.update(key.as_ref(), |old| {
+            let with_ttl = |old: &Entry| inner.entry(old.value.clone(), ttl.map(Into::into));
+            Ok((old.map(with_ttl), old.is_some()))
+        })
+    }
+}
+
+impl StoreInner {
+    /// Waits for the reservations of a key, and then [reads and writes](StoreInner::read_and_write) it.
+    fn update<T>(
+        &self,
+        key: &[u8],
+        change: impl FnOnce(Option<&Entry>) -> Result<(Option<Entry>, T), Error>,
+    ) -> Result<T, Error> {
+        let key = Key::new(key)?;
+        self.reservations.wait([key.token()]);
+        self.read_and_write(key, change)
+    }
+
+    /// Reads a key and writes the entry that `change` returns, if any. No other write of the key comes between, so `change`
+    /// must run no code of the user.
+    fn read_and_write<T>(
+        &self,
+        key: Key,
+        change: impl FnOnce(Option<&Entry>) -> Result<(Option<Entry>, T), Error>,
+    ) -> Result<T, Error> {
+        let _alone = self.stripes.own(key.token());
+        let (next, result) = change(self.get(key.clone())?.as_ref())?;
+        if let Some(next) = next {
+            self.put(key, next)?;
+        }
+        Ok(result)
+    }
+
+    /// Returns the tombstone for a key, or `None` if no server can have a value for it.
+    pub fn removal(&self, existed: bool) -> Option<Entry> {
+        let read = self.settings.read_level;
+        let write = self.settings.write_level;
+        // Unless R + W > N, the read may have missed the value that is to go. With few servers N is below `copies`,
+        // so every N up to that is checked.
+        let may_miss = || (1..=usize::from(self.settings.copies)).any(|n| read.need(n) + write.need(n) <= n);
+        (existed || may_miss()).then(|| self.entry(None, None))
+    }
+
+    /// Returns an entry with a new value and the expiry of the old one.
+    fn successor(&self, old: Option<&Entry>, value: &[u8]) -> Result<Entry, Error> {
+        let entry = self.entry(Some(self.check_value(value)?), None);
+        Ok(Entry { expires: old.and_then(|old| old.expires), ..entry })
+    }
+}

@@ -1,0 +1,299 @@
+//! Turns the outcome of a failed operation, or a rejected or aborted ring change, into an [`Error`]. Simulated
+//! clusters, processes and the library all use it.
+
+use super::{Absence, Error};
+use crate::node::Rejection;
+use crate::protocol::operation::{FailureReason, MissingReplicas, Outcome, Unavailable};
+use crate::protocol::ring_change::{Change, TransferStats};
+use crate::protocol::transaction::{StepFailure, TransactionError};
+use crate::ring::Member;
+use crate::ring::topology::NoPlan;
+use crate::types::{MAX_VNODES, NodeId, escape};
+
+/// The caller's knowledge of the nodes, for error messages.
+pub trait NodeFacts {
+    /// Returns the name of a node.
+    fn name(&self, node: NodeId) -> String;
+
+    /// Returns true if the coordinator believes that the node is alive.
+    fn is_alive(&self, node: NodeId) -> bool;
+
+    /// Returns the reason why a replica did not count.
+    /// `known` is all that the coordinator knows; the caller may know more.
+    fn why(&self, _node: NodeId, known: Absence) -> Absence {
+        known
+    }
+
+    /// Returns true if the node is known to be up and recovering.
+    fn is_recovering(&self, _node: NodeId) -> bool {
+        false
+    }
+
+    /// Returns the step that gets the `recovering` nodes restored, if the caller knows one.
+    fn restore_remedy(&self, _recovering: &[NodeId]) -> Option<String> {
+        None
+    }
+}
+
+/// The kind of operation that failed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ReadOrWrite {
+    Read,
+    Write,
+}
+
+/// Returns the error of a failed operation.
+///
+/// # Panics
+/// Panics if the operation has succeeded.
+pub fn error(
+    outcome: &Result<Outcome, Unavailable>,
+    attempt: ReadOrWrite,
+    coordinator: NodeId,
+    facts: &impl NodeFacts,
+) -> Error {
+    let is_write = attempt == ReadOrWrite::Write;
+    let (need, replicas) = match outcome {
+        Ok(Outcome::Stored { .. } | Outcome::Found { .. }) => unreachable!("the operation has succeeded"),
+        &Ok(Outcome::Contended { may_have_written }) => return Error::Contended { may_have_written },
+        Ok(Outcome::Failed(votes)) => {
+            let needed = votes.needed.into();
+            let missing = missing(votes, attempt, Absence::NotWaitedFor, facts);
+            // Full disks refuse the prepare of an update, also for a get that continues as one.
+            return match to_blame(votes, |reason| reason == FailureReason::ReadOnly, facts) {
+                Some(nodes) if is_write => Error::DiskFull { nodes },
+                Some(failed) => {
+                    Error::ReplicaDisks { is_full: true, is_write, failed, needed, acks: acks(votes, facts), missing }
+                }
+                None => {
+                    let restore = restore_for(votes, facts);
+                    Error::NoQuorum { is_write, needed, reachable: votes.acks.len(), missing, restore }
+                }
+            };
+        }
+        Ok(Outcome::Indeterminate(votes)) => {
+            let acks = acks(votes, facts);
+            let needed = votes.needed.into();
+            let missing = missing(votes, attempt, Absence::NoAnswer, facts);
+
+            // A read is refused by a full disk only if it finds a write that the disk did not take.
+            let is_disk = |reason| reason == FailureReason::ReadOnly || (is_write && reason == FailureReason::Stopped);
+            if let Some(failed) = to_blame(votes, is_disk, facts) {
+                return Error::ReplicaDisks { is_full: has_full_disk(votes), is_write, failed, needed, acks, missing };
+            }
+
+            let restore = restore_for(votes, facts);
+            return match attempt {
+                ReadOrWrite::Write => Error::WriteTimeout { needed, acks, missing, restore },
+                ReadOrWrite::Read => Error::ReadTimeout { needed, acks, missing, restore },
+            };
+        }
+        Err(Unavailable::NoPlan(NoPlan::NoNodes)) => return Error::NoNodes,
+        Err(Unavailable::NoPlan(NoPlan::TooFewReplicas { need, replicas })) => (*need, replicas.as_slice()),
+        Err(Unavailable::TooFewAlive(need)) => (need.need, need.replicas.as_slice()),
+    };
+
+    // Too few replicas are alive, so nothing was sent.
+    let (alive, dead): (Vec<NodeId>, Vec<NodeId>) = replicas.iter().partition(|node| facts.is_alive(**node));
+    let belief = Absence::BelievedDownBy(facts.name(coordinator));
+    let why = |node| (facts.name(node), facts.why(node, belief.clone()));
+    let mut missing: Vec<_> = dead.into_iter().map(why).collect();
+
+    // A recovering replica would refuse a read at a lower level too, so it is not reachable for one.
+    let recovering: Vec<NodeId> =
+        alive.iter().copied().filter(|node| !is_write && facts.is_recovering(*node)).collect();
+    missing.extend(recovering.iter().map(|node| (facts.name(*node), Absence::Recovering)));
+    let reachable = alive.len() - recovering.len();
+    Error::NoQuorum { is_write, needed: need.into(), reachable, missing, restore: restore(&recovering, facts) }
+}
+
+/// Returns the error of a transaction, or of a request that could not get past an intent.
+pub fn transaction_error(failed: TransactionError, coordinator: NodeId, facts: &impl NodeFacts) -> Error {
+    let StepFailure { key, outcome } = match failed {
+        TransactionError::Condition { key, found } => {
+            return Error::ConditionFailed { key: key.bytes().escape_ascii().to_string(), found };
+        }
+        TransactionError::Conflict => return Error::Contended { may_have_written: false },
+        TransactionError::TooLarge(error) => return error.into(),
+        TransactionError::Indeterminate(failure) => {
+            let Ok(Outcome::Indeterminate(votes)) = &failure.outcome else {
+                return Error::CommitUnknown { missing: Vec::new() };
+            };
+            return Error::CommitUnknown { missing: missing(votes, ReadOrWrite::Write, Absence::NoAnswer, facts) };
+        }
+        TransactionError::Failed(failure) => *failure,
+    };
+
+    // Whatever the step has written does not count without the commit.
+    let (needed, reachable, missing) = match &outcome {
+        Ok(Outcome::Contended { .. }) => return Error::Contended { may_have_written: false },
+        Ok(Outcome::Indeterminate(votes)) => {
+            (votes.needed.into(), votes.acks.len(), missing(votes, ReadOrWrite::Write, Absence::NoAnswer, facts))
+        }
+        Ok(Outcome::Failed(votes)) => {
+            (votes.needed.into(), votes.acks.len(), missing(votes, ReadOrWrite::Write, Absence::NotWaitedFor, facts))
+        }
+        _ => match error(&outcome, ReadOrWrite::Write, coordinator, facts) {
+            Error::NoQuorum { needed, reachable, missing, .. } => (needed, reachable, missing),
+            other => return other,
+        },
+    };
+    let is_disk_full =
+        matches!(&outcome, Ok(Outcome::Failed(votes) | Outcome::Indeterminate(votes)) if has_full_disk(votes));
+    let of = match key.transaction() {
+        Some(_) => "the record of a transaction".to_owned(),
+        None => format!("the key '{}'", escape::abbreviated(key.bytes())),
+    };
+    let restore = match &outcome {
+        Ok(Outcome::Failed(votes) | Outcome::Indeterminate(votes)) => restore_for(votes, facts),
+        _ => None,
+    };
+    Error::NoMajority { of, needed, reachable, missing, is_disk_full, restore }
+}
+
+/// Returns the error for a ring change that the leader refused to begin.
+pub fn rejected(rejection: Rejection, name: &impl Fn(NodeId) -> String) -> Error {
+    match rejection {
+        Rejection::NotLeader(_) | Rejection::Electing => Error::NoLeader {
+            why: "this node knows no leader".to_owned(),
+            remedy: "try again in a few seconds".to_owned(),
+        },
+        Rejection::NeedsHost => {
+            Error::Unsupported { what: "restart", on: "a node", instead: "start the process again with kvsim node" }
+        }
+        Rejection::InvalidName(error) => error.into(),
+        Rejection::InvalidWeight { vnodes } => {
+            Error::Setting { setting: "weight times vnodes", given: vnodes, least: 1, most: MAX_VNODES.into() }
+        }
+        Rejection::UnknownNode { label, members } => Error::UnknownNode { label, known: members },
+        Rejection::ChangeInProgress { percent } => Error::ChangeInProgress { percent },
+        Rejection::NameTaken(node) => Error::NodeExists { label: name(node) },
+        Rejection::RingFull => {
+            let most = crate::types::MAX_NODES;
+            Error::Setting { setting: "the number of nodes", given: most + 1, least: 0, most }
+        }
+        Rejection::NoVoterStays(staying) => {
+            let staying: Vec<String> = staying.into_iter().map(name).collect();
+            let why = format!("none of the remaining nodes ({}) can vote", staying.join(", "));
+            Error::NoLeader { why, remedy: "add a node first (addnode)".to_owned() }
+        }
+        Rejection::Suspect(node) => Error::LeavingNodeSuspect { label: name(node) },
+        Rejection::Up(node) => Error::LeavingNodeUp { label: name(node) },
+        Rejection::Down(node) => Error::LeavingNodeDown { label: name(node) },
+        Rejection::SurvivorDown { node, leavers } => {
+            let mut leavers: Vec<String> = leavers.into_iter().map(name).collect();
+            leavers.sort();
+            Error::ReceiverDown { label: name(node), leavers }
+        }
+        Rejection::AllDown(node) => Error::NodeDown { label: name(node) },
+        Rejection::LastCopy { node, keys } => Error::LastCopy { label: name(node), keys },
+    }
+}
+
+/// The caller's knowledge of the node for lack of which a change has aborted.
+pub struct SilentNode {
+    pub id: NodeId,
+    pub is_down: bool,
+    /// True if the leader believes that it is alive.
+    pub is_heard: bool,
+    /// True if it is up and has lost data.
+    pub is_recovering: bool,
+    /// The nodes that have to be up before it can be restored.
+    pub awaited: Vec<NodeId>,
+    /// True if its queue has delayed or dropped the change's requests.
+    pub is_overloaded: bool,
+    /// The number of its keys; 0 if that is not known.
+    pub keys: u64,
+}
+
+/// Returns the error for a change that has aborted, and left the ring with these `members`.
+pub fn aborted(change: &Change, silent: &SilentNode, members: &[Member], name: &impl Fn(NodeId) -> String) -> Error {
+    let label = name(silent.id);
+    if matches!(change, Change::Repair) {
+        return Error::NodeDown { label };
+    }
+    if matches!(change, Change::Clear(_)) {
+        return Error::ClearNeedsNode { label };
+    }
+    if silent.keys > 0 && matches!(members, [last] if last.id == silent.id) {
+        return Error::LastCopy { label, keys: silent.keys };
+    }
+
+    // A node that is down too could be removed together with the leavers, if another member remains.
+    if let Change::ForceRemove(leavers) = change
+        && silent.is_down
+        && leavers.len() + 1 < members.len()
+    {
+        let mut leavers = leavers.clone();
+        leavers.insert(silent.id);
+        return Error::ReceiverDown { label, leavers: leavers.into_iter().map(name).collect() };
+    }
+
+    if silent.is_recovering && !silent.awaited.is_empty() {
+        Error::ReceiverRecovering { label, awaited: silent.awaited.iter().copied().map(name).collect() }
+    } else if silent.is_recovering && silent.is_heard {
+        Error::ReceiverNotRestored { label }
+    } else if silent.is_overloaded {
+        Error::ChangeOverloaded { label }
+    } else {
+        Error::ChangeAborted { label }
+    }
+}
+
+/// Returns the error for a change that is complete, if it is a clear that has left a node out.
+pub fn check_confirmed(change: &Change, moved: &TransferStats, name: &impl Fn(NodeId) -> String) -> Result<(), Error> {
+    match (change, moved.left_out.first()) {
+        (Change::Clear(_), Some(&silent)) => Err(Error::ClearUnconfirmed { label: name(silent) }),
+        _ => Ok(()),
+    }
+}
+
+/// Returns the replicas that have refused for a reason that `is_disk`, if there is no quorum even with all others.
+fn to_blame(
+    votes: &MissingReplicas,
+    is_disk: impl Fn(FailureReason) -> bool,
+    facts: &impl NodeFacts,
+) -> Option<Vec<String>> {
+    let refusing = votes.missing.iter().filter(|(_, reason)| is_disk(*reason));
+    let refusing: Vec<String> = refusing.map(|(node, _)| facts.name(*node)).collect();
+    let others = votes.acks.len() + votes.missing.len() - refusing.len();
+    (!refusing.is_empty() && others < usize::from(votes.needed)).then_some(refusing)
+}
+
+/// Returns the step that restores the replicas which have refused because they are recovering.
+fn restore_for(votes: &MissingReplicas, facts: &impl NodeFacts) -> Option<String> {
+    let refusing = votes.missing.iter().filter(|(_, reason)| *reason == FailureReason::Recovering);
+    restore(&Vec::from_iter(refusing.map(|(node, _)| *node)), facts)
+}
+
+fn restore(recovering: &[NodeId], facts: &impl NodeFacts) -> Option<String> {
+    if recovering.is_empty() { None } else { facts.restore_remedy(recovering) }
+}
+
+fn has_full_disk(votes: &MissingReplicas) -> bool {
+    votes.missing.iter().any(|(_, reason)| *reason == FailureReason::ReadOnly)
+}
+
+fn acks(votes: &MissingReplicas, facts: &impl NodeFacts) -> Vec<String> {
+    votes.acks.as_slice().iter().map(|node| facts.name(*node)).collect()
+}
+
+/// Lists the replicas that did not count, each with the reason. `default` is the reason if nothing more is known.
+fn missing(
+    votes: &MissingReplicas,
+    attempt: ReadOrWrite,
+    default: Absence,
+    facts: &impl NodeFacts,
+) -> Vec<(String, Absence)> {
+    let known = |reason| match reason {
+        FailureReason::NoAnswer => default.clone(),
+        FailureReason::TimedOut => Absence::NoAnswer,
+        FailureReason::ReadOnly => Absence::DiskFull,
+        FailureReason::Stopped if attempt == ReadOrWrite::Read => Absence::DiskFailed,
+        FailureReason::Stopped => Absence::Stopped,
+        FailureReason::Recovering => Absence::Recovering,
+        FailureReason::Refused => Absence::Refused,
+    };
+    let why = |&(node, reason): &(NodeId, _)| (facts.name(node), facts.why(node, known(reason)));
+    votes.missing.iter().map(why).collect()
+}

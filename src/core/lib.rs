@@ -1,0 +1,33 @@
+//! The store itself: the ring, the storage engine, the protocol and the node.
+//!
+//! A node has no threads, sockets or clock. `kvsim-sim` runs many nodes in virtual time, and `kvsim node` runs one on
+//! real sockets. [`KeyValueStore`] runs the same replicas and state machines on its callers' threads.
+//!
+//! Each module imports only from the rows below it, so read from the bottom up:
+//!
+//! | module | contents |
+//! |---|---|
+//! | [`embedded`] | the library's [`KeyValueStore`] |
+//! | [`error`] | the errors that a client can get |
+//! | [`node`] | one node: replica, coordinator, group commit |
+//! | [`protocol`], [`storage`] | quorums, gossip, election, rebalancing, transactions; WAL, table, LRU cache |
+//! | [`ring`] | tokens, and the replicas of each key |
+//! | [`types`] | keys, versions, error codes, clocks, locks, random numbers |
+//!
+//! Applications depend on the crate `kvsim`, which re-exports the stable part of this one.
+
+// Tests may be long.
+#![cfg_attr(not(test), warn(clippy::too_many_lines))]
+
+pub mod embedded;
+pub mod error;
+pub mod node;
+pub mod protocol;
+pub mod ring;
+pub mod storage;
+pub mod types;
+
+pub use embedded::{Builder, Error, ErrorKind, Iter, KeyValueStore, ServerStats, Stats, Txn};
+pub use ring::Ring;
+pub use storage::log::SyncPolicy;
+pub use types::{Duration, Level, Time, Value};

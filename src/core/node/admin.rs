@@ -1,0 +1,396 @@
+//! Administration: [`Node::administer`] turns an operator's command into a [`Change`], which the leader then runs.
+//!
+//! The rules for joining and leaving are free functions because they have three callers. The leader decides by what it
+//! knows from gossip. The operator of a simulated cluster tries them first on what it sees, as `plan` does. In the
+//! embedded store all members are up.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Node, Now, list_page};
+use crate::protocol::agent::ChangeId;
+use crate::protocol::membership::MemberState;
+use crate::protocol::ring_change::{Change, RingChange};
+use crate::ring::Member;
+use crate::ring::topology::{Topology, founding_voters};
+use crate::types::sync::Arc;
+use crate::types::{LimitError, MAX_NODES, MAX_VNODES, NodeId, TokenRange, check_label};
+
+/// A command of the operator. It has this shape from the prompt or from HTTP down to the leader.
+// Nodes forward it to the leader as JSON. The commands that need a new process are not accepted that way.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AdminCommand {
+    /// Adds a node to the ring.
+    #[serde(skip)]
+    AddNode {
+        /// The name of the new node.
+        label: String,
+        /// The node gets `weight` times `vnodes` tokens.
+        weight: f64,
+        /// The node to join through; `None` for the first one that serves.
+        via: Option<String>,
+    },
+    /// Removes nodes from the ring in one change.
+    #[serde(rename = "remove")]
+    RemoveNodes {
+        /// One node, or several that are all down.
+        labels: Vec<String>,
+        /// Allows removing nodes that are down. Their ranges are copied from the surviving replicas.
+        force: bool,
+    },
+    /// Restarts a node that is down or whose log has failed.
+    #[serde(skip)]
+    Restart {
+        /// The name of the node.
+        label: String,
+    },
+    /// Runs anti-entropy repair on all ranges.
+    Repair,
+    /// Deletes all keys.
+    #[serde(rename = "clear")]
+    ClearData,
+}
+
+impl AdminCommand {
+    /// Takes the nodes that `topology` no longer has out of a forced removal. The change that it has waited for may have
+    /// ended without them. Returns true if none is left.
+    pub fn drop_removed(&mut self, topology: &Topology) -> bool {
+        let AdminCommand::RemoveNodes { labels, force: true } = self else { return false };
+        labels.retain(|label| topology.find(label).is_some());
+        labels.is_empty()
+    }
+}
+
+/// The reason why a ring change was not started.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Rejection {
+    /// This other node must be asked, or no leader can be elected.
+    NotLeader(Option<NodeId>),
+    /// No leader is known, but one may soon be.
+    Electing,
+    /// A node cannot restart a process.
+    NeedsHost,
+    /// Another change is running, and is `percent` (0 to 100) done.
+    ChangeInProgress { percent: u8 },
+    /// The joining node's name is not valid.
+    InvalidName(LimitError),
+    /// The joining node's weight gives it this many tokens: none, or more than [`MAX_VNODES`].
+    InvalidWeight { vnodes: usize },
+    /// No member is called `label`.
+    UnknownNode { label: String, members: Vec<String> },
+    /// This member already has the joining node's name.
+    NameTaken(NodeId),
+    /// The ring has [`MAX_NODES`] members.
+    RingFull,
+    /// None of these members, which would stay, can vote.
+    NoVoterStays(Vec<NodeId>),
+    /// The node does not answer, but is not known to be dead yet.
+    Suspect(NodeId),
+    /// The node is up, but only nodes that are down can be removed together.
+    Up(NodeId),
+    /// The node is down, and the removal is not forced.
+    Down(NodeId),
+    /// `node` would stay, but is down too. `leavers` includes it, and all others that are down.
+    SurvivorDown { node: NodeId, leavers: BTreeSet<NodeId> },
+    /// All members are down.
+    AllDown(NodeId),
+    /// `node` is the last member, and has this many `keys`.
+    LastCopy { node: NodeId, keys: u64 },
+}
+
+/// The facts about a member that decide whether it can be removed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct MemberHealth {
+    pub is_up: bool,
+    /// Set if it is silent, but not known to be dead yet.
+    pub is_suspect: bool,
+    pub has_lost_vote: bool,
+}
+
+impl MemberHealth {
+    /// A member that answers and can vote.
+    pub const UP: MemberHealth = MemberHealth { is_up: true, is_suspect: false, has_lost_vote: false };
+}
+
+/// Like [`admission`], for a name and a weight that have not been checked.
+pub fn joiner(topology: &Topology, label: &str, weight: f64) -> Result<Member, Rejection> {
+    check_label(label).map_err(Rejection::InvalidName)?;
+    admission(topology, label, vnodes_of_weight(topology, weight)?)
+}
+
+/// Returns the number of tokens of a node with this `weight`.
+pub fn vnodes_of_weight(topology: &Topology, weight: f64) -> Result<u16, Rejection> {
+    // The cast saturates, and turns NaN into 0.
+    let vnodes = (weight * f64::from(topology.record().vnodes)).round() as usize;
+    let valid = u16::try_from(vnodes).ok().filter(|vnodes| (1..=MAX_VNODES).contains(vnodes));
+    valid.ok_or(Rejection::InvalidWeight { vnodes })
+}
+
+/// Returns the member that a node called `label` becomes if it joins `topology` with `vnodes` tokens.
+///
+/// # Errors
+/// [`Rejection::NameTaken`] or [`Rejection::RingFull`].
+pub fn admission(topology: &Topology, label: &str, vnodes: u16) -> Result<Member, Rejection> {
+    let record = topology.record();
+    // Labels are directory names, and some file systems ignore case.
+    if let Some(namesake) = record.members.iter().find(|member| member.label.eq_ignore_ascii_case(label)) {
+        return Err(Rejection::NameTaken(namesake.id));
+    }
+    if record.members.len() >= MAX_NODES {
+        return Err(Rejection::RingFull);
+    }
+    Ok(Member { id: record.next_node, label: Arc::from(label), vnodes })
+}
+
+/// Returns the change that removes `leavers` from `topology`: one node that is up, or if `forced` any number that are
+/// down. `keys` counts the keys of the last member.
+///
+/// # Errors
+/// The [`Rejection`] for any other removal, and for one that would lose the last voter or the last copy.
+pub fn removal(
+    topology: &Topology,
+    leavers: &BTreeSet<NodeId>,
+    forced: bool,
+    health: &dyn Fn(NodeId) -> MemberHealth,
+    keys: impl FnOnce() -> u64,
+) -> Result<Change, Rejection> {
+    let staying: Vec<NodeId> = topology.record().survivors(leavers).iter().map(|member| member.id).collect();
+    if !staying.is_empty() && staying.iter().all(|node| health(*node).has_lost_vote) {
+        return Err(Rejection::NoVoterStays(staying));
+    }
+    if let Some(suspect) = leavers.iter().find(|node| health(**node).is_suspect) {
+        return Err(Rejection::Suspect(*suspect));
+    }
+
+    if let Some(&node) = leavers.iter().find(|node| health(**node).is_up) {
+        if leavers.len() > 1 {
+            return Err(Rejection::Up(node));
+        }
+        // The last member has no other node to hand its keys to.
+        if staying.is_empty() {
+            let keys = keys();
+            if keys > 0 {
+                return Err(Rejection::LastCopy { node, keys });
+            }
+        }
+        return Ok(Change::Remove(node));
+    }
+
+    // All leavers are down.
+    if let Some(&first) = leavers.first() {
+        if staying.is_empty() {
+            return Err(Rejection::AllDown(first));
+        }
+        if !forced {
+            return Err(Rejection::Down(first));
+        }
+    }
+    Ok(Change::ForceRemove(leavers.clone()))
+}
+
+/// Returns those of `voters` that cannot vote, if the others are no majority. Otherwise the set is empty.
+pub fn missing_voters(voters: &[NodeId], can_vote: impl Fn(NodeId) -> bool) -> BTreeSet<NodeId> {
+    let missing: BTreeSet<NodeId> = voters.iter().copied().filter(|voter| !can_vote(*voter)).collect();
+    if missing.len() * 2 >= voters.len() { missing } else { BTreeSet::new() }
+}
+
+/// Returns the voters that take the place of a majority that is gone for good: the first members outside `gone` that
+/// have not lost their vote. If a change can no longer abort, they are from its next ring, as long as that has a survivor.
+///
+/// The former voters have no say in this, which is safe only if they never return. So every dead member must be in `gone`.
+///
+/// # Errors
+/// [`Rejection::SurvivorDown`] or [`Rejection::NoVoterStays`].
+pub fn appointment(
+    topology: &Topology,
+    gone: &BTreeSet<NodeId>,
+    health: &dyn Fn(NodeId) -> MemberHealth,
+) -> Result<Vec<NodeId>, Rejection> {
+    let record = topology.record();
+    let mut survivors = record.survivors(gone);
+    let down = || survivors.iter().map(|member| member.id).filter(|node| !health(*node).is_up);
+    if let Some(node) = down().next() {
+        return Err(Rejection::SurvivorDown { node, leavers: gone.iter().copied().chain(down()).collect() });
+    }
+
+    if !record.can_abort() && !record.loses_next_ring(gone) {
+        survivors.retain(|member| record.next_members().contains(member));
+    }
+    let candidates: Vec<Member> = survivors.iter().filter(|member| !health(member.id).has_lost_vote).cloned().collect();
+    if candidates.is_empty() && !survivors.is_empty() {
+        return Err(Rejection::NoVoterStays(survivors.iter().map(|member| member.id).collect()));
+    }
+    Ok(founding_voters(&candidates))
+}
+
+impl Node {
+    /// Begins an operator's command, if this node leads. Returns the change that carries it out. An
+    /// [event](crate::protocol::agent::AgentEvent::ChangeEnded) with the same id reports its end.
+    ///
+    /// # Errors
+    /// After [`Rejection::NotLeader`] the caller may ask the leader. After [`Rejection::Electing`] and
+    /// [`Rejection::ChangeInProgress`] it may ask again. Only a forced removal can have had an effect: see
+    /// [`Node::appoint_voters`] and [`Node::unblock_change`].
+    pub fn administer(&mut self, now: &Now, command: &AdminCommand) -> Result<(ChangeId, Change), Rejection> {
+        self.require_leadership(now, command)?;
+
+        let committed = self.agent.election().committed();
+        let change = match command {
+            AdminCommand::AddNode { label, weight, .. } => Change::Add(joiner(committed, label, *weight)?),
+            AdminCommand::RemoveNodes { labels, force } => self.removal(now, &self.members_named(labels)?, *force)?,
+            AdminCommand::Repair => Change::Repair,
+            AdminCommand::ClearData => Change::Clear(self.clear_version(now)),
+            AdminCommand::Restart { .. } => return Err(Rejection::NeedsHost),
+        };
+        if let Change::ForceRemove(dead) = &change
+            && !self.agent.election().committed().record().can_abort()
+        {
+            return Err(self.unblock_change(now, dead));
+        }
+        Ok((self.change_ring(now, change.clone())?, change))
+    }
+
+    /// Lets a change that can no longer abort end without the `dead` nodes. Returns the reason why their removal cannot
+    /// begin yet.
+    fn unblock_change(&mut self, now: &Now, dead: &BTreeSet<NodeId>) -> Rejection {
+        if self.agent.election().committed().record().loses_next_ring(dead) {
+            // This node is all that is left. Only an appointment can take it back to the old ring.
+            return self.appoint_voters(now, dead).err().unwrap_or(Rejection::Electing);
+        }
+        self.with_agent(now, |agent, now, _, out| agent.give_up_on(now, dead, out));
+        Rejection::ChangeInProgress { percent: self.agent.change().map_or(0, |(_, running)| running.percent()) }
+    }
+
+    /// Checks that this node leads. If no node does, a forced removal prepares the election of one.
+    fn require_leadership(&mut self, now: &Now, command: &AdminCommand) -> Result<(), Rejection> {
+        if self.agent.election().is_leader() {
+            return Ok(());
+        }
+        // A node without a vote may know from old gossip a leader that has stepped down for lack of a majority.
+        if let Some(leader) = self.leader().filter(|_| self.missing_voters().is_empty()) {
+            return Err(Rejection::NotLeader(Some(leader)));
+        }
+
+        if let AdminCommand::RemoveNodes { labels, force: true } = command {
+            self.appoint_voters(now, &self.members_named(labels)?)?;
+        } else if !self.missing_voters().is_empty() {
+            return Err(Rejection::NotLeader(None));
+        }
+        // An election is under way, or this node has just started and has not heard from the leader yet.
+        Err(Rejection::Electing)
+    }
+
+    /// Returns the node that takes commands, as far as this one knows.
+    pub fn leader(&self) -> Option<NodeId> {
+        // Gossip may still name a leader that has lost its vote since.
+        self.agent.leader().filter(|leader| !self.agent.has_lost_vote(*leader))
+    }
+
+    /// Returns the members or joiners with these names: at least one.
+    fn members_named(&self, labels: &[String]) -> Result<BTreeSet<NodeId>, Rejection> {
+        let members = self.agent.election().committed().nodes();
+        let unknown = |label: &str| Rejection::UnknownNode {
+            label: label.to_owned(),
+            members: members.iter().map(|member| member.label.to_string()).collect(),
+        };
+        if labels.is_empty() {
+            return Err(unknown(""));
+        }
+
+        let mut nodes = BTreeSet::new();
+        for label in labels {
+            let Some(member) = members.iter().find(|member| *member.label == **label) else {
+                return Err(unknown(label));
+            };
+            nodes.insert(member.id);
+        }
+        Ok(nodes)
+    }
+
+    /// Like [`removal`], with the health of the members as this node knows it from gossip.
+    fn removal(&self, now: &Now, leavers: &BTreeSet<NodeId>, forced: bool) -> Result<Change, Rejection> {
+        let committed = self.agent.election().committed();
+        let health = |node| self.health_of(now, node);
+        // The store's own count includes values that have expired.
+        let keys = || {
+            let (keys, _) = list_page(self.replica.store(), committed, TokenRange::ALL, None, usize::MAX, now.wall);
+            keys.iter().filter(|key| key.visible).count() as u64
+        };
+        removal(committed, leavers, forced, &health, keys)
+    }
+
+    /// Like [`missing_voters`], as far as this node knows from gossip.
+    pub fn missing_voters(&self) -> BTreeSet<NodeId> {
+        let can_vote = |node| self.agent.membership().is_up(node) && !self.agent.has_lost_vote(node);
+        let election = self.agent.election();
+        let missing = missing_voters(&election.committed().record().voters, can_vote);
+        // The voters of an open proposal are needed too.
+        match election.uncommitted() {
+            Some(open) if missing.is_empty() => missing_voters(&open.topology.record().voters, can_vote),
+            _ => missing,
+        }
+    }
+
+    /// Prepares the forced removal of `leavers`. If most voters are missing, the first voter of the [`appointment`]
+    /// proposes it. The survivors then elect a leader, which can remove the nodes.
+    ///
+    /// It does nothing while a survivor is suspected or at another epoch: that survivor may be dead, or know a newer
+    /// topology. The caller tries again until there is a leader.
+    ///
+    /// # Errors
+    /// Those of [`removal`] and [`appointment`], and [`Rejection::NotLeader`] with the node to ask. The voters are
+    /// unchanged then.
+    pub(super) fn appoint_voters(&mut self, now: &Now, leavers: &BTreeSet<NodeId>) -> Result<(), Rejection> {
+        let committed = self.agent.election().committed();
+        let is_forced = matches!(self.removal(now, leavers, true)?, Change::ForceRemove(_));
+        let has_voters = self.missing_voters().is_empty() && !committed.record().loses_next_ring(leavers);
+        if !is_forced || has_voters {
+            return Ok(());
+        }
+
+        let health = |node| self.health_of(now, node);
+        let voters = appointment(committed, leavers, &health)?;
+        let is_in_step =
+            |node| !health(node).is_suspect && self.agent.membership().self_report(node).epoch == committed.epoch();
+        if !committed.record().survivors(leavers).iter().all(|member| is_in_step(member.id)) {
+            return Ok(());
+        }
+
+        // Only one survivor appoints, whichever is asked. Two could each commit a topology of their own.
+        if voters.first() != Some(&self.id()) {
+            return Err(Rejection::NotLeader(voters.first().copied()));
+        }
+        self.with_agent(now, |agent, now, random, out| agent.appoint(now, voters, random, out));
+        Ok(())
+    }
+
+    /// Returns the health of a member, as far as this node knows from gossip.
+    pub fn health_of(&self, now: &Now, node: NodeId) -> MemberHealth {
+        let membership = self.agent.membership();
+        MemberHealth {
+            is_up: membership.is_up(node),
+            is_suspect: membership
+                .states(now.monotonic)
+                .any(|(id, _, state)| id == node && state == MemberState::Suspect),
+            has_lost_vote: self.agent.has_lost_vote(node),
+        }
+    }
+
+    /// Starts a change that the rules have allowed: the last step of [`Node::administer`].
+    ///
+    /// # Errors
+    /// [`Rejection::ChangeInProgress`] if another change is running, or the node is not ready to propose.
+    pub(super) fn change_ring(&mut self, now: &Now, change: Change) -> Result<ChangeId, Rejection> {
+        let committed = Arc::clone(self.agent.election().committed());
+        let percent = self.agent.change().map(|(_, running)| running.percent());
+        if percent.is_some() || !self.agent.election().is_ready_to_propose() || committed.stage().is_some() {
+            return Err(Rejection::ChangeInProgress { percent: percent.unwrap_or(0) });
+        }
+
+        let id = self.agent.next_change();
+        self.with_agent(now, |agent, now, _, out| agent.lead(now, RingChange::new(committed, change, now), out));
+        Ok(id)
+    }
+}

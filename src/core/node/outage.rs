@@ -1,0 +1,169 @@
+//! The reasons why a running node cannot serve clients. `kvsim node` prints them, and `/healthz` reports them.
+
+use std::collections::BTreeSet;
+
+use super::Node;
+use super::admin::missing_voters;
+use crate::protocol::agent::awaited_by;
+use crate::protocol::membership::DataHealth;
+use crate::ring::topology::{Stage, Topology};
+use crate::storage::StorageError;
+use crate::types::{Diagnostic, ErrorCode, NodeId, error_with_diagnostic};
+
+/// The reason why a node cannot serve.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum NodeOutage {
+    /// Its log takes no more writes. It may still answer reads.
+    Log(StorageError),
+    /// Its join has not begun, or can still be aborted.
+    Joining,
+    /// It may have lost unsynced writes, and no leader has restored it yet. Its replica takes writes, but no reads.
+    Recovering(RestoreWait),
+    /// It has lost synced records, and no leader has restored it yet.
+    RolledBack(RestoreWait),
+    /// It was removed, or its join was aborted.
+    Removed,
+    /// Its process is about to end, and only finishes the operations that run.
+    ShuttingDown,
+}
+
+/// The nodes without which no leader can restore some recovering nodes.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct RestoreWait {
+    /// The names of the nodes that have to come back. Without any, the restore only waits for a leader.
+    pub nodes: Vec<String>,
+    /// True if a forced removal of these nodes can end the wait too.
+    pub can_remove: bool,
+}
+
+error_with_diagnostic!(NodeOutage);
+
+impl NodeOutage {
+    /// Returns the code of the error.
+    pub fn code(&self) -> ErrorCode {
+        if let NodeOutage::Log(error) = self { error.code() } else { ErrorCode::Unavailable }
+    }
+
+    /// Describes the error for a user.
+    pub fn diagnostic(&self) -> Diagnostic {
+        let error = |message: String| Diagnostic::new(self.code(), message);
+        match self {
+            Self::Log(inner) => inner.diagnostic(),
+            Self::Joining => error("the node is not in the ring yet".to_owned())
+                .hint("wait until it has joined, or ask another node"),
+            Self::Recovering(wait) => {
+                let message = "the node may have lost writes when its machine went down, and its replica answers no \
+                               reads until it is restored";
+                error(message.to_owned()).hint(wait.remedy())
+            }
+            Self::RolledBack(wait) => {
+                let message = "the node has lost part of its log, and is waiting for the other nodes to restore it";
+                // The log may have lost the ring too, and with it the names of the other members.
+                let unnamed = "start the nodes that are down, remove permanently lost ones with removenode --force, or \
+                               use --recover alone if this is the only member (if all are up, POST /repair on another \
+                               node shows what is missing)";
+                error(message.to_owned()).hint(if wait.nodes.is_empty() { unnamed.to_owned() } else { wait.remedy() })
+            }
+            Self::Removed => error("the node is no longer in the ring".to_owned()).hint("ask another node"),
+            Self::ShuttingDown => error("the node is shutting down".to_owned()).hint("ask another node"),
+        }
+    }
+}
+
+impl RestoreWait {
+    /// Finds what the `recovering` nodes wait for. `health` is `None` for a node that does not answer. O(ranges).
+    #[doc(hidden)]
+    pub fn new(
+        topology: &Topology,
+        recovering: &[NodeId],
+        health: &dyn Fn(NodeId) -> Option<DataHealth>,
+    ) -> RestoreWait {
+        let record = topology.record();
+        // These are asked for every range, and for every request that fails.
+        let everyone = topology.nodes();
+        let nodes = || everyone.iter().map(|member| member.id).chain(record.voters.iter().copied());
+        let down: Vec<NodeId> = nodes().filter(|node| health(*node).is_none()).collect();
+        let unsound: Vec<NodeId> =
+            nodes().filter(|node| health(*node).is_some_and(|health| health.recovering)).collect();
+        let is_up = |node| !down.contains(&node);
+        let is_recovering = |node| unsound.contains(&node);
+        let can_vote = |node| health(node).is_some_and(|health| !health.lost_vote);
+
+        let donors = recovering.iter().flat_map(|node| awaited_by(topology, *node, is_up, is_recovering));
+        // Only a leader restores a node.
+        let voters = missing_voters(&record.voters, can_vote).into_iter().filter(|voter| !is_up(*voter));
+        let awaited: BTreeSet<NodeId> = donors.chain(voters).collect();
+        RestoreWait {
+            nodes: awaited.iter().filter_map(|node| Some(topology.label(*node)?.to_string())).collect(),
+            // A removal cannot begin during another change, and has to leave a voter.
+            can_remove: record.change.is_none() && record.members.iter().any(|member| can_vote(member.id)),
+        }
+    }
+
+    /// Tells the operator of live nodes how to end the wait.
+    #[doc(hidden)]
+    pub fn remedy(&self) -> String {
+        let (noun, they_are) = match self.nodes.len() {
+            0 => {
+                return "wait until the leader has finished the restore (if it does not, POST /repair shows why)"
+                    .into();
+            }
+            1 => ("node", "it is"),
+            _ => ("nodes", "they are"),
+        };
+        let start = format!("start {noun} {}, which the restore waits for", self.nodes.join(" and "));
+        if !self.can_remove {
+            return start;
+        }
+        format!("{start} (if {they_are} permanently lost: removenode {} --force in kvsim client)", self.nodes.join(" "))
+    }
+}
+
+impl Node {
+    /// Returns the reason why this node cannot serve clients, or `None` if it can.
+    ///
+    /// Only the node's own state counts. Whether enough replicas are up depends on the key and the consistency level.
+    pub fn outage(&self) -> Option<NodeOutage> {
+        if let Some(failure) = self.replica.store().failure() {
+            Some(NodeOutage::Log(failure))
+        } else if self.is_removed() {
+            Some(NodeOutage::Removed)
+        } else if self.agent.election().has_lost_vote() {
+            Some(NodeOutage::RolledBack(self.restore_wait(&[self.id()])))
+        } else if !self.is_member() {
+            Some(NodeOutage::Joining)
+        } else if self.replica.is_recovering() {
+            Some(NodeOutage::Recovering(self.restore_wait(&[self.id()])))
+        } else {
+            None
+        }
+    }
+
+    /// Returns what the `recovering` nodes wait for, as far as this node knows from gossip.
+    pub fn restore_wait(&self, recovering: &[NodeId]) -> RestoreWait {
+        let membership = self.agent.membership();
+        let health = |node| {
+            let report = membership.self_report(node);
+            // A node that has just started takes all others for up, also those that it has never heard.
+            let is_heard = node == self.id() || report.incarnation > 0;
+            (is_heard && membership.is_up(node)).then_some(report.condition)
+        };
+        RestoreWait::new(self.agent.election().committed(), recovering, &health)
+    }
+
+    /// Returns true if the node is in its ring, and its join can no longer be aborted.
+    pub fn is_member(&self) -> bool {
+        let topology = self.replica.topology();
+        let me = self.id();
+        // A joining node is not among the members before the change ends, but from here on the change goes forward.
+        let is_late = matches!(topology.stage(), Some(Stage::ReadBoth | Stage::Retiring));
+        topology.record().members.iter().any(|member| member.id == me) || (is_late && topology.label(me).is_some())
+    }
+
+    fn is_removed(&self) -> bool {
+        let topology = self.replica.topology();
+        // A ring that has not given out this ID yet is older than the node's join, so it says nothing of a removal.
+        let is_out = self.id() < topology.record().next_node && topology.label(self.id()).is_none();
+        is_out || self.agent.membership().is_removed(self.id())
+    }
+}

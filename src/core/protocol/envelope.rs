@@ -1,0 +1,128 @@
+//! A message between two nodes, with its sender, its receiver and the id that matches a reply to its request.
+//!
+//! The simulated cluster passes an envelope on as it is; `kvsim node` sends it as bytes. A reply whose request is no
+//! longer awaited is ignored.
+
+mod kind;
+
+use serde::{Deserialize, Serialize};
+
+pub use self::kind::MessageKind;
+use super::agent::{AgentMessage, ChangeId};
+use super::message::{Refusal, Reply, Request};
+use super::witness::LogClaim;
+use crate::types::{Entry, Key, NodeId, RunId, Time, Version};
+
+/// A message from one node to another.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Envelope {
+    pub from: NodeId,
+    /// The run of the sender.
+    pub run: RunId,
+    /// The state of the sender's log; `None` while it is recovering or in no ring.
+    pub log: Option<LogClaim>,
+    /// The latest time from the future that the sender knows: see [`HybridClock::future`](super::hlc::HybridClock::future).
+    pub future: Option<Time>,
+    pub to: NodeId,
+    /// A reply has the id of its request.
+    pub request_id: RequestId,
+    pub body: Body,
+}
+
+/// The content of an [`Envelope`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Body {
+    /// A request to a replica.
+    Request(Request),
+    /// The replica's answer.
+    Answer(Result<Reply, Refusal>),
+    /// Gossip, elections and topologies.
+    Agent(AgentMessage),
+    /// From a [witness](super::witness), as its only reply to a message of `run`: your log has lost synced records.
+    /// If this reply is lost, the next message gets it again.
+    RolledBack { run: RunId },
+}
+
+impl Body {
+    /// Returns `true` if this is a request or a refusal that carries a topology.
+    pub fn is_topology(&self) -> bool {
+        matches!(self, Body::Request(Request::Fence { .. }) | Body::Answer(Err(Refusal::Stale { .. })))
+    }
+
+    /// Returns the bytes of the keys and values in the message: see [`frame_bytes`](crate::types::Limits::frame_bytes).
+    pub fn data_bytes(&self) -> usize {
+        let of_key = |key: &Key| key.bytes().len();
+        let of_versions = |versions: &[(Key, Version)]| versions.iter().map(|(key, _)| of_key(key)).sum::<usize>();
+        match self {
+            Body::Request(Request::Put { key, entry, .. }) => of_key(key) + entry.data_bytes(),
+            Body::Request(Request::Get { key, .. } | Request::Version { key, .. } | Request::Prepare { key, .. }) => {
+                of_key(key)
+            }
+            Body::Request(Request::Page { after, .. }) => after.as_ref().map_or(0, of_key),
+            Body::Request(Request::Entries { keys, .. }) => keys.iter().map(of_key).sum(),
+            Body::Request(Request::Absorb { entries, .. }) | Body::Answer(Ok(Reply::Page { entries, .. })) => {
+                entries.iter().map(|(key, entry)| of_key(key) + entry.data_bytes()).sum()
+            }
+            Body::Request(Request::Confirm { versions, .. } | Request::Drop { deleted: versions, .. })
+            | Body::Answer(Ok(Reply::Versions { versions, .. })) => of_versions(versions),
+            Body::Answer(Ok(Reply::Missing { keys, deleted })) => {
+                keys.iter().map(of_key).sum::<usize>() + of_versions(deleted)
+            }
+            Body::Answer(Ok(Reply::Value { entry, .. })) => entry.as_ref().map_or(0, Entry::data_bytes),
+            _ => 0,
+        }
+    }
+
+    /// Returns the version in the message, which the receiver's hybrid clock must observe.
+    pub fn version(&self) -> Option<Version> {
+        match self {
+            Body::Request(Request::Put { entry, .. }) => Some(entry.version),
+            Body::Request(Request::Prepare { ballot, .. }) => Some(*ballot),
+            Body::Request(Request::Fence { topology }) => Some(topology.record().cleared_before),
+            Body::Answer(Ok(Reply::Stored { newer: version, .. } | Reply::Version { version, .. })) => *version,
+            Body::Answer(Ok(Reply::Value { entry, .. })) => entry.as_ref().map(|entry| entry.version),
+            Body::Answer(Err(Refusal::Stale { topology })) => Some(topology.record().cleared_before),
+            Body::Answer(Err(Refusal::BelowFloor { floor })) => Some(*floor),
+            _ => None,
+        }
+    }
+}
+
+/// The correlation id of a request: it tells the sender which of its activities a reply is for.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub enum RequestId {
+    /// A coordinator's `task` for a client's `operation`. `attempt` starts at 0, and rises whenever the answers so far
+    /// stop counting, as when a put takes a new version. `sent` is the coordinator's monotonic time, from which it learns
+    /// [how busy the replica is](super::resends).
+    Task { run: RunId, task: TaskId, operation: OperationId, attempt: u8, sent: Time },
+    /// The sender's hint number `id`. `sent` is its monotonic time, by which it [paces](super::pacing) its hints.
+    Hint { run: RunId, id: u64, sent: Time },
+    /// Request number `id` of the leader's ring change. Once a run of the receiver has answered this change, it is the
+    /// `receiver`, and any other run refuses: a restart may have taken what the earlier run received.
+    Change { run: RunId, change: ChangeId, id: u64, receiver: Option<RunId> },
+    /// A message between agents. It needs no run id, because terms and incarnations are durable.
+    Agent,
+}
+
+impl RequestId {
+    /// Returns the run that sent the request.
+    pub fn run(&self) -> Option<RunId> {
+        match self {
+            RequestId::Task { run, .. } | RequestId::Hint { run, .. } | RequestId::Change { run, .. } => Some(*run),
+            RequestId::Agent => None,
+        }
+    }
+}
+
+/// The unique number of a client's request.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct OperationId(pub u64);
+
+impl OperationId {
+    /// Stands for work that no client has asked for.
+    pub const BACKGROUND: OperationId = OperationId(1 << 63);
+}
+
+/// The number of one put or get at its coordinator. A delete has two: it reads, then writes a tombstone.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct TaskId(pub u64);

@@ -1,0 +1,484 @@
+//! Ownership at one epoch: the members, the ring in force, the ring change under way, and from these the plan of every
+//! read and write. The steps from one topology to the next belong to `protocol::ring_change`.
+//!
+//! A topology never changes; the next one has the next epoch. The holder of an `Arc<Topology>` plans without asking anyone.
+//! A replica at another epoch refuses the plan instead of serving it wrongly (RING-6).
+//!
+//! A token that moves has two sets of replicas. The stage says which of them an operation needs:
+//!
+//! | stage | writes need | reads need |
+//! |---|---|---|
+//! | Fencing, Copying | old and new | old |
+//! | ReadBoth | old and new | old and new |
+//! | Retiring | new | new |
+//!
+//! A level applies to each set separately. An empty set is left out: when the first node joins there is no data to
+//! protect, so it serves from the first stage on. A token that does not move has one set at every stage; only its order of
+//! preference may change, at Retiring.
+//!
+//! Caveats: creating a topology computes both rings, which takes milliseconds for the largest clusters. Planning costs a
+//! ring lookup, plus a binary search during a change. It neither allocates nor locks.
+//!
+//! Tests: `ring/topology/tests.rs` compares all plans with a naive ring; `ring/topology/voters/tests.rs` covers the choice of voters;
+//! `tests/fuzzing/messages.rs` decodes damaged records.
+
+#[cfg(test)]
+mod tests;
+mod voters;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+
+use crate::ring::{Member, RangeMove, Ring};
+pub use voters::{MAX_VOTERS, founding_voters};
+
+use crate::types::{
+    Epoch, Level, MAX_COPIES, MAX_NODES, MAX_VNODES, NodeId, Replicas, Token, TokenRange, Version, check_label,
+    named_enum,
+};
+
+named_enum! {
+    /// The stage of a ring change. See the table in `protocol/ring_change/rebalance.rs`.
+    #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+    #[serde(rename_all = "lowercase")]
+    pub enum Stage {
+        /// Writes go to old and new; old coordinators are being shut out.
+        Fencing = "fencing",
+        /// Writes go to old and new; the new owners copy.
+        Copying = "copying",
+        /// Writes go to old and new, reads ask a quorum of each.
+        #[serde(rename = "reading both")]
+        ReadBoth = "reading both",
+        /// Only the new owners are used; the old ones hand over what is left and discard.
+        Retiring = "retiring",
+    }
+}
+
+/// A set of replicas and how many of them must answer.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Need {
+    /// The replicas to ask, in preference order.
+    pub replicas: Replicas,
+    /// The number of answers that decide.
+    pub need: u8,
+}
+
+/// The plan of a write: it goes to every replica of both sets, and enough of each must acknowledge it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct WritePlan {
+    /// The epoch of the topology that made the plan.
+    pub epoch: Epoch,
+    /// The owners in force.
+    pub current: Need,
+    /// The next owners, while a change moves this token.
+    pub next: Option<Need>,
+}
+
+impl WritePlan {
+    /// Returns `true` if it needs more than half of each set.
+    pub fn is_majority(&self) -> bool {
+        self.current.is_majority() && self.next.as_ref().is_none_or(Need::is_majority)
+    }
+}
+
+/// The plan of a read: enough replicas of each set must answer.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ReadPlan {
+    /// The epoch of the topology that made the plan.
+    pub epoch: Epoch,
+    /// The owners in force.
+    pub current: Need,
+    /// The next owners, at [`Stage::ReadBoth`] where this token moves.
+    pub next: Option<Need>,
+    /// True if the level is a majority of every set that takes writes. Stale replicas are then repaired before the answer.
+    pub blocking_repair: bool,
+}
+
+/// The reason why an operation has no plan. Nothing was sent or changed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum NoPlan {
+    /// The ring has no member (E135).
+    NoNodes,
+    /// The level needs `need` answers, but the key has fewer `replicas` (E201).
+    TooFewReplicas {
+        /// The answers that the level needs.
+        need: u8,
+        /// The replicas that there are.
+        replicas: Replicas,
+    },
+}
+
+/// The form of a topology that is logged and sent to nodes. The rings are computed from it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct TopologyRecord {
+    /// The number of this topology.
+    pub epoch: Epoch,
+    /// The wanted number of copies of each key.
+    pub copies: u8,
+    /// Tokens of a node of weight 1.
+    pub vnodes: u16,
+    /// The number of the next node to join. Numbers are never reused, so it is above those of all members.
+    pub next_node: NodeId,
+    /// Versions at or below this are gone (`clear --data`).
+    pub cleared_before: Version,
+    /// The nodes that elect the leader and accept topologies, ascending; at most [`MAX_VOTERS`]. Empty in a cluster without
+    /// elections.
+    pub voters: Vec<NodeId>,
+    /// The members of the ring in force, by node number.
+    pub members: Vec<Member>,
+    /// The change under way: its stage, and the members of the next ring.
+    pub change: Option<(Stage, Vec<Member>)>,
+    /// The nodes that this change removes by force, by number: they are down for good, and nobody asks them.
+    pub dead: Vec<NodeId>,
+}
+
+/// The members and rings of one epoch.
+///
+/// ```
+/// # use kvsim_core as kvsim;
+/// use kvsim_core::ring::{Member};
+/// use kvsim_core::ring::topology::{Stage, Topology};
+/// use kvsim_core::types::{Epoch, Key, NodeId};
+/// use kvsim::Level;
+///
+/// let member = |id, label: &str| Member { id: NodeId(id), label: label.into(), vnodes: 128 };
+/// let mut record = Topology::empty(3, 128).record().clone();
+/// record.epoch = Epoch(1);
+/// record.next_node = NodeId(3);
+/// record.members = vec![member(1, "a"), member(2, "b")];
+/// let before = Topology::new(record.clone());
+///
+/// // The next one has c joining: it takes writes, and is not asked by reads before it has copied.
+/// record.epoch = Epoch(2);
+/// record.next_node = NodeId(4);
+/// record.change = Some((Stage::Copying, vec![member(1, "a"), member(2, "b"), member(3, "c")]));
+/// let joining = Topology::new(record);
+///
+/// let token = Key::new(*b"apple").unwrap().token();
+/// assert_eq!(before.write_plan(token, Level::Quorum).unwrap().current.need, 2);
+/// let next = joining.write_plan(token, Level::Quorum).unwrap().next.unwrap();
+/// assert!(next.replicas.contains(NodeId(3)));
+/// let (read, _) = joining.read_and_repair_plans(token, Level::Quorum).unwrap();
+/// assert_eq!(read.next, None);
+/// ```
+#[derive(Debug)]
+pub struct Topology {
+    record: TopologyRecord,
+    ring: Ring,
+    change: Option<RingTransition>,
+}
+
+/// Decoded topologies, by their bytes. The logs of a cluster mostly end with the same one. Decoding it once per log would
+/// cost megabytes and milliseconds each time in a large cluster.
+#[derive(Debug, Default)]
+pub struct TopologyCache(BTreeMap<Vec<u8>, Arc<Topology>>);
+
+impl TopologyCache {
+    /// Like [`Topology::decode`], but equal bytes share one topology.
+    pub fn decode(&mut self, bytes: &[u8]) -> Option<Arc<Topology>> {
+        if !self.0.contains_key(bytes) {
+            let topology = Topology::decode(bytes)?;
+            self.0.insert(bytes.to_vec(), Arc::new(topology));
+        }
+        self.0.get(bytes).cloned()
+    }
+}
+
+/// A change of the ring under way.
+#[derive(Debug)]
+struct RingTransition {
+    stage: Stage,
+    /// The next ring.
+    ring: Ring,
+    /// The ranges that move, ascending.
+    moves: Vec<RangeMove>,
+}
+
+impl Topology {
+    /// Returns the topology of a new cluster: no members, epoch 0. Nodes are numbered from 1, so that every version is above
+    /// [`Version::ZERO`].
+    pub fn empty(copies: u8, vnodes: u16) -> Topology {
+        Topology::new(TopologyRecord {
+            epoch: Epoch(0),
+            copies,
+            vnodes,
+            next_node: NodeId(1),
+            cleared_before: Version::ZERO,
+            voters: Vec::new(),
+            members: Vec::new(),
+            change: None,
+            dead: Vec::new(),
+        })
+    }
+
+    /// Sorts the members of `record` by number and computes its rings. The record must be sound, as one made from
+    /// another topology's is; [`Topology::decode`] checks what comes from elsewhere.
+    pub fn new(mut record: TopologyRecord) -> Topology {
+        record.members.sort_by_key(|member| member.id);
+        let ring = Ring::of_members(&record.members, record.copies);
+        let change = record.change.as_mut().map(|(stage, members)| {
+            members.sort_by_key(|member| member.id);
+            let next = Ring::of_members(members, record.copies);
+            RingTransition { stage: *stage, moves: ring.diff(&next), ring: next }
+        });
+        Topology { record, ring, change }
+    }
+
+    /// Returns the record that the topology was made from.
+    pub fn record(&self) -> &TopologyRecord {
+        &self.record
+    }
+
+    /// Returns a copy of the record with the next epoch, from which to make the next topology.
+    pub fn next_record(&self) -> TopologyRecord {
+        TopologyRecord { epoch: self.epoch().next(), ..self.record.clone() }
+    }
+
+    /// Encodes the record for a log, with postcard.
+    pub fn encode(&self) -> Vec<u8> {
+        self.record.encode()
+    }
+
+    /// Decodes a topology. Returns `None` unless `bytes` are exactly one record within all limits. The record is checked
+    /// before any ring is computed, so hostile bytes cost no more than a valid cluster would.
+    pub fn decode(bytes: &[u8]) -> Option<Topology> {
+        TopologyRecord::decode(bytes).map(Topology::new)
+    }
+
+    /// Returns the number of this topology.
+    pub fn epoch(&self) -> Epoch {
+        self.record.epoch
+    }
+
+    /// Returns the ring in force.
+    pub fn ring(&self) -> &Ring {
+        &self.ring
+    }
+
+    /// Returns the ranges of the ring in force with their replicas, ascending.
+    pub fn ranges(&self) -> impl Iterator<Item = (TokenRange, &Replicas)> {
+        self.ring.ranges()
+    }
+
+    /// Returns the stage of the change under way.
+    pub fn stage(&self) -> Option<Stage> {
+        self.change.as_ref().map(|change| change.stage)
+    }
+
+    /// Returns the epoch of the first stage of the change under way (stages have consecutive epochs), or else its own.
+    pub fn first_epoch(&self) -> Epoch {
+        let earlier_stages = self.stage().map_or(0, |stage| stage as u64);
+        Epoch(self.epoch().0.saturating_sub(earlier_stages))
+    }
+
+    /// Returns the ranges that the change under way moves, ascending.
+    pub fn moves(&self) -> &[RangeMove] {
+        self.change.as_ref().map_or(&[], |change| &change.moves)
+    }
+
+    /// Returns the ranges of the ring in force that `node` does not own, ascending.
+    pub fn foreign_ranges(&self, node: NodeId) -> impl Iterator<Item = TokenRange> {
+        self.ring().ranges().filter(move |(_, owners)| !owners.contains(node)).map(|(range, _)| range)
+    }
+
+    /// Returns true if each key is stored on only one node.
+    pub fn has_single_copies(&self) -> bool {
+        self.record.copies == 1 || self.record.members.len() == 1
+    }
+
+    /// Returns every node of both rings once, by number. A node whose weight changes appears with its old weight.
+    pub fn nodes(&self) -> Vec<Member> {
+        let mut nodes: Vec<Member> = self.record.everyone().cloned().collect();
+        // The sort is stable, so a node that is in both rings keeps its entry from the ring in force.
+        nodes.sort_by_key(|member| member.id);
+        nodes.dedup_by_key(|member| member.id);
+        nodes
+    }
+
+    /// Returns the member called `label` in either ring. Case is ignored, because labels are directory names.
+    pub fn find(&self, label: &str) -> Option<&Member> {
+        self.record.everyone().find(|member| member.label.eq_ignore_ascii_case(label))
+    }
+
+    /// Returns the label of `node`, if it is in either ring.
+    pub fn label(&self, node: NodeId) -> Option<&Arc<str>> {
+        self.record.everyone().find(|member| member.id == node).map(|member| &member.label)
+    }
+
+    /// Returns true if `node` was a member or a joiner once, and is neither now. It never will be again.
+    #[inline]
+    pub fn has_removed(&self, node: NodeId) -> bool {
+        // This is asked for every message. Until a node leaves, node n is the n-th member, and no search is needed.
+        let members = &self.record.members;
+        let is_member = members.get((node.0 as usize).wrapping_sub(1)).is_some_and(|member| member.id == node)
+            || members.binary_search_by_key(&node, |member| member.id).is_ok();
+        !is_member && node < self.record.next_node && self.label(node).is_none()
+    }
+
+    /// Returns the replicas that serve reads of `token` (the new ones from Retiring on), in preference order.
+    pub fn replicas(&self, token: Token) -> &Replicas {
+        let (current, _) = self.sets(token);
+        current
+    }
+
+    /// Returns true if `node` may hold `token`: it is in one of the write plan's sets (RING-6).
+    pub fn is_replica(&self, node: NodeId, token: Token) -> bool {
+        let (current, next) = self.sets(token);
+        current.contains(node) || next.is_some_and(|next| next.contains(node))
+    }
+
+    /// Plans a write of `token` at `level`.
+    pub fn write_plan(&self, token: Token, level: Level) -> Result<WritePlan, NoPlan> {
+        self.plan_write(self.sets(token), level)
+    }
+
+    /// Plans a read, and the write of its read repair. That write needs a majority whatever the level, so that the next
+    /// majority read sees it too.
+    pub fn read_and_repair_plans(&self, token: Token, level: Level) -> Result<(ReadPlan, WritePlan), NoPlan> {
+        let sets = self.sets(token);
+        Ok((self.plan_read(sets, level)?, self.plan_write(sets, Level::Quorum)?))
+    }
+
+    /// Returns the plan with which a write goes on that began under an older topology.
+    ///
+    /// A shrinking ring does not fail an operation: if the level has become too high, all replicas must answer. If no
+    /// member is left, the plan cannot be won; the operation knows whether it has stored anything before.
+    pub fn next_write_plan(&self, token: Token, level: Level) -> WritePlan {
+        let plan = self.write_plan(token, level).or_else(|_| self.write_plan(token, Level::All));
+        plan.unwrap_or(WritePlan { epoch: self.epoch(), current: Need::UNMEETABLE, next: None })
+    }
+
+    /// Like [`Topology::next_write_plan`], for a read.
+    pub fn next_read_and_repair_plans(&self, token: Token, level: Level) -> (ReadPlan, WritePlan) {
+        let plans = self.read_and_repair_plans(token, level).or_else(|_| self.read_and_repair_plans(token, Level::All));
+        let read = ReadPlan { epoch: self.epoch(), current: Need::UNMEETABLE, next: None, blocking_repair: false };
+        plans.unwrap_or_else(|_| (read, self.next_write_plan(token, level)))
+    }
+
+    fn plan_write(&self, (current, next): (&Replicas, Option<&Replicas>), level: Level) -> Result<WritePlan, NoPlan> {
+        let current = Need::at(level, current)?;
+        let next = next.map(|next| Need::at(level, next)).transpose()?;
+        Ok(WritePlan { epoch: self.epoch(), current, next })
+    }
+
+    fn plan_read(&self, (current, next): (&Replicas, Option<&Replicas>), level: Level) -> Result<ReadPlan, NoPlan> {
+        let current = Need::at(level, current)?;
+        // The repair is a write, and needs a majority of the next owners too. A read that would not wait for that on the
+        // next ring must not wait for it now: ONE is a majority of a single replica, but not of two.
+        let is_next_majority = next.is_none_or(|next| 2 * level.need(next.len()) > next.len());
+        let blocking_repair = current.is_majority() && is_next_majority;
+
+        // Before ReadBoth the next owners may still lack data, so a read does not ask them.
+        let next = match next {
+            Some(next) if self.stage() == Some(Stage::ReadBoth) => Some(Need::at(level, next)?),
+            _ => None,
+        };
+        Ok(ReadPlan { epoch: self.epoch(), current, next, blocking_repair })
+    }
+
+    /// Returns the replicas in force, and the next ones if they must take writes too.
+    fn sets(&self, token: Token) -> (&Replicas, Option<&Replicas>) {
+        let Some(change) = &self.change else { return (self.ring.owners(token), None) };
+        if change.stage == Stage::Retiring {
+            return (change.ring.owners(token), None);
+        }
+
+        let index = change.moves.partition_point(|moved| moved.range.last < token);
+        match change.moves.get(index).filter(|moved| moved.range.contains(token)) {
+            None => (self.ring.owners(token), None),
+            // A set is empty if its ring has no members. It could never meet a level, so it is left out.
+            Some(moved) if moved.old.is_empty() => (&moved.new, None),
+            Some(moved) if moved.new.is_empty() => (&moved.old, None),
+            Some(moved) => (&moved.old, Some(&moved.new)),
+        }
+    }
+}
+
+/// Serializes as the bytes of [`Topology::encode`].
+impl Serialize for Topology {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(&self.encode())
+    }
+}
+
+/// Deserializes from borrowed bytes, by [`Topology::decode`].
+impl<'de> Deserialize<'de> for Topology {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Topology, D::Error> {
+        Topology::decode(<&[u8]>::deserialize(deserializer)?).ok_or_else(|| de::Error::custom("invalid topology"))
+    }
+}
+
+impl Need {
+    const UNMEETABLE: Need = Need { replicas: Replicas::NONE, need: 1 };
+
+    /// Returns what `level` needs of `replicas`.
+    fn at(level: Level, replicas: &Replicas) -> Result<Need, NoPlan> {
+        if replicas.is_empty() {
+            return Err(NoPlan::NoNodes);
+        }
+        // The cast is exact: no level needs more than `MAX_COPIES` answers.
+        let need = level.need(replicas.len()) as u8;
+        if usize::from(need) > replicas.len() {
+            return Err(NoPlan::TooFewReplicas { need, replicas: *replicas });
+        }
+        Ok(Need { replicas: *replicas, need })
+    }
+
+    fn is_majority(&self) -> bool {
+        usize::from(self.need) > self.replicas.len() / 2
+    }
+}
+
+impl TopologyRecord {
+    /// Like [`Topology::decode`], without computing the rings. This suits a log in which only the last topology counts.
+    pub fn decode(bytes: &[u8]) -> Option<TopologyRecord> {
+        let record: TopologyRecord = postcard::from_bytes(bytes).ok()?;
+        // One record, one encoding: this refuses trailing bytes and padded numbers.
+        (record.is_sound() && record.encode() == bytes).then_some(record)
+    }
+
+    #[expect(clippy::expect_used, reason = "numbers, text and lists of known length always fit a growing vector")]
+    fn encode(&self) -> Vec<u8> {
+        postcard::to_stdvec(self).expect("a record of plain numbers, text and lists")
+    }
+
+    /// Returns the members of the next ring; without a change under way, those of the ring in force.
+    pub fn next_members(&self) -> &[Member] {
+        self.change.as_ref().map_or(&self.members, |(_, members)| members)
+    }
+
+    /// Returns the members in force, then those of the next ring.
+    fn everyone(&self) -> impl Iterator<Item = &Member> {
+        self.members.iter().chain(self.change.iter().flat_map(|(_, members)| members))
+    }
+
+    /// Returns true if all limits hold, all lists ascend, and numbers and labels match one to one across both rings.
+    fn is_sound(&self) -> bool {
+        let names: BTreeSet<_> = self.everyone().map(|member| (member.id, &member.label)).collect();
+        let numbers: BTreeSet<_> = names.iter().map(|(number, _)| number).collect();
+        let labels: BTreeSet<_> = names.iter().map(|(_, label)| label.to_ascii_lowercase()).collect();
+        let rings = [&self.members[..], self.next_members()];
+
+        let has_valid_settings =
+            (1..=MAX_COPIES).contains(&usize::from(self.copies)) && (1..=MAX_VNODES).contains(&self.vnodes);
+        let has_valid_rings = rings.iter().all(|ring| ring.len() <= MAX_NODES && ring.is_sorted_by(|a, b| a.id < b.id))
+            && self.everyone().all(|member| (1..=MAX_VNODES).contains(&member.vnodes));
+        let has_valid_names =
+            names.iter().all(|(number, label)| *number < self.next_node && check_label(label).is_ok())
+                && numbers.len() == names.len()
+                && labels.len() == names.len();
+        let has_valid_voters = self.voters.len() <= MAX_VOTERS
+            && self.voters.iter().all(|voter| *voter < self.next_node)
+            && self.voters.is_sorted_by(|a, b| a < b);
+        if !(has_valid_settings && has_valid_rings && has_valid_names && has_valid_voters) {
+            return false;
+        }
+
+        // This comes last, because it searches both rings for each dead node. Their sizes are within the limit by now.
+        let is_in = |ring: &[Member], node: NodeId| ring.iter().any(|member| member.id == node);
+        let leaves = |node: &NodeId| is_in(&self.members, *node) && !is_in(self.next_members(), *node);
+        self.dead.is_sorted_by(|a, b| a < b) && self.dead.iter().all(leaves)
+    }
+}

@@ -1,0 +1,40 @@
+//! The storage engine of one node. The log is the data, as in Bitcask (Sheehy and Smith, 2010).
+//!
+//! Every write is a [`record`] in the node's [`log`]. An in-memory table maps each key to its newest record, and a
+//! [`cache`] holds recently read values. A cache miss costs one positioned read, and recovery is one scan of the log.
+//! [`store::Store`] joins the three. [`disk`] abstracts the file system, and [`directory`] manages the data directory.
+//!
+//! Code belongs here if it decides which bytes are on disk, and when. It knows ranges of tokens but not their owners.
+//!
+//! Tests: each part has a `tests.rs` in its folder. `log/tests/crash.rs`, `log/recovery/tests/` and
+//! `store/tests/crash.rs` crash at every step; `store/tests/model.rs` and `table/tests.rs` compare with naive models;
+//! `tests/stress/` and `tests/shuttle/main.rs` run more damage and thread schedules.
+
+pub mod cache;
+pub mod cache_line;
+pub mod directory;
+pub mod disk;
+mod error;
+pub mod key_map;
+pub mod log;
+pub mod record;
+pub mod store;
+mod table;
+
+pub use error::StorageError;
+
+use crate::types::sync::{Mutex, MutexGuard, PoisonError, TryLockError};
+
+/// Locks `mutex` and ignores poisoning: the code in this module keeps its state consistent at every step.
+pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Like [`lock`], but returns `None` instead of waiting.
+fn try_lock<T>(mutex: &Mutex<T>) -> Option<MutexGuard<'_, T>> {
+    match mutex.try_lock() {
+        Ok(guard) => Some(guard),
+        Err(TryLockError::Poisoned(poisoned)) => Some(poisoned.into_inner()),
+        Err(TryLockError::WouldBlock) => None,
+    }
+}

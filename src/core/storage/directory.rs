@@ -1,0 +1,536 @@
+//! The data directory: its lock, its FORMAT file, and the nodes in it.
+//!
+//! | name | content |
+//! |---|---|
+//! | `LOCK` | the id of the process that has locked the directory |
+//! | `FORMAT` | the [`Manifest`], and whether the directory has nodes |
+//! | `FORMAT.tmp` | the FORMAT of a directory that is being created, or the next FORMAT |
+//! | `PEERS`, `PEERS.tmp` | for `kvsim node`: the last known addresses of the other nodes |
+//! | `_BOOTS`, `_BOOTS.tmp` | for simulated nodes: how often each has lost power |
+//! | `_MARKS`, `_MARKS.tmp` | how far the log of each node is known to have been synced |
+//! | `_CLOSED`, `_CLOSED.tmp` | from a clean close until the next opening: where each log ends |
+//! | `_DEFERRED`, `_DEFERRED.tmp` | while a script defers the syncs of simulated nodes: how far each log is really synced |
+//! | `_UNDO/`, `_UNDO.*` | the old files while `back` or `goto` runs: see [`rewrite`] |
+//! | `_ASIDE.<label>.<number>/` | a node's directory that a recovery or a join has moved aside |
+//! | `<label>/` | the log of that node |
+//!
+//! A directory with any other file is refused, because it may be somebody else's. Files of the operating system, such as
+//! `.DS_Store`, are ignored.
+//!
+//! # Creation
+//! FORMAT.tmp is written and synced. Then the first nodes are created, until each log durably holds the first topology.
+//! Last, [`Directory::finish_creation`] renames FORMAT.tmp to FORMAT. No client is served before that, so an interrupted
+//! creation loses nothing and starts again:
+//!
+//! | found | meaning | action |
+//! |---|---|---|
+//! | FORMAT | a complete directory | it is opened; a FORMAT.tmp beside it is removed |
+//! | a valid FORMAT.tmp | an interrupted creation | it is removed, and the nodes are moved aside |
+//! | a torn FORMAT.tmp, no node | a creation that was interrupted earlier | it is removed |
+//! | nodes, but neither of the above | foreign or damaged | it is refused (E103) |
+//! | nothing | a new directory | |
+//!
+//! FORMAT says `nodes: some` from after the first node is durable until before the last one is removed. So a directory
+//! whose logs are all gone is not mistaken for an empty cluster. After a crash it may say `none` although there are
+//! nodes; the next start corrects that with [`Directory::set_has_nodes`]. Format 1 had no such line.
+//!
+//! # Untrusted directories
+//! Opening a directory changes no file outside it. [`RealDisk`] follows no symbolic link and takes no name that leads
+//! out. A directory with a link or a special file among its own files is refused before anything in it is changed.
+
+mod aside;
+mod closing;
+mod locking;
+mod logs;
+pub mod rewrite;
+
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+use self::aside::AsideState;
+pub use self::closing::{ClosedLogs, LogState};
+use self::locking::DirLock;
+pub use self::logs::{IncompleteLogs, LogSummary, expect_empty_cluster, log_identity, missing_log_note};
+use super::disk::{Disk, RealDisk, if_found};
+use super::log::files::LogFiles;
+use super::{StorageError, lock};
+use crate::types::sync::{Arc, Mutex};
+use crate::types::{NodeId, check_label, named_enum};
+
+named_enum! {
+    /// The source of a session's time. Versions of the two kinds cannot be compared, so a directory keeps to one.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    pub enum ClockKind {
+        /// A simulated clock that moves only through commands.
+        Virtual = "virtual",
+        /// The machine's clock.
+        Wall = "wall",
+    }
+}
+
+/// The settings that a data directory was created with. They never change.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Manifest {
+    /// The kind of clock.
+    pub clock: ClockKind,
+    /// The replication factor.
+    pub copies: u8,
+    /// The number of virtual nodes of a node of weight one.
+    pub vnodes: u16,
+    /// Distinguishes this cluster's nodes from those of another: see [`node_uid`].
+    pub cluster_uid: u64,
+}
+
+named_enum! {
+    /// A small text file in the data directory.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    pub enum Note {
+        /// The addresses of the other nodes.
+        Peers = "PEERS",
+        /// The number of power losses of each simulated node. No label can begin with `_`.
+        Boots = "_BOOTS",
+        /// How far the log of each node was synced. A log that ends earlier was put back from a backup.
+        Marks = "_MARKS",
+        /// Where the log of each node ended at a clean close. A log that has more comes from a copy of the directory.
+        Closed = "_CLOSED",
+        /// How far each simulated log was really synced, while its later syncs are deferred.
+        Deferred = "_DEFERRED",
+    }
+}
+
+/// A data directory that this process has locked. The lock is held as long as a clone lives.
+#[derive(Clone, Debug)]
+pub struct LockedDir {
+    /// The directory's files.
+    pub disk: Arc<dyn Disk>,
+    path: PathBuf,
+    lock: Option<Arc<DirLock>>,
+}
+
+impl LockedDir {
+    /// Creates the directory if it is missing, locks it, and recovers from an interrupted rewrite of its logs.
+    ///
+    /// # Errors
+    /// E110 if another process has locked it, E103 if it holds a foreign file, E120 or E122 if it cannot be created.
+    pub fn lock(path: &Path) -> Result<LockedDir, StorageError> {
+        create_if_missing(path).map_err(|error| match error.kind() {
+            ErrorKind::NotADirectory | ErrorKind::AlreadyExists => StorageError::Foreign { file: shown(path) },
+            _ => StorageError::creating(&shown(path), &error),
+        })?;
+        let disk = Arc::new(RealDisk::new(path).map_err(|error| listing_error(path, &error))?);
+        if !rewrite::is_unfinished(&*disk).map_err(|error| listing_error(path, &error))? {
+            // Checked before locking too, so that not even a LOCK file is left in a foreign directory.
+            DirListing::read(&*disk, path)?;
+        }
+
+        let lock = Some(Arc::new(DirLock::acquire(&disk, path)?));
+        // The recovery moves and removes files, so a directory with links is refused before it.
+        check_files(&disk, path)?;
+        rewrite::recover(&*disk).map_err(|error| StorageError::creating(&shown(path), &error))?;
+        Ok(LockedDir { disk, path: path.to_owned(), lock })
+    }
+}
+
+/// An open data directory. The lock is held as long as it lives.
+#[derive(Debug)]
+pub struct Directory {
+    /// The directory's files.
+    pub disk: Arc<dyn Disk>,
+    /// The settings that it was created with.
+    pub format: Manifest,
+    /// `true` if it was created just now, and so needs [`Directory::finish_creation`].
+    pub is_new: bool,
+    path: PathBuf,
+    /// FORMAT's `nodes` line; `None` if it has none, or after a failed update.
+    has_nodes: Mutex<Option<bool>>,
+    aside: Mutex<AsideState>,
+    /// `None` on a disk that no other process can reach.
+    lock: Option<Arc<DirLock>>,
+}
+
+impl Directory {
+    /// Opens the data directory at `path`. Returns it with the sorted labels of its nodes.
+    ///
+    /// If it is missing, empty or incomplete, it is created with the settings `fresh`.
+    ///
+    /// # Errors
+    /// E110 if another process has locked it, E106 if its clock differs from `fresh`'s, E103 if it holds a foreign
+    /// file, E104 if a newer kvsim wrote it, E101 if FORMAT is damaged, E120 or E122 if it cannot be created.
+    pub fn open(path: &Path, fresh: &Manifest) -> Result<(Directory, Vec<String>), StorageError> {
+        Directory::open_locked(LockedDir::lock(path)?, fresh)
+    }
+
+    /// Like [`Directory::open`], without a lock, on a disk that no other process can reach.
+    pub fn on_disk(disk: Arc<dyn Disk>, fresh: &Manifest) -> Result<(Directory, Vec<String>), StorageError> {
+        Directory::open_locked(LockedDir { disk, path: PathBuf::new(), lock: None }, fresh)
+    }
+
+    /// Like [`Directory::open`], for a directory that is locked already.
+    pub fn open_locked(locked: LockedDir, fresh: &Manifest) -> Result<(Directory, Vec<String>), StorageError> {
+        let LockedDir { disk, path, lock } = locked;
+        let DirListing { has_format, has_temporary, mut labels } = DirListing::read(&*disk, &path)?;
+        let (format, has_nodes) = if has_format { read_format(&*disk, FORMAT)? } else { (*fresh, Some(false)) };
+        let directory = Directory {
+            disk,
+            format,
+            is_new: !has_format,
+            path,
+            has_nodes: Mutex::new(has_nodes),
+            aside: Mutex::new(AsideState::default()),
+            lock,
+        };
+
+        if !has_format {
+            // The nodes of an interrupted creation must be gone before FORMAT.tmp, or they would look foreign.
+            for label in labels.drain(..) {
+                directory.remove_node(&label)?;
+            }
+        }
+        directory.update(FORMAT, |disk| {
+            if has_temporary && has_format {
+                disk.remove(FORMAT_TMP)?;
+            } else if has_temporary {
+                // The last start may have moved nodes aside, and been killed before it synced that.
+                disk.sync_dir("")?;
+            }
+            if !has_format {
+                write_temporary(disk, FORMAT, &format.to_text(has_nodes))?;
+            }
+            // Also for an existing FORMAT: its creator may have been killed before it synced the rename. A power loss
+            // would then bring FORMAT.tmp back, and the next start would move the nodes aside.
+            disk.sync_dir("")
+        })?;
+
+        if format.clock != fresh.clock {
+            let is_simulated = format.clock == ClockKind::Virtual;
+            return Err(StorageError::OtherClock { directory: shown(&directory.path), is_simulated });
+        }
+        Ok((directory, labels))
+    }
+
+    /// Makes a new directory permanent: from now on a restart recovers its nodes.
+    ///
+    /// Call it when each node durably holds the first topology, and before any client is served.
+    pub fn finish_creation(&self) -> Result<(), StorageError> {
+        self.update(FORMAT, |disk| rename_temporary(disk, FORMAT))
+    }
+
+    /// Records durably in FORMAT whether there are nodes. Does nothing if FORMAT says so already.
+    ///
+    /// Pass `true` once a node's log durably holds a topology that names it. Pass `false` once every log holds a
+    /// topology without nodes, and before the last log is removed.
+    pub fn set_has_nodes(&self, has_nodes: bool) -> Result<(), StorageError> {
+        let mut recorded = lock(&self.has_nodes);
+        // Taken, because after a failure either FORMAT may be on disk.
+        if recorded.take() != Some(has_nodes) {
+            self.update(FORMAT, |disk| {
+                write_temporary(disk, FORMAT, &self.format.to_text(Some(has_nodes)))?;
+                disk.sync_dir("")?;
+                rename_temporary(disk, FORMAT)
+            })?;
+        }
+        *recorded = Some(has_nodes);
+        Ok(())
+    }
+
+    /// Returns `true` if FORMAT says that there are nodes.
+    pub fn has_nodes(&self) -> bool {
+        *lock(&self.has_nodes) == Some(true)
+    }
+
+    /// Fails with E102 if FORMAT says that there are nodes. Call it when no log was found.
+    pub fn expect_no_nodes(&self) -> Result<(), StorageError> {
+        if self.has_nodes() { Err(StorageError::AllLogsGone { directory: shown(&self.path) }) } else { Ok(()) }
+    }
+
+    /// Fails with E106 if the directory is that of a live node. A store would take the other members' logs for lost.
+    pub fn refuse_live_node(&self) -> Result<(), StorageError> {
+        let has_peers = !self.read_note(Note::Peers)?.is_empty();
+        if has_peers { Err(StorageError::OfLiveNode { directory: shown(&self.path) }) } else { Ok(()) }
+    }
+
+    /// Returns the text of a note, which is empty if it was never written.
+    pub fn read_note(&self, note: Note) -> Result<String, StorageError> {
+        let name = note.name();
+        let exists = self.disk.contains(name).map_err(|error| StorageError::reading(name, 0, &error))?;
+        if exists { read_text(&*self.disk, name, MAX_NOTE_BYTES) } else { Ok(String::new()) }
+    }
+
+    /// Replaces the text of a note, atomically and durably.
+    pub fn write_note(&self, note: Note, text: &str) -> Result<(), StorageError> {
+        let name = note.name();
+        self.update(name, |disk| {
+            write_temporary(disk, name, text)?;
+            rename_temporary(disk, name)
+        })
+    }
+
+    /// Like [`Directory::write_note`], but writes nothing if the note has that text already.
+    pub fn update_note(&self, note: Note, text: &str) -> Result<(), StorageError> {
+        if self.read_note(note)? == text { Ok(()) } else { self.write_note(note, text) }
+    }
+
+    /// Removes a note, durably. Succeeds if there is none.
+    pub fn remove_note(&self, note: Note) -> Result<(), StorageError> {
+        let name = note.name();
+        self.update(name, |disk| {
+            if disk.contains(name)? {
+                disk.remove(name)?;
+                disk.sync_dir("")?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Like [`Directory::write_note`], with a checksum in the first line.
+    pub fn write_checked_note(&self, note: Note, text: &str) -> Result<(), StorageError> {
+        self.write_note(note, &format!("{}\n{text}", checksum_line(text)))
+    }
+
+    /// Returns the text that [`Directory::write_checked_note`] has written, or `None` if the note is missing or damaged.
+    pub fn read_checked_note(&self, note: Note) -> Result<Option<String>, StorageError> {
+        let all = self.read_note(note)?;
+        let intact = all.split_once('\n').filter(|(first, text)| *first == checksum_line(text));
+        Ok(intact.map(|(_, text)| text.to_owned()))
+    }
+
+    /// Returns `true` if a lock keeps other processes out, as it does for real files.
+    pub fn is_locked(&self) -> bool {
+        self.lock.is_some()
+    }
+
+    /// Checks invariant FILE-1: the next start would find this same data directory. Its creation must be finished.
+    pub fn verify(&self) -> Result<(), StorageError> {
+        if !DirListing::read(&*self.disk, &self.path)?.has_format {
+            return Err(StorageError::NoFormat { directory: shown(&self.path) });
+        }
+        let (format, _) = read_format(&*self.disk, FORMAT)?;
+        if format == self.format { Ok(()) } else { Err(StorageError::DamagedFormat { file: FORMAT.to_owned() }) }
+    }
+
+    /// Fails with E140 if a flag that the user gave differs from the setting that the directory was created with.
+    pub fn check_flags(&self, copies: Option<u8>, vnodes: Option<u16>) -> Result<(), StorageError> {
+        let check = |setting, given: Option<u64>, kept| match given {
+            Some(given) if given != kept => {
+                Err(StorageError::Contradiction { setting, given, kept, directory: shown(&self.path) })
+            }
+            _ => Ok(()),
+        };
+        check("replicas", copies.map(u64::from), self.format.copies.into())?;
+        check("vnodes", vnodes.map(u64::from), self.format.vnodes.into())
+    }
+
+    /// Runs `write`, and names the file `name` in its error.
+    fn update(&self, name: &str, write: impl FnOnce(&dyn Disk) -> io::Result<()>) -> Result<(), StorageError> {
+        write(&*self.disk).map_err(|error| StorageError::creating(&shown(&self.path.join(name)), &error))
+    }
+}
+
+/// Returns the number that identifies a node in every file of its log.
+///
+/// It exposes a file of another node, or of a node with the same label in another cluster.
+pub fn node_uid(cluster_uid: u64, label: &str, node: NodeId) -> u64 {
+    xxh3_64_with_seed(&[label.as_bytes(), &node.0.to_le_bytes()].concat(), cluster_uid)
+}
+
+impl Manifest {
+    /// Returns the text of FORMAT. It ends with a checksum against bit rot and editing. Without `has_nodes` it is format 1.
+    fn to_text(self, has_nodes: Option<bool>) -> String {
+        let version = if has_nodes.is_some() { FORMAT_VERSION } else { 1 };
+        let nodes = match has_nodes {
+            Some(true) => "nodes: some\n",
+            Some(false) => "nodes: none\n",
+            None => "",
+        };
+        let Manifest { clock, copies, vnodes, cluster_uid: uid } = self;
+        let clock = clock.name();
+        let text = format!(
+            "{TITLE}\nformat: {version}\nclock: {clock}\ncopies: {copies}\nvnodes: {vnodes}\ncluster: {uid:016x}\n{nodes}"
+        );
+        format!("{text}check: {:016x}\n", xxh3_64_with_seed(text.as_bytes(), 0))
+    }
+
+    /// Parses FORMAT. Returns `None` unless `text` is exactly what [`Manifest::to_text`] writes.
+    fn from_text(text: &str) -> Option<(Manifest, Option<bool>)> {
+        let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
+        let format = Manifest {
+            clock: ClockKind::ALL.into_iter().find(|kind| Some(kind.name()) == field("clock"))?,
+            copies: field("copies")?.parse().ok()?,
+            vnodes: field("vnodes")?.parse().ok()?,
+            cluster_uid: u64::from_str_radix(field("cluster")?, 16).ok()?,
+        };
+        let has_nodes = field("nodes").map(|nodes| nodes == "some");
+        // Writing it again checks the checksum and every other byte at once.
+        (format.to_text(has_nodes) == text).then_some((format, has_nodes))
+    }
+}
+
+/// The entries of a data directory.
+#[derive(Debug, Default)]
+struct DirListing {
+    has_format: bool,
+    has_temporary: bool,
+    labels: Vec<String>,
+}
+
+impl DirListing {
+    /// Lists the directory. Fails with E103 if it is not a data directory.
+    fn read(disk: &dyn Disk, path: &Path) -> Result<DirListing, StorageError> {
+        let foreign = |name: &str| StorageError::Foreign { file: shown(&path.join(name)) };
+        let names = disk.list("").map_err(|error| listing_error(path, &error))?;
+        let is_rewriting = names.iter().any(|name| name == rewrite::BEGUN);
+
+        let mut listing = DirListing::default();
+        for name in &names {
+            let is_undo_file = is_rewriting && name.starts_with(rewrite::OLD);
+            if name == LOCK || is_note(name) || is_undo_file || name.starts_with(aside::PREFIX) {
+                continue;
+            }
+            match (name.as_str(), name.strip_suffix('/')) {
+                (FORMAT, _) => listing.has_format = true,
+                (FORMAT_TMP, _) => listing.has_temporary = true,
+                (_, Some(label)) if check_label(label).is_ok() => listing.labels.push(label.to_owned()),
+                _ => return Err(foreign(name)),
+            }
+        }
+
+        // FORMAT may appear meanwhile, if another process is creating the directory. Then locking fails next.
+        let is_incomplete = || read_format(disk, FORMAT_TMP).is_ok() || disk.open(FORMAT).is_ok();
+        if listing.labels.is_empty() || listing.has_format || listing.has_temporary && is_incomplete() {
+            return Ok(listing);
+        }
+
+        // The directory is refused either way. A segment shows that it is a data directory that has lost its FORMAT.
+        for label in &listing.labels {
+            if !LogFiles::list(disk, label)?.segments.is_empty() {
+                return Err(StorageError::NoFormat { directory: shown(path) });
+            }
+        }
+        Err(foreign(&listing.labels[0]))
+    }
+}
+
+/// Fails with E103 if the directory holds a link or a special file, or if `_UNDO/` holds a foreign file.
+///
+/// Hard links are looked for only here: a backup that links to the files of a running node must not stop it.
+fn check_files(disk: &RealDisk, path: &Path) -> Result<(), StorageError> {
+    let unreadable = |name: &str, error| StorageError::reading(&shown(&path.join(name)), 0, &error);
+    let mut names = disk.list("").map_err(|error| listing_error(path, &error))?;
+    let dirs = names.iter().filter_map(|name| name.strip_suffix('/'));
+    let dirs: Vec<_> = dirs.filter(|dir| *dir == rewrite::OLD || check_label(dir).is_ok()).map(str::to_owned).collect();
+    for dir in dirs {
+        for name in disk.list(&dir).map_err(|error| unreadable(&dir, error))? {
+            if dir == rewrite::OLD && rewrite::original_name(&name).is_none() {
+                return Err(StorageError::Foreign { file: shown(&path.join(dir).join(name)) });
+            }
+            names.push(format!("{dir}/{name}"));
+        }
+    }
+
+    for name in names.iter().filter(|name| !name.ends_with('/')) {
+        // A name that is not UTF-8 is not found again. It is refused later, as a foreign file.
+        if if_found(disk.is_plain(name)).map_err(|error| unreadable(name, error))? == Some(false) {
+            return Err(StorageError::NotPlain { file: shown(&path.join(name)) });
+        }
+    }
+    Ok(())
+}
+
+/// Returns `true` for the name of a [`Note`] or of its temporary file.
+fn is_note(name: &str) -> bool {
+    Note::ALL.iter().any(|note| note.name() == name.trim_end_matches(TEMPORARY))
+}
+
+fn shown(path: &Path) -> String {
+    path.display().to_string()
+}
+
+/// Converts a failure to open or list the directory.
+fn listing_error(path: &Path, error: &io::Error) -> StorageError {
+    match error.kind() {
+        ErrorKind::NotADirectory => StorageError::Foreign { file: shown(path) },
+        _ => StorageError::reading(&shown(path), 0, error),
+    }
+}
+
+/// Creates the directory durably, unless it exists.
+fn create_if_missing(path: &Path) -> io::Result<()> {
+    if path.exists() {
+        return Ok(());
+    }
+    fs::create_dir_all(path)?;
+    // The parent of a relative path with one part is empty, which cannot be opened.
+    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+    RealDisk::new(parent.unwrap_or(Path::new(".")))?.sync_dir("")
+}
+
+fn read_format(disk: &dyn Disk, name: &str) -> Result<(Manifest, Option<bool>), StorageError> {
+    let text = read_text(disk, name, MAX_FORMAT_BYTES)?;
+    let file = name.to_owned();
+    let mut lines = text.lines();
+    let title = lines.next();
+    let version = lines.next().and_then(|line| line.strip_prefix("format: ")?.parse().ok());
+
+    // The version is judged first, because a newer FORMAT would not parse and would look damaged.
+    match (title, version) {
+        (Some(TITLE), Some(found)) if found > FORMAT_VERSION && !has_damaged_version(&text, found) => {
+            Err(StorageError::Newer { file, found, known: FORMAT_VERSION })
+        }
+        // Even without the title it is no foreign file: the advice to move it away would leave the logs without FORMAT.
+        _ => Manifest::from_text(&text).ok_or(StorageError::DamagedFormat { file }),
+    }
+}
+
+/// Returns `true` if the checksum of FORMAT proves that it was written with a known version, and not with `found`.
+fn has_damaged_version(text: &str, found: u32) -> bool {
+    let with_version = |version| text.replacen(&format!("format: {found}"), &format!("format: {version}"), 1);
+    (1..=FORMAT_VERSION).any(|version| Manifest::from_text(&with_version(version)).is_some())
+}
+
+fn checksum_line(text: &str) -> String {
+    format!("check: {:016x}", xxh3_64(text.as_bytes()))
+}
+
+/// Reads at most `limit` bytes of a file.
+fn read_text(disk: &dyn Disk, name: &str, limit: u64) -> Result<String, StorageError> {
+    let bytes = disk.open(name).and_then(|file| file.read(0, file.size()?.min(limit)));
+    let bytes = bytes.map_err(|error| StorageError::reading(name, 0, &error))?;
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+/// Writes and syncs `<name>.tmp`, replacing an old one.
+fn write_temporary(disk: &dyn Disk, name: &str, text: &str) -> io::Result<()> {
+    let temporary = format!("{name}{TEMPORARY}");
+    if disk.contains(&temporary)? {
+        disk.remove(&temporary)?;
+    }
+    let file = disk.create(&temporary)?;
+    file.append(text.as_bytes())?;
+    file.sync()
+}
+
+/// Renames `<name>.tmp` to `name`, durably.
+fn rename_temporary(disk: &dyn Disk, name: &str) -> io::Result<()> {
+    disk.rename(&format!("{name}{TEMPORARY}"), name)?;
+    disk.sync_dir("")
+}
+
+pub const LOCK: &str = "LOCK";
+pub const FORMAT: &str = "FORMAT";
+const FORMAT_TMP: &str = "FORMAT.tmp";
+/// The first line of FORMAT.
+const TITLE: &str = "kvsim data directory";
+/// The version of FORMAT, and of the directory's layout, that this code writes.
+const FORMAT_VERSION: u32 = 2;
+/// The suffix of a file that is being written.
+const TEMPORARY: &str = ".tmp";
+/// The read limit for a note. It has room for a line for each node of the largest cluster.
+const MAX_NOTE_BYTES: u64 = 1 << 20;
+/// The read limit for FORMAT.
+const MAX_FORMAT_BYTES: u64 = 4_096;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,94 @@
+//! The file system as the log needs it: real files, files in memory, and a wrapper that injects faults into either.
+//!
+//! A handle appends, reads and syncs through `&self`, so a sync never blocks an append. The traits state what each
+//! operation guarantees after a crash. [`MemoryDisk`] models exactly those guarantees, so a test can see everything
+//! that a power loss may leave behind.
+
+use std::any::Any;
+use std::io;
+
+use crate::types::sync::Arc;
+
+mod faulty;
+mod memory;
+mod real;
+
+pub use faulty::ReadFault;
+pub use faulty::{CrashEffect, FaultyDisk, SyncFault};
+pub use memory::MemoryDisk;
+pub use real::RealDisk;
+
+#[cfg(test)]
+mod tests;
+
+/// The files below one data directory. Names are relative and use `/`: `node1/00000000000000000001.wal`.
+pub trait Disk: Any + Send + Sync + std::fmt::Debug {
+    /// Creates an empty file, or fails if the name is taken. The name is durable after `sync_dir` of its directory.
+    fn create(&self, name: &str) -> io::Result<Arc<dyn DiskFile>>;
+    /// Opens an existing file for reading and appending.
+    fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>>;
+    /// Returns the names directly inside `dir` (`""` is the data directory), sorted. Directories end in `/`.
+    fn list(&self, dir: &str) -> io::Result<Vec<String>>;
+    /// Creates a directory; succeeds if it exists.
+    fn create_dir(&self, dir: &str) -> io::Result<()>;
+    /// Renames a file, replacing what had the name. Durable only after `sync_dir`. Open handles stay valid.
+    ///
+    /// A directory can be renamed too, to a name that is free. It must be synced, and its files must be closed.
+    fn rename(&self, from: &str, to: &str) -> io::Result<()>;
+    /// Removes a file. Durable only after `sync_dir`.
+    fn remove(&self, name: &str) -> io::Result<()>;
+    /// Removes a directory and everything in it; succeeds if there is none.
+    fn remove_dir_all(&self, dir: &str) -> io::Result<()>;
+    /// Makes creations, renames and removals inside `dir` durable (nothing to do on systems that cannot).
+    fn sync_dir(&self, dir: &str) -> io::Result<()>;
+
+    /// Returns `true` if the data directory itself has an entry `name`.
+    fn contains(&self, name: &str) -> io::Result<bool> {
+        Ok(self.list("")?.iter().any(|found| found == name))
+    }
+}
+
+/// An open file.
+pub trait DiskFile: Send + Sync + std::fmt::Debug {
+    /// Returns the file's length in bytes.
+    fn size(&self) -> io::Result<u64>;
+    /// Writes all of `bytes` at the end. On an error any prefix of them may have been written.
+    fn append(&self, bytes: &[u8]) -> io::Result<()>;
+    /// Writes `bytes`, which the file has at `offset` already, once more. The next sync then covers them, even if an
+    /// earlier one has failed. A file system that copies on write needs room for them.
+    fn rewrite(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
+    /// Fills `buffer` from `offset`. Fails with `UnexpectedEof` if the file is too short.
+    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()>;
+    /// Makes all earlier appends and truncations durable.
+    fn sync(&self) -> io::Result<()>;
+    /// Cuts the file to `size` bytes.
+    fn truncate(&self, size: u64) -> io::Result<()>;
+
+    /// Like [`DiskFile::sync`], but a simulated disk leaves the files below it unsynced. The appends then survive only
+    /// a simulated power loss.
+    fn simulate_sync(&self) -> io::Result<()> {
+        self.sync()
+    }
+
+    /// Reads `length` bytes from `offset` into a new vector.
+    fn read(&self, offset: u64, length: u64) -> io::Result<Vec<u8>> {
+        let length = usize::try_from(length).map_err(|_| io::ErrorKind::OutOfMemory)?;
+        let mut bytes = vec![0; length];
+        self.read_at(offset, &mut bytes)?;
+        Ok(bytes)
+    }
+}
+
+/// Turns a `NotFound` error into `None`.
+pub(super) fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Ok(value) => Ok(Some(value)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// Returns `true` if `name` lies inside `dir`, at any depth.
+pub fn is_inside(name: &str, dir: &str) -> bool {
+    name.strip_prefix(dir).is_some_and(|rest| rest.starts_with('/'))
+}

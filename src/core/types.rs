@@ -1,0 +1,530 @@
+//! The basic types that all other modules share: nodes, tokens, keys, entries, times, durations, versions and epochs.
+//!
+//! A type belongs here if several layers need it and it does no I/O, reads no clock and holds no lock. All are cheap
+//! to clone: a [`Value`] and a long [`Key`] are reference-counted, so the replicas in one process share their bytes.
+//!
+//! Tests: at the end of this file and of `violation`; the `tests.rs` in `key`, `escape`, `rng`, `transaction` and `update`.
+
+pub mod clock;
+mod diagnostic;
+mod duration;
+pub mod escape;
+mod intent;
+mod key;
+mod limits;
+mod named_enum;
+pub mod rng;
+pub mod sync;
+#[cfg(test)]
+pub mod testing;
+mod transaction;
+mod update;
+mod violation;
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::str::FromStr;
+use std::sync::Arc;
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+pub use diagnostic::{Diagnostic, ErrorCode, error_with_diagnostic};
+pub use duration::Duration;
+pub use intent::{Intent, TransactionId};
+pub use key::{ByToken, Key, scatter};
+pub use limits::{
+    DEFAULT_COPIES, DEFAULT_MAX_VALUE, DEFAULT_VNODES, LimitError, Limits, MAX_COPIES, MAX_NODES,
+    MAX_TRANSACTION_READ_BYTES, MAX_VALUE_CAP, MAX_VNODES, check_label,
+};
+pub use named_enum::{named_enum, serde_by_name};
+pub use transaction::{Expiry, Found, IntentChange, KeyWrite, Transaction, TransactionDraft};
+pub use update::{Condition, KeyChange, Lineage, Unchanged};
+pub use violation::{Invariant, Violation};
+
+/// The number of a node. The topology assigns it once and never reuses it. Users see the node's label instead.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
+pub struct NodeId(pub u32);
+
+/// The id of one start of a node: 64 random bits that no later start uses again.
+///
+/// A restarted node numbers its tasks and hints from 0 again, while replies to its previous run may still arrive. So
+/// every request and reply carries the run id, and the node drops replies to an earlier run. A leader also tells by it
+/// that a node has restarted in the middle of a change.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct RunId(pub u64);
+
+/// A position on the ring: the xxh3-64 hash of a key or of a virtual node.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+pub struct Token(pub u64);
+
+impl Token {
+    /// Returns the position of a key. Changing this moves every key of every cluster.
+    #[inline]
+    pub(crate) fn of(key: &[u8]) -> Token {
+        Token(xxhash_rust::xxh3::xxh3_64(key))
+    }
+}
+
+/// The tokens from `first` to `last`, both included. A range never wraps: an arc that crosses zero is two ranges.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+pub struct TokenRange {
+    /// The lowest token in the range.
+    pub first: Token,
+    /// The highest token in the range.
+    pub last: Token,
+}
+
+impl TokenRange {
+    /// The whole ring.
+    pub const ALL: TokenRange = TokenRange { first: Token(0), last: Token(u64::MAX) };
+
+    /// Returns `true` if `token` lies in the range.
+    pub fn contains(&self, token: Token) -> bool {
+        self.first <= token && token <= self.last
+    }
+
+    /// Returns the range that holds only `token`.
+    pub fn single(token: Token) -> TokenRange {
+        TokenRange { first: token, last: token }
+    }
+}
+
+/// A summary of a replica's data in some ranges. Anti-entropy compares digests instead of keys.
+///
+/// Tombstones and expired values at or below the floor are not counted, because replicas drop them at different times.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct RangeDigest {
+    /// The number of keys, with a value or with a tombstone.
+    pub versions: u64,
+    /// The number of keys with a tombstone or an expired value. Both are kept until the floor is raised to them.
+    pub tombstones: u64,
+    /// The wrapping sum of a hash of each key and its version.
+    pub sum: u64,
+    /// The floor's time, summed over all tokens. A replica that missed the raising of a floor has a smaller sum.
+    pub floors: u128,
+}
+
+impl RangeDigest {
+    /// Returns `true` if both replicas have the same keys at the same versions, barring a hash collision.
+    pub fn holds_same(&self, other: &RangeDigest) -> bool {
+        (self.versions, self.sum) == (other.versions, other.sum)
+    }
+
+    /// Adds the digest of other ranges.
+    pub fn add(&mut self, other: RangeDigest) {
+        self.versions += other.versions;
+        self.tombstones += other.tombstones;
+        self.sum = self.sum.wrapping_add(other.sum);
+        self.floors += other.floors;
+    }
+}
+
+/// The floor and the promise of a range. They travel with its data to a new owner.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct RangeFloor {
+    /// The range.
+    pub range: TokenRange,
+    /// A version at or below this is refused if the replica does not have the key: the key was deleted.
+    pub floor: Version,
+    /// Puts and hints at or below this version are refused. It is never below the floor.
+    pub promised: Version,
+}
+
+/// The number of a topology. Each stage of a ring change has its own; a replica refuses requests of an older one.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
+pub struct Epoch(pub u64);
+
+impl Epoch {
+    /// Returns the epoch of the next topology.
+    #[must_use]
+    pub fn next(self) -> Epoch {
+        Epoch(self.0 + 1)
+    }
+}
+
+/// A point in time, in microseconds since the start of its clock: that of the session for virtual time, and 1970 for
+/// wall-clock time. A length of time is a [`Duration`].
+///
+/// ```
+/// # use kvsim_core as kvsim;
+/// use kvsim::{Duration, Time};
+///
+/// let sent = Time::after_start(Duration::from_secs(2));
+/// let deadline = sent.plus(Duration::from_millis(500));
+/// assert_eq!(deadline.since(sent), Duration::from_millis(500));
+/// ```
+///
+/// Two points cannot be added:
+///
+/// ```compile_fail,E0308
+/// let _ = kvsim::Time(1).plus(kvsim::Time(2));
+/// ```
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
+pub struct Time(pub u64);
+
+impl Time {
+    /// The latest time there is, used as a deadline that never comes.
+    pub const NEVER: Time = Time(u64::MAX);
+
+    /// Returns the time at which the clock has run for `duration`.
+    pub const fn after_start(duration: Duration) -> Time {
+        Time(duration.as_micros())
+    }
+
+    /// Returns the time that is `duration` later, saturating at [`Time::NEVER`].
+    #[inline]
+    #[must_use]
+    pub const fn plus(self, duration: Duration) -> Time {
+        Time(self.0.saturating_add(duration.as_micros()))
+    }
+
+    /// Returns the time that is `duration` earlier, saturating at the start of the clock.
+    #[inline]
+    #[must_use]
+    pub const fn minus(self, duration: Duration) -> Time {
+        Time(self.0.saturating_sub(duration.as_micros()))
+    }
+
+    /// Returns the time elapsed since `earlier`, or zero if `earlier` is later.
+    #[inline]
+    #[must_use]
+    pub const fn since(self, earlier: Time) -> Duration {
+        Duration::from_micros(self.0.saturating_sub(earlier.0))
+    }
+
+    /// Returns the time elapsed since the start of the clock.
+    #[must_use]
+    pub const fn since_start(self) -> Duration {
+        Duration::from_micros(self.0)
+    }
+}
+
+/// The version of a write: (hybrid logical clock, coordinator, counter), compared in that order. The highest wins.
+///
+/// `time` is the coordinator's clock, but never behind a version that it has seen (Kulkarni et al., "Logical Physical
+/// Clocks", 2014).
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
+pub struct Version {
+    /// Hybrid time in microseconds.
+    pub time: Time,
+    /// The node that assigned the version.
+    pub coordinator: NodeId,
+    /// Distinguishes the versions that one coordinator assigns within one microsecond.
+    pub counter: u32,
+}
+
+impl Version {
+    /// Lower than every version that is ever assigned.
+    pub const ZERO: Version = Version { time: Time(0), coordinator: NodeId(0), counter: 0 };
+    /// Higher than every version that is ever assigned.
+    pub const MAX: Version = Version { time: Time(u64::MAX), coordinator: NodeId(u32::MAX), counter: u32::MAX };
+}
+
+impl FromStr for Version {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Version, &'static str> {
+        let mut parts = text.splitn(3, '.');
+        let mut parse = || {
+            let time = Time(parts.next()?.parse().ok()?);
+            let coordinator = NodeId(parts.next()?.parse().ok()?);
+            Some(Version { time, coordinator, counter: parts.next()?.parse().ok()? })
+        };
+        parse().ok_or("expected time.coordinator.counter")
+    }
+}
+
+/// Printed as `time.coordinator.counter`, the `version` of the JSON output.
+impl fmt::Display for Version {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}.{}", self.time.0, self.coordinator.0, self.counter)
+    }
+}
+
+/// The bytes stored under a key.
+pub type Value = Arc<[u8]>;
+
+/// One version of a key: a value, or a tombstone where the key was deleted.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Entry {
+    /// The value, or `None` for a tombstone.
+    #[serde(serialize_with = "serialize_value", deserialize_with = "deserialize_value")]
+    pub value: Option<Value>,
+    /// The version of the write.
+    pub version: Version,
+    /// The time at which the value expires, by the coordinator's clock. From then on the entry counts as a tombstone.
+    pub expires: Option<Time>,
+    /// The ids of the last writes and the intent, if an update has stored the entry.
+    pub lineage: Option<Lineage>,
+}
+
+impl Entry {
+    /// Returns the entry of a plain put or delete.
+    #[inline]
+    pub const fn new(value: Option<Value>, version: Version, expires: Option<Time>) -> Entry {
+        Entry { value, version, expires, lineage: None }
+    }
+
+    /// Returns the version that clients see: that of the last write. An update that changes nothing does not raise it.
+    #[inline]
+    pub fn id(&self) -> Version {
+        self.lineage.as_ref().and_then(|lineage| lineage.ids().first().copied()).unwrap_or(self.version)
+    }
+
+    /// Returns the [id](Entry::id), or `None` if an update has stored the entry for a key that was never written.
+    pub fn written_at(&self) -> Option<Version> {
+        Some(self.id()).filter(|id| *id > Version::ZERO)
+    }
+
+    /// Returns the write that an unfinished transaction wants to make. Until that is resolved, `value` is the old value.
+    #[inline]
+    pub fn intent(&self) -> Option<&Intent> {
+        self.lineage.as_ref()?.intent()
+    }
+
+    /// Returns the bytes of its value, and of the value of its intent.
+    pub fn data_bytes(&self) -> usize {
+        let new = self.intent().and_then(|intent| intent.value.as_ref());
+        self.value.iter().chain(new).map(|value| value.len()).sum()
+    }
+
+    /// Returns what a clear up to `cleared_before` leaves of an entry that an update has stored again above it, or `None`
+    /// if the clear does not concern it.
+    pub fn after_clear(&self, cleared_before: Version) -> Option<Entry> {
+        let lineage = self.lineage.as_ref()?;
+        if self.id() > cleared_before {
+            return None;
+        }
+        let intent = lineage.intent().filter(|intent| intent.transaction.version > cleared_before);
+        Some(Entry { lineage: Some(lineage.with_intent(intent.cloned())), ..self.without_value() })
+    }
+
+    /// Returns a tombstone of the same version and lineage.
+    #[must_use]
+    pub fn without_value(&self) -> Entry {
+        Entry { value: None, version: self.version, expires: None, lineage: self.lineage.clone() }
+    }
+
+    /// Returns `true` if this entry replaces `other`.
+    ///
+    /// The newer version wins. At equal versions an entry without an intent wins, then a tombstone, then the larger
+    /// bytes, then the later expiry. The order is total, so merging entries in any order gives the same result.
+    pub fn supersedes(&self, other: &Entry) -> bool {
+        self.version.cmp(&other.version).then_with(|| self.rank().cmp(&other.rank())).is_gt()
+    }
+
+    fn rank(&self) -> (bool, bool, Option<&[u8]>, Option<Time>) {
+        (self.intent().is_none(), self.value.is_none(), self.value.as_deref(), self.expires)
+    }
+
+    /// Returns the value that a client sees at `now`: `None` for a tombstone or an expired value.
+    pub fn visible(&self, now: Time) -> Option<&Value> {
+        let expired = self.expires.is_some_and(|at| at <= now);
+        if expired { None } else { self.value.as_ref() }
+    }
+
+    /// Returns the time that the value has left at `now`, if it is visible and has a TTL.
+    pub fn ttl(&self, now: Time) -> Option<Duration> {
+        self.visible(now).and(self.expires).map(|at| at.since(now))
+    }
+}
+
+/// Bytes that are serialized as one string. serde's default for `[u8]` is a much slower sequence of numbers.
+struct ByteString<'a>(&'a [u8]);
+
+impl Serialize for ByteString<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(self.0)
+    }
+}
+
+fn serialize_value<S: Serializer>(value: &Option<Value>, serializer: S) -> Result<S::Ok, S::Error> {
+    value.as_deref().map(ByteString).serialize(serializer)
+}
+
+fn deserialize_value<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Value>, D::Error> {
+    Ok(Option::<&[u8]>::deserialize(deserializer)?.map(Value::from))
+}
+
+/// The distinct nodes that hold one token, in preference order. At most [`MAX_COPIES`], on the stack.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Replicas {
+    nodes: [NodeId; MAX_COPIES],
+    len: u8,
+}
+
+impl Replicas {
+    /// No node at all: the replicas of a ring without members.
+    pub const NONE: Replicas = Replicas { nodes: [NodeId(u32::MAX); MAX_COPIES], len: 0 };
+
+    /// Adds `node` at the end. Returns false, changing nothing, when it is there already or the set is full.
+    pub fn push(&mut self, node: NodeId) -> bool {
+        let free = usize::from(self.len) < MAX_COPIES && !self.contains(node);
+        if free {
+            self.nodes[usize::from(self.len)] = node;
+            self.len += 1;
+        }
+        free
+    }
+
+    /// Returns the nodes in preference order.
+    pub fn as_slice(&self) -> &[NodeId] {
+        &self.nodes[..usize::from(self.len)]
+    }
+
+    /// Returns `true` if `node` is a replica.
+    pub fn contains(&self, node: NodeId) -> bool {
+        self.as_slice().contains(&node)
+    }
+
+    /// Returns the number of replicas.
+    pub fn len(&self) -> usize {
+        usize::from(self.len)
+    }
+
+    /// Returns `true` if there are no replicas.
+    pub fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    /// Returns the nodes that are not in `other`, in this set's order.
+    #[must_use]
+    pub fn without(&self, other: &Replicas) -> Replicas {
+        self.as_slice().iter().filter(|node| !other.contains(**node)).copied().collect()
+    }
+
+    /// Returns `true` if both hold the same nodes, in any order.
+    pub fn same_set(&self, other: &Replicas) -> bool {
+        self.len == other.len && self.without(other).is_empty()
+    }
+}
+
+impl FromIterator<NodeId> for Replicas {
+    fn from_iter<I: IntoIterator<Item = NodeId>>(nodes: I) -> Replicas {
+        let mut replicas = Replicas::NONE;
+        for node in nodes {
+            replicas.push(node);
+        }
+        replicas
+    }
+}
+
+named_enum! {
+    /// A consistency level: how many replicas of a key must answer.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+    pub enum Level {
+        /// One.
+        One = "one",
+        /// Two.
+        Two = "two",
+        /// Three.
+        Three = "three",
+        /// Four.
+        Four = "four",
+        /// Five.
+        Five = "five",
+        /// Six.
+        Six = "six",
+        /// Seven: the most replicas that a key can have.
+        Seven = "seven",
+        /// More than half of the replicas the key has now.
+        #[default]
+        Quorum = "quorum",
+        /// Every replica the key has now.
+        All = "all",
+    }
+}
+
+impl Level {
+    /// Returns the number of answers needed from `replicas` nodes. It can exceed them (`three` of two): that is E201.
+    pub fn need(self, replicas: usize) -> usize {
+        match self {
+            Level::One => 1,
+            Level::Two => 2,
+            Level::Three => 3,
+            Level::Four => 4,
+            Level::Five => 5,
+            Level::Six => 6,
+            Level::Seven => 7,
+            Level::Quorum => replicas / 2 + 1,
+            Level::All => replicas.max(1),
+        }
+    }
+
+    /// Returns this level if it is a majority of `replicas` nodes, and otherwise quorum.
+    pub(crate) fn or_quorum(self, replicas: u8) -> Level {
+        let replicas = usize::from(replicas);
+        if 2 * self.need(replicas) > replicas { self } else { Level::Quorum }
+    }
+}
+
+/// The default consistency levels, for requests that name none.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Levels {
+    /// The level of reads.
+    pub read: Level,
+    /// The level of writes and deletes.
+    pub write: Level,
+}
+
+impl Levels {
+    /// Returns the same level for reads and writes.
+    pub const fn both(level: Level) -> Levels {
+        Levels { read: level, write: level }
+    }
+}
+
+/// `quorum`, or `read one, write quorum`.
+impl fmt::Display for Levels {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Levels { read, write } = self;
+        if read == write { f.write_str(read.name()) } else { write!(f, "read {}, write {}", read.name(), write.name()) }
+    }
+}
+
+/// A network partition. Messages between its sides are lost. A node that is on no side is not affected.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Partition {
+    /// The nodes of each side.
+    pub sides: Vec<BTreeSet<NodeId>>,
+    /// If `true`, only messages from an earlier side to a later one are lost.
+    pub is_one_way: bool,
+}
+
+impl Partition {
+    /// Returns each pair (sender, receiver) whose messages are lost.
+    pub fn cuts(&self) -> impl Iterator<Item = (NodeId, NodeId)> {
+        let sides = || self.sides.iter().enumerate();
+        let pairs = sides().flat_map(move |from| sides().map(move |to| (from, to)));
+        let cut = pairs.filter(|((from, _), (to, _))| if self.is_one_way { from < to } else { from != to });
+        cut.flat_map(|((_, senders), (_, receivers))| {
+            senders.iter().flat_map(move |from| receivers.iter().map(move |to| (*from, *to)))
+        })
+    }
+}
+
+/// Parses a decimal integer as Redis does: a plus sign, a space or a leading zero makes it invalid.
+pub fn parse_integer(text: &[u8]) -> Option<i64> {
+    let is_canonical = matches!(text, [b'0'] | [b'1'..=b'9', ..] | [b'-', b'1'..=b'9', ..]);
+    if !is_canonical {
+        return None;
+    }
+    str::from_utf8(text).ok()?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parse_integer_accepts_only_canonical_form() {
+        for number in [0, 1, -1, 10, 100_000, i64::MAX, i64::MIN] {
+            assert_eq!(parse_integer(number.to_string().as_bytes()), Some(number));
+        }
+        for text in
+            ["", "-", "-0", "00", "01", "+1", " 1", "1 ", "1.0", "a", "9223372036854775808", "-9223372036854775809"]
+        {
+            assert_eq!(parse_integer(text.as_bytes()), None, "{text}");
+        }
+    }
+}

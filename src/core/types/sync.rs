@@ -1,0 +1,109 @@
+//! Locks, atomics and threads for the modules that many threads enter: the standard library's, or shuttle's.
+//!
+//! In a build with `--cfg shuttle`, every use of one of them is a point at which shuttle may switch threads. In any other
+//! build this module only re-exports the standard library's.
+//!
+//! Caveats: shuttle treats every atomic as sequentially consistent, so it does not find an ordering that is too weak. The
+//! count of an [`Arc`] and a [`OnceLock`] are no scheduling points. Shuttle knows no time: a parked thread has timed out as
+//! soon as it runs again, and a wait on a [`Condvar`] never times out.
+//!
+//! Tests: `tests/shuttle/main.rs` runs the store schedule by schedule; `tests/embedded/process/main.rs` covers forks.
+
+pub mod process;
+
+pub(crate) use std::sync::{Arc, OnceLock, PoisonError, TryLockError, Weak};
+
+pub(crate) use arc_swap::Guard;
+
+/// The flag that Ctrl-C sets. It guards no data, so it need not be a point at which shuttle switches threads.
+pub type InterruptFlag = Arc<std::sync::atomic::AtomicBool>;
+
+#[cfg(not(shuttle))]
+pub(crate) use {
+    arc_swap::ArcSwap,
+    std::{
+        sync::{Condvar, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard, atomic},
+        thread, thread_local,
+    },
+};
+
+#[cfg(shuttle)]
+pub(crate) use {
+    self::swap::ArcSwap,
+    shuttle::sync::{Condvar, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard, atomic},
+    shuttle::thread_local,
+};
+
+#[cfg(shuttle)]
+pub(crate) mod thread {
+    pub(crate) use shuttle::thread::{JoinHandle, Scope, ScopedJoinHandle, scope, spawn, yield_now};
+    pub(crate) use std::thread::available_parallelism;
+
+    /// Lets the other threads run. Shuttle's own would wait for ever.
+    pub(crate) fn park_timeout(_limit: std::time::Duration) {
+        yield_now();
+    }
+}
+
+/// Spawns a scoped thread. Returns `None` if the system has no thread to give.
+pub(crate) fn try_spawn<'scope, T: Send + 'scope>(
+    scope: &'scope thread::Scope<'scope, '_>,
+    work: impl FnOnce() -> T + Send + 'scope,
+) -> Option<thread::ScopedJoinHandle<'scope, T>> {
+    #[cfg(shuttle)]
+    return Some(scope.spawn(work));
+    #[cfg(not(shuttle))]
+    thread::Builder::new().spawn_scoped(scope, work).ok()
+}
+
+#[cfg(shuttle)]
+mod swap {
+    use super::atomic::{AtomicBool, Ordering};
+    use super::{Arc, Guard};
+
+    /// An [`arc_swap::ArcSwap`] with a scheduling point before each operation.
+    #[derive(Debug)]
+    pub(crate) struct ArcSwap<T> {
+        held: arc_swap::ArcSwap<T>,
+        /// Loaded only to make a scheduling point.
+        point: AtomicBool,
+    }
+
+    impl<T> From<Arc<T>> for ArcSwap<T> {
+        fn from(held: Arc<T>) -> ArcSwap<T> {
+            ArcSwap { held: arc_swap::ArcSwap::from(held), point: AtomicBool::new(false) }
+        }
+    }
+
+    impl<T> ArcSwap<T> {
+        pub(crate) fn from_pointee(held: T) -> ArcSwap<T> {
+            ArcSwap::from(Arc::new(held))
+        }
+
+        pub(crate) fn load(&self) -> Guard<Arc<T>> {
+            self.point.load(Ordering::SeqCst);
+            self.held.load()
+        }
+
+        pub(crate) fn load_full(&self) -> Arc<T> {
+            Guard::into_inner(self.load())
+        }
+
+        pub(crate) fn store(&self, next: Arc<T>) {
+            self.point.load(Ordering::SeqCst);
+            self.held.store(next);
+        }
+
+        pub(crate) fn rcu<R: Into<Arc<T>>>(&self, mut change: impl FnMut(&Arc<T>) -> R) -> Arc<T> {
+            loop {
+                let before = self.load();
+                let next = change(&before).into();
+                self.point.load(Ordering::SeqCst);
+                let found = Guard::into_inner(self.held.compare_and_swap(&*before, next));
+                if Arc::ptr_eq(&found, &before) {
+                    return found;
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,470 @@
+//! The data movement of a ring change: the necessary minimum, the prediction of a dry run, and the actual transfers.
+//!
+//! The minimum is counted over the keys that have a value at the start. It uses the naive owner function,
+//! which shares no code with the ring, so it also checks the ring. The comparison with `hash mod N` uses the keys from
+//! before or after the change, whichever have more copies, because clients may write in between.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kvsim_core::protocol::message::Request;
+use kvsim_core::protocol::ring_change::{Change, TransferStats};
+use kvsim_core::ring::naive::NaiveRing;
+use kvsim_core::ring::topology::Topology;
+use kvsim_core::ring::{Member, Ring};
+use kvsim_core::types::{Duration, Epoch, Key, MAX_COPIES, NodeId, Replicas, Time, Token, TokenRange, Value};
+
+use super::summary::{balance, copies_by_node, primary_shares};
+use crate::api::{
+    Error, NewPrimaries, PairReport, PlannedMember, PlannedStatus, PlannedTraffic, RepairReport, RingChangeReport,
+    RingPlan, StoredKeys,
+};
+
+/// With fewer keys, chance decides how many get a new primary, and not the placement.
+const MIN_KEYS: usize = 100;
+/// The most lost or moved keys that a report names.
+const NAMED_KEYS: usize = 10;
+
+/// Compares the transfers of a ring change with the ones that are necessary.
+#[derive(Debug)]
+pub struct MoveTracker {
+    before: MemberSet,
+    after: MemberSet,
+    /// The nodes that join or leave.
+    pub members: Vec<Member>,
+    /// The figures that are known at the start. The others are empty.
+    expected: RingChangeReport,
+    /// The keys of the [report](MoveTracker::report), by their old and new primary.
+    pub primaries: PrimaryMoves,
+    /// Copies sent to a node that should not have them, or should not get them from this change.
+    between_others: BTreeSet<(Key, NodeId)>,
+    /// Copies sent to a node that already was a replica, and so had missed the write.
+    caught_up: BTreeSet<(Key, NodeId)>,
+    /// Copies that had expired when they were sent. They are no longer among the copies of the cluster.
+    expired: BTreeSet<(Key, NodeId)>,
+}
+
+/// The number of keys for each pair of an old and a new primary. The keys that stay have a pair of equal nodes.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct PrimaryMoves {
+    pub on_ring: BTreeMap<(NodeId, NodeId), u64>,
+    pub by_modulo: BTreeMap<(NodeId, NodeId), u64>,
+}
+
+impl PrimaryMoves {
+    fn totals(&self) -> NewPrimaries {
+        let moved = |pairs: &BTreeMap<(NodeId, NodeId), u64>| {
+            pairs.iter().filter(|((old, new), _)| old != new).map(|(_, keys)| keys).sum()
+        };
+        let keys = self.on_ring.values().sum();
+        NewPrimaries { keys, on_ring: moved(&self.on_ring), by_modulo: moved(&self.by_modulo) }
+    }
+}
+
+impl MoveTracker {
+    /// Starts tracking a change of the ring of `topology`. Returns `None` if no node joins or leaves.
+    pub fn open(topology: &Topology, change: &Change, stored: &StoredKeys) -> Option<MoveTracker> {
+        let before = &topology.record().members;
+        let mut after = before.clone();
+        match change {
+            Change::Add(member) => after.push(member.clone()),
+            Change::Remove(node) => after.retain(|member| member.id != *node),
+            Change::ForceRemove(nodes) => after.retain(|member| !nodes.contains(&member.id)),
+            _ => return None,
+        }
+        Some(MoveTracker::new(before, &after, topology.record().copies, stored))
+    }
+
+    /// Counts the keys that must move when the members `before` become the members `after`.
+    fn new(before: &[Member], after: &[Member], copies: u8, stored: &StoredKeys) -> MoveTracker {
+        let (smaller, larger) = if before.len() > after.len() { (after, before) } else { (before, after) };
+        let members: Vec<Member> = larger.iter().filter(|member| !smaller.contains(member)).cloned().collect();
+        let old = MemberSet::new(before, copies);
+        let new = MemberSet::new(after, copies);
+        let keys = &stored.keys;
+
+        let KeyMoves { moved_keys, minimum, modulo_moved, primaries } = old.moves_to(&new, keys);
+        // The report names all moved keys or none. One key more than the limit shows that there are too many.
+        let is_moved = |key: &&Key| gained(old.ring.owners(key.token()), new.ring.owners(key.token())) > 0;
+        let named_keys = keys.iter().filter(is_moved).take(NAMED_KEYS + 1);
+        let mut named_keys: Vec<Vec<u8>> = named_keys.map(|key| key.bytes().to_vec()).collect();
+        named_keys.sort_unstable();
+
+        let tokens = |members: &[Member]| members.iter().map(|member| u32::from(member.vnodes)).sum::<u32>();
+        // With no more nodes than copies, every node holds every key, whatever its weight.
+        let all_hold_all = larger.len() <= usize::from(copies);
+        let fair_share = if all_hold_all {
+            members.len() as f64 / larger.len() as f64
+        } else {
+            f64::from(tokens(&members)) / f64::from(tokens(larger))
+        };
+        let placement_matters = keys.len() >= MIN_KEYS && smaller.len() > 1 && !all_hold_all;
+
+        let copies_before: u64 = stored.copies.values().sum();
+        let copies_after = (keys.len() * after.len().min(copies.into())) as u64;
+        let expected = RingChangeReport {
+            nodes: members.iter().map(|member| member.label.to_string()).collect(),
+            tokens: tokens(&members),
+            moved_keys,
+            named_keys: if named_keys.len() > NAMED_KEYS { Vec::new() } else { named_keys },
+            minimum,
+            copies: copies_before.max(copies_after),
+            fair_share,
+            modulo_moved,
+            new_primaries: placement_matters.then(|| primaries.totals()),
+            ..RingChangeReport::default()
+        };
+
+        MoveTracker {
+            before: old,
+            after: new,
+            members,
+            expected,
+            primaries,
+            between_others: BTreeSet::new(),
+            caught_up: BTreeSet::new(),
+            expired: BTreeSet::new(),
+        }
+    }
+
+    /// Observes a request that the change sends to the node `to`.
+    pub fn on_request(&mut self, to: NodeId, request: &Request, now: Time) {
+        let Request::Absorb { entries, .. } = request else { return };
+        // The entries come in the order of their tokens, so most have the same owners as the one before.
+        let mut necessary = None;
+        for (key, entry) in entries.iter().filter(|(_, entry)| entry.value.is_some()) {
+            let token = key.token();
+            if entry.visible(now).is_none() {
+                self.expired.insert((key.clone(), to));
+                continue;
+            }
+            if necessary.is_some_and(|range: TokenRange| range.contains(token)) {
+                continue;
+            }
+
+            let old = self.before.ring.owners(token);
+            let new = self.after.ring.owners(token);
+            // A copy is necessary if its receiver is the joiner, or if a leaving node was a replica of the key.
+            let causes_it = |member: &Member| member.id == to || (old.contains(member.id) && !new.contains(member.id));
+            if new.contains(to) && old.contains(to) {
+                self.caught_up.insert((key.clone(), to));
+            } else if !new.contains(to) || !self.members.iter().any(causes_it) {
+                self.between_others.insert((key.clone(), to));
+            } else {
+                let last = self.before.ring.arc_end(token).min(self.after.ring.arc_end(token));
+                necessary = Some(TokenRange { first: token, last });
+            }
+        }
+    }
+
+    /// Returns true if a cluster with so many `copies` has gained keys during the change.
+    pub fn has_grown(&self, copies: u64) -> bool {
+        copies > self.expected.copies
+    }
+
+    /// Counts the keys that are `stored` after the change, if clients have added some during it.
+    pub fn recount(&mut self, stored: &StoredKeys) {
+        let copies = stored.copies.values().sum();
+        if self.has_grown(copies) {
+            // The figures stand side by side, so all of them must count the same keys.
+            let KeyMoves { modulo_moved, primaries, .. } = self.before.moves_to(&self.after, &stored.keys);
+            self.expected.copies = copies;
+            self.expected.modulo_moved = modulo_moved;
+            self.expected.new_primaries = self.expected.new_primaries.map(|_| primaries.totals());
+            self.primaries = primaries;
+        }
+    }
+
+    /// Reports the completed change. `topology` is the one after it.
+    pub fn report(
+        &self,
+        topology: &Topology,
+        pairs: Vec<PairReport>,
+        lost: &[Key],
+        took: Duration,
+    ) -> RingChangeReport {
+        let mut report = self.with_transfers(pairs, topology.epoch());
+        report.took = took;
+        report.lost_keys = lost.len() as u64;
+        report.lost = lost.iter().take(NAMED_KEYS).map(|key| key.bytes().to_vec()).collect();
+
+        let expired = report.copied.min(self.expired.len() as u64);
+        report.copied -= expired;
+
+        let counted = |count: usize, one, many| format!("{count} {}", if count == 1 { one } else { many });
+        if !lost.is_empty() {
+            let named: Vec<String> = report.lost.iter().map(|key| key.escape_ascii().to_string()).collect();
+            let rest =
+                if lost.len() > NAMED_KEYS { format!(" and {} more", lost.len() - NAMED_KEYS) } else { "".into() };
+            let nodes = report.nodes.join(", ");
+            let keys = counted(lost.len(), "key", "keys");
+            report.notes.push(format!("lost with {nodes}: the newest version of {keys} ({}{rest})", named.join(", ")));
+        }
+
+        let wanted = usize::from(topology.record().copies);
+        let members = &topology.record().members;
+        let is_removal = members.iter().all(|member| !self.members.contains(member));
+        if is_removal && (1..wanted).contains(&members.len()) {
+            let replicas = counted(members.len(), "replica", "replicas");
+            report.notes.push(format!("each key has only {replicas}, not {wanted}"));
+        }
+
+        // The remaining notes explain why the number of copies that moved differs from the minimum.
+        if expired > 0 {
+            let values = counted(expired as usize, "expired value was", "expired values were");
+            report.notes.push(format!("{values} sent too, but not counted as moved"));
+        }
+        if !self.caught_up.is_empty() {
+            let copies = counted(self.caught_up.len(), "copy went to a replica", "copies went to replicas");
+            report.notes.push(format!("{copies} that had missed a write"));
+        }
+        if report.copied < report.minimum && lost.is_empty() {
+            let copies = counted((report.minimum - report.copied) as usize, "more copy", "more copies");
+            report.notes.push(format!("{copies} had arrived already, had been deleted, or had been missing before"));
+        }
+        report
+    }
+
+    /// Returns the old and the new primary of a key: first on the ring, then with `hash mod N` placement.
+    pub fn primaries_of(&self, key: &Key) -> Option<[(NodeId, NodeId); 2]> {
+        self.before.primaries(&self.after, key)
+    }
+
+    /// Returns the members before and after the change.
+    pub fn rings(&self) -> [&[Member]; 2] {
+        [&self.before.members, &self.after.members]
+    }
+
+    fn with_transfers(&self, pairs: Vec<PairReport>, epoch: Epoch) -> RingChangeReport {
+        let copied = pairs.iter().map(|pair| pair.keys).sum();
+        let between_others = self.between_others.len() as u64;
+        RingChangeReport { copied, between_others, pairs, epoch, ..self.expected.clone() }
+    }
+}
+
+/// The members before or after a change, with two ways to place keys on them.
+#[derive(Debug)]
+struct MemberSet {
+    ring: NaiveRing,
+    /// Sorted by label.
+    members: Vec<Member>,
+    copies: usize,
+}
+
+impl MemberSet {
+    fn new(members: &[Member], copies: u8) -> MemberSet {
+        let ring = NaiveRing::new(members, copies);
+        let mut members = members.to_vec();
+        members.sort_by(|one, other| one.label.cmp(&other.label));
+        MemberSet { ring, copies: members.len().min(copies.into()).min(MAX_COPIES), members }
+    }
+
+    /// Returns the replicas under the placement that consistent hashing replaced: node `hash mod N` and the next ones.
+    fn by_modulo(&self, key: &Key) -> Replicas {
+        let Some(first) = key.token().0.checked_rem(self.members.len() as u64) else { return Replicas::NONE };
+        let (before, from) = self.members.split_at(first as usize);
+        from.iter().chain(before).take(self.copies).map(|member| member.id).collect()
+    }
+
+    /// Returns the primaries of a key here and `after`: first on the ring, then with `hash mod N` placement.
+    fn primaries(&self, after: &MemberSet, key: &Key) -> Option<[(NodeId, NodeId); 2]> {
+        let pair = |old: Replicas, new: Replicas| Some((*old.as_slice().first()?, *new.as_slice().first()?));
+        let on_ring = pair(self.ring.owners(key.token()), after.ring.owners(key.token()))?;
+        Some([on_ring, pair(self.by_modulo(key), after.by_modulo(key))?])
+    }
+
+    /// Counts the moves of `keys` from these members to those `after`.
+    ///
+    /// Keys that lie between the same tokens of both rings move alike. So do keys with the same remainders under `hash mod
+    /// N`. Therefore the keys are only sorted into such groups, and one of each group is placed.
+    fn moves_to(&self, after: &MemberSet, keys: &[Key]) -> KeyMoves {
+        let mut moves = KeyMoves::default();
+        let count = |pairs: &mut BTreeMap<_, u64>, old: Replicas, new: Replicas, keys| {
+            if let ([old, ..], [new, ..]) = (old.as_slice(), new.as_slice()) {
+                *pairs.entry((*old, *new)).or_default() += keys;
+            }
+        };
+
+        // Both positions grow with the token, so their sum tells the pair.
+        let arc = |token| self.ring.position(token) + after.ring.position(token);
+        for (key, keys) in groups(keys, arc) {
+            let (old, new) = (self.ring.owners(key.token()), after.ring.owners(key.token()));
+            let copies = gained(old, new);
+            moves.moved_keys += if copies > 0 || old.len() != new.len() { keys } else { 0 };
+            moves.minimum += copies * keys;
+            count(&mut moves.primaries.on_ring, old, new, keys);
+        }
+
+        let period = (self.members.len().max(1) * after.members.len().max(1)) as u64;
+        for (key, keys) in groups(keys, |token| (token.0 % period) as usize) {
+            let (old, new) = (self.by_modulo(key), after.by_modulo(key));
+            moves.modulo_moved += gained(old, new) * keys;
+            count(&mut moves.primaries.by_modulo, old, new, keys);
+        }
+        moves
+    }
+}
+
+/// Groups `keys` by the small number that `group_of` gives their tokens. Returns one key of each group, and its size.
+fn groups(keys: &[Key], group_of: impl Fn(Token) -> usize) -> impl Iterator<Item = (&Key, u64)> {
+    let mut groups = Vec::new();
+    for key in keys {
+        let group = group_of(key.token());
+        if group >= groups.len() {
+            groups.resize(group + 1, None);
+        }
+        let (_, size) = groups[group].get_or_insert((key, 0));
+        *size += 1;
+    }
+    groups.into_iter().flatten()
+}
+
+/// Returns the number of copies that a key needs when its owners change.
+fn gained(old: Replicas, new: Replicas) -> u64 {
+    new.without(&old).len() as u64
+}
+
+/// The effect of a change on some keys. The fields are as in [`RingChangeReport`].
+#[derive(Default)]
+struct KeyMoves {
+    moved_keys: u64,
+    minimum: u64,
+    modulo_moved: u64,
+    primaries: PrimaryMoves,
+}
+
+/// Reads a node's value of a key.
+type ValueOf<'a> = &'a dyn Fn(NodeId, &Key) -> Result<Option<Value>, Error>;
+
+impl RingPlan {
+    /// Predicts the effect of a join or removal on the ring of `topology` and the `stored` keys. O(keys).
+    pub(crate) fn of(
+        topology: &Topology,
+        change: &Change,
+        stored: &StoredKeys,
+        is_up: &dyn Fn(NodeId) -> bool,
+        value_of: ValueOf<'_>,
+    ) -> Result<RingPlan, Error> {
+        let Some(tracker) = MoveTracker::open(topology, change, stored) else { unreachable!("nodes join or leave") };
+        let joins = matches!(change, Change::Add(_));
+        let before = &topology.record().members;
+        let mut all: Vec<&Member> = before.iter().collect();
+        if joins {
+            all.extend(&tracker.members);
+        }
+        let after: Vec<Member> =
+            all.iter().copied().filter(|member| joins || !tracker.members.contains(member)).cloned().collect();
+        let ring = Ring::of_members(&after, topology.record().copies);
+
+        let mut moved = TransferStats::default();
+        for key in &stored.keys {
+            for (donor, receiver) in transfers(topology.replicas(key.token()), ring.owners(key.token()), is_up) {
+                let pair = moved.pairs.entry((donor, receiver)).or_default();
+                pair.keys += 1;
+                pair.bytes += value_of(donor, key)?.map_or(0, |value| (key.bytes().len() + value.len()) as u64);
+            }
+        }
+
+        let shares_before = primary_shares(topology.ring());
+        let shares_after = primary_shares(&ring);
+        let members = all.iter().map(|member| {
+            let status = if !before.contains(member) {
+                PlannedStatus::Joining
+            } else if !after.contains(member) {
+                PlannedStatus::Leaving
+            } else if !is_up(member.id) {
+                PlannedStatus::Down
+            } else {
+                PlannedStatus::Valid
+            };
+            let ring = shares_before.get(&member.id).copied().unwrap_or_default();
+            let pending = shares_after.get(&member.id).copied().unwrap_or_default();
+            PlannedMember { id: member.label.to_string(), status, ring, pending }
+        });
+        let mut members: Vec<PlannedMember> = members.collect();
+        members.sort_by(|one, other| one.id.cmp(&other.id));
+
+        let label = |id: NodeId| {
+            let member = all.iter().find(|member| member.id == id);
+            member.map_or_else(String::new, |member| member.label.to_string())
+        };
+        let balance_of = |members: &[Member], copies: &BTreeMap<NodeId, u64>| {
+            balance(members.iter().map(|member| (copies.get(&member.id).copied().unwrap_or(0), member.vnodes)))
+        };
+        let mut report = tracker.with_transfers(PairReport::all(&moved, label), topology.epoch());
+        if topology.ring().ranges().any(|(_, owners)| !owners.as_slice().iter().any(|node| is_up(*node))) {
+            let loss = if joins { "" } else { "; removing all replicas of a key loses it" };
+            report.notes.push(format!("no figure counts the keys whose replicas are all down{loss}"));
+        }
+        Ok(RingPlan {
+            joins,
+            is_forced: matches!(change, Change::ForceRemove(_)),
+            change: report,
+            members,
+            balance_before: balance_of(before, &stored.copies),
+            balance_after: balance_of(&after, &copies_by_node(&stored.keys, &ring, usize::MAX)),
+        })
+    }
+
+    /// Returns the bytes of keys and values that would move.
+    pub fn bytes(&self) -> u64 {
+        self.change.pairs.iter().map(|pair| pair.bytes).sum()
+    }
+
+    /// Returns the node that would send the most bytes. Ties go to the first label.
+    pub fn busiest_sender(&self) -> Option<PlannedTraffic> {
+        self.busiest(|pair| &pair.from)
+    }
+
+    /// Returns the node that would receive the most bytes. Ties go to the first label.
+    pub fn busiest_receiver(&self) -> Option<PlannedTraffic> {
+        self.busiest(|pair| &pair.to)
+    }
+
+    fn busiest(&self, node: fn(&PairReport) -> &str) -> Option<PlannedTraffic> {
+        let mut traffic: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
+        for pair in &self.change.pairs {
+            let (bytes, keys) = traffic.entry(node(pair)).or_default();
+            *bytes += pair.bytes;
+            *keys += pair.keys;
+        }
+
+        // `max_by_key` returns the last of equal elements.
+        let (id, (bytes, keys)) = traffic.into_iter().rev().max_by_key(|(_, sum)| *sum)?;
+        Some(PlannedTraffic { id: id.to_owned(), keys, bytes })
+    }
+}
+
+/// Returns the donor and the receiver of each new copy of a key.
+///
+/// A new owner copies from the replica that it replaces. Otherwise it merges the old replicas that are up, and the
+/// first of them counts as the donor.
+pub fn transfers(old: &Replicas, new: &Replicas, is_up: &dyn Fn(NodeId) -> bool) -> Vec<(NodeId, NodeId)> {
+    let losers = old.without(new);
+    let gainers = new.without(old);
+    let up = |node: &&NodeId| is_up(**node);
+    let donor = |nth: usize| losers.as_slice().get(nth).filter(up).or_else(|| old.as_slice().iter().filter(up).min());
+    gainers.as_slice().iter().enumerate().filter_map(|(nth, gainer)| Some((*donor(nth)?, *gainer))).collect()
+}
+
+impl PairReport {
+    /// Lists the data that each donor sent to each receiver, with the nodes' labels.
+    pub(crate) fn all(moved: &TransferStats, label: impl Fn(NodeId) -> String) -> Vec<PairReport> {
+        let mut reports = Vec::new();
+        for (&(from, to), pair) in &moved.pairs {
+            reports.push(PairReport { from: label(from), to: label(to), keys: pair.keys, bytes: pair.bytes });
+        }
+        reports
+    }
+}
+
+impl RepairReport {
+    /// Reports a completed repair, with the nodes' labels.
+    pub(crate) fn of(moved: &TransferStats, label: impl Fn(NodeId) -> String, took: Duration) -> RepairReport {
+        let pairs = PairReport::all(moved, &label).into_iter().filter(|pair| pair.keys > 0).collect();
+        let left_out = moved.left_out.iter().copied().map(label).collect();
+        RepairReport { pairs, left_out, compared: moved.compared, took }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,192 @@
+//! The transactions that a person has begun at the prompt, and not ended yet; and those whose commit was indeterminate.
+
+use kvsim_core::types::{ErrorCode, Transaction, TransactionDraft};
+
+/// The open transactions of a session. They are only notes of the client: no node knows of them before their commit.
+///
+/// A backend keeps them, so that going back in time rewinds them too.
+#[derive(Debug, Default)]
+pub struct OpenTransactions {
+    /// The oldest is first.
+    open: Vec<OpenTransaction>,
+    /// The name of the one that commands on keys belong to.
+    current: Option<String>,
+    /// The commits that were indeterminate, each with its name, the oldest first. They are not open: a further step would
+    /// make the repeat another transaction.
+    indeterminate: Vec<(String, Transaction)>,
+    /// The commits that `goto` has left in flight, each with its name and whether it is a repeat.
+    in_flight: Vec<(String, bool)>,
+    /// The number of those that were begun without a name.
+    unnamed: u64,
+    changes: u64,
+}
+
+/// A transaction that has been begun.
+#[derive(Debug)]
+pub struct OpenTransaction {
+    pub name: String,
+    pub draft: TransactionDraft,
+    /// The first step that has failed. After one, the transaction can only be aborted.
+    pub failed_step: Option<FailedStep>,
+    /// True if it only stands in for one whose `begin` has failed.
+    is_stand_in: bool,
+}
+
+/// The transactions that a failed line spoils.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Spoils {
+    /// The line was a step of the current one.
+    Current,
+    /// The line was a `begin`. A spoiled transaction takes the steps after it, or they would run one by one.
+    New,
+    /// The line was a `switch` from outside any. The steps after it may be meant for each open one.
+    All,
+}
+
+/// A step of a transaction that has failed.
+#[derive(Clone, Debug)]
+pub struct FailedStep {
+    /// The step as a person would type it, escaped and shortened.
+    pub text: String,
+    /// The code of its error. Ctrl-C has none.
+    pub code: Option<ErrorCode>,
+}
+
+impl OpenTransactions {
+    /// Returns the name of the transaction that commands on keys belong to.
+    pub fn current(&self) -> Option<&str> {
+        self.current.as_deref()
+    }
+
+    /// Returns the names of all, the oldest first.
+    pub fn names(&self) -> Vec<String> {
+        self.open.iter().map(|open| open.name.clone()).collect()
+    }
+
+    /// Returns the names of the indeterminate commits that can be repeated, the oldest first.
+    pub fn indeterminate_names(&self) -> Vec<String> {
+        self.indeterminate.iter().map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Returns the step that has spoiled the current transaction, if one has.
+    pub fn failed_step(&self) -> Option<&FailedStep> {
+        self.open[self.position(self.current()?)?].failed_step.as_ref()
+    }
+
+    /// Returns a number that grows whenever a transaction begins, changes, ends or becomes the current one.
+    pub fn changes(&self) -> u64 {
+        self.changes
+    }
+
+    /// Opens a transaction, and makes it the current one. Returns its name, or `None` if that is taken.
+    pub fn begin(&mut self, name: Option<String>) -> Option<String> {
+        let name = name.unwrap_or_else(|| self.new_name());
+        if self.position(&name).is_some() {
+            return None;
+        }
+        // From now on `commit NAME` means the new one.
+        self.take_indeterminate(&name);
+        // The user has corrected the `begin`, and should not find its stand-in again after the commit.
+        self.open.retain(|open| !open.is_stand_in);
+        let draft = TransactionDraft::default();
+        self.open.push(OpenTransaction { name: name.clone(), draft, failed_step: None, is_stand_in: false });
+        self.changes += 1;
+        Some(self.current.insert(name).clone())
+    }
+
+    /// Makes a transaction the current one, or none. Returns `false` if it is not open.
+    pub fn switch(&mut self, name: Option<&str>) -> bool {
+        let is_open = name.is_none_or(|name| self.position(name).is_some());
+        if is_open {
+            self.current = name.map(str::to_owned);
+            self.changes += 1;
+        }
+        is_open
+    }
+
+    /// Returns the reads and writes of the current transaction.
+    pub fn draft(&self) -> Option<&TransactionDraft> {
+        Some(&self.open[self.position(self.current()?)?].draft)
+    }
+
+    /// Like [`OpenTransactions::draft`], to add a read or a write.
+    pub fn draft_mut(&mut self) -> Option<&mut TransactionDraft> {
+        let position = self.position(self.current()?)?;
+        self.changes += 1;
+        Some(&mut self.open[position].draft)
+    }
+
+    /// Spoils transactions, and makes one of them the current one. Each keeps the first step that has failed.
+    pub fn spoil(&mut self, which: Spoils, step: &FailedStep) {
+        match which {
+            Spoils::Current => {}
+            Spoils::New => _ = self.begin(None),
+            Spoils::All => self.current = self.open.last().map(|open| open.name.clone()),
+        }
+        for open in &mut self.open {
+            if which == Spoils::All || Some(&open.name) == self.current.as_ref() {
+                open.failed_step.get_or_insert_with(|| step.clone());
+                open.is_stand_in |= which == Spoils::New;
+            }
+        }
+        self.changes += 1;
+    }
+
+    /// Closes a transaction. If it was the current one, the newest of the others takes its place.
+    pub fn end(&mut self, name: &str) -> Option<OpenTransaction> {
+        let ended = self.open.remove(self.position(name)?);
+        if self.current() == Some(name) {
+            self.current = self.open.last().map(|open| open.name.clone());
+        }
+        self.changes += 1;
+        Some(ended)
+    }
+
+    /// Keeps a commit that was indeterminate, so that it can be sent again.
+    pub fn keep_indeterminate(&mut self, name: String, transaction: Transaction) {
+        if self.indeterminate.len() == MAX_INDETERMINATE {
+            self.indeterminate.remove(0);
+        }
+        self.indeterminate.push((name, transaction));
+    }
+
+    /// Notes a commit that goes on without its command. Its name stays taken, since the advice at its end may need it.
+    pub fn keep_in_flight(&mut self, name: String, is_repeat: bool) {
+        self.in_flight.push((name, is_repeat));
+    }
+
+    pub fn is_in_flight(&self, name: &str) -> bool {
+        self.in_flight.iter().any(|(kept, _)| kept == name)
+    }
+
+    /// Forgets a commit that is no longer in flight. Returns `true` if it was a repeat.
+    pub fn take_in_flight(&mut self, name: &str) -> bool {
+        self.in_flight.extract_if(.., |(kept, _)| kept == name).any(|(_, is_repeat)| is_repeat)
+    }
+
+    /// Removes the indeterminate commit of this name, and returns it.
+    pub fn take_indeterminate(&mut self, name: &str) -> Option<Transaction> {
+        let position = self.indeterminate.iter().position(|(kept, _)| kept == name)?;
+        self.changes += 1;
+        Some(self.indeterminate.remove(position).1)
+    }
+
+    fn position(&self, name: &str) -> Option<usize> {
+        self.open.iter().position(|open| open.name == name)
+    }
+
+    /// Returns `t1`, then `t2` and so on.
+    fn new_name(&mut self) -> String {
+        loop {
+            self.unnamed += 1;
+            let name = format!("t{}", self.unnamed);
+            let is_kept = self.is_in_flight(&name) || self.indeterminate.iter().any(|(kept, _)| *kept == name);
+            if self.position(&name).is_none() && !is_kept {
+                return name;
+            }
+        }
+    }
+}
+
+/// The most indeterminate commits that are kept. A script that never repeats them must not fill the memory.
+const MAX_INDETERMINATE: usize = 16;

@@ -1,0 +1,506 @@
+//! The format of a recording: the events from which the page draws a session.
+//!
+//! The page in the browser reads them as JSON, by the types in `src/page/web/src/recording.ts`. The
+//! [guide](mod@crate::guide::page) describes each event.
+
+mod placement;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::{fmt, ops::AddAssign, sync::Arc};
+
+use serde::{Serialize, Serializer};
+
+pub use self::placement::{KeySample, MAX_NAMED_KEYS, Movement, RingMember, SampleChange, content_id};
+use kvsim_core::node::Node;
+use kvsim_core::protocol::membership::MemberState;
+use kvsim_core::ring::Member;
+use kvsim_core::ring::topology::{Stage, Topology};
+use kvsim_core::types::{Key, NodeId, Time, Value, Version, escape};
+
+use super::report::{Fault, LogLoss, LogRecord};
+use crate::api::NodeState;
+
+/// A session, or the present state of real nodes.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct Recording {
+    /// Its title and end.
+    #[serde(flatten)]
+    pub header: RecordingHeader,
+    /// The events, in the order in which they happened.
+    pub events: Vec<TimedEvent>,
+}
+
+impl Recording {
+    /// Returns the recording of a single moment.
+    pub fn of_state(title: String, events: Vec<RecordedEvent>) -> Recording {
+        let events = events.into_iter().map(|event| TimedEvent { virtual_us: Time(0), sequence: 0, event }).collect();
+        Recording { header: RecordingHeader { title, ..RecordingHeader::default() }, events }
+    }
+}
+
+/// The title and the end of a [`Recording`].
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct RecordingHeader {
+    /// The title of the chapter or script; may be empty.
+    pub title: String,
+    /// The seed in decimal digits, since a JSON number does not hold 64 bits.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub seed: Option<String>,
+    /// The hash that `clock` shows at the end.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub event_hash: Option<String>,
+    /// The time of the end.
+    pub virtual_us: Time,
+    /// The number of stale, failed, lost and explained operations whose messages were not kept.
+    pub only_counted: u64,
+}
+
+/// An event and its time.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+pub struct TimedEvent {
+    /// The time.
+    pub virtual_us: Time,
+    /// Orders events of the same time.
+    #[serde(skip)]
+    pub sequence: u64,
+    /// The event.
+    #[serde(flatten)]
+    pub event: RecordedEvent,
+}
+
+/// Commands, answers and paragraphs, each with its position. The oldest are dropped.
+pub type Transcript = VecDeque<(u64, TimedEvent)>;
+
+/// A node's name.
+pub type Label = Arc<str>;
+
+/// An event of a recording.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+#[serde(tag = "type", rename_all = "lowercase")]
+pub enum RecordedEvent {
+    /// A command begins.
+    Command { text: String },
+    /// A command is answered.
+    Answer {
+        text: String,
+        ok: bool,
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        plots: Vec<PlotImage>,
+    },
+    /// A chapter begins on the cluster of the one before.
+    Chapter { text: String },
+    /// A paragraph of a chapter.
+    Say { text: String, conclusion: bool },
+    /// A multiple-choice question.
+    Question(QuizQuestion),
+    /// An exercise.
+    Exercise { text: String, hint: String, solution: Vec<String> },
+    /// A command asks for the place of a key, or for the ring.
+    Focus {
+        #[serde(skip_serializing_if = "Option::is_none")]
+        key: Option<AsText<ShortKey>>,
+    },
+    /// The ring in force, and during a ring change the one to come. Rings that look the same have the same `id`.
+    Ring {
+        id: String,
+        epoch: u64,
+        replicas: u8,
+        members: Vec<RingMember>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        next: Option<Vec<RingMember>>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        stage: Option<&'static str>,
+    },
+    /// The sample of keys has changed. Equal samples have the same `id`.
+    Keys {
+        id: String,
+        #[serde(skip)]
+        change: Arc<SampleChange>,
+    },
+    /// Nodes have joined or left, and keys have moved.
+    Moved {
+        id: String,
+        #[serde(skip)]
+        movement: Arc<Movement>,
+    },
+    /// The faults of the network that are on.
+    Network { partitions: Vec<Sides>, faults: Vec<String> },
+    /// A node's state and faults.
+    Node { node: Label, state: NodeState, faults: Vec<String> },
+    /// The view of the cluster that some nodes now share.
+    Beliefs {
+        nodes: Vec<Label>,
+        #[serde(flatten)]
+        view: NodeView,
+    },
+    /// A node's keys, log and hints in figures.
+    Figures {
+        node: Label,
+        keys: u64,
+        /// The number of values with a TTL, if there are any. `keys` counts them also after they have expired.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        expiring: Option<u64>,
+        log_bytes: u64,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        hints: Option<BTreeMap<Label, u64>>,
+    },
+    /// The figures of a node may have changed. They are not known until it has new ones.
+    Uncounted { node: Label },
+    /// Simulated clients begin or end. They begin no request after `until_us`.
+    Clients {
+        running: bool,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        until_us: Option<Time>,
+    },
+    /// The number of requests that wait at each node. Nodes without any are left out.
+    Queues { lengths: BTreeMap<Label, usize> },
+    /// The last records of a node's write-ahead log. `obsolete` has the numbers of the recorded ones that have become
+    /// obsolete. The first event after a crash, and the first after the restart, have the records that it took.
+    Log {
+        node: Label,
+        total: usize,
+        continues: bool,
+        records: Vec<LogRecord>,
+        synced: u64,
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        obsolete: Vec<u64>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        lost: Option<Box<LogLoss>>,
+    },
+    /// A node's cache has changed.
+    Cache {
+        node: Label,
+        #[serde(flatten)]
+        figures: Box<CacheFigures>,
+    },
+    /// An operation begins.
+    Start(Box<OperationStart>),
+    /// The client of an operation has its answer.
+    End {
+        op: u64,
+        outcome: &'static str,
+        acks: Vec<String>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        version: Option<AsText<Version>>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        value: Option<AsText<ShortValue>>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        error: Option<&'static str>,
+    },
+    /// The keys of a commit, and the number of those that are left out.
+    Commit {
+        op: u64,
+        keys: Vec<KeyReplicas>,
+        omitted: usize,
+        /// The sequence number from which on the page needs the `store` events of these keys.
+        #[serde(skip)]
+        first_store: u64,
+    },
+    /// An attempt of a commit creates its record.
+    Record {
+        op: u64,
+        #[serde(flatten)]
+        record: KeyReplicas,
+    },
+    /// A commit, or a request that has met an intent, begins steps that take so many round trips.
+    Phase { op: u64, name: &'static str, round_trips: u8 },
+    /// A message leaves.
+    Send {
+        id: u32,
+        from: Label,
+        to: Label,
+        what: &'static str,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        op: Option<u64>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        key: Option<AsText<ShortKey>>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        version: Option<AsText<Version>>,
+    },
+    /// A message arrives, or is lost.
+    Arrive { id: u32, fate: &'static str },
+    /// A node holds another version of a key, or none.
+    Store {
+        node: Label,
+        key: AsText<ShortKey>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        version: Option<AsText<Version>>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        value: Option<AsText<ShortValue>>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        expires_us: Option<Time>,
+        /// The old value and that of the intent. Boxed, since a recording has many events and few intents.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        intent: Option<Box<[Option<AsText<ShortValue>>; 2]>>,
+        cause: &'static str,
+    },
+    /// The `Store` with this version no longer holds. The recording may lack what the node holds now.
+    Replaced {
+        node: Label,
+        key: AsText<ShortKey>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        version: Option<AsText<Version>>,
+    },
+    /// A node stores a hint, or is done with it.
+    Hint { node: Label, target: Label, key: AsText<ShortKey>, what: &'static str },
+    /// A notable moment, to which the page can jump.
+    Mark {
+        kind: MarkKind,
+        text: String,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        key: Option<AsText<ShortKey>>,
+        ops: Vec<u64>,
+    },
+    /// Counts for the last `ms` milliseconds.
+    Counts {
+        ms: u64,
+        #[serde(flatten)]
+        counts: Activity,
+    },
+}
+
+impl RecordedEvent {
+    /// Returns the ring of a topology.
+    pub fn ring(topology: &Topology) -> RecordedEvent {
+        let record = topology.record();
+        let everyone = topology.nodes();
+        let listed = |members: &[Member]| RingMember::all(members, &everyone);
+        let members = listed(&record.members);
+        RecordedEvent::Ring {
+            id: content_id(&(&members, record.copies)),
+            epoch: record.epoch.0,
+            replicas: record.copies,
+            members,
+            next: record.change.as_ref().map(|(_, members)| listed(members)),
+            stage: topology.stage().map(Stage::name),
+        }
+    }
+}
+
+/// A plot of an answer.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+pub struct PlotImage {
+    /// The text for screen readers.
+    pub title: String,
+    /// A whole SVG file. It is shared, since a live page copies the recording for each update.
+    pub svg: Arc<str>,
+}
+
+/// The state of a node's cache.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+pub struct CacheFigures {
+    /// The number of values.
+    pub entries: usize,
+    /// The most values that it holds.
+    pub capacity: usize,
+    pub hits: u64,
+    pub misses: u64,
+    /// The keys that were used last, the latest first. A cache with several shards has no such order.
+    pub newest: Vec<AsText<ShortKey>>,
+    /// The least recently used key, unless the cache has several shards.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub oldest: Option<AsText<ShortKey>>,
+}
+
+/// The request of a client.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+pub struct OperationStart {
+    /// The operation's number.
+    pub op: u64,
+    /// The coordinator.
+    pub node: Label,
+    /// `put`, `get` or `del`.
+    pub what: &'static str,
+    /// The key.
+    pub key: AsText<ShortKey>,
+    /// The key's hash, in 16 hexadecimal digits.
+    pub token: String,
+    /// The value of a put.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub value: Option<AsText<ShortValue>>,
+    /// The key's replicas, in preference order.
+    pub replicas: Vec<Label>,
+    /// The number of replicas that must answer.
+    pub needed: usize,
+    /// True unless a person typed it.
+    pub sample: bool,
+}
+
+/// A key and the nodes that store it.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+pub struct KeyReplicas {
+    /// The key.
+    pub key: AsText<ShortKey>,
+    /// Its replicas, in preference order.
+    pub replicas: Vec<Label>,
+}
+
+/// A multiple-choice question.
+#[derive(Clone, PartialEq, Debug, Default, Serialize)]
+pub struct QuizQuestion {
+    /// The question.
+    pub text: String,
+    /// The possible answers.
+    pub choices: Vec<String>,
+    /// The index of the right one.
+    pub correct: usize,
+    /// The explanation that follows the answer.
+    pub why: String,
+}
+
+/// The sides of a partition.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+pub struct Sides {
+    /// The nodes of each side.
+    pub sides: Vec<Vec<String>>,
+    /// True if only messages from the first side to the second are lost.
+    pub one_way: bool,
+}
+
+/// A node's view of the others.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
+pub struct NodeView {
+    /// The leader that it knows.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub leader: Option<Label>,
+    /// The newest term that it knows.
+    pub term: u64,
+    /// The nodes that it suspects.
+    pub suspects: Vec<Label>,
+    /// The nodes that it believes dead.
+    pub dead: Vec<Label>,
+}
+
+/// Counts of requests, recorded singly or not. A request with its retries counts once.
+#[derive(Clone, Copy, PartialEq, Debug, Default, Serialize)]
+pub struct Activity {
+    /// Requests that succeeded.
+    pub ok: u64,
+    /// Requests that had no effect.
+    pub failed: u64,
+    /// Writes that may or may not take effect.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub indeterminate: u64,
+    /// Stale reads.
+    pub stale: u64,
+    /// Acknowledged writes that were lost to a conflict or to clock skew.
+    pub lost: u64,
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
+}
+
+impl AddAssign for Activity {
+    fn add_assign(&mut self, other: Activity) {
+        self.ok += other.ok;
+        self.failed += other.failed;
+        self.indeterminate += other.indeterminate;
+        self.stale += other.stale;
+        self.lost += other.lost;
+    }
+}
+
+/// The reason for a [`RecordedEvent::Mark`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum MarkKind {
+    /// A node begins to join or to leave.
+    Ring,
+    Election,
+    Fault,
+    Heal,
+    /// A read has missed an acknowledged write.
+    Stale,
+    /// An acknowledged write is hidden.
+    Lost,
+    /// An operation has ended with an error.
+    Failed,
+}
+
+/// Serializes a value as the text that it displays. Most events are never saved, so the text is made late.
+#[derive(Clone, PartialEq, Debug)]
+pub struct AsText<T>(pub T);
+
+impl<T: fmt::Display> Serialize for AsText<T> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(&self.0)
+    }
+}
+
+/// Displays a key. A long key is cut, and its hash tells it from others with the same beginning.
+#[derive(Clone, PartialEq, Debug)]
+pub struct ShortKey(pub Key);
+
+impl fmt::Display for ShortKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write_short(f, self.0.bytes())?;
+        if self.0.bytes().len() > MAX_TEXT { write!(f, "{:08x}..", self.0.token().0 >> 32) } else { Ok(()) }
+    }
+}
+
+/// Displays a value, and holds no more of it than that takes.
+#[derive(Clone, PartialEq, Debug)]
+pub struct ShortValue(Value);
+
+impl ShortValue {
+    /// Keeps the beginning of `value`.
+    pub fn text(value: &Value) -> AsText<ShortValue> {
+        // One byte more than is shown lets `write_short` see that the value goes on.
+        AsText(ShortValue(value.get(..=MAX_TEXT).map_or_else(|| value.clone(), Value::from)))
+    }
+}
+
+impl fmt::Display for ShortValue {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write_short(f, &self.0)
+    }
+}
+
+fn write_short(f: &mut fmt::Formatter<'_>, bytes: &[u8]) -> fmt::Result {
+    // The cut must not split a UTF-8 character. One has up to three continuation bytes, each of the form 10xxxxxx.
+    let is_inside_char = |at: &usize| bytes.get(*at).is_some_and(|byte| byte & 0xc0 == 0x80);
+    let end = (MAX_TEXT - 3..=MAX_TEXT).rev().find(|at| !is_inside_char(at)).unwrap_or(MAX_TEXT);
+
+    // Backslashes are doubled, so that they cannot be taken for the start of an escape.
+    let parts = bytes.get(..end).unwrap_or(bytes).split(|byte| *byte == b'\\');
+    f.write_str(&parts.map(escape::escaped).collect::<Vec<_>>().join("\\\\"))?;
+    f.write_str(if bytes.len() > MAX_TEXT { ".." } else { "" })
+}
+
+/// Bytes of a key or value that are shown.
+const MAX_TEXT: usize = 64;
+
+/// Returns the event for the network's part of `faults`.
+pub fn network_event(faults: &[Fault]) -> RecordedEvent {
+    let partitions = faults.iter().filter_map(|fault| match fault {
+        Fault::Partition { sides, is_one_way } => Some(Sides { sides: sides.clone(), one_way: *is_one_way }),
+        _ => None,
+    });
+    let faults = faults.iter().filter(|fault| fault.node().is_none()).map(Fault::to_string).collect();
+    RecordedEvent::Network { partitions: partitions.collect(), faults }
+}
+
+/// Returns the event that counts a node's keys, log bytes and hints.
+pub fn figures_event(node: &Node, label: impl Fn(NodeId) -> Label) -> RecordedEvent {
+    let stats = node.replica().store().stats();
+
+    let mut hints: BTreeMap<NodeId, u64> = BTreeMap::new();
+    for (target, _) in node.hints().iter() {
+        *hints.entry(target).or_default() += 1;
+    }
+    let hints = Some(hints.into_iter().map(|(target, count)| (label(target), count)).collect());
+
+    let expiring = Some(stats.expiring).filter(|count| *count > 0);
+    RecordedEvent::Figures { node: label(node.id()), keys: stats.keys, expiring, log_bytes: stats.log_bytes, hints }
+}
+
+/// Returns a node's view of the others. `now` is its monotonic time.
+pub fn view_of(node: &Node, now: Time, label: impl Fn(NodeId) -> Label) -> NodeView {
+    let agent = node.agent();
+    let members_in = |wanted| agent.membership().states(now).filter(move |(.., state)| *state == wanted);
+    let labels = |state| members_in(state).map(|(id, ..)| label(id)).collect();
+    let suspects = labels(MemberState::Suspect);
+    let dead = labels(MemberState::Down);
+    NodeView { leader: agent.leader().map(&label), term: agent.election().term(), suspects, dead }
+}

@@ -1,0 +1,152 @@
+//! The facts from which the ring is drawn: its members, a sample of its keys, and the keys that a change has moved.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
+
+use kvsim_core::ring::Member;
+use kvsim_core::types::{Key, NodeId, Token};
+use serde::{Serialize, Serializer};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::api::RingChangeReport;
+use crate::api::movement::{MoveTracker, PrimaryMoves};
+
+/// A member with its colour. In JSON it is `[name, vnodes, hue]`.
+#[derive(Clone, PartialEq, Debug)]
+pub struct RingMember {
+    pub member: Member,
+    /// From 1 to 8. With more nodes than that, none has a colour of its own.
+    pub hue: Option<u8>,
+}
+
+impl RingMember {
+    /// Gives each of `members` a hue that nobody else among `everyone` has. The first eight nodes never change theirs.
+    pub fn all(members: &[Member], everyone: &[Member]) -> Vec<RingMember> {
+        let mut hues: BTreeMap<NodeId, u8> = BTreeMap::new();
+        if everyone.len() <= usize::from(HUES) {
+            for id in BTreeSet::from_iter(everyone.iter().map(|member| member.id)) {
+                let usual = (id.0.saturating_sub(1) % u32::from(HUES)) as u8 + 1;
+                let free = std::iter::once(usual).chain(1..=HUES).find(|hue| hues.values().all(|taken| taken != hue));
+                hues.extend(free.map(|hue| (id, hue)));
+            }
+        }
+        members.iter().map(|member| RingMember { member: member.clone(), hue: hues.get(&member.id).copied() }).collect()
+    }
+}
+
+impl Serialize for RingMember {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        (&self.member.label, self.member.vnodes, self.hue).serialize(serializer)
+    }
+}
+
+/// The keys that are drawn: all of them up to 2,000, and else those whose token ends in `zeros` zero bits.
+///
+/// So a key stays in the sample while others come and go, and its place on the ring has no influence.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct KeySample {
+    pub keys: BTreeSet<Key>,
+    pub zeros: u32,
+}
+
+impl KeySample {
+    /// Takes the sample of all `keys`.
+    pub fn of(keys: &[Key]) -> KeySample {
+        let mut sample = KeySample::default();
+        for key in keys {
+            sample.offer(key);
+        }
+        sample
+    }
+
+    /// Adds a key if it belongs to the sample. Returns true if the sample has changed.
+    pub fn offer(&mut self, key: &Key) -> bool {
+        let belongs = |key: &Key, zeros| key.token().0.trailing_zeros() >= zeros;
+        let is_new = belongs(key, self.zeros) && !self.keys.contains(key) && self.keys.insert(key.clone());
+        while self.keys.len() > MAX_DOTS {
+            self.zeros += 1;
+            self.keys.retain(|key| belongs(key, self.zeros));
+        }
+        is_new
+    }
+
+    /// Makes the changes that the recorder has seen.
+    pub fn apply(&mut self, change: &SampleChange) {
+        if change.is_reset {
+            self.keys.clear();
+        }
+        self.zeros = change.zeros;
+        for (key, is_present) in &change.keys {
+            if *is_present {
+                self.keys.insert(key.clone());
+            } else {
+                self.keys.remove(key);
+            }
+        }
+    }
+}
+
+/// The difference between two samples.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct SampleChange {
+    /// True if the old keys are all gone.
+    pub is_reset: bool,
+    pub zeros: u32,
+    /// For each key that has come or gone, true if it has come.
+    pub keys: BTreeMap<Key, bool>,
+}
+
+/// The keys that got a new primary in a join or a removal.
+#[derive(PartialEq, Debug)]
+pub struct Movement {
+    pub before: Vec<RingMember>,
+    pub after: Vec<RingMember>,
+    pub replicas: u8,
+    /// The counts of all keys.
+    pub primaries: PrimaryMoves,
+    /// False if the comparison with `hash mod N` [would say nothing](RingChangeReport::new_primaries).
+    pub is_comparable: bool,
+    /// The number of copies that were sent, and of all copies.
+    pub copies: (u64, u64),
+    /// The number of keys whose newest version was lost with nodes that were removed by force.
+    pub lost_keys: u64,
+    /// The keys of the sample, with their old and new primary: first on the ring, then with `hash mod N` placement.
+    pub dots: Vec<(Token, [(NodeId, NodeId); 2])>,
+    /// The [`KeySample::zeros`] of these.
+    pub zeros: u32,
+}
+
+impl Movement {
+    /// Describes a completed change, with a `sample` of the keys after it. Returns `None` for a few keys.
+    pub fn of(tracker: &MoveTracker, report: &RingChangeReport, sample: &KeySample, replicas: u8) -> Option<Movement> {
+        let primaries = tracker.primaries.clone();
+        if primaries.on_ring.values().sum::<u64>() <= MAX_NAMED_KEYS as u64 {
+            return None;
+        }
+        let [before, after] = tracker.rings();
+        let everyone = if before.len() > after.len() { before } else { after };
+        Some(Movement {
+            before: RingMember::all(before, everyone),
+            after: RingMember::all(after, everyone),
+            replicas,
+            primaries,
+            is_comparable: report.new_primaries.is_some(),
+            copies: (report.copied, report.copies),
+            lost_keys: report.lost_keys,
+            dots: sample.keys.iter().filter_map(|key| Some((key.token(), tracker.primaries_of(key)?))).collect(),
+            zeros: sample.zeros,
+        })
+    }
+}
+
+/// Returns a name for a thing that only equal things have. The page keeps its drawings under such names.
+pub fn content_id(content: &impl Debug) -> String {
+    format!("{:012x}", xxh3_64(format!("{content:?}").as_bytes()) >> 16)
+}
+
+/// The number of colours that people can tell apart.
+const HUES: u8 = 8;
+/// So few keys are drawn with their names. Each can be followed through a ring change, and shares say nothing.
+pub const MAX_NAMED_KEYS: usize = 12;
+/// More dots would hide each other.
+const MAX_DOTS: usize = 2_000;

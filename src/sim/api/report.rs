@@ -1,0 +1,785 @@
+//! The results of cluster operations as plain data. The `command` module renders them as text or JSON.
+//!
+//! Nodes appear by their labels. Times are virtual, unless the report comes from live nodes.
+//!
+//! A type that derives `Serialize` is the JSON that users see: the names and the order of its fields must stay.
+
+mod clients;
+mod faults;
+pub mod fields;
+mod in_flight;
+mod metrics;
+mod node_state;
+mod servers;
+mod storage;
+
+pub use clients::*;
+pub use faults::*;
+pub use in_flight::*;
+pub use kvsim_core::protocol::envelope::MessageKind;
+pub use metrics::*;
+pub use node_state::{NodeState, stage_name};
+pub use servers::*;
+pub use storage::*;
+
+use kvsim_core::protocol::operation::Effect;
+use kvsim_core::protocol::ring_change::RepairStats;
+use kvsim_core::protocol::transaction::Phase;
+use kvsim_core::ring::topology::Stage;
+use kvsim_core::types::{Duration, Epoch, Found, Key, Time, Value, Version, Violation, named_enum, serde_by_name};
+use serde::{Deserialize, Serialize};
+
+use crate::api::{Absence, Error, MemberState};
+
+/// The result of opening a cluster.
+#[derive(Clone, Debug, Default)]
+pub struct OpenReport {
+    /// True if the directory or disk held no cluster before.
+    pub is_new: bool,
+    /// The label of each recovered node, with the number of log records that it kept.
+    pub recovered: Vec<(String, u64)>,
+    /// Remarks for the user, such as a torn log tail, as complete sentences.
+    pub notes: Vec<String>,
+}
+
+/// The result of an acknowledged put or delete.
+#[derive(Clone, Debug, Default)]
+pub struct WriteReport {
+    /// The key.
+    pub key: Vec<u8>,
+    /// The key's preference list.
+    pub replicas: Vec<String>,
+    /// The replicas that acknowledged before the answer, in order of arrival. A real engine may name fewer than `needed`.
+    pub acks: Vec<String>,
+    /// The replicas that could not acknowledge, each with the reason.
+    pub unreachable: Vec<(String, Absence)>,
+    /// The number of acknowledgements needed.
+    pub needed: usize,
+    /// The version written; zero on a real engine.
+    pub version: Version,
+    /// The value written, if an update has written one. That of an increment is the sum.
+    pub value: Option<Value>,
+    /// A newer version that makes this one invisible.
+    pub newer: Option<Version>,
+    /// True if a delete found a value.
+    pub existed: bool,
+    /// The replicas for which the coordinator had stored a hint when it answered.
+    pub hinted: Vec<String>,
+    /// The latency of the write.
+    pub took: Duration,
+}
+
+impl WriteReport {
+    /// Returns the report of a write that names no replicas.
+    #[doc(hidden)]
+    pub fn new(key: &Key, version: Version) -> WriteReport {
+        WriteReport {
+            key: key.bytes().to_vec(),
+            replicas: Vec::new(),
+            acks: Vec::new(),
+            unreachable: Vec::new(),
+            needed: 0,
+            version,
+            value: None,
+            newer: None,
+            existed: false,
+            hinted: Vec::new(),
+            took: Duration::ZERO,
+        }
+    }
+
+    /// Applies the `effect` of an update of `key` to the report of the entry that it has stored.
+    ///
+    /// # Errors
+    /// E137 or E139: the update has written nothing.
+    #[doc(hidden)]
+    pub fn with_effect(self, key: &Key, effect: Option<Effect>) -> Result<WriteReport, Error> {
+        match effect {
+            Some(Effect::Written { id, value }) => Ok(WriteReport { version: id, value, ..self }),
+            Some(Effect::Unchanged(reason)) => Err(Error::unchanged(key, reason)),
+            Some(Effect::Read) | None => Ok(self),
+        }
+    }
+
+    /// Returns the nodes that acknowledged the write, in preference order.
+    pub fn stored_on(&self) -> Vec<&str> {
+        let replicas = self.replicas.iter().filter(|node| self.acks.contains(node));
+        // While the ring changes, a new owner as well.
+        let others = self.acks.iter().filter(|node| !self.replicas.contains(node));
+        replicas.chain(others).map(String::as_str).collect()
+    }
+}
+
+/// The result of a successful get.
+#[derive(Clone, Debug, Default)]
+pub struct ReadReport {
+    /// The key.
+    pub key: Vec<u8>,
+    /// The value, if one is visible.
+    pub value: Option<Value>,
+    /// The key's preference list.
+    pub replicas: Vec<String>,
+    /// The replicas that answered: first the one whose version was used, then the others in order of arrival.
+    pub acks: Vec<String>,
+    /// The number of answers needed.
+    pub needed: usize,
+    /// The version read, tombstones included.
+    pub version: Option<Version>,
+    /// The expiry time of that version. It is by the clock of the nodes.
+    pub expires: Option<Time>,
+    /// The time that the value has left, by the coordinator's clock. A real engine tells it only to
+    /// [`read_with_ttl`](super::Backend::read_with_ttl).
+    pub ttl: Option<Duration>,
+    /// The replicas that read repair updated before the answer.
+    pub repaired: Vec<String>,
+    /// The write that a stale read missed. Only a simulated cluster knows it.
+    pub missed: Option<MissedWrite>,
+    /// Acknowledged writes of the key that the read found hidden by newer versions.
+    pub lost: Vec<LostWrite>,
+    /// The latency of the read.
+    pub took: Duration,
+}
+
+/// A write that a read should have returned, because it was acknowledged before the read began.
+#[derive(Clone, Debug)]
+pub struct MissedWrite {
+    /// The write.
+    pub write: WriteSummary,
+    /// The time from its acknowledgement to the start of the read. `None` if it was found in a data directory, which does
+    /// not tell whether it was acknowledged.
+    pub before: Option<Duration>,
+}
+
+/// The result of a successful client operation.
+#[derive(Clone, Debug)]
+pub enum OpReport {
+    /// A put or a delete.
+    Written(WriteReport),
+    /// A get.
+    Read(ReadReport),
+    /// A transaction.
+    Committed(TransactionReport),
+}
+
+/// The result of a transaction that has committed.
+#[derive(Clone, Debug, Default)]
+pub struct TransactionReport {
+    /// The results of its reads, in their order.
+    pub values: Vec<Found>,
+    /// Its latency, with all attempts.
+    pub took: Duration,
+}
+
+impl OpReport {
+    /// Returns the reply to a get.
+    ///
+    /// # Panics
+    /// Panics if it is the reply to another request.
+    pub fn into_read(self) -> ReadReport {
+        match self {
+            OpReport::Read(report) => report,
+            _ => panic!("a get is answered by a read"),
+        }
+    }
+
+    /// Returns the reply to a put or a delete.
+    ///
+    /// # Panics
+    /// Panics if it is the reply to another request.
+    pub fn into_written(self) -> WriteReport {
+        match self {
+            OpReport::Written(report) => report,
+            _ => panic!("a put or a delete is answered by a write"),
+        }
+    }
+
+    /// Returns the reply to a transaction.
+    ///
+    /// # Panics
+    /// Panics if it is the reply to another request.
+    pub fn into_committed(self) -> TransactionReport {
+        match self {
+            OpReport::Committed(report) => report,
+            _ => panic!("a transaction is answered by a commit"),
+        }
+    }
+}
+
+/// The data movement of a completed or planned ring change.
+#[derive(Clone, Debug, Default)]
+pub struct RingChangeReport {
+    /// The node that joined, or the nodes that left.
+    pub nodes: Vec<String>,
+    /// The number of their tokens.
+    pub tokens: u32,
+    /// The number of keys whose replica set changed.
+    pub moved_keys: u64,
+    /// The keys that get a new replica, in byte order; empty if there are more than ten.
+    pub named_keys: Vec<Vec<u8>>,
+    /// The number of copies transferred: distinct (key, receiver) pairs, counted at the receivers.
+    pub copied: u64,
+    /// The number of copies that had to be transferred, computed key by key.
+    pub minimum: u64,
+    /// The number of copies in the cluster before or after the change, whichever is larger.
+    pub copies: u64,
+    /// The share of all copies that the tokens of `nodes` should own, from 0 to 1.
+    pub fair_share: f64,
+    /// The number of `copies` that `hash mod N` placement would have moved.
+    pub modulo_moved: u64,
+    /// The comparison of the ring with `hash mod N`. `None` if it would say nothing: with few keys, with one node
+    /// before or after, or with no more nodes than copies.
+    pub new_primaries: Option<NewPrimaries>,
+    /// The number of copies that moved needlessly between uninvolved nodes. It should be 0.
+    pub between_others: u64,
+    /// The data that each donor sent to each receiver.
+    pub pairs: Vec<PairReport>,
+    /// The epoch now in force.
+    pub epoch: Epoch,
+    /// The number of keys whose newest version was lost with nodes removed by force.
+    pub lost_keys: u64,
+    /// The first ten of them, in order.
+    pub lost: Vec<Vec<u8>>,
+    /// True if a client of live nodes made the report. It cannot know `between_others`, `epoch` and the lost keys.
+    pub is_remote: bool,
+    /// Notes such as "each key has only 2 replicas, not 3".
+    pub notes: Vec<String>,
+    /// The duration of the change.
+    pub took: Duration,
+}
+
+/// The number of keys that get a new primary (first replica) in a ring change.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+pub struct NewPrimaries {
+    /// The keys that had a value when the change began.
+    pub keys: u64,
+    /// The keys that get a new primary on the ring.
+    pub on_ring: u64,
+    /// The keys that would get a new primary if it were node `hash mod N`.
+    pub by_modulo: u64,
+}
+
+/// The progress of a running ring change.
+#[derive(Clone, Debug, Serialize)]
+pub struct ChangeUnderWay {
+    /// The stage of the ring; `None` while that is settled.
+    #[serde(serialize_with = "fields::stage")]
+    pub stage: Option<Stage>,
+    /// The progress, from 0 to 100.
+    pub percent: u8,
+    /// The purpose of the change, such as `node4 joins`.
+    pub what: String,
+}
+
+/// The data that one donor sent to one receiver.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PairReport {
+    /// The donor.
+    pub from: String,
+    /// The receiver.
+    pub to: String,
+    /// The number of keys.
+    pub keys: u64,
+    /// Bytes of keys and values.
+    pub bytes: u64,
+}
+
+/// The course of one operation, for the `explain` command.
+#[derive(Debug)]
+pub struct Explanation {
+    /// The key's place on the ring.
+    pub placement: Placement,
+    /// The node that coordinated the operation.
+    pub coordinator: String,
+    /// The cluster's default consistency levels.
+    pub levels: kvsim_core::types::Levels,
+    /// The start time.
+    pub started: Time,
+    /// The latency of the operation.
+    pub took: Duration,
+    /// The messages that are still in the trace, in the order of sending. Some may still be in flight.
+    pub messages: Vec<TracedMessage>,
+    /// The phases of a transaction, or of a request that has met an intent.
+    pub phases: Vec<TracedPhase>,
+    /// The replicas that the coordinator skipped because it considers them dead.
+    pub taken_for_dead: Vec<String>,
+    /// The replicas for which the coordinator stored a hint.
+    pub hinted: Vec<String>,
+    /// The work of the replicas' caches and logs. It is empty for a commit.
+    pub storage: TracedStorage,
+    /// The answer.
+    pub answer: Result<OpReport, Error>,
+}
+
+/// Steps of a transaction that run at once.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct TracedPhase {
+    /// Their purpose.
+    pub phase: Phase,
+    /// The start time.
+    pub started: Time,
+    /// The round trips that they take, unless one is repeated or has to repair.
+    pub round_trips: u64,
+}
+
+/// A message of an operation.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct TracedMessage {
+    /// The time of sending.
+    pub sent: Time,
+    /// The fate of the message.
+    pub end: MessageEnd,
+    /// The sender.
+    pub from: String,
+    /// The receiver. It equals the sender if a coordinator asks its own replica.
+    pub to: String,
+    /// The type of the message.
+    pub kind: MessageKind,
+    /// The version that the message carries.
+    pub version: Option<Version>,
+}
+
+/// The fate of a message.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum MessageEnd {
+    /// It has not arrived yet.
+    InFlight,
+    /// It arrived at this time.
+    Arrived(Time),
+    /// It was lost at this time: at random, to a partition, or because its receiver was down.
+    Lost(Time),
+}
+
+/// The result of a dry run of a ring change.
+#[derive(Clone, Debug)]
+pub struct RingPlan {
+    /// True if a node joins, false if nodes leave.
+    pub joins: bool,
+    /// True if the leaving nodes are down, so that the change needs `--force`.
+    pub is_forced: bool,
+    /// The predicted report, with the current epoch. Lost keys are not predicted.
+    pub change: RingChangeReport,
+    /// The members before or after the change, sorted by label.
+    pub members: Vec<PlannedMember>,
+    /// The coefficient of variation and the maximum over the mean of the copies per token.
+    pub balance_before: (f64, f64),
+    /// The same figures for the new ring.
+    pub balance_after: (f64, f64),
+}
+
+/// The data that one node would send or receive in a planned change.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct PlannedTraffic {
+    /// The label of the node.
+    pub id: String,
+    /// The number of keys.
+    pub keys: u64,
+    /// Bytes of keys and values.
+    pub bytes: u64,
+}
+
+/// A member in a plan.
+#[derive(Clone, Debug, Serialize)]
+pub struct PlannedMember {
+    /// The label of the node.
+    pub id: String,
+    /// Its part in the change.
+    pub status: PlannedStatus,
+    /// The share of the hash space for which it is the primary, from 0 to 1.
+    pub ring: f64,
+    /// The same share in the new ring.
+    pub pending: f64,
+}
+
+named_enum! {
+    /// The part of a [`PlannedMember`] in the change.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    pub enum PlannedStatus {
+        /// It stays, and is up.
+        Valid = "valid",
+        /// It joins.
+        Joining = "joining",
+        /// It leaves.
+        Leaving = "leaving",
+        /// It stays, and is down.
+        Down = "down",
+    }
+}
+
+serde_by_name!(PlannedStatus);
+
+/// A node as `nodes` lists it.
+#[derive(Clone, Debug)]
+pub struct StatusReport {
+    /// Its label, state, faults and tokens.
+    pub node: NodeReport,
+    /// The share of the hash space that it replicates, from 0 to 1. The shares add up to the number of copies.
+    pub owns: f64,
+    /// The identifier in the headers of its log.
+    pub host_id: u64,
+}
+
+/// The ring in force.
+#[derive(Clone, Debug, Serialize)]
+pub struct RingReport {
+    /// The epoch of the ring.
+    pub epoch: Epoch,
+    /// A hash of tokens and owners, equal on all nodes of this epoch.
+    #[serde(rename = "ring_hash", serialize_with = "fields::hex")]
+    pub hash: u64,
+    /// The members, sorted by label.
+    pub owners: Vec<OwnerReport>,
+    /// Every token, ascending.
+    #[serde(skip)]
+    pub tokens: Vec<TokenReport>,
+}
+
+impl RingReport {
+    /// Returns the index of the token that owns a key: the first at or after its hash, or else the very first.
+    pub fn owner_index(&self, key: &Key) -> usize {
+        self.tokens.partition_point(|token| token.token < key.token().0) % self.tokens.len().max(1)
+    }
+
+    /// Returns the replicas of a key, in preference order.
+    pub fn replicas(&self, key: &Key) -> &[String] {
+        self.tokens.get(self.owner_index(key)).map_or(&[], |token| &token.replicas)
+    }
+}
+
+/// One replica's copy of a key.
+#[derive(Clone, Debug, Serialize)]
+pub struct ReplicaCopy {
+    /// The label of the replica.
+    pub node: String,
+    /// The state of the copy.
+    pub state: CopyState,
+    /// The value, if the state is [`CopyState::Stored`].
+    #[serde(flatten, serialize_with = "fields::value")]
+    pub value: Option<Value>,
+    /// The version of the value or the tombstone.
+    #[serde(serialize_with = "fields::text_or_null")]
+    pub version: Option<Version>,
+    /// The value that an unfinished transaction wants to write; `Some(None)` for a delete.
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "fields::intent")]
+    pub intent: Option<Option<Value>>,
+}
+
+named_enum! {
+    /// The state of a [`ReplicaCopy`].
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    pub enum CopyState {
+        /// The replica has a value.
+        Stored = "stored",
+        /// The replica has a tombstone.
+        Deleted = "deleted",
+        /// The TTL of the value has ended.
+        Expired = "expired",
+        /// The replica has no version of the key.
+        Missing = "missing",
+        /// A write is on its way to the replica, or to its log.
+        Arriving = "arriving",
+        /// The replica is down, or cannot read its log.
+        Unknown = "unknown",
+    }
+}
+
+serde_by_name!(CopyState);
+
+/// A member's share of the ring.
+#[derive(Clone, Debug, Serialize)]
+pub struct OwnerReport {
+    /// The label of the node.
+    pub id: String,
+    /// The number of its tokens.
+    pub tokens: u16,
+    /// The share of the hash space for which it is the primary. The shares add up to 1.
+    pub primary: f64,
+    /// The share of the hash space that it replicates. The shares add up to the number of copies.
+    pub effective: f64,
+}
+
+/// A token of the ring.
+#[derive(Clone, Debug, Serialize)]
+pub struct TokenReport {
+    /// The position on the ring. It owns the hashes after the previous token, up to and including this one.
+    #[serde(serialize_with = "fields::hex")]
+    pub token: u64,
+    /// The preference list of these hashes. The token belongs to the first node.
+    pub replicas: Vec<String>,
+}
+
+/// The result of an anti-entropy repair.
+#[derive(Clone, Debug)]
+pub struct RepairReport {
+    /// The versions and tombstones that each receiver lacked. Pairs that moved nothing are omitted.
+    pub pairs: Vec<PairReport>,
+    /// The nodes that did not answer.
+    pub left_out: Vec<String>,
+    /// The cost of comparing the replicas, and the number of tombstones that may now be dropped.
+    pub compared: RepairStats,
+    /// The duration of the repair.
+    pub took: Duration,
+}
+
+/// The totals of all repairs, including those that a leader started by itself.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
+pub struct RepairCounts {
+    /// Completed repairs.
+    #[serde(rename = "repair_passes")]
+    pub passes: u64,
+    /// Digests requested from replicas.
+    pub digests: u64,
+    /// Versions and tombstones sent to a replica that lacked them.
+    pub versions_streamed: u64,
+    /// Bytes of keys and values in these versions.
+    pub bytes_streamed: u64,
+    /// Tombstones that repairs made safe to drop.
+    pub tombstones_collectable: u64,
+    /// Values dropped because the other replicas knew that they were deleted.
+    pub values_dropped: u64,
+}
+
+/// The result of cutting a node's power.
+#[derive(Clone, Debug)]
+pub struct PowerLossReport {
+    /// The label of the node.
+    pub node: String,
+    /// Bytes of its log that were not synced. Some or all of them are lost.
+    pub unsynced_bytes: u64,
+    /// True if it has synced each write before acknowledging it, and so trusts its log when it restarts.
+    pub syncs_always: bool,
+}
+
+/// The result of restarting a node.
+#[derive(Clone, Debug, Serialize)]
+pub struct RestartReport {
+    /// The label of the node.
+    pub node: String,
+    /// The number of records recovered from its log.
+    pub records: u64,
+    /// Remarks for the user, such as a torn log tail, as complete sentences.
+    #[serde(skip)]
+    pub notes: Vec<String>,
+}
+
+/// One event of the trace.
+#[derive(Clone, Debug, Serialize)]
+pub struct EventReport {
+    /// The time of the event.
+    #[serde(rename = "virtual_us")]
+    pub at: Time,
+    /// The node at which it happened, if any.
+    pub node: Option<String>,
+    /// One word: `send`, `deliver`, `commit`, `answer`, `kill`, `stage` and so on.
+    pub kind: &'static str,
+    /// The rest of the line that describes it.
+    pub detail: String,
+}
+
+/// The place of a key on the ring.
+#[derive(Clone, Debug, Serialize)]
+pub struct Placement {
+    /// xxh3-64 of the key.
+    #[serde(serialize_with = "fields::hex")]
+    pub hash: u64,
+    /// The token that owns it: the first at or after the hash.
+    #[serde(serialize_with = "fields::hex")]
+    pub token: u64,
+    /// The key's preference list.
+    pub replicas: Vec<String>,
+}
+
+/// The state and load of a node.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct NodeReport {
+    /// The label of the node.
+    pub id: String,
+    /// Its state.
+    pub state: NodeState,
+    /// The faults injected into this node.
+    #[serde(skip)]
+    pub faults: Vec<Fault>,
+    /// The number of its tokens.
+    #[serde(skip)]
+    pub tokens: u16,
+    /// The number of keys with a visible value on it; 0 while it is down.
+    pub keys: u64,
+    /// The number of keys for which it is the primary.
+    pub primaries: u64,
+    /// Its share of primaries, 0 to 1.
+    pub share: f64,
+    /// Cache hits.
+    pub cache_hits: u64,
+    /// Cache misses.
+    pub cache_misses: u64,
+    /// Bytes of its log.
+    pub log_bytes: u64,
+    /// The number of its tombstones.
+    #[serde(skip)]
+    pub tombstones: u64,
+}
+
+/// The size and balance of a cluster.
+#[derive(Clone, Debug)]
+pub struct StatsReport {
+    /// Distinct keys.
+    pub keys: u64,
+    /// True if all replicas of some range are down, so that its keys cannot be counted.
+    pub is_partial: bool,
+    /// Copies on nodes that are up.
+    pub copies: u64,
+    /// The nodes, sorted by label.
+    pub nodes: Vec<NodeReport>,
+    /// Coefficient of variation of copies held per unit of weight.
+    pub cv: f64,
+    /// The load of the fullest node divided by the mean, per unit of weight.
+    pub max_over_mean: f64,
+    /// The client operations so far.
+    pub operations: OperationCounts,
+    /// Sentences about the nodes that are down: they are not counted, and tombstones wait for them.
+    pub notes: Vec<String>,
+}
+
+/// Client operations by outcome: `issued = ok + failed + indeterminate + in_flight`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct OperationCounts {
+    /// Started.
+    pub issued: u64,
+    /// Successful.
+    pub ok: u64,
+    /// Failed without effect (E201).
+    pub failed: u64,
+    /// Ended with an unknown effect: after a timeout (E202), or refused by disks (E120, E121).
+    pub indeterminate: u64,
+    /// Not answered yet.
+    pub in_flight: u64,
+}
+
+/// The result of the `check` command.
+#[derive(Clone, Debug, Default)]
+pub struct CheckReport {
+    /// Each invariant that was checked, with the number of items that it covered.
+    pub checked: Vec<(&'static str, u64)>,
+    /// The invariants that only campaigns check, each with a short description.
+    pub unchecked: Vec<(&'static str, &'static str)>,
+    /// The violations. Those that were found as they happened come first.
+    pub violations: Vec<Violation>,
+    /// Limits of the check, such as nodes that are down or writes in flight.
+    pub notes: Vec<String>,
+}
+
+/// The state of leader election.
+#[derive(Clone, Debug, Serialize)]
+pub struct LeaderReport {
+    /// The leader, if there is one.
+    pub leader: Option<String>,
+    /// The leader's term. Without a leader, the newest term that any node knows.
+    pub term: u64,
+    /// The epoch in force.
+    pub epoch: Epoch,
+    /// True if the leader accepts ring changes: a majority has accepted its newest topology.
+    #[serde(rename = "ready")]
+    pub is_ready: bool,
+    /// The voters, sorted by node id.
+    pub voters: Vec<VoterReport>,
+    /// The nodes that know the leader, including itself.
+    pub known_to: Vec<String>,
+    /// The responsive nodes that believe in another leader, or in none.
+    #[serde(skip)]
+    pub others: Vec<LeaderView>,
+    /// The reason why there is no leader.
+    #[serde(flatten)]
+    pub absence: Option<NoLeaderReason>,
+    /// The members that do not vote until they are restored, because they have lost synced records.
+    #[serde(rename = "forgetful", skip_serializing_if = "Vec::is_empty")]
+    pub lost_votes: Vec<String>,
+}
+
+/// A node that votes.
+#[derive(Clone, Debug, Serialize)]
+pub struct VoterReport {
+    /// The label of the node.
+    pub id: String,
+    /// Its state.
+    pub state: NodeState,
+}
+
+/// One node's belief about the leader.
+#[derive(Clone, Debug)]
+pub struct LeaderView {
+    /// The node that holds the belief.
+    pub node: String,
+    /// The leader, if the node knows one.
+    pub leader: Option<String>,
+    /// The newest term it knows.
+    pub term: u64,
+}
+
+/// The reason why a cluster has no leader.
+#[derive(Clone, Debug, Serialize)]
+pub struct NoLeaderReason {
+    /// The cause, such as voters that are down.
+    pub why: String,
+    /// The steps that would bring a leader back.
+    #[serde(skip)]
+    pub remedy: String,
+}
+
+/// The membership as the nodes know it from gossip.
+#[derive(Clone, Debug)]
+pub struct MembersReport {
+    /// One row per member and observer, sorted by member.
+    pub members: Vec<MemberViewReport>,
+    /// The leader that each observer believes in.
+    pub leaders: Vec<LeaderView>,
+    /// The only node that was asked; `None` if all were asked.
+    pub seen_by: Option<String>,
+    /// Sentences that name the nodes which could not be asked, or which are up and do not serve.
+    pub notes: Vec<String>,
+}
+
+/// One node's belief about one member.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+pub struct MemberViewReport {
+    /// The member's label.
+    pub id: String,
+    /// The state that the observer believes it to be in.
+    pub state: MemberState,
+    /// The suspicion level of the failure detector. At 8 the member is suspected. It is 0 for the observer itself.
+    #[serde(serialize_with = "fields::one_decimal")]
+    pub phi: f64,
+    /// The member's incarnation; 0 if the observer has not heard from it yet.
+    pub incarnation: u64,
+    /// The epoch that the member last reported.
+    pub epoch: Epoch,
+    /// The observer's label.
+    pub as_seen_by: String,
+}
+
+/// The metrics that a backend can give.
+#[derive(Clone, Debug)]
+pub enum MetricsView {
+    /// Figures on the whole cluster, from one observer of all nodes.
+    Cluster(Box<MetricsReport>),
+    /// The counters that each node keeps.
+    Nodes(Vec<NodeCounters>),
+}
+
+/// The counters of a live node, since it was started.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct NodeCounters {
+    /// The node's name.
+    pub id: String,
+    /// Operations that it coordinated.
+    pub operations: OperationCounts,
+    /// Values read from this replica's cache.
+    pub cache_hits: u64,
+    /// Values read from the log, or not found.
+    pub cache_misses: u64,
+    /// Hints that wait for unreachable replicas.
+    #[serde(rename = "hints_pending")]
+    pub hints: u64,
+    /// The number of its tombstones.
+    pub tombstones: u64,
+    /// The size of its log, in bytes.
+    pub log_bytes: u64,
+}

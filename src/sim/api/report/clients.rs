@@ -1,0 +1,250 @@
+//! The settings and the report of `clients`.
+
+use kvsim_core::types::{Diagnostic, Duration, Level, named_enum};
+use serde::Serialize;
+
+use super::OperationMetrics;
+
+/// The most requests per second. A simulation of so many runs in about real time.
+pub const MAX_RATE: usize = 100_000;
+
+/// The workload of clients.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub struct ClientsOptions {
+    /// The moments at which requests begin.
+    pub load: Load,
+    /// The share of requests that are reads, from 0 to 1.
+    pub reads: f64,
+    /// The workload of YCSB that chooses the keys, and the requests that are no reads.
+    pub ycsb: Option<Ycsb>,
+    /// The consistency level; `None` for the cluster's default.
+    pub level: Option<Level>,
+    /// The time in which requests begin.
+    pub duration: Duration,
+    /// The number of keys, at least 1.
+    pub keys: u64,
+    /// Key number i gets a share of 1/i^`zipf` of the requests. With 0, all keys are equally popular.
+    pub zipf: f64,
+    /// The size of a value in bytes. A value is longer if it could not be unique otherwise.
+    pub value_size: usize,
+    /// The number of times that a request is repeated after an error.
+    pub retries: usize,
+    /// The longest wait before the first retry. It doubles with each further one, up to a minute. The wait is a random
+    /// part of it.
+    pub backoff: Duration,
+    /// The retries that each success earns, from 0 to 1; `None` for no limit.
+    pub retry_budget: Option<f64>,
+    /// The length of the intervals in the report, if it is to have any.
+    pub every: Option<Duration>,
+    /// True if some writes are probes, whose loss no later write can hide: one in 8 goes to a key that is written only
+    /// once, as in Jepsen's set workload, and one in 16 is an increment of a counter.
+    pub has_probes: bool,
+}
+
+/// The way in which requests begin (Schroeder et al., "Open Versus Closed: A Cautionary Tale", 2006).
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Load {
+    /// A closed loop: each of so many clients sends its next request when the last one has ended.
+    Clients(usize),
+    /// An open loop: so many requests arrive per second, at random moments (a Poisson process), whatever the answers.
+    Rate(usize),
+}
+
+named_enum! {
+    /// A core workload of YCSB (Cooper et al., "Benchmarking Cloud Serving Systems with YCSB", 2010). Workload E is
+    /// missing, because it scans ranges of keys.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    pub enum Ycsb {
+        /// Writes each key once, and ends.
+        Load = "ycsb-load",
+        /// Half reads, half updates.
+        A = "ycsb-a",
+        /// 95 % reads, 5 % updates.
+        B = "ycsb-b",
+        /// Only reads.
+        C = "ycsb-c",
+        /// 95 % reads, mostly of the latest keys; 5 % inserts.
+        D = "ycsb-d",
+        /// Half reads; half a read and then an update of the same key, which together are not atomic.
+        F = "ycsb-f",
+    }
+}
+
+impl ClientsOptions {
+    /// Returns the defaults of `clients`: half reads on 1,000 keys for a second, without retries.
+    pub fn new(load: Load) -> ClientsOptions {
+        ClientsOptions {
+            load,
+            reads: 0.5,
+            ycsb: None,
+            level: None,
+            duration: Duration::SECOND,
+            keys: 1_000,
+            zipf: 0.0,
+            value_size: 0,
+            retries: 0,
+            backoff: Duration::ZERO,
+            retry_budget: None,
+            every: None,
+            has_probes: false,
+        }
+    }
+
+    /// Returns the defaults of a workload of YCSB. Its record of ten fields with 100 bytes each is one value here.
+    pub fn of_ycsb(load: Load, ycsb: Ycsb) -> ClientsOptions {
+        let reads = match ycsb {
+            Ycsb::Load => 0.0,
+            Ycsb::A | Ycsb::F => 0.5,
+            Ycsb::B | Ycsb::D => 0.95,
+            Ycsb::C => 1.0,
+        };
+        let usual = ClientsOptions::new(load);
+        let duration = if ycsb == Ycsb::Load { Duration::MAX } else { usual.duration };
+        ClientsOptions { reads, ycsb: Some(ycsb), duration, zipf: 0.99, value_size: 1_000, ..usual }
+    }
+}
+
+/// The results of clients. A request with its retries counts once.
+#[derive(Clone, Debug, Serialize)]
+pub struct ClientsReport {
+    /// Their workload.
+    #[serde(skip)]
+    pub options: ClientsOptions,
+    /// `put`, with probes `incr`, and `get`; for [`Ycsb::F`] `get+put` and `get`.
+    /// Under [`Load::Rate`] only successes have a latency.
+    pub operations: Vec<OperationMetrics>,
+    /// The requests of a closed loop that took far longer than the median, if there were any.
+    pub stall: Option<Stall>,
+    /// The number of reads that missed a write which was acknowledged before they began. Only a simulated
+    /// cluster knows it at once.
+    pub stale: Option<u64>,
+    /// The time until the last request had ended.
+    #[serde(rename = "virtual_us")]
+    pub took: Duration,
+    /// The number of reads that found no value.
+    pub empty_reads: u64,
+    /// The number of requests that failed unsent, because all connections to a real engine were in use until their timeout.
+    pub unsent: u64,
+    /// All requests, whenever they have ended. Its time is that of the arrivals under [`Load::Rate`], and otherwise
+    /// [`ClientsReport::took`].
+    pub total: LoadInterval,
+    /// The number of successes that came after that time.
+    pub late_successes: u64,
+    /// The error with which most requests have ended, if any has.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub frequent_error: Option<FrequentError>,
+    /// The error that has ended the run early: a store that somebody else runs had no more room.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stopped_by: Option<Diagnostic>,
+    /// Its parts, if [`ClientsOptions::every`] is set.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub intervals: Vec<LoadInterval>,
+    /// The faults and ring changes during those parts.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub faults: Vec<FaultSpan>,
+}
+
+impl ClientsReport {
+    /// Returns true if there were requests, and none has succeeded.
+    pub fn has_only_failures(&self) -> bool {
+        self.total.failures > 0 && self.total.successes == 0
+    }
+
+    /// Returns the total without the late successes. Queues that drain at the end raise its goodput above the capacity
+    /// otherwise.
+    pub fn without_late_successes(&self) -> LoadInterval {
+        LoadInterval { successes: self.total.successes - self.late_successes, ..self.total.clone() }
+    }
+}
+
+/// A kind of error that clients have got.
+#[derive(Clone, Debug, Serialize)]
+pub struct FrequentError {
+    /// The first error of this kind. The others may name other nodes and keys.
+    #[serde(flatten)]
+    pub error: Diagnostic,
+    /// The number of requests that have ended with one.
+    pub count: u64,
+}
+
+/// The load on a cluster during some time, which counts from the start of the clients.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct LoadInterval {
+    /// Its start.
+    #[serde(rename = "from_us")]
+    pub from: Duration,
+    /// Its end.
+    #[serde(rename = "to_us")]
+    pub to: Duration,
+    /// The requests that began.
+    pub offered: u64,
+    /// The gets and puts that were sent, including retries.
+    pub attempts: u64,
+    /// The requests that succeeded.
+    pub successes: u64,
+    /// The requests that ended with an error: the failed and the indeterminate ones.
+    pub failures: u64,
+    /// The median latency of the successes, if there were any.
+    #[serde(rename = "p50_us")]
+    pub p50: Option<Duration>,
+    /// Their 99th percentile.
+    #[serde(rename = "p99_us")]
+    pub p99: Option<Duration>,
+    /// The node that has worked the most, if nodes have a capacity.
+    pub busiest: Option<NodeUtilisation>,
+}
+
+impl LoadInterval {
+    /// Turns one of its counts into a rate per second.
+    pub fn per_second(&self, count: u64) -> f64 {
+        count as f64 * Duration::SECOND.as_micros() as f64 / self.to.minus(self.from).as_micros().max(1) as f64
+    }
+
+    /// Returns the successes per second.
+    pub fn goodput(&self) -> f64 {
+        self.per_second(self.successes)
+    }
+
+    /// Returns true if simulated clients have sent nearly as many requests as they can, whatever the nodes could serve.
+    pub fn is_at_client_limit(&self) -> bool {
+        self.per_second(self.offered) >= 0.95 * MAX_RATE as f64
+    }
+}
+
+/// The work of a simulated node during an interval.
+#[derive(Clone, Debug, Serialize)]
+pub struct NodeUtilisation {
+    /// Its label.
+    pub node: String,
+    /// The share of the time in which it has worked, from 0 to 1.
+    pub utilisation: f64,
+    /// The number of requests in its queue at the end.
+    pub queue: u64,
+}
+
+/// The time for which a fault was on. It counts from the start of the clients.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct FaultSpan {
+    /// The fault, such as `slow node1 10x`, `node2 down` or `ring change`.
+    pub fault: String,
+    /// Its start.
+    #[serde(rename = "from_us")]
+    pub from: Duration,
+    /// Its end.
+    #[serde(rename = "to_us")]
+    pub to: Duration,
+}
+
+/// Requests of clients that took far longer than the median.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct Stall {
+    /// The number of requests.
+    pub requests: u64,
+    /// The latency that each exceeded: ten times the median, and at least 100 ms.
+    #[serde(rename = "threshold_virtual_us")]
+    pub threshold: Duration,
+    /// The sum of their latencies.
+    #[serde(rename = "waited_virtual_us")]
+    pub waited: Duration,
+}

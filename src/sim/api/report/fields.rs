@@ -1,0 +1,68 @@
+//! The forms of a field in JSON, for `#[serde(serialize_with)]`. [`key`] and [`value`] choose the field's name too,
+//! so they need `#[serde(flatten)]`.
+
+use std::fmt::Display;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use kvsim_core::ring::topology::Stage;
+use serde::{Serialize, Serializer};
+
+use super::node_state::stage_name;
+
+/// An object with one field: these bytes as text under this name, or null. Bytes that are not UTF-8 go into
+/// `NAME_base64`.
+pub struct NamedBytes<'a>(pub &'a str, pub Option<&'a [u8]>);
+
+impl Serialize for NamedBytes<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let NamedBytes(name, bytes) = *self;
+        match bytes.map(str::from_utf8).transpose() {
+            Ok(text) => serializer.collect_map([(name, text)]),
+            Err(_) => serializer.collect_map([(format!("{name}_base64"), bytes.map(|bytes| STANDARD.encode(bytes)))]),
+        }
+    }
+}
+
+/// A hash as 16 hexadecimal digits, because many JSON parsers round large numbers.
+pub struct Hex(pub u64);
+
+impl Serialize for Hex {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(&format_args!("{:016x}", self.0))
+    }
+}
+
+pub fn key<S: Serializer>(key: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
+    NamedBytes("key", Some(key)).serialize(serializer)
+}
+
+pub fn value<S: Serializer>(value: &Option<impl AsRef<[u8]>>, serializer: S) -> Result<S::Ok, S::Error> {
+    NamedBytes("value", value.as_ref().map(AsRef::as_ref)).serialize(serializer)
+}
+
+/// Writes the value that an intent would store, as an object.
+pub fn intent<S: Serializer>(intent: &Option<Option<impl AsRef<[u8]>>>, serializer: S) -> Result<S::Ok, S::Error> {
+    value(intent.as_ref().unwrap_or(&None), serializer)
+}
+
+pub fn hex<S: Serializer>(hash: &u64, serializer: S) -> Result<S::Ok, S::Error> {
+    Hex(*hash).serialize(serializer)
+}
+
+pub fn text<S: Serializer>(shown: &impl Display, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_str(shown)
+}
+
+pub fn text_or_null<S: Serializer>(shown: &Option<impl Display>, serializer: S) -> Result<S::Ok, S::Error> {
+    shown.as_ref().map(ToString::to_string).serialize(serializer)
+}
+
+pub fn stage<S: Serializer>(stage: &Option<Stage>, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(stage_name(*stage))
+}
+
+/// Rounds as the text does: more digits would only be noise.
+pub fn one_decimal<S: Serializer>(number: &f64, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_f64((number * 10.0).round() / 10.0)
+}

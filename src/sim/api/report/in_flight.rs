@@ -1,0 +1,68 @@
+//! Requests in the middle of which `goto` has stopped.
+
+use kvsim_core::types::{Duration, Key};
+use serde::Serialize;
+
+use super::{OperationKind, fields};
+use crate::api::KeyAction;
+
+/// A request whose command no longer waits for it.
+#[derive(Clone, Debug)]
+pub struct StoppedRequest {
+    /// The kind of request.
+    pub operation: OperationKind,
+    /// Its key. For a transaction it has only chosen the coordinator.
+    pub key: Key,
+    /// The thing to do with it.
+    pub action: KeyAction,
+    /// The time to live of the value that it writes.
+    pub ttl: Option<Duration>,
+    /// The command that has sent it, if the request alone does not tell.
+    pub sender: Option<RequestSender>,
+}
+
+/// A command whose answer is not that of its request alone.
+#[derive(Clone, Debug)]
+pub enum RequestSender {
+    /// `get -q`
+    QuietGet,
+    /// `exists`
+    Exists,
+    /// The commit of the transaction with this name.
+    Commit(String),
+    /// A command that sends a request for each of many keys, such as `mget` or `dump`.
+    ManyKeys,
+}
+
+/// The progress of a [`StoppedRequest`] that has no answer yet.
+#[derive(Clone, Debug, Serialize)]
+pub struct InFlightReport {
+    /// The kind of request.
+    pub operation: OperationKind,
+    /// Its key. For a transaction it has only chosen the coordinator.
+    #[serde(flatten, serialize_with = "fields::key")]
+    pub key: Vec<u8>,
+    /// The name of the transaction that it commits.
+    pub transaction: Option<String>,
+    /// The node that the client has sent it to.
+    pub coordinator: String,
+    /// True if that node has died since, so that the client will only time out.
+    #[serde(rename = "coordinator_died")]
+    pub is_orphan: bool,
+    /// The last phase that a transaction has begun.
+    pub phase: Option<&'static str>,
+    /// The keys that a transaction writes.
+    pub intents: Vec<IntentReport>,
+}
+
+/// The places of the intent for one key.
+#[derive(Clone, Debug, Serialize)]
+pub struct IntentReport {
+    /// The key.
+    #[serde(flatten, serialize_with = "fields::key")]
+    pub key: Vec<u8>,
+    /// The replicas that have the intent.
+    pub nodes: Vec<String>,
+    /// The replicas that cannot be asked.
+    pub down: Vec<String>,
+}

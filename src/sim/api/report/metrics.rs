@@ -1,0 +1,179 @@
+//! Metrics of the cluster, and reports of lost writes.
+
+use kvsim_core::protocol::hints::HintCounts;
+use kvsim_core::types::{Duration, Time, Version, named_enum, serde_by_name};
+use serde::Serialize;
+
+use super::{RepairCounts, fields};
+
+/// The metrics of a cluster since it was opened.
+#[derive(Clone, Debug)]
+pub struct MetricsReport {
+    /// `put`, `get`, `del`.
+    pub operations: Vec<OperationMetrics>,
+    /// The same operations by coordinator.
+    pub nodes: Vec<NodeMetrics>,
+    /// Operations not answered yet.
+    pub in_flight: u64,
+    /// The messages between nodes, by fate.
+    pub messages: MessageCounts,
+    /// The requests in the queues of all nodes, by fate; `None` if nodes have no capacity.
+    pub queues: Option<QueueCounts>,
+    /// Answers that were dropped because they were meant for an earlier process of a node (ID-1).
+    pub late_answers: u64,
+    /// Replicas that read repair updated, before or after the answer.
+    pub read_repairs: u64,
+    /// The totals of anti-entropy repair.
+    pub repairs: RepairCounts,
+    /// The totals of hinted handoff.
+    pub hints: HintCounts,
+    /// Acknowledged writes that an earlier write hides because clocks were skewed.
+    pub lost_to_skew: LossesReport,
+    /// Acknowledged writes that a conflicting write hides. This happens at levels below a quorum.
+    pub lost_to_conflict: LossesReport,
+    /// Reads of values answered by a node's cache.
+    pub cache_hits: u64,
+    /// Reads of values that went to the log, or found no value.
+    pub cache_misses: u64,
+}
+
+/// The requests that have reached the queues of simulated nodes. `arrived` is the sum of all other fields (STAT-1).
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
+pub struct QueueCounts {
+    /// All requests.
+    pub arrived: u64,
+    /// Those that their node has handled.
+    pub served: u64,
+    /// Re-sends that were dropped, because the same request was queued or in service.
+    pub copies: u64,
+    /// Those that found the queue full.
+    pub overflowed: u64,
+    /// Those that were dropped because their operation was too old.
+    pub shed: u64,
+    /// Those that were queued when their node's process ended.
+    pub lost_by_kill: u64,
+    /// Those that are still queued.
+    pub queued: u64,
+}
+
+/// Acknowledged writes that were lost for one reason.
+#[derive(Clone, Debug)]
+pub struct LossesReport {
+    /// The number of lost writes.
+    pub count: u64,
+    /// The last twenty of them, oldest first.
+    pub newest: Vec<LostWrite>,
+}
+
+/// An acknowledged write that another hides.
+#[derive(Clone, Debug, Serialize)]
+pub struct LostWrite {
+    /// The key.
+    #[serde(flatten, serialize_with = "fields::key")]
+    pub key: Vec<u8>,
+    /// The write that is lost.
+    pub lost: WriteSummary,
+    /// The write that hides it.
+    pub winner: WriteSummary,
+    /// The time from the winner's acknowledgement to the start of the lost write; zero if they overlapped.
+    #[serde(rename = "before_us")]
+    pub before: Duration,
+    /// The time by which the winner's timestamp is later.
+    #[serde(rename = "ahead_us")]
+    pub ahead: Duration,
+}
+
+/// An acknowledged write, as a report shows it.
+#[derive(Clone, Debug, Serialize)]
+pub struct WriteSummary {
+    /// The version written.
+    #[serde(serialize_with = "fields::text")]
+    pub version: Version,
+    /// The value; `None` for a delete, or if it is longer than 40 bytes.
+    #[serde(flatten, serialize_with = "fields::value")]
+    pub value: Option<Vec<u8>>,
+    /// True for a delete.
+    #[serde(rename = "deletion")]
+    pub is_deletion: bool,
+    /// The coordinator that chose the version.
+    pub through: String,
+    /// The time of the acknowledgement.
+    #[serde(rename = "virtual_us")]
+    pub at: Time,
+}
+
+/// The metrics of the operations that one node coordinated.
+#[derive(Clone, Debug, Serialize)]
+pub struct NodeMetrics {
+    /// The coordinator; `None` for operations that were refused before they had one.
+    pub id: Option<String>,
+    /// The kinds of operation that occurred, in the order `put`, `get`, `del`.
+    pub operations: Vec<OperationMetrics>,
+}
+
+/// The counts and latencies of one kind of operation.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct OperationMetrics {
+    /// The kind.
+    #[serde(rename = "name")]
+    pub kind: OperationKind,
+    /// Successful operations.
+    pub ok: u64,
+    /// Operations that failed without effect (E201).
+    pub failed: u64,
+    /// Operations that timed out with an unknown effect (E202).
+    pub indeterminate: u64,
+    /// The mean.
+    #[serde(rename = "mean_us")]
+    pub mean: Duration,
+    /// The median. All quantiles are accurate to 0.1 %.
+    #[serde(rename = "p50_us")]
+    pub p50: Duration,
+    /// The 95th percentile.
+    #[serde(rename = "p95_us")]
+    pub p95: Duration,
+    /// The 99th percentile.
+    #[serde(rename = "p99_us")]
+    pub p99: Duration,
+    /// The maximum.
+    #[serde(rename = "max_us")]
+    pub max: Duration,
+}
+
+named_enum! {
+    /// A kind of client operation. It has the name of its command.
+    #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+    pub enum OperationKind {
+        /// A write of a value.
+        Put = "put",
+        /// A read.
+        Get = "get",
+        /// A delete.
+        Delete = "del",
+        /// A transaction.
+        Transaction = "commit",
+        /// An increment.
+        Increment = "incr",
+        /// A read and then a write of the same key, which together are not atomic.
+        GetAndPut = "get+put",
+        /// Any of them.
+        Any = "all",
+    }
+}
+
+serde_by_name!(OperationKind);
+
+/// Counts of all messages so far.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
+pub struct MessageCounts {
+    /// Given to the network.
+    pub sent: u64,
+    /// Second copies that the network made.
+    pub duplicated: u64,
+    /// Handed to a process.
+    pub delivered: u64,
+    /// Lost: at random, to a partition, or at a node whose process is down.
+    pub dropped: u64,
+    /// On their way.
+    pub in_flight: u64,
+}

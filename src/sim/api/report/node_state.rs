@@ -1,0 +1,87 @@
+//! The state of a node and the stage of the ring, for every backend.
+
+use std::fmt;
+
+use kvsim_core::protocol::membership::MemberState;
+use kvsim_core::ring::topology::Stage;
+use kvsim_core::storage::StorageError;
+use kvsim_core::types::{named_enum, serde_by_name};
+
+named_enum! {
+    /// The state of a node. If several apply, a report names the worst.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+    #[non_exhaustive]
+    pub enum NodeState {
+        /// It serves requests.
+        #[default]
+        Up = "up",
+        /// Its process is not running.
+        Down = "down",
+        /// It is not in the ring yet.
+        Joining = "joining",
+        /// It is being removed. It serves until it is out of the ring.
+        Leaving = "leaving",
+        /// It may have lost data, and answers no reads until the leader has restored it.
+        Recovering = "recovering",
+        /// Its disk is full.
+        ReadOnly = "read-only",
+        /// A write to its disk has failed.
+        Stopped = "stopped",
+        /// Its process is paused.
+        Paused = "paused",
+        /// Its process is shutting down.
+        Stopping = "stopping",
+        /// The live node that reports on it suspects that it has failed.
+        Suspect = "suspect",
+        /// It has told the live node that reports on it that it leaves.
+        Left = "left",
+        /// A partition keeps a real node from the majority.
+        CutOff = "cut off",
+        /// A real node does not answer, for an unknown reason.
+        NoAnswer = "no answer",
+        /// The address that a real node advertises may lead to another server.
+        Unproven = "unproven",
+    }
+}
+
+serde_by_name!(NodeState);
+
+impl NodeState {
+    /// Returns the state of a node whose log has failed with `failure`.
+    pub fn of_failed_log(failure: &StorageError) -> NodeState {
+        if matches!(failure, StorageError::DiskFull { .. }) { NodeState::ReadOnly } else { NodeState::Stopped }
+    }
+
+    /// Returns true if the node runs, but its log takes no writes until it is restarted.
+    pub fn has_failed_log(self) -> bool {
+        matches!(self, NodeState::ReadOnly | NodeState::Stopped)
+    }
+
+    /// Returns true if the node refuses requests, although gossip rightly calls it up.
+    pub fn is_outage(self) -> bool {
+        self == NodeState::Recovering || self.has_failed_log()
+    }
+}
+
+/// The state of a node that is known only from gossip.
+impl From<MemberState> for NodeState {
+    fn from(state: MemberState) -> NodeState {
+        match state {
+            MemberState::Up => NodeState::Up,
+            MemberState::Suspect => NodeState::Suspect,
+            MemberState::Down => NodeState::Down,
+            MemberState::Left => NodeState::Left,
+        }
+    }
+}
+
+impl fmt::Display for NodeState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+/// Returns the name of a stage, or `settled` if the ring is not changing.
+pub fn stage_name(stage: Option<Stage>) -> &'static str {
+    stage.map_or("settled", Stage::name)
+}

@@ -1,0 +1,84 @@
+//! Reports on the servers of a real store. A figure that the store does not tell is `None`, never 0.
+
+use kvsim_core::types::{Duration, named_enum};
+
+use super::NodeState;
+
+/// The servers of a real store.
+#[derive(Clone, Debug)]
+pub struct ServersReport {
+    /// The name and the version of the store.
+    pub store: String,
+    /// The store's measure of [`ServerReport::bytes`], such as `memory`.
+    pub size_name: &'static str,
+    /// The servers.
+    pub nodes: Vec<ServerReport>,
+}
+
+/// The state of one server.
+#[derive(Clone, Debug)]
+pub struct ServerReport {
+    /// The name of the node.
+    pub name: String,
+    /// `HOST:PORT`
+    pub address: String,
+    /// Its state.
+    pub state: NodeState,
+    /// Its role.
+    pub role: Option<Role>,
+    /// The number of keys that it holds.
+    pub keys: Option<u64>,
+    /// The bytes that it uses for them.
+    pub bytes: Option<u64>,
+}
+
+named_enum! {
+    /// The role of a node, in its store's word.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    pub enum Role {
+        /// It leads all nodes.
+        Leader = "leader",
+        /// It follows the leader.
+        Follower = "follower",
+        /// It takes the writes of some keys.
+        Primary = "primary",
+        /// It copies a primary.
+        Replica = "replica",
+    }
+}
+
+/// The end of a wait for a real store to settle.
+#[derive(Clone, Debug)]
+pub struct FailoverReport {
+    /// The leader, or the primaries.
+    pub heads: Vec<String>,
+    /// True if the store has a primary for each key, and no leader.
+    pub has_primaries: bool,
+    /// The duration of the wait.
+    pub took: Duration,
+}
+
+/// The keys that were copied when a server joined or left.
+#[derive(Clone, Debug, Default)]
+pub struct ServerChangeReport {
+    /// The name of the node.
+    pub node: String,
+    /// Its address if it has joined; `None` if it has left.
+    pub address: Option<String>,
+    /// The number of all keys.
+    pub keys: u64,
+    /// The keys whose replica set changed, also by losing a replica.
+    pub changed: u64,
+    /// The copies that had to be transferred.
+    pub minimum: u64,
+    /// The keys that got a new replica.
+    pub moved: u64,
+    /// The keys that would get one on kvsim's ring, with the same nodes and `replicas`.
+    pub on_ring: u64,
+    /// The number of replicas of a key.
+    pub replicas: usize,
+    /// The replicas that have joined or left with the node, if that is the primary of a shard.
+    pub followers: Vec<String>,
+    /// The duration of the change.
+    pub took: Duration,
+}

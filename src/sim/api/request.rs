@@ -1,0 +1,152 @@
+//! The requests of clients and operators.
+
+use std::sync::Arc;
+
+use super::Error;
+use super::report::{PairReport, RepairReport, RestartReport, RingChangeReport, ServerChangeReport};
+pub use kvsim_core::node::AdminCommand;
+use kvsim_core::node::ClientOp;
+use kvsim_core::types::{Duration, Key, KeyChange, Level, LimitError, Time, Transaction, Value};
+
+/// A client's request for one key, or a transaction.
+#[derive(Clone, Debug)]
+pub struct KeyRequest {
+    /// The key. For a transaction it only chooses the coordinator.
+    pub key: Key,
+    /// The thing to do with it.
+    pub action: KeyAction,
+    /// The consistency level, the coordinator and the TTL.
+    pub options: RequestOptions,
+}
+
+impl KeyRequest {
+    /// Returns a request, or E130 if `key` is empty or too long.
+    pub fn new(key: &[u8], action: KeyAction, options: &RequestOptions) -> Result<KeyRequest, Error> {
+        Ok(KeyRequest { key: Key::new(key)?, action, options: options.clone() })
+    }
+
+    /// Returns the request that commits a transaction, or `None` if that names no key.
+    pub fn transaction(transaction: Transaction, options: &RequestOptions) -> Option<KeyRequest> {
+        let key = transaction.first_key()?.clone();
+        Some(KeyRequest { key, action: KeyAction::Transaction(Arc::new(transaction)), options: options.clone() })
+    }
+
+    /// Returns the bytes of its keys, and of the values that it writes.
+    pub fn size(&self) -> usize {
+        let KeyAction::Transaction(transaction) = &self.action else {
+            return self.key.bytes().len() + self.action.value().map_or(0, |value| value.len());
+        };
+        let values = transaction.writes.values().flat_map(|write| &write.value).map(|value| value.len());
+        transaction.keys().into_iter().map(|key| key.bytes().len()).chain(values).sum()
+    }
+}
+
+/// The action of a [`KeyRequest`].
+#[derive(Clone, Debug)]
+pub enum KeyAction {
+    /// Reads the newest value.
+    Get,
+    /// Stores a value.
+    Put(Value),
+    /// Deletes the key, even if it has no value. The reply says whether it had one.
+    Delete,
+    /// Writes if a condition holds, or increments. It needs a majority, whatever the level.
+    Change(KeyChange),
+    /// Reads and writes several keys atomically. It needs a majority for each, whatever the level.
+    Transaction(Arc<Transaction>),
+}
+
+impl KeyAction {
+    /// Returns `true` unless it only reads.
+    pub fn is_write(&self) -> bool {
+        match self {
+            KeyAction::Get => false,
+            KeyAction::Transaction(transaction) => !transaction.writes.is_empty(),
+            _ => true,
+        }
+    }
+
+    /// Checks that no value has more than `max_value` bytes, and that a transaction is not too large.
+    ///
+    /// # Errors
+    /// E131.
+    pub fn check_limits(&self, max_value: usize) -> Result<(), Error> {
+        match (self, self.value()) {
+            (KeyAction::Transaction(transaction), _) => Ok(transaction.check_limits(max_value)?),
+            (_, Some(value)) if value.len() > max_value => {
+                Err(LimitError::Value { len: value.len(), max: max_value }.into())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the value that the client wants stored under the request's key.
+    pub fn value(&self) -> Option<&Value> {
+        match self {
+            KeyAction::Put(value) | KeyAction::Change(KeyChange::Write { value: Some(value), .. }) => Some(value),
+            _ => None,
+        }
+    }
+
+    /// Gives an error of this action the hint that is safe for it.
+    pub fn with_own_hint(&self, error: Error) -> Error {
+        if let KeyAction::Change(change) = self { error.with_hint_for(change) } else { error }
+    }
+
+    /// Returns the operation of a node that carries the action out. A put `expires` at that time of the node's clock.
+    pub fn into_op(self, expires: Option<Time>) -> ClientOp {
+        match self {
+            KeyAction::Get => ClientOp::Get,
+            KeyAction::Put(value) => ClientOp::Put { value: Some(value), expires },
+            KeyAction::Delete => ClientOp::Delete,
+            KeyAction::Change(change) => ClientOp::Change { change, expires },
+            KeyAction::Transaction(transaction) => ClientOp::Transaction(transaction),
+        }
+    }
+}
+
+/// The options of a single request.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct RequestOptions {
+    /// The consistency level; `None` for the cluster's default.
+    pub level: Option<Level>,
+    /// The coordinator's label; `None` for the first replica that is up.
+    pub via: Option<String>,
+    /// The time to live of a put.
+    pub ttl: Option<Duration>,
+}
+
+/// The result of an [`AdminCommand`].
+#[derive(Debug)]
+pub enum AdminResult {
+    /// A node has joined.
+    Added(RingChangeReport),
+    /// Nodes have left.
+    Removed(RingChangeReport),
+    /// Nodes have left, but their keys could not be counted.
+    HandedOver {
+        /// The nodes that have left.
+        nodes: Vec<String>,
+        /// The data that each donor sent to each receiver.
+        pairs: Vec<PairReport>,
+        /// Remarks for the user.
+        notes: Vec<String>,
+        /// The duration of the change.
+        took: Duration,
+    },
+    /// A node has restarted.
+    Restarted(RestartReport),
+    /// A server of a real store has joined or left.
+    ServerChanged(ServerChangeReport),
+    /// A server of a real store is running again.
+    ServerStarted {
+        /// The name of the node.
+        node: String,
+        /// False if it does not answer yet.
+        answers: bool,
+    },
+    /// The replicas are equal.
+    Repaired(RepairReport),
+    /// This many keys were deleted.
+    Cleared(u64),
+}

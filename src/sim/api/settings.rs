@@ -1,0 +1,128 @@
+//! The settings that the command line gives to every kind of cluster, and those that `config` changes.
+
+use kvsim_core::protocol::hints::HintOptions;
+use kvsim_core::protocol::resends::ResendOptions;
+use kvsim_core::storage::log::SyncPolicy;
+use kvsim_core::types::{DEFAULT_COPIES, DEFAULT_MAX_VALUE, DEFAULT_VNODES, Duration, Level, Levels, named_enum};
+
+/// The settings of a live node, or of a client of live nodes. A simulated cluster has the same defaults.
+#[derive(Clone, Debug)]
+pub struct ClusterSettings {
+    /// The number of replicas of a key.
+    pub replicas: u8,
+    /// The number of virtual nodes of a node of weight 1.
+    pub vnodes: u16,
+    /// The number of values in each node's cache.
+    pub cache_entries: usize,
+    /// The policy for syncing logs.
+    pub sync: SyncPolicy,
+    /// The consistency levels of requests that name none.
+    pub levels: Levels,
+    /// The timeout of a request.
+    pub timeout: Duration,
+    /// The size of the largest value, in bytes.
+    pub max_value: usize,
+    /// True to keep the intact prefix of a damaged log (`--recover prefix`).
+    pub recover_prefix: bool,
+    /// The settings of hinted handoff.
+    pub hints: HintOptions,
+    /// The settings of hedged reads and re-sends.
+    pub resends: ResendOptions,
+}
+
+impl Default for ClusterSettings {
+    fn default() -> ClusterSettings {
+        ClusterSettings {
+            replicas: DEFAULT_COPIES,
+            vnodes: DEFAULT_VNODES,
+            cache_entries: 1_000,
+            sync: SyncPolicy::Interval,
+            levels: Levels::both(Level::Quorum),
+            timeout: Duration::SECOND,
+            max_value: DEFAULT_MAX_VALUE,
+            recover_prefix: false,
+            hints: HintOptions::default(),
+            resends: ResendOptions::default(),
+        }
+    }
+}
+
+/// A setting of a simulated cluster that can change during a session, with its value. `None` is off.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Setting {
+    /// The number of values in each node's cache.
+    CacheEntries(usize),
+    /// The policy for syncing logs.
+    Sync(SyncPolicy),
+    /// The requests that each node serves per second.
+    Capacity(Option<u64>),
+    /// The number of requests that can wait at a node that has a capacity.
+    Queue(usize),
+    /// The age of an operation at which a queue drops its requests.
+    Shed(Option<Duration>),
+    /// The time after which a read asks further replicas.
+    Hedge(Option<Duration>),
+    /// The timeout of a request.
+    Timeout(Duration),
+    /// The number of virtual nodes of a node of weight 1. Only a new cluster can have another.
+    Vnodes(u16),
+}
+
+named_enum! {
+    /// The name of a [`Setting`], which is that of the program's flag.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    pub enum SettingName {
+        /// See [`Setting::CacheEntries`].
+        CacheEntries = "cache-entries",
+        /// See [`Setting::Sync`].
+        Sync = "sync",
+        /// See [`Setting::Capacity`].
+        Capacity = "capacity",
+        /// See [`Setting::Queue`].
+        Queue = "queue",
+        /// See [`Setting::Shed`].
+        Shed = "shed",
+        /// See [`Setting::Hedge`].
+        Hedge = "hedge",
+        /// See [`Setting::Timeout`].
+        Timeout = "timeout",
+        /// See [`Setting::Vnodes`].
+        Vnodes = "vnodes",
+    }
+}
+
+impl Setting {
+    /// Returns its name.
+    pub fn name(self) -> SettingName {
+        match self {
+            Setting::CacheEntries(_) => SettingName::CacheEntries,
+            Setting::Sync(_) => SettingName::Sync,
+            Setting::Capacity(_) => SettingName::Capacity,
+            Setting::Queue(_) => SettingName::Queue,
+            Setting::Shed(_) => SettingName::Shed,
+            Setting::Hedge(_) => SettingName::Hedge,
+            Setting::Timeout(_) => SettingName::Timeout,
+            Setting::Vnodes(_) => SettingName::Vnodes,
+        }
+    }
+}
+
+/// The report of a setting that was changed.
+#[derive(Clone, Debug)]
+pub struct SettingChange {
+    /// The setting before.
+    pub old: Setting,
+    /// The setting now.
+    pub new: Setting,
+    /// The number of values that the caches of all nodes have evicted.
+    pub evicted: u64,
+    /// Notes for the user, as complete sentences.
+    pub notes: Vec<String>,
+}
+
+impl SettingChange {
+    /// Returns the report of a change without side effects.
+    pub fn new(old: Setting, new: Setting) -> SettingChange {
+        SettingChange { old, new, evicted: 0, notes: Vec::new() }
+    }
+}

@@ -1,0 +1,100 @@
+//! The counts and latencies of client operations.
+
+use hdrhistogram::Histogram;
+use kvsim_core::types::Duration;
+
+use super::Error;
+use super::report::{OperationKind, OperationMetrics};
+
+/// The way in which a client's request has ended. Counters, reports and histories all take it from here.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum OpStatus {
+    /// It took effect before its end.
+    Ok,
+    /// It had no effect, and never will. A read that has timed out is one of these.
+    Failed,
+    /// A write may take effect at any time after its start, even after its end, or never.
+    Indeterminate,
+}
+
+impl OpStatus {
+    pub fn of<T>(answer: &Result<T, Error>) -> OpStatus {
+        answer.as_ref().err().map_or(OpStatus::Ok, OpStatus::of_error)
+    }
+
+    pub(crate) fn of_error(error: &Error) -> OpStatus {
+        if error.is_indeterminate() { OpStatus::Indeterminate } else { OpStatus::Failed }
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            OpStatus::Ok => "ok",
+            OpStatus::Failed => "failed",
+            OpStatus::Indeterminate => "indeterminate",
+        }
+    }
+}
+
+/// The counts and latencies of a group of operations.
+#[derive(Debug, Default)]
+pub(crate) struct OpStats {
+    /// Indexed by [`OpStatus`].
+    pub(crate) counts: [u64; 3],
+    /// In microseconds.
+    latencies: Option<Histogram<u64>>,
+}
+
+impl OpStats {
+    /// Counts an operation, and records its latency if it has one.
+    pub(crate) fn ended(&mut self, status: OpStatus, took: Option<Duration>) {
+        self.counts[status as usize] += 1;
+        if let Some(took) = took {
+            // This cannot fail: the histogram grows to fit any value.
+            let _ = self.latencies.get_or_insert_with(histogram).record(took.as_micros());
+        }
+    }
+
+    /// Returns the number of operations that took longer than `threshold`, and the sum of their latencies.
+    pub(crate) fn slower_than(&self, threshold: Duration) -> (u64, Duration) {
+        let Some(latencies) = &self.latencies else { return (0, Duration::ZERO) };
+        // A bucket covers a range of values. The one that contains the threshold does not count as slow.
+        let bound = latencies.highest_equivalent(threshold.as_micros());
+        let slow = latencies.iter_recorded().filter(|bucket| bucket.value_iterated_to() > bound);
+
+        let mut count = 0;
+        let mut sum = Duration::ZERO;
+        for bucket in slow {
+            let latency = latencies.median_equivalent(bucket.value_iterated_to());
+            count += bucket.count_at_value();
+            sum = sum.plus(Duration::from_micros(latency.saturating_mul(bucket.count_at_value())));
+        }
+        (count, sum)
+    }
+
+    pub(crate) fn sum<'a>(parts: impl IntoIterator<Item = &'a OpStats>) -> OpStats {
+        let mut sum = OpStats::default();
+        for part in parts {
+            sum.counts = std::array::from_fn(|status| sum.counts[status] + part.counts[status]);
+            if let Some(latencies) = &part.latencies {
+                // This cannot fail: the histogram grows to fit the other one.
+                let _ = sum.latencies.get_or_insert_with(histogram).add(latencies);
+            }
+        }
+        sum
+    }
+
+    pub(crate) fn report(&self, kind: OperationKind) -> OperationMetrics {
+        let of =
+            |figure: &dyn Fn(&Histogram<u64>) -> u64| Duration::from_micros(self.latencies.as_ref().map_or(0, figure));
+        let [ok, failed, indeterminate] = self.counts;
+        let [p50, p95, p99] = [0.5, 0.95, 0.99].map(|quantile| of(&|latencies| latencies.value_at_quantile(quantile)));
+        let mean = of(&|latencies| latencies.mean() as u64);
+        let max = of(&Histogram::max);
+        OperationMetrics { kind, ok, failed, indeterminate, mean, p50, p95, p99, max }
+    }
+}
+
+#[expect(clippy::expect_used, reason = "three digits are a valid precision")]
+fn histogram() -> Histogram<u64> {
+    Histogram::new(3).expect("a histogram of three digits")
+}

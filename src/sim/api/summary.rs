@@ -1,0 +1,199 @@
+//! Builds reports from rings and replicas. All backends share this, so that their figures mean the same.
+
+use std::collections::BTreeMap;
+
+use kvsim_core::node::Replica;
+use kvsim_core::ring::topology::Topology;
+use kvsim_core::ring::{Member, Ring};
+use kvsim_core::types::{Entry, Epoch, Key, NodeId, Time};
+
+use super::Error;
+use super::report::{
+    CopyState, NodeReport, NodeState, OperationCounts, OwnerReport, Placement, ReplicaCopy, RingReport, StatsReport,
+    StatusReport, TokenReport,
+};
+
+/// The keys on the nodes that are up.
+#[derive(Debug, Default)]
+pub struct StoredKeys {
+    /// Distinct keys with a visible value, in no order.
+    pub keys: Vec<Key>,
+    /// The number of copies with a visible value on each node.
+    pub copies: BTreeMap<NodeId, u64>,
+}
+
+impl StatsReport {
+    /// Counts the copies and primaries of `nodes`, and sums them up. O(keys).
+    pub fn of(
+        nodes: impl Iterator<Item = (NodeId, NodeReport)>,
+        stored: &StoredKeys,
+        ring: &Ring,
+        operations: OperationCounts,
+    ) -> StatsReport {
+        let all = stored.keys.len() as u64;
+        let primaries_by_node = copies_by_node(&stored.keys, ring, 1);
+        let counted = |(id, node): (NodeId, NodeReport)| {
+            let keys = stored.copies.get(&id).copied().unwrap_or(0);
+            let primaries = primaries_by_node.get(&id).copied().unwrap_or(0);
+            NodeReport { keys, primaries, share: primaries as f64 / all.max(1) as f64, ..node }
+        };
+
+        let nodes: Vec<_> = nodes.collect();
+        let down_ids: Vec<NodeId> =
+            nodes.iter().filter(|(_, node)| node.state == NodeState::Down).map(|(id, _)| *id).collect();
+        let mut nodes: Vec<NodeReport> = nodes.into_iter().map(counted).collect();
+        nodes.sort_by(|one, other| one.id.cmp(&other.id));
+
+        // The balance is in keys per token, so a node without tokens is left out.
+        let up = nodes.iter().filter(|node| node.state != NodeState::Down && node.tokens > 0);
+        let (cv, max_over_mean) = balance(up.map(|node| (node.keys, node.tokens)));
+
+        let down: Vec<String> =
+            nodes.iter().filter(|node| node.state == NodeState::Down).map(|node| node.id.clone()).collect();
+        let is_down = |id: &NodeId| down_ids.contains(id);
+        let is_partial = ring.ranges().any(|(_, owners)| owners.as_slice().iter().all(is_down));
+
+        let uncounted = if is_partial {
+            "copies and the keys without a live replica are not counted"
+        } else {
+            "copies are not counted"
+        };
+        let mut notes = down_note(&down, &format!("its {uncounted}"), &format!("their {uncounted}"));
+        if !down.is_empty() && nodes.iter().any(|node| node.tombstones > 0) {
+            let until = "none is purged until all nodes are up, or the dead nodes are removed";
+            notes.push(format!("tombstones wait for {}: {until}", down.join(", ")));
+        }
+
+        let copies = nodes.iter().map(|node| node.keys).sum();
+        StatsReport { keys: all, is_partial, copies, nodes, cv, max_over_mean, operations, notes }
+    }
+}
+
+impl NodeReport {
+    /// Reports a node's cache and log; a node that is down has no `replica`. [`StatsReport::of`] counts its keys.
+    pub fn of(id: String, state: NodeState, tokens: u16, replica: Option<&Replica>) -> NodeReport {
+        let stats = replica.map(|replica| replica.store().stats()).unwrap_or_default();
+        NodeReport {
+            id,
+            state,
+            tokens,
+            cache_hits: stats.hits,
+            cache_misses: stats.misses,
+            log_bytes: stats.log_bytes,
+            tombstones: stats.tombstones,
+            ..NodeReport::default()
+        }
+    }
+}
+
+impl ReplicaCopy {
+    /// Reports the entry that a replica has at the time `now`. `found` is `None` if the replica cannot be read.
+    pub(crate) fn of(node: String, found: Option<Option<Entry>>, now: Time) -> ReplicaCopy {
+        let state = match &found {
+            None => CopyState::Unknown,
+            Some(None) => CopyState::Missing,
+            Some(Some(Entry { value: None, .. })) => CopyState::Deleted,
+            Some(Some(entry)) if entry.visible(now).is_none() => CopyState::Expired,
+            Some(Some(_)) => CopyState::Stored,
+        };
+
+        let entry = found.flatten();
+        let value = entry.as_ref().and_then(|entry| entry.visible(now).cloned());
+        let intent = entry.as_ref().and_then(Entry::intent).map(|intent| intent.value.clone());
+        ReplicaCopy { node, state, value, version: entry.map(|entry| entry.version), intent }
+    }
+}
+
+impl StatusReport {
+    /// Reports a node with its share of `ring`. A node that is still joining has none.
+    pub fn of(host_id: u64, node: NodeReport, ring: &RingReport) -> StatusReport {
+        let owns = ring.owners.iter().find(|owner| owner.id == node.id).map_or(0.0, |owner| owner.effective);
+        StatusReport { node, owns, host_id }
+    }
+}
+
+impl RingReport {
+    /// Reports the ring of these members. O(tokens).
+    pub fn of(members: &[Member], ring: &Ring, epoch: Epoch) -> RingReport {
+        let as_primary = primary_shares(ring);
+        let as_replica = shares(ring, usize::MAX);
+        let owners = members.iter().map(|member| {
+            let primary = as_primary.get(&member.id).copied().unwrap_or_default();
+            let effective = as_replica.get(&member.id).copied().unwrap_or_default();
+            OwnerReport { id: member.label.to_string(), tokens: member.vnodes, primary, effective }
+        });
+        let mut owners: Vec<OwnerReport> = owners.collect();
+        owners.sort_by(|one, other| one.id.cmp(&other.id));
+
+        let labels: BTreeMap<NodeId, &str> = members.iter().map(|member| (member.id, &*member.label)).collect();
+        let replicas = |token| ring.owners(token).as_slice().iter().filter_map(|id| Some(labels.get(id)?.to_string()));
+        let tokens =
+            ring.tokens().map(|(token, _)| TokenReport { token: token.0, replicas: replicas(token).collect() });
+        RingReport { owners, tokens: tokens.collect(), epoch, hash: ring.fingerprint() }
+    }
+}
+
+impl Placement {
+    /// Locates `key` in the ring of `topology`. Returns E135 if the ring is empty. O(tokens).
+    pub(crate) fn of(key: &Key, topology: &Topology) -> Result<Placement, Error> {
+        let ring = topology.ring();
+        // The ring is a circle: a key behind the last token belongs to the first.
+        let owner = ring.tokens().find(|(token, _)| *token >= key.token()).or_else(|| ring.tokens().next());
+        let (token, _) = owner.ok_or(Error::NoNodes)?;
+
+        let labels = topology.replicas(key.token()).as_slice().iter().filter_map(|node| topology.label(*node));
+        Ok(Placement { hash: key.token().0, token: token.0, replicas: labels.map(|label| label.to_string()).collect() })
+    }
+}
+
+/// Returns a note that names the nodes which are down, followed by the text for `one` or for `several` of them.
+pub fn down_note(down: &[String], one: &str, several: &str) -> Vec<String> {
+    match down {
+        [] => Vec::new(),
+        [node] => vec![format!("{node} is down: {one}")],
+        nodes => vec![format!("{} are down: {several}", nodes.join(", "))],
+    }
+}
+
+/// Returns a note if the node runs, but refuses requests.
+pub fn outage_note(label: &str, state: NodeState) -> Option<String> {
+    state.is_outage().then(|| format!("{label} is running, but {state}"))
+}
+
+/// Returns the share of the hash space for which each node is the primary, from 0 to 1.
+pub fn primary_shares(ring: &Ring) -> BTreeMap<NodeId, f64> {
+    shares(ring, 1)
+}
+
+/// Returns the share of the hash space for which each node is among the first `copies` replicas.
+fn shares(ring: &Ring, copies: usize) -> BTreeMap<NodeId, f64> {
+    let mut hashes: BTreeMap<NodeId, u128> = BTreeMap::new();
+    for (range, owners) in ring.ranges() {
+        // A range includes both ends. The whole ring has 2^64 hashes, which is one more than a u64 holds.
+        let span = u128::from(range.last.0 - range.first.0) + 1;
+        for node in owners.as_slice().iter().take(copies) {
+            *hashes.entry(*node).or_default() += span;
+        }
+    }
+    hashes.into_iter().map(|(node, span)| (node, span as f64 / (1u128 << 64) as f64)).collect()
+}
+
+/// Returns the number of `keys` for which each node is among the first `copies` replicas.
+pub fn copies_by_node(keys: &[Key], ring: &Ring, copies: usize) -> BTreeMap<NodeId, u64> {
+    let mut counts = BTreeMap::new();
+    for node in keys.iter().flat_map(|key| ring.owners(key.token()).as_slice().iter().take(copies)) {
+        *counts.entry(*node).or_default() += 1;
+    }
+    counts
+}
+
+/// Returns the coefficient of variation and the maximum over the mean of the keys per token, given (keys, tokens).
+pub(super) fn balance(nodes: impl Iterator<Item = (u64, u16)>) -> (f64, f64) {
+    let loads: Vec<f64> = nodes.map(|(keys, tokens)| keys as f64 / f64::from(tokens)).collect();
+    let mean = loads.iter().sum::<f64>() / loads.len().max(1) as f64;
+    let variance = loads.iter().map(|load| (load - mean) * (load - mean)).sum::<f64>() / loads.len() as f64;
+    let max = loads.iter().copied().fold(0.0, f64::max);
+
+    // Without nodes or without keys, both ratios would divide by zero.
+    if mean <= 0.0 { (0.0, 0.0) } else { (variance.sqrt() / mean, max / mean) }
+}

@@ -1,0 +1,361 @@
+//! The workload of `clients`, which is the same on every backend: its requests, their retries, and the report.
+//!
+//! A driver asks for a [request](Workload::begin), sends an [attempt](Workload::attempt), and passes on its
+//! [answer](Workload::on_answer). That says whether another attempt follows. All times count from the start of the
+//! run, so they are durations.
+//!
+//! Clients use the keys `client:0`, `client:1` and so on, and every attempt to write has a new value. So each key of
+//! their history can be judged by the fast check for unique values. [Probes](ClientsOptions::has_probes) go to the keys
+//! `client:once:..` and `client:counter:..`.
+//!
+//! A latency runs from the start of a request to its end, over all attempts. No sample is invented. In a closed loop a
+//! request that timed out counts with the time that its client waited. A waiting client sends nothing, so a long pause is
+//! only one slow request among thousands (coordinated omission). The report therefore lists such requests separately, as
+//! a [`Stall`]. An open loop has no such gap, and there only successes have a latency.
+
+mod errors;
+mod keys;
+#[cfg(test)]
+mod tests;
+mod timeline;
+
+pub use timeline::{FaultLog, FaultPeriod};
+
+use kvsim_core::types::rng::Rng;
+use kvsim_core::types::{Duration, KeyChange, LimitError, Time};
+
+use self::errors::ErrorTally;
+use self::keys::KeyChooser;
+use self::timeline::Timeline;
+use super::Error;
+use super::report::{
+    ClientsOptions, ClientsReport, Load, LoadInterval, MAX_RATE, NodeUtilisation, OpReport, Stall, Ycsb,
+};
+use super::request::KeyAction;
+use super::stats::{OpStats, OpStatus};
+use crate::api::OperationKind;
+use crate::api::latency::exponential;
+
+/// The start of all keys of the clients.
+pub const KEY_PREFIX: &str = "client:";
+/// The largest number of clients.
+pub const MAX_CLIENTS: usize = 1_000;
+
+/// One run of clients.
+#[derive(Debug)]
+pub struct Workload {
+    pub options: ClientsOptions,
+    /// The time of its start. It keeps the values of this run apart from those of other runs.
+    pub(crate) started: Time,
+    is_stopped: bool,
+    /// The time of the last arrival of an open loop, in microseconds.
+    last_arrival_us: f64,
+    keys: KeyChooser,
+    writes_begun: u64,
+    retry_tokens: f64,
+    reads: OpStats,
+    writes: OpStats,
+    increments: OpStats,
+    empty_reads: u64,
+    unsent: u64,
+    errors: ErrorTally,
+    timeline: Timeline,
+}
+
+/// A request that has not ended.
+#[derive(Debug)]
+pub struct WorkloadRequest {
+    key: u64,
+    is_write: bool,
+    probe: Option<Probe>,
+    /// True while its next attempt is a get. A write of [`Ycsb::F`] begins with one.
+    reads_next: bool,
+    arrived: Duration,
+    retries: usize,
+    /// True if one of its attempts may have had an effect.
+    is_indeterminate: bool,
+    /// True if one of its attempts has waited in vain.
+    was_unanswered: bool,
+}
+
+impl WorkloadRequest {
+    /// Returns the status that the request has if it ends with this answer.
+    pub(crate) fn status_after(&self, answer: Result<&OpReport, &Error>) -> OpStatus {
+        match answer {
+            Ok(_) => OpStatus::Ok,
+            Err(_) if self.is_indeterminate => OpStatus::Indeterminate,
+            Err(error) => OpStatus::of_error(error),
+        }
+    }
+}
+
+/// A write whose loss no later write can hide.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Probe {
+    /// A put of a new key. Each attempt has its own.
+    NewKey,
+    /// An increment of the counter with this number.
+    Counter(u64),
+}
+
+impl Probe {
+    /// Draws the probe that takes the place of a write, if one does.
+    fn draw(rng: &mut Rng) -> Option<Probe> {
+        match rng.below(16) {
+            0 | 1 => Some(Probe::NewKey),
+            2 => Some(Probe::Counter(rng.below(COUNTERS))),
+            _ => None,
+        }
+    }
+}
+
+impl Workload {
+    /// Returns E401 for a setting out of range, and E131 for values above `max_value` bytes.
+    pub fn check(options: ClientsOptions, max_value: usize) -> Result<(), Error> {
+        let check = |setting, given: u64, least: usize, most: usize| {
+            let given = usize::try_from(given).unwrap_or(usize::MAX);
+            if (least..=most).contains(&given) { Ok(()) } else { Err(Error::Setting { setting, given, least, most }) }
+        };
+        if options.value_size > max_value {
+            return Err(LimitError::Value { len: options.value_size, max: max_value }.into());
+        }
+        match options.load {
+            Load::Clients(clients) => check("clients", clients as u64, 1, MAX_CLIENTS)?,
+            Load::Rate(rate) => {
+                check("--rate", rate as u64, 1, MAX_RATE)?;
+                check(
+                    "--rate with this --value-size",
+                    rate as u64,
+                    1,
+                    MAX_BYTES_PER_SECOND / options.value_size.max(1),
+                )?;
+            }
+        }
+        check("--keys", options.keys, 1, MAX_KEYS)?;
+        check("--retries", options.retries as u64, 0, MAX_RETRIES)?;
+        check(
+            "--backoff in ms",
+            options.backoff.as_micros().div_ceil(1_000),
+            0,
+            (MAX_BACKOFF.as_micros() / 1_000) as usize,
+        )?;
+        let intervals =
+            options.every.map_or(1, |every| options.duration.as_micros().div_ceil(every.as_micros().max(1)));
+        check("--for divided by --every", intervals, 1, MAX_INTERVALS)
+    }
+
+    pub fn new(options: ClientsOptions, started: Time) -> Workload {
+        Workload {
+            options,
+            started,
+            is_stopped: false,
+            last_arrival_us: 0.0,
+            keys: KeyChooser::new(&options),
+            writes_begun: 0,
+            retry_tokens: MAX_RETRY_TOKENS,
+            reads: OpStats::default(),
+            writes: OpStats::default(),
+            increments: OpStats::default(),
+            empty_reads: 0,
+            unsent: 0,
+            errors: ErrorTally::default(),
+            timeline: Timeline::new(options.duration, options.every),
+        }
+    }
+
+    /// Lets no further request and no retry begin, and makes `now` the end of the last interval.
+    pub fn stop_at(&mut self, now: Duration) {
+        self.is_stopped = true;
+        self.timeline.shorten(now);
+    }
+
+    /// Returns true if no request begins at this time or later.
+    pub fn is_over(&self, at: Duration) -> bool {
+        self.is_stopped || at >= self.options.duration || self.keys.is_loaded()
+    }
+
+    /// Draws the time of the next request of an open loop, or the end of the run if that comes first.
+    pub fn next_arrival(&mut self, rate: usize, rng: &mut Rng) -> Duration {
+        self.last_arrival_us += exponential(rng) * Duration::SECOND.as_micros() as f64 / rate as f64;
+        Duration::from_micros(self.last_arrival_us as u64).min(self.options.duration)
+    }
+
+    /// Draws a request that has `arrived` at this time.
+    pub fn begin(&mut self, arrived: Duration, rng: &mut Rng) -> WorkloadRequest {
+        self.timeline.on_arrival(arrived);
+        let existing = self.keys.existing(rng);
+        let is_write = rng.unit() >= self.options.reads;
+        let is_insert = is_write && matches!(self.options.ycsb, Some(Ycsb::Load | Ycsb::D));
+        let key = if is_insert { self.keys.next_new() } else { existing };
+        let reads_next = !is_write || self.options.ycsb == Some(Ycsb::F);
+        let probe = if is_write && self.options.has_probes { Probe::draw(rng) } else { None };
+        WorkloadRequest {
+            key,
+            is_write,
+            probe,
+            reads_next,
+            arrived,
+            retries: 0,
+            is_indeterminate: false,
+            was_unanswered: false,
+        }
+    }
+
+    /// Returns the key and the action of a request's next attempt.
+    pub fn attempt(&mut self, request: &WorkloadRequest) -> (String, KeyAction) {
+        self.timeline.on_attempt();
+        let key = format!("{KEY_PREFIX}{}", request.key);
+        if request.reads_next {
+            return (key, KeyAction::Get);
+        }
+        self.writes_begun += 1;
+        let unique = format!("{}.{}", self.started.0, self.writes_begun);
+        match request.probe {
+            Some(Probe::Counter(nth)) => {
+                (format!("{KEY_PREFIX}counter:{nth}"), KeyAction::Change(KeyChange::Increment(1)))
+            }
+            // These keys add up, so their values stay short.
+            Some(Probe::NewKey) => (format!("{KEY_PREFIX}once:{unique}"), KeyAction::Put(unique.as_bytes().into())),
+            None => {
+                let mut value = unique.into_bytes();
+                value.resize(value.len().max(self.options.value_size), b'.');
+                (key, KeyAction::Put(value.into()))
+            }
+        }
+    }
+
+    /// Takes the answer to an attempt, which its client has at the time `now`. Unless the request has ended, returns it
+    /// with the time to wait before its next attempt.
+    pub fn on_answer(
+        &mut self,
+        mut request: WorkloadRequest,
+        answer: Result<&OpReport, &Error>,
+        now: Duration,
+        rng: &mut Rng,
+    ) -> Option<(WorkloadRequest, Duration)> {
+        let error = match answer {
+            Ok(_) if request.is_write && request.reads_next => {
+                return Some((WorkloadRequest { reads_next: false, ..request }, Duration::ZERO));
+            }
+            Ok(report) => {
+                self.empty_reads += u64::from(matches!(report, OpReport::Read(read) if read.value.is_none()));
+                self.retry_tokens = MAX_RETRY_TOKENS.min(self.retry_tokens + self.options.retry_budget.unwrap_or(0.0));
+                if request.is_write {
+                    self.keys.on_written(request.key);
+                }
+                self.end(&request, OpStatus::Ok, now);
+                return None;
+            }
+            Err(error) => error,
+        };
+
+        let status = request.status_after(answer);
+        request.is_indeterminate = status == OpStatus::Indeterminate;
+        request.was_unanswered |= error.is_unanswered();
+        if request.retries < self.options.retries && !self.is_stopped && self.take_retry_token() {
+            // Full jitter (Brooker, "Exponential Backoff And Jitter", 2015).
+            let limit = self.options.backoff.times(1_u64 << request.retries.min(u32::BITS as usize)).min(MAX_BACKOFF);
+            request.retries += 1;
+            return Some((request, Duration::from_micros(rng.below(limit.as_micros()))));
+        }
+        // Only its last error counts, so that the report has one number for one outage.
+        self.errors.add(error);
+        self.end(&request, status, now);
+        None
+    }
+
+    /// Fails a request that could not be sent in time.
+    pub fn on_unsent(&mut self, request: &WorkloadRequest, now: Duration) {
+        self.unsent += 1;
+        self.end(request, OpStatus::Failed, now);
+    }
+
+    fn take_retry_token(&mut self) -> bool {
+        if self.options.retry_budget.is_none() {
+            return true;
+        }
+        let has_token = self.retry_tokens >= 1.0;
+        if has_token {
+            self.retry_tokens -= 1.0;
+        }
+        has_token
+    }
+
+    fn end(&mut self, request: &WorkloadRequest, status: OpStatus, now: Duration) {
+        let took = now.minus(request.arrived);
+        let has_latency = match self.options.load {
+            Load::Clients(_) => status == OpStatus::Ok || request.was_unanswered,
+            Load::Rate(_) => status == OpStatus::Ok,
+        };
+        let stats = match request.probe {
+            Some(Probe::Counter(_)) => &mut self.increments,
+            _ if request.is_write => &mut self.writes,
+            _ => &mut self.reads,
+        };
+        stats.ended(status, has_latency.then_some(took));
+        self.timeline.on_end((status == OpStatus::Ok).then_some(took));
+    }
+
+    /// Returns the time at which the driver must call [`Workload::end_interval`]; `None` after the last interval.
+    pub fn interval_end(&self) -> Option<Duration> {
+        self.timeline.interval_end()
+    }
+
+    /// Ends an interval of the report at the time `now`. That is [`Workload::interval_end`], or else the early end of
+    /// the run.
+    pub fn end_interval(&mut self, now: Duration, busiest: Option<NodeUtilisation>) {
+        self.timeline.end_interval(now, busiest);
+    }
+
+    /// Returns the report of a run that `took` this long, without the parts that only its driver knows.
+    pub fn report(&self, took: Duration) -> ClientsReport {
+        let all = OpStats::sum([&self.reads, &self.writes, &self.increments]);
+        let overall = all.report(OperationKind::Any);
+        let threshold = overall.p50.times(STALL_FACTOR).max(MIN_STALL);
+        let (requests, waited) = all.slower_than(threshold);
+        let is_closed = matches!(self.options.load, Load::Clients(_));
+        // A closed loop keeps the cluster busy until its last answer. The load of an open loop ends with its arrivals.
+        let (total, late_successes) = if is_closed {
+            (LoadInterval { to: took, ..self.timeline.total() }, 0)
+        } else {
+            (self.timeline.total(), self.timeline.late_successes())
+        };
+
+        let kind = if self.options.ycsb == Some(Ycsb::F) { OperationKind::GetAndPut } else { OperationKind::Put };
+        let writes = self.writes.report(kind);
+        let increments = self.options.has_probes.then(|| self.increments.report(OperationKind::Increment));
+        ClientsReport {
+            options: self.options,
+            took,
+            operations: [writes].into_iter().chain(increments).chain([self.reads.report(OperationKind::Get)]).collect(),
+            stall: (is_closed && requests > 0).then_some(Stall { requests, threshold, waited }),
+            stale: None,
+            empty_reads: self.empty_reads,
+            unsent: self.unsent,
+            stopped_by: None,
+            frequent_error: self.errors.most_frequent(),
+            total,
+            late_successes,
+            intervals: if self.options.every.is_some() { self.timeline.intervals().to_vec() } else { Vec::new() },
+            faults: Vec::new(),
+        }
+    }
+}
+
+/// The number of counters. Increments of one counter sometimes overlap, but hardly ever hold each other up.
+const COUNTERS: u64 = 8;
+/// More keys could not be written in a day.
+const MAX_KEYS: usize = 1_000_000_000;
+/// The values of requests that wait must fit into memory.
+const MAX_BYTES_PER_SECOND: usize = 1_000_000_000;
+const MAX_RETRIES: usize = 100;
+/// The backoff stops growing here.
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
+/// The retries that all clients together can save up, as in gRPC's retry throttling.
+const MAX_RETRY_TOKENS: f64 = 10.0;
+/// Each interval is a row of the report.
+const MAX_INTERVALS: usize = 1_000;
+/// A request stalls if it takes this many times the median. On a network that is always slow, none does.
+const STALL_FACTOR: u64 = 10;
+/// The lowest threshold of a stall. It is well above a read that has to ask another replica.
+const MIN_STALL: Duration = Duration::from_millis(100);

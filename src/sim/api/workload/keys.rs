@@ -1,0 +1,76 @@
+//! Chooses the key of each request, by its number.
+
+use kvsim_core::types::rng::Rng;
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::api::report::{ClientsOptions, Ycsb};
+
+/// The keys of one run.
+#[derive(Debug)]
+pub(super) struct KeyChooser {
+    ycsb: Option<Ycsb>,
+    zipf: f64,
+    /// The number of keys. It grows when an insert is acknowledged.
+    count: u64,
+    /// The key of the next insert.
+    next_new: u64,
+}
+
+impl KeyChooser {
+    pub fn new(options: &ClientsOptions) -> KeyChooser {
+        let ClientsOptions { ycsb, zipf, keys: count, .. } = *options;
+        KeyChooser { ycsb, zipf, count, next_new: if ycsb == Some(Ycsb::Load) { 0 } else { count } }
+    }
+
+    /// Draws the key of a read or an update.
+    pub fn existing(&self, rng: &mut Rng) -> u64 {
+        match self.ycsb {
+            None if self.zipf == 0.0 => rng.below(self.count),
+            None => zipf_rank(self.count, self.zipf, rng) - 1,
+            Some(Ycsb::D) => self.count - zipf_rank(self.count, self.zipf, rng),
+            // YCSB draws from a fixed number of ranks, and hashes them to the keys. So its hottest key gets 3.8 % of the
+            // requests, however many keys there are.
+            Some(_) => xxh3_64(&zipf_rank(YCSB_RANKS, self.zipf, rng).to_le_bytes()) % self.count,
+        }
+    }
+
+    /// Returns the key of an insert.
+    pub fn next_new(&mut self) -> u64 {
+        self.next_new += 1;
+        self.next_new - 1
+    }
+
+    pub fn on_written(&mut self, key: u64) {
+        self.count = self.count.max(key + 1);
+    }
+
+    /// Returns true if [`Ycsb::Load`] has come to its last key.
+    pub fn is_loaded(&self) -> bool {
+        self.ycsb == Some(Ycsb::Load) && self.next_new >= self.count
+    }
+}
+
+/// Draws a rank from 1 to `ranks`, where rank i has a weight of 1/i^`exponent`.
+///
+/// It draws from a continuous curve that lies above the weights, and rejects the excess (Devroye, "Non-Uniform Random
+/// Variate Generation", 1986, chapter 2). That needs no table. The curve is 1 up to x = 1, and 1/x^`exponent` from there.
+fn zipf_rank(ranks: u64, exponent: f64, rng: &mut Rng) -> u64 {
+    let power = 1.0 - exponent;
+    // The general formulas divide by `power`. Near 0 they tend to the logarithm and its inverse.
+    let is_harmonic = power.abs() < 1e-9;
+    let tail = if is_harmonic { libm::log(ranks as f64) } else { (libm::pow(ranks as f64, power) - 1.0) / power };
+    loop {
+        let area = rng.unit() * (1.0 + tail) - 1.0;
+        if area < 0.0 {
+            return 1;
+        }
+        let x = if is_harmonic { libm::exp(area) } else { libm::pow(1.0 + area * power, 1.0 / power) };
+        let rank = (x as u64).saturating_add(1).min(ranks);
+        if rng.unit() < libm::pow(x / rank as f64, exponent) {
+            return rank;
+        }
+    }
+}
+
+/// `ITEM_COUNT` of YCSB's `ScrambledZipfianGenerator`.
+const YCSB_RANKS: u64 = 10_000_000_000;

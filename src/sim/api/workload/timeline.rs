@@ -1,0 +1,156 @@
+//! The course of a run over time: its load in intervals, and the faults that were on. Times count from its start.
+
+use kvsim_core::types::{Duration, Time};
+
+use crate::api::OperationKind;
+use crate::api::report::{FaultSpan, LoadInterval, NodeUtilisation};
+use crate::api::stats::{OpStats, OpStatus};
+
+/// The intervals of a run. Whatever happens after the last one counts only in the total.
+#[derive(Debug)]
+pub(super) struct Timeline {
+    duration: Duration,
+    every: Duration,
+    ended: Vec<LoadInterval>,
+    current: LoadInterval,
+    /// The successes of the current interval, and those of the ended ones.
+    successes: OpStats,
+    earlier_successes: OpStats,
+}
+
+impl Timeline {
+    pub fn new(duration: Duration, every: Option<Duration>) -> Timeline {
+        Timeline {
+            duration,
+            every: every.unwrap_or(duration),
+            ended: Vec::new(),
+            current: LoadInterval::default(),
+            successes: OpStats::default(),
+            earlier_successes: OpStats::default(),
+        }
+    }
+
+    /// Counts a request in the interval of its arrival. A driver whose connections are all in use learns of it later.
+    pub fn on_arrival(&mut self, at: Duration) {
+        let index = self.ended.partition_point(|interval| interval.to <= at);
+        self.ended.get_mut(index).unwrap_or(&mut self.current).offered += 1;
+    }
+
+    pub fn on_attempt(&mut self) {
+        self.current.attempts += 1;
+    }
+
+    /// Counts the end of a request. A success has a `latency`.
+    pub fn on_end(&mut self, latency: Option<Duration>) {
+        if latency.is_some() {
+            self.current.successes += 1;
+            self.successes.ended(OpStatus::Ok, latency);
+        } else {
+            self.current.failures += 1;
+        }
+    }
+
+    /// Lets the last interval end at `end`, unless it ends earlier.
+    pub fn shorten(&mut self, end: Duration) {
+        self.duration = self.duration.min(end);
+    }
+
+    pub fn interval_end(&self) -> Option<Duration> {
+        let from = self.current.from;
+        (from < self.duration).then(|| from.plus(self.every).min(self.duration))
+    }
+
+    pub fn end_interval(&mut self, now: Duration, busiest: Option<NodeUtilisation>) {
+        let counts = std::mem::replace(&mut self.current, LoadInterval { from: now, ..LoadInterval::default() });
+        let successes = std::mem::take(&mut self.successes);
+        self.ended.push(with_latencies(LoadInterval { to: now, busiest, ..counts }, &successes));
+        self.earlier_successes = OpStats::sum([&self.earlier_successes, &successes]);
+    }
+
+    pub fn intervals(&self) -> &[LoadInterval] {
+        &self.ended
+    }
+
+    /// Returns the counts of all requests, and the time of the ended intervals. It names no busiest node.
+    pub fn total(&self) -> LoadInterval {
+        let mut total = LoadInterval { to: self.current.from, ..LoadInterval::default() };
+        for interval in self.ended.iter().chain([&self.current]) {
+            total.offered += interval.offered;
+            total.attempts += interval.attempts;
+            total.successes += interval.successes;
+            total.failures += interval.failures;
+        }
+        with_latencies(total, &OpStats::sum([&self.earlier_successes, &self.successes]))
+    }
+
+    /// Returns the number of successes since the end of the last interval.
+    pub fn late_successes(&self) -> u64 {
+        self.current.successes
+    }
+}
+
+fn with_latencies(interval: LoadInterval, successes: &OpStats) -> LoadInterval {
+    let metrics = Some(successes.report(OperationKind::Any)).filter(|metrics| metrics.ok > 0);
+    LoadInterval { p50: metrics.map(|it| it.p50), p99: metrics.map(|it| it.p99), ..interval }
+}
+
+/// The faults during a run.
+#[derive(Debug)]
+pub struct FaultLog {
+    started: Time,
+    periods: Vec<FaultPeriod<Duration>>,
+}
+
+impl FaultLog {
+    /// Returns an empty log for a run that has `started` at this time of the driver's clock.
+    pub fn new(started: Time) -> FaultLog {
+        FaultLog { started, periods: Vec::new() }
+    }
+
+    /// Notes the faults that are on from `now`, a time of the driver's clock.
+    pub fn update(&mut self, now: Time, faults: Vec<String>) {
+        FaultPeriod::update(&mut self.periods, now.since(self.started), faults);
+    }
+
+    /// Returns the spans, cut off at the time `end` of the run.
+    pub fn until(&self, end: Duration) -> Vec<FaultSpan> {
+        let cut = self.periods.iter().map(|period| FaultSpan {
+            fault: period.fault.clone(),
+            from: period.from,
+            to: period.to.unwrap_or(end).min(end),
+        });
+        cut.filter(|span| span.from < span.to).collect()
+    }
+}
+
+/// A fault from its start to its end. `T` is a time, or a moment of a history.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct FaultPeriod<T> {
+    /// The fault, such as `slow node1 10x`, `node2 down` or `ring change`.
+    pub fault: String,
+    pub from: T,
+    /// `None` while the fault is on.
+    pub to: Option<T>,
+}
+
+impl<T: Copy> FaultPeriod<T> {
+    /// Ends and begins `periods`, so that exactly `faults` are on from `now`. Returns true if that has changed any.
+    pub(crate) fn update(periods: &mut Vec<Self>, now: T, mut faults: Vec<String>) -> bool {
+        let mut has_ended_one = false;
+        for period in periods.iter_mut().filter(|period| period.to.is_none()) {
+            if let Some(index) = faults.iter().position(|fault| *fault == period.fault) {
+                faults.remove(index);
+            } else {
+                period.to = Some(now);
+                has_ended_one = true;
+            }
+        }
+        faults.truncate(MAX_SPANS.saturating_sub(periods.len()));
+        let begins_one = !faults.is_empty();
+        periods.extend(faults.into_iter().map(|fault| FaultPeriod { fault, from: now, to: None }));
+        has_ended_one || begins_one
+    }
+}
+
+/// Far more than a picture can show.
+const MAX_SPANS: usize = 1_000;

@@ -1,0 +1,138 @@
+//! Admin commands: add or remove nodes, restart a node, repair the replicas, delete all data.
+//!
+//! Every command runs as one [`AdminJob`], which is polled between events. The blocking methods play events until it is
+//! done. A campaign polls several while its clients go on, so jobs may overlap: each gets the end of its own change,
+//! and one that had to wait is validated again, because another may have changed the ring meanwhile.
+
+pub(super) mod job;
+pub(super) mod settle;
+mod validate;
+mod voters;
+pub(super) mod wait;
+
+use std::task::Poll;
+
+use kvsim_core::protocol::ring_change::Change;
+
+use self::job::AdminJob;
+use self::validate::{joiner, removal};
+use super::Cluster;
+use super::world::World;
+use crate::api::{AdminCommand, AdminResult, Error, RepairReport, RestartReport, RingChangeReport, RingPlan};
+
+impl Cluster {
+    /// Adds a node with `weight` times `vnodes` tokens, and waits until the ring has changed.
+    pub fn add_node(&mut self, label: &str, weight: f64) -> Result<RingChangeReport, Error> {
+        let result = self.run_admin(AdminCommand::AddNode { label: label.to_owned(), weight, via: None })?;
+        if let AdminResult::Added(report) = result { Ok(report) } else { unreachable!("{result:?}") }
+    }
+
+    /// Removes a node and waits until the ring has changed. A node that is down needs `force`.
+    pub fn remove_node(&mut self, label: &str, force: bool) -> Result<RingChangeReport, Error> {
+        self.remove_nodes(&[label], force)
+    }
+
+    /// Removes nodes in one change and waits for it.
+    ///
+    /// Several nodes can leave together only by `force`, when all of them are down. Removing them one by one may be
+    /// impossible, because each removal could need the others.
+    #[doc(hidden)]
+    pub fn remove_nodes(&mut self, labels: &[impl AsRef<str>], force: bool) -> Result<RingChangeReport, Error> {
+        let labels = labels.iter().map(|label| label.as_ref().to_owned()).collect();
+        let result = self.run_admin(AdminCommand::RemoveNodes { labels, force })?;
+        if let AdminResult::Removed(report) = result { Ok(report) } else { unreachable!("{result:?}") }
+    }
+
+    /// Restarts a node that is down or whose log has failed. It recovers from its log, and hands over the ranges that
+    /// it lost meanwhile.
+    ///
+    /// # Errors
+    /// E136 if the node is up, or a forced removal has given it up. E101, E102 and others if its log is damaged or missing; then it stays down.
+    pub fn restart(&mut self, label: &str) -> Result<RestartReport, Error> {
+        let result = self.run_admin(AdminCommand::Restart { label: label.to_owned() })?;
+        if let AdminResult::Restarted(report) = result { Ok(report) } else { unreachable!("{result:?}") }
+    }
+
+    /// Runs anti-entropy repair: the replicas of every range compare digests and exchange the versions that differ.
+    ///
+    /// Nodes that do not answer are left out and named in the report. Afterwards, tombstones that all replicas of a
+    /// range hold may be dropped.
+    ///
+    /// # Errors
+    /// E135 without nodes, E136 if no node answers, E301 while the ring changes.
+    pub fn repair(&mut self) -> Result<RepairReport, Error> {
+        let result = self.run_admin(AdminCommand::Repair)?;
+        if let AdminResult::Repaired(report) = result { Ok(report) } else { unreachable!("{result:?}") }
+    }
+
+    /// Deletes all keys on all nodes with one topology entry. Returns the number of keys that were visible.
+    #[doc(hidden)]
+    pub fn clear_data(&mut self) -> Result<u64, Error> {
+        let result = self.run_admin(AdminCommand::ClearData)?;
+        if let AdminResult::Cleared(keys) = result { Ok(keys) } else { unreachable!("{result:?}") }
+    }
+
+    /// Like [`Cluster::add_node`], but returns as soon as the leader has begun the change.
+    #[doc(hidden)]
+    pub fn start_add_node(&mut self, label: &str, weight: f64) -> Result<(), Error> {
+        AdminJob::launch(self, AdminCommand::AddNode { label: label.to_owned(), weight, via: None })
+    }
+
+    /// Like [`Cluster::remove_node`], but returns as soon as the leader has begun the change.
+    #[doc(hidden)]
+    pub fn start_remove_node(&mut self, label: &str, force: bool) -> Result<(), Error> {
+        self.start_remove_nodes(&[label.to_owned()], force)
+    }
+
+    /// Like [`Cluster::remove_nodes`], but returns as soon as the leader has begun the change.
+    #[doc(hidden)]
+    pub fn start_remove_nodes(&mut self, labels: &[String], force: bool) -> Result<(), Error> {
+        AdminJob::launch(self, AdminCommand::RemoveNodes { labels: labels.to_vec(), force })
+    }
+
+    /// Like [`Cluster::clear_data`], but returns as soon as the leader has begun the change.
+    #[doc(hidden)]
+    pub fn start_clear_data(&mut self) -> Result<(), Error> {
+        AdminJob::launch(self, AdminCommand::ClearData)
+    }
+
+    fn run_admin(&mut self, command: AdminCommand) -> Result<AdminResult, Error> {
+        let mut job = self.start_admin(command)?;
+        self.run_until(|cluster| job.poll(cluster))
+    }
+
+    /// Validates a command and does the part of it that takes no time.
+    #[doc(hidden)]
+    pub fn start_admin(&mut self, command: AdminCommand) -> Result<AdminJob, Error> {
+        AdminJob::start(self, command)
+    }
+
+    /// Advances a job, and returns its result once it is done.
+    #[doc(hidden)]
+    pub fn poll_admin(&mut self, job: &mut AdminJob) -> Option<Result<AdminResult, Error>> {
+        if let Poll::Ready(result) = job.poll(self) { Some(result) } else { None }
+    }
+
+    /// Does a dry run of [`Cluster::add_node`], with the same errors. It reads the values that would move. O(keys).
+    #[doc(hidden)]
+    pub fn plan_add_node(&self, label: &str, weight: f64) -> Result<RingPlan, Error> {
+        let member = joiner(&self.world, &self.changes, label, weight)?;
+        plan(&self.world, &Change::Add(member))
+    }
+
+    /// Does a dry run of [`Cluster::remove_nodes`] with `force`.
+    #[doc(hidden)]
+    pub fn plan_remove_nodes(&self, labels: &[impl AsRef<str>]) -> Result<RingPlan, Error> {
+        let (_, change) = removal(&self.world, &self.changes, labels, true)?;
+        plan(&self.world, &change)
+    }
+}
+
+fn plan(world: &World, change: &Change) -> Result<RingPlan, Error> {
+    let is_up = |node| !world.is_down(node);
+    let value_of = |node, key: &_| world.check_interrupt().and_then(|()| world.stored_value(node, key));
+    RingPlan::of(&world.topology, change, &world.scan_keys()?, &is_up, &value_of)
+}
+
+#[cfg(test)]
+mod tests;

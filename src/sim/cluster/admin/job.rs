@@ -1,0 +1,253 @@
+//! An admin command in progress: it waits for an idle leader, gives the command to it, and waits for the change to end.
+//!
+//! This is the simulated operator. It sees the true state of every node, but acts only as a real one can: it starts and
+//! stops processes, and calls [`Node::administer`](kvsim_core::node::Node::administer).
+
+use std::collections::BTreeSet;
+use std::sync::mpsc::{Receiver, channel};
+use std::task::{Poll, ready};
+
+use kvsim_core::protocol::ring_change::{Change, TransferStats};
+use kvsim_core::ring::Member;
+use kvsim_core::types::{NodeId, Time};
+
+use super::settle::poll_settled;
+use super::validate::{check_none_given_up, check_ready, check_restart, joiner, nodes_named, removal};
+use super::voters::{follow_only_node, is_stuck_without, poll_unstuck};
+use super::wait::{WaitTimer, poll_change, poll_gossip, poll_idle_leader};
+use crate::api::{AdminCommand, AdminResult, Error, RestartReport, RingChangeReport};
+use crate::cluster::Cluster;
+use crate::cluster::change::{ChangeWaiter, move_report, track};
+use crate::cluster::lifecycle::{create_founders, hurry_election};
+use crate::cluster::world::World;
+use crate::cluster::world::observation::{ChangeOrigin, Observation, Sink};
+
+/// An [`AdminCommand`] in progress.
+#[derive(Debug)]
+pub struct AdminJob {
+    command: AdminCommand,
+    state: AdminState,
+    /// Starts anew with each state.
+    timer: WaitTimer,
+    started: Time,
+    /// The member through which a new node joins, if the command names one.
+    contact: Option<NodeId>,
+    /// Present if the job has restarted a node. It submits no change then, and waits for the node to settle.
+    restarted: Option<RestartedNode>,
+    /// Brings the result of the change that the job has submitted.
+    submitted: Option<Receiver<Result<AdminResult, Error>>>,
+    result: Option<Result<AdminResult, Error>>,
+}
+
+#[derive(Debug)]
+struct RestartedNode {
+    id: NodeId,
+    report: RestartReport,
+    /// The number of the leader's own tasks that had ended when the wait began.
+    tasks_before: u64,
+}
+
+/// The states of a job, in order. A job may skip the first ones.
+#[derive(Clone, PartialEq, Eq, Debug)]
+enum AdminState {
+    /// These nodes are gone, and the job waits for the survivors to appoint other voters, or to end a change without them.
+    Stuck(BTreeSet<NodeId>),
+    /// The job waits for a leader that runs no other change.
+    Queued,
+    /// The cluster carries on by itself, and the job waits for the end.
+    Running,
+}
+
+impl AdminJob {
+    /// Validates a command and does the part of it that takes no time.
+    pub(super) fn start(cluster: &mut Cluster, command: AdminCommand) -> Result<AdminJob, Error> {
+        // A restart stays possible on full disks, because only a restart makes a stopped log take writes again.
+        if !matches!(command, AdminCommand::Restart { .. }) {
+            cluster.world.check_room()?;
+            check_none_given_up(&cluster.world, &command)?;
+        }
+
+        let started = cluster.world.now;
+        let mut job = AdminJob {
+            command: command.clone(),
+            state: AdminState::Queued,
+            timer: WaitTimer::new(started),
+            started,
+            contact: None,
+            restarted: None,
+            submitted: None,
+            result: None,
+        };
+
+        match command {
+            AdminCommand::AddNode { label, weight, via } => {
+                job.contact = via.map(|via| cluster.world.find_coordinator(&via)).transpose()?;
+                let member = joiner(&cluster.world, &cluster.changes, &label, weight)?;
+                if cluster.world.topology.nodes().is_empty() {
+                    job.result = Some(Ok(AdminResult::Added(add_first_node(cluster, member)?)));
+                    job.state = AdminState::Running;
+                }
+            }
+            AdminCommand::RemoveNodes { labels, force } => {
+                let nodes = nodes_named(&cluster.world, &labels)?;
+                if force && is_stuck_without(cluster, &nodes)? {
+                    job.state = AdminState::Stuck(nodes);
+                } else {
+                    removal(&cluster.world, &cluster.changes, &labels, force)?;
+                }
+            }
+            AdminCommand::Restart { label } => {
+                check_restart(&cluster.world, &label)?;
+                let (id, report) = cluster.restart_process(&label)?;
+                if cluster.world.nodes.len() == 1 {
+                    follow_only_node(cluster, id)?;
+                }
+                job.restarted = Some(RestartedNode { id, report, tasks_before: 0 });
+            }
+            AdminCommand::Repair => {
+                check_ready(&cluster.world, &cluster.changes)?;
+                if cluster.world.nodes.is_empty() {
+                    return Err(Error::NoNodes);
+                }
+            }
+            AdminCommand::ClearData => {
+                check_ready(&cluster.world, &cluster.changes)?;
+                if cluster.world.nodes.is_empty() {
+                    // An empty cluster has no data to delete, and no leader to ask.
+                    job.result = Some(Ok(AdminResult::Cleared(0)));
+                    job.state = AdminState::Running;
+                }
+            }
+        }
+        Ok(job)
+    }
+
+    /// Runs a command until the leader has begun its change.
+    pub(super) fn launch(cluster: &mut Cluster, command: AdminCommand) -> Result<(), Error> {
+        let mut job = AdminJob::start(cluster, command)?;
+        cluster.run_until(|cluster| job.poll_running(cluster))?;
+
+        // The job is dropped here. If its change has ended already, the result is left for `take_ring_change`.
+        if job.has_ended()
+            && let Some(result) = job.result
+        {
+            cluster.changes.leave_unclaimed(&job.command, result);
+        }
+        Ok(())
+    }
+
+    /// Advances the job until it is done.
+    pub(super) fn poll(&mut self, cluster: &mut Cluster) -> Poll<Result<AdminResult, Error>> {
+        if let Err(error) = ready!(self.poll_running(cluster)) {
+            let is_forced = matches!(self.command, AdminCommand::RemoveNodes { force: true, .. });
+            let has_begun = is_forced && !cluster.world.given_up().is_empty();
+            return Poll::Ready(Err(if has_begun { error.after_giving_up() } else { error }));
+        }
+
+        if let Some(RestartedNode { id, report, tasks_before }) = &mut self.restarted {
+            report.notes.extend(ready!(poll_settled(cluster, &[*id], *tasks_before, &mut self.timer))?);
+            return Poll::Ready(Ok(AdminResult::Restarted(report.clone())));
+        }
+
+        // A job also waits for the tasks that its change has caused, but not for the change of the next job.
+        let is_over = self.has_ended() && !cluster.changes.running_origin().is_some_and(ChangeOrigin::is_task);
+        let waited = ready!(poll_change(cluster, &mut self.timer, is_over));
+
+        // If the job's own change has ended, its result counts, even if the wait for the tasks has failed.
+        let Some(mut result) = self.result.take() else {
+            return Poll::Ready(Err(waited.err().unwrap_or_else(|| cluster.changes.no_leader(&cluster.world))));
+        };
+        if let Ok(AdminResult::Repaired(report)) = &mut result {
+            // A repair begins anew with each leader, so only the job knows how long it has taken in all.
+            report.took = cluster.world.now.since(self.started);
+        }
+        Poll::Ready(result)
+    }
+
+    /// Advances a job until it is [running](AdminState::Running).
+    fn poll_running(&mut self, cluster: &mut Cluster) -> Poll<Result<(), Error>> {
+        if let AdminState::Stuck(gone) = &self.state {
+            ready!(poll_unstuck(cluster, gone, &mut self.timer))?;
+            let nodes = cluster.world.labels_of(gone);
+            self.state = AdminState::Queued;
+            self.timer = WaitTimer::new(cluster.world.now);
+
+            if self.command.drop_removed(&cluster.world.topology) {
+                let notes = vec![format!("the change that was in progress has ended without {}", nodes.join(" and "))];
+                let took = cluster.world.now.since(self.started);
+                let report = RingChangeReport { nodes, notes, took, ..RingChangeReport::default() };
+                self.result = Some(Ok(AdminResult::Removed(report)));
+                self.state = AdminState::Running;
+            }
+        }
+
+        if self.state == AdminState::Queued {
+            if let Some(restarted) = &mut self.restarted {
+                // The leader helps a restarted node without being asked.
+                restarted.tasks_before = cluster.changes.tasks_ended;
+            } else {
+                let leader = ready!(poll_idle_leader(cluster, &mut self.timer))?;
+                ready!(self.submit(cluster, leader))?;
+            }
+            self.state = AdminState::Running;
+            self.timer = WaitTimer::new(cluster.world.now);
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    /// Gives the command to an idle leader. Another job may have changed the ring meanwhile, so it is validated again.
+    fn submit(&mut self, cluster: &mut Cluster, leader: NodeId) -> Poll<Result<(), Error>> {
+        let mut command = self.command.clone();
+        match &mut command {
+            AdminCommand::AddNode { label, weight, .. } => {
+                let member = joiner(&cluster.world, &cluster.changes, label, *weight)?;
+                let contact = choose_contact(&cluster.world, self.contact);
+                cluster.create_node(&member, cluster.world.empty_topology(), contact)?;
+            }
+            AdminCommand::RemoveNodes { labels, force } => {
+                let (nodes, change) = removal(&cluster.world, &cluster.changes, labels, *force)?;
+                ready!(poll_gossip(cluster, leader, &nodes, self.timer.since))?;
+                // The leader would take a node that it does not hear for dead. Only a stopped one may be removed by force.
+                *force = matches!(change, Change::ForceRemove(_));
+            }
+            AdminCommand::ClearData | AdminCommand::Repair | AdminCommand::Restart { .. } => {}
+        }
+
+        let (reply, submitted) = channel();
+        self.submitted = Some(submitted);
+        let cleared_keys = if matches!(command, AdminCommand::ClearData) { cluster.world.count() } else { 0 };
+        cluster.begin_change(leader, ChangeWaiter { command, cleared_keys, reply });
+        Poll::Ready(Ok(()))
+    }
+
+    /// Returns true if the job's own change has ended.
+    fn has_ended(&mut self) -> bool {
+        if let Some(result) = self.submitted.as_ref().and_then(|submitted| submitted.try_recv().ok()) {
+            self.result = Some(result);
+        }
+        self.result.is_some()
+    }
+}
+
+/// Returns the member through which a new node joins: the `named` one unless that has left, or else one that serves.
+fn choose_contact(world: &World, named: Option<NodeId>) -> Option<NodeId> {
+    let serving = world.ids_where(|_, host| host.is_serving());
+    let named = named.filter(|contact| world.nodes.contains_key(contact));
+    named.or_else(|| serving.into_iter().find(|node| !world.is_known_to_hang(*node)))
+}
+
+/// Founds the cluster anew: without nodes there is no leader who could admit one.
+fn add_first_node(cluster: &mut Cluster, member: Member) -> Result<RingChangeReport, Error> {
+    let tracker = track(&cluster.world, &Change::Add(member.clone()));
+    create_founders(cluster, std::slice::from_ref(&member))?;
+
+    // The founder begins at term 1. Its leaders would pass for deposed ones, and their changes would be ignored.
+    cluster.world.ready_term = 0;
+    cluster.observers.observe(&cluster.world, Observation::Founded);
+    hurry_election(cluster);
+    cluster.world.remove_former_members(&mut cluster.observers);
+
+    let mut tracker = tracker.unwrap_or_else(|| unreachable!("a join can be tracked"));
+    let report = move_report(&cluster.world, &mut tracker, &TransferStats::default(), &[], cluster.world.now);
+    Ok(report)
+}

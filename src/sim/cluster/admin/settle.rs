@@ -1,0 +1,163 @@
+//! Waits for started nodes to settle, and explains why one has not.
+//!
+//! A node is settled when it has the current topology, has handed over the ranges that it no longer owns, and has
+//! restored the data that it lost. The node and the leader do this by themselves; the operator only waits.
+
+use std::task::{Poll, ready};
+
+use kvsim_core::protocol::agent::{Agent, LeaderTask};
+use kvsim_core::protocol::ring_change::ChangeOutcome;
+use kvsim_core::types::NodeId;
+
+use super::wait::{LEADER_TIMEOUT, WaitTimer, poll_change};
+use crate::api::Error;
+use crate::cluster::Cluster;
+use crate::cluster::change::ChangeLog;
+use crate::cluster::world::World;
+
+/// Waits until the `started` nodes have settled as far as they can now. Returns notes for the operator, also on
+/// the tasks that the leader has ended after the first `tasks_before`.
+///
+/// A missing leader or a blocked change is no error here: the leader tries again later.
+pub(in crate::cluster) fn poll_settled(
+    cluster: &Cluster,
+    started: &[NodeId],
+    tasks_before: u64,
+    timer: &mut WaitTimer,
+) -> Poll<Result<Vec<String>, Error>> {
+    let world = &cluster.world;
+    // The leader may never hear of a node, for example behind a partition, so that part of the wait has a timeout.
+    let may_hear = world.now.since(timer.since) < LEADER_TIMEOUT;
+    let is_over = !is_settling(world, &cluster.changes, started, may_hear);
+    let result = ready!(poll_change(cluster, timer, is_over));
+
+    let tasks = cluster.changes.tasks_since(tasks_before);
+    let mut notes: Vec<_> = tasks.iter().filter_map(|(task, outcome)| task_note(world, *task, outcome)).collect();
+
+    let unsettled = started.iter().copied().filter(|id| !is_settled(world, *id));
+    let blocker = match result {
+        Ok(()) => {
+            // A node for which a task has ended needs no second note.
+            let ignored = unsettled.clone().filter(|id| !tasks.keys().any(|task| task.is_for(*id)));
+            notes.extend(ignored.map(|id| waiting_note(world, id)));
+            None
+        }
+        Err(Error::NoLeader { .. } | Error::ChangeHasNoLeader { .. }) => {
+            notes.extend(started.iter().map(|id| waiting_note(world, *id)));
+            None
+        }
+        Err(Error::ChangeBlocked { label, percent }) => Some((percent, format!("{label}: restart {label}"))),
+        Err(Error::ChangePaused { label, percent }) => Some((percent, format!("{label}: resume {label}"))),
+        Err(Error::ChangeNeeds { nodes, percent, remedy }) => {
+            let nodes: Vec<String> = nodes.into_iter().map(|(label, _)| label).collect();
+            Some((percent, format!("{}: {remedy}", nodes.join(" and "))))
+        }
+        Err(error) => return Poll::Ready(Err(error)),
+    };
+
+    if let Some((percent, needs)) = blocker {
+        let behind = format!("its recovery waits for a ring change ({percent} %) that needs {needs}");
+        notes.extend(unsettled.map(|id| format!("{} is serving; {behind}", world.label(id))));
+    }
+    Poll::Ready(Ok(notes))
+}
+
+/// Returns true if the leader has work left, or if it `may_hear` of a started node that it has not heard yet.
+fn is_settling(world: &World, changes: &ChangeLog, started: &[NodeId], may_hear: bool) -> bool {
+    let has_work = |leader: &Agent| {
+        let is_unheard = started.iter().any(|id| !is_heard_by(world, leader, *id));
+        leader.next_task(world.monotonic()).is_some() || (may_hear && is_unheard)
+    };
+
+    if changes.progress(world).is_some() {
+        return true;
+    }
+    // Without a leader the wait goes on, and `poll_change` ends it if none is elected.
+    world.processes().any(|(id, _)| !is_settled(world, id)) && world.leader_agent().is_none_or(has_work)
+}
+
+pub(in crate::cluster) fn is_settled(world: &World, id: NodeId) -> bool {
+    let Some(replica) = world.process(id).map(|process| process.replica()) else { return false };
+    let condition = replica.condition();
+    !condition.has_foreign_data && !condition.recovering && replica.topology().epoch() == world.topology.epoch()
+}
+
+/// Returns true if gossip has brought the node's own report to the leader, and the node has the current topology.
+fn is_heard_by(world: &World, leader: &Agent, id: NodeId) -> bool {
+    let own = world.agent(id).map(|agent| agent.membership().self_report(id));
+    own.is_some_and(|own| own == leader.membership().self_report(id) && own.epoch == world.topology.epoch())
+}
+
+/// Describes the outcome of a leader's task, if the operator should know it.
+fn task_note(world: &World, task: LeaderTask, outcome: &ChangeOutcome) -> Option<String> {
+    let (LeaderTask::HandOff(id) | LeaderTask::Restore(id)) = task else { return None };
+    let label = world.label(id);
+    let is_restore = matches!(task, LeaderTask::Restore(_));
+    let limited = limitation(world, id);
+
+    Some(match *outcome {
+        ChangeOutcome::Complete(_) if !is_restore => return None,
+        ChangeOutcome::Complete(ref moved) if moved.possible_loss && world.topology.has_single_copies() => {
+            format!("{label} cannot tell whether it lost data, and no other node has a copy of its keys")
+        }
+        ChangeOutcome::Complete(ref moved) if moved.possible_loss => format!(
+            "{label} cannot tell whether it lost data, and too few other replicas are intact to be sure of a full \
+             restore"
+        ),
+        ChangeOutcome::Complete(_) => {
+            format!("{label} may have lost data, so it was restored from the other replicas")
+        }
+        ChangeOutcome::Aborted { silent } if silent == id => {
+            if is_restore {
+                format!("{label} {limited}: it does not answer the leader")
+            } else {
+                format!("{label} does not answer the leader: it has not received the current ring yet")
+            }
+        }
+        ChangeOutcome::Aborted { silent } => {
+            let other = world.label(silent);
+            if is_restore {
+                format!("{label} {limited} until {other} answers: {NOBODY_KNOWS}")
+            } else {
+                format!("{label} holds keys that it no longer owns: {other} does not answer")
+            }
+        }
+    })
+}
+
+/// Describes a node that no leader has been able to help yet.
+fn waiting_note(world: &World, id: NodeId) -> String {
+    let label = world.label(id);
+    if world.is_down(id) {
+        return format!("{label} has gone down again");
+    }
+    if !world.is_recovering(id) {
+        return format!("{label} is serving, but no leader has heard from it yet");
+    }
+
+    let limited = limitation(world, id);
+    let leader = world.leader_agent().filter(|leader| is_heard_by(world, leader, id));
+    let awaited = world.labels_of(&leader.map(|leader| leader.awaited_by(id)).unwrap_or_default());
+    let voters = world.labels_of(&world.missing_voters());
+    let (nodes, why) = if !awaited.is_empty() {
+        (awaited, NOBODY_KNOWS)
+    } else if !voters.is_empty() {
+        (voters, "without a majority there is no leader to restore it")
+    } else {
+        return format!("{label} {limited} until a leader hears from it and restores it");
+    };
+
+    let verb = if nodes.len() == 1 { "is" } else { "are" };
+    format!("{label} {limited} until {} {verb} up: {why}", nodes.join(" and "))
+}
+
+/// Says what a recovering node does not do.
+fn limitation(world: &World, id: NodeId) -> &'static str {
+    if world.has_lost_vote(id) {
+        "has lost data and serves no requests"
+    } else {
+        "may have lost data and accepts only writes"
+    }
+}
+
+const NOBODY_KNOWS: &str = "no other node knows which writes are missing";

@@ -1,0 +1,83 @@
+//! The reasons why an admin command cannot run now.
+
+use std::collections::BTreeSet;
+
+use kvsim_core::node;
+use kvsim_core::protocol::ring_change::Change;
+use kvsim_core::ring::Member;
+use kvsim_core::types::NodeId;
+
+use crate::api::{AdminCommand, Error};
+use crate::cluster::change::ChangeLog;
+use crate::cluster::world::World;
+
+/// Returns the member that `label` would become, or the reason why it cannot join now.
+pub(super) fn joiner(world: &World, changes: &ChangeLog, label: &str, weight: f64) -> Result<Member, Error> {
+    let member = node::joiner(&world.topology, label, weight).map_err(|why| world.rejected(why))?;
+
+    // A node that is joining or has just left is no member, but its directory has that name.
+    if let Some(twin) = world.nodes.values().find(|host| host.label.eq_ignore_ascii_case(label)) {
+        return Err(Error::NodeExists { label: twin.label.to_string() });
+    }
+
+    changes.check_no_change(world)?;
+    Ok(member)
+}
+
+/// Returns the named nodes and the change that removes them, or the reason why they cannot leave now.
+pub(super) fn removal(
+    world: &World,
+    changes: &ChangeLog,
+    labels: &[impl AsRef<str>],
+    force: bool,
+) -> Result<(BTreeSet<NodeId>, Change), Error> {
+    let nodes = nodes_named(world, labels)?;
+    changes.check_no_change(world)?;
+    let change = removal_of(world, &nodes, force)?;
+    Ok((nodes, change))
+}
+
+pub(super) fn nodes_named(world: &World, labels: &[impl AsRef<str>]) -> Result<BTreeSet<NodeId>, Error> {
+    labels.iter().map(|label| world.find(label.as_ref())).collect()
+}
+
+/// Returns the change that removes `nodes`, whether or not another change is in progress.
+pub(super) fn removal_of(world: &World, nodes: &BTreeSet<NodeId>, force: bool) -> Result<Change, Error> {
+    let first = *nodes.first().ok_or(Error::NoNodes)?;
+    let health = |id| world.health_of(id);
+    node::removal(&world.topology, nodes, force, &health, || world.live_keys(first).len() as u64)
+        .map_err(|why| world.rejected(why))
+}
+
+/// Checks that no change is in progress, and that not all nodes are down: then no log could record the command.
+pub(super) fn check_ready(world: &World, changes: &ChangeLog) -> Result<(), Error> {
+    changes.check_no_change(world)?;
+
+    let are_all_down = world.processes().next().is_none();
+    if are_all_down && let Some(first) = world.nodes.keys().next() {
+        return Err(Error::NodeDown { label: world.label(*first) });
+    }
+    Ok(())
+}
+
+/// Checks that a node may be started again. One that has been removed or replaced could elect itself with an old log.
+pub(super) fn check_restart(world: &World, label: &str) -> Result<(), Error> {
+    let host = world.nodes.get(&world.find(label)?);
+    let leavers = match host {
+        Some(host) if host.is_retiring => Vec::new(),
+        Some(host) if host.is_given_up => world.given_up(),
+        _ => return Ok(()),
+    };
+    Err(Error::NodeGivenUp { label: label.to_owned(), leavers })
+}
+
+/// Checks that no node was given up, unless `command` removes all that were. Other commands would ask for their restart.
+pub(super) fn check_none_given_up(world: &World, command: &AdminCommand) -> Result<(), Error> {
+    let leavers = world.given_up();
+    let is_removed =
+        |label| matches!(command, AdminCommand::RemoveNodes { labels, force: true } if labels.contains(label));
+    match leavers.iter().find(|label| !is_removed(label)) {
+        Some(label) => Err(Error::NodeGivenUp { label: label.clone(), leavers: leavers.clone() }),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,237 @@
+//! The operator's part when the cluster cannot go on: most voters are gone for good, a ring change waits for nodes that
+//! are, or the only node has lost its vote.
+//!
+//! The nodes do the work. No protocol can make it safe by itself, so `guide membership` gives the operator rules, and the
+//! simulated operator follows them here:
+//! 1. The nodes to remove are stopped, and never start again.
+//! 2. All other nodes run, and reach each other.
+//! 3. One of these knows the last join, removal and clear. Otherwise that command would be undone.
+
+use std::collections::BTreeSet;
+use std::task::Poll;
+
+use kvsim_core::node;
+use kvsim_core::protocol::agent::Agent;
+use kvsim_core::protocol::ring_change::Change;
+use kvsim_core::ring::topology::Stage;
+use kvsim_core::types::NodeId;
+
+use super::validate::removal_of;
+use super::wait::{WaitTimer, may_wait, poll_change};
+use crate::api::{AdminCommand, Error};
+use crate::cluster::Cluster;
+use crate::cluster::world::World;
+use crate::cluster::world::observation::{Observation, Sink};
+
+/// Returns true if the `nodes` are down, and the cluster cannot begin their removal until it has given them up.
+///
+/// # Errors
+/// The reason why it cannot give them up.
+pub(super) fn is_stuck_without(cluster: &Cluster, nodes: &BTreeSet<NodeId>) -> Result<bool, Error> {
+    let world = &cluster.world;
+    if nodes.is_empty() || !nodes.iter().all(|id| world.is_down(*id)) {
+        return Ok(false);
+    }
+
+    let is_late = !world.topology.record().can_abort();
+    if needs_voters(world, nodes) {
+        removal_of(world, nodes, true)?;
+        check_survivors(world, nodes)?;
+        return Ok(true);
+    }
+    if is_late {
+        removal_of(world, nodes, true)?;
+    }
+    Ok(is_late)
+}
+
+/// Returns true if only an appointment can give the cluster a leader that is able to remove the nodes that are `gone`.
+fn needs_voters(world: &World, gone: &BTreeSet<NodeId>) -> bool {
+    // A node that has accepted a proposal needs a majority of its voters too.
+    let accepted = world.agents().filter_map(|(_, agent)| Some(&agent.election().uncommitted()?.topology));
+    let mut open = accepted.filter(|topology| topology.epoch() > world.topology.epoch());
+    !world.missing_voters().is_empty()
+        || world.topology.record().loses_next_ring(gone)
+        || open.any(|topology| !world.missing_of(&topology.record().voters).is_empty())
+}
+
+/// Gives the forced removal of the nodes that are `gone` to the survivors, again and again, until a majority of the voters
+/// is up and the change that was in progress has ended.
+pub(super) fn poll_unstuck(
+    cluster: &mut Cluster,
+    gone: &BTreeSet<NodeId>,
+    timer: &mut WaitTimer,
+) -> Poll<Result<(), Error>> {
+    // The change may have ended without some of them.
+    let gone: BTreeSet<NodeId> =
+        gone.iter().copied().filter(|id| cluster.world.topology.label(*id).is_some()).collect();
+    let is_retry_due = timer.is_retry_due(cluster.world.now);
+    if gone.is_empty() || !needs_voters(&cluster.world, &gone) {
+        if is_retry_due && gone.iter().all(|id| cluster.world.is_down(*id)) {
+            ask_to_give_up(cluster, &gone);
+        }
+        let is_over = cluster.world.topology.stage().is_none() && cluster.changes.is_idle();
+        return match poll_change(cluster, timer, is_over) {
+            // The leader has yet to hear that the nodes are dead.
+            Poll::Ready(Err(_)) if may_wait(cluster, timer.since) => Poll::Pending,
+            polled => polled,
+        };
+    }
+
+    if is_retry_due {
+        if !matches!(removal_of(&cluster.world, &gone, true)?, Change::ForceRemove(_)) {
+            return Poll::Ready(Err(cluster.changes.no_leader(&cluster.world)));
+        }
+        let survivor = check_survivors(&cluster.world, &gone)?;
+        if ask_to_appoint(cluster, survivor, &gone) {
+            // The wait for gossip is over, and the wait for the election begins.
+            *timer = WaitTimer::new(cluster.world.now);
+        }
+    }
+
+    if may_wait(cluster, timer.since) {
+        Poll::Pending
+    } else {
+        Poll::Ready(Err(cluster.changes.no_leader(&cluster.world)))
+    }
+}
+
+/// Asks `survivor` to remove the nodes that are `gone`, once it knows that they are. Returns true if it has just appointed
+/// voters.
+fn ask_to_appoint(cluster: &mut Cluster, survivor: NodeId, gone: &BTreeSet<NodeId>) -> bool {
+    let appointment = |world: &World| Some(world.agent(survivor)?.election().appointment()?.epoch());
+    let world = &cluster.world;
+    // A leader without a majority is about to step down. It would begin a change that cannot end.
+    let leads = world.agent(survivor).is_some_and(|agent| agent.election().is_leader())
+        && !world.topology.record().loses_next_ring(gone);
+    if leads || gone.iter().any(|id| world.is_believed_alive(survivor, *id)) || !knows_last_change(world, survivor) {
+        return false;
+    }
+
+    let before = appointment(world);
+    let mut command = AdminCommand::RemoveNodes { labels: world.labels_of(gone), force: true };
+    if let Some(agent) = world.agent(survivor) {
+        // It may not have heard of a joiner.
+        command.drop_removed(agent.election().committed());
+    }
+    // It rejects the command in any case. The true reasons were checked before, so only its gossip can be late.
+    cluster.with_node(survivor, |node, now| drop(node.administer(now, &command)));
+    if appointment(&cluster.world) == before {
+        return false;
+    }
+
+    give_up(&mut cluster.world, gone);
+    // A node that was alone and lost its log has taken its term from its clock, and no survivor may have heard of it. The
+    // next leader would pass for a deposed one, and its changes would be ignored.
+    cluster.world.ready_term = cluster.world.ready_term.min(cluster.world.term_of(survivor));
+    cluster.world.faults.last_disruption = cluster.world.now;
+    cluster.observers.observe(&cluster.world, Observation::VotersAppointed(survivor));
+    true
+}
+
+/// Asks the leader to remove the nodes that are `gone`, if its change can no longer abort and waits for one of them.
+fn ask_to_give_up(cluster: &mut Cluster, gone: &BTreeSet<NodeId>) {
+    let Some(leader) = cluster.world.ready_leader() else { return };
+    let Some((_, change)) = cluster.world.agent(leader).and_then(Agent::change) else { return };
+    if change.topology().record().can_abort() || change.waits_for().is_disjoint(gone) {
+        return;
+    }
+
+    let command = AdminCommand::RemoveNodes { labels: cluster.world.labels_of(gone), force: true };
+    // It rejects the command in any case, because its change has to end first.
+    let given_up = cluster.world.step_node(leader, |node, now| {
+        drop(node.administer(now, &command));
+        node.agent().change().map(|(_, change)| change.given_up().clone())
+    });
+    give_up(&mut cluster.world, &given_up.flatten().unwrap_or_default());
+    cluster.handle_outputs(leader);
+}
+
+/// Notes that the cluster has gone on without these nodes, so that the operator keeps the first rule.
+fn give_up(world: &mut World, nodes: &BTreeSet<NodeId>) {
+    for id in nodes {
+        if let Some(host) = world.nodes.get_mut(id) {
+            host.is_given_up = true;
+        }
+    }
+}
+
+/// Checks the operator's rules for the members outside `gone`. Returns the one that will appoint voters.
+fn check_survivors(world: &World, gone: &BTreeSet<NodeId>) -> Result<NodeId, Error> {
+    let appointment =
+        |topology| node::appointment(topology, gone, &|id| world.health_of(id)).map_err(|why| world.rejected(why));
+    appointment(&world.topology)?;
+
+    let members = world.topology.record().survivors(gone);
+    let survivors = || members.iter().map(|member| member.id);
+    for id in survivors() {
+        let label = world.label(id);
+        if world.faults.is_paused(id) {
+            return Err(Error::NodePaused { label });
+        }
+        if world.log_error(id).is_some() || survivors().any(|other| world.network.is_cut(other, id)) {
+            return Err(Error::ChangeAborted { label });
+        }
+    }
+
+    // The survivors choose the voters by the newest topology that one of them knows.
+    let informed = survivors().filter(|id| knows_last_change(world, *id)).filter_map(|id| world.agent(id));
+    if let Some(known) = informed.map(|agent| agent.election().committed()).max_by_key(|known| known.epoch())
+        && let Some(first) = appointment(known)?.first()
+    {
+        return Ok(*first);
+    }
+
+    // A node that was given up may not start, so the hint names it only if there is no other.
+    let (given_up, others): (Vec<_>, _) =
+        world.labels_of(gone).into_iter().partition(|it| world.given_up().contains(it));
+    Err(Error::ChangeForgotten { gone: if others.is_empty() { given_up } else { others } })
+}
+
+/// Takes note of the topology with which the only node has started. If its log has lost the newest one, the history of
+/// the cluster goes on from an earlier point, as if it had been founded there.
+///
+/// # Errors
+/// [`Error::ChangeForgotten`] if that would undo a command. The node is stopped again then.
+pub(super) fn follow_only_node(cluster: &mut Cluster, id: NodeId) -> Result<(), Error> {
+    let world = &cluster.world;
+    let Some(election) = world.agent(id).map(|agent| agent.election()) else { return Ok(()) };
+    let own = election.committed().clone();
+
+    // A topology that it has accepted is not lost: it commits that again.
+    let accepted = election.uncommitted().map(|open| &open.topology);
+    let has_newest = accepted.into_iter().chain([&own]).any(|known| known.record() == world.topology.record());
+    if has_newest && world.term_of(id) >= world.ready_term {
+        return Ok(());
+    }
+    if !has_newest && (own.stage().or(world.topology.stage()).is_some() || !knows_last_change(world, id)) {
+        cluster.kill(&world.label(id))?;
+        return Err(Error::ChangeForgotten { gone: Vec::new() });
+    }
+
+    if !has_newest {
+        cluster.world.topology = own;
+    }
+    // Its leaders would pass for deposed ones, and their changes would be ignored.
+    cluster.world.ready_term = 0;
+    cluster.observers.observe(&cluster.world, Observation::Founded);
+    Ok(())
+}
+
+/// Returns true if a node's topology has the true members and the last clear. Its epoch and its voters may be older, and
+/// it may have missed the end of a change that was aborted.
+///
+/// Of a change in progress it may have missed some stages. The old ring takes every write before [`Stage::Retiring`], so
+/// the cluster can return to it. The new ring has all data from [`Stage::ReadBoth`] on, so the change can go on from there.
+fn knows_last_change(world: &World, id: NodeId) -> bool {
+    let Some(own) = world.agent(id).map(|agent| agent.election().committed().record()) else { return false };
+    let newest = world.topology.record();
+    let can_go_on = if own.can_abort() {
+        world.topology.stage() != Some(Stage::Retiring)
+    } else {
+        !newest.can_abort() && own.next_members() == newest.next_members()
+    };
+    own.members.iter().map(|member| member.id).eq(newest.members.iter().map(|member| member.id))
+        && can_go_on
+        && own.cleared_before == newest.cleared_before
+}

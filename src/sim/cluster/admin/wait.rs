@@ -1,0 +1,148 @@
+//! The operator's waits: for a leader, and for the end of a change. Each is polled between events, and has a timeout.
+
+use std::collections::BTreeSet;
+use std::task::{Poll, ready};
+
+use kvsim_core::protocol::election::ELECTION_BOUND;
+use kvsim_core::types::{Duration, NodeId, Time};
+
+use crate::api::Error;
+use crate::cluster::Cluster;
+use crate::cluster::world::host::Host;
+use crate::cluster::world::observation::ChangeOrigin;
+
+/// The longest wait for a change: enough virtual time to copy any amount of data that fits into memory.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(600);
+/// The longest wait for a leader: twice the time that a connected majority needs to elect one.
+pub(in crate::cluster) const LEADER_TIMEOUT: Duration = ELECTION_BOUND.times(2);
+
+/// The time between two tries of a command that a node has put off: one round of gossip.
+const RETRY_EVERY: Duration = Duration::from_millis(100);
+
+/// The times from which the timeouts of a wait count.
+#[derive(Debug)]
+pub(in crate::cluster) struct WaitTimer {
+    pub(in crate::cluster) since: Time,
+    /// The last time at which a leader was running a change.
+    last_led: Time,
+    /// The start of the current wait for a leader, while a job is queued.
+    leaderless_since: Option<Time>,
+    retry_at: Time,
+}
+
+impl WaitTimer {
+    pub(in crate::cluster) fn new(now: Time) -> WaitTimer {
+        WaitTimer { since: now, last_led: now, leaderless_since: None, retry_at: now }
+    }
+
+    /// Returns true if it is time to ask a node again.
+    pub(super) fn is_retry_due(&mut self, now: Time) -> bool {
+        let is_due = now >= self.retry_at;
+        if is_due {
+            self.retry_at = now.plus(RETRY_EVERY);
+        }
+        is_due
+    }
+}
+
+/// Plays events until a leader can propose. Returns E204 if none comes, and E120 as soon as a disk is full.
+pub(in crate::cluster) fn await_leader(cluster: &mut Cluster) -> Result<NodeId, Error> {
+    let since = cluster.world.now;
+    cluster.run_until(|cluster| match cluster.world.nodes.values().find_map(Host::full_disk) {
+        Some(full) => Poll::Ready(Err(full.into())),
+        None => poll_leader(cluster, since),
+    })
+}
+
+/// Waits for a leader that can propose. Returns E204 if none can be elected, or none is in time.
+fn poll_leader(cluster: &Cluster, since: Time) -> Poll<Result<NodeId, Error>> {
+    let world = &cluster.world;
+    match world.ready_leader() {
+        Some(leader) => Poll::Ready(Ok(leader)),
+        None if world.missing_voters().is_empty() && may_wait(cluster, since) => Poll::Pending,
+        None => Poll::Ready(Err(cluster.changes.no_leader(world))),
+    }
+}
+
+/// Waits for a leader that runs no change. Returns E301 if the running change does not end in time.
+pub(super) fn poll_idle_leader(cluster: &mut Cluster, timer: &mut WaitTimer) -> Poll<Result<NodeId, Error>> {
+    if cluster.world.nodes.is_empty() {
+        return Poll::Ready(Err(Error::NoNodes));
+    }
+
+    let leaderless_since = *timer.leaderless_since.get_or_insert(cluster.world.now);
+    let leader = ready!(poll_leader(cluster, leaderless_since))?;
+    timer.leaderless_since = None;
+
+    // The change of an earlier job goes first.
+    cluster.retry_change();
+    if cluster.changes.is_idle() && cluster.world.takes_commands(leader) {
+        return Poll::Ready(Ok(leader));
+    }
+
+    if may_wait(cluster, timer.since) && cluster.changes.blocked(&cluster.world).is_none() {
+        Poll::Pending
+    } else {
+        Poll::Ready(Err(cluster.changes.busy(&cluster.world)))
+    }
+}
+
+/// Waits until `leader` has heard which of the `leavers` are up, because it judges their removal by its gossip.
+pub(super) fn poll_gossip(
+    cluster: &Cluster,
+    leader: NodeId,
+    leavers: &BTreeSet<NodeId>,
+    since: Time,
+) -> Poll<Result<(), Error>> {
+    let world = &cluster.world;
+    let Some(process) = world.process(leader) else { return Poll::Pending };
+    let is_misjudged = |id: &NodeId| {
+        let believed = process.node.health_of(&world.time_at(leader), *id);
+        believed.is_suspect || believed.is_up == world.is_down(*id)
+    };
+
+    match leavers.iter().copied().find(is_misjudged) {
+        None => Poll::Ready(Ok(())),
+        Some(_) if may_wait(cluster, since) => Poll::Pending,
+        Some(id) if world.is_down(id) => Poll::Ready(Err(Error::LeavingNodeSuspect { label: world.label(id) })),
+        Some(id) => Poll::Ready(Err(Error::LeavingNodeUnheard { label: world.label(id) })),
+    }
+}
+
+pub(super) fn may_wait(cluster: &Cluster, since: Time) -> bool {
+    // With an empty event queue nothing can change any more, and `run_until` would panic.
+    cluster.world.now.since(since) <= LEADER_TIMEOUT
+        && !cluster.is_interrupted()
+        && cluster.world.queue.next_at().is_some()
+}
+
+/// Waits until the leader's work `is_over`, or returns the reason why it will not be.
+///
+/// After an error the change stays in progress. An interrupt does not end the wait for a clearing, which is short.
+pub(in crate::cluster) fn poll_change(
+    cluster: &Cluster,
+    timer: &mut WaitTimer,
+    is_over: bool,
+) -> Poll<Result<(), Error>> {
+    let world = &cluster.world;
+    if is_over {
+        return Poll::Ready(Ok(()));
+    }
+    if let Some(error) = cluster.changes.blocked(world) {
+        return Poll::Ready(Err(error));
+    }
+
+    // The wait for a leader counts from the last time that one ran a change.
+    // Otherwise a long change would time out as soon as it lost its leader.
+    if world.ready_leader().is_some() && cluster.changes.progress(world).is_some() {
+        timer.last_led = world.now;
+    } else if world.now.since(timer.last_led) > LEADER_TIMEOUT || !world.missing_voters().is_empty() {
+        return Poll::Ready(Err(cluster.changes.no_leader(world)));
+    }
+
+    let is_clear = cluster.changes.running_origin().is_some_and(ChangeOrigin::is_clear);
+    if world.now.since(timer.since) > CHANGE_TIMEOUT || (cluster.is_interrupted() && !is_clear) {
+        return Poll::Ready(Err(Error::ChangeUnfinished { percent: cluster.changes.percent(world) }));
+    }
+    Poll::Pending
+}

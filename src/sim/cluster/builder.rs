@@ -1,0 +1,54 @@
+//! The settings of a cluster that a user of the library can choose.
+
+use kvsim_core::storage::log::SyncPolicy;
+
+use super::{Backing, Cluster, ClusterConfig};
+use crate::api::Error;
+
+/// The settings of a new [`Cluster`]. The defaults are those of the command line.
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct ClusterBuilder(ClusterConfig);
+
+impl Cluster {
+    /// Returns a builder with the default settings.
+    pub fn builder() -> ClusterBuilder {
+        ClusterBuilder(ClusterConfig { nodes: 3, ..ClusterConfig::default() })
+    }
+}
+
+impl ClusterBuilder {
+    /// Sets the number of nodes, up to 1,024. They are named `node1`, `node2` and so on. The default is 3.
+    pub fn nodes(self, nodes: usize) -> ClusterBuilder {
+        ClusterBuilder(ClusterConfig { nodes, ..self.0 })
+    }
+
+    /// Sets the seed of all randomness. The same seed and the same calls give the same run. The default is 1.
+    pub fn seed(self, seed: u64) -> ClusterBuilder {
+        ClusterBuilder(ClusterConfig { seed, ..self.0 })
+    }
+
+    /// Sets the number of replicas of each key, from 1 to 7. The default is 3.
+    pub fn replicas(self, replicas: u8) -> ClusterBuilder {
+        ClusterBuilder(ClusterConfig { replicas, ..self.0 })
+    }
+
+    /// Sets the number of virtual nodes of a node of weight 1, from 1 to 4,096. The default is 128.
+    pub fn vnodes(self, vnodes: u16) -> ClusterBuilder {
+        ClusterBuilder(ClusterConfig { vnodes, ..self.0 })
+    }
+
+    /// Sets when the nodes sync their logs, and so what a [power loss](Cluster::power_loss) can take. The default is
+    /// [`SyncPolicy::Interval`].
+    pub fn sync(self, sync: SyncPolicy) -> ClusterBuilder {
+        ClusterBuilder(ClusterConfig { sync, ..self.0 })
+    }
+
+    /// Starts the cluster. Its disks are in memory.
+    ///
+    /// # Errors
+    /// E401 for a setting out of range.
+    pub fn build(self) -> Result<Cluster, Error> {
+        Cluster::open(self.0, Backing::Memory).map(|(cluster, _)| cluster)
+    }
+}

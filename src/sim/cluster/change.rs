@@ -1,0 +1,449 @@
+//! Follows ring changes from outside, for progress, reports and errors.
+//!
+//! The [agent](kvsim_core::protocol::agent) of the elected leader runs one change at a time, while client operations go on.
+//! A [task](LeaderTask) that the leader starts by itself counts as a change too. If the leader dies, the next one
+//! resumes at the stage that the newest committed topology names. If it names none, the change has either completed or
+//! aborted, and the ring is intact in both cases (MOVE-4).
+//!
+//! A node that has left the ring stays up until it has answered its clients, so that leaving fails no operation.
+
+mod progress;
+
+use std::collections::BTreeMap;
+use std::mem;
+use std::sync::mpsc::{SendError, Sender};
+
+use kvsim_core::error::outcome;
+use kvsim_core::node::{Node, Rejection};
+use kvsim_core::protocol::agent::{ChangeId, LeaderTask};
+use kvsim_core::protocol::envelope::{Body, Envelope, RequestId};
+use kvsim_core::protocol::ring_change::{Change, ChangeOutcome, RingChange, TransferStats};
+use kvsim_core::ring::topology::Stage;
+use kvsim_core::types::{Key, NodeId, Time};
+
+use self::progress::aborted;
+use super::Cluster;
+use super::world::World;
+use super::world::observation::{ChangeOrigin, Observation, Sink};
+use crate::api::movement::MoveTracker;
+use crate::api::{AdminCommand, AdminResult, ChangeUnderWay, Error, PairReport, RepairReport, RingChangeReport};
+
+/// The change in progress, and the outcomes of earlier ones.
+#[derive(Debug, Default)]
+pub(super) struct ChangeLog {
+    running: Option<ObservedChange>,
+    /// A completed removal whose nodes still have clients, with its report.
+    retiring: Option<(ObservedChange, RingChangeReport)>,
+    /// A repair that was lost with its leader. The next idle leader starts it again.
+    retry: Option<ChangeWaiter>,
+    /// True while nodes that are out of the ring have to go on running: see [`Cluster::stop_former_members`].
+    has_former_members: bool,
+    /// The result of the last join or removal that no job waited for.
+    unclaimed: Option<Result<RingChangeReport, Error>>,
+    /// The last outcome of each of the leader's own tasks, with the number of tasks that had ended before it.
+    tasks: BTreeMap<LeaderTask, (u64, ChangeOutcome)>,
+    /// The number of the leader's own tasks that have ended.
+    pub(super) tasks_ended: u64,
+}
+
+/// A change as the simulator sees it. Only the leader's [`RingChange`] knows its progress.
+#[derive(Debug)]
+pub(super) struct ObservedChange {
+    id: ChangeId,
+    leader: NodeId,
+    origin: ChangeOrigin,
+    /// Present if nodes join or leave.
+    tracker: Option<MoveTracker>,
+    /// The data that moved under earlier leaders.
+    moved_before: TransferStats,
+    /// The progress under the previous leader.
+    percent_before: u8,
+    started: Time,
+    /// Present if the operator has asked for the change.
+    waiter: Option<ChangeWaiter>,
+}
+
+/// The job that has asked for a change. Jobs overlap, so each has its own channel.
+#[derive(Debug)]
+pub(super) struct ChangeWaiter {
+    pub(super) command: AdminCommand,
+    /// The number of keys that were visible when a clearing was submitted.
+    pub(super) cleared_keys: u64,
+    pub(super) reply: Sender<Result<AdminResult, Error>>,
+}
+
+impl ChangeLog {
+    pub(super) fn running_origin(&self) -> Option<&ChangeOrigin> {
+        self.running.as_ref().map(|running| &running.origin)
+    }
+
+    /// Shows a message to the tracker of the running change, if it is a request of that change.
+    pub(super) fn on_send(&mut self, envelope: &Envelope, now: Time) {
+        if let (Body::Request(request), RequestId::Change { change, .. }) = (&envelope.body, envelope.request_id)
+            && let Some(ObservedChange { id, tracker: Some(tracker), .. }) = &mut self.running
+            && *id == change
+        {
+            tracker.on_request(envelope.to, request, now);
+        }
+    }
+
+    /// Keeps the progress of a change whose leader gives it up or dies.
+    pub(super) fn on_abandoned(&mut self, id: ChangeId, moved: TransferStats, percent: u8) {
+        if let Some(running) = self.running.as_mut().filter(|running| running.id == id) {
+            running.moved_before.add_earlier(moved);
+            running.percent_before = percent;
+        }
+    }
+
+    /// Returns the outcomes of the leader's own tasks that have ended since `tasks_ended` was `mark`.
+    pub(super) fn tasks_since(&self, mark: u64) -> BTreeMap<LeaderTask, ChangeOutcome> {
+        let recent = self.tasks.iter().filter(|(_, (number, _))| *number >= mark);
+        recent.map(|(task, (_, outcome))| (*task, outcome.clone())).collect()
+    }
+
+    /// Gives the result of a change to its job.
+    fn deliver(&mut self, change: ObservedChange, result: Result<AdminResult, Error>) {
+        if let Some(waiter) = change.waiter {
+            self.answer(waiter, result);
+        }
+    }
+
+    fn answer(&mut self, waiter: ChangeWaiter, result: Result<AdminResult, Error>) {
+        // Sending fails if the job has been dropped, as after a timeout or an interrupt.
+        if let Err(SendError(result)) = waiter.reply.send(result) {
+            self.leave_unclaimed(&waiter.command, result);
+        }
+    }
+
+    /// Leaves the result of a join or a removal for [`Cluster::take_ring_change`]. Drops that of another command.
+    pub(super) fn leave_unclaimed(&mut self, command: &AdminCommand, result: Result<AdminResult, Error>) {
+        match (command, result) {
+            (_, Ok(AdminResult::Added(report) | AdminResult::Removed(report))) => self.unclaimed = Some(Ok(report)),
+            (AdminCommand::AddNode { .. } | AdminCommand::RemoveNodes { .. }, Err(error)) => {
+                self.unclaimed = Some(Err(error));
+            }
+            _ => {}
+        }
+    }
+
+    fn current(&self) -> Option<&ObservedChange> {
+        self.running.as_ref().or(self.retiring.as_ref().map(|(change, _)| change))
+    }
+
+    /// Returns true if no change is in progress or waiting to be retried, and no node has yet to be stopped.
+    pub(super) fn is_idle(&self) -> bool {
+        self.current().is_none() && self.retry.is_none() && !self.has_former_members
+    }
+
+    pub(super) fn on_task_begun(&mut self, world: &World, leader: NodeId, id: ChangeId, task: LeaderTask) {
+        // A deposed leader may not know yet that it is deposed.
+        if id.term == world.ready_term {
+            self.running = Some(ObservedChange::new(id, leader, ChangeOrigin::Task(task), world.now));
+        }
+    }
+}
+
+impl ObservedChange {
+    fn new(id: ChangeId, leader: NodeId, origin: ChangeOrigin, started: Time) -> ObservedChange {
+        let moved_before = TransferStats::default();
+        ObservedChange { id, leader, origin, tracker: None, moved_before, percent_before: 0, started, waiter: None }
+    }
+
+    /// Returns the nodes that join or leave.
+    fn nodes(&self) -> Vec<NodeId> {
+        self.tracker.iter().flat_map(|tracker| &tracker.members).map(|member| member.id).collect()
+    }
+}
+
+impl Cluster {
+    /// Takes the result of the last join or removal that has ended while no call was waiting for it.
+    #[doc(hidden)]
+    pub fn take_ring_change(&mut self) -> Option<Result<RingChangeReport, Error>> {
+        self.changes.unclaimed.take()
+    }
+
+    /// Returns the stage and the percent done of the change in progress.
+    #[doc(hidden)]
+    pub fn ring_change(&self) -> Option<(Option<Stage>, u8)> {
+        self.changes.progress(&self.world)
+    }
+
+    /// Returns the progress and the purpose of the change in progress.
+    #[doc(hidden)]
+    pub fn change_under_way(&self) -> Option<ChangeUnderWay> {
+        self.changes.describe(&self.world)
+    }
+
+    /// Gives a job's command to an idle leader, which decides what change to make of it.
+    pub(super) fn begin_change(&mut self, leader: NodeId, waiter: ChangeWaiter) {
+        let answer = self.world.step_node(leader, |node, now| node.administer(now, &waiter.command));
+        let (id, change) = match answer.unwrap_or(Err(Rejection::NotLeader(None))) {
+            Ok(begun) => begun,
+            Err(rejection) => {
+                self.changes.answer(waiter, Err(self.world.rejected(rejection)));
+                self.stop_former_members();
+                return self.handle_outputs(leader);
+            }
+        };
+
+        // The change is noted before the leader's first requests and events are handled.
+        let tracker = track(&self.world, &change);
+        let joins = matches!(change, Change::Add(_));
+        let observed = ObservedChange::new(id, leader, ChangeOrigin::Operator(change), self.world.now);
+        let observed = ObservedChange { tracker, waiter: Some(waiter), ..observed };
+        for node in observed.nodes().into_iter().filter(|_| !joins) {
+            self.observers.observe(&self.world, Observation::Leaving(node));
+        }
+        self.changes.running = Some(observed);
+        self.handle_outputs(leader);
+    }
+
+    /// Starts the repair that was lost with its leader, if the present leader is idle.
+    pub(super) fn retry_change(&mut self) {
+        let is_free = self.changes.running.is_none() && self.world.topology.stage().is_none();
+        if is_free
+            && let Some(leader) = self.world.ready_leader()
+            && self.world.takes_commands(leader)
+            && let Some(waiter) = self.changes.retry.take()
+        {
+            self.begin_change(leader, waiter);
+        }
+    }
+
+    /// Handles a leader that has become ready to propose. `resumed` is the change that it found in the topology.
+    pub(super) fn on_leads(&mut self, leader: NodeId, term: u64, resumed: Option<ChangeId>) {
+        // A deposed leader may learn late that a majority accepted its proposal.
+        if term < self.world.ready_term {
+            return;
+        }
+        self.world.ready_term = term;
+
+        let found = resumed.map(|id| ObservedChange::new(id, leader, ChangeOrigin::Resumed, self.world.now));
+        let orphan = mem::replace(&mut self.changes.running, found);
+        // The new leader finds out by itself which tasks are still needed.
+        if let Some(orphan) = orphan
+            && !orphan.origin.is_task()
+        {
+            self.take_over(orphan, leader, resumed);
+        }
+
+        if self.changes.current().is_none() {
+            // The old leader's last proposal may have ended a change.
+            self.stop_former_members();
+        }
+        self.retry_change();
+    }
+
+    /// Passes a change to a new leader, which resumes it, retries it, or finds that it has ended.
+    fn take_over(&mut self, mut change: ObservedChange, leader: NodeId, resumed: Option<ChangeId>) {
+        self.observers.observe(&self.world, Observation::ChangeTakenOver { leader, from: change.leader });
+
+        // An old leader that is paused or partitioned has not abandoned the change yet.
+        let moved = machine(&self.world, &change).map(|machine| machine.moved().clone());
+        change.moved_before.add_earlier(moved.unwrap_or_default());
+
+        let former = mem::replace(&mut change.leader, leader);
+        let joins = matches!(change.origin, ChangeOrigin::Operator(Change::Add(_)));
+        let is_done = |node: &NodeId| self.world.ring_members().iter().any(|member| member.id == *node) == joins;
+        match (&change.origin, resumed) {
+            // The topology names no stage for a repair, so it begins again.
+            (ChangeOrigin::Operator(Change::Repair), _) => self.changes.retry = change.waiter,
+            // A clear does not: if the second try were refused, its error would deny what the first may have done.
+            (ChangeOrigin::Operator(Change::Clear(_)), _) => {
+                self.changes.deliver(change, Err(Error::ClearUnconfirmed { label: self.world.label(former) }));
+            }
+            (_, Some(id)) => self.changes.running = Some(ObservedChange { id, ..change }),
+            // The leader has found nothing to resume, so the members of the ring tell how the change has ended.
+            _ if change.nodes().iter().all(is_done) => {
+                self.end_change(change, ChangeOutcome::Complete(TransferStats::default()))
+            }
+            // The former leader need not be silent: it may have been deposed before it began.
+            _ => {
+                self.observers.observe(&self.world, Observation::ChangeLost { leader, origin: &change.origin });
+                let error = Error::ChangeLost { leader: self.world.label(former) };
+                self.changes.deliver(change, Err(error));
+            }
+        }
+    }
+
+    pub(super) fn on_change_ended(&mut self, id: ChangeId, outcome: ChangeOutcome) {
+        if let Some(change) = self.changes.running.take_if(|running| running.id == id) {
+            self.end_change(change, outcome);
+        }
+    }
+
+    fn end_change(&mut self, mut change: ObservedChange, mut outcome: ChangeOutcome) {
+        if let ChangeOutcome::Complete(moved) = &mut outcome {
+            moved.add_earlier(mem::take(&mut change.moved_before));
+        }
+        let ObservedChange { leader, started, .. } = change;
+        let origin = &change.origin.clone();
+        self.observers.observe(&self.world, Observation::ChangeEnded { leader, origin, outcome: &outcome, started });
+
+        match (origin, outcome) {
+            (ChangeOrigin::Task(task), outcome) => {
+                self.changes.tasks.insert(*task, (self.changes.tasks_ended, outcome));
+                self.changes.tasks_ended += 1;
+            }
+            (ChangeOrigin::Resumed, _) => {}
+            (ChangeOrigin::Operator(asked), ChangeOutcome::Aborted { silent }) => {
+                let error = aborted(&self.world, &change, asked, silent);
+                self.changes.deliver(change, Err(error));
+            }
+            (ChangeOrigin::Operator(asked), ChangeOutcome::Complete(moved)) => {
+                let confirmed = outcome::check_confirmed(asked, &moved, &|node| self.world.label(node));
+                match confirmed.map(|()| self.complete(&mut change, asked, &moved)) {
+                    // A removal ends only when the leaving nodes have answered their clients.
+                    Ok(AdminResult::Removed(report)) => {
+                        self.changes.retiring = Some((change, report));
+                        return self.finish_retirement();
+                    }
+                    result => self.changes.deliver(change, result),
+                }
+            }
+        }
+
+        self.stop_former_members();
+        self.retry_change();
+    }
+
+    /// Returns the result of the change that the operator has `asked` for, and retires the nodes that have left in it.
+    fn complete(&mut self, change: &mut ObservedChange, asked: &Change, moved: &TransferStats) -> AdminResult {
+        let nodes = change.nodes();
+        let Some(tracker) = &mut change.tracker else {
+            if let (Change::Clear(_), Some(waiter)) = (asked, &change.waiter) {
+                return AdminResult::Cleared(waiter.cleared_keys);
+            }
+            let took = self.world.now.since(change.started);
+            return AdminResult::Repaired(RepairReport::of(moved, |node| self.world.label(node), took));
+        };
+
+        let joins = matches!(asked, Change::Add(_));
+        let lost = if joins { Vec::new() } else { self.retire(&nodes, matches!(asked, Change::ForceRemove(_))) };
+        let mut report = move_report(&self.world, tracker, moved, &lost, change.started);
+        self.observers.observe(&self.world, Observation::Moved { tracker, report: &report });
+        if joins {
+            return AdminResult::Added(report);
+        }
+
+        for host in self.world.nodes.values().filter(|host| host.is_recovering() && !host.is_retiring) {
+            report.notes.push(format!("{} serves no reads until the leader has restored it", host.label));
+        }
+        AdminResult::Removed(report)
+    }
+
+    /// Tells nodes that they have left the ring. Returns the keys whose newest version a forced removal lost, sorted.
+    fn retire(&mut self, nodes: &[NodeId], is_forced: bool) -> Vec<Key> {
+        let mut lost = Vec::new();
+        if is_forced {
+            self.observers.observe(&self.world, Observation::WritingOff(nodes));
+            lost = self.observers.checkers.write_off(&self.world, nodes);
+        }
+
+        for id in nodes {
+            if let Some(host) = self.world.nodes.get_mut(id) {
+                host.is_retiring = true;
+            }
+            self.with_node(*id, Node::leave);
+        }
+        lost
+    }
+
+    /// Stops the nodes that are out of the ring, and returns notes for the operator. Returns `None` if it is too early.
+    ///
+    /// A leader that has finished another's change may hold the new ring only in memory. After a power loss it would need
+    /// the former voters once more.
+    fn stop_former_members(&mut self) -> Option<Vec<String>> {
+        let topology = &self.world.topology;
+        self.changes.has_former_members = self.world.nodes.keys().any(|id| topology.has_removed(*id))
+            && !topology.nodes().is_empty()
+            && !self.world.is_topology_durable();
+        (!self.changes.has_former_members).then(|| self.world.remove_former_members(&mut self.observers))
+    }
+
+    /// Handles the end of a commit at some node. The nodes that are out of the ring may have waited for it.
+    pub(super) fn on_commit(&mut self) {
+        if self.changes.has_former_members {
+            if self.changes.current().is_none() {
+                self.stop_former_members();
+            }
+            self.finish_retirement();
+        }
+    }
+
+    /// Stops the nodes that have left the ring, once no client waits for them. That ends their removal.
+    pub(super) fn finish_retirement(&mut self) {
+        let Some((change, _)) = &self.changes.retiring else { return };
+        if change.nodes().into_iter().any(|node| self.world.clients.of(node).next().is_some()) {
+            return;
+        }
+
+        let Some(notes) = self.stop_former_members() else { return };
+        if let Some((change, mut report)) = self.changes.retiring.take() {
+            report.notes.extend(notes);
+            report.took = self.world.now.since(change.started);
+            self.changes.deliver(change, Ok(AdminResult::Removed(report)));
+        }
+        self.retry_change();
+    }
+}
+
+/// Returns the leader's state machine for a change; `None` if the leader is down or has abandoned it.
+pub(super) fn machine<'a>(world: &'a World, change: &ObservedChange) -> Option<&'a RingChange> {
+    let (id, machine) = world.agent(change.leader)?.change()?;
+    (id == change.id).then_some(machine)
+}
+
+/// Starts tracking a change, if nodes join or leave in it.
+pub(super) fn track(world: &World, change: &Change) -> Option<MoveTracker> {
+    // `MoveTracker::open` checks this too, but only after the keys have been listed, which takes O(keys).
+    if !matches!(change, Change::Add(_) | Change::Remove(_) | Change::ForceRemove(_)) {
+        return None;
+    }
+    MoveTracker::open(&world.topology, change, &world.stored_keys())
+}
+
+/// Returns the report of a complete join or removal.
+pub(super) fn move_report(
+    world: &World,
+    tracker: &mut MoveTracker,
+    moved: &TransferStats,
+    lost: &[Key],
+    started: Time,
+) -> RingChangeReport {
+    // Listing the keys takes long. The running totals include expired values, so they are never too low.
+    if tracker.has_grown(world.held_copies()) {
+        tracker.recount(&world.stored_keys());
+    }
+    let pairs = PairReport::all(moved, |node| world.label(node));
+    let mut report = tracker.report(&world.topology, pairs, lost, world.now.since(started));
+    report.notes.extend(world.dir.directory.take_notes());
+    report
+}
+
+#[cfg(test)]
+mod tests {
+    use kvsim_core::types::Duration;
+
+    use super::*;
+    use crate::api::DiskCorruption;
+    use crate::cluster::admin::wait::await_leader;
+    use crate::cluster::{Backing, ClusterConfig};
+
+    /// node2 answers, but has lost its vote. The leader learns that only during the removal.
+    #[test]
+    fn abort_names_unrestored_node() {
+        let config = ClusterConfig { nodes: 2, vnodes: 16, recover_prefix: true, ..ClusterConfig::default() };
+        let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
+        await_leader(&mut cluster).unwrap();
+        cluster.damage_disk("node2", DiskCorruption::Wiped).unwrap();
+        let removal = AdminCommand::RemoveNodes { labels: vec!["node1".to_owned()], force: false };
+        let mut job = cluster.start_admin(removal).unwrap();
+        assert!(cluster.poll_admin(&mut job).is_none());
+        cluster.restart_process("node2").unwrap();
+        cluster.advance(Duration::from_secs(10));
+        let error = cluster.poll_admin(&mut job).unwrap().err().unwrap();
+        assert!(matches!(&error, Error::ReceiverNotRestored { label } if label == "node2"), "{error}");
+        cluster.remove_node("node1", false).unwrap();
+    }
+}

@@ -1,0 +1,100 @@
+//! The checkers. They read the [observations](super::world::observation) of the world, and change nothing in it.
+//!
+//! | module | checks | when |
+//! |---|---|---|
+//! | [`observe`] | that each message fits into a frame; it gives each observation to the others | always |
+//! | [`answers`], [`losses`] | the order of writes; they keep the [`ack_history`] | always |
+//! | [`guarantees`] | each answer to a client | always |
+//! | [`state`] | the present state | on [`Cluster::check`](super::Cluster::check) |
+//!
+//! The [`rules`] are the invariants themselves, apart from any cluster. [`truth`] and [`disks`] give them the facts.
+//!
+//! The checks of every message and event are too slow for the prompt. They belong to the watcher in `tests/watcher.rs`,
+//! which is an outside [`Observer`](super::observers::Observer).
+
+pub mod ack_history;
+mod answers;
+pub mod disks;
+mod guarantees;
+mod losses;
+mod observe;
+pub mod rules;
+pub(super) mod state;
+pub mod truth;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kvsim_core::ring::topology::Topology;
+use kvsim_core::types::{Epoch, Key, NodeId, Time, Version, Violation};
+
+use self::ack_history::{AckHistory, MAX_FINDINGS};
+use self::observe::ProcessNotes;
+use self::rules::values::ValueChecker;
+use super::world::World;
+use crate::api::CheckReport;
+
+/// The memory of all checkers.
+#[derive(Debug, Default)]
+pub(in crate::cluster) struct Checkers {
+    /// The start and the epoch of the last repair that reached every node.
+    equal_since: Option<(Time, Epoch)>,
+    pub last_puts: LastPuts,
+    /// The time at which no version is ahead any more because of a clear from the future.
+    clear_outlived: Time,
+    /// The nodes that a forced removal has taken out of the ring, until their data is written off.
+    removed_by_force: Vec<NodeId>,
+    pub acks: AckHistory,
+    /// The last topology whose ring was checked, and the result.
+    checked_ring: Option<(Arc<Topology>, CheckReport)>,
+    pub values: ValueChecker,
+    /// The first [`MAX_FINDINGS`] violations that were found as they happened.
+    pub violations: Vec<Violation>,
+    /// The highest incarnation on each disk that was later corrupted or removed. The id of a failed joiner is reused.
+    had_incarnations: BTreeMap<NodeId, u64>,
+    processes: BTreeMap<NodeId, ProcessNotes>,
+    /// The node that has received a get in the event that is being played, unless it has refused it.
+    reader: Option<NodeId>,
+}
+
+impl Checkers {
+    /// Keeps violations that have happened just now.
+    pub fn report(&mut self, world: &World, violations: impl IntoIterator<Item = Violation>) {
+        let room = MAX_FINDINGS - self.violations.len();
+        for violation in violations.into_iter().take(room) {
+            self.violations.push(violation.with_labels(|node| world.label(node)).happened_at(world.now));
+        }
+    }
+}
+
+/// Tells whether a node is known to have held a version of a key, or a newer one. The checkers do not remember that.
+pub(in crate::cluster) type HasHeld<'a> = &'a dyn Fn(NodeId, &Key, Version) -> bool;
+
+/// The last times at which replicas got a write from a client or a hint. Replicas may differ after that (REP-2).
+#[derive(Debug, Default)]
+pub(in crate::cluster) struct LastPuts {
+    /// The time that counts for all keys.
+    of_any_key: Time,
+    /// If present, a write counts only for its own key. That checks more, but costs a lookup for each write.
+    by_key: Option<BTreeMap<Key, Time>>,
+}
+
+impl LastPuts {
+    /// Chooses whether the writes from now on count only for their own keys.
+    pub fn keep_by_key(&mut self, on: bool) {
+        let earlier = std::mem::replace(&mut self.by_key, on.then(BTreeMap::new));
+        self.of_any_key = earlier.into_iter().flat_map(BTreeMap::into_values).fold(self.of_any_key, Time::max);
+    }
+
+    fn on_put(&mut self, key: &Key, now: Time) {
+        match &mut self.by_key {
+            Some(by_key) => _ = by_key.insert(key.clone(), now),
+            None => self.of_any_key = now,
+        }
+    }
+
+    fn of(&self, key: &Key) -> Time {
+        let own = self.by_key.as_ref().and_then(|by_key| by_key.get(key).copied());
+        self.of_any_key.max(own.unwrap_or_default())
+    }
+}

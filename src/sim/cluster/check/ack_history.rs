@@ -1,0 +1,549 @@
+//! The history of writes and their acknowledgements, against which the cluster is checked. It decides nothing.
+//!
+//! For each key it keeps the newest acknowledged version with the nodes that confirmed it (KV-1), and a hash of every entry
+//! ever written (KV-4). It detects [writes lost](lost_writes) to clock skew and to conflicts. It also knows which versions
+//! power losses took from which nodes: a write may be missing once every node that confirmed it has lost it.
+//!
+//! Caveats: a key takes about 160 bytes, and each overwrite some 15 more up to [`MAX_OVERWRITES`].
+//! A node that confirms a version again after losing it still counts as having lost it. After a reopening, the newest
+//! recovered version of each key counts as acknowledged.
+
+mod lost_writes;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::hash::{Hash, Hasher};
+use std::mem;
+use std::sync::Arc;
+
+use kvsim_core::protocol::operation::NodeList;
+use kvsim_core::ring::topology::Topology;
+use kvsim_core::storage::key_map::KeyMap;
+use kvsim_core::types::{
+    ByToken, Entry, Epoch, Invariant, Key, Level, NodeId, Replicas, Time, Value, Version, Violation, scatter,
+};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::rules::values::{UNWRITTEN_ENTRY, WRITTEN_ENTRY};
+use super::rules::{Holds, shown};
+use crate::cluster::world::World;
+
+pub(in crate::cluster) use lost_writes::{HiddenWrites, TimedWrite, WriteStart, loss_reports, write_summary};
+
+/// The history of all keys.
+#[derive(Debug, Default)]
+pub struct AckHistory {
+    keys: KeyMap<KeyHistory>,
+    /// The [`hash`] of every entry that was written before the last one of its key.
+    overwritten: HashSet<u64, ByToken<0>>,
+    /// True if the hashes are no longer kept, which turns KV-4 off. It begins by itself after many overwrites.
+    pub(in crate::cluster) forgets_entries: bool,
+    holders: SharedHolders,
+    /// The number of reads checked.
+    pub(in crate::cluster) reads: u64,
+    /// The violations of KV-4 among them.
+    pub(in crate::cluster) unwritten_reads: Vec<Violation>,
+    /// An operator has deleted all versions up to this one.
+    cleared_before: Option<Version>,
+    /// The number of acknowledged writes.
+    pub(in crate::cluster) writes: u64,
+    power_losses: HashMap<Key, Vec<UnsyncedLoss>, ByToken<0>>,
+    /// The topology, and the versions on each node, when the node lost power. Kept until its next start.
+    pub(in crate::cluster) held_at_power_loss: BTreeMap<NodeId, (Arc<Topology>, BTreeMap<Key, Version>)>,
+    /// True if the history began with data found on disk.
+    pub(in crate::cluster) is_recovered: bool,
+    pub(in crate::cluster) lost_to_skew: HiddenWrites,
+    pub(in crate::cluster) lost_to_conflict: HiddenWrites,
+}
+
+/// The effect of a power loss on one key: `node` had the version `had` before, and only `kept` after it.
+#[derive(Clone, Copy, Debug)]
+pub struct UnsyncedLoss {
+    pub node: NodeId,
+    pub had: Version,
+    pub kept: Version,
+    /// A majority of the replicas that the key had then.
+    pub quorum: usize,
+    /// True if the key had one replica then, and this node was it.
+    pub was_only_replica: bool,
+    /// True if the node has started without noticing this loss.
+    pub is_unaware: bool,
+}
+
+/// The history of one key.
+#[derive(Debug, Default)]
+pub struct KeyHistory {
+    /// The newest acknowledged write.
+    pub(in crate::cluster) acked: Option<AckedWrite>,
+    /// The [`hash`] of the last entry that was written, or 0.
+    last_written: u64,
+    /// `None` for most keys.
+    special: Option<Box<SpecialWrites>>,
+}
+
+/// The writes of a key that are more than a plain put with a known outcome.
+#[derive(Debug, Default)]
+struct SpecialWrites {
+    /// The newest delete that was acknowledged or is indeterminate.
+    deleted: Option<Version>,
+    /// The deletes without an outcome: they are under way, or their coordinator is gone.
+    deleting: BTreeSet<Version>,
+    /// The versions that expire, and when.
+    expiring: Vec<(Version, Time)>,
+    /// The values that an update has stored again: each new version, and the id of the write. A clear goes by the id.
+    rewritten: Vec<(Version, Version)>,
+    /// The newest write that may or may not have taken effect.
+    indeterminate: Option<TimedWrite>,
+}
+
+/// A write that was acknowledged to its client.
+#[derive(Clone, Debug)]
+pub struct AckedWrite {
+    pub version: Version,
+    pub is_tombstone: bool,
+    expires: Option<Time>,
+    holders: Arc<Holders>,
+    /// These three are as in its [summary](AckedWrite::summary).
+    value_hash: u64,
+    short_value: Option<Value>,
+    began: Time,
+    /// The virtual time of the acknowledgement. For a recovered version it is the time in that version.
+    pub(in crate::cluster) acknowledged: Time,
+    /// The epoch and the level of the write. They are unknown for a recovered version.
+    pub guarantee: Option<(Epoch, Level)>,
+}
+
+/// The nodes that have, or should have, an acknowledged write.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Holders {
+    /// The nodes that confirmed it.
+    confirmed: NodeList,
+    /// The nodes that it was sent to: during a ring change, the owners on both rings.
+    targets: NodeList,
+    /// The nodes that have since stopped being owners, and have dropped it.
+    former_owners: NodeList,
+}
+
+/// Every write is hashed twice, which SipHash would make 3 % of its cost.
+impl Hash for Holders {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        let of = |hash, nodes: &NodeList| {
+            nodes.as_slice().iter().fold(scatter(hash), |hash, id| scatter(hash ^ u64::from(id.0)))
+        };
+        state.write_u64(of(of(of(1, &self.confirmed), &self.targets), &self.former_owners));
+    }
+}
+
+/// All distinct [`Holders`]. They are large, and the keys of one range have only a few different ones.
+#[derive(Debug, Default)]
+struct SharedHolders(HashSet<Arc<Holders>, ByToken<0>>);
+
+impl SharedHolders {
+    /// Changes the holders of `write`, and shares the result with other writes.
+    fn change(&mut self, write: &mut AckedWrite, change: impl FnOnce(&mut Holders)) {
+        let mut holders = *write.holders;
+        change(&mut holders);
+        write.holders = self.0.get(&holders).cloned().unwrap_or_else(|| {
+            let new = Arc::new(holders);
+            self.0.insert(Arc::clone(&new));
+            new
+        });
+    }
+
+    fn unconfirm(&mut self, write: &mut AckedWrite, node: NodeId) {
+        self.change(write, |Holders { confirmed, .. }| {
+            *confirmed = confirmed.as_slice().iter().copied().filter(|holder| *holder != node).collect();
+        });
+    }
+}
+
+impl AckedWrite {
+    pub(in crate::cluster) fn new(entry: &Entry, confirmed: NodeList, targets: NodeList) -> AckedWrite {
+        let TimedWrite { version, hash, value, began, acknowledged } = TimedWrite::new(entry);
+        AckedWrite {
+            version,
+            is_tombstone: hash.is_none(),
+            expires: entry.expires,
+            holders: Arc::new(Holders { confirmed, targets, former_owners: NodeList::NONE }),
+            value_hash: hash.unwrap_or_default(),
+            short_value: value,
+            began,
+            acknowledged,
+            guarantee: None,
+        }
+    }
+
+    /// Returns the nodes that confirmed it.
+    pub fn confirmed(&self) -> &NodeList {
+        &self.holders.confirmed
+    }
+
+    /// Returns it as the report of a loss shows it.
+    fn summary(&self) -> TimedWrite {
+        let AckedWrite { version, began, acknowledged, .. } = *self;
+        let hash = (!self.is_tombstone).then_some(self.value_hash);
+        TimedWrite { version, hash, value: self.short_value.clone(), began, acknowledged }
+    }
+
+    /// Returns how many of the present `replicas` must hold the write. `keeps` is false for a node that has lost it.
+    ///
+    /// If all targets confirmed and keep it, every replica must. Otherwise only those that confirmed it and stayed owners.
+    pub(in crate::cluster) fn copies_due(&self, replicas: &Replicas, keeps: impl Holds) -> usize {
+        let Holders { confirmed, targets, former_owners } = &*self.holders;
+        let was_everywhere = targets.as_slice().iter().all(|node| confirmed.contains(*node) && keeps(*node));
+        let has_stayed = |node| confirmed.contains(node) && !former_owners.contains(node);
+        replicas.as_slice().iter().filter(|node| keeps(**node) && (was_everywhere || has_stayed(**node))).count()
+    }
+
+    /// Returns the time of the acknowledgement.
+    pub fn at(&self) -> Time {
+        self.acknowledged
+    }
+
+    /// Returns true for a delete, and for a value that has expired.
+    pub fn is_gone(&self, now: Time) -> bool {
+        self.is_tombstone || self.expires.is_some_and(|at| at <= now)
+    }
+}
+
+impl KeyHistory {
+    /// Returns true if the acknowledged write need not be found: it is a delete, has expired, or may have been deleted.
+    pub(in crate::cluster) fn may_be_gone(&self, now: Time) -> bool {
+        self.acked.as_ref().is_some_and(|write| write.is_gone(now) || self.may_be_deleted_since(write.version, now))
+    }
+
+    /// Returns true if a write at or above `version` is a delete that may take effect, or has expired.
+    ///
+    /// A delete can have the same version if its coordinator's clock was set back and its log lost the earlier write.
+    pub fn may_be_deleted_since(&self, version: Version, now: Time) -> bool {
+        let has_expired = |(written, expires): &(Version, Time)| *written >= version && *expires <= now;
+        self.special.as_ref().is_some_and(|special| {
+            let newest_delete = special.deleted.max(special.deleting.last().copied());
+            newest_delete >= Some(version) || special.expiring.iter().any(has_expired)
+        })
+    }
+
+    fn special_mut(&mut self) -> &mut SpecialWrites {
+        self.special.get_or_insert_default()
+    }
+
+    /// Notes that the write of `version`, if it is a delete, has an outcome by which it may take effect.
+    fn settle_delete(&mut self, version: Version) {
+        if let Some(special) = &mut self.special {
+            special.deleted = special.deleted.max(special.deleting.take(&version));
+        }
+    }
+
+    /// Notes that the values up to the id `before` are gone, also those that have a higher version.
+    fn clear_rewritten(&mut self, before: Version) {
+        if let Some(SpecialWrites { rewritten, expiring, .. }) = self.special.as_deref_mut() {
+            let cleared = rewritten.extract_if(.., |(_, id)| *id <= before);
+            expiring.extend(cleared.map(|(version, _)| (version, Time(0))));
+        }
+    }
+}
+
+/// Replaces the versions, each with the point from which it may be gone, by one pair that excuses all of them.
+fn summarize<T: Ord + Copy>(versions: &mut Vec<(Version, T)>) {
+    let widest = versions.drain(..).reduce(|(one, from), (other, other_from)| (one.max(other), from.min(other_from)));
+    versions.extend(widest);
+}
+
+/// Hashes a key with the version, value and expiry of an entry.
+fn hash(key: &Key, entry: &Entry) -> u64 {
+    let Version { time, coordinator, counter } = entry.version;
+    let seed = time.0 ^ u64::from(coordinator.0).rotate_left(32) ^ u64::from(counter).rotate_left(48);
+    let fields = [key.token().0, key.kind().into(), entry.expires.unwrap_or(Time::NEVER).0];
+    let seed = xxh3_64_with_seed(fields.map(u64::to_le_bytes).as_flattened(), seed);
+    entry.value.as_ref().map_or(seed, |value| xxh3_64_with_seed(value, seed))
+}
+
+impl AckHistory {
+    /// Notes an entry that a client wants written.
+    pub(in crate::cluster) fn on_write(&mut self, key: &Key, entry: &Entry) {
+        let history = self.keys.get_or_insert_with(key, KeyHistory::default);
+        match (&entry.value, &entry.lineage) {
+            (None, None) => _ = history.special_mut().deleting.insert(entry.version),
+            // An update may send several entries, and only the last one has an outcome.
+            (None, Some(_)) => {
+                let special = history.special_mut();
+                special.deleted = special.deleted.max(Some(entry.version));
+            }
+            (Some(_), _) => {}
+        }
+
+        if !self.forgets_entries {
+            let hash = hash(key, entry);
+            if history.last_written == hash || self.overwritten.contains(&hash) {
+                return;
+            }
+            if let earlier @ 1.. = mem::replace(&mut history.last_written, hash) {
+                self.overwritten.insert(earlier);
+            }
+        }
+        if let Some(expires) = entry.expires {
+            history.special_mut().expiring.push((entry.version, expires));
+        }
+        if entry.id() < entry.version {
+            history.special_mut().rewritten.push((entry.version, entry.id()));
+            history.clear_rewritten(self.cleared_before.unwrap_or(Version::ZERO));
+        }
+
+        if self.forgets_entries
+            && let Some(special) = &mut history.special
+        {
+            summarize(&mut special.expiring);
+            summarize(&mut special.rewritten);
+        }
+        if self.overwritten.len() > MAX_OVERWRITES {
+            self.forgets_entries = true;
+            self.overwritten = HashSet::default();
+        }
+    }
+
+    /// Notes that a write has definitely failed.
+    pub(in crate::cluster) fn on_failed(&mut self, key: &Key, version: Version) {
+        if let Some(special) = self.keys.get_mut(key).and_then(|history| history.special.as_mut()) {
+            special.deleting.remove(&version);
+        }
+    }
+
+    /// Notes an acknowledged write, unless a clear has overtaken it.
+    pub fn acknowledged(&mut self, key: &Key, write: AckedWrite) {
+        if Some(write.version) > self.cleared_before {
+            let history = self.keys.get_or_insert_with(key, KeyHistory::default);
+            history.settle_delete(write.version);
+            // Acknowledgements need not come in the order of their versions.
+            if history.acked.as_ref().is_none_or(|known| known.version < write.version) {
+                self.holders.change(history.acked.insert(write), |_| {});
+            }
+        }
+    }
+
+    /// Notes that one more node has confirmed a version after it was acknowledged.
+    pub(in crate::cluster) fn on_confirmed(&mut self, key: &Key, version: Version, node: NodeId) {
+        if let Some(history) = self.keys.get_mut(key)
+            && let Some(write) = &mut history.acked
+            && write.version == version
+            && !write.confirmed().contains(node)
+        {
+            self.holders.change(write, |holders| holders.confirmed.push(node));
+        }
+    }
+
+    /// KV-4: checks an entry that a read has returned.
+    pub(in crate::cluster) fn on_read(&mut self, key: &Key, entry: &Entry, now: Time) {
+        self.reads += 1;
+        if !self.is_written(key, entry, now) && self.unwritten_reads.len() < MAX_FINDINGS {
+            let subject = format!("a read of {} returned version {}", shown(key), entry.version);
+            self.unwritten_reads.push(Violation::new(Invariant::Kv4, subject, UNWRITTEN_ENTRY, WRITTEN_ENTRY));
+        }
+    }
+
+    /// Notes an entry that recovery has found at the nodes `holders`. It counts as acknowledged by them, unless one of the
+    /// key's `owners` knows that it `is_deleted`.
+    pub(in crate::cluster) fn on_recovered(
+        &mut self,
+        key: &Key,
+        entry: &Entry,
+        holders: NodeList,
+        owners: &[NodeId],
+        is_deleted: bool,
+    ) {
+        self.is_recovered = true;
+        if key.is_ballot() {
+            return;
+        }
+        self.on_write(key, entry);
+        if !is_deleted && !key.is_hidden() {
+            self.acknowledged(key, AckedWrite::new(entry, holders, owners.iter().copied().collect()));
+            // The version may be known from other nodes.
+            holders.as_slice().iter().for_each(|node| self.on_confirmed(key, entry.version, *node));
+        }
+    }
+
+    /// Notes that an operator has deleted all versions up to `before`.
+    pub(in crate::cluster) fn on_cleared(&mut self, before: Version) {
+        // Every new topology names the last clear, and most name the same as before.
+        if self.cleared_before.replace(before).unwrap_or(Version::ZERO) == before {
+            return;
+        }
+        for (_, history) in self.keys.iter_mut() {
+            history.acked.take_if(|write| write.version <= before);
+            history.clear_rewritten(before);
+        }
+    }
+
+    /// Notes that the last node has left, with its tombstones and floors. The next writes may have lower versions.
+    pub(in crate::cluster) fn on_emptied(&mut self, now: Time) {
+        for (_, history) in self.keys.iter_mut().filter(|(_, history)| history.may_be_gone(now)) {
+            history.acked = None;
+        }
+    }
+
+    /// Notes that a ring change was aborted: the nodes that were to gain a key drop it.
+    pub(in crate::cluster) fn on_aborted(&mut self, gainers: impl Fn(&Key) -> Option<Replicas>) {
+        let mut dropped = Vec::new();
+        for (key, write) in self.acked() {
+            let Some(gainers) = gainers(key) else { continue };
+            for &node in gainers.as_slice() {
+                // A node that confirmed the write as an owner and lost it has nothing to drop. Its loss must still count.
+                if !(write.holders.former_owners.contains(node) && self.has_lost(node, key, write.version)) {
+                    dropped.push((key.clone(), node));
+                }
+            }
+        }
+
+        for (key, node) in dropped {
+            if let Some(write) = self.keys.get_mut(&key).and_then(|history| history.acked.as_mut()) {
+                self.holders.unconfirm(write, node);
+            }
+        }
+    }
+
+    /// Notes that a ring change is complete: the nodes that lost a key drop it.
+    pub(in crate::cluster) fn on_moved(&mut self, losers: impl Fn(&Key) -> Option<Replicas>) {
+        let moved = self.keys.iter_mut().filter_map(|(key, history)| Some((losers(key)?, history.acked.as_mut()?)));
+        for (losers, write) in moved {
+            self.holders.change(write, |holders| holders.former_owners.extend(losers.as_slice().iter().copied()));
+        }
+    }
+
+    /// Notes that `node` was removed with all its data. `held` has the newest version of each key on the other nodes.
+    ///
+    /// Returns the keys that were lost with the node. No check asks for them again. A write that power losses
+    /// had destroyed before does not count.
+    pub(in crate::cluster) fn destroyed(&mut self, node: NodeId, held: &BTreeMap<Key, Version>, now: Time) -> Vec<Key> {
+        let intact = self.acked().filter(|(key, write)| !self.is_destroyed(key, write));
+        let mut keys: Vec<Key> = intact.map(|(key, _)| key.clone()).collect();
+        keys.retain(|key| {
+            let Some(history) = self.keys.get_mut(key) else { return false };
+            if let Some(write) = &mut history.acked {
+                self.holders.unconfirm(write, node);
+            }
+            let lost = history.acked.take_if(|write| held.get(key) < Some(&write.version));
+            // A lost tombstone matters only if an older version comes back without it.
+            lost.is_some_and(|write| !write.is_gone(now) || held.contains_key(key))
+        });
+        keys
+    }
+
+    /// Notes what a node that is up again has lost of a key to a power loss.
+    pub fn on_power_loss(&mut self, key: Key, loss: UnsyncedLoss) {
+        if loss.kept < loss.had {
+            self.power_losses.entry(key).or_default().push(loss);
+        }
+    }
+
+    /// Returns the number of keys, and of hashes of overwritten entries.
+    #[cfg(test)]
+    pub(in crate::cluster) fn size(&self) -> (usize, usize) {
+        (self.keys.len(), self.overwritten.len())
+    }
+
+    pub fn get(&self, key: &Key) -> Option<&KeyHistory> {
+        self.keys.get(key)
+    }
+
+    /// Like [`KeyHistory::may_be_deleted_since`]. It is true for every ballot, since those are tombstones.
+    pub fn may_be_deleted_since(&self, key: &Key, version: Version, now: Time) -> bool {
+        key.is_ballot() || self.get(key).is_some_and(|history| history.may_be_deleted_since(version, now))
+    }
+
+    /// Returns the newest acknowledged write of a key.
+    pub fn newest(&self, key: &Key) -> Option<&AckedWrite> {
+        self.get(key)?.acked.as_ref()
+    }
+
+    /// Returns the position of a key in [`AckHistory::keys`], unless a write above `version` is acknowledged.
+    pub(in crate::cluster) fn position_if_current(&self, key: &Key, version: Version) -> Option<usize> {
+        let is_current =
+            |position: &usize| self.keys.at(*position).1.acked.as_ref().is_none_or(|write| write.version <= version);
+        self.keys.position(key).filter(is_current)
+    }
+
+    /// Returns the oldest version of a key that a read which begins now should return.
+    pub fn due(&self, key: &Key) -> Option<Version> {
+        self.newest(key).filter(|write| !self.is_destroyed(key, write)).map(|write| write.version)
+    }
+
+    /// Returns every key ever written with its history, in an order that follows from the run.
+    pub(in crate::cluster) fn keys(&self) -> impl Iterator<Item = (&Key, &KeyHistory)> {
+        self.keys.iter()
+    }
+
+    /// Returns the newest acknowledged write of each key.
+    pub fn acked(&self) -> impl Iterator<Item = (&Key, &AckedWrite)> {
+        self.keys().filter_map(|(key, history)| Some((key, history.acked.as_ref()?)))
+    }
+
+    /// Returns those [acknowledged writes](AckHistory::acked) that cannot have been deleted and have not expired.
+    pub fn live(&self, now: Time) -> impl Iterator<Item = (&Key, &AckedWrite)> {
+        let live = self.keys().filter(move |(_, history)| !history.may_be_gone(now));
+        live.filter_map(|(key, history)| Some((key, history.acked.as_ref()?)))
+    }
+
+    /// Returns true if a client wrote exactly this entry, or if entries are forgotten. A value that has expired by `now`
+    /// may have become a tombstone.
+    pub fn is_written(&self, key: &Key, entry: &Entry, now: Time) -> bool {
+        let has_expired = |&(version, expires): &(Version, Time)| version == entry.version && expires <= now;
+        let special = || self.get(key)?.special.as_ref();
+        let is_known =
+            |hash| self.get(key).is_some_and(|it| it.last_written == hash) || self.overwritten.contains(&hash);
+        self.forgets_entries
+            || is_known(hash(key, entry))
+            // A ballot is a tombstone, and no client writes it.
+            || (entry.value.is_none()
+                && (key.is_ballot() || special().is_some_and(|special| special.expiring.iter().any(has_expired))))
+    }
+
+    /// Returns the power losses that took this version from a node.
+    fn losses(&self, key: &Key, version: Version) -> impl Iterator<Item = &UnsyncedLoss> {
+        self.power_losses.get(key).into_iter().flatten().filter(move |loss| loss.kept < version && version <= loss.had)
+    }
+
+    /// Returns true if a power loss has taken this version from `node`.
+    pub fn has_lost(&self, node: NodeId, key: &Key, version: Version) -> bool {
+        self.losses(key, version).any(|loss| loss.node == node)
+    }
+
+    /// Returns true if a power loss has taken a version from `node`, or if a damaged disk will have at its next start.
+    pub(in crate::cluster) fn may_have_lost(&self, world: &World, node: NodeId, key: &Key, version: Version) -> bool {
+        let is_damaged = world.nodes.get(&node).is_some_and(|host| host.was_disk_damaged);
+        let held = || self.held_at_power_loss.get(&node).and_then(|(_, versions)| versions.get(key));
+        (is_damaged && held() >= Some(&version)) || self.has_lost(node, key, version)
+    }
+
+    /// Returns true if a read need not find `version`: power losses took it from a majority of the replicas that the key
+    /// had then, or from a node that was unaware of that loss.
+    ///
+    /// Only nodes that confirmed it count, and an only replica that has taken it over from them. For a version older
+    /// than `newest` they are no longer known, so all count.
+    pub(in crate::cluster) fn has_lost_majority(&self, key: &Key, newest: &AckedWrite, version: Version) -> bool {
+        let had_confirmed = |node| newest.version != version || newest.confirmed().contains(node);
+        let mut nodes = BTreeSet::new();
+        for loss in self.losses(key, version).filter(|loss| had_confirmed(loss.node) || loss.was_only_replica) {
+            // One node can lose a version several times, and counts once.
+            nodes.insert(loss.node);
+            if nodes.len() >= loss.quorum || loss.is_unaware {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Returns true if power losses have taken a write from every node that confirmed it, or from the key's only
+    /// replica: the others that confirmed it have left the ring then.
+    pub(in crate::cluster) fn is_destroyed(&self, key: &Key, write: &AckedWrite) -> bool {
+        let confirmed = write.confirmed().as_slice();
+        (!confirmed.is_empty() && confirmed.iter().all(|node| self.has_lost(*node, key, write.version)))
+            || self.losses(key, write.version).any(|loss| loss.was_only_replica)
+    }
+}
+
+/// The hashes of this many overwritten entries take about 20 MB.
+const MAX_OVERWRITES: usize = 1_500_000;
+/// The most violations of one kind that are kept. More would say nothing new.
+pub(in crate::cluster) const MAX_FINDINGS: usize = 20;
+
+#[cfg(test)]
+mod tests;

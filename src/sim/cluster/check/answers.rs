@@ -1,0 +1,212 @@
+//! Follows each operation from its version to its outcome, and enters it in the [ack history](super::ack_history).
+
+use kvsim_core::node::{ClientAnswer, ClientOp};
+use kvsim_core::protocol::envelope::{Body, Envelope, OperationId};
+use kvsim_core::protocol::hlc::MAX_AHEAD;
+use kvsim_core::protocol::message::Reply;
+use kvsim_core::protocol::operation::{Effect, NodeList, Outcome};
+use kvsim_core::types::{Entry, Invariant, Key, NodeId, Time, Violation};
+
+use super::ack_history::AckedWrite;
+use super::rules::shown;
+use super::{Checkers, HasHeld};
+use crate::api::Error;
+use crate::cluster::world::World;
+
+impl Checkers {
+    /// Enters the recovered entries in the ack history. The newest version of each key counts as acknowledged.
+    ///
+    /// Most values are on several replicas, and a version names one value. So only the first replica's log is read for it.
+    pub fn recover_ack_history(&mut self, world: &World) -> Result<(), Error> {
+        for (id, process) in world.processes() {
+            world.check_interrupt()?;
+            let other_replicas = |key: &Key| {
+                let replicas = world.topology.replicas(key.token());
+                replicas.as_slice().iter().copied().filter(move |other| *other != id && replicas.contains(id))
+            };
+            let holds = |node, key: &Key, version| world.store(node).is_some_and(|it| it.has_plain_value(key, version));
+            let is_known =
+                |key: &Key, version| other_replicas(key).any(|other| other < id && holds(other, key, version));
+
+            process.replica().store().each_entry_except(is_known, &mut |key, entry| {
+                other_replicas(&key).filter_map(|other| world.store(other)).for_each(|store| store.prefetch(&key));
+                let replicas = world.topology.replicas(key.token()).as_slice();
+                let mut running = replicas.iter().filter_map(|id| world.process(*id));
+                let is_deleted = running.any(|process| process.replica().knows_deleted(&key, entry.version).is_some());
+                let mut holders = NodeList::from_iter([id]);
+                holders.extend(other_replicas(&key).filter(|other| *other > id && holds(*other, &key, entry.version)));
+                self.acks.on_recovered(&key, &entry, holders, replicas, is_deleted);
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Records the version that a coordinator has given to a write.
+    pub(super) fn on_version(
+        &mut self,
+        world: &World,
+        node: NodeId,
+        id: OperationId,
+        key: &Key,
+        entry: &Entry,
+        replicas: NodeList,
+    ) {
+        // A clear that follows a skew is ahead too, and so are the writes above it. That outlasts a reopening.
+        let cleared = world.topology.record().cleared_before.time;
+        if cleared > world.now {
+            self.clear_outlived = cleared.plus(MAX_AHEAD);
+        }
+
+        // The history trusts the node for the version only: the value comes from the client. That of an update follows
+        // from the old value, and is judged by what clients see (KV-14).
+        let client = world.clients.open.get(&id).filter(|_| entry.lineage.is_none());
+        let (value, expires) = match client.map(|client| &client.request.op) {
+            Some(ClientOp::Put { value, expires }) => (value.clone(), *expires),
+            Some(ClientOp::Delete | ClientOp::Get) => (None, None),
+            Some(ClientOp::Change { .. } | ClientOp::Transaction(_)) | None => (entry.value.clone(), entry.expires),
+        };
+        self.acks.on_write(key, &Entry { value, expires, ..entry.clone() });
+
+        // If a write gets another version, it keeps the start that was noted with its first one.
+        if id != OperationId::BACKGROUND {
+            self.on_write_start(world, node, id, key, replicas);
+        }
+    }
+
+    /// Enters a value that a transaction has committed in the ack history, once a majority has it.
+    pub(super) fn on_applied(&mut self, world: &World, answer: &ClientAnswer) {
+        if let Some(entry) = &answer.written {
+            self.acks.acknowledged(&answer.key, acked_write(world, answer, entry));
+        }
+    }
+
+    /// Notes the state of a key at the start of a write that `node` coordinates, unless that start is known.
+    pub(super) fn on_write_start(
+        &mut self,
+        world: &World,
+        node: NodeId,
+        id: OperationId,
+        key: &Key,
+        replicas: NodeList,
+    ) {
+        let Some(notes) = self.processes.get_mut(&node) else { return };
+        let holds = |node, version| world.version_at(node, key) >= Some(version);
+        notes
+            .write_starts
+            .entry(id)
+            .or_insert_with(|| Box::new(self.acks.start_write(key, replicas, world.now, holds)));
+    }
+
+    /// Notes a late confirmation of a write, just before its receiver handles it.
+    pub(super) fn on_replica_answer(&mut self, world: &World, envelope: &Envelope) {
+        let Envelope { from, to, request_id, body: Body::Answer(Ok(ref reply)), .. } = *envelope else { return };
+        let Some(process) = world.process(to).filter(|process| !process.is_late(request_id)) else { return };
+
+        if !matches!(reply, Reply::Stored { .. }) {
+            return;
+        }
+
+        // The write was recorded when its client got the answer, so a later confirmation is added here.
+        let of_task = process.node.task_of(&request_id).filter(|task| task.is_answered()).and_then(|task| task.write());
+        let hints = process.node.hints();
+        let hint = hints.answered_by(from, request_id).and_then(|id| hints.kept(id));
+        let of_hint = hint.filter(|(target, ..)| *target == from).map(|(_, key, version)| (key, version));
+        if let Some((key, version)) = of_task.or(of_hint)
+            && world.keeps_confirmed(from, key)
+        {
+            self.acks.on_confirmed(key, version, from);
+        }
+    }
+
+    /// Checks and records the outcome of an operation.
+    pub(super) fn on_decided(&mut self, world: &World, node: NodeId, answer: &ClientAnswer, has_held: HasHeld) {
+        let key = &answer.key;
+        match (&answer.outcome, &answer.written) {
+            (Ok(Outcome::Stored { .. }), Some(entry)) => self.values.on_stored(key, entry.version, answer.level),
+            (Ok(Outcome::Failed(_)), Some(entry)) => {
+                self.acks.on_failed(key, entry.version);
+                self.values.on_failed(entry.version);
+            }
+            _ => {}
+        }
+        self.record_write(world, node, answer);
+
+        // The client may have given up already. The ack history needs the write anyway, so it was recorded above.
+        let Some(client) = world.clients.open.get(&answer.operation) else { return };
+        self.check_not_hidden(world, node, answer, client.started);
+        if let Ok(Outcome::Found { entry, .. }) = &answer.outcome {
+            self.on_found(world, answer.operation, node, key, entry.as_ref().map(|entry| entry.version), has_held);
+            if let Some(entry) = entry {
+                self.acks.on_read(key, entry, world.latest_clock());
+            }
+        }
+    }
+
+    /// Returns the time from which skews no longer disturb the order of versions.
+    pub fn versions_right_since(&self, world: &World) -> Time {
+        world.faults.clocks_right_since().max(self.clear_outlived)
+    }
+
+    /// Enters an acknowledged or indeterminate write in the ack history.
+    fn record_write(&mut self, world: &World, node: NodeId, answer: &ClientAnswer) {
+        let Some(notes) = self.processes.get_mut(&node) else { return };
+        let Some(start) = notes.write_starts.remove(&answer.operation) else { return };
+        let Some(entry) = answer.written.as_ref().filter(|_| answer.is_write) else { return };
+
+        let key = &answer.key;
+        let now = world.now;
+        match &answer.outcome {
+            Ok(Outcome::Stored { .. }) if matches!(answer.effect, Some(Effect::Unchanged(_))) => {}
+            Ok(Outcome::Stored { newer, .. }) => {
+                let write = acked_write(world, answer, entry);
+                let has_right_clocks = self.versions_right_since(world) <= start.at;
+                let lost_before = self.acks.lost_to_skew.count;
+                self.acks.on_stored(key, write, *start, *newer, now);
+                if has_right_clocks && self.acks.lost_to_skew.count > lost_before {
+                    let subject = format!("acknowledges version {} of {}", entry.version, shown(key));
+                    let expected = "none, since the clocks are right";
+                    let finding = Violation::new(Invariant::Kv10, subject, "an earlier write that hides it", expected)
+                        .by(&[node]);
+                    self.report(world, [finding]);
+                }
+            }
+            Ok(Outcome::Indeterminate(_) | Outcome::Contended { .. }) => {
+                self.acks.on_indeterminate(key, entry, &start, now)
+            }
+            Ok(Outcome::Found { .. } | Outcome::Failed(_)) | Err(_) => {}
+        }
+    }
+}
+
+fn acked_write(world: &World, answer: &ClientAnswer, entry: &Entry) -> AckedWrite {
+    // A node that confirmed as a future owner drops its copy if that ring change has aborted.
+    let holds = |node: &NodeId| world.keeps_confirmed(*node, &answer.key);
+    let confirmed = answer.confirmed.as_slice().iter().copied().filter(holds).collect();
+    let mut write = AckedWrite::new(entry, confirmed, answer.planned.all_replicas);
+    // The time in its version may be that of a wrong clock.
+    write.acknowledged = world.now;
+    write.guarantee = Some((answer.planned.epoch, answer.level));
+    write
+}
+
+#[cfg(test)]
+mod tests {
+    use kvsim_core::types::{Duration, Key, KeyWrite, Transaction};
+
+    use crate::api::{Backend, KeyRequest, RequestOptions};
+    use crate::cluster::Cluster;
+
+    #[test]
+    fn commit_under_skew_has_its_true_time() {
+        let mut cluster = Cluster::builder().nodes(1).build().unwrap();
+        cluster.skew("node1", -3_600_000_000).unwrap();
+        cluster.advance(Duration::SECOND);
+
+        let keys = [b"a", b"b"].map(|key| Key::new(key).unwrap());
+        let writes = keys.iter().map(|key| (key.clone(), KeyWrite::put(b"1"[..].into(), None))).collect();
+        let transaction = Transaction { writes, ..Transaction::default() };
+        let began = cluster.now();
+        cluster.call(KeyRequest::transaction(transaction, &RequestOptions::default()).unwrap()).unwrap();
+        assert!(cluster.observers.checkers.acks.newest(&keys[0]).unwrap().at() > began);
+    }
+}

@@ -1,0 +1,117 @@
+//! Reads the observations of the world, and gives each to the checks that need it.
+
+use std::collections::BTreeMap;
+
+use kvsim_core::node::{ClientOp, NodeEvent};
+use kvsim_core::protocol::envelope::{Body, Envelope, OperationId};
+use kvsim_core::protocol::message::{Origin, Refusal, Request};
+use kvsim_core::protocol::ring_change::ChangeOutcome;
+use kvsim_core::types::{Invariant, Violation};
+
+use super::ack_history::WriteStart;
+use super::{Checkers, HasHeld};
+use crate::cluster::world::World;
+use crate::cluster::world::clients::PendingClient;
+use crate::cluster::world::observation::{LossCause, Observation};
+
+/// The checkers' notes about a running node. They end with its process.
+#[derive(Debug, Default)]
+pub(in crate::cluster) struct ProcessNotes {
+    /// The state of the ack history at the start of each write that the node coordinates.
+    pub write_starts: BTreeMap<OperationId, Box<WriteStart>>,
+    /// The reads of values that it has served. STAT-1 compares this with the store's own count.
+    pub values_read: u64,
+    /// The damaged messages that it has received. MEM-5 compares this with the agent's own count.
+    pub damaged_heard: u64,
+}
+
+impl Checkers {
+    #[cfg_attr(not(debug_assertions), inline(always))]
+    pub fn observe(&mut self, world: &World, observation: Observation, has_held: HasHeld) {
+        match observation {
+            Observation::Played => self.on_played(),
+
+            // The store has counted a read that its disk has failed.
+            Observation::Sent { envelope: Envelope { body: Body::Answer(Err(Refusal::Stopped)), .. }, .. } => {}
+            // Any other refused get has read no value.
+            Observation::Sent { envelope: Envelope { body: Body::Answer(Err(_)), .. }, .. } => self.reader = None,
+            Observation::Duplicated(Envelope { body: Body::Request(Request::Put { entry, .. }), .. }) => {
+                self.values.duplicated.insert(entry.version);
+            }
+            Observation::Lost { envelope, cause: LossCause::TooLong, .. } => self.on_too_long(world, envelope),
+            Observation::Receiving { envelope, is_damaged, is_trusted: true, .. } => {
+                self.on_receiving(world, envelope, is_damaged)
+            }
+            Observation::Reported { node, event: NodeEvent::Versioned { operation, key, entry, replicas } } => {
+                self.on_version(world, node, *operation, key, entry, *replicas)
+            }
+            Observation::Reported { event: NodeEvent::Applied(answer), .. } => self.on_applied(world, answer),
+
+            Observation::Requested { id, client: PendingClient { coordinator, request, .. } } => {
+                self.on_request(id, &request.key, request.level);
+                // It names its entry only after a round trip, in which later writes may have ended.
+                if let ClientOp::Change { .. } = request.op {
+                    let replicas = world.topology.replicas(request.key.token()).as_slice().iter().copied().collect();
+                    self.on_write_start(world, *coordinator, id, &request.key, replicas);
+                }
+            }
+            Observation::Decided { node, answer } => self.on_decided(world, node, answer, has_held),
+            Observation::Answered { id, client, .. } => self.on_answered(world, id, client),
+
+            Observation::HostRemoving(node) => self.before_removal(world, node),
+            Observation::ProcessStarted { node, .. } => _ = self.processes.insert(node, ProcessNotes::default()),
+            Observation::ProcessEnding(node) => self.before_process_end(world, node),
+            Observation::ProcessEnded { node, .. } => _ = self.processes.remove(&node),
+            Observation::Restarted { node, is_unaware, .. } => self.account_for_losses(world, node, is_unaware),
+            Observation::Crashing { node, crash } => self.before_crash(world, node, crash),
+            Observation::Damaging(node) => self.keep_incarnation(world, node),
+
+            Observation::TopologyChanged { before, .. } => self.on_topology_changed(world, before),
+            Observation::ChangeEnded { origin, outcome: ChangeOutcome::Complete(moved), started, .. }
+                if origin.is_repair() =>
+            {
+                // Replicas must be equal only after a repair that has left out no node.
+                self.equal_since = moved.left_out.is_empty().then_some((started, world.topology.epoch()));
+            }
+            _ => {}
+        }
+    }
+
+    fn on_played(&mut self) {
+        if let Some(reader) = self.reader.take()
+            && let Some(notes) = self.processes.get_mut(&reader)
+        {
+            notes.values_read += 1;
+        }
+    }
+
+    fn on_receiving(&mut self, world: &World, envelope: &Envelope, is_damaged: bool) {
+        match &envelope.body {
+            Body::Request(Request::Put { key, origin, .. }) if *origin != Origin::ReadRepair => {
+                self.last_puts.on_put(key, world.now)
+            }
+            Body::Request(Request::Prepare { key, .. }) => self.last_puts.on_put(&key.ballot(), world.now),
+            Body::Request(Request::Get { .. }) => self.reader = Some(envelope.to),
+            Body::Answer(_) => self.on_replica_answer(world, envelope),
+            Body::Agent(_) if is_damaged => {
+                if let Some(notes) = self.processes.get_mut(&envelope.to) {
+                    notes.damaged_heard += 1;
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// AV-2: reports a message that does not fit into a frame. Its sender would repeat it for ever.
+    fn on_too_long(&mut self, world: &World, envelope: &Envelope) {
+        let name = envelope.name();
+        let bytes = envelope.body.data_bytes();
+        let limit = world.config.limits.frame_bytes;
+        let found = format!("{bytes} bytes of keys and values");
+        let expected = format!("a message within the frame limit of {limit} bytes");
+        self.report(
+            world,
+            [Violation::new(Invariant::Av2, format!("sends '{name}'"), found, expected).by(&[envelope.from])],
+        );
+    }
+}

@@ -1,0 +1,62 @@
+//! The rules that a run must obey. They share no code with the nodes that they check.
+//!
+//! The checkers give them plain facts: answers, the contents of disks, the views of nodes. They return a
+//! [`Violation`](kvsim_core::types::Violation) for each violated invariant.
+
+pub mod election;
+pub mod membership;
+pub mod moves;
+pub mod values;
+
+use std::fmt::Display;
+
+use kvsim_core::types::{Key, Level, NodeId, Replicas, Version};
+
+/// A function that tells whether a node holds the version in question.
+pub trait Holds: Fn(NodeId) -> bool {}
+
+impl<F: Fn(NodeId) -> bool> Holds for F {}
+
+/// Returns the number of `owners` that `level` needs; all of them if it asks for more.
+pub fn needed(level: Level, owners: &Replicas) -> usize {
+    asked(level, owners).min(owners.len())
+}
+
+/// Returns the number of answers that `level` asks for. It may exceed the number of `owners`.
+pub fn asked(level: Level, owners: &Replicas) -> usize {
+    // This repeats `Level::need` on purpose: a bug there must not hide itself here.
+    match level {
+        Level::One => 1,
+        Level::Two => 2,
+        Level::Three => 3,
+        Level::Four => 4,
+        Level::Five => 5,
+        Level::Six => 6,
+        Level::Seven => 7,
+        Level::Quorum => owners.len() / 2 + 1,
+        Level::All => owners.len().max(1),
+    }
+}
+
+/// If too few `owners` hold a version for `level`, returns how many do and how many should.
+pub fn shortfall(level: Level, owners: &Replicas, holds: impl Holds) -> Option<(usize, usize)> {
+    let needed = needed(level, owners);
+    // Asking a node may mean reading its disk, so no more are asked than necessary.
+    let having = owners.as_slice().iter().filter(|node| holds(**node)).take(needed).count();
+    (having < needed).then_some((having, needed))
+}
+
+/// Returns true for the levels that are a majority of any number of replicas.
+pub fn is_majority(level: Level) -> bool {
+    matches!(level, Level::Quorum | Level::All)
+}
+
+/// Displays a key as violations name it.
+pub fn shown(key: &Key) -> impl Display {
+    format!("{}{}", if key.is_ballot() { "the ballot of " } else { "" }, key.bytes().escape_ascii())
+}
+
+/// Displays a version, or its absence, as violations name it.
+pub fn shown_version(version: Option<Version>) -> String {
+    version.map_or_else(|| "no version".to_owned(), |version| format!("version {version}"))
+}

@@ -1,0 +1,117 @@
+//! MEM-1 to MEM-4: compares each node's view of the others with the truth.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use kvsim_core::types::{Invariant, NodeId, Violation};
+
+/// One member in the view of a node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct MemberBelief {
+    /// The member.
+    pub node: NodeId,
+    /// Its incarnation, according to the gossip.
+    pub incarnation: u64,
+    /// True if it is believed dead.
+    pub is_dead: bool,
+    /// True if it is believed up, or only suspected.
+    pub is_up: bool,
+}
+
+impl fmt::Display for MemberBelief {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let state = match (self.is_dead, self.is_up) {
+            (true, _) => "dead",
+            (false, true) => "up",
+            (false, false) => "leaving",
+        };
+        write!(f, "node {} {state} at incarnation {}", self.node.0, self.incarnation)
+    }
+}
+
+/// The truth about the members, as three predicates on a node.
+pub struct GroundTruth<R, W, G> {
+    /// The member was removed, by a topology that the owner of the view has adopted.
+    pub is_removed: R,
+    /// The member has been up and reachable for longer than it takes to refute its death.
+    pub is_well: W,
+    /// The member has been down, without other faults, for longer than it takes to detect that.
+    pub is_gone: G,
+}
+
+/// Checks views.
+#[derive(Debug, Default)]
+pub struct MembershipChecker {
+    /// The highest incarnation seen on each node's disk.
+    durable: BTreeMap<NodeId, u64>,
+    /// The number of beliefs checked.
+    pub beliefs: u64,
+}
+
+impl MembershipChecker {
+    /// Notes that the disk of `node` holds `incarnation`.
+    pub fn on_disk(&mut self, node: NodeId, incarnation: u64) {
+        self.durable.insert(node, incarnation.max(self.durable(node)));
+    }
+
+    /// Returns the highest incarnation seen on the disk of `node`.
+    pub fn durable(&self, node: NodeId) -> u64 {
+        self.durable.get(&node).copied().unwrap_or_default()
+    }
+
+    /// MEM-1 to MEM-4: checks the view of `observer`.
+    pub fn on_view(
+        &mut self,
+        observer: NodeId,
+        view: &[MemberBelief],
+        truth: &GroundTruth<impl Fn(NodeId) -> bool, impl Fn(NodeId) -> bool, impl Fn(NodeId) -> bool>,
+    ) -> Vec<Violation> {
+        self.beliefs += view.len() as u64;
+        let mut findings = Vec::new();
+        for &MemberBelief { node, incarnation, is_dead, is_up } in view {
+            let mut report = |invariant: Invariant, found: &str, expected: &str| {
+                findings.push(
+                    Violation::new(invariant, "the first node's view of the second", found, expected)
+                        .by(&[observer, node]),
+                );
+            };
+            let durable = self.durable(node);
+            if incarnation > durable {
+                let expected = format!("at most {durable}, the highest that it has stored");
+                report(Invariant::Mem3, &format!("incarnation {incarnation}"), &expected);
+            }
+            // A node that leaves stays in its own view until it is gone.
+            if (truth.is_removed)(node) && node != observer {
+                report(Invariant::Mem4, "a member", "none, since it was removed");
+            }
+            if is_up && (truth.is_gone)(node) {
+                report(Invariant::Mem1, "it alive", "dead, since it has been down for longer than detection takes");
+            }
+            if is_dead && (truth.is_well)(node) {
+                report(Invariant::Mem2, "it dead", "alive, since it is healthy");
+            }
+        }
+        findings
+    }
+
+    /// MEM-4: checks that these views are equal. Their nodes have had enough time to agree.
+    pub(crate) fn on_calm(&mut self, views: &[(NodeId, Vec<MemberBelief>)]) -> Vec<Violation> {
+        let Some(((one, expected), others)) = views.split_first() else { return Vec::new() };
+        self.beliefs += views.len() as u64;
+        let differing = others.iter().filter(|(_, view)| view != expected);
+        differing.map(|(other, view)| first_difference([*one, *other], expected, view)).collect()
+    }
+}
+
+/// MEM-4: describes the first member on which the views of two `nodes` differ.
+fn first_difference(nodes: [NodeId; 2], first: &[MemberBelief], second: &[MemberBelief]) -> Violation {
+    let index = first.iter().zip(second).take_while(|(one, other)| one == other).count();
+    let belief =
+        |view: &[MemberBelief]| view.get(index).map_or_else(|| "no further member".to_owned(), MemberBelief::to_string);
+    let found = format!("{} in the second view", belief(second));
+    let expected = format!("{}, as in the first", belief(first));
+    Violation::new(Invariant::Mem4, "have had time to agree on the members", found, expected).by(&nodes)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,120 @@
+//! KV-3 and KV-11: a read finds what was acknowledged before it began, and every answer comes in time.
+//!
+//! Levels below a majority promise less, and are checked only for what they promise.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kvsim_core::storage::key_map::KeyMap;
+use kvsim_core::types::{Duration, Invariant, Key, Level, NodeId, Version, Violation};
+
+use super::{is_majority, shown, shown_version};
+
+/// Checks the answers to clients.
+#[derive(Debug, Default)]
+pub struct ValueChecker {
+    /// The newest version of each key that was acknowledged at a majority.
+    settled: KeyMap<Version>,
+    /// For each read under way, the oldest version that is not stale, and true if its level promises that version.
+    bounds: BTreeMap<u64, (Version, bool)>,
+    /// The versions of failed puts. No replica may hold them (KV-6).
+    pub failed: BTreeSet<Version>,
+    /// The versions of the puts that the network has duplicated.
+    pub duplicated: BTreeSet<Version>,
+    /// The number of reads checked (KV-3).
+    pub reads: u64,
+    /// The number of stale reads below a majority. They are no violation.
+    pub stale: u64,
+    /// The number of answers checked (KV-11).
+    pub answers: u64,
+}
+
+impl ValueChecker {
+    /// Forgets the acknowledged versions that `is_kept` rejects, also for the reads under way.
+    pub fn forget_lost(&mut self, is_kept: impl Fn(&Key, Version) -> bool) {
+        let lost = self.settled.extract_if(|key, version| !is_kept(key, *version));
+        let lost: BTreeSet<Version> = lost.into_iter().map(|(_, version)| version).collect();
+        self.bounds.retain(|_, (bound, _)| !lost.contains(bound));
+    }
+
+    /// Returns the newest version that was acknowledged at a majority before an operation at a majority began.
+    pub fn settled_before(&self, operation: u64) -> Option<Version> {
+        self.bounds.get(&operation).and_then(|(bound, is_promised)| is_promised.then_some(*bound))
+    }
+
+    /// Notes that a write of `key` is acknowledged at `level`.
+    pub fn on_stored(&mut self, key: &Key, version: Version, level: Level) {
+        if is_majority(level) {
+            let settled = self.settled.get_or_insert_with(key, || version);
+            *settled = version.max(*settled);
+        }
+    }
+
+    /// Notes the start of an operation. `acked` is the newest version of its key that was acknowledged at any level.
+    pub fn on_request(&mut self, operation: u64, key: &Key, level: Level, acked: Option<Version>) {
+        // A majority is sure to meet only the writes that a majority has confirmed.
+        let is_promised = is_majority(level);
+        let bound = if is_promised { self.settled.get(key).copied() } else { acked };
+        if let Some(bound) = bound {
+            self.bounds.insert(operation, (bound, is_promised));
+        }
+    }
+
+    /// KV-3: checks that a read at a majority has found every write acknowledged at a majority before it began.
+    /// `is_excused` tells whether a version may be gone.
+    pub fn on_found(
+        &mut self,
+        operation: u64,
+        key: &Key,
+        coordinator: NodeId,
+        found: Option<Version>,
+        is_excused: impl FnOnce(Version) -> bool,
+    ) -> Option<Violation> {
+        let (bound, is_promised) = self.bounds.remove(&operation)?;
+        let is_stale = found.unwrap_or(Version::ZERO) < bound && !is_excused(bound);
+        if !is_promised {
+            self.stale += u64::from(is_stale);
+            return None;
+        }
+
+        self.reads += 1;
+        is_stale.then(|| {
+            let expected = format!("at least {bound}, which was acknowledged before the read began");
+            Violation::new(Invariant::Kv3, format!("reads {}", shown(key)), shown_version(found), expected)
+                .by(&[coordinator])
+        })
+    }
+
+    /// Notes that the put of `version` has definitely failed.
+    pub fn on_failed(&mut self, version: Version) {
+        // If the network has duplicated this put, it may take effect after all: see `protocol::operation`.
+        if !self.duplicated.contains(&version) {
+            self.failed.insert(version);
+        }
+    }
+
+    /// KV-11: checks that a client has its answer within the timeout.
+    pub fn on_answered(
+        &mut self,
+        operation: u64,
+        coordinator: NodeId,
+        took: Duration,
+        timeout: Duration,
+    ) -> Option<Violation> {
+        self.answers += 1;
+        // Writes and failed reads do not reach `on_found`, so their bounds would stay for ever.
+        self.bounds.remove(&operation);
+        (took > timeout).then(|| {
+            let found = format!("a latency of {} us", took.as_micros());
+            let expected = format!("at most the timeout of {} us", timeout.as_micros());
+            Violation::new(Invariant::Kv11, "answers a client", found, expected).by(&[coordinator])
+        })
+    }
+}
+
+/// The entry that a violation of KV-4 has found.
+pub const UNWRITTEN_ENTRY: &str = "a value or expiry that nobody wrote";
+/// The entry that KV-4 expects.
+pub const WRITTEN_ENTRY: &str = "one that a client wrote";
+
+#[cfg(test)]
+mod tests;

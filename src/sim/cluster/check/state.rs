@@ -1,0 +1,296 @@
+//! Checks every invariant on the present state.
+//!
+//! The checks compare the nodes with naive versions of the definitions, and with the history of acknowledged writes. They
+//! change nothing and cause no event (DET-1). Notes in the report name what could not be checked: nodes that are down,
+//! writes in flight, a ring change under way.
+
+mod control_plane;
+mod copies;
+mod rings;
+
+use std::fmt::Display;
+
+use kvsim_core::protocol::hints::HintCounts;
+use kvsim_core::ring::topology::Stage;
+use kvsim_core::types::{Invariant, Violation};
+
+use super::Checkers;
+use super::ack_history::MAX_FINDINGS;
+use super::rules::shown;
+use crate::api::stage_name;
+use crate::api::summary::down_note;
+use crate::api::{CheckReport, MessageCounts, QueueCounts};
+use crate::cluster::world::World;
+
+impl CheckReport {
+    /// Records that a `check`, named after its invariants, has covered a number of things and found these violations.
+    fn add(&mut self, check: &'static str, things: u64, violations: impl IntoIterator<Item = Violation>) {
+        self.checked.push((check, things));
+        let mut violations = violations.into_iter();
+        self.violations.extend(violations.by_ref().take(MAX_FINDINGS));
+        if let Some(next) = violations.next() {
+            self.violations.push(next.with_others(check, violations.count()));
+        }
+    }
+
+    /// Records one result for each thing checked: its violation, or `None`.
+    fn add_each(&mut self, check: &'static str, results: impl IntoIterator<Item = Option<Violation>>) {
+        let mut things = 0;
+        let mut violations = Vec::new();
+        for result in results {
+            things += 1;
+            violations.extend(result);
+        }
+        self.add(check, things, violations);
+    }
+}
+
+/// One check of the present state.
+pub(in crate::cluster) struct StateCheck<'a> {
+    pub world: &'a World,
+    pub checkers: &'a mut Checkers,
+    /// True if an outside observer checks every event.
+    pub is_observed: bool,
+    /// The stage and the percent done of the change in progress.
+    pub ring_change: Option<(Option<Stage>, u8)>,
+    /// The hints of all processes, by the metrics.
+    pub hints: HintCounts,
+    /// The numbers of successful, failed and indeterminate operations, by the metrics.
+    pub operations: [u64; 3],
+}
+
+/// Begins a long step of a check. Returns `None` if the check is to stop.
+type NextStep<'a> = &'a mut dyn FnMut() -> Option<()>;
+
+impl StateCheck<'_> {
+    /// Calls `goes_on` with the percent done before each long step, and returns `None` if that says no.
+    pub fn run(mut self, goes_on: &mut dyn FnMut(u8) -> bool) -> Option<CheckReport> {
+        // Each log is read twice, and a last step compares the copies.
+        let steps = 2 * self.world.processes().count() + 1;
+        let mut done = 0..;
+        let next_step = &mut || goes_on((100 * done.next()? / steps) as u8).then_some(());
+
+        // Violations that were found as they happened come first, since they are nearer to the cause.
+        let mut violations = self.checkers.violations.clone();
+        for violation in &mut violations {
+            violation.what.extend(violation.at.map(|at| format!(" (at {} us)", at.0)));
+        }
+        let mut unchecked = if self.is_observed { Vec::new() } else { NEED_EVERY_EVENT.to_vec() };
+        unchecked.extend(NEED_A_CAMPAIGN);
+        let mut report = CheckReport { checked: Vec::new(), unchecked, violations, notes: self.check_limits() };
+
+        self.check_rings(&mut report);
+        check_stores(self.world, &mut report, next_step)?;
+        self.check_copies(&mut report, next_step)?;
+        report.add_each("STAT-1, HINT-1", self.check_counters());
+        check_hints(self.world, &mut report);
+        self.check_answers(&mut report);
+        self.check_control_plane(&mut report);
+        Some(report)
+    }
+
+    /// Returns a note for each circumstance that limits the check.
+    fn check_limits(&self) -> Vec<String> {
+        let world = self.world;
+        let one = "data that only it holds is not checked";
+        let many = "data that only they hold is not checked";
+        let mut notes = Vec::from_iter(down_note(&world.down_nodes(), one, many));
+        for (id, label, _) in world.running() {
+            if !world.is_readable(id) {
+                notes.push(failed_log(label));
+            }
+        }
+
+        if let Some((stage, percent)) = self.ring_change {
+            let stage = stage_name(stage);
+            notes.push(format!("a ring change is in progress ({stage}, {percent} %): copies are not counted"));
+        }
+        let in_flight = world.clients.counts().in_flight;
+        if in_flight > 0 {
+            notes.push(match in_flight {
+                1 => "1 operation is in flight: its write may or may not take effect".to_owned(),
+                _ => format!("{in_flight} operations are in flight: their writes may or may not take effect"),
+            });
+        }
+        let faults: Vec<String> = world.faults().iter().map(ToString::to_string).collect();
+        if !faults.is_empty() {
+            notes.push(format!("active faults: {}; heal clears them", faults.join("; ")));
+        }
+
+        let acks = &self.checkers.acks;
+        for (cause, count) in [("clock skew", acks.lost_to_skew.count), ("conflicts", acks.lost_to_conflict.count)] {
+            if count > 0 {
+                notes.push(format!("acknowledged writes lost to {cause}: {count}; metrics lists them"));
+            }
+        }
+        if acks.forgets_entries {
+            notes.push("KV-4 is not checked: the session has too many writes to remember their values".to_owned());
+        }
+        if acks.is_recovered {
+            notes.push("data recovered from disk counts as written and acknowledged".to_owned());
+        }
+        notes
+    }
+
+    /// STAT-1 and HINT-1: checks that counters which are kept in different places agree. Returns a result for each pair.
+    fn check_counters(&self) -> Vec<Option<Violation>> {
+        let world = self.world;
+        let hints = &self.hints;
+        let accounted = hints.ended.values().sum::<u64>() + hints.pending;
+        let mut results = vec![unequal(
+            Invariant::Hint1,
+            &"hints created",
+            hints.created,
+            accounted,
+            "delivered + expired + dropped + pending",
+        )];
+        let mut equal = |counter: &dyn Display, found: u64, expected: u64, source: &str| {
+            results.push(unequal(Invariant::Stat1, counter, found, expected, source));
+        };
+
+        let MessageCounts { sent, duplicated, delivered, dropped, in_flight } = world.network.counts();
+        let accounted = delivered + dropped + in_flight;
+        equal(&"messages sent + duplicated", sent + duplicated, accounted, "delivered + dropped + in flight");
+        let queued = world.queue.iter().chain(world.faults.waiting()).filter(|event| event.is_in_flight()).count();
+        equal(&"messages in flight", in_flight, queued as u64, "queued + waiting at paused nodes");
+
+        if world.config.capacity.is_some() {
+            let QueueCounts { arrived, served, copies, overflowed, shed, lost_by_kill, queued } = world.queue_counts();
+            let accounted = served + copies + overflowed + shed + lost_by_kill + queued;
+            let sum = "served + copies + overflowed + shed + lost by kill + queued";
+            equal(&"requests that reached a queue", arrived, accounted, sum);
+        }
+
+        let counts = world.clients.counts();
+        let accounted = counts.ok + counts.failed + counts.indeterminate + counts.in_flight;
+        equal(&"operations issued", counts.issued, accounted, "ok + failed + indeterminate + in flight");
+        let totals = [("ok", counts.ok), ("failed", counts.failed), ("indeterminate", counts.indeterminate)];
+        for ((status, total), sum) in totals.into_iter().zip(self.operations) {
+            equal(&format_args!("operations {status}"), total, sum, "sum per coordinator + those without one");
+        }
+
+        let mut reads = 0;
+        let mut served = 0;
+        for (id, label, process) in world.running() {
+            let stats = process.replica().store().stats();
+            equal(&format_args!("{label}: reads"), stats.reads, stats.hits + stats.misses, "hits + misses");
+            // A failed log counts reads that it does not serve.
+            if world.is_readable(id) {
+                reads += stats.reads;
+                served += self.checkers.processes.get(&id).map_or(0, |notes| notes.values_read);
+            }
+        }
+        equal(&"reads of all nodes", reads, served, "reads that the cluster has served");
+        results
+    }
+
+    /// KV-3, KV-10 and KV-11 were checked at each answer, and are only counted.
+    fn check_answers(&self, report: &mut CheckReport) {
+        let acks = &self.checkers.acks;
+        let values = &self.checkers.values;
+        report.add("KV-3", values.reads, None);
+        report.add("KV-10", acks.writes, None);
+        report.add("KV-11", values.answers, None);
+    }
+}
+
+/// FILE-1: checks that the data directory is still the one that was opened. WAL-3 and CACHE-1: has each store read
+/// its whole log again, and compare it with its table and cache.
+fn check_stores(world: &World, report: &mut CheckReport, next_step: NextStep<'_>) -> Option<()> {
+    let refusal = |error| {
+        Violation::new(
+            Invariant::File1,
+            "the data directory",
+            format!("an error ({error})"),
+            "a directory that the next start accepts",
+        )
+    };
+    report.add("FILE-1", 1, world.dir.directory.verify().err().map(refusal));
+
+    let mut stores = 0;
+    let mut violations = Vec::new();
+    for (id, label, process) in world.running().filter(|(id, ..)| world.is_readable(*id)) {
+        next_step()?;
+        stores += 1;
+        match process.replica().store().verify() {
+            Ok(found) => {
+                violations.extend(found.into_iter().map(|it| it.by(&[id]).with_labels(|_| label.to_owned())));
+            }
+            Err(error) => {
+                let subject = format!("{label}: rereads its log");
+                violations.push(Violation::new(
+                    Invariant::Wal3,
+                    subject,
+                    format!("an error ({error})"),
+                    "an intact log",
+                ));
+            }
+        }
+    }
+    report.add("WAL-3, CACHE-1", stores, violations);
+    Some(())
+}
+
+/// HINT-2: checks that each hint is for a replica of its key, by the topology of the node that keeps it.
+fn check_hints(world: &World, report: &mut CheckReport) {
+    let mut results = Vec::new();
+    for (_, keeper, process) in world.running() {
+        let topology = process.replica().topology();
+        // During a ring change the replicas differ from stage to stage, so only a stable ring is checked.
+        if topology.stage().is_some() {
+            continue;
+        }
+        for (target, key) in process.node.hints().iter() {
+            let is_misplaced = !topology.is_replica(target, key.token());
+            results.push(is_misplaced.then(|| {
+                let subject = format!("{keeper}: keeps a hint for {}", shown(key));
+                Violation::new(
+                    Invariant::Hint2,
+                    subject,
+                    format!("the target {}", world.label(target)),
+                    "a replica of the key",
+                )
+            }));
+        }
+    }
+    report.add_each("HINT-2", results);
+}
+
+/// Compares a counter with the value that is `expected` from another `source`.
+fn unequal(invariant: Invariant, counter: &dyn Display, found: u64, expected: u64, source: &str) -> Option<Violation> {
+    (found != expected).then(|| Violation::new(invariant, counter, found, format!("{expected} ({source})")))
+}
+
+fn failed_log(label: &str) -> String {
+    format!("the log of {label} has failed: it is not checked until the node restarts")
+}
+
+/// Invariants that only an observer of every event can check.
+const NEED_EVERY_EVENT: [(&str, &str); 13] = [
+    ("AV-1", "an operation with enough replicas succeeds"),
+    ("AV-3", "without faults an operation is fast"),
+    ("AV-4", "a steady load is served again after a fault"),
+    ("KV-2", "a replica keeps what it confirms"),
+    ("KV-9", "a replica's version never decreases"),
+    ("KV-13", "an answer agrees with what the replicas said"),
+    ("REP-1", "a repair never lowers a version"),
+    ("WAL-4", "only faults damage a log"),
+    ("WAL-6", "only faults stop a log"),
+    ("HINT-1, in part", "a delivered hint has arrived"),
+    ("HINT-3", "hints are sent as soon as they can be"),
+    ("MEM-6", "gossip and its events are true"),
+    ("RING, MOVE, ELECT, MEM", "these invariants also hold between checks"),
+];
+
+/// Invariants whose check would change the cluster, or needs the histories of clients.
+const NEED_A_CAMPAIGN: [(&str, &str); 6] = [
+    ("KV-5", "quorum reads and writes are linearizable"),
+    ("KV-14", "updates are linearizable too"),
+    ("KV-15", "transactions are serializable"),
+    ("AV-2", "a healed cluster recovers by itself"),
+    ("REP-3", "a read repairs the replicas of its key"),
+    ("DET-1", "the same seed gives the same run"),
+];
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,234 @@
+//! RING-1 to RING-7 on the topology in force.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kvsim_core::ring::naive::NaiveRing;
+use kvsim_core::ring::{Member, Ring};
+use kvsim_core::types::{Invariant, Replicas, Token, TokenRange, Violation};
+
+use super::StateCheck;
+use crate::api::CheckReport;
+use crate::cluster::world::World;
+
+impl StateCheck<'_> {
+    /// Checks the ring and the epochs. A topology never changes, so the result for its ring is cached.
+    pub(super) fn check_rings(&mut self, report: &mut CheckReport) {
+        let world = self.world;
+        let cached = &mut self.checkers.checked_ring;
+        cached.take_if(|(topology, _)| !Arc::ptr_eq(topology, &world.topology));
+        let (_, ring) = cached.get_or_insert_with(|| (Arc::clone(&world.topology), check_ring(world)));
+
+        report.checked.extend(&ring.checked);
+        report.violations.extend_from_slice(&ring.violations);
+        self.check_epochs(report);
+    }
+
+    /// RING-7: checks that nodes at the newest epoch have its ring, and that none is ahead. One that is behind gets a note.
+    fn check_epochs(&self, report: &mut CheckReport) {
+        let world = self.world;
+        let newest = world.topology.epoch().0;
+        let mut results = Vec::new();
+        for (_, label, process) in world.running() {
+            let topology = process.replica().topology();
+            let own = topology.epoch().0;
+            if own < newest && self.ring_change.is_none() {
+                let note = format!("{label} is at epoch {own}, the cluster at {newest}: it has not caught up yet");
+                report.notes.push(note);
+            }
+            // Most nodes share the topology itself, which spares the comparison of all tokens.
+            let is_same = Arc::ptr_eq(&topology, &world.topology) || topology.ring() == world.topology.ring();
+            results.push(if own == newest && !is_same {
+                Some(Violation::new(
+                    Invariant::Ring7,
+                    format!("{label}: is at epoch {own}"),
+                    "a different ring",
+                    "the ring of that epoch",
+                ))
+            } else {
+                (own > newest).then(|| {
+                    let subject = format!("{label}: has adopted a topology");
+                    Violation::new(
+                        Invariant::Ring7,
+                        subject,
+                        format!("epoch {own}"),
+                        format!("at most {newest}, the newest"),
+                    )
+                })
+            });
+        }
+        report.add_each("RING-7", results);
+    }
+}
+
+fn check_ring(world: &World) -> CheckReport {
+    let ring = world.topology.ring();
+    let record = world.topology.record();
+    let members = &record.members;
+    let copies = record.copies;
+    let probes = probes(ring);
+    let naive = NaiveRing::new(members, copies);
+    let member_count = members.len() as u64;
+    let probe_count = probes.len() as u64;
+
+    let mut report = CheckReport::default();
+    report.add("RING-1", member_count, join_order(ring, members, copies));
+    report.add("RING-2, RING-3", probe_count, owners(ring, &naive, &probes, members.len().min(copies.into())));
+    report.add("RING-4", probe_count, removal(&naive, &probes, members, copies));
+    report.add("RING-5", member_count, shares(ring, members));
+    report.add("RING-6", probe_count, check_replica_status(world, &naive, &probes));
+    report
+}
+
+/// RING-6: checks that exactly the owners on the naive ring count as replicas.
+fn check_replica_status(world: &World, naive: &NaiveRing, probes: &[Token]) -> Vec<Violation> {
+    // A ring change adds the owners on the next ring.
+    if world.topology.stage().is_some() {
+        return Vec::new();
+    }
+
+    let mut violations = Vec::new();
+    for &token in probes {
+        let owners = naive.owners(token);
+        for (&id, label) in &world.labels {
+            if world.topology.is_replica(id, token) != owners.contains(id) {
+                let (found, expected) =
+                    if owners.contains(id) { ("no replica", "a replica") } else { ("a replica", "no replica") };
+                let subject = format!("{label}: its role for token {:016x}", token.0);
+                violations.push(Violation::new(Invariant::Ring6, subject, found, expected));
+            }
+        }
+    }
+    violations
+}
+
+/// Returns the tokens to check: both ends of the token space, and virtual nodes all over the ring with their neighbours.
+fn probes(ring: &Ring) -> Vec<Token> {
+    let stride = ring.tokens().count().div_ceil(MAX_PROBED_TOKENS).max(1);
+    // Owners change only at a virtual node, so an error by one shows next to it.
+    let around = |(Token(token), _)| [token.wrapping_sub(1), token, token.wrapping_add(1)].map(Token);
+    let near = ring.tokens().step_by(stride).flat_map(around);
+    [TokenRange::ALL.first, TokenRange::ALL.last].into_iter().chain(near).collect()
+}
+
+/// RING-1: checks that tokens ascend, and that the order of joining makes no difference.
+fn join_order(ring: &Ring, members: &[Member], copies: u8) -> Vec<Violation> {
+    let is_sorted = ring.tokens().is_sorted_by(|(one, _), (other, _)| one < other);
+    let reversed: Vec<Member> = members.iter().rev().cloned().collect();
+    let is_same = Ring::of_members(&reversed, copies) == *ring;
+    let rules = [
+        (is_sorted, "the tokens of the ring", "one out of order or repeated", "ascending order"),
+        (is_same, "the members join in reverse order", "a different ring", "the same ring"),
+    ];
+    let broken = rules.into_iter().filter(|(holds, ..)| !holds);
+    broken.map(|(_, subject, found, expected)| Violation::new(Invariant::Ring1, subject, found, expected)).collect()
+}
+
+/// RING-2 and RING-3: checks that every probe has the `wanted` number of owners: those of the naive ring, in its order.
+fn owners(ring: &Ring, naive: &NaiveRing, probes: &[Token], wanted: usize) -> Vec<Violation> {
+    let mut violations = Vec::new();
+    for &token in probes {
+        let owners = ring.owners(token);
+        let subject = || format!("the replicas of token {:016x}", token.0);
+        if owners.len() != wanted {
+            violations.push(Violation::new(Invariant::Ring2, subject(), owners.len(), wanted));
+        }
+        let reference = naive.owners(token);
+        if *owners != reference {
+            let expected = format!("{}, as in the reference implementation", shown_ids(&reference));
+            violations.push(Violation::new(Invariant::Ring3, subject(), shown_ids(owners), expected));
+        }
+    }
+    violations
+}
+
+/// RING-4: checks that the last member to join is the only new owner of any token, and displaces at most one node.
+fn removal(naive: &NaiveRing, probes: &[Token], members: &[Member], copies: u8) -> Vec<Violation> {
+    let Some((last, others)) = members.split_last() else { return Vec::new() };
+    let earlier = NaiveRing::new(others, copies);
+    let wrong = probes.iter().filter(|token| {
+        let before = earlier.owners(**token);
+        let after = naive.owners(**token);
+        let gained = after.without(&before);
+        let displaced = before.without(&after);
+        gained.as_slice().iter().any(|node| *node != last.id) || displaced.len() > gained.len()
+    });
+    let describe = |token: &Token| {
+        let subject = format!("{}: joins and changes the replicas of token {:016x}", last.label, token.0);
+        let expected =
+            format!("{} with at most one replaced by node {}", shown_ids(&earlier.owners(*token)), last.id.0);
+        Violation::new(Invariant::Ring4, subject, shown_ids(&naive.owners(*token)), expected)
+    };
+    wrong.map(describe).collect()
+}
+
+/// RING-5: checks that each node's share of the ring, which is Beta distributed, is within six standard deviations.
+fn shares(ring: &Ring, members: &[Member]) -> Vec<Violation> {
+    let total: f64 = members.iter().map(|member| f64::from(member.vnodes)).sum();
+    // Only the first owner of a range counts: the distribution is that of the arcs before a node's own tokens.
+    let mut shares = BTreeMap::new();
+    for (range, owners) in ring.ranges() {
+        let width = (range.last.0 - range.first.0) as f64 / u64::MAX as f64;
+        *shares.entry(owners.as_slice().first().copied()).or_insert(0.0) += width;
+    }
+
+    let mut violations = Vec::new();
+    for member in members.iter().filter(|member| member.vnodes >= MIN_TOKENS) {
+        let own = f64::from(member.vnodes);
+        let share = shares.get(&Some(member.id)).copied().unwrap_or(0.0);
+        let mean = own / total;
+        let deviation = (own * (total - own) / (total * total * (total + 1.0))).sqrt();
+        // A single node has no deviation, so rounding errors need a margin of their own.
+        if f64::abs(share - mean) > 6.0 * deviation + 1e-9 {
+            let subject = format!("{}: its share of the ring", member.label);
+            violations.push(Violation::new(
+                Invariant::Ring5,
+                subject,
+                format!("{share:.3}"),
+                format!("about {mean:.3}"),
+            ));
+        }
+    }
+    violations
+}
+
+/// Displays replicas by their ids: `nodes [1, 3]`.
+fn shown_ids(replicas: &Replicas) -> String {
+    let ids: Vec<u32> = replicas.as_slice().iter().map(|node| node.0).collect();
+    format!("nodes {ids:?}")
+}
+
+/// Enough for all tokens of a usual cluster, and few enough for the largest.
+const MAX_PROBED_TOKENS: usize = 2_000;
+/// With fewer tokens a share has so long a tail that a bound in deviations means little.
+const MIN_TOKENS: u16 = 12;
+
+#[cfg(test)]
+mod tests {
+    use kvsim_core::types::NodeId;
+
+    use super::*;
+
+    fn members(labels: &[&str]) -> Vec<Member> {
+        let member = |(id, label): (usize, &&str)| Member { id: NodeId(id as u32), label: (*label).into(), vnodes: 32 };
+        labels.iter().enumerate().map(member).collect()
+    }
+
+    #[test]
+    fn detects_ring_with_wrong_members() {
+        let (right, wrong) = (members(&["a", "b", "c", "d"]), members(&["a", "b", "x", "d"]));
+        let ring = Ring::of_members(&right, 2);
+        let (naive, other) = (NaiveRing::new(&right, 2), NaiveRing::new(&wrong, 2));
+        let probes = probes(&ring);
+        assert_eq!(probes.len(), 2 + 3 * 128);
+        assert_eq!(owners(&ring, &naive, &probes, 2), []);
+        assert!(!owners(&ring, &other, &probes, 2).is_empty());
+        assert!(!owners(&ring, &naive, &probes, 3).is_empty());
+        assert_eq!(join_order(&ring, &right, 2), []);
+        assert!(!join_order(&ring, &wrong, 2).is_empty());
+        assert_eq!(removal(&naive, &probes, &right, 2), []);
+        assert!(!removal(&other, &probes, &right, 2).is_empty());
+        assert_eq!(shares(&ring, &right), []);
+        assert!(!shares(&Ring::of_members(&right[..1], 2), &right).is_empty());
+    }
+}

@@ -1,0 +1,314 @@
+//! The nodes' files: creating a cluster, and recovering one from its logs.
+//!
+//! A new cluster gets its first nodes in one step. Its directory counts as created once all their logs hold the first
+//! topology; a start that is cut off earlier begins anew (see [`Directory`](kvsim_core::storage::directory::Directory)).
+//!
+//! Recovery reads only the logs. Each holds the last topology that its node adopted, and the newest of these wins.
+//! Every node is brought to that topology, and a change that it names is resumed. A node directory that it does not
+//! name is left over from a removal or a failed join, and is moved aside.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kvsim_core::node::{Durability, NodeConfig, vnodes_of_weight};
+use kvsim_core::protocol::election::HardState;
+use kvsim_core::protocol::witness::Witness;
+use kvsim_core::ring::Member;
+use kvsim_core::ring::topology::{Stage, Topology, TopologyCache, TopologyRecord, founding_voters};
+use kvsim_core::storage::StorageError;
+use kvsim_core::storage::directory::{self, ClosedLogs, IncompleteLogs, LogState, Note};
+use kvsim_core::storage::disk::FaultyDisk;
+use kvsim_core::storage::log::{Log, LogIdentity, LogRecovery};
+use kvsim_core::storage::store::{RecoveredState, Store, StoreOptions};
+use kvsim_core::types::sync::InterruptFlag;
+use kvsim_core::types::{Duration, MAX_NODES, NodeId, Time};
+use rayon::prelude::*;
+
+use super::admin::settle::poll_settled;
+use super::admin::wait::{WaitTimer, await_leader, poll_change};
+use super::lifecycle::{create_founders, hurry_election};
+use super::world::World;
+use super::world::disks::{ClusterDir, files_remain};
+use super::world::observation::{Observation, Sink};
+use super::{Cluster, ClusterConfig};
+use crate::api::{Error, OpenReport};
+
+/// The result of reading all logs once.
+#[derive(Debug, Default)]
+struct ClusterScan {
+    /// The newest topology in any log.
+    newest: Option<Arc<Topology>>,
+    /// The newest appointment of voters that a node has accepted, and does not know to be committed.
+    appointment: Option<Arc<Topology>>,
+    /// The newest term in any log.
+    term: u64,
+    /// The newest time in any log.
+    time: Time,
+    cache: TopologyCache,
+    closed: ClosedLogs,
+    logs: BTreeMap<String, LogRecovery>,
+    /// The stores of the logs that have any record, until their nodes start.
+    stores: BTreeMap<String, (Store, RecoveredState)>,
+    /// A node whose log has lost data, and every topology with it.
+    emptied: Option<String>,
+    /// Node directories that the newest topology does not name.
+    leftovers: Vec<String>,
+}
+
+impl ClusterDir {
+    /// Reads every log once. An incomplete log is an error, unless it is left over from a removal.
+    fn scan(
+        &mut self,
+        labels: &[String],
+        config: &ClusterConfig,
+        interrupt: &InterruptFlag,
+    ) -> Result<ClusterScan, StorageError> {
+        let mut scan = ClusterScan { closed: self.directory.closed_logs()?, ..ClusterScan::default() };
+        let mut incomplete = IncompleteLogs::default();
+        let mut without_log = Vec::new();
+        let mut logs = Vec::new();
+        for label in labels {
+            if Log::exists(&*self.disk(), label)? {
+                let mut options = self.store_options(label, config);
+                options.log.interrupt = Arc::clone(interrupt);
+                logs.push((self.disk_of(label), self.directory.log_identity(label), options));
+            } else {
+                without_log.push(label.clone());
+            }
+        }
+
+        let open = |(disk, identity, options): (Arc<FaultyDisk>, LogIdentity, StoreOptions)| {
+            (identity.directory.clone(), Store::open(disk, identity, options))
+        };
+        // Real logs are replayed side by side. A simulated disk numbers its steps, so there the order must be fixed.
+        let is_real = self.directory.is_locked();
+        let opened: Vec<_> =
+            if is_real { logs.into_par_iter().map(open).collect() } else { logs.into_iter().map(open).collect() };
+        for (label, opened) in opened {
+            if let Err(error) = opened.and_then(|(store, state)| scan.add(&label, store, state)) {
+                incomplete.defer(&label, error)?;
+            }
+        }
+
+        scan.choose_voters();
+        let members = scan.newest.as_ref().map(|newest| newest.nodes()).unwrap_or_default();
+        let members: Vec<&str> = members.iter().map(|member| &*member.label).collect();
+        incomplete.refuse_needed(&members)?;
+        if scan.newest.is_none() {
+            if let Some(label) = scan.emptied.take().filter(|_| self.directory.has_nodes()) {
+                return Err(StorageError::NothingIntact { label });
+            }
+            directory::expect_empty_cluster(Some(&self.directory), &without_log)?;
+        }
+
+        scan.leftovers = labels.iter().filter(|label| !members.contains(&label.as_str())).cloned().collect();
+        // Their files must be closed before they are moved aside.
+        scan.stores.retain(|label, _| members.contains(&label.as_str()));
+        Ok(scan)
+    }
+}
+
+impl ClusterScan {
+    /// Adds the log that `store` has just replayed. Fails if it comes from a copy of the directory.
+    fn add(&mut self, label: &str, store: Store, state: RecoveredState) -> Result<(), StorageError> {
+        self.time = self.time.max(state.time);
+        let vote = state.ballot.as_deref().and_then(HardState::decode);
+        self.term = self.term.max(vote.as_ref().map_or(0, |vote| vote.term));
+
+        let topology = state.topology.as_deref().and_then(|encoded| self.cache.decode(encoded));
+        if let Some(topology) = &topology {
+            let end = LogState::new(topology.epoch(), &topology.encode(), state.log.last_sequence);
+            self.closed.check(label, end, state.recovering)?;
+            let appointment = vote.as_ref().and_then(|vote| vote.appointment_after(topology.epoch())).cloned();
+            self.appointment = self.appointment.take().into_iter().chain(appointment).max_by_key(|it| it.epoch());
+        } else if state.recovering {
+            self.emptied = Some(label.to_owned());
+        }
+
+        // `None` is below every epoch, so a log without a topology never wins.
+        if self.newest.as_ref().map(|newest| newest.epoch()) < topology.as_ref().map(|topology| topology.epoch()) {
+            self.newest = topology;
+        }
+        self.logs.insert(label.to_owned(), state.log.clone());
+        // An empty log may yet be marked as lost, which only the next opening sees.
+        if state.log.records > 0 {
+            self.stores.insert(label.to_owned(), (store, state));
+        }
+        Ok(())
+    }
+
+    /// Gives the newest topology the voters that are to elect the first leader, if it names others or none.
+    fn choose_voters(&mut self) {
+        let Some(newest) = &self.newest else { return };
+        let record = newest.record();
+        // The former voters start too. They must know of the appointment, or they would elect a leader of their own.
+        if let Some(appointment) = self.appointment.take().filter(|it| it.epoch() > record.epoch.next()) {
+            self.newest = Some(appointment);
+        } else if record.voters.is_empty() && !record.members.is_empty() {
+            // The embedded store has no elections.
+            let voters = founding_voters(&record.members);
+            self.newest = Some(Arc::new(Topology::new(TopologyRecord { voters, ..newest.next_record() })));
+        }
+    }
+}
+
+/// Creates the first nodes of a new cluster, named `node1`, `node2` and so on.
+pub(super) fn create(cluster: &mut Cluster) -> Result<(), Error> {
+    let given = cluster.world.config.nodes;
+    if given > MAX_NODES {
+        return Err(Error::Setting { setting: "the number of nodes", given, least: 0, most: MAX_NODES });
+    }
+
+    let member = |id| {
+        let vnodes = vnodes_of_weight(&cluster.world.topology, 1.0).map_err(|why| cluster.world.rejected(why))?;
+        Ok(Member { id: NodeId(id), label: format!("node{id}").into(), vnodes })
+    };
+    let members = (1..).take(given).map(member).collect::<Result<Vec<_>, Error>>()?;
+    create_founders(cluster, &members)?;
+    hurry_election(cluster);
+
+    // A missing note would look like a deleted one.
+    cluster.world.dir.save_power_losses()?;
+    // The directory counts as created only now that all logs hold the first topology.
+    cluster.world.dir.directory.finish_creation()?;
+    Ok(cluster.world.dir.directory.set_has_nodes(given > 0)?)
+}
+
+/// Restarts the cluster from the node directories `labels`, and waits until it has settled.
+pub(super) fn recover(cluster: &mut Cluster, labels: &[String], report: &mut OpenReport) -> Result<(), Error> {
+    let mut scan = cluster.world.dir.scan(labels, &cluster.world.config, &cluster.world.interrupt)?;
+    find_logs(&cluster.world, &scan, report)?;
+
+    // The note of the last close must go before any log grows. After a crash, that log would not match the note.
+    cluster.world.dir.directory.forget_closed()?;
+    let boots = scan.stores.iter().filter_map(|(label, (store, _))| Some((label.as_str(), store.boot()?)));
+    cluster.world.dir.load_power_losses(boots, scan.closed.is_known())?;
+    start_recovered(cluster, &mut scan, report)?;
+    // Each node has taken itself out of this note. One that is damaged, or names other nodes, must go too.
+    let _ = cluster.world.dir.save_deferred();
+
+    // Leftovers go only now: the one log with the newest topology may belong to a node that has left.
+    let has_nodes = scan.newest.as_ref().is_some_and(|newest| !newest.nodes().is_empty());
+    // The files of the last node stay as long as FORMAT says that there is one.
+    if cluster.world.dir.directory.set_has_nodes(has_nodes).is_ok() || has_nodes {
+        for label in &scan.leftovers {
+            if let Err(why) = cluster.world.dir.remove(label) {
+                report.notes.push(files_remain(label, &why));
+            }
+        }
+    }
+
+    let Some(newest) = scan.newest else { return Ok(()) };
+    hurry_election(cluster);
+    // All nodes have the newest topology now, which completes a clearing that only some logs had.
+    cluster.observers.checkers.acks.on_cleared(newest.record().cleared_before);
+
+    // The leader resumes the change that the topology names. If that removes the last node, no leader remains.
+    if has_nodes {
+        match await_leader(cluster) {
+            Err(Error::Storage(StorageError::DiskFull { file })) => {
+                report.notes.push(become_read_only(&cluster.world, &file).to_owned());
+                return Ok(());
+            }
+            Err(error) if !cluster.world.nodes.is_empty() => return Err(error),
+            _ => {}
+        }
+    }
+    let mut timer = WaitTimer::new(cluster.world.now);
+    cluster.run_until(|cluster| poll_change(cluster, &mut timer, cluster.changes.is_idle()))?;
+
+    let tasks_before = cluster.changes.tasks_ended;
+    let nodes = cluster.world.ids_where(|_, _| true);
+    let mut timer = WaitTimer::new(cluster.world.now);
+    let notes = cluster.run_until(|cluster| poll_settled(cluster, &nodes, tasks_before, &mut timer))?;
+    report.notes.extend(notes);
+    Ok(())
+}
+
+/// Reports the log of each node that the newest topology names. Refuses or replaces one that is missing.
+fn find_logs(world: &World, scan: &ClusterScan, report: &mut OpenReport) -> Result<(), Error> {
+    let Some(newest) = &scan.newest else { return Ok(()) };
+    for member in newest.nodes() {
+        let label = &*member.label;
+        let is_joiner = !newest.record().members.contains(&member);
+
+        // A member's log holds at least a topology, so an empty log is not the one that it left, unless recovery
+        // has just set all of it aside, and recorded that loss.
+        match scan.logs.get(label).filter(|log| log.records > 0 || log.set_aside.is_some() || is_joiner) {
+            Some(log) => {
+                report.notes.extend(log.note(label));
+                report.recovered.push((label.to_owned(), log.records));
+            }
+            // The old owners still hold all that a joiner may have acknowledged, and it is copied again.
+            None if is_joiner && matches!(newest.stage(), Some(Stage::Fencing | Stage::Copying)) => {
+                world.dir.directory.vacate_if_removed(label)?;
+            }
+            None => report.notes.push(world.replace_log(label)?),
+        }
+    }
+    Ok(())
+}
+
+/// Starts every node that the newest topology names, and brings it to that topology.
+fn start_recovered(cluster: &mut Cluster, scan: &mut ClusterScan, report: &mut OpenReport) -> Result<(), Error> {
+    let Some(newest) = &scan.newest else { return Ok(()) };
+
+    // Time resumes after the newest record, so that no version is issued twice.
+    cluster.world.now = cluster.world.now.max(scan.time.plus(Duration::from_micros(1)));
+    cluster.world.reopened_after = Some((scan.time, scan.term));
+    cluster.world.config.replicas = newest.record().copies;
+    cluster.world.config.vnodes = newest.record().vnodes;
+    cluster.world.topology = Arc::clone(newest);
+
+    let marks = Witness::from_text(&cluster.world.dir.directory.read_note(Note::Marks)?);
+    for member in newest.nodes() {
+        let label = &*member.label;
+        cluster.world.insert_host(&member, &mut cluster.observers);
+
+        // Each node checks its own log. It needs no marks of the others, which would take memory for every pair.
+        let mut witness = marks.clone();
+        witness.retain(|node| node == member.id);
+        let opened = scan.stores.remove(label);
+        let config =
+            NodeConfig { newest_term: Some(scan.term), witness, opened, ..cluster.world.node_config(member.id, label) };
+
+        let recovered = cluster.start_process(config, &mut scan.cache)?;
+        report.notes.extend(recovered.rollback_note(label));
+        cluster.observers.observe(&cluster.world, Observation::Recovered { node: member.id, log: &recovered.log });
+    }
+
+    cluster.observers.checkers.recover_ack_history(&cluster.world)?;
+    for member in newest.nodes() {
+        fence(cluster, member.id, newest)?;
+    }
+    Ok(())
+}
+
+/// Makes a node adopt `topology` durably. A full disk is no error, because the other nodes may still serve.
+fn fence(cluster: &mut Cluster, id: NodeId, topology: &Arc<Topology>) -> Result<(), Error> {
+    cluster.with_node(id, |node, now| node.adopt(now, topology));
+    let is_durable =
+        cluster.world.process(id).is_none_or(|process| process.replica().commit(Durability::Synced).is_ok());
+    if is_durable {
+        return Ok(());
+    }
+
+    match cluster.world.log_error(id) {
+        Some(StorageError::DiskFull { .. }) => Ok(()),
+        Some(failure) => Err(Error::Storage(failure)),
+        None => Err(Error::NodeDown { label: cluster.world.label(id) }),
+    }
+}
+
+/// Stops all logs after the shared disk had no room for `file`, and returns a note for the operator.
+///
+/// Logs with a few bytes left stop too, so that no write reaches only some replicas. Reads need no leader.
+fn become_read_only(world: &World, file: &str) -> &'static str {
+    for (_, process) in world.processes() {
+        process.replica().store().stop(file, &std::io::ErrorKind::StorageFull.into());
+    }
+    "the disk is full: the cluster is read-only; free some space, then reopen the directory"
+}
+
+#[cfg(test)]
+mod tests;

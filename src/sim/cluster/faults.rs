@@ -1,0 +1,212 @@
+//! The commands that inject and end faults. The [world](super::world::faults) carries them out.
+
+use kvsim_core::protocol::agent::Agent;
+use kvsim_core::types::NodeId;
+
+use super::Cluster;
+use super::check::ack_history::loss_reports;
+use super::world::observation::Crash;
+use super::world::trap::Trap;
+use crate::api::{
+    DiskCorruption, DiskFault, Error, Fault, FaultInjection, FaultReport, HealReport, HealScope, PowerLossReport,
+};
+
+/// Fault injection. A method that takes a label returns E133 for an unknown node, and E136 if it needs the node's
+/// process and the node is down.
+impl Cluster {
+    /// Kills a node's process. Records that its log had not handed to the operating system are lost.
+    ///
+    /// # Errors
+    /// E133 for an unknown node, E136 for one that is down.
+    pub fn kill(&mut self, label: &str) -> Result<(), Error> {
+        let id = self.prepare_crash(label)?;
+        self.world.crash(id, Crash::Kill, &mut self.observers);
+        Ok(())
+    }
+
+    /// Cuts a node's power. Its files lose a random part of the unsynced bytes, and may end in garbage.
+    ///
+    /// # Errors
+    /// E133 for an unknown node, E136 for one that is down. After a disk error the node is down, with partly cut files.
+    pub fn power_loss(&mut self, label: &str) -> Result<(), Error> {
+        self.cut_power(label).map(drop)
+    }
+
+    /// Cuts a node's power and corrupts its disk. This is for tests and campaigns.
+    ///
+    /// The next start refuses the disk (E101 to E107). With `recover_prefix` it keeps the intact part and restores the
+    /// rest from other replicas. A flipped bit in the last record goes unnoticed, because it looks like a torn tail;
+    /// it never takes an accepted topology in this way.
+    /// A backup is put back without a reboot, and only the other nodes can notice it. Without one, the disk is wiped.
+    ///
+    /// # Errors
+    /// E133 for an unknown node, E136 for one that is down.
+    #[doc(hidden)]
+    pub fn damage_disk(&mut self, label: &str, damage: DiskCorruption) -> Result<(), Error> {
+        let id = self.prepare_crash(label)?;
+        self.world.damage_disk(id, damage, &mut self.observers)
+    }
+
+    /// Finds a node that is about to die, and saves the progress of a change that it leads.
+    fn prepare_crash(&mut self, label: &str) -> Result<NodeId, Error> {
+        let id = self.world.find_running(label)?;
+        if let Some((change, machine)) = self.world.agent(id).and_then(Agent::change) {
+            self.changes.on_abandoned(change, machine.moved().clone(), machine.percent());
+        }
+        Ok(id)
+    }
+
+    /// Copies the synced part of a running node's files, for [`DiskCorruption::Backup`].
+    ///
+    /// # Errors
+    /// E133 for an unknown node, E136 for one that is down.
+    #[doc(hidden)]
+    pub fn back_up(&mut self, label: &str) -> Result<(), Error> {
+        self.world.back_up(label)
+    }
+
+    /// Cuts the network between `sides`, or with `is_one_way` only from the first side to the second.
+    ///
+    /// A node on no side can talk to all. Partitions add up. Returns E401 if a node is on two sides.
+    pub fn partition(&mut self, sides: &[Vec<impl AsRef<str>>], is_one_way: bool) -> Result<(), Error> {
+        let sides =
+            Vec::from_iter(sides.iter().map(|side| side.iter().map(|label| label.as_ref().to_owned()).collect()));
+        self.world.partition(&sides, is_one_way, &mut self.observers).map(drop)
+    }
+
+    /// Loses `percent` of all messages; 0 ends the fault.
+    pub fn drop_messages(&mut self, percent: f64) {
+        self.world.drop_messages(percent, &mut self.observers);
+    }
+
+    /// Flips a bit in `percent` of all gossip messages; 0 ends the fault.
+    #[doc(hidden)]
+    pub fn corrupt_gossip(&mut self, percent: f64) {
+        self.world.corrupt_gossip(percent, &mut self.observers);
+    }
+
+    /// Makes a node's messages and commits take `factor` times as long; 1 ends the fault.
+    pub fn slow(&mut self, label: &str, factor: f64) -> Result<(), Error> {
+        self.world.slow(label, factor, &mut self.observers).map(drop)
+    }
+
+    /// Sets a node's clock `us` microseconds ahead of virtual time, or behind it if negative; 0 ends the fault.
+    pub fn skew(&mut self, label: &str, us: i64) -> Result<(), Error> {
+        self.world.skew(label, us, &mut self.observers).map(drop)
+    }
+
+    /// Sets the clocks of all hosts at once, as if they shared a machine. See [`Cluster::skew`].
+    #[doc(hidden)]
+    pub fn skew_all(&mut self, us: i64) {
+        self.world.skew_all(us, &mut self.observers);
+    }
+
+    /// Sets or ends the fault of a node's disk. A log that has failed stays stopped until the node restarts.
+    pub fn set_disk(&mut self, label: &str, fault: Option<DiskFault>) -> Result<(), Error> {
+        self.world.set_disk(label, fault, &mut self.observers).map(drop)
+    }
+
+    /// Sets a trap. It replaces one that waits for the same type of message at the same node.
+    #[doc(hidden)]
+    pub fn set_trap(&mut self, trap: Trap) -> Result<(), Error> {
+        self.world.set_trap(trap)
+    }
+
+    /// Pauses a node's process. It is not down: others send to it and get no answer. Returns E136 if it is paused.
+    pub fn pause(&mut self, label: &str) -> Result<(), Error> {
+        self.world.pause(label, &mut self.observers).map(drop)
+    }
+
+    /// Resumes a paused node, which handles all waiting events at once. Returns E136 if it is not paused.
+    pub fn resume(&mut self, label: &str) -> Result<(), Error> {
+        self.resume_node(label).map(drop)
+    }
+
+    /// Ends the faults of `scope`. It restarts no node.
+    pub fn heal(&mut self, scope: HealScope) {
+        self.heal_faults(scope);
+    }
+
+    /// Ends the faults that [`Cluster::heal`] leaves on: traps, rare branches, overload and corrupt gossip.
+    #[doc(hidden)]
+    pub fn end_campaign_faults(&mut self) {
+        self.world.end_campaign_faults(&mut self.observers);
+    }
+
+    /// Gives the messages of reads and writes their own delays, which replace those of the network and the disks.
+    ///
+    /// `data_centres` assigns each node to a data centre.
+    #[doc(hidden)]
+    pub fn set_delays(&mut self, delays: super::delays::Delays, data_centres: &[(&str, usize)]) {
+        self.world.set_delays(delays, data_centres);
+    }
+}
+
+impl FaultInjection for Cluster {
+    fn kill_node(&mut self, label: &str) -> Result<(), Error> {
+        self.kill(label)
+    }
+
+    fn cut_power(&mut self, label: &str) -> Result<PowerLossReport, Error> {
+        let id = self.prepare_crash(label)?;
+        let syncs_always = self.world.store(id).is_some_and(|store| store.boot().is_none());
+        let unsynced_bytes = self.world.cut_power(id, &mut self.observers)?;
+        Ok(PowerLossReport { node: label.to_owned(), unsynced_bytes, syncs_always })
+    }
+
+    fn inject(&mut self, fault: Fault) -> Result<FaultReport, Error> {
+        let Cluster { world, observers, .. } = self;
+        match fault {
+            Fault::Partition { sides, is_one_way } => world.partition(&sides, is_one_way, observers),
+            Fault::Drop { percent } => Ok(world.drop_messages(percent, observers)),
+            Fault::Duplicate { percent } => Ok(world.duplicate_messages(percent, observers)),
+            Fault::Latency(latency) => Ok(world.set_latency(latency, observers)),
+            Fault::Slow { node, factor } => world.slow(&node, factor, observers),
+            Fault::Skew { node, us } => world.skew(&node, us, observers),
+            Fault::Pause { node } => world.pause(&node, observers),
+            Fault::ScheduledKill { node, at, power_loss } => world.kill_at(&node, at, power_loss, observers),
+            Fault::Disk { node, fault } => world.set_disk(&node, fault, observers),
+        }
+    }
+
+    fn resume_node(&mut self, label: &str) -> Result<FaultReport, Error> {
+        let (report, waiting) = self.world.resume(label, &mut self.observers)?;
+        for event in waiting {
+            self.play(event);
+        }
+        Ok(report)
+    }
+
+    fn heal_faults(&mut self, scope: HealScope) -> HealReport {
+        let ended: Vec<Fault> = self.world.faults().into_iter().filter(|fault| fault.is_in(scope)).collect();
+
+        // Paused nodes resume last, so that they find the cluster healthy.
+        for fault in &ended {
+            self.world.end_fault(fault, &mut self.observers);
+        }
+        for fault in &ended {
+            if let Fault::Pause { node } = fault {
+                // This fails if the node has left the ring, which the events of another node can bring about.
+                let _ = self.resume(node);
+            }
+        }
+
+        // During a partition each side keeps its own version, so no write is lost yet.
+        let is_whole = !self.world.faults.is_partitioned();
+        let lost = if is_whole { self.observers.checkers.acks.report_conflicts(None) } else { Vec::new() };
+
+        // Healing restarts no node, so the operator is told which ones still need a restart.
+        let mut notes = Vec::new();
+        if matches!(scope, HealScope::Disk | HealScope::All) {
+            notes.extend(self.world.nodes.keys().filter_map(|id| self.world.stopped_log_note(*id)));
+        }
+        if scope == HealScope::All {
+            let given_up = self.world.given_up();
+            for label in self.world.down_nodes().into_iter().filter(|label| !given_up.contains(label)) {
+                notes.push(format!("{label} is down: restart {label} brings it back"));
+            }
+        }
+
+        HealReport { ended, lost: loss_reports(&self.world, lost.iter()), notes }
+    }
+}

@@ -1,0 +1,145 @@
+//! Read-only queries about keys, nodes and the ring. They take no virtual time.
+
+use kvsim_core::types::{Key, NodeId, Time, Value, Version};
+
+use super::world::World;
+use super::{Cluster, ClusterConfig};
+use crate::api::{
+    CopyState, Error, Fault, NodeReport, OpenTransactions, Placement, ReplicaCopy, RingReport, StatsReport, StoredKeys,
+};
+
+impl Cluster {
+    /// Returns the configuration. In a recovered cluster, `replicas` and `vnodes` come from the directory.
+    #[doc(hidden)]
+    pub fn config(&self) -> &ClusterConfig {
+        &self.world.config
+    }
+
+    /// Returns the virtual time.
+    pub fn now(&self) -> Time {
+        self.world.now
+    }
+
+    /// Returns the hosts, the network and the disks.
+    #[doc(hidden)]
+    pub fn world(&self) -> &World {
+        &self.world
+    }
+
+    /// Returns the transactions of the prompt.
+    #[doc(hidden)]
+    pub fn transactions(&self) -> &OpenTransactions {
+        &self.transactions
+    }
+
+    /// Returns the labels of all nodes, sorted.
+    pub fn members(&self) -> Vec<String> {
+        self.world.members()
+    }
+
+    /// Returns the faults that are on: first those of the network, then those of each node.
+    #[doc(hidden)]
+    pub fn faults(&self) -> Vec<Fault> {
+        self.world.faults()
+    }
+
+    /// Returns the current ring: each member's share, and every token. O(tokens).
+    #[doc(hidden)]
+    pub fn ring(&self) -> RingReport {
+        self.world.ring()
+    }
+
+    /// Returns the hash, the token and the preference list of a key.
+    pub fn locate(&self, key: &[u8]) -> Result<Placement, Error> {
+        self.world.locate(key)
+    }
+
+    /// Returns the keys with a visible value on `node`, or on all nodes that are up, in byte order.
+    ///
+    /// # Errors
+    /// The node is unknown or down, or an [interrupt](Cluster::set_interrupt) has ended the listing.
+    #[doc(hidden)]
+    pub fn keys(&self, node: Option<&str>) -> Result<Vec<Vec<u8>>, Error> {
+        self.world.keys(node)
+    }
+
+    /// Returns the number of distinct keys with a visible value on the nodes that are up.
+    #[doc(hidden)]
+    pub fn count(&self) -> u64 {
+        self.world.count()
+    }
+
+    /// Returns the value of `key` on one node: `Some(None)` if it has none, and `None` if the node is not running, or is
+    /// just writing the value. Unlike a read, this changes nothing.
+    pub fn peek(&self, node: &str, key: &[u8]) -> Option<Option<Value>> {
+        self.world.peek(node, key)
+    }
+
+    /// Returns the nodes with their states, sorted by label.
+    #[doc(hidden)]
+    pub fn nodes(&self) -> Vec<NodeReport> {
+        self.stats().nodes
+    }
+
+    /// Returns the figures of balance, caches and logs. O(keys).
+    #[doc(hidden)]
+    pub fn stats(&self) -> StatsReport {
+        self.stats_of(&self.world.stored_keys())
+    }
+
+    pub(super) fn stats_of(&self, stored: &StoredKeys) -> StatsReport {
+        let world = &self.world;
+        let members = world.topology.nodes();
+        let nodes = world.nodes.iter().map(|(&id, host)| {
+            let tokens = members.iter().find(|member| member.id == id).map_or(0, |member| member.vnodes);
+            let replica = host.process.as_ref().map(|process| process.replica());
+            let report = NodeReport::of(world.label(id), world.state(id), tokens, replica);
+            (id, NodeReport { faults: world.faults_of(id), ..report })
+        });
+        StatsReport::of(nodes, stored, world.topology.ring(), world.clients.counts())
+    }
+
+    /// Returns what each replica of a key holds, in preference order. Unlike a read, this changes nothing.
+    ///
+    /// # Errors
+    /// E130 for an invalid key, E135 if there are no nodes.
+    #[doc(hidden)]
+    pub fn copies_of(&self, key: &[u8]) -> Result<Vec<ReplicaCopy>, Error> {
+        let world = &self.world;
+        world.locate(key)?;
+        let key = Key::new(key)?;
+
+        // A replica that a write is about to reach should not be shown as missing the key.
+        let mut writes: Vec<(NodeId, Version)> = Vec::new();
+        for (coordinator, process) in world.processes() {
+            for task in process.node.tasks() {
+                if let Some((written, version)) = task.write()
+                    && *written == key
+                {
+                    writes.push((coordinator, version));
+                }
+            }
+        }
+
+        let copy = |&id: &NodeId| {
+            let node = world.label(id);
+            let held = world.held_of(id, &key);
+            let is_sent = |&(from, version): &(NodeId, Version)| {
+                held.map(|(held, _)| held) < Some(version)
+                    && world.is_responsive(id)
+                    && !world.are_partitioned(from, id)
+            };
+
+            // A version that is only staged would not survive a kill.
+            let is_arriving = match held {
+                Some((_, is_written)) => !is_written,
+                None => writes.iter().any(is_sent),
+            };
+            if is_arriving {
+                return ReplicaCopy { node, state: CopyState::Arriving, value: None, version: None, intent: None };
+            }
+            ReplicaCopy::of(node, world.store(id).and_then(|store| store.peek(&key).ok()), world.now)
+        };
+        Ok(world.topology.replicas(key.token()).as_slice().iter().map(copy).collect())
+    }
+}

@@ -1,0 +1,171 @@
+//! Starts the nodes of a cluster, and closes their logs.
+
+use std::sync::Arc;
+
+use kvsim_core::node::{Node, NodeConfig};
+use kvsim_core::ring::Member;
+use kvsim_core::ring::topology::{Topology, TopologyCache, founding_voters};
+use kvsim_core::storage::store::RecoveredState;
+use kvsim_core::types::{Duration, NodeId};
+
+use super::Cluster;
+use super::world::observation::{Observation, Sink};
+use crate::api::{Error, RestartReport};
+
+/// The least time between two clock records, so that they stay a small part of a log.
+const CLOCK_INTERVAL: Duration = Duration::from_millis(100);
+
+impl Cluster {
+    /// Creates a node with an empty log. A founder gets the first topology, a joiner an empty one and a contact.
+    pub(crate) fn create_node(
+        &mut self,
+        member: &Member,
+        topology: Arc<Topology>,
+        contact: Option<NodeId>,
+    ) -> Result<(), Error> {
+        let id = member.id;
+        self.world.dir.vacate(&member.label)?;
+        self.world.insert_host(member, &mut self.observers);
+
+        let config = NodeConfig { topology, contact, ..self.world.node_config(id, &member.label) };
+        if let Err(error) = self.start_process(config, &mut TopologyCache::default()) {
+            self.world.nodes.remove(&id);
+            return Err(match error {
+                Error::Storage(error) => error.during_creation().into(),
+                other => other,
+            });
+        }
+
+        self.observers.observe(&self.world, Observation::Created(member));
+        Ok(())
+    }
+
+    /// Starts the process of a node that is down or whose log has failed. It does not wait for the node to settle.
+    pub(crate) fn restart_process(&mut self, label: &str) -> Result<(NodeId, RestartReport), Error> {
+        let id = self.world.find(label)?;
+        if self.world.faults.is_paused(id) {
+            return Err(Error::NodePaused { label: label.to_owned() });
+        }
+        let was_down = self.world.is_down(id);
+        if self.world.log_error(id).is_some() {
+            // A failed log stays stopped for the life of its process, so that process has to end first.
+            self.kill(label)?;
+        } else if !was_down {
+            return Err(Error::NodeUp { label: label.to_owned() });
+        }
+
+        let started = self.world.replace_log_if_missing(label).and_then(|missing| {
+            let mut config = self.world.node_config(id, label);
+            // The operator sees that there is no other node, and says so.
+            config.is_alone = self.world.nodes.len() == 1;
+            // An interrupted restart must have changed nothing, so one that has killed a process goes on.
+            if was_down {
+                config.store.log.interrupt = Arc::clone(&self.world.interrupt);
+            }
+            Ok((missing, self.start_process(config, &mut TopologyCache::default())?.log))
+        });
+        let (missing, log) = started.inspect_err(|error| {
+            if !error.is_interrupt() {
+                self.observers.observe(&self.world, Observation::RestartFailed { node: id, error });
+            }
+        })?;
+
+        let has_noticed_damage = log.set_aside.is_some() || log.lacks_end || missing.is_some();
+        let is_unaware = self.world.note_restart(id, has_noticed_damage);
+        self.observers.observe(&self.world, Observation::Restarted { node: id, log: &log, is_unaware });
+
+        let mut notes = self.world.dir.directory.take_notes();
+        notes.extend(missing);
+        notes.extend(log.note(label));
+        if self.world.has_lost_vote(id) {
+            let lost_vote = "it has lost synced records. It neither votes nor serves until the leader has restored it.";
+            notes.push(format!("note: {label}: {lost_vote}"));
+        }
+        Ok((id, RestartReport { node: label.to_owned(), records: log.records, notes }))
+    }
+
+    /// Opens a node on its disk, and carries out its first outputs.
+    pub(super) fn start_process(
+        &mut self,
+        config: NodeConfig,
+        cache: &mut TopologyCache,
+    ) -> Result<RecoveredState, Error> {
+        let id = config.id;
+        let recovered = self.world.start_process(config, cache, &mut self.observers)?;
+        self.handle_outputs(id);
+        Ok(recovered)
+    }
+
+    /// Writes the virtual time to every log, at most once per interval. The next session resumes after that time.
+    pub(crate) fn log_clock(&mut self) {
+        let now = self.world.now;
+        if now.since(self.world.clock_logged) < CLOCK_INTERVAL {
+            return;
+        }
+
+        self.world.clock_logged = now;
+        for id in self.world.ids_where(|id, _| self.world.is_responsive(id)) {
+            self.with_node(id, |node, _| node.note_clock(now));
+        }
+    }
+
+    /// Syncs the real files, unless the policy is `never`, and ends [`Cluster::defer_syncs`]. The shell calls this
+    /// before each prompt.
+    ///
+    /// The nodes do not count it as their own sync, so a simulated power loss still takes their unsynced bytes.
+    #[doc(hidden)]
+    pub fn sync_host(&mut self) -> Result<(), Error> {
+        self.world.sync_host()
+    }
+
+    /// Syncs the real files. From then on the nodes' syncs of the policy `interval` leave them out, unless a fault or a
+    /// ring change is under way.
+    ///
+    /// The caller must sync the real files every 100 ms of the wall clock, and call [`Cluster::sync_host`] before any
+    /// command other than a request. Calling this again moves up the point from which recovery expects a torn end.
+    #[doc(hidden)]
+    pub fn defer_syncs(&mut self) -> Result<(), Error> {
+        self.world.defer_syncs()
+    }
+
+    /// Syncs and closes every log, and returns their number. Logs that have already failed are skipped.
+    #[doc(hidden)]
+    pub fn close(mut self) -> Result<usize, Error> {
+        let closed = self.world.seal_logs()?;
+        if self.world.has_deferred() {
+            self.world.sync_host()?;
+        }
+        self.world.save_marks();
+        self.world.note_closed();
+        Ok(closed)
+    }
+}
+
+/// Makes the first running voter campaign at once. Nodes that start together have no leader to wait for.
+pub(super) fn hurry_election(cluster: &mut Cluster) {
+    if let Some(&first) = cluster.world.topology.record().voters.iter().find(|voter| !cluster.world.is_down(**voter)) {
+        cluster.with_node(first, Node::hurry);
+    }
+}
+
+/// Creates nodes in an empty ring. Each starts with a topology that names them all, so no data has to move.
+pub(super) fn create_founders(cluster: &mut Cluster, members: &[Member]) -> Result<(), Error> {
+    let Some(last) = members.last() else { return Ok(()) };
+
+    let mut record = cluster.world.topology.record().clone();
+    record.epoch = record.epoch.next();
+    record.next_node = NodeId(last.id.0 + 1);
+    record.voters = founding_voters(members);
+    record.members = members.to_vec();
+
+    let empty = std::mem::replace(&mut cluster.world.topology, Arc::new(Topology::new(record)));
+    for member in members {
+        let topology = Arc::clone(&cluster.world.topology);
+        if let Err(error) = cluster.create_node(member, topology, None) {
+            // The ring must not name a node that does not exist.
+            cluster.world.topology = empty;
+            return Err(error);
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,103 @@
+//! The readers of the world's [observations](super::world::observation).
+
+use std::any::Any;
+use std::fmt::Debug;
+
+use kvsim_core::types::{Key, NodeId, Version, Violation};
+
+use super::check::Checkers;
+use super::history::SimHistory;
+use super::record::metrics::Metrics;
+use super::record::recorder::Recorder;
+use super::record::storage::StorageTracer;
+use super::record::trace::Trace;
+use super::view::WorldView;
+use super::world::World;
+use super::world::observation::{Observation, Sink};
+use crate::api::CheckReport;
+use crate::api::workload::FaultLog;
+
+/// Passes each observation to all readers.
+#[derive(Debug, Default)]
+pub(super) struct Observers {
+    pub checkers: Checkers,
+    pub trace: Trace,
+    pub metrics: Metrics,
+    /// Present while the session is recorded for the page.
+    pub recorder: Option<Box<Recorder>>,
+    /// Present while a request runs that is to be explained.
+    pub storage: Option<Box<StorageTracer>>,
+    pub history: SimHistory,
+    /// Present while simulated clients run whose report has intervals.
+    pub faults: Option<FaultLog>,
+    /// Present while a test or a campaign watches the cluster.
+    pub outside: Option<Box<dyn Observer>>,
+}
+
+impl Sink for Observers {
+    // Each caller names its observation. Inlined, the readers' `match`es fold to the few calls that it needs.
+    #[cfg_attr(not(debug_assertions), inline(always))]
+    fn observe(&mut self, world: &World, observation: Observation) {
+        self.trace.observe(world, observation);
+        let has_held =
+            |node, key: &Key, version| self.outside.as_ref().is_some_and(|it| it.has_held(node, key, version));
+        self.checkers.observe(world, observation, &has_held);
+        self.metrics.observe(world, observation);
+        if let Observation::Receiving { .. } | Observation::Received(_) | Observation::Stepped = observation
+            && let Some(tracer) = &mut self.storage
+        {
+            tracer.observe(world, observation);
+        }
+        if self.outside.is_some() {
+            self.tell_outside(world, observation);
+        }
+        if let Observation::FaultChanged { .. }
+        | Observation::Partitioned(_)
+        | Observation::ProcessStarted { .. }
+        | Observation::ProcessEnded { .. }
+        | Observation::HostRemoved(_)
+        | Observation::TopologyChanged { .. } = observation
+        {
+            self.history.note_faults(world);
+            if let Some(faults) = &mut self.faults {
+                faults.update(world.now, world.disturbances());
+            }
+        }
+        // A clear may take effect long after its command has ended with an error.
+        if let Observation::TopologyChanged { before, .. } = observation
+            && before.record().cleared_before < world.topology.record().cleared_before
+        {
+            self.history.recorder.restart();
+        }
+        if let Some(recorder) = &mut self.recorder
+            && !recorder.ignores(world, observation)
+        {
+            // The recorder marks the writes that the checkers have found to be lost.
+            recorder.observe(world, observation, &self.checkers.acks);
+        }
+    }
+}
+
+impl Observers {
+    #[inline(never)]
+    fn tell_outside(&mut self, world: &World, observation: Observation) {
+        let Some(outside) = &mut self.outside else { return };
+        let findings = outside.observe(&WorldView::new(world, &self.checkers, &self.metrics), observation);
+        self.checkers.report(world, findings);
+    }
+}
+
+/// A checker outside this crate. It must change nothing in the run.
+pub trait Observer: Any + Debug + Send {
+    /// Takes an observation that the cluster's own checkers have just seen. Returns the violations that it shows.
+    ///
+    /// The cluster keeps them with its own, so [`check`](super::Cluster::check) reports them even after the observer is gone.
+    fn observe(&mut self, world: &WorldView, observation: Observation) -> Vec<Violation>;
+
+    /// Adds its checks of the present state to the report of [`check`](super::Cluster::check).
+    fn check(&self, world: &WorldView, report: &mut CheckReport);
+
+    /// Returns true if `node` has ever held this version of `key`, or a newer one. A read may miss a version whose
+    /// holders are being removed by force (KV-3), and a dead node cannot be asked.
+    fn has_held(&self, node: NodeId, key: &Key, version: Version) -> bool;
+}

@@ -1,0 +1,175 @@
+//! Reads the trace for people: the `events`, `step` and `explain` commands.
+//!
+//! An event is shown as a sentence. It begins with the node, goes on with the kind, which is one word, and ends with
+//! the details: `node3  suspect  node1 phi 8.1`.
+
+use kvsim_core::protocol::envelope::OperationId;
+use kvsim_core::types::{NodeId, Time};
+
+use super::digest::NO_OPERATION;
+use super::trace::{EventKind as Kind, EventTopic, Trace, TraceEvent};
+use crate::api::{Error, EventReport, Explanation, MessageEnd, OpReport, TracedMessage, TracedPhase, TracedStorage};
+use crate::cluster::world::World;
+use crate::cluster::world::observation::FaultUnit;
+
+impl Trace {
+    /// Reconstructs the course of a finished operation from the trace.
+    pub(crate) fn explain(
+        &self,
+        world: &World,
+        id: OperationId,
+        key: &[u8],
+        started: Time,
+        answer: Result<OpReport, Error>,
+    ) -> Result<Explanation, Error> {
+        let placement = world.locate(key)?;
+        let (coordinator, messages) = self.messages_of(world, id);
+
+        let was_skipped = |label: &&String| {
+            let is_dead = |(coordinator, node)| !world.is_believed_alive(coordinator, node);
+            let was_never_asked = messages.iter().all(|message| message.to != **label);
+            was_never_asked && coordinator.zip(world.find(label).ok()).is_some_and(is_dead)
+        };
+        let hints = self.latest(usize::MAX, None, Some(Kind::Hint)).into_iter().filter(|event| event.number == id.0);
+        Ok(Explanation {
+            phases: self.phases(id),
+            taken_for_dead: placement.replicas.iter().filter(was_skipped).cloned().collect(),
+            hinted: world.labels_of(hints.flat_map(|event| &event.peer)),
+            placement,
+            levels: world.config.levels,
+            coordinator: coordinator.map_or_else(String::new, |node| world.label(node)),
+            started,
+            took: world.now.since(started),
+            messages,
+            storage: TracedStorage::default(),
+            answer,
+        })
+    }
+
+    /// Returns the phases that a request has begun, as far as they are still in the trace.
+    pub(crate) fn phases(&self, id: OperationId) -> Vec<TracedPhase> {
+        let events = self.latest(usize::MAX, None, Some(Kind::Phase)).into_iter().filter(|event| event.number == id.0);
+        let phase = |event: &TraceEvent| match event.what {
+            EventTopic::Phase(phase) => Some(TracedPhase { phase, started: event.at, round_trips: event.digest }),
+            _ => None,
+        };
+        events.filter_map(phase).collect()
+    }
+
+    /// Returns the messages of all operations on `key` that are still in the trace, in the order of sending.
+    pub(crate) fn messages_about(&self, world: &World, key: &[u8]) -> Vec<TracedMessage> {
+        let starts = self.latest(usize::MAX, None, Some(Kind::Start)).into_iter();
+        let starts = starts.filter(|event| event.key.as_ref().is_some_and(|of| of.bytes() == key));
+        let mut messages: Vec<_> =
+            starts.flat_map(|event| self.messages_of(world, OperationId(event.number)).1).collect();
+        messages.sort_by_key(|message| message.sent);
+        messages
+    }
+
+    /// Returns the coordinator of an operation, and its messages in the order of sending.
+    fn messages_of(&self, world: &World, id: OperationId) -> (Option<NodeId>, Vec<TracedMessage>) {
+        let mut coordinator = None;
+        let mut messages = Vec::new();
+        for event in self.latest(usize::MAX, None, None).into_iter().filter(|event| event.number == id.0) {
+            let &TraceEvent { at, node: Some(node), kind, what, version, .. } = event else { continue };
+            if kind == Kind::Start {
+                coordinator = Some(node);
+            }
+            let EventTopic::Message(what) = what else { continue };
+            let message = |from, to, end| TracedMessage {
+                sent: at,
+                end,
+                from: world.label(from),
+                to: world.label(to),
+                kind: what,
+                version,
+            };
+            match (kind, event.peer) {
+                (Kind::Send | Kind::Duplicate, Some(peer)) => messages.push(message(node, peer, MessageEnd::InFlight)),
+                (Kind::Local, Some(_)) => messages.push(message(node, node, MessageEnd::Arrived(at))),
+                (Kind::Deliver | Kind::Drop | Kind::Cut, Some(peer)) => {
+                    // The trace does not number messages, so this ends the oldest one in flight that matches.
+                    let from = world.label(peer);
+                    let to = world.label(node);
+                    let is_match = |sent: &TracedMessage| {
+                        sent.from == from && sent.to == to && sent.kind == what && sent.end == MessageEnd::InFlight
+                    };
+                    if let Some(message) = messages.iter_mut().find(|sent| is_match(sent)) {
+                        message.end =
+                            if kind == Kind::Deliver { MessageEnd::Arrived(at) } else { MessageEnd::Lost(at) };
+                    }
+                }
+                _ => {}
+            }
+        }
+        (coordinator, messages)
+    }
+}
+
+impl TracedMessage {
+    /// Sorts messages by the time of their arrival or loss. A message in flight counts at the time of sending.
+    pub fn in_order(messages: &[TracedMessage]) -> Vec<(Time, &TracedMessage)> {
+        let time = |message: &TracedMessage| match message.end {
+            MessageEnd::InFlight => message.sent,
+            MessageEnd::Arrived(at) | MessageEnd::Lost(at) => at,
+        };
+        let mut timed: Vec<_> = messages.iter().map(|message| (time(message), message)).collect();
+        timed.sort_by_key(|(at, _)| *at);
+        timed
+    }
+}
+
+/// Describes the number of an event, whose meaning depends on the kind.
+fn describe_number(&TraceEvent { kind, what, number, unit, .. }: &TraceEvent) -> Option<String> {
+    let counted = |one, many| format!("{number} {}", if number == 1 { one } else { many });
+    Some(match (kind, what) {
+        (Kind::Send | Kind::Deliver | Kind::Local | Kind::Drop | Kind::Cut | Kind::Duplicate | Kind::Phase, _)
+            if number != NO_OPERATION =>
+        {
+            format!("#{}", number & !NO_OPERATION)
+        }
+        (Kind::Start | Kind::Answer, _) => format!("#{number}"),
+        (Kind::Hint, _) if number > 0 => format!("#{number}"),
+        (Kind::Elect, _) => format!("term {number}: becomes leader"),
+        (Kind::Depose, _) => format!("term {number}: steps down"),
+        (Kind::Suspect, _) => format!("phi {:.1}", number as f64 / 1_000.0),
+        (Kind::Refuted | Kind::Return, _) => format!("incarnation {number}"),
+        (Kind::Raise, _) => format!("its own incarnation to {number}"),
+        (Kind::Commit, _) => format!("for {}", counted("reply", "replies")),
+        (Kind::Change, EventTopic::Repaired) => counted("version", "versions"),
+        (Kind::Stage | Kind::Change | Kind::Replan, _) => format!("epoch {number}"),
+        (Kind::Add, _) => format!("{number} tokens"),
+        (Kind::Restart, _) => counted("record", "records"),
+        (Kind::Fault, _) => match unit? {
+            FaultUnit::Probability => format!("{}%", number as f64 / 10_000.0),
+            FaultUnit::Factor => format!("{}x", number as f64 / 1_000_000.0),
+            FaultUnit::Offset => format!("by {} ms", number as f64 / 1_000.0),
+            FaultUnit::Side => number.to_string(),
+        },
+        _ => return None,
+    })
+}
+
+pub(in crate::cluster) fn event_report(world: &World, event: &TraceEvent) -> EventReport {
+    let peer = event.peer.map(|peer| world.label(peer));
+    // A leader's task is about the peer, which then is the subject of the sentence.
+    let is_task = event.kind == Kind::Change && event.what != EventTopic::TakenOver;
+    let (subject, peer) = if is_task { (peer, None) } else { (None, peer) };
+    let what = Some(event.what.name().to_owned()).filter(|words| !words.is_empty());
+    let key = event.key.as_ref().map(|key| key.bytes().escape_ascii().to_string());
+    let peer = peer.map(|peer| match event.kind {
+        Kind::Send | Kind::Duplicate => format!("to {peer}"),
+        Kind::Deliver | Kind::Local | Kind::Drop | Kind::Cut | Kind::Change => format!("from {peer}"),
+        Kind::Dead => format!("{peer} was suspected and stayed silent"),
+        Kind::Refuted => format!("{peer} is up after all,"),
+        Kind::Return => format!("{peer} is up again,"),
+        Kind::Left => format!("{peer} is leaving"),
+        Kind::Removed => format!("{peer} is permanently removed"),
+        Kind::Hint => format!("for {peer}"),
+        _ => peer,
+    });
+
+    let words: Vec<String> = [subject, what, key, peer, describe_number(event)].into_iter().flatten().collect();
+    let node = event.node.map(|node| world.label(node));
+    EventReport { at: event.at, node, kind: event.kind.name(), detail: words.join(" ") }
+}

@@ -1,0 +1,155 @@
+//! Counts and latencies of client operations, by coordinator and kind.
+//!
+//! The cluster's figures are the sums over all coordinators. An operation that was refused before any node took it
+//! counts as failed, without a coordinator.
+//!
+//! Caveat: each coordinator and kind has a histogram of up to about 100 KB. Those of removed nodes are kept.
+
+use std::collections::BTreeMap;
+
+use kvsim_core::node::ClientOp;
+use kvsim_core::protocol::envelope::{Body, Envelope};
+use kvsim_core::protocol::hints::HintCounts;
+use kvsim_core::protocol::message::Reply;
+use kvsim_core::protocol::ring_change::{ChangeOutcome, TransferStats};
+use kvsim_core::types::{Duration, KeyChange, NodeId};
+
+use crate::api::stats::{OpStats, OpStatus};
+use crate::api::{LossesReport, MetricsReport, NodeMetrics, OperationKind, OperationMetrics, RepairCounts};
+use crate::cluster::check::ack_history::{AckHistory, HiddenWrites, loss_reports};
+use crate::cluster::world::World;
+use crate::cluster::world::observation::{Observation, Sink};
+
+impl OperationKind {
+    /// Returns the kind as which a simulated cluster counts a request. An increment counts as a put.
+    pub(crate) fn of(op: &ClientOp) -> OperationKind {
+        match op {
+            ClientOp::Put { value: None, .. }
+            | ClientOp::Change { change: KeyChange::Write { value: None, .. }, .. }
+            | ClientOp::Delete => OperationKind::Delete,
+            ClientOp::Put { .. } | ClientOp::Change { .. } => OperationKind::Put,
+            ClientOp::Get => OperationKind::Get,
+            ClientOp::Transaction(_) => OperationKind::Transaction,
+        }
+    }
+}
+
+/// Counts and latencies since the cluster was opened.
+#[derive(Debug, Default)]
+pub(in crate::cluster) struct Metrics {
+    stats: BTreeMap<(Option<NodeId>, OperationKind), OpStats>,
+    /// True if latencies are not recorded.
+    pub(in crate::cluster) is_count_only: bool,
+    /// Replicas that read repair updated, before or after the answer.
+    pub(in crate::cluster) read_repairs: u64,
+    /// Answers that were dropped because they were meant for an earlier process of a node.
+    late_answers: u64,
+    /// The hint counts of processes that have ended.
+    pub(in crate::cluster) hints_of_gone: HintCounts,
+    repairs: RepairCounts,
+}
+
+impl Sink for Metrics {
+    #[cfg_attr(not(debug_assertions), inline(always))]
+    fn observe(&mut self, world: &World, observation: Observation) {
+        match observation {
+            Observation::Refused(op) => self.ended(None, OperationKind::of(op), OpStatus::Failed, Duration::ZERO),
+            Observation::Answered { client, answer, .. } => {
+                let kind = OperationKind::of(&client.request.op);
+                self.ended(Some(client.coordinator), kind, OpStatus::of(answer), world.now.since(client.started));
+            }
+            Observation::Receiving { envelope, is_trusted: true, .. } => self.count_answer(world, envelope),
+            // The metrics cover the whole session, so the counts must outlive the process.
+            Observation::ProcessEnded { hints, .. } => self.hints_of_gone.add(hints),
+            Observation::ChangeEnded { origin, outcome: ChangeOutcome::Complete(moved), .. } if origin.is_repair() => {
+                self.count_repair(moved)
+            }
+            _ => {}
+        }
+    }
+}
+
+impl Metrics {
+    /// Counts a replica's answer if it is late, or if it confirms a read repair.
+    fn count_answer(&mut self, world: &World, envelope: &Envelope) {
+        let Body::Answer(reply) = &envelope.body else { return };
+        let Some(process) = world.process(envelope.to) else { return };
+        if process.is_late(envelope.request_id) {
+            self.late_answers += 1;
+        } else if let Ok(Reply::Stored { .. }) = reply
+            && let Some(task) = process.node.task_of(&envelope.request_id)
+        {
+            // A read sends a put only to repair a replica. A duplicate of the answer must not count again.
+            self.read_repairs += u64::from(task.write().is_none() && !task.has_confirmed(envelope.from));
+        }
+    }
+
+    fn count_repair(&mut self, moved: &TransferStats) {
+        let totals = &mut self.repairs;
+        totals.passes += 1;
+        totals.digests += moved.compared.digests;
+        totals.versions_streamed += moved.pairs.values().map(|pair| pair.keys).sum::<u64>();
+        totals.bytes_streamed += moved.pairs.values().map(|pair| pair.bytes).sum::<u64>();
+        totals.tombstones_collectable += moved.compared.tombstones;
+        totals.values_dropped += moved.compared.dropped;
+    }
+
+    pub(in crate::cluster) fn ended(
+        &mut self,
+        coordinator: Option<NodeId>,
+        kind: OperationKind,
+        status: OpStatus,
+        took: Duration,
+    ) {
+        let took = (status == OpStatus::Ok && !self.is_count_only).then_some(took);
+        self.stats.entry((coordinator, kind)).or_default().ended(status, took);
+    }
+
+    /// Returns the numbers of successful, failed and indeterminate operations (STAT-1).
+    pub(in crate::cluster) fn sums(&self) -> [u64; 3] {
+        std::array::from_fn(|status| self.stats.values().map(|stats| stats.counts[status]).sum())
+    }
+
+    /// Returns the metrics of operations, messages, repairs, hints and caches since the cluster was opened.
+    pub(in crate::cluster) fn report(&self, world: &World, acks: &AckHistory) -> MetricsReport {
+        let of_kind = |kind| self.stats.iter().filter(move |((_, other), _)| *other == kind).map(|(_, stats)| stats);
+        let mut by_node: BTreeMap<Option<NodeId>, Vec<OperationMetrics>> = BTreeMap::new();
+        for ((node, kind), stats) in &self.stats {
+            by_node.entry(*node).or_default().push(stats.report(*kind));
+        }
+
+        let label = |node| world.label(node);
+        let stores: Vec<_> = world.processes().map(|(_, process)| process.replica().store().stats()).collect();
+        let losses =
+            |all: &HiddenWrites| LossesReport { count: all.count, newest: loss_reports(world, all.newest.iter()) };
+        // Most sessions have no transactions.
+        let is_listed = |kind: &OperationKind| *kind != OperationKind::Transaction || of_kind(*kind).next().is_some();
+        let kinds = [OperationKind::Put, OperationKind::Get, OperationKind::Delete, OperationKind::Transaction]
+            .into_iter()
+            .filter(is_listed);
+        MetricsReport {
+            operations: kinds.map(|kind| OpStats::sum(of_kind(kind)).report(kind)).collect(),
+            nodes: by_node.into_iter().map(|(id, operations)| NodeMetrics { id: id.map(label), operations }).collect(),
+            in_flight: world.clients.counts().in_flight,
+            messages: world.network.counts(),
+            queues: world.config.capacity.map(|_| world.queue_counts()),
+            late_answers: self.late_answers,
+            read_repairs: self.read_repairs,
+            repairs: self.repairs,
+            hints: self.hint_counts(world),
+            lost_to_skew: losses(&acks.lost_to_skew),
+            lost_to_conflict: losses(&acks.lost_to_conflict),
+            cache_hits: stores.iter().map(|store| store.hits).sum(),
+            cache_misses: stores.iter().map(|store| store.misses).sum(),
+        }
+    }
+
+    /// Returns the hint counts of all processes, including those that have ended.
+    pub(in crate::cluster) fn hint_counts(&self, world: &World) -> HintCounts {
+        let mut counts = self.hints_of_gone.clone();
+        for (_, process) in world.processes() {
+            counts.add(&process.node.hints().counts());
+        }
+        counts
+    }
+}

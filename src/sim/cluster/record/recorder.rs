@@ -1,0 +1,563 @@
+//! Records a session for `save` and `kvsim ui`.
+//!
+//! The recorder only looks: a run has the same event hash with it and without it. A recording follows from the run alone,
+//! so a replay makes the same one again. Commands and answers are the exception; they are kept apart, in a transcript
+//! that moves over to the replayed cluster.
+
+mod caches;
+mod held;
+mod keys;
+pub(in crate::cluster) mod logs;
+mod sample;
+mod series;
+pub(in crate::cluster) mod state;
+mod tape;
+mod transcript;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use kvsim_core::node::{ClientOp, NodeEvent};
+use kvsim_core::protocol::agent::AgentEvent;
+use kvsim_core::protocol::envelope::{Body, Envelope, OperationId, RequestId};
+use kvsim_core::protocol::hints::HintOutcome;
+use kvsim_core::protocol::membership::MembershipEvent;
+use kvsim_core::protocol::message::{Origin, Reply, Request};
+use kvsim_core::types::{Key, KeyChange, NodeId, Version, escape};
+
+use self::held::HeldVersions;
+use self::keys::{PendingWrite, TypedKeys};
+use self::logs::LogRecorder;
+use self::sample::KeySampler;
+use self::state::StateRecorder;
+use self::tape::{GroupId, Sample, Tape};
+use crate::api::movement::MoveTracker;
+use crate::api::recording::{
+    Activity, AsText, MarkKind, Movement, OperationStart, RecordedEvent, Recording, RecordingHeader, ShortKey,
+    ShortValue, TimedEvent, Transcript, content_id,
+};
+use crate::api::stats::OpStatus;
+use crate::api::{Error, OpReport, OperationKind, RingChangeReport, WriteSummary};
+use crate::cluster::check::ack_history::{AckHistory, write_summary};
+use crate::cluster::world::World;
+use crate::cluster::world::clients::PendingClient;
+use crate::cluster::world::event::SimEvent;
+use crate::cluster::world::observation::{Crash, LossCause, Observation};
+
+#[derive(Debug, Default)]
+pub(in crate::cluster) struct Recorder {
+    tape: Tape,
+    state: StateRecorder,
+    logs: LogRecorder,
+    sampler: KeySampler,
+    /// True if the ring, a fault or the state of a node may have changed.
+    is_state_stale: bool,
+    /// Marks that wait for that change to be recorded.
+    marks: Vec<RecordedEvent>,
+    transcript: Transcript,
+    /// The number of messages that were sent before the recording began.
+    earlier_messages: u64,
+    /// The request that a node is receiving, if it may change a key.
+    pending_write: Option<PendingWrite>,
+    /// The node whose agent is handling a message or a timer.
+    active_agent: Option<NodeId>,
+    /// The number of operations that this command has started itself.
+    own_operations: u32,
+    /// The number of a script's commands in a row that have only sent requests. A long series is sampled like a `load`.
+    series: u32,
+    /// True while a simulated client starts its operation.
+    is_client_turn: bool,
+    /// The open operations of simulated clients. These count a request themselves, after its last attempt.
+    attempts: BTreeSet<u64>,
+    typed: TypedKeys,
+    held: HeldVersions,
+    /// The numbers of writes lost to conflicts and to clock skew that were recorded.
+    losses: [u64; 2],
+}
+
+impl Recorder {
+    /// Begins a recording with the present state.
+    pub fn new(world: &World) -> Recorder {
+        let mut recorder =
+            Recorder { is_state_stale: true, earlier_messages: world.last_message, ..Recorder::default() };
+        recorder.sampler.reset_from(world);
+        recorder.between_commands(world);
+        recorder
+    }
+
+    /// Returns the recording so far.
+    pub fn recording(&self, world: &World, title: &str, event_hash: u64) -> Recording {
+        let mut events: Vec<TimedEvent> = self.transcript.iter().map(|(_, event)| event.clone()).collect();
+        events.extend(self.tape.events(world.now).chain(self.typed.events.iter().cloned()));
+        // The picture of a commit would show a key without its `store` events as empty.
+        events.retain(|timed| match timed.event {
+            RecordedEvent::Commit { first_store, .. } => first_store >= self.typed.complete_from(),
+            _ => true,
+        });
+        events.sort_by_key(|event| (event.virtual_us, event.sequence));
+
+        let header = RecordingHeader {
+            title: title.to_owned(),
+            seed: Some(world.config.seed.to_string()),
+            event_hash: Some(format!("{event_hash:016x}")),
+            virtual_us: world.now,
+            only_counted: self.tape.only_counted(),
+        };
+        Recording { header, events }
+    }
+
+    pub fn activity(&self) -> Activity {
+        self.tape.totals()
+    }
+
+    /// Records the state after a change of a setting, which may have synced logs or emptied caches.
+    pub fn on_configured(&mut self, world: &World) {
+        self.on_disk_work(world, true);
+    }
+
+    /// Counts a request that has ended.
+    pub fn count_request(&mut self, world: &World, status: OpStatus) {
+        let [ok, failed, indeterminate] =
+            [OpStatus::Ok, OpStatus::Failed, OpStatus::Indeterminate].map(|counted| u64::from(status == counted));
+        self.tape.count(world.now, Activity { ok, failed, indeterminate, ..Activity::default() });
+    }
+
+    /// Returns true for the frequent observations with which [`Recorder::observe`] has nothing to do, to spare the call.
+    #[inline(always)]
+    pub fn ignores(&self, world: &World, observation: Observation) -> bool {
+        match observation {
+            Observation::Stepping => !self.is_state_stale,
+            Observation::Stepped => !self.is_due(world),
+            Observation::Reported { event: NodeEvent::Versioned { .. }, .. } => true,
+            Observation::Playing(event) => matches!(event, SimEvent::Arrive { .. }),
+            Observation::Played => !self.is_client_turn && self.active_agent.is_none(),
+            Observation::Received(_) => self.pending_write.is_none() && self.active_agent.is_none(),
+            _ => false,
+        }
+    }
+
+    // Campaigns do not record, and are some percent slower with this code inside their loop.
+    #[inline(never)]
+    pub fn observe(&mut self, world: &World, observation: Observation, acks: &AckHistory) {
+        match observation {
+            // The changes of a command are recorded before time moves on.
+            Observation::Stepping if self.is_state_stale => self.record_state(world, false),
+            Observation::Stepped => self.record_state(world, false),
+            Observation::Playing(SimEvent::ClientTurn(_)) => self.is_client_turn = true,
+            Observation::Playing(&SimEvent::Timer { node, generation }) => {
+                self.active_agent = world.same_process(node, generation).and(Some(node));
+            }
+            Observation::Played => {
+                self.is_client_turn = false;
+                self.after_agent(world);
+            }
+
+            Observation::Sent { envelope, number } => self.on_send(world, envelope, number),
+            Observation::Lost { envelope, number, cause } => {
+                self.on_arrive(world, envelope, number, if cause == LossCause::Cut { "cut" } else { "dropped" });
+            }
+            Observation::Receiving { envelope, number, is_trusted, .. } => {
+                self.on_arrive(world, envelope, number, "delivered");
+                if is_trusted {
+                    self.pending_write = self.before_request(world, envelope);
+                    // Most puts under load become no pending write.
+                    if self.logs.commits_left == 0 && matches!(envelope.body, Body::Request(Request::Put { .. })) {
+                        self.state.mark_uncounted(world, &mut self.tape, envelope.to);
+                    }
+                    self.active_agent = matches!(envelope.body, Body::Agent(_)).then_some(envelope.to);
+                }
+            }
+            Observation::Received(node) => {
+                if let Some(write) = self.pending_write.take() {
+                    self.count_write(world, node);
+                    self.after_request(world, node, write);
+                }
+                self.after_agent(world);
+            }
+            Observation::Committed { result, .. } => self.on_disk_work(world, result.failure.is_some()),
+            Observation::Reported { node, event } => self.on_node_event(world, node, event),
+
+            Observation::Refused(_) if !self.is_client_turn => self.count_request(world, OpStatus::Failed),
+            Observation::Clients { until } => {
+                self.tape.keep(world.now, [RecordedEvent::Clients { running: until.is_some(), until_us: until }]);
+            }
+            Observation::Requested { id, client } => self.on_start(world, id, client),
+            Observation::Answered { id, client, answer } => {
+                self.on_end(world, id, &client.request.key, answer);
+                self.on_losses(world, id, acks);
+                self.sampler.on_answer(world, client, OpStatus::of(answer));
+            }
+
+            Observation::Created(member) => self.mark_node(world, member.id, MarkKind::Ring, "begins to join the ring"),
+            Observation::Leaving(node) => self.mark_node(world, node, MarkKind::Ring, "begins to leave the ring"),
+            Observation::Crashed { node, crash: Crash::PowerLoss } => {
+                self.sampler.has_lost_power = true;
+                self.state.mark_uncounted(world, &mut self.tape, node);
+                self.mark_node(world, node, MarkKind::Fault, "loses power");
+            }
+            Observation::Crashed { node, .. } => {
+                self.state.mark_uncounted(world, &mut self.tape, node);
+                self.mark_node(world, node, MarkKind::Fault, "is killed");
+            }
+            Observation::Restarted { node, .. } => {
+                self.sampler.on_restart(world, node);
+                self.record_keys(world, node, "restart");
+                self.mark_node(world, node, MarkKind::Heal, "restarts");
+            }
+            Observation::Moved { tracker, report } => self.on_moved(world, tracker, report),
+            Observation::ChangeEnded { origin, .. } if origin.is_clear() => {
+                self.sampler.reset_from(world);
+                self.is_state_stale = true;
+            }
+            Observation::HostRemoved(_)
+            | Observation::Damaged { .. }
+            | Observation::Partitioned(_)
+            | Observation::FaultChanged { .. }
+            | Observation::TrapSprung { .. }
+            | Observation::Founded
+            | Observation::TopologyChanged { .. }
+            | Observation::ChangeTakenOver { .. }
+            | Observation::ChangeEnded { .. } => self.is_state_stale = true,
+            _ => {}
+        }
+    }
+
+    fn on_node_event(&mut self, world: &World, node: NodeId, event: &NodeEvent) {
+        match event {
+            NodeEvent::Maintained(is_done) => self.on_disk_work(world, !is_done),
+            NodeEvent::Hint { target, key, end, .. } => self.on_hint(world, node, *target, key, *end),
+            &NodeEvent::Phase { operation: OperationId(op), phase, round_trips } => {
+                let event = || RecordedEvent::Phase { op, name: phase.name(), round_trips };
+                self.tape.push(GroupId::Operation(op), world.now, event);
+            }
+            NodeEvent::RolledBack { .. } => self.is_state_stale = true,
+            NodeEvent::Agent(AgentEvent::Elected { term }) => {
+                self.mark_node(world, node, MarkKind::Election, &format!("is elected leader of term {term}"));
+            }
+            NodeEvent::Agent(AgentEvent::Membership(
+                MembershipEvent::Joined { .. } | MembershipEvent::Raised { .. },
+            )) => {}
+            NodeEvent::Agent(AgentEvent::Membership(_) | AgentEvent::Deposed { .. }) => {
+                self.state.views_limit.has_changed = true;
+            }
+            _ => {}
+        }
+    }
+
+    fn on_moved(&mut self, world: &World, tracker: &MoveTracker, report: &RingChangeReport) {
+        // A removal by force may have lost keys.
+        self.sampler.reset_from(world);
+        if let Some(movement) = Movement::of(tracker, report, self.sampler.sample(), world.topology.record().copies) {
+            self.marks.push(RecordedEvent::Moved { id: content_id(&movement), movement: Arc::new(movement) });
+        }
+    }
+
+    fn on_disk_work(&mut self, world: &World, has_failed: bool) {
+        self.is_state_stale |= has_failed;
+        self.logs.on_change(world, &mut self.tape);
+        self.state.figures_limit.has_changed = true;
+    }
+
+    /// Slow motion shows a typed write, so its copies are counted at once. Other writes wait for the rate limit.
+    fn count_write(&mut self, world: &World, node: NodeId) {
+        self.state.figures_limit.has_changed = true;
+        self.state.record_figures(world, &mut self.tape, self.logs.commits_left > 0);
+        if self.state.figures_limit.has_changed {
+            self.state.mark_uncounted(world, &mut self.tape, node);
+        }
+    }
+
+    fn mark_node(&mut self, world: &World, node: NodeId, kind: MarkKind, what: &str) {
+        self.is_state_stale = true;
+        self.marks.push(mark(kind, format!("{} {what}", world.label(node))));
+    }
+
+    pub fn between_commands(&mut self, world: &World) {
+        self.series = self.series.saturating_add((self.own_operations > 0).into());
+        self.own_operations = 0;
+        self.logs.commits_left = if self.is_detailed() { COMMITS_PER_COMMAND } else { 0 };
+        self.record_untyped_writes(world);
+        self.record_state(world, self.is_detailed());
+    }
+
+    /// Records the commands from now on in full again.
+    pub fn end_series(&mut self) {
+        self.series = 0;
+    }
+
+    /// Records the present figures, and the values of the followed keys, if a long series has left them out.
+    pub fn catch_up(&mut self, world: &World) {
+        if !self.is_detailed() {
+            self.record_state(world, true);
+            for (node, _) in world.processes() {
+                self.record_keys(world, node, "earlier");
+            }
+        }
+    }
+
+    /// Returns true if the logs and figures of this command do not wait for their rate limits.
+    fn is_detailed(&self) -> bool {
+        self.series < DETAILED_PER_SERIES
+    }
+
+    /// Returns true if some state waits to be recorded. This is asked after every event, and the answer is mostly no.
+    #[inline]
+    fn is_due(&self, world: &World) -> bool {
+        let has_details =
+            self.state.is_due(world) || self.logs.limit.is_due(world.now) || self.sampler.is_due(world.now);
+        has_details || self.is_state_stale || !self.marks.is_empty()
+    }
+
+    fn record_state(&mut self, world: &World, is_forced: bool) {
+        if std::mem::take(&mut self.is_state_stale) {
+            self.state.record_shape(world, &mut self.tape);
+            // A restart, a failed write and the removal of a node take versions away without a request.
+            self.record_all_replaced(world);
+        }
+        // A mark follows the state that it describes, so that state must not wait for the rate limit.
+        let is_forced = is_forced || !self.marks.is_empty();
+        self.state.record_details(world, &mut self.tape, is_forced);
+        self.logs.record(world, &mut self.tape, is_forced);
+        self.sampler.record(world, &mut self.tape, is_forced);
+        if !self.marks.is_empty() {
+            self.tape.keep(world.now, self.marks.drain(..));
+        }
+    }
+
+    fn on_hint(&mut self, world: &World, node: NodeId, target: NodeId, key: &Key, end: Option<HintOutcome>) {
+        self.state.figures_limit.has_changed = true;
+        if !self.follows(key) {
+            return self.state.mark_uncounted(world, &mut self.tape, node);
+        }
+
+        let node = world.shared_label(node);
+        let target = world.shared_label(target);
+        let what = end.map_or("kept", HintOutcome::name);
+        let group = GroupId::Single(self.tape.sequence);
+        self.tape.offer(group, Sample::TypedKeys);
+        self.tape.push(group, world.now, || RecordedEvent::Hint { node, target, key: text(key), what });
+    }
+
+    /// Returns the id of a message in the recording. Ids begin at 1, and wrap around.
+    fn message_id(&self, number: u64) -> u32 {
+        number.wrapping_sub(self.earlier_messages) as u32
+    }
+
+    fn on_send(&mut self, world: &World, envelope: &Envelope, number: u64) {
+        // A replica has looked into its cache.
+        if matches!(envelope.body, Body::Answer(Ok(Reply::Value { .. }))) {
+            self.logs.on_change(world, &mut self.tape);
+        }
+        let id = self.message_id(number);
+        let op = operation_of(envelope);
+        let group = op.map_or(GroupId::Message(id), GroupId::Operation);
+
+        if let Some(op) = op
+            && let Body::Request(Request::Put { key, origin: Origin::Client, .. }) = &envelope.body
+            && key.is_record()
+        {
+            self.follow_record(world, op, key);
+        }
+
+        // A message of an operation stays or goes with that operation. Any other is sampled on its own.
+        if op.is_none() && envelope.travels() {
+            let sample = if envelope.is_chatter() {
+                Sample::Gossip
+            } else if envelope.key().is_some_and(|key| self.follows(key)) {
+                Sample::TypedKeys
+            } else {
+                Sample::Background
+            };
+            self.tape.offer(group, sample);
+        }
+        if !self.tape.has_room(group) {
+            return;
+        }
+
+        let from = world.shared_label(envelope.from);
+        let to = world.shared_label(envelope.to);
+        let what = envelope.name();
+        let key = envelope.key().map(text);
+        let version = envelope.body.version().map(AsText);
+        self.tape.push(group, world.now, || RecordedEvent::Send { id, from, to, what, op, key, version });
+    }
+
+    /// Records that a message has arrived or is lost, if its sending is recorded.
+    fn on_arrive(&mut self, world: &World, envelope: &Envelope, number: u64, fate: &'static str) {
+        let id = self.message_id(number);
+        let group = operation_of(envelope).map_or(GroupId::Message(id), GroupId::Operation);
+        if self.tape.has_message(group, id) {
+            self.tape.push(group, world.now, || RecordedEvent::Arrive { id, fate });
+        }
+    }
+
+    fn on_start(&mut self, world: &World, OperationId(op): OperationId, client: &PendingClient) {
+        let request = &client.request;
+        let key = &request.key;
+        self.own_operations = self.own_operations.saturating_add((!self.is_client_turn).into());
+        if self.is_client_turn {
+            self.attempts.insert(op);
+        }
+        let is_within = |limit| self.own_operations <= limit && self.series < TYPED_PER_SERIES;
+        let is_typed = !self.is_client_turn && is_within(TYPED_PER_COMMAND);
+        let replicas = world.topology.replicas(key.token()).as_slice();
+        if self.is_client_turn || is_within(MARKABLE_PER_COMMAND) {
+            self.tape.start_operation(op, is_typed);
+        } else {
+            self.tape.offer(GroupId::Operation(op), Sample::Operations);
+        }
+        if is_typed {
+            self.follow(world, key, replicas);
+        } else {
+            self.logs.commits_left = 0;
+        }
+        if !self.tape.has_operation(op) {
+            return;
+        }
+
+        let node = world.shared_label(client.coordinator);
+        let what = OperationKind::of(&request.op).name();
+        let needed = request.level.need(replicas.len());
+        let replicas = replicas.iter().map(|node| world.shared_label(*node)).collect();
+        let token = format!("{:016x}", key.token().0);
+        let key = text(key);
+        let value = match &request.op {
+            ClientOp::Put { value, .. } | ClientOp::Change { change: KeyChange::Write { value, .. }, .. } => {
+                value.as_ref().map(ShortValue::text)
+            }
+            _ => None,
+        };
+        let start = OperationStart { op, node, what, key, token, value, replicas, needed, sample: !is_typed };
+        self.tape.push(GroupId::Operation(op), world.now, || RecordedEvent::Start(Box::new(start)));
+        if is_typed && let ClientOp::Transaction(transaction) = &request.op {
+            self.follow_commit(world, op, transaction);
+        }
+    }
+
+    fn on_end(&mut self, world: &World, OperationId(op): OperationId, key: &Key, answer: &Result<OpReport, Error>) {
+        let (acks, version, value, missed) = match answer {
+            Ok(OpReport::Written(write)) => (&write.acks[..], Some(write.version), None, None),
+            Ok(OpReport::Read(read)) => (&read.acks[..], read.version, read.value.as_ref(), read.missed.as_ref()),
+            Err(
+                Error::WriteTimeout { acks, .. } | Error::ReadTimeout { acks, .. } | Error::ReplicaDisks { acks, .. },
+            ) => (&acks[..], None, None, None),
+            Ok(OpReport::Committed(_)) | Err(_) => (&[][..], None, None, None),
+        };
+        let value = value.map(ShortValue::text);
+        let error = answer.as_ref().err().map(|error| error.code().name());
+        let outcome = OpStatus::of(answer).name();
+        let end =
+            || RecordedEvent::End { op, outcome, acks: acks.to_vec(), version: version.map(AsText), value, error };
+        self.tape.push(GroupId::Operation(op), world.now, end);
+
+        // A read has a version too, but `writer_of` must find only the operation that wrote it.
+        let is_write = matches!(answer, Ok(OpReport::Written(_)));
+        self.tape.end_operation(op, if is_write { version } else { None });
+
+        if !self.attempts.remove(&op) {
+            self.count_request(world, OpStatus::of(answer));
+        }
+
+        let name = ShortKey(key.clone());
+        if let Some(missed) = missed {
+            self.tape.count(world.now, Activity { stale: 1, ..Activity::default() });
+            let describe = || format!("stale read of {name}: {} was already acknowledged", written(&missed.write));
+            self.mark_operation(world, op, key, Sample::Stale, &[None, Some(missed.write.version)], describe);
+        } else if let Err(error) = answer {
+            let describe = || format!("{name}: {}", error.diagnostic().summary());
+            self.mark_operation(world, op, key, Sample::Failed, &[None], describe);
+        }
+    }
+
+    /// Records the writes that are lost by the acknowledgement of `op`.
+    fn on_losses(&mut self, world: &World, OperationId(op): OperationId, acks: &AckHistory) {
+        let kinds = [(&acks.lost_to_conflict, "neither write saw the other"), (&acks.lost_to_skew, "a clock is wrong")];
+        let known = std::mem::replace(&mut self.losses, kinds.map(|(losses, _)| losses.count));
+        for ((losses, why), known) in kinds.into_iter().zip(known) {
+            if losses.count <= known {
+                continue;
+            }
+            let Some(loss) = losses.newest.back() else { continue };
+            self.tape.count(world.now, Activity { lost: losses.count - known, ..Activity::default() });
+            let describe = || {
+                let lost = written(&write_summary(world, &loss.lost));
+                let winner = written(&write_summary(world, &loss.winner));
+                format!("lost write of {}: {lost} is hidden by {winner}; {why}", ShortKey(loss.key.clone()))
+            };
+            let versions = [Some(loss.lost.version), Some(loss.winner.version)];
+            self.mark_operation(world, op, &loss.key, Sample::Lost, &versions, describe);
+        }
+    }
+
+    /// Marks `op`, and keeps the operations that are involved: the writers of `versions`, and for `None` itself.
+    fn mark_operation(
+        &mut self,
+        world: &World,
+        op: u64,
+        key: &Key,
+        sample: Sample,
+        versions: &[Option<Version>],
+        describe: impl FnOnce() -> String,
+    ) {
+        let rank = self.tape.draw(sample);
+        // A typed operation is shown anyway, so it gets its mark even if the sample does not take it.
+        if (rank.is_none() && !self.tape.is_typed(op)) || !self.tape.has_operation(op) {
+            return;
+        }
+
+        let writer = |version: &Option<Version>| version.map_or(Some(op), |version| self.tape.writer_of(version));
+        let involved: Vec<Option<u64>> = versions.iter().map(writer).collect();
+        if let Some(rank) = rank {
+            // With one rank they all leave the sample at the same time.
+            for &op in involved.iter().flatten() {
+                self.tape.place(GroupId::Operation(op), sample, rank);
+            }
+        }
+
+        let kind = match sample {
+            Sample::Stale => MarkKind::Stale,
+            Sample::Lost => MarkKind::Lost,
+            _ => MarkKind::Failed,
+        };
+        let key = Some(text(key));
+        let ops = involved.into_iter().map_while(|op| op).collect();
+        self.tape.push(GroupId::Operation(op), world.now, || RecordedEvent::Mark { kind, text: describe(), key, ops });
+    }
+
+    pub fn on_explained(&mut self, OperationId(op): OperationId) {
+        self.tape.explain_operation(op);
+    }
+}
+
+fn mark(kind: MarkKind, text: String) -> RecordedEvent {
+    RecordedEvent::Mark { kind, text, key: None, ops: Vec::new() }
+}
+
+fn text(key: &Key) -> AsText<ShortKey> {
+    AsText(ShortKey(key.clone()))
+}
+
+fn written(write: &WriteSummary) -> String {
+    let otherwise = if write.is_deletion { "a delete" } else { "a long value" };
+    write.value.as_ref().map_or_else(|| otherwise.to_owned(), |value| escape::abbreviated(value))
+}
+
+fn operation_of(envelope: &Envelope) -> Option<u64> {
+    let RequestId::Task { operation, .. } = envelope.request_id else { return None };
+    (operation != OperationId::BACKGROUND).then_some(operation.0)
+}
+
+/// The further operations of a `load` or a long `mput` are sampled like those of simulated clients.
+const TYPED_PER_COMMAND: u32 = 16;
+/// Of the further operations of a command only the sample is recorded, and the others cannot be marked. Keeping each for a
+/// while would take a third of the time of a long `load`.
+const MARKABLE_PER_COMMAND: u32 = 10_000;
+/// The further requests of a script are sampled.
+const TYPED_PER_SERIES: u32 = 200;
+/// Recording the logs and figures at each step of a request takes three times as long as serving it.
+const DETAILED_PER_SERIES: u32 = 50;
+/// Enough for the typed operations of a command, on three replicas.
+const COMMITS_PER_COMMAND: u32 = 3 * TYPED_PER_COMMAND;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,222 @@
+//! Keeps the sample of keys that the page draws as dots.
+//!
+//! It follows the answers to clients, because listing all keys after each command would make scripts slow. A put that
+//! timed out counts as stored. The sample is taken anew after a ring change and after `clear`, and corrected after a
+//! power loss.
+
+use std::collections::BTreeMap;
+use std::mem;
+use std::sync::Arc;
+
+use kvsim_core::node::ClientOp;
+use kvsim_core::storage::log::LogFollower;
+use kvsim_core::storage::record::RecordBody;
+use kvsim_core::types::{Entry, Key, NodeId, Time};
+
+use super::state::RateLimit;
+use super::tape::Tape;
+use crate::api::OperationKind;
+use crate::api::recording::{KeySample, RecordedEvent, SampleChange, content_id};
+use crate::api::stats::OpStatus;
+use crate::cluster::world::World;
+use crate::cluster::world::clients::PendingClient;
+
+#[derive(Debug, Default)]
+pub(super) struct KeySampler {
+    sample: KeySample,
+    /// The wrapping sum of its tokens.
+    sum: u64,
+    /// The virtual times at which keys of the sample expire, and a time before which none does.
+    expiries: BTreeMap<Key, Time>,
+    next_expiry: Time,
+    /// The changes that are not recorded yet.
+    change: SampleChange,
+    limit: RateLimit,
+    /// True from a power loss until the next recording. The files are cut only after the crash is observed.
+    pub(super) has_lost_power: bool,
+}
+
+impl KeySampler {
+    pub fn sample(&self) -> &KeySample {
+        &self.sample
+    }
+
+    /// Takes the sample of all `keys`.
+    pub fn reset(&mut self, keys: &[Key]) {
+        let sample = KeySample::of(keys);
+        if sample != self.sample {
+            self.sample = sample;
+            self.note_all();
+        }
+    }
+
+    /// Takes the sample of the stored keys. Of many keys it lists only those that can be in it.
+    pub fn reset_from(&mut self, world: &World) {
+        const ZEROS: u32 = 4;
+        let few = world.stored_keys_where(|key| key.token().0.trailing_zeros() >= ZEROS).keys;
+        let are_enough = KeySample::of(&few).zeros > ZEROS;
+        self.reset(&if are_enough { few } else { world.stored_keys().keys });
+    }
+
+    pub fn on_answer(&mut self, world: &World, client: &PendingClient, status: OpStatus) {
+        let key = &client.request.key;
+        match (&client.request.op, status) {
+            (op, OpStatus::Ok) if OperationKind::of(op) == OperationKind::Delete => self.remove(key),
+            (
+                op @ (ClientOp::Put { expires, .. } | ClientOp::Change { expires, .. }),
+                OpStatus::Ok | OpStatus::Indeterminate,
+            ) if OperationKind::of(op) == OperationKind::Put => {
+                let ttl = expires.map(|expires| expires.since(world.now_at(client.coordinator)));
+                self.insert(key, ttl.map(|ttl| world.now.plus(ttl)));
+            }
+            (ClientOp::Transaction(transaction), OpStatus::Ok) => {
+                for (key, write) in &transaction.writes {
+                    match write.value {
+                        Some(_) => self.insert(key, write.expires(world.now)),
+                        None => self.remove(key),
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Drops the keys whose value is now neither on a running node nor in the log of one that is down.
+    #[cold]
+    fn drop_lost_keys(&mut self, world: &World) {
+        let mut newest = BTreeMap::from_iter(self.sample.keys.iter().map(|key| (key.clone(), None)));
+        let keep_newer = |known: &mut Option<_>, entry: &Entry| {
+            *known = (*known).max(Some((entry.version, entry.value.is_some() || entry.intent().is_some())));
+        };
+        for host in world.nodes.values().filter(|host| host.process.is_none()) {
+            LogFollower::default().read_each(
+                &*world.dir.disk(),
+                &world.log_identity(host),
+                usize::MAX,
+                &mut |record| {
+                    if let RecordBody::Version { key, entry } = &record.body
+                        && let Some(known) = newest.get_mut(key)
+                    {
+                        keep_newer(known, entry);
+                    }
+                    true
+                },
+            );
+        }
+
+        for (key, mut known) in newest {
+            for &node in world.nodes.keys() {
+                let Some(version) = world.version_at(node, &key) else { continue };
+                match world.entry_at(node, &key).flatten() {
+                    Some(entry) => keep_newer(&mut known, &entry),
+                    // An entry that is only staged cannot be read, and keeps its dot.
+                    None => known = known.max(Some((version, true))),
+                }
+            }
+            if known.is_none_or(|(_, has_value)| !has_value) {
+                self.remove(&key);
+            }
+        }
+    }
+
+    /// Adds the keys that are back because a power loss of `node` took their deletion.
+    pub fn on_restart(&mut self, world: &World, node: NodeId) {
+        let crashed = world.nodes.get(&node).and_then(|host| host.crashed_log.as_ref());
+        if !crashed.is_some_and(|crashed| crashed.is_power_loss) {
+            return;
+        }
+        let KeySample { keys, zeros } = &self.sample;
+        let stored = world.stored_keys_where(|key| key.token().0.trailing_zeros() >= *zeros).keys;
+        for key in Vec::from_iter(stored.into_iter().filter(|key| !keys.contains(key))) {
+            self.insert(&key, None);
+        }
+    }
+
+    /// Returns false if [`KeySampler::record`] has nothing to do unless it is forced.
+    #[inline]
+    pub fn is_due(&self, now: Time) -> bool {
+        self.has_lost_power || now >= self.next_expiry || self.limit.is_due(now)
+    }
+
+    /// Records the changes, as often as the limit allows.
+    pub fn record(&mut self, world: &World, tape: &mut Tape, is_forced: bool) {
+        if mem::take(&mut self.has_lost_power) {
+            self.drop_lost_keys(world);
+        }
+        let now = world.now;
+        if now >= self.next_expiry {
+            for (key, _) in Vec::from_iter(self.expiries.extract_if(.., |_, expiry| *expiry <= now)) {
+                self.remove(&key);
+            }
+            self.next_expiry = self.expiries.values().copied().min().unwrap_or(Time::NEVER);
+        }
+        self.limit.run(now, is_forced, || {
+            let zeros = self.sample.zeros;
+            let change = Arc::new(SampleChange { zeros, ..mem::take(&mut self.change) });
+            tape.keep(now, [RecordedEvent::Keys { id: content_id(&(self.sum, zeros)), change }])
+        });
+    }
+
+    fn insert(&mut self, key: &Key, expiry: Option<Time>) {
+        let zeros = self.sample.zeros;
+        let is_new = self.sample.offer(key);
+        if self.sample.zeros != zeros {
+            self.note_all();
+        } else if is_new {
+            self.sum = self.sum.wrapping_add(key.token().0);
+            self.note(key, true);
+        }
+
+        match expiry {
+            Some(expiry) if self.sample.keys.contains(key) => {
+                self.expiries.insert(key.clone(), expiry);
+                self.next_expiry = self.next_expiry.min(expiry);
+            }
+            _ => _ = self.expiries.remove(key),
+        }
+    }
+
+    fn remove(&mut self, key: &Key) {
+        if self.sample.keys.remove(key) {
+            self.sum = self.sum.wrapping_sub(key.token().0);
+            self.note(key, false);
+        }
+    }
+
+    fn note(&mut self, key: &Key, is_present: bool) {
+        self.change.keys.insert(key.clone(), is_present);
+        self.limit.has_changed = true;
+    }
+
+    fn note_all(&mut self) {
+        let keys = &self.sample.keys;
+        self.sum = keys.iter().fold(0, |sum, key| sum.wrapping_add(key.token().0));
+        self.change.is_reset = true;
+        self.change.keys = keys.iter().map(|key| (key.clone(), true)).collect();
+        self.limit.has_changed = true;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kvsim_core::types::Version;
+
+    use super::*;
+    use crate::cluster::{Backing, Cluster, ClusterConfig};
+
+    #[test]
+    fn sample_of_few_keys_is_that_of_all() {
+        let (cluster, _) =
+            Cluster::open(ClusterConfig { nodes: 1, ..ClusterConfig::default() }, Backing::Memory).unwrap();
+        let store = cluster.world.processes().next().unwrap().1.replica().store();
+        let entry = Entry::new(Some([1].into()), Version { time: Time(1), ..Version::ZERO }, None);
+        for (numbers, zeros) in [(0..3_000_u32, 1), (3_000..40_000, 5)] {
+            numbers.for_each(|number| _ = store.put(store.epoch(), &Key::new(number.to_le_bytes()).unwrap(), &entry));
+            let mut sampler = KeySampler::default();
+            sampler.reset_from(&cluster.world);
+            assert!(
+                sampler.sample.zeros == zeros && sampler.sample == KeySample::of(&cluster.world.stored_keys().keys)
+            );
+        }
+    }
+}

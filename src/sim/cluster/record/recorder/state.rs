@@ -1,0 +1,202 @@
+//! Records the state of ring, network and nodes by comparing it with what was recorded last.
+
+use std::collections::BTreeMap;
+
+use kvsim_core::types::{Duration, NodeId, Time};
+
+use super::tape::Tape;
+use super::{Recorder, mark};
+use crate::api::Fault;
+use crate::api::recording::{Label, MarkKind, NodeView, RecordedEvent, figures_event, network_event, view_of};
+use crate::cluster::world::World;
+
+#[derive(Debug, Default)]
+pub(super) struct StateRecorder {
+    ring: Option<RecordedEvent>,
+    faults: Vec<Fault>,
+    nodes: BTreeMap<NodeId, RecordedEvent>,
+    figures: BTreeMap<NodeId, RecordedEvent>,
+    views: BTreeMap<Label, NodeView>,
+    queues: QueueSamples,
+    pub figures_limit: RateLimit,
+    pub views_limit: RateLimit,
+}
+
+/// The lengths of the queues change with every request, so they are sampled. The samples get rarer as they get more.
+#[derive(Debug, Default)]
+struct QueueSamples {
+    last: Option<RecordedEvent>,
+    count: u64,
+    next: Time,
+}
+
+/// A token bucket that limits the bytes recorded of something which can change all the time.
+#[derive(Debug, Default)]
+pub(super) struct RateLimit {
+    pub has_changed: bool,
+    next: Time,
+    /// The time at which the bucket is full again.
+    full_at: Time,
+    /// The bytes recorded at the ends of commands, which do not wait for the bucket.
+    pub forced: u64,
+}
+
+impl RateLimit {
+    /// Calls `record` if something has changed and the limit allows it. `record` returns the number of bytes recorded.
+    #[inline]
+    pub fn run(&mut self, now: Time, is_forced: bool, record: impl FnOnce() -> usize) {
+        if self.is_due(now) || (self.has_changed && is_forced) {
+            self.record(now, is_forced, record);
+        }
+    }
+
+    /// Returns true if something has changed, and the limit allows recording it.
+    #[inline]
+    pub fn is_due(&self, now: Time) -> bool {
+        self.has_changed && now >= self.next
+    }
+
+    #[cold]
+    fn record(&mut self, now: Time, is_forced: bool, record: impl FnOnce() -> usize) {
+        if is_forced && self.forced < MAX_FORCED_BYTES {
+            self.forced += record() as u64;
+            self.has_changed = false;
+        } else if now >= self.next {
+            self.full_at = self.full_at.max(now).plus(Duration::from_micros(record() as u64 * MICROS_PER_BYTE));
+            // The bucket has room again as soon as it is less than one burst from being full.
+            let has_room_at = self.full_at.minus(Duration::from_micros(BURST_BYTES * MICROS_PER_BYTE));
+            self.next = has_room_at.max(now.plus(MIN_INTERVAL));
+            self.has_changed = false;
+        }
+    }
+}
+
+impl StateRecorder {
+    /// Records the ring, the faults and the state of each node, where they have changed.
+    pub fn record_shape(&mut self, world: &World, tape: &mut Tape) {
+        let ring = RecordedEvent::ring(&world.topology);
+        tape.keep(world.now, if_new(self.ring.replace(ring.clone()), ring));
+
+        let old = std::mem::replace(&mut self.faults, world.faults());
+        let new = &self.faults;
+        tape.keep(world.now, if_new(Some(network_event(&old)), network_event(new)));
+
+        self.nodes.retain(|id, _| world.nodes.contains_key(id));
+        for (id, host) in world.nodes.iter() {
+            let faults = world.faults_of(*id).iter().map(Fault::short).collect();
+            let node = RecordedEvent::Node { node: host.label.clone(), state: world.state(*id), faults };
+            tape.keep(world.now, if_new(self.nodes.insert(*id, node.clone()), node));
+        }
+
+        let ended = old
+            .iter()
+            .filter(|fault| !new.contains(fault))
+            .map(|fault| mark(MarkKind::Heal, format!("ended: {fault}")));
+        let begun =
+            new.iter().filter(|fault| !old.contains(fault)).map(|fault| mark(MarkKind::Fault, fault.to_string()));
+        tape.keep(world.now, ended.chain(begun));
+
+        self.figures_limit.has_changed = true;
+        self.views_limit.has_changed = true;
+    }
+
+    /// Records the figures that have changed, as often as their limit allows.
+    pub fn record_figures(&mut self, world: &World, tape: &mut Tape, is_forced: bool) {
+        let label = |id| world.shared_label(id);
+        self.figures_limit.run(world.now, is_forced, || {
+            let figures = world.running().map(|(id, _, process)| (id, figures_event(&process.node, label)));
+            tape.keep(
+                world.now,
+                figures.filter_map(|(id, event)| if_new(self.figures.insert(id, event.clone()), event)),
+            )
+        });
+    }
+
+    /// Records that the figures of a node no longer hold, unless the recording says so.
+    #[inline]
+    pub fn mark_uncounted(&mut self, world: &World, tape: &mut Tape, node: NodeId) {
+        // Without its last figures the next ones are recorded, even if they are the same.
+        if self.figures.remove(&node).is_some() {
+            self.figures_limit.has_changed = true;
+            tape.keep(world.now, [RecordedEvent::Uncounted { node: world.shared_label(node) }]);
+        }
+    }
+
+    /// Records the lengths of the queues, if they have changed and a sample is due.
+    #[cold]
+    fn record_queues(&mut self, world: &World, tape: &mut Tape, is_forced: bool) {
+        let samples = &mut self.queues;
+        if world.now < samples.next && !(is_forced && samples.count < MAX_FORCED_SAMPLES) {
+            return;
+        }
+        let doublings = (samples.count / SAMPLES_PER_DOUBLING).min(u32::BITS.into());
+        samples.next = world.now.plus(Duration::from_micros(MIN_INTERVAL.as_micros() << doublings));
+
+        let busy = world.nodes.values().filter(|host| host.queue.len() > 0);
+        let event =
+            RecordedEvent::Queues { lengths: busy.map(|host| (host.label.clone(), host.queue.len())).collect() };
+        if let Some(event) = if_new(samples.last.replace(event.clone()), event) {
+            samples.count += 1;
+            tape.keep(world.now, [event]);
+        }
+    }
+
+    /// Returns false if [`StateRecorder::record_details`] has nothing to do unless it is forced.
+    #[inline]
+    pub fn is_due(&self, world: &World) -> bool {
+        self.figures_limit.is_due(world.now) || self.views_limit.is_due(world.now) || self.has_queues(world)
+    }
+
+    #[inline]
+    fn has_queues(&self, world: &World) -> bool {
+        // The queues still drain after the capacity is turned off.
+        world.config.capacity.is_some() || self.queues.last.is_some()
+    }
+
+    /// Records the figures and views that have changed, as often as their limits allow.
+    pub fn record_details(&mut self, world: &World, tape: &mut Tape, is_forced: bool) {
+        self.record_figures(world, tape, is_forced);
+        if self.has_queues(world) {
+            self.record_queues(world, tape, is_forced);
+        }
+
+        let label = |id| world.shared_label(id);
+        self.views_limit.run(world.now, is_forced, || {
+            let old = std::mem::take(&mut self.views);
+            // Nodes with equal views share one event.
+            let mut changed: BTreeMap<NodeView, Vec<Label>> = BTreeMap::new();
+            for (id, name, process) in world.running() {
+                let view = view_of(&process.node, world.monotonic(), label);
+                if old.get(name) != Some(&view) {
+                    changed.entry(view.clone()).or_default().push(label(id));
+                }
+                self.views.insert(label(id), view);
+            }
+            tape.keep(world.now, changed.into_iter().map(|(view, nodes)| RecordedEvent::Beliefs { nodes, view }))
+        });
+    }
+}
+
+impl Recorder {
+    /// Notices that a node has learned of another leader or term. The node does not report that.
+    pub fn after_agent(&mut self, world: &World) {
+        let Some(id) = self.active_agent.take() else { return };
+        let (Some(agent), Some(host)) = (world.agent(id), world.nodes.get(&id)) else { return };
+        let known = self.state.views.get(&host.label).map(|view| (view.leader.is_some(), view.term));
+        self.state.views_limit.has_changed |= known != Some((agent.leader().is_some(), agent.election().term()));
+    }
+}
+
+/// Returns `event` unless it equals the one recorded `last`.
+fn if_new(last: Option<RecordedEvent>, event: RecordedEvent) -> Option<RecordedEvent> {
+    (last.as_ref() != Some(&event)).then_some(event)
+}
+
+/// 40 KB in ten minutes, after the burst.
+const MICROS_PER_BYTE: u64 = 15_000;
+const BURST_BYTES: u64 = 30_000;
+const MIN_INTERVAL: Duration = Duration::from_millis(20);
+const MAX_FORCED_BYTES: u64 = 500_000;
+/// The queues have a sample every 20 ms for two busy seconds, and about a thousand samples in ten busy minutes.
+const SAMPLES_PER_DOUBLING: u64 = 100;
+const MAX_FORCED_SAMPLES: u64 = 1_000;

@@ -1,0 +1,338 @@
+//! Stores the events of a recording within limits.
+//!
+//! Changes of state are all kept. Operations and messages are far more, so each [`Sample`] keeps a random share of
+//! them, and lowers that share whenever it is full (adaptive sampling: Wegman; Flajolet 1990). The events of one
+//! operation stay or go together. The last operations wait unseen for a while, since a write turns out to be lost only
+//! later. Counts cover the outcomes of all operations, in spans that grow with the session.
+//!
+//! All of it shares one budget of bytes. When that is used up, the plain samples shrink first, then the largest sample
+//! of marked operations. Each keeps a minimum.
+
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::hash::{Hash, Hasher};
+use std::io;
+
+use kvsim_core::types::{ByToken, Time, Version, scatter};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::series::TimeSeries;
+use crate::api::recording::{Activity, RecordedEvent, TimedEvent};
+use crate::cluster::push_bounded;
+
+#[derive(Debug, Default)]
+pub(super) struct Tape {
+    /// The sequence number of the next event.
+    pub(super) sequence: u64,
+    permanent: Vec<TimedEvent>,
+    permanent_bytes: usize,
+    /// Every message is looked up here, and most are not found.
+    groups: HashMap<GroupId, EventGroup, ByToken<0>>,
+    samples: BTreeMap<Sample, SampleState>,
+    /// The operations that ended last, and those that were typed last.
+    recent: VecDeque<u64>,
+    typed: VecDeque<u64>,
+    activity: TimeSeries<Activity>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum GroupId {
+    Message(u32),
+    Single(u64),
+    Operation(u64),
+}
+
+impl Hash for GroupId {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        state.write_u64(scatter(match *self {
+            GroupId::Message(id) => id.into(),
+            GroupId::Single(number) | GroupId::Operation(number) => !number,
+        }));
+    }
+}
+
+/// Events that stay or go together.
+#[derive(Debug, Default)]
+struct EventGroup {
+    events: Vec<TimedEvent>,
+    /// The sample that it is in, and its rank there.
+    sample: Option<(Sample, u32)>,
+    /// The size of its events, while it is in a sample.
+    bytes: usize,
+    is_explained: bool,
+    is_typed: bool,
+    is_recent: bool,
+    /// The version that an acknowledged write gave its key.
+    version: Option<Version>,
+}
+
+/// The samples. An operation that qualifies for two goes to the later one.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Sample {
+    /// Gossip and heartbeats.
+    Gossip,
+    /// Messages of elections, hints, repairs and ring changes.
+    Background,
+    /// Hints for keys that a person has typed.
+    TypedKeys,
+    Operations,
+    Failed,
+    Stale,
+    Lost,
+    Explained,
+}
+
+impl Sample {
+    fn is_marked(self) -> bool {
+        self > Sample::Operations
+    }
+
+    /// Returns the size above which it shrinks. `is_tight` says that the budget is used up.
+    fn max_bytes(self, is_tight: bool) -> usize {
+        match (self, is_tight) {
+            (Sample::Gossip | Sample::Background, true) => 5_000,
+            (_, true) => 15_000,
+            (Sample::Gossip | Sample::Background | Sample::TypedKeys, false) => 55_000,
+            (Sample::Operations, false) => 130_000,
+            (Sample::Failed | Sample::Stale | Sample::Lost | Sample::Explained, false) => usize::MAX,
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+struct SampleState {
+    offered: u64,
+    bytes: usize,
+    /// The lowest rank that is kept. Ranks are uniformly distributed.
+    min_rank: u32,
+}
+
+impl EventGroup {
+    fn is_shown(&self) -> bool {
+        self.is_typed || self.sample.is_some()
+    }
+}
+
+impl Tape {
+    /// Gives an event its place in the order of all events.
+    pub fn timed(&mut self, at: Time, event: RecordedEvent) -> TimedEvent {
+        self.sequence += 1;
+        TimedEvent { virtual_us: at, sequence: self.sequence - 1, event }
+    }
+
+    /// Adds events that are never dropped. Returns their size in bytes.
+    pub fn keep(&mut self, at: Time, events: impl IntoIterator<Item = RecordedEvent>) -> usize {
+        let before = self.permanent_bytes;
+        for event in events {
+            self.permanent_bytes += json_len(&event);
+            let event = self.timed(at, event);
+            self.permanent.push(event);
+            self.shrink();
+        }
+        self.permanent_bytes - before
+    }
+
+    /// Adds an event to a group, if the group is still there.
+    pub fn push(&mut self, id: GroupId, at: Time, event: impl FnOnce() -> RecordedEvent) {
+        let Some(group) = self.groups.get_mut(&id) else { return };
+        let event = event();
+        // Measuring an event means serializing it. Outside a sample that can wait until `place`.
+        let bytes = if group.sample.is_some() { json_len(&event) } else { 0 };
+        group.events.push(TimedEvent { virtual_us: at, sequence: self.sequence, event });
+        self.sequence += 1;
+        if let Some((sample, _)) = group.sample {
+            group.bytes += bytes;
+            self.grow(sample, bytes);
+        }
+    }
+
+    /// Returns true if a group takes another message. An operation with a long timeout retries without end.
+    pub fn has_room(&self, id: GroupId) -> bool {
+        self.groups.get(&id).is_some_and(|group| group.events.len() < MAX_GROUP_EVENTS)
+    }
+
+    /// Returns true if a group has the sending of a message.
+    pub fn has_message(&self, group: GroupId, message: u32) -> bool {
+        let is_sending = |timed: &TimedEvent| matches!(timed.event, RecordedEvent::Send { id, .. } if id == message);
+        self.groups.get(&group).is_some_and(|group| group.events.iter().rev().any(is_sending))
+    }
+
+    /// Draws the rank of the next candidate for a sample; `None` if it is not to be kept. The first one always is.
+    pub fn draw(&mut self, sample: Sample) -> Option<u32> {
+        let state = self.samples.entry(sample).or_default();
+        // A hash stands in for a random number, so recording draws nothing from the streams of the run.
+        let rank = if state.offered == 0 { u32::MAX } else { xxh3_64(&state.offered.to_le_bytes()) as u32 };
+        state.offered += 1;
+        (rank >= state.min_rank).then_some(rank)
+    }
+
+    /// Offers a group to a sample. It is created if it is taken and new.
+    pub fn offer(&mut self, id: GroupId, sample: Sample) {
+        if let Some(rank) = self.draw(sample) {
+            self.place(id, sample, rank);
+        }
+    }
+
+    /// Puts a group into a sample.
+    pub fn place(&mut self, id: GroupId, sample: Sample, rank: u32) {
+        let group = self.groups.entry(id).or_default();
+        if group.sample >= Some((sample, rank)) {
+            return;
+        }
+        match group.sample.replace((sample, rank)) {
+            Some((old, _)) => self.samples.entry(old).or_default().bytes -= group.bytes,
+            None => group.bytes = group.events.iter().map(|timed| json_len(&timed.event)).sum(),
+        }
+        let bytes = group.bytes;
+        self.grow(sample, bytes);
+    }
+
+    fn grow(&mut self, sample: Sample, bytes: usize) {
+        self.samples.entry(sample).or_default().bytes += bytes;
+        self.shrink();
+    }
+
+    /// Drops detail until everything is within its limits, or at its minimum.
+    fn shrink(&mut self) {
+        loop {
+            let sampled: usize = self.samples.values().map(|state| state.bytes).sum();
+            let typed = self.typed.len() * TYPED_OPERATION_BYTES;
+            let is_tight = self.permanent_bytes + typed + sampled > BUDGET_BYTES;
+
+            let shrinkable = self.samples.iter_mut().filter(|(_, state)| state.min_rank < u32::MAX);
+            let full = shrinkable.filter(|(sample, state)| state.bytes > sample.max_bytes(is_tight));
+            // Plain samples shrink before marked ones, and the largest first.
+            let full = full.max_by_key(|(sample, state)| (!sample.is_marked(), state.bytes));
+            let Some((sample, state)) = full else { return };
+            // Small steps use the budget well. Large ones spare a live page, which is sent the events again after each.
+            state.min_rank += (u32::MAX - state.min_rank).div_ceil(if sample.is_marked() { 8 } else { 2 });
+            self.groups.retain(|_, group| {
+                if group.sample.take_if(|(own, rank)| own == sample && *rank < state.min_rank).is_some() {
+                    state.bytes -= group.bytes;
+                }
+                group.is_shown() || group.is_recent
+            });
+        }
+    }
+
+    pub fn explain_operation(&mut self, op: u64) {
+        self.offer(GroupId::Operation(op), Sample::Explained);
+        self.change(op, |group| group.is_explained = true);
+    }
+
+    /// Returns the number of stale, failed, lost and explained operations that are not shown with their messages.
+    pub fn only_counted(&self) -> u64 {
+        let is_shown = |op: &u64| self.groups.get(&GroupId::Operation(*op)).is_some_and(EventGroup::is_shown);
+        let is_kept = |event: &RecordedEvent| match event {
+            RecordedEvent::Mark { ops, .. } => ops.first().is_some_and(is_shown),
+            _ => false,
+        };
+        let marks = |group: &EventGroup| group.events.iter().filter(|timed| is_kept(&timed.event)).count() as u64;
+        let shown = self.groups.values().filter(|group| group.is_shown());
+        let kept = shown.map(|group| marks(group) + u64::from(group.is_explained));
+
+        let marked = self.samples.iter().filter(|(sample, _)| sample.is_marked()).map(|(_, state)| state.offered);
+        marked.sum::<u64>().saturating_sub(kept.sum())
+    }
+
+    pub fn start_operation(&mut self, op: u64, is_typed: bool) {
+        let group = EventGroup { events: Vec::with_capacity(18), is_typed, is_recent: true, ..EventGroup::default() };
+        self.groups.insert(GroupId::Operation(op), group);
+        self.offer(GroupId::Operation(op), Sample::Operations);
+        if is_typed && let Some(oldest) = push_bounded(&mut self.typed, op, MAX_TYPED_OPERATIONS) {
+            self.change(oldest, |group| group.is_typed = false);
+        }
+    }
+
+    pub fn end_operation(&mut self, op: u64, written: Option<Version>) {
+        self.change(op, |group| group.version = written);
+        if let Some(oldest) = push_bounded(&mut self.recent, op, RECENT_OPERATIONS) {
+            self.change(oldest, |group| group.is_recent = false);
+        }
+    }
+
+    fn change(&mut self, op: u64, change: impl FnOnce(&mut EventGroup)) {
+        let Some(group) = self.groups.get_mut(&GroupId::Operation(op)) else { return };
+        change(group);
+        if !group.is_shown() && !group.is_recent {
+            self.groups.remove(&GroupId::Operation(op));
+        }
+    }
+
+    pub fn has_operation(&self, op: u64) -> bool {
+        self.groups.contains_key(&GroupId::Operation(op))
+    }
+
+    pub fn is_typed(&self, op: u64) -> bool {
+        self.typed.binary_search(&op).is_ok()
+    }
+
+    /// Finds the operation that wrote a version, if it is still there.
+    pub fn writer_of(&self, version: Version) -> Option<u64> {
+        let writers = self.groups.iter().filter_map(|(id, group)| match id {
+            GroupId::Operation(op) if group.version == Some(version) => Some(*op),
+            _ => None,
+        });
+        writers.max()
+    }
+
+    pub fn count(&mut self, at: Time, activity: Activity) {
+        self.activity.add(at, activity);
+        while self.activity.spans.len() > MAX_SPANS {
+            self.activity.join();
+        }
+    }
+
+    pub fn totals(&self) -> Activity {
+        let mut totals = Activity::default();
+        for (_, counts) in &self.activity.spans {
+            totals += *counts;
+        }
+        totals
+    }
+
+    /// Returns the events that are shown, unsorted.
+    pub fn events(&self, now: Time) -> impl Iterator<Item = TimedEvent> {
+        let grouped = self.groups.values().filter(|group| group.is_shown()).flat_map(|group| &group.events);
+        let counts = self.activity.spans.iter().map(move |&(span, counts)| {
+            let start = self.activity.start(span).min(now).0;
+            let end = self.activity.start(span + 1).min(now).0;
+            let event = RecordedEvent::Counts { ms: (end - start).div_ceil(1_000).max(1), counts };
+            TimedEvent { virtual_us: Time(end), sequence: u64::MAX, event }
+        });
+        self.permanent.iter().chain(grouped).cloned().chain(counts)
+    }
+}
+
+/// Returns the size of an event in a file, with its time and a separator.
+fn json_len(event: &RecordedEvent) -> usize {
+    let mut counter = ByteCounter(r#""virtual_us":600000000,,"#.len());
+    serde_json::to_writer(&mut counter, event).map_or(0, |()| counter.0)
+}
+
+/// Counts the bytes that are written to it, and keeps none.
+struct ByteCounter(usize);
+
+impl io::Write for ByteCounter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0 += bytes.len();
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// The last operations that were typed are all kept; older ones only as samples.
+const MAX_TYPED_OPERATIONS: usize = 150;
+/// Operations that can still be marked after their end.
+const RECENT_OPERATIONS: usize = 2_048;
+const MAX_GROUP_EVENTS: usize = 120;
+const MAX_SPANS: usize = 320;
+/// 1 MB, less the page (180 KB), the counts (30 KB) and a transcript.
+const BUDGET_BYTES: usize = 760_000;
+/// The usual size of a typed operation with its command and answer.
+const TYPED_OPERATION_BYTES: usize = 2_500;
+
+#[cfg(test)]
+mod tests;

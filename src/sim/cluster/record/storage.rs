@@ -1,0 +1,133 @@
+//! Follows one operation into the caches and logs of its replicas, for `explain`.
+//!
+//! A node reports nothing of this, so that other requests pay nothing for it. The tracer compares the store before and
+//! after each request of the operation.
+
+use kvsim_core::protocol::envelope::{Body, Envelope, OperationId, RequestId};
+use kvsim_core::protocol::message::Request;
+use kvsim_core::storage::cache::{CacheStats, ShardOrder};
+use kvsim_core::storage::store::Store;
+use kvsim_core::types::{Key, NodeId, Version};
+
+use crate::api::{CacheResult, TracedAppend, TracedLookup, TracedStorage};
+use crate::cluster::world::World;
+use crate::cluster::world::observation::Observation;
+
+#[derive(Debug)]
+pub(in crate::cluster) struct StorageTracer {
+    pub operation: OperationId,
+    key: Key,
+    /// The request that a node is receiving.
+    pending: Option<PendingRequest>,
+    lookups: Vec<TracedLookup>,
+    /// Each append, with its node and the generation of the process. A later one gives the number to another record.
+    appends: Vec<(NodeId, u64, TracedAppend)>,
+}
+
+/// A request, with the state of the store before it.
+#[derive(Debug)]
+enum PendingRequest {
+    Get { stats: CacheStats, shards: Vec<ShardOrder> },
+    Put { version: Version, appended: u64 },
+}
+
+impl StorageTracer {
+    /// Follows an operation on `key`, of which no request has arrived yet.
+    pub fn new(operation: OperationId, key: Key) -> StorageTracer {
+        StorageTracer { operation, key, pending: None, lookups: Vec::new(), appends: Vec::new() }
+    }
+
+    #[cold]
+    pub fn observe(&mut self, world: &World, observation: Observation) {
+        match observation {
+            Observation::Receiving { envelope, .. } => self.pending = self.before_request(world, envelope),
+            Observation::Received(node) => self.after_request(world, node),
+            Observation::Stepped => self.follow_appends(world),
+            _ => {}
+        }
+    }
+
+    pub fn finish(self, world: &World) -> TracedStorage {
+        let appends = self.appends.into_iter().map(|(.., append)| append).collect();
+        TracedStorage { sync: world.config.sync, lookups: self.lookups, appends }
+    }
+
+    fn before_request(&self, world: &World, envelope: &Envelope) -> Option<PendingRequest> {
+        let (RequestId::Task { operation, .. }, Body::Request(request)) = (envelope.request_id, &envelope.body) else {
+            return None;
+        };
+        if operation != self.operation || self.lookups.len() + self.appends.len() >= MAX_STEPS {
+            return None;
+        }
+        let store = world.store(envelope.to)?;
+        match request {
+            Request::Get { key, .. } if *key == self.key => {
+                Some(PendingRequest::Get { stats: store.cache_stats().0, shards: store.cache_order(0) })
+            }
+            Request::Put { key, entry, .. } if *key == self.key => {
+                Some(PendingRequest::Put { version: entry.version, appended: store.log_progress().appended })
+            }
+            _ => None,
+        }
+    }
+
+    fn after_request(&mut self, world: &World, id: NodeId) {
+        let (Some(pending), Some(host), Some(store)) = (self.pending.take(), world.nodes.get(&id), world.store(id))
+        else {
+            return;
+        };
+        let node = world.label(id);
+        match pending {
+            PendingRequest::Get { stats, shards } => {
+                let Some(result) = cache_result(store, &self.key, stats) else { return };
+                // The simulated cache counts values, so a read evicts at most one.
+                let mut pairs = shards.into_iter().zip(store.cache_order(0));
+                let evicted = pairs.find(|(old, new)| old.evictions < new.evictions).and_then(|(old, _)| old.oldest);
+                self.lookups.push(TracedLookup { node, result, evicted: evicted.map(|(key, _)| key) });
+            }
+            PendingRequest::Put { version, appended } => {
+                // A replica appends nothing if it refuses the write, or has it already.
+                let sequence = store.log_progress().appended;
+                if sequence > appended && world.version_at(id, &self.key) == Some(version) {
+                    let append = TracedAppend { node, sequence, appended: world.now, written: None, synced: None };
+                    self.appends.push((id, host.generation, append));
+                }
+            }
+        }
+    }
+
+    fn follow_appends(&mut self, world: &World) {
+        for (node, generation, append) in &mut self.appends {
+            let Some(process) = world.same_process(*node, *generation) else { continue };
+            let progress = process.replica().store().log_progress();
+            if progress.written >= append.sequence {
+                append.written.get_or_insert(world.now);
+            }
+            if progress.synced >= append.sequence {
+                append.synced.get_or_insert(world.now);
+            }
+        }
+    }
+}
+
+/// Judges a read of `key` by the counters `before` it. Returns `None` if the replica has refused it.
+fn cache_result(store: &Store, key: &Key, before: CacheStats) -> Option<CacheResult> {
+    let (after, _) = store.cache_stats();
+    if after.hits > before.hits {
+        return Some(CacheResult::Hit);
+    }
+    if after.misses == before.misses {
+        return None;
+    }
+    if store.cached(key).is_some() {
+        return Some(CacheResult::Miss);
+    }
+    Some(match store.peek(key).ok()?.filter(|entry| entry.value.is_some()) {
+        Some(entry) if entry.lineage.is_some() => CacheResult::Uncacheable,
+        Some(_) => CacheResult::Disabled,
+        None => CacheResult::NoValue,
+    })
+}
+
+/// Enough for several attempts on seven replicas.
+const MAX_STEPS: usize = 64;

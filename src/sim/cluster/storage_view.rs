@@ -1,0 +1,81 @@
+//! The `log` and `cache` commands, which look inside one node. They change nothing.
+
+use std::collections::VecDeque;
+
+use kvsim_core::storage::log::{LogFollower, LogProgress};
+use kvsim_core::storage::record::Record;
+use kvsim_core::storage::store::{ObsoleteRecords, Store};
+
+use super::Cluster;
+use super::record::recorder::logs::{describe, describe_loss};
+use crate::api::{CacheReport, Error, LogReport};
+
+impl Cluster {
+    /// Returns the state of a node's log, with its last `limit` records. It replays the whole log.
+    ///
+    /// # Errors
+    /// E133 for an unknown node. An [interrupt](Cluster::set_interrupt) ends it.
+    pub(crate) fn log_of(&self, label: &str, limit: usize) -> Result<LogReport, Error> {
+        let world = &self.world;
+        let id = world.find(label)?;
+        let Some(host) = world.nodes.get(&id) else {
+            return Err(Error::UnknownNode { label: label.to_owned(), known: world.members() });
+        };
+        let limit = limit.min(MAX_ROWS);
+
+        let mut obsolete = ObsoleteRecords::default();
+        let mut tail = VecDeque::new();
+        let mut last = 0;
+        let mut add = |record: Record| {
+            obsolete.push(&record.body);
+            last = record.sequence;
+            tail.push_back(record);
+            if tail.len() > limit {
+                tail.pop_front();
+            }
+        };
+        let mut follower = LogFollower::default();
+        follower.read_each(&*world.dir.disk(), &world.log_identity(host), usize::MAX, &mut |record| {
+            add(record);
+            world.check_interrupt().is_ok()
+        });
+        world.check_interrupt()?;
+        let staged = world.store(id).map(Store::staged_records).unwrap_or_default();
+        let unwritten = staged.len() as u64;
+        staged.into_iter().for_each(add);
+
+        let obsolete = obsolete.finish();
+        let of_tail = &obsolete[obsolete.len() - tail.len()..];
+        let written = last - unwritten;
+        Ok(LogReport {
+            node: label.to_owned(),
+            is_down: host.process.is_none(),
+            sync: world.config.sync,
+            size: follower.size(),
+            progress: LogProgress { appended: last, written, synced: world.synced_sequence(host, &follower) },
+            records: obsolete.len() as u64,
+            obsolete: obsolete.iter().flatten().count() as u64,
+            obsolete_bytes: obsolete.iter().flatten().map(|length| u64::from(*length)).sum(),
+            tail: tail.iter().zip(of_tail).map(|(record, bytes)| (describe(world, record), bytes.is_some())).collect(),
+            // They share the screen with the tail.
+            loss: describe_loss(world, host, written, limit.div_ceil(2)),
+            torn: host.torn,
+        })
+    }
+
+    /// Returns the state of a node's cache, with the `limit` values of each shard that were used last.
+    ///
+    /// # Errors
+    /// E133 for an unknown node, E136 for one that is down.
+    #[doc(hidden)]
+    pub fn cache_of(&self, label: &str, limit: usize) -> Result<CacheReport, Error> {
+        let id = self.world.find(label)?;
+        let store = self.world.store(id).ok_or_else(|| Error::NodeDown { label: label.to_owned() })?;
+        let (stats, _) = store.cache_stats();
+        let shards = store.cache_order(limit.min(MAX_ROWS));
+        Ok(CacheReport { node: label.to_owned(), hits: stats.hits, misses: stats.misses, shards })
+    }
+}
+
+/// The most records or values that one answer lists. All values of a cache with one shard fit.
+const MAX_ROWS: usize = 5_000;

@@ -1,0 +1,330 @@
+//! Nodes that get busy. With a [`Capacity`], each node serves its requests one at a time, in the order of their arrival.
+//!
+//! A request is charged in two parts. First come its service time and its bytes, and then the node handles it. Then come
+//! a cache miss and the bytes of the reply, which leaves when they are paid. A slow node multiplies all costs.
+//!
+//! Every request but a fence queues, including hints, pages and a node's requests to itself. Answers, coordination, gossip
+//! and votes are free, so overload never looks like death. The queue drops a request in three cases, and to its sender
+//! that is a lost message:
+//!
+//! | case | the request |
+//! |---|---|
+//! | copy | is a re-send of one that is queued or in service |
+//! | overflow | finds the queue full, by its number of requests or by their bytes |
+//! | shed | reaches the head when its operation is too old. Its time in the queue would not do: a re-send resets that |
+//!
+//! Caveat: a reply that waits for its charge has been handed to the network, so it survives a kill of its sender.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use kvsim_core::protocol::envelope::{Body, Envelope, RequestId};
+use kvsim_core::protocol::message::Request;
+use kvsim_core::types::{Duration, Epoch, NodeId, Time, named_enum};
+
+use super::World;
+use super::event::SimEvent;
+use super::observation::{LossCause, Observation, Sink};
+use super::queue::EventId;
+use crate::api::latency::exponential;
+use crate::api::{MessageKind, QueueCounts};
+
+/// The work that each simulated node can do.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Capacity {
+    /// The requests that a node serves per second, at least 1. Each replica of an operation gets one.
+    pub rate: u64,
+    /// The distribution of the time that a request takes. Its mean is one second over `rate`.
+    pub service: ServiceTime,
+    /// The bytes of keys and values per second, in requests and replies together. With `None` bytes are free.
+    pub bandwidth: Option<u64>,
+    /// The extra time of a read whose value is not in the cache.
+    pub miss_cost: Duration,
+    /// The number of requests that can wait at a node. Together they have at most about 256 MiB.
+    pub queue: usize,
+    /// The age of an operation at which its requests are dropped instead of served.
+    pub shed: Option<Duration>,
+}
+
+named_enum! {
+    /// The distribution of service times.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    pub enum ServiceTime {
+        /// Every request takes the same time. Under random arrivals, the node is an M/D/1 queue.
+        Fixed = "fixed",
+        /// The times are exponential: M/M/1.
+        Exponential = "exp",
+    }
+}
+
+impl Capacity {
+    /// Returns a capacity of `rate` requests per second, with the defaults of the command line.
+    pub fn new(rate: u64) -> Capacity {
+        Capacity {
+            rate,
+            service: ServiceTime::Fixed,
+            bandwidth: None,
+            miss_cost: Duration::ZERO,
+            queue: 10_000,
+            shed: None,
+        }
+    }
+
+    /// Returns the mean cost of a request with so many bytes of keys and values.
+    pub fn mean_cost(&self, bytes: usize) -> Duration {
+        Duration::from_micros((self.mean_service_us() + self.transfer_us(bytes)) as u64)
+    }
+
+    fn mean_service_us(&self) -> f64 {
+        Duration::SECOND.as_micros() as f64 / self.rate.max(1) as f64
+    }
+
+    fn transfer_us(&self, bytes: usize) -> f64 {
+        self.bandwidth
+            .map_or(0.0, |bandwidth| bytes as f64 * Duration::SECOND.as_micros() as f64 / bandwidth.max(1) as f64)
+    }
+}
+
+/// The requests at one host, and the work that it has done.
+#[derive(Debug, Default)]
+pub(crate) struct RequestQueue {
+    waiting: VecDeque<QueuedRequest>,
+    /// The bytes of their keys and values.
+    waiting_bytes: usize,
+    in_service: Option<Service>,
+    /// The identities of all these requests.
+    identities: BTreeSet<RequestIdentity>,
+    /// The time at which all work that has been charged is done.
+    free_at: Time,
+    /// The time before which no reply leaves.
+    reply_at: Time,
+    /// The sum of all charges.
+    charged: Duration,
+    /// The part of a microsecond that is not charged yet. Without it, a high rate would be wrong by percents.
+    fraction_us: f64,
+    /// The last time at which a request was shed or overflowed, or ended later than [`MAX_DELAY`] after its arrival.
+    overloaded_at: Option<Time>,
+}
+
+#[derive(Debug)]
+struct QueuedRequest {
+    envelope: Box<Envelope>,
+    /// The number of its message.
+    number: u64,
+    identity: RequestIdentity,
+    arrived: Time,
+    /// The start of its client's operation. Hints and ring changes have none, and are never shed.
+    began: Option<Time>,
+}
+
+/// The service of one request.
+#[derive(Debug)]
+struct Service {
+    /// The request, until the node has handled it.
+    request: Option<QueuedRequest>,
+    identity: RequestIdentity,
+    arrived: Time,
+    /// The end of the part that is being charged.
+    timer: EventId,
+}
+
+/// The sender, the id, the kind and the epoch of a request. Its re-sends have the same.
+type RequestIdentity = (NodeId, RequestId, MessageKind, Epoch);
+
+impl RequestQueue {
+    /// Returns the number of requests that wait, without the one in service.
+    pub(crate) fn len(&self) -> usize {
+        self.waiting.len()
+    }
+
+    /// Returns the time for which the host has worked until `now`.
+    pub(crate) fn busy_time(&self, now: Time) -> Duration {
+        self.charged.minus(self.free_at.since(now))
+    }
+
+    /// Adds work after all that has been charged.
+    fn charge(&mut self, now: Time, us: f64) {
+        let total = self.fraction_us + us;
+        self.fraction_us = total.fract();
+        let cost = Duration::from_micros(total as u64);
+        self.charged = self.charged.plus(cost);
+        self.free_at = self.free_at.max(now).plus(cost);
+    }
+}
+
+impl World {
+    /// Queues a message for its receiver, which must be up. Returns the message if it does not have to wait.
+    pub(super) fn enqueue(
+        &mut self,
+        envelope: Box<Envelope>,
+        number: u64,
+        sink: &mut impl Sink,
+    ) -> Option<Box<Envelope>> {
+        let (Some(capacity), Body::Request(request)) = (&self.config.capacity, &envelope.body) else {
+            return Some(envelope);
+        };
+        if matches!(request, Request::Fence { .. }) {
+            return Some(envelope);
+        }
+
+        let mut id = envelope.request_id;
+        let mut began = None;
+        if let RequestId::Task { operation, sent, .. } = &mut id {
+            *sent = Time(0);
+            // The last replica of a write may get it just after the client has its answer.
+            began = Some(self.clients.open.get(operation).map_or(self.now, |client| client.started));
+        }
+        if let RequestId::Hint { sent, .. } = &mut id {
+            *sent = Time(0);
+        }
+        let identity = (envelope.from, id, envelope.kind(), request.epoch());
+
+        let node = envelope.to;
+        let queue = &mut self.nodes.get_mut(&node)?.queue;
+        self.queue_counts.arrived += 1;
+        if queue.identities.contains(&identity) {
+            self.queue_counts.copies += 1;
+        } else if queue.waiting.len() >= capacity.queue || queue.waiting_bytes >= MAX_QUEUED_BYTES {
+            self.queue_counts.overflowed += 1;
+            queue.overloaded_at = Some(self.now);
+        } else {
+            queue.identities.insert(identity);
+            queue.waiting_bytes += envelope.body.data_bytes();
+            queue.waiting.push_back(QueuedRequest { envelope, number, identity, arrived: self.now, began });
+            if queue.in_service.is_none() {
+                self.serve_next(node, sink);
+            }
+            return None;
+        }
+        sink.observe(self, Observation::Lost { envelope: &envelope, number, cause: LossCause::Queue });
+        None
+    }
+
+    /// Begins to serve the first request of a node that is not shed.
+    fn serve_next(&mut self, node: NodeId, sink: &mut impl Sink) {
+        // Requests that were queued before the capacity was turned off are served at once.
+        let capacity = self.config.capacity.unwrap_or(Capacity::new(u64::MAX));
+        let now = self.now;
+        while let Some(queue) = self.nodes.get_mut(&node).map(|host| &mut host.queue)
+            && let Some(request) = queue.waiting.pop_front()
+        {
+            let QueuedRequest { identity, arrived, began, number, .. } = request;
+            let bytes = request.envelope.body.data_bytes();
+            queue.waiting_bytes -= bytes;
+            if began.zip(capacity.shed).is_some_and(|(began, limit)| now.since(began) > limit) {
+                queue.identities.remove(&identity);
+                queue.overloaded_at = Some(now);
+                self.queue_counts.shed += 1;
+                sink.observe(self, Observation::Lost { envelope: &request.envelope, number, cause: LossCause::Queue });
+                continue;
+            }
+
+            let mut service_us = capacity.mean_service_us();
+            if capacity.service == ServiceTime::Exponential {
+                if self.config.draws_per_message {
+                    self.service_rng = self.streams.for_event("service", &[now.0, node.0.into()]);
+                }
+                service_us *= exponential(&mut self.service_rng);
+            }
+            let cost_us = service_us + capacity.transfer_us(bytes);
+            queue.charge(now, cost_us * self.faults.slowness(node));
+            let timer = self.queue.schedule(queue.free_at, SimEvent::Served { node });
+            queue.in_service = Some(Service { request: Some(request), identity, arrived, timer });
+            return;
+        }
+    }
+
+    /// Gives the request in service to its node, and charges a cache miss. Returns false if the node has it already.
+    pub(crate) fn handle_served(&mut self, node: NodeId, sink: &mut impl Sink) -> bool {
+        let service = self.nodes.get_mut(&node).and_then(|host| host.queue.in_service.as_mut());
+        let Some(QueuedRequest { envelope, number, .. }) = service.and_then(|it| it.request.take()) else {
+            return false;
+        };
+        self.queue_counts.served += 1;
+
+        // The table knows that a key is absent, so that read costs no more than a hit.
+        let miss_cost = self.config.capacity.map_or(Duration::ZERO, |capacity| capacity.miss_cost);
+        let may_miss = miss_cost > Duration::ZERO
+            && matches!(envelope.body, Body::Request(Request::Get { .. } | Request::Prepare { .. }))
+            && envelope.key().is_some_and(|key| self.version_at(node, key).is_some());
+        let misses = |world: &World| if may_miss { world.store(node).map(|store| store.stats().misses) } else { None };
+
+        let before = misses(self);
+        self.receive(envelope, false, number, sink);
+        if misses(self) > before {
+            self.charge_reply(node, miss_cost.as_micros() as f64);
+        }
+        true
+    }
+
+    /// Ends the service of a request once its reply is paid, and begins the next.
+    pub(crate) fn end_service(&mut self, node: NodeId, sink: &mut impl Sink) {
+        let Some(queue) = self.nodes.get_mut(&node).map(|host| &mut host.queue) else { return };
+        let Some(service) = &mut queue.in_service else { return };
+        if queue.free_at > self.now {
+            service.timer = self.queue.schedule(queue.free_at, SimEvent::Served { node });
+            return;
+        }
+
+        if self.now.since(service.arrived) > MAX_DELAY {
+            queue.overloaded_at = Some(self.now);
+        }
+        queue.identities.remove(&service.identity);
+        queue.in_service = None;
+        self.serve_next(node, sink);
+    }
+
+    /// Charges the sender of a reply for its bytes. Returns the time for which the message waits before it leaves.
+    #[inline]
+    pub(super) fn departure_delay(&mut self, envelope: &Envelope) -> Duration {
+        let (Some(capacity), Body::Answer(_)) = (&self.config.capacity, &envelope.body) else { return Duration::ZERO };
+        let transfer_us = capacity.transfer_us(envelope.body.data_bytes());
+        if transfer_us > 0.0 {
+            self.charge_reply(envelope.from, transfer_us);
+        }
+        self.nodes.get(&envelope.from).map_or(Duration::ZERO, |host| host.queue.reply_at.since(self.now))
+    }
+
+    fn charge_reply(&mut self, node: NodeId, us: f64) {
+        if let Some(host) = self.nodes.get_mut(&node) {
+            host.queue.charge(self.now, us * self.faults.slowness(node));
+            host.queue.reply_at = host.queue.free_at;
+        }
+    }
+
+    /// Loses the requests of a node whose process has ended.
+    pub(super) fn empty_queue(&mut self, node: NodeId, sink: &mut impl Sink) {
+        let Some(host) = self.nodes.get_mut(&node) else { return };
+        let charged = host.queue.busy_time(self.now);
+        let mut old = std::mem::replace(&mut host.queue, RequestQueue { charged, ..RequestQueue::default() });
+        if let Some(service) = old.in_service {
+            self.queue.cancel(service.timer);
+            old.waiting.extend(service.request);
+        }
+        for QueuedRequest { envelope, number, .. } in old.waiting {
+            self.queue_counts.lost_by_kill += 1;
+            sink.observe(self, Observation::Lost { envelope: &envelope, number, cause: LossCause::Queue });
+        }
+    }
+
+    /// Returns true if, at the time `since` or later, a node's queue has dropped a request other than a copy, or has held
+    /// one for longer than [`MAX_DELAY`].
+    pub(crate) fn was_overloaded(&self, node: NodeId, since: Time) -> bool {
+        self.nodes.get(&node).map(|host| &host.queue).is_some_and(|queue| {
+            // The request in service is the oldest.
+            let is_late = queue.in_service.as_ref().is_some_and(|it| self.now.since(it.arrived) > MAX_DELAY);
+            is_late || queue.overloaded_at >= Some(since)
+        })
+    }
+
+    /// Returns the fates of all requests that have reached a queue.
+    pub(crate) fn queue_counts(&self) -> QueueCounts {
+        let unhandled = |queue: &RequestQueue| queue.in_service.iter().filter(|it| it.request.is_some()).count();
+        let queued = self.nodes.values().map(|host| (host.queue.len() + unhandled(&host.queue)) as u64).sum();
+        QueueCounts { queued, ..self.queue_counts }
+    }
+}
+
+/// A node that delays a request for longer counts as overloaded. An operation has time for a few such delays.
+const MAX_DELAY: Duration = Duration::from_millis(100);
+/// Ten thousand large values would not fit into memory.
+const MAX_QUEUED_BYTES: usize = 256 << 20;

@@ -1,0 +1,59 @@
+//! The clients that wait for an answer. Each sits beside its coordinator, so its request takes no network time.
+
+use std::collections::BTreeMap;
+
+use kvsim_core::node::ClientRequest;
+use kvsim_core::protocol::envelope::OperationId;
+use kvsim_core::types::{Duration, Epoch, NodeId, Time};
+
+use super::event::SimEvent;
+use super::{BOOTED_BEFORE, World};
+use crate::api::OperationCounts;
+
+/// The operations in flight, and the counts of all operations.
+#[derive(Debug, Default)]
+pub struct PendingClients {
+    pub(crate) open: BTreeMap<OperationId, Box<PendingClient>>,
+    pub(crate) counts: OperationCounts,
+    pub(crate) next_operation: u64,
+}
+
+/// A client that waits for its answer.
+#[derive(Debug)]
+pub struct PendingClient {
+    pub coordinator: NodeId,
+    pub request: ClientRequest,
+    /// The time to live of a put. It counts from the moment at which the coordinator gets the request.
+    pub(crate) ttl: Option<Duration>,
+    pub started: Time,
+    /// The coordinator's epoch at the start.
+    pub epoch: Epoch,
+}
+
+impl PendingClient {
+    /// Returns the time that the request was given. The cluster's timeout may have changed since.
+    pub(crate) fn timeout(&self) -> Duration {
+        self.request.deadline.since(self.started.plus(BOOTED_BEFORE))
+    }
+}
+
+impl PendingClients {
+    pub fn counts(&self) -> OperationCounts {
+        OperationCounts { in_flight: self.open.len() as u64, ..self.counts }
+    }
+
+    /// Returns the open operations of a coordinator, with their start times.
+    pub(crate) fn of(&self, node: NodeId) -> impl Iterator<Item = (OperationId, Time)> {
+        self.open.iter().filter(move |(_, client)| client.coordinator == node).map(|(id, client)| (*id, client.started))
+    }
+}
+
+impl World {
+    /// Schedules timeouts for the clients of a coordinator that has died or is paused.
+    pub(crate) fn orphan_clients_of(&mut self, node: NodeId) {
+        for (id, started) in self.clients.of(node) {
+            let deadline = started.plus(self.clients.open[&id].timeout());
+            self.queue.schedule(deadline.max(self.now), SimEvent::ClientTimeout(id));
+        }
+    }
+}

@@ -1,0 +1,163 @@
+//! The true state of the control plane: leaders, voters and topologies. Each node knows only a part of it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use kvsim_core::error::outcome;
+use kvsim_core::node::{self, MemberHealth, Rejection};
+use kvsim_core::protocol::agent::Agent;
+use kvsim_core::ring::Member;
+use kvsim_core::ring::topology::{Stage, Topology};
+use kvsim_core::types::{Key, NodeId};
+
+use super::World;
+use super::observation::{Observation, Sink};
+use crate::api::{Error, NodeState, RingReport};
+
+impl World {
+    /// Takes a topology that `node` has learned is committed.
+    pub(crate) fn commit_topology(&mut self, node: NodeId, topology: Arc<Topology>, sink: &mut impl Sink) {
+        // Several nodes report the same topology, some of them late. Only the first report changes anything.
+        if topology.epoch() <= self.topology.epoch() {
+            return;
+        }
+
+        let before = std::mem::replace(&mut self.topology, topology);
+        if before.record().voters != self.topology.record().voters {
+            // A voter that went may have been the leader.
+            self.faults.last_disruption = self.now;
+        }
+        if before.stage() != self.topology.stage() {
+            self.trigger_scheduled_kills(self.topology.stage());
+        }
+        sink.observe(self, Observation::TopologyChanged { node, before: &before });
+    }
+
+    /// Returns true if the failure detector of `observer` considers `node` alive.
+    pub(crate) fn is_believed_alive(&self, observer: NodeId, node: NodeId) -> bool {
+        self.agent(observer).is_some_and(|agent| agent.membership().is_up(node))
+    }
+
+    /// Returns true if `node` is paused, and all running nodes have declared it dead. Clients avoid it from then on.
+    pub(crate) fn is_known_to_hang(&self, node: NodeId) -> bool {
+        let mut observers = self.nodes.keys().filter(|observer| self.is_responsive(**observer));
+        self.faults.is_paused(node) && observers.all(|observer| !self.is_believed_alive(*observer, node))
+    }
+
+    /// Returns true if `node` keeps a `key` that it has just confirmed.
+    ///
+    /// It drops the key if it was to gain it in a change that has aborted.
+    pub(crate) fn keeps_confirmed(&self, node: NodeId, key: &Key) -> bool {
+        self.topology.stage().is_some() || self.topology.is_replica(node, key.token())
+    }
+
+    /// Returns true if `node` is to gain `key` by its own topology, and the copying has not ended.
+    pub(crate) fn is_new_owner(&self, node: NodeId, key: &Key) -> bool {
+        self.topology_at(node).is_some_and(|topology| {
+            matches!(topology.stage(), Some(Stage::Fencing | Stage::Copying))
+                && topology.is_replica(node, key.token())
+                && !topology.ring().owners(key.token()).contains(node)
+        })
+    }
+
+    /// Returns the topology that `node` has adopted.
+    pub(crate) fn topology_at(&self, node: NodeId) -> Option<Arc<Topology>> {
+        Some(self.process(node)?.replica().topology())
+    }
+
+    pub(crate) fn is_ready_to_lead(&self, node: NodeId) -> bool {
+        self.agent(node).is_some_and(|agent| agent.election().is_ready_to_propose())
+    }
+
+    /// Returns true if a leader runs no change, and has the newest topology. Without that it has been deposed.
+    pub(crate) fn takes_commands(&self, leader: NodeId) -> bool {
+        let is_current = |agent: &Agent| agent.election().committed().epoch() == self.topology.epoch();
+        self.agent(leader).is_some_and(|agent| agent.change().is_none() && is_current(agent))
+    }
+
+    /// Returns the leader with the newest term among those that can propose and are not paused.
+    pub(crate) fn ready_leader(&self) -> Option<NodeId> {
+        let ready = self.nodes.keys().copied().filter(|node| self.is_ready_to_lead(*node));
+        ready.filter(|node| !self.faults.is_paused(*node)).max_by_key(|node| self.term_of(*node))
+    }
+
+    pub(crate) fn leader_agent(&self) -> Option<&Agent> {
+        self.agent(self.ready_leader()?)
+    }
+
+    /// Returns the current term of a node, or 0 if it is down.
+    pub(crate) fn term_of(&self, node: NodeId) -> u64 {
+        self.agent(node).map_or(0, |agent| agent.election().hard_state().term)
+    }
+
+    /// Returns the voters that cannot vote, if the others are no majority. Otherwise the set is empty.
+    pub(crate) fn missing_voters(&self) -> BTreeSet<NodeId> {
+        self.missing_of(&self.topology.record().voters)
+    }
+
+    /// Like [`World::missing_voters`], for any set of voters.
+    pub(crate) fn missing_of(&self, voters: &[NodeId]) -> BTreeSet<NodeId> {
+        node::missing_voters(voters, |voter| self.is_responsive(voter) && !self.has_lost_vote(voter))
+    }
+
+    /// Returns the labels of the nodes that a forced removal has given up, and not removed yet.
+    pub(crate) fn given_up(&self) -> Vec<String> {
+        self.labels_of(&self.ids_where(|_, host| host.is_given_up && !host.is_retiring))
+    }
+
+    /// Returns true if the log of a member that is up has the current topology on its disk.
+    pub(crate) fn is_topology_durable(&self) -> bool {
+        let mut members = self.ring_members().iter().filter_map(|member| Some(self.process(member.id)?.replica()));
+        members.any(|replica| replica.topology_epoch() >= self.topology.epoch() && replica.has_synced_epoch())
+    }
+
+    /// Returns the health of a member. The operator sees its true state, so it is never only suspected.
+    pub(crate) fn health_of(&self, id: NodeId) -> MemberHealth {
+        MemberHealth { is_up: !self.is_down(id), is_suspect: false, has_lost_vote: self.has_lost_vote(id) }
+    }
+
+    /// Returns the error for a command that the rules of administration refuse.
+    pub(crate) fn rejected(&self, rejection: Rejection) -> Error {
+        outcome::rejected(rejection, &|node| self.label(node))
+    }
+
+    /// Returns true if a node is up but neither votes nor serves, because it has lost synced records.
+    pub(crate) fn has_lost_vote(&self, node: NodeId) -> bool {
+        self.agent(node).is_some_and(|agent| agent.election().has_lost_vote())
+    }
+
+    /// Returns the current ring: each member's share, and every token. O(tokens).
+    pub(crate) fn ring(&self) -> RingReport {
+        RingReport::of(&self.topology.nodes(), self.topology.ring(), self.topology.epoch())
+    }
+
+    /// Returns the members of the current ring, in the order in which they joined.
+    pub fn ring_members(&self) -> &[Member] {
+        &self.topology.record().members
+    }
+
+    /// Returns a node's state. If several apply, it returns the worst.
+    pub(crate) fn state(&self, id: NodeId) -> NodeState {
+        let Some(host) = self.nodes.get(&id).filter(|host| host.process.is_some()) else { return NodeState::Down };
+        if let Some(error) = self.log_error(id) {
+            return NodeState::of_failed_log(&error);
+        }
+        if self.faults.is_paused(id) {
+            return NodeState::Paused;
+        }
+        if host.is_recovering() {
+            return NodeState::Recovering;
+        }
+
+        let record = self.topology.record();
+        let is_in = |members: &[Member]| members.iter().any(|member| member.id == id);
+        if !is_in(&record.members) {
+            // A retiring node is no member any more, so it looks like a joiner.
+            return if host.is_retiring { NodeState::Leaving } else { NodeState::Joining };
+        }
+        match &record.change {
+            Some((_, next)) if !is_in(next) => NodeState::Leaving,
+            _ => NodeState::Up,
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! The disk faults that only campaigns have.
+//!
+//! A [`DiskFailure`] takes the place of the failing syncs of [`DiskFault::Failing`]. So it is listed, healed and excused
+//! like those.
+//!
+//! Reads go wrong only while the node itself runs. The checkers read through the same store, and must neither fail nor
+//! use up a fault. For the same reason, a record that rots under a running node changes in its file only when the process
+//! ends. Until then the node must keep all that it has confirmed, and all checks of that stay on.
+
+use std::any::Any;
+use std::fmt;
+
+use kvsim_core::storage::disk::{FaultyDisk, MemoryDisk, ReadFault, SyncFault};
+use kvsim_core::storage::record::FRAME_BYTES;
+use kvsim_core::types::NodeId;
+
+use super::World;
+use super::observation::Sink;
+use crate::api::{DiskFault, Error};
+
+/// A way in which a disk fails. It starts over after a power loss.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum DiskFailure {
+    /// One sync fails, after `good` others. Later syncs of that file report success and sync nothing.
+    OneSync { good: u64 },
+    /// One read fails, after `good` others.
+    OneRead { good: u64 },
+    /// Every read fails.
+    Reads,
+}
+
+impl DiskFailure {
+    /// Returns the name under which it is counted.
+    pub fn name(self) -> &'static str {
+        match self {
+            DiskFailure::OneSync { .. } => "lying sync",
+            DiskFailure::OneRead { .. } | DiskFailure::Reads => "failing read",
+        }
+    }
+
+    /// Passes it to the disk wrapper of a node.
+    pub(super) fn apply(self, disk: &FaultyDisk) {
+        match self {
+            DiskFailure::OneSync { good } => disk.fail_syncs_after(good, SyncFault::OnceThenLie),
+            DiskFailure::OneRead { good } => disk.fail_reads_after(good, ReadFault::Once),
+            DiskFailure::Reads => disk.fail_reads(ReadFault::Error),
+        }
+        disk.hide_read_faults(true);
+    }
+}
+
+impl fmt::Display for DiskFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            DiskFailure::OneSync { good } => write!(f, "sync {} fails, and later ones of its file lie", good + 1),
+            DiskFailure::OneRead { good } => write!(f, "read {} fails", good + 1),
+            DiskFailure::Reads => write!(f, "every read fails"),
+        }
+    }
+}
+
+impl World {
+    /// Implements [`Cluster::fail_disk`](crate::cluster::Cluster::fail_disk).
+    pub(crate) fn fail_disk(&mut self, label: &str, failure: DiskFailure, sink: &mut impl Sink) -> Result<(), Error> {
+        let id = self.find(label)?;
+        self.set_disk(label, Some(DiskFault::Failing), sink)?;
+        self.faults.disk_failures.insert(id, failure);
+        self.apply_disk_fault(id);
+        Ok(())
+    }
+
+    /// Implements [`Cluster::rot_record`](crate::cluster::Cluster::rot_record).
+    pub(crate) fn rot_record(&mut self, label: &str, sink: &mut impl Sink) -> Result<(), Error> {
+        let id = self.find_running(label)?;
+        let Some(store) = self.store(id) else { return Ok(()) };
+        let mut ends: Vec<_> = self.versions_at(id).keys().filter_map(|key| store.entry_end(key)).collect();
+        ends.extend(store.ballot_end());
+        ends.retain(|(file, end)| self.dir.synced(label, file) >= Some(*end));
+
+        while !ends.is_empty() {
+            let (file, end) = ends.swap_remove(self.crash_rng.below(ends.len() as u64) as usize);
+            // No record is shorter than its frame.
+            let offset = end - 1 - self.crash_rng.below(FRAME_BYTES as u64);
+            let bit = self.crash_rng.below(8);
+            // Damage to the records of the last sync looks like a torn tail, and is outside the fault contract.
+            if self.dir.would_notice(label, &file, offset, bit) {
+                self.dir.disk_of(label).set_rot(&file, offset, bit);
+                self.faults.rotten.insert(id);
+                self.expose_reads(id, false);
+                self.note_fault(Some(id), "rotten record", 0, None, true, sink);
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends the rot under a node. Returns its file, offset and bit, unless a merge has replaced that file.
+    pub(super) fn take_rot(&mut self, id: NodeId) -> Option<(String, u64, u64)> {
+        if self.faults.rotten.remove(&id) { self.dir.disk_of(&self.label(id)).take_rot() } else { None }
+    }
+
+    /// Ends the rot that has stopped no log yet. Otherwise it could strike when the faults are meant to be over.
+    pub(super) fn end_unnoticed_rot(&mut self) {
+        for id in self.ids_where(|id, _| self.is_readable(id)) {
+            self.take_rot(id);
+        }
+    }
+
+    /// Undoes some of the unsynced changes in the directory of a node that has lost power, if that fault is on.
+    pub(super) fn lose_unsynced_names(&mut self, label: &str) {
+        let disk: &dyn Any = &*self.dir.directory.disk;
+        if let Some(lost) = &mut self.faults.lost_names
+            && let Some(memory) = disk.downcast_ref::<MemoryDisk>()
+        {
+            *lost += memory.lose_unsynced_names(label, &mut || self.crash_rng.below(2) == 0);
+        }
+    }
+
+    /// Lets the reads of a node meet the faults of its disk, or ends that.
+    #[inline]
+    pub(super) fn expose_reads(&mut self, id: NodeId, are_exposed: bool) {
+        // This runs twice for every step of a node, and most runs have no such fault.
+        if !self.faults.disk_failures.is_empty() || !self.faults.rotten.is_empty() {
+            self.expose_faulty_reads(id, are_exposed);
+        }
+    }
+
+    #[cold]
+    fn expose_faulty_reads(&mut self, id: NodeId, are_exposed: bool) {
+        if self.faults.disk_failures.contains_key(&id) || self.faults.rotten.contains(&id) {
+            self.dir.disk_of(&self.label(id)).hide_read_faults(!are_exposed);
+        }
+    }
+}

@@ -1,0 +1,222 @@
+//! The disks of the hosts. All share one directory, and each sees it through a wrapper that injects its faults.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kvsim_core::storage::StorageError;
+use kvsim_core::storage::cache::CacheLimit;
+use kvsim_core::storage::directory::{ClockKind, Directory, LogSummary, Manifest, Note, log_identity};
+use kvsim_core::storage::disk::{Disk, DiskFile, FaultyDisk, MemoryDisk};
+use kvsim_core::storage::log::LogOptions;
+use kvsim_core::storage::store::{RecoveredState, Store, StoreOptions};
+use kvsim_core::types::rng::RngStreams;
+
+use crate::api::Error;
+use crate::cluster::{Backing, ClusterConfig};
+
+/// The files of a cluster.
+#[derive(Debug)]
+pub(crate) struct ClusterDir {
+    pub(crate) directory: Directory,
+    /// Each node's wrapper around the directory's disk. It injects faults and knows what the node has synced.
+    disks: BTreeMap<String, Arc<FaultyDisk>>,
+    /// The number of power losses of each node.
+    power_losses: BTreeMap<String, u64>,
+    /// The logs whose syncs are [deferred](super::host_sync), each with the last sequence number that is really synced.
+    pub(super) deferred: BTreeMap<String, u64>,
+}
+
+impl ClusterConfig {
+    /// Returns the host id that `nodes` shows. It leaves out the random id of a real directory, because the same seed
+    /// must print the same bytes.
+    pub(crate) fn host_id(&self, label: &str) -> u64 {
+        log_identity(uid_of_seed(self.seed), label).uid
+    }
+
+    pub(crate) fn store_options(&self) -> StoreOptions {
+        let log = LogOptions {
+            sync: self.sync,
+            segment_bytes: self.segment_bytes,
+            recover_prefix: self.recover_prefix,
+            ..LogOptions::default()
+        };
+        StoreOptions { log, cache: CacheLimit::Entries(self.cache_entries), shards: self.table_shards }
+    }
+}
+
+impl ClusterDir {
+    /// Opens `backing`, and returns the names of its node directories. Its `copies` and `vnodes` override `config`.
+    pub(crate) fn open(config: &mut ClusterConfig, backing: Backing) -> Result<(ClusterDir, Vec<String>), Error> {
+        let cluster_uid = match backing {
+            Backing::Directory { new_uid, .. } => new_uid,
+            Backing::Memory | Backing::Disk(_) => uid_of_seed(config.seed),
+        };
+        let fresh = Manifest { clock: ClockKind::Virtual, copies: config.replicas, vnodes: config.vnodes, cluster_uid };
+
+        let (directory, labels) = match backing {
+            Backing::Memory => Directory::on_disk(Arc::new(MemoryDisk::new()), &fresh)?,
+            Backing::Disk(disk) => Directory::on_disk(disk, &fresh)?,
+            Backing::Directory { locked, replicas: copies, vnodes, .. } => {
+                let (directory, labels) = Directory::open_locked(locked, &fresh)?;
+                directory.check_flags(copies, vnodes)?;
+                (directory, labels)
+            }
+        };
+        config.replicas = directory.format.copies;
+        config.vnodes = directory.format.vnodes;
+        let mut deferred = numbers_of(&directory.read_checked_note(Note::Deferred)?.unwrap_or_default());
+        deferred.retain(|label, _| labels.contains(label));
+        Ok((ClusterDir { directory, disks: BTreeMap::new(), power_losses: BTreeMap::new(), deferred }, labels))
+    }
+
+    /// Returns the options with which a node's log is opened.
+    pub(crate) fn store_options(&self, label: &str, config: &ClusterConfig) -> StoreOptions {
+        let mut options = config.store_options();
+        options.log.deferred_after = self.deferred.get(label).copied();
+        options
+    }
+
+    /// Writes the note on deferred syncs, durably, or removes it if there are none.
+    pub(crate) fn save_deferred(&self) -> Result<(), StorageError> {
+        if self.deferred.is_empty() {
+            return self.directory.remove_note(Note::Deferred);
+        }
+        self.directory.write_checked_note(Note::Deferred, &lines_of(&self.deferred))
+    }
+
+    /// Notes that a log is gone, or has been recovered. Recovery really syncs it.
+    pub(super) fn forget_deferral(&mut self, label: &str) {
+        if self.deferred.remove(label).is_some() {
+            // With an outdated note, the next start only takes more damage for a torn end.
+            let _ = self.save_deferred();
+        }
+    }
+
+    /// Reads the power losses of earlier sessions. `logged` has the boot id in each node's log.
+    ///
+    /// Without an intact note, the nodes keep these ids only if the directory `was_closed` with all of them up.
+    /// Otherwise any node may have lost power, so each gets a new one.
+    pub(crate) fn load_power_losses<'a>(
+        &mut self,
+        logged: impl Iterator<Item = (&'a str, u128)>,
+        was_closed: bool,
+    ) -> Result<(), StorageError> {
+        let Some(note) = self.directory.read_checked_note(Note::Boots)? else {
+            // A boot id is one more than the count.
+            let count = |boot: u128| (boot as u64).wrapping_sub(was_closed.into());
+            self.power_losses = logged.map(|(label, boot)| (label.to_owned(), count(boot))).collect();
+            // The cluster must open on a full disk. The next session then makes the same assumption.
+            let _ = self.save_power_losses();
+            return Ok(());
+        };
+
+        self.power_losses = numbers_of(&note);
+        Ok(())
+    }
+
+    /// Writes the note, durably.
+    pub(crate) fn save_power_losses(&self) -> Result<(), StorageError> {
+        self.directory.write_checked_note(Note::Boots, &lines_of(&self.power_losses))
+    }
+
+    /// Returns the disk that all nodes share.
+    pub(crate) fn disk(&self) -> Arc<dyn Disk> {
+        Arc::clone(&self.directory.disk)
+    }
+
+    /// Returns a node's own disk wrapper.
+    pub(crate) fn disk_of(&mut self, label: &str) -> Arc<FaultyDisk> {
+        let shared = self.disk();
+        Arc::clone(self.disks.entry(label.to_owned()).or_insert_with(|| Arc::new(FaultyDisk::new(shared))))
+    }
+
+    /// Returns the boot id of a node's machine. It changes with each power loss.
+    pub(crate) fn boot_id(&self, label: &str) -> u128 {
+        1 + u128::from(self.power_losses.get(label).copied().unwrap_or_default())
+    }
+
+    /// Gives a node's machine a new boot id, durably, because the node may restart in another session.
+    pub(crate) fn count_power_loss(&mut self, label: &str) -> Result<(), StorageError> {
+        let count = self.power_losses.entry(label.to_owned()).or_default();
+        // The count was read from a file, so it may be any number.
+        *count = count.wrapping_add(1);
+        self.save_power_losses()
+    }
+
+    /// Returns the identifier in the headers of a node's log.
+    pub(crate) fn uid(&self, label: &str) -> u64 {
+        self.directory.log_identity(label).uid
+    }
+
+    /// Deletes a node's directory, or moves it aside during recovery. Its files must be closed.
+    pub(crate) fn remove(&mut self, label: &str) -> Result<(), StorageError> {
+        self.disks.remove(label);
+        self.directory.remove_node(label)?;
+        self.forget_deferral(label);
+        Ok(())
+    }
+
+    /// Moves aside a directory that has the name of a new node.
+    pub(crate) fn vacate(&mut self, label: &str) -> Result<(), StorageError> {
+        if self.directory.vacate(label)? {
+            self.disks.remove(label);
+        }
+        Ok(())
+    }
+
+    /// Returns the number of bytes of a node's file that would survive a power loss.
+    pub(crate) fn synced(&self, label: &str, file: &str) -> Option<u64> {
+        self.disks.get(label)?.synced(file).ok()
+    }
+
+    /// Returns true if every later start of a node would notice that this bit of a synced record is flipped.
+    pub(crate) fn would_notice(&self, label: &str, file: &str, offset: u64, bit: u64) -> bool {
+        let Some(Ok(image)) = self.disks.get(label).map(|disk| disk.durable_image(label)) else { return false };
+        if image.open(file).and_then(|file| flip_bit(&*file, offset, bit)).is_err() {
+            return false;
+        }
+        let log = LogSummary::read(Arc::new(image), self.directory.log_identity(label), LogOptions::default());
+        log.is_err_and(|error| error.is_damage())
+    }
+
+    /// Returns the store that a node would recover if it lost power now, or `None` if it would refuse to start.
+    pub(crate) fn after_power_loss(&self, label: &str, config: &ClusterConfig) -> Option<(Store, RecoveredState)> {
+        let image = self.disks.get(label)?.durable_image(label).ok()?;
+        let identity = self.directory.log_identity(label);
+        // The store is read once, so more shards would be wasted.
+        Store::open(Arc::new(image), identity, StoreOptions { shards: 1, ..config.store_options() }).ok()
+    }
+}
+
+/// Returns the text of a note in which each line holds a label and a number.
+fn lines_of(numbers: &BTreeMap<String, u64>) -> String {
+    numbers.iter().map(|(label, number)| format!("{label} {number}\n")).collect()
+}
+
+/// Parses the text of [`lines_of`].
+fn numbers_of(note: &str) -> BTreeMap<String, u64> {
+    let lines = note.lines().filter_map(|line| line.split_once(' '));
+    lines.filter_map(|(label, number)| Some((label.to_owned(), number.parse().ok()?))).collect()
+}
+
+/// Returns the id of a cluster that has no real directory.
+fn uid_of_seed(seed: u64) -> u64 {
+    RngStreams::new(seed).number("cluster")
+}
+
+/// Returns the note for a node that has left, but whose files could not be deleted.
+pub(crate) fn files_remain(label: &str, why: &StorageError) -> String {
+    format!("{label} has left, but its files could not be removed (the next start tries again): {why}")
+}
+
+/// Flips one bit of the byte at `offset`, which must be inside the file.
+pub(super) fn flip_bit(file: &dyn DiskFile, offset: u64, bit: u64) -> std::io::Result<()> {
+    let mut rest = vec![0; (file.size()? - offset) as usize];
+    file.read_at(offset, &mut rest)?;
+    rest[0] ^= 1 << bit;
+
+    // A file cannot be overwritten in place, so it is cut at the changed byte and the rest is appended again.
+    file.truncate(offset)?;
+    file.append(&rest)?;
+    file.sync()
+}

@@ -1,0 +1,52 @@
+//! The events of the simulation.
+
+use kvsim_core::protocol::envelope::{Envelope, OperationId};
+use kvsim_core::types::{Duration, NodeId};
+
+use crate::api::workload::WorkloadRequest;
+
+/// An entry of the event queue.
+#[derive(Debug)]
+pub enum SimEvent {
+    /// A message reaches its receiver, which is not told if it `is_damaged`. `number` is the same in a duplicate.
+    ///
+    /// The box costs less than moving a large envelope into the queue and out again.
+    Arrive { envelope: Box<Envelope>, is_damaged: bool, number: u64 },
+    /// A node has done the work that was [charged](super::capacity) for a request, or for its reply.
+    Served { node: NodeId },
+    /// The disk has finished a commit. A process of a later generation ignores it.
+    Committed { node: NodeId, generation: u64 },
+    /// A node's wake-up time has come.
+    Timer { node: NodeId, generation: u64 },
+    /// A ring change has reached the stage at which this node is to die.
+    ScheduledKill { node: NodeId },
+    /// A trap kills a node.
+    Crash { node: NodeId, power_loss: bool, down_for: Duration },
+    /// A node that a trap has killed restarts.
+    Reboot { node: NodeId },
+    /// The client of a dead or paused coordinator gives up.
+    ClientTimeout(OperationId),
+    /// A client's request reaches a coordinator that was paused.
+    ClientRequest { node: NodeId, operation: OperationId },
+    /// A simulated client sends the next attempt of this request, or else begins a new one.
+    ClientTurn(Option<Box<WorkloadRequest>>),
+    /// An interval of the simulated clients' report ends.
+    ClientInterval,
+}
+
+impl SimEvent {
+    /// Returns the node whose process handles the event. The simulator handles kills and clients itself.
+    pub fn node(&self) -> Option<NodeId> {
+        match *self {
+            Self::Arrive { ref envelope, .. } => Some(envelope.to),
+            Self::Served { node } => Some(node),
+            Self::Committed { node, .. } | Self::Timer { node, .. } | Self::ClientRequest { node, .. } => Some(node),
+            _ => None,
+        }
+    }
+
+    /// Returns true for a message that is on its way through the network.
+    pub(crate) fn is_in_flight(&self) -> bool {
+        matches!(self, SimEvent::Arrive { envelope, .. } if envelope.travels())
+    }
+}

@@ -1,0 +1,667 @@
+//! Fault injection. A fault stays on while virtual time moves, until it is turned off or healed.
+//!
+//! | fault | effect |
+//! |---|---|
+//! | partition | messages between the sides are lost, including those in flight |
+//! | drop, duplicate | a share of the messages is lost, or arrives twice |
+//! | latency | messages have another latency |
+//! | slow | a node's messages, commits and [requests](super::capacity) take a multiple of their time |
+//! | skew | a node's clock is wrong; it issues versions and expires values by that clock |
+//! | pause | a process stands still; its messages and timers wait in order, and are played when it resumes |
+//! | scheduled kill | a node dies when a ring change reaches a stage |
+//! | disk | full: appends fail; failing: syncs fail; slow: commits take a hundred times as long |
+//! | [trap](Trap) | one chosen message is lost, delayed, held or repeated, or its node is killed; or a node dies before a sync |
+//!
+//! This file keeps track of the faults. The [network](crate::cluster::world::network) and each node's
+//! [disk wrapper](kvsim_core::storage::disk::FaultyDisk) carry them out. Slowness, skew and disk faults belong to the host
+//! and outlive its process; a pause ends with the process.
+//!
+//! Caveats: a log that a disk fault has stopped stays stopped until its node restarts, because a later success proves
+//! nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kvsim_core::protocol::envelope::Envelope;
+use kvsim_core::protocol::hlc::MAX_AHEAD;
+use kvsim_core::ring::topology::Stage;
+use kvsim_core::storage::disk::SyncFault;
+use kvsim_core::types::{Duration, NodeId, Partition, Time};
+
+use super::World;
+use super::capacity::Capacity;
+use super::disk_faults::DiskFailure;
+use super::event::SimEvent;
+use super::observation::{FaultUnit, LossCause, Observation, Sink};
+use super::trap::{Trap, TrapEffect, TrapEvent, TrapFate};
+use crate::api::latency::Latency;
+use crate::api::{DiskFault, Error, Fault, FaultReport, KillStage};
+
+/// The factor by which a slow disk is slower: 7.5 ms to write a batch and 100 ms to sync it, like a dying disk.
+const SLOW_DISK: f64 = 100.0;
+/// The number of messages that can wait for a paused process. As with a full socket buffer, later ones are lost.
+const MAX_WAITING: usize = 10_000;
+/// The requests per second of a node while a campaign heals. No work of the healing keeps it busy for long.
+const AMPLE_CAPACITY: u64 = 20_000;
+
+/// The faults that are on.
+#[derive(Debug, Default)]
+pub(crate) struct Faults {
+    partitions: Vec<Partition>,
+    drop_percent: f64,
+    duplicate_percent: f64,
+    latency: Option<Latency>,
+    slow: BTreeMap<NodeId, f64>,
+    /// Clock offsets in microseconds.
+    skew: BTreeMap<NodeId, i64>,
+    /// The lowest and the highest offset that any clock has had. Versions and floors outlive the fault.
+    pub(crate) skew_range: (i64, i64),
+    /// The time at which no version or clock is ahead any more because of a skew that has ended.
+    pub(crate) skew_outlived: Time,
+    /// The last time at which a clock was set back.
+    pub(crate) clock_set_back: Time,
+    disks: BTreeMap<NodeId, DiskFault>,
+    /// The failing disks that do not simply fail every sync.
+    pub(crate) disk_failures: BTreeMap<NodeId, DiskFailure>,
+    /// The running nodes under which a record has rotted.
+    pub(crate) rotten: BTreeSet<NodeId>,
+    /// The number of changes of directories that power losses have taken; `None` while they take none.
+    pub(crate) lost_names: Option<u64>,
+    paused: BTreeMap<NodeId, PausedInbox>,
+    /// The stage at which each node dies, and true if it loses power.
+    kills: BTreeMap<NodeId, (KillStage, bool)>,
+    traps: Vec<(NodeId, Trap)>,
+    /// The messages that traps hold back. A trap adds at most one.
+    held: Vec<HeldMessage>,
+    /// The number of those that their receivers' next terms have released.
+    pub(crate) released_by_term: u64,
+    /// The last time at which a fault began or ended.
+    changed: Time,
+    /// The end of the last commit that a slow disk began. Healing the disk does not shorten that commit.
+    pub(crate) slow_until: Time,
+    /// The last time at which a process started or ended, or the voters changed.
+    pub(crate) last_disruption: Time,
+}
+
+/// The events that wait for a paused process.
+#[derive(Debug, Default)]
+struct PausedInbox {
+    events: Vec<SimEvent>,
+    /// The number of network messages among them.
+    messages: usize,
+}
+
+/// A message that arrives `delay` after its `receiver` has left `term`.
+#[derive(Debug)]
+struct HeldMessage {
+    receiver: NodeId,
+    term: u64,
+    delay: Duration,
+    arrival: SimEvent,
+}
+
+impl Faults {
+    /// Returns true if [`World::faults`] would list none. It does not allocate.
+    pub(crate) fn are_off(&self) -> bool {
+        self.delay_nothing() && self.duplicate_percent == 0.0 && self.skew.is_empty() && self.kills.is_empty()
+    }
+
+    /// Returns true if no fault loses or delays anything. Duplicates, wrong clocks and kills that are yet to come do not.
+    pub(crate) fn delay_nothing(&self) -> bool {
+        let are_disks_sound = self.disks.is_empty() && self.rotten.is_empty();
+        self.is_network_reliable() && self.slow.is_empty() && are_disks_sound && self.paused.is_empty()
+    }
+
+    /// Like [`Faults::delay_nothing`], for the faults of one node.
+    pub(crate) fn is_prompt(&self, id: NodeId) -> bool {
+        !self.slow.contains_key(&id) && !self.disks.contains_key(&id) && !self.is_paused(id)
+    }
+
+    fn is_network_reliable(&self) -> bool {
+        self.partitions.is_empty() && self.drop_percent == 0.0 && self.latency.is_none()
+    }
+
+    /// Returns how far the clock of a node is ahead, in microseconds.
+    pub(crate) fn skew(&self, node: NodeId) -> i64 {
+        self.skew.get(&node).copied().unwrap_or(0)
+    }
+
+    /// Returns the time from which skews have no effect any more; [`Time::NEVER`] while a clock is wrong.
+    pub(crate) fn clocks_right_since(&self) -> Time {
+        if self.skew.is_empty() { self.skew_outlived } else { Time::NEVER }
+    }
+
+    /// Ends the skew of a node. Its versions stay ahead until the other clocks have reached its last reading.
+    fn end_skew(&mut self, node: NodeId, now: Time) {
+        if let Some(us) = self.skew.remove(&node) {
+            let reading = now.plus(Duration::from_micros(us.max(0).unsigned_abs()));
+            self.skew_outlived = self.skew_outlived.max(reading.plus(MAX_AHEAD));
+        }
+    }
+
+    /// Returns the factor by which a node is slower.
+    pub(crate) fn slowness(&self, node: NodeId) -> f64 {
+        self.slow.get(&node).copied().unwrap_or(1.0)
+    }
+
+    /// Returns the factor by which a node's commits are slower.
+    pub(crate) fn disk_slowness(&self, node: NodeId) -> f64 {
+        let disk = if self.disks.get(&node) == Some(&DiskFault::Slow) { SLOW_DISK } else { 1.0 };
+        self.slowness(node) * disk
+    }
+
+    pub(crate) fn is_paused(&self, node: NodeId) -> bool {
+        !self.paused.is_empty() && self.paused.contains_key(&node)
+    }
+
+    /// Returns true if an event is for a paused process.
+    pub(crate) fn delays(&self, event: &SimEvent) -> bool {
+        // This runs for every event, and usually no process is paused.
+        !self.paused.is_empty() && event.node().is_some_and(|node| self.paused.contains_key(&node))
+    }
+
+    /// Returns the events that wait for paused processes, or for their receivers' next terms.
+    pub(crate) fn waiting(&self) -> impl Iterator<Item = &SimEvent> {
+        self.paused.values().flat_map(|inbox| &inbox.events).chain(self.held.iter().map(|held| &held.arrival))
+    }
+
+    pub(crate) fn is_partitioned(&self) -> bool {
+        !self.partitions.is_empty()
+    }
+
+    /// Removes the scheduled kill of a node. If it had one, returns whether it is a power loss.
+    pub(crate) fn take_kill(&mut self, node: NodeId) -> Option<bool> {
+        self.kills.remove(&node).map(|(_, power_loss)| power_loss)
+    }
+}
+
+impl World {
+    /// Implements [`Cluster::partition`](crate::cluster::Cluster::partition).
+    pub(crate) fn partition(
+        &mut self,
+        sides: &[Vec<String>],
+        is_one_way: bool,
+        sink: &mut impl Sink,
+    ) -> Result<FaultReport, Error> {
+        let mut partition = Partition { sides: Vec::new(), is_one_way };
+        let mut named = BTreeSet::new();
+        for side in sides {
+            let nodes = side.iter().map(|label| self.find(label)).collect::<Result<BTreeSet<NodeId>, _>>()?;
+            if let Some(twice) = nodes.iter().find(|node| !named.insert(**node)) {
+                return Err(Error::TwoSides { label: self.label(*twice) });
+            }
+            partition.sides.push(nodes);
+        }
+
+        let bystanders = self.labels_of(self.nodes.keys().filter(|node| !named.contains(node)));
+        let fault = self.partition_fault(&partition);
+
+        if !self.faults.partitions.contains(&partition) {
+            self.faults.partitions.push(partition.clone());
+        }
+        self.faults.changed = self.now;
+        self.network.cuts = self.faults.partitions.iter().flat_map(Partition::cuts).collect();
+        sink.observe(self, Observation::Partitioned(&partition));
+
+        Ok(FaultReport { bystanders, ..self.fault_report(fault, true) })
+    }
+
+    /// Implements [`Cluster::drop_messages`](crate::cluster::Cluster::drop_messages).
+    pub(crate) fn drop_messages(&mut self, percent: f64, sink: &mut impl Sink) -> FaultReport {
+        self.faults.drop_percent = percent;
+        self.network.drop.probability = percent / 100.0;
+        self.note_fault(None, "drop", millionths(percent / 100.0), Some(FaultUnit::Probability), percent > 0.0, sink);
+        self.fault_report(Fault::Drop { percent }, percent > 0.0)
+    }
+
+    /// Delivers `percent` of all messages twice; 0 ends the fault.
+    pub(crate) fn duplicate_messages(&mut self, percent: f64, sink: &mut impl Sink) -> FaultReport {
+        self.faults.duplicate_percent = percent;
+        self.network.duplicate.probability = percent / 100.0;
+        self.note_fault(
+            None,
+            "duplicate",
+            millionths(percent / 100.0),
+            Some(FaultUnit::Probability),
+            percent > 0.0,
+            sink,
+        );
+        self.fault_report(Fault::Duplicate { percent }, percent > 0.0)
+    }
+
+    /// Implements [`Cluster::corrupt_gossip`](crate::cluster::Cluster::corrupt_gossip).
+    pub(crate) fn corrupt_gossip(&mut self, percent: f64, sink: &mut impl Sink) {
+        self.network.corrupt.probability = percent.clamp(0.0, 100.0) / 100.0;
+        self.note_fault(None, "corrupt", millionths(percent), None, percent > 0.0, sink);
+    }
+
+    /// Replaces the latency of messages.
+    pub(crate) fn set_latency(&mut self, latency: Latency, sink: &mut impl Sink) -> FaultReport {
+        self.override_latency(Some(latency.clone()), sink);
+        self.fault_report(Fault::Latency(latency), true)
+    }
+
+    fn override_latency(&mut self, latency: Option<Latency>, sink: &mut impl Sink) {
+        self.network.set_latency(latency.clone());
+        self.faults.latency = latency;
+        self.note_fault(None, "latency", 0, None, self.faults.latency.is_some(), sink);
+    }
+
+    /// Implements [`Cluster::slow`](crate::cluster::Cluster::slow).
+    pub(crate) fn slow(&mut self, label: &str, factor: f64, sink: &mut impl Sink) -> Result<FaultReport, Error> {
+        let is_on = factor != 1.0;
+        // The fault outlives the process, so it can be ended while the node is down.
+        let id = if is_on { self.find_running(label) } else { self.find(label) }?;
+
+        set_or_remove(&mut self.faults.slow, id, is_on.then_some(factor));
+        self.network.set_slow(id, factor);
+        self.note_fault(Some(id), "slow", millionths(factor), Some(FaultUnit::Factor), is_on, sink);
+        Ok(self.fault_report(Fault::Slow { node: label.to_owned(), factor }, is_on))
+    }
+
+    /// Implements [`Cluster::skew`](crate::cluster::Cluster::skew).
+    pub(crate) fn skew(&mut self, label: &str, us: i64, sink: &mut impl Sink) -> Result<FaultReport, Error> {
+        let is_on = us != 0;
+        let id = if is_on { self.find_running(label) } else { self.find(label) }?;
+        self.set_clock(id, us, sink);
+        Ok(self.fault_report(Fault::Skew { node: label.to_owned(), us }, is_on))
+    }
+
+    /// Implements [`Cluster::skew_all`](crate::cluster::Cluster::skew_all).
+    pub(crate) fn skew_all(&mut self, us: i64, sink: &mut impl Sink) {
+        for id in self.ids_where(|_, _| true) {
+            self.set_clock(id, us, sink);
+        }
+    }
+
+    fn set_clock(&mut self, id: NodeId, us: i64, sink: &mut impl Sink) {
+        let is_on = us != 0;
+        if us < self.faults.skew(id) {
+            self.faults.clock_set_back = self.now;
+            sink.observe(self, Observation::ClockSetBack(id));
+        }
+
+        let faults = &mut self.faults;
+        faults.end_skew(id, self.now);
+        set_or_remove(&mut faults.skew, id, is_on.then_some(us));
+        let (lowest, highest) = faults.skew_range;
+        faults.skew_range = (lowest.min(us), highest.max(us));
+
+        let what = match us {
+            ..0 => "clock behind",
+            0 => "clock",
+            1.. => "clock ahead",
+        };
+        self.note_fault(Some(id), what, us.unsigned_abs(), Some(FaultUnit::Offset), is_on, sink);
+    }
+
+    /// Implements [`Cluster::set_disk`](crate::cluster::Cluster::set_disk).
+    pub(crate) fn set_disk(
+        &mut self,
+        label: &str,
+        fault: Option<DiskFault>,
+        sink: &mut impl Sink,
+    ) -> Result<FaultReport, Error> {
+        let id = self.find(label)?;
+        let is_on = fault.is_some();
+        set_or_remove(&mut self.faults.disks, id, fault);
+        self.faults.disk_failures.remove(&id);
+        self.apply_disk_fault(id);
+
+        let what = match fault {
+            Some(DiskFault::Full) => "disk full",
+            Some(DiskFault::Slow) => "disk slow",
+            Some(DiskFault::Failing) => "disk failing",
+            None => "disk",
+        };
+        self.note_fault(Some(id), what, 0, None, is_on, sink);
+
+        let mut notes = Vec::new();
+        if !is_on && let Some(note) = self.stopped_log_note(id) {
+            notes.push(note);
+        }
+        Ok(FaultReport { notes, ..self.fault_report(Fault::Disk { node: label.to_owned(), fault }, is_on) })
+    }
+
+    /// Passes a node's disk fault to its disk wrapper.
+    pub(crate) fn apply_disk_fault(&mut self, id: NodeId) {
+        let disk = self.dir.disk_of(&self.label(id));
+        disk.clear_faults();
+        if let Some(failure) = self.faults.disk_failures.get(&id) {
+            return failure.apply(&disk);
+        }
+        match self.faults.disks.get(&id) {
+            Some(DiskFault::Full) => disk.set_room(Some(0)),
+            Some(DiskFault::Failing) => disk.fail_syncs(SyncFault::Always),
+            // A slow disk fails nothing. `schedule_commit` makes its commits take longer.
+            Some(DiskFault::Slow) | None => {}
+        }
+    }
+
+    /// Implements [`Cluster::pause`](crate::cluster::Cluster::pause).
+    pub(crate) fn pause(&mut self, label: &str, sink: &mut impl Sink) -> Result<FaultReport, Error> {
+        let id = self.find_running(label)?;
+        if self.faults.is_paused(id) {
+            return Err(Error::NodePaused { label: label.to_owned() });
+        }
+
+        self.faults.paused.insert(id, PausedInbox::default());
+        self.note_fault(Some(id), "pause", 0, None, true, sink);
+        self.orphan_clients_of(id);
+        Ok(self.fault_report(Fault::Pause { node: label.to_owned() }, true))
+    }
+
+    /// Ends the pause of a node. Also returns the events that have waited for it, which the caller must play at once.
+    pub(crate) fn resume(&mut self, label: &str, sink: &mut impl Sink) -> Result<(FaultReport, Vec<SimEvent>), Error> {
+        let id = self.find_running(label)?;
+        let inbox = self.faults.paused.remove(&id).ok_or(Error::NotPaused { label: label.to_owned() })?;
+        let waited = inbox.messages as u64;
+        self.note_fault(Some(id), "pause", waited, None, false, sink);
+
+        let report = FaultReport { waited, ..self.fault_report(Fault::Pause { node: label.to_owned() }, false) };
+        Ok((report, inbox.events))
+    }
+
+    /// Queues an event for its paused process.
+    pub(crate) fn defer(&mut self, event: SimEvent, sink: &mut impl Sink) {
+        let Some(inbox) = event.node().and_then(|node| self.faults.paused.get_mut(&node)) else { return };
+
+        // Only network messages can be lost. The node would never get a lost timer or commit again.
+        if event.is_in_flight() {
+            if inbox.messages >= MAX_WAITING {
+                self.discard(event, sink);
+                return;
+            }
+            inbox.messages += 1;
+        }
+        inbox.events.push(event);
+    }
+
+    /// Ends the pause of a process that has died. The waiting events are lost.
+    pub(crate) fn discard_deferred(&mut self, id: NodeId, sink: &mut impl Sink) {
+        let inbox = self.faults.paused.remove(&id).unwrap_or_default();
+        for event in inbox.events {
+            self.discard(event, sink);
+        }
+    }
+
+    fn discard(&mut self, event: SimEvent, sink: &mut impl Sink) {
+        if let SimEvent::Arrive { envelope, number, .. } = event
+            && envelope.travels()
+        {
+            self.lose_message(&envelope, number, LossCause::Unread, sink);
+        }
+    }
+
+    /// Kills a node once, when a ring change reaches a stage. Healing cancels it.
+    ///
+    /// The node dies when the leader learns that the stage is committed. Messages sent before that still arrive.
+    pub(crate) fn kill_at(
+        &mut self,
+        label: &str,
+        at: KillStage,
+        power_loss: bool,
+        sink: &mut impl Sink,
+    ) -> Result<FaultReport, Error> {
+        let id = self.find_running(label)?;
+        self.faults.kills.insert(id, (at, power_loss));
+        self.note_fault(Some(id), at.description(), 0, None, true, sink);
+        Ok(self.fault_report(Fault::ScheduledKill { node: label.to_owned(), at, power_loss }, true))
+    }
+
+    pub(crate) fn trigger_scheduled_kills(&mut self, stage: Option<Stage>) {
+        // The kill is an event of its own, because the outputs of a node are being handled right now.
+        for (&node, (at, _)) in &self.faults.kills {
+            if at.stage() == stage {
+                self.queue.schedule(self.now, SimEvent::ScheduledKill { node });
+            }
+        }
+    }
+
+    /// Implements [`Cluster::set_trap`](crate::cluster::Cluster::set_trap).
+    pub(crate) fn set_trap(&mut self, trap: Trap) -> Result<(), Error> {
+        let node = self.find(&trap.node)?;
+        self.faults.traps.retain(|(at, set)| (*at, set.event) != (node, trap.event));
+        self.faults.traps.push((node, trap));
+        Ok(())
+    }
+
+    /// Shows a message to the traps, and springs the first one that waits for it.
+    pub(crate) fn spring_trap(
+        &mut self,
+        envelope: &Envelope,
+        delay: Duration,
+        number: u64,
+        sink: &mut impl Sink,
+    ) -> TrapFate {
+        let event = TrapEvent::Message(envelope.kind());
+        let Some((node, trap)) = self.take_trap(&[envelope.from, envelope.to], event, sink) else {
+            return TrapFate::Arrives(delay);
+        };
+
+        match trap.effect {
+            TrapEffect::Lose => TrapFate::Lost,
+            TrapEffect::Delay(more) => TrapFate::Arrives(delay.plus(more)),
+            // A node that is down has no term.
+            TrapEffect::Hold(_) if self.is_down(envelope.to) => TrapFate::Arrives(delay),
+            TrapEffect::Hold(more) => TrapFate::Held(more),
+            TrapEffect::Repeat(more) => {
+                self.network.count_duplicate();
+                sink.observe(self, Observation::Duplicated(envelope));
+                let duplicate = SimEvent::Arrive { envelope: Box::new(envelope.clone()), is_damaged: false, number };
+                self.queue.schedule(self.now.plus(delay).plus(more), duplicate);
+                TrapFate::Arrives(delay)
+            }
+            TrapEffect::Kill { power_loss, down_for } => {
+                // A sender dies at once. A receiver dies one microsecond after the arrival, so it gets the message.
+                let wait = if node == envelope.to { delay.plus(Duration::from_micros(1)) } else { Duration::ZERO };
+                self.queue.schedule(self.now.plus(wait), SimEvent::Crash { node, power_loss, down_for });
+                TrapFate::Arrives(delay)
+            }
+        }
+    }
+
+    /// Keeps the `arrival` of a message until `delay` after its receiver has entered a later term.
+    pub(super) fn hold(&mut self, receiver: NodeId, delay: Duration, arrival: SimEvent) {
+        let term = self.term_of(receiver);
+        self.faults.held.push(HeldMessage { receiver, term, delay, arrival });
+    }
+
+    /// Lets the messages go that were held for a node in an earlier term.
+    #[inline]
+    pub(super) fn release_in_new_term(&mut self, id: NodeId) {
+        // This runs after every step of a node, and usually no message is held.
+        if !self.faults.held.is_empty() {
+            let term = self.term_of(id);
+            self.faults.released_by_term += self.release(|held| held.receiver == id && held.term < term);
+        }
+    }
+
+    /// Schedules the arrival of the held messages that are due, and returns their number.
+    fn release(&mut self, is_due: impl Fn(&HeldMessage) -> bool) -> u64 {
+        let mut released = 0;
+        for HeldMessage { delay, arrival, .. } in self.faults.held.extract_if(.., |held| is_due(held)) {
+            self.queue.schedule(self.now.plus(delay), arrival);
+            self.faults.changed = self.now;
+            released += 1;
+        }
+        released
+    }
+
+    /// Shows the traps a sync of `node` that would be done at `ends`.
+    pub(crate) fn spring_sync_trap(&mut self, node: NodeId, ends: Time, sink: &mut impl Sink) {
+        let sprung = self.take_trap(&[node], TrapEvent::DiskSync, sink);
+        if let Some((_, Trap { effect: TrapEffect::Kill { power_loss, down_for }, .. })) = sprung {
+            self.queue.schedule(ends, SimEvent::Crash { node, power_loss, down_for });
+        }
+    }
+
+    /// Counts an event called `name` at the traps of `nodes`, and removes the first trap that has waited for it.
+    fn take_trap(&mut self, nodes: &[NodeId], event: TrapEvent, sink: &mut impl Sink) -> Option<(NodeId, Trap)> {
+        let traps = &mut self.faults.traps;
+        let mut sprung = None;
+        for (index, (node, trap)) in traps.iter_mut().enumerate() {
+            if nodes.contains(node) && trap.event == event {
+                // `nth` counts down to the event at which the trap springs.
+                trap.nth = trap.nth.saturating_sub(1);
+                if trap.nth == 0 {
+                    sprung = Some(index);
+                    break;
+                }
+            }
+        }
+
+        let (node, trap) = traps.remove(sprung?);
+        self.faults.changed = self.now;
+        sink.observe(self, Observation::TrapSprung { node, trap: &trap });
+        Some((node, trap))
+    }
+
+    /// Returns true if a sprung trap has yet to kill or restart its node.
+    pub(crate) fn is_trap_pending(&self) -> bool {
+        self.queue.iter().any(|event| matches!(event, SimEvent::Crash { .. } | SimEvent::Reboot { .. }))
+    }
+
+    /// Implements [`Cluster::end_campaign_faults`](crate::cluster::Cluster::end_campaign_faults).
+    pub(crate) fn end_campaign_faults(&mut self, sink: &mut impl Sink) {
+        self.faults.traps.clear();
+        self.release(|_| true);
+        self.config.rare_branches = false;
+        // Overload ends like any other fault. Requests still pass through the queues.
+        self.config.capacity = self.config.capacity.map(|_| Capacity::new(AMPLE_CAPACITY));
+        for node in self.nodes.running_mut() {
+            node.set_rare_branches(false);
+        }
+        self.end_unnoticed_rot();
+        self.corrupt_gossip(0.0, sink);
+    }
+
+    /// Ends one of [`World::faults`]. A pause is left to [`World::resume`].
+    pub(crate) fn end_fault(&mut self, fault: &Fault, sink: &mut impl Sink) {
+        match fault {
+            Fault::Partition { .. } => {
+                self.faults.partitions.clear();
+                self.network.cuts.clear();
+                self.note_fault(None, "partition", 0, None, false, sink);
+            }
+            Fault::Drop { .. } => drop(self.drop_messages(0.0, sink)),
+            Fault::Duplicate { .. } => drop(self.duplicate_messages(0.0, sink)),
+            Fault::Latency(_) => self.override_latency(None, sink),
+            // These calls cannot fail: the faults of their nodes were just listed.
+            Fault::Slow { node, .. } => drop(self.slow(node, 1.0, sink)),
+            Fault::Skew { node, .. } => drop(self.skew(node, 0, sink)),
+            Fault::Disk { node, .. } => drop(self.set_disk(node, None, sink)),
+            Fault::Pause { .. } => {}
+            Fault::ScheduledKill { node, at, .. } => {
+                let Ok(id) = self.find(node) else { return };
+                self.faults.kills.remove(&id);
+                self.note_fault(Some(id), at.description(), 0, None, false, sink);
+            }
+        }
+    }
+
+    /// Drops the faults of a node that has left the cluster.
+    pub(crate) fn forget_faults_of(&mut self, id: NodeId, sink: &mut impl Sink) {
+        self.discard_deferred(id, sink);
+        self.faults.slow.remove(&id);
+        self.faults.end_skew(id, self.now);
+        self.faults.disks.remove(&id);
+        self.faults.disk_failures.remove(&id);
+        self.faults.rotten.remove(&id);
+        self.faults.kills.remove(&id);
+        self.faults.traps.retain(|(node, _)| *node != id);
+        // Its id may be given to another node.
+        self.release(|held| held.receiver == id);
+        self.network.set_slow(id, 1.0);
+    }
+
+    pub(super) fn note_fault(
+        &mut self,
+        node: Option<NodeId>,
+        name: &'static str,
+        amount: u64,
+        unit: Option<FaultUnit>,
+        is_on: bool,
+        sink: &mut impl Sink,
+    ) {
+        self.faults.changed = self.now;
+        sink.observe(self, Observation::FaultChanged { node, name, amount, unit, is_on });
+    }
+
+    fn fault_report(&self, fault: Fault, is_on: bool) -> FaultReport {
+        FaultReport { fault, is_on, bystanders: Vec::new(), waited: 0, notes: Vec::new(), now: self.now }
+    }
+
+    pub(crate) fn stopped_log_note(&self, id: NodeId) -> Option<String> {
+        self.log_error(id)?;
+        let label = self.label(id);
+        Some(format!("the log of {label} accepts no writes until a restart: kill {label}; restart {label}"))
+    }
+
+    /// Returns the faults that are on: first those of the network, then those of each node.
+    pub fn faults(&self) -> Vec<Fault> {
+        let on = &self.faults;
+        let mut faults: Vec<Fault> = on.partitions.iter().map(|partition| self.partition_fault(partition)).collect();
+        if on.drop_percent > 0.0 {
+            faults.push(Fault::Drop { percent: on.drop_percent });
+        }
+        if on.duplicate_percent > 0.0 {
+            faults.push(Fault::Duplicate { percent: on.duplicate_percent });
+        }
+        if let Some(latency) = &on.latency {
+            faults.push(Fault::Latency(latency.clone()));
+        }
+
+        faults.extend(self.nodes.keys().flat_map(|id| self.faults_of(*id)));
+        faults
+    }
+
+    /// Names everything that may disturb clients now: the faults, the nodes that are down, and a ring change.
+    pub(crate) fn disturbances(&self) -> Vec<String> {
+        let faults = self.faults().into_iter().map(|fault| fault.to_string());
+        let down = self.down_nodes().into_iter().map(|node| format!("{node} down"));
+        faults.chain(down).chain(self.topology.stage().map(|_| "ring change".to_owned())).collect()
+    }
+
+    /// Returns the faults of one node.
+    pub(crate) fn faults_of(&self, id: NodeId) -> Vec<Fault> {
+        let on = &self.faults;
+        let node = || self.label(id);
+
+        let pause = on.paused.get(&id).map(|_| Fault::Pause { node: node() });
+        let slow = on.slow.get(&id).map(|&factor| Fault::Slow { node: node(), factor });
+        let skew = on.skew.get(&id).map(|&us| Fault::Skew { node: node(), us });
+        let disk = on.disks.get(&id).map(|&fault| Fault::Disk { node: node(), fault: Some(fault) });
+        let kill = on.kills.get(&id).map(|&(at, power_loss)| Fault::ScheduledKill { node: node(), at, power_loss });
+        [pause, slow, skew, disk, kill].into_iter().flatten().collect()
+    }
+
+    /// Returns the time since which the network has been reliable and no slow commit has run; `None` during a fault.
+    pub(crate) fn network_sound_since(&self) -> Option<Time> {
+        let is_sound = self.faults.is_network_reliable() && self.network.corrupt.probability <= 0.0;
+        is_sound.then_some(self.faults.changed.max(self.faults.slow_until))
+    }
+
+    /// Returns an upper bound of all times that a clock has shown so far.
+    pub(crate) fn latest_clock(&self) -> Time {
+        // The range starts at (0, 0) and only grows, so its upper end is never negative.
+        let (_, highest) = self.faults.skew_range;
+        self.now.plus(Duration::from_micros(highest.unsigned_abs()))
+    }
+
+    fn partition_fault(&self, Partition { sides, is_one_way }: &Partition) -> Fault {
+        Fault::Partition { sides: sides.iter().map(|side| self.labels_of(side)).collect(), is_one_way: *is_one_way }
+    }
+}
+
+fn set_or_remove<T>(map: &mut BTreeMap<NodeId, T>, id: NodeId, value: Option<T>) {
+    if let Some(value) = value {
+        map.insert(id, value);
+    } else {
+        map.remove(&id);
+    }
+}
+
+/// Converts a fraction to an integer for the trace.
+fn millionths(number: f64) -> u64 {
+    (number * 1_000_000.0).round() as u64
+}

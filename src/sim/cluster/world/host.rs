@@ -1,0 +1,190 @@
+//! Hosts: the simulated machines. A host has a disk and may run a node, which starts from that disk alone.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kvsim_core::node::{Node, Replica};
+use kvsim_core::protocol::agent::Agent;
+use kvsim_core::protocol::envelope::RequestId;
+use kvsim_core::storage::StorageError;
+use kvsim_core::storage::log::TornTail;
+use kvsim_core::storage::record::Record;
+use kvsim_core::types::{Epoch, NodeId, Time};
+
+use super::capacity::RequestQueue;
+use super::queue::EventId;
+
+/// A simulated machine. It outlives the processes that run on it.
+///
+/// # Invariants
+/// - It runs at most one process, and is down exactly while `process` is `None`.
+/// - `generation` grows by one with each start. A timer or a commit carries the generation that scheduled it, and has
+///   no effect on another.
+/// - A process that ends is dropped with all its memory and its queued requests. The disk stays.
+/// - `in_flight` is at most `MAX_IN_FLIGHT`: a request beyond that is refused before anything is sent.
+#[derive(Debug, Default)]
+pub(crate) struct Host {
+    pub(crate) label: Arc<str>,
+    pub(crate) process: Option<HostProcess>,
+    /// Counts the processes started here. A process ignores the events of earlier generations.
+    pub(crate) generation: u64,
+    /// The last backup of its files, and the epoch of its topology then.
+    pub(crate) backup: Option<(Epoch, BTreeMap<String, Vec<u8>>)>,
+    /// True if the other nodes have appointed voters, or let a change go on, in order to remove it. The operator never
+    /// starts it again.
+    pub(crate) is_given_up: bool,
+    /// True if its disk was corrupted since its last start.
+    pub(crate) was_disk_damaged: bool,
+    /// True if it once lost data without knowing it: it mistook a corrupt log for a torn tail, or started from a
+    /// backup.
+    pub(crate) has_lost_unnoticed: bool,
+    /// The end of its log before its last crash.
+    pub(crate) crashed_log: Option<CrashedLog>,
+    /// The bytes that the start of its process has cut off its log.
+    pub(crate) torn: Option<TornTail>,
+    /// True if it has left the ring and only finishes the operations that it coordinates.
+    pub(crate) is_retiring: bool,
+    /// The end of the last commit that began while its disk was slow.
+    pub(crate) slow_until: Time,
+    /// The requests that wait for its process, if nodes have a capacity.
+    pub(crate) queue: RequestQueue,
+    /// The number of clients that wait for it as their coordinator.
+    pub(crate) in_flight: usize,
+}
+
+/// The end of a log just before a crash. The files cannot tell afterwards which records are gone.
+#[derive(Debug)]
+pub(crate) struct CrashedLog {
+    pub(crate) at: Time,
+    pub(crate) is_power_loss: bool,
+    /// The sequence number of the last record, even if that was only staged.
+    pub(crate) appended: u64,
+    /// The last records, if the crash can take any.
+    pub(crate) records: Vec<Record>,
+    /// The sequence number of the last record that the next start has found.
+    pub(crate) recovered: Option<u64>,
+}
+
+/// A running node, and the simulator's notes about it. Dropped when the node is killed.
+#[derive(Debug)]
+pub struct HostProcess {
+    pub node: Node,
+    /// The node's next wake-up in the event queue.
+    pub(crate) timer: Option<EventId>,
+    /// True if the node is part of its own topology. Only then does it answer clients.
+    pub(crate) is_serving: bool,
+    pub started: Time,
+}
+
+impl Host {
+    pub(crate) fn start(&mut self, node: Node, started: Time) {
+        self.generation += 1;
+        let is_serving = is_in_own_topology(&node);
+        self.process = Some(HostProcess { node, timer: None, is_serving, started });
+    }
+
+    /// Returns true if it is up and has lost data that is not restored yet.
+    pub(crate) fn is_recovering(&self) -> bool {
+        self.process.as_ref().is_some_and(|process| process.replica().is_recovering())
+    }
+
+    /// Returns the error of its log, if the cause is a full disk. Such a log can still be read.
+    pub(crate) fn full_disk(&self) -> Option<StorageError> {
+        let failure = self.process.as_ref()?.replica().store().failure();
+        failure.filter(|failure| matches!(failure, StorageError::DiskFull { .. }))
+    }
+
+    pub(crate) fn is_serving(&self) -> bool {
+        self.process.as_ref().is_some_and(|process| process.is_serving)
+    }
+}
+
+impl HostProcess {
+    pub fn replica(&self) -> &Replica {
+        self.node.replica()
+    }
+
+    pub fn agent(&self) -> &Agent {
+        self.node.agent()
+    }
+
+    /// Returns true if the answer to `request` is meant for an earlier process of this node.
+    pub fn is_late(&self, request: RequestId) -> bool {
+        request.run().is_some_and(|run| run != self.node.run())
+    }
+}
+
+pub(crate) fn is_in_own_topology(node: &Node) -> bool {
+    node.replica().topology().label(node.id()).is_some()
+}
+
+/// The hosts, sorted by node id.
+///
+/// Each event looks up hosts a dozen times, so the ids are stored densely, apart from the large hosts.
+#[derive(Debug, Default)]
+pub(crate) struct NodeMap {
+    ids: Vec<NodeId>,
+    hosts: Vec<Host>,
+}
+
+impl NodeMap {
+    pub(crate) fn get(&self, id: &NodeId) -> Option<&Host> {
+        self.hosts.get(self.index(id)?)
+    }
+
+    pub(crate) fn get_mut(&mut self, id: &NodeId) -> Option<&mut Host> {
+        let index = self.index(id)?;
+        self.hosts.get_mut(index)
+    }
+
+    /// Returns the position of a host in both vectors.
+    #[inline]
+    fn index(&self, id: &NodeId) -> Option<usize> {
+        // Until a node leaves, node n is the n-th, and no search is needed.
+        let guess = (id.0 as usize).wrapping_sub(1);
+        if self.ids.get(guess) == Some(id) { Some(guess) } else { self.ids.binary_search(id).ok() }
+    }
+
+    pub(crate) fn contains_key(&self, id: &NodeId) -> bool {
+        self.index(id).is_some()
+    }
+
+    /// Adds a host, replacing any that has the same id.
+    pub(crate) fn insert(&mut self, id: NodeId, host: Host) {
+        self.remove(&id);
+        let index = self.ids.partition_point(|other| *other < id);
+        self.ids.insert(index, id);
+        self.hosts.insert(index, host);
+    }
+
+    pub(crate) fn remove(&mut self, id: &NodeId) -> Option<Host> {
+        let index = self.index(id)?;
+        self.ids.remove(index);
+        Some(self.hosts.remove(index))
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.ids.len()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.ids.is_empty()
+    }
+
+    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = (&NodeId, &Host)> {
+        self.keys().zip(self.values())
+    }
+
+    pub(crate) fn keys(&self) -> std::slice::Iter<'_, NodeId> {
+        self.ids.iter()
+    }
+
+    pub(crate) fn values(&self) -> std::slice::Iter<'_, Host> {
+        self.hosts.iter()
+    }
+
+    /// Returns the nodes that are up.
+    pub(crate) fn running_mut(&mut self) -> impl Iterator<Item = &mut Node> {
+        self.hosts.iter_mut().filter_map(|host| Some(&mut host.process.as_mut()?.node))
+    }
+}

@@ -1,0 +1,215 @@
+//! Carries out the outputs of nodes: sends messages through the network, and schedules commits and timers.
+
+use kvsim_core::node::{Durability, Node, Now};
+use kvsim_core::protocol::agent::AgentMessage;
+use kvsim_core::protocol::envelope::{Body, Envelope, RequestId};
+use kvsim_core::storage::log::SyncPolicy;
+use kvsim_core::types::{Duration, NodeId};
+
+use super::event::SimEvent;
+use super::host::{Host, HostProcess};
+use super::network::{MessageFate, Traffic, times};
+use super::observation::{LossCause, Observation, Sink};
+use super::trap::TrapFate;
+use super::{BOOTED_BEFORE, World};
+use crate::api::latency::Latency;
+
+impl World {
+    /// Calls `act` on a node, and leaves its outputs queued. Returns `None` if the node is down.
+    pub(crate) fn step_node<T>(&mut self, id: NodeId, act: impl FnOnce(&mut Node, &Now) -> T) -> Option<T> {
+        let now = self.time_at(id);
+        self.expose_reads(id, true);
+        let result = self.process_mut(id).map(|process| act(&mut process.node, &now));
+        self.expose_reads(id, false);
+        result
+    }
+
+    /// Schedules the next commit and the next timer of a node whose outputs have all been carried out.
+    pub(crate) fn schedule_work(&mut self, id: NodeId, sink: &mut impl Sink) {
+        self.release_in_new_term(id);
+        let Some(&mut Host { generation, process: Some(ref mut process), .. }) = self.nodes.get_mut(&id) else {
+            return;
+        };
+        if let Some(durability) = process.node.begin_commit() {
+            self.schedule_commit(id, generation, durability, sink);
+        }
+
+        let Some(Host { process: Some(process), .. }) = self.nodes.get_mut(&id) else { return };
+        // A timer that is due now stays: an input in the same microsecond must not postpone it.
+        if process.timer.is_none_or(|timer| timer.at() > self.now) {
+            // The node counts in monotonic time. A timer in the same microsecond could keep time from moving.
+            let at = process.node.wake_at().minus(BOOTED_BEFORE).max(self.now.plus(Duration::from_micros(1)));
+            self.queue.reset(&mut process.timer, at, SimEvent::Timer { node: id, generation });
+        }
+    }
+
+    fn schedule_commit(&mut self, id: NodeId, generation: u64, durability: Durability, sink: &mut impl Sink) {
+        let slowness = self.faults.disk_slowness(id);
+        let syncs = self.config.sync == SyncPolicy::Always || durability == Durability::Synced;
+        let latency = if syncs { &Latency::SYNC } else { &Latency::WRITE };
+        if self.config.draws_per_message {
+            self.disk_rng = self.streams.for_event("commit", &[self.now.0, id.0.into()]);
+        }
+        let delay = times(latency.sample(&mut self.disk_rng), slowness);
+        // The delays of `set_delays` replace those of the disks.
+        let delay = if self.delays.is_some() { Duration::ZERO } else { delay };
+        let ends = self.now.plus(delay);
+
+        if slowness > 1.0
+            && let Some(host) = self.nodes.get_mut(&id)
+        {
+            host.slow_until = ends;
+            self.faults.slow_until = self.faults.slow_until.max(ends);
+        }
+
+        if syncs {
+            // Of two events at one time, the one that was scheduled first is played first.
+            self.spring_sync_trap(id, ends, sink);
+        }
+        self.queue.schedule(ends, SimEvent::Committed { node: id, generation });
+    }
+
+    /// Returns the process of a node, unless it has been killed or replaced since `generation`.
+    pub(crate) fn same_process(&self, id: NodeId, generation: u64) -> Option<&HostProcess> {
+        self.nodes.get(&id).filter(|host| host.generation == generation)?.process.as_ref()
+    }
+
+    /// Completes a commit, which releases the replies that waited for it. Returns false if there was none left.
+    pub(crate) fn finish_commit(&mut self, id: NodeId, generation: u64, sink: &mut impl Sink) -> bool {
+        if self.same_process(id, generation).is_none() {
+            return false;
+        }
+
+        let Some(result) = self.step_node(id, |node, now| node.commit(|| *now)).flatten() else { return false };
+        sink.observe(self, Observation::Committed { node: id, result: &result });
+        true
+    }
+
+    /// Wakes a node. Returns false if the process that set the timer is gone.
+    pub(crate) fn fire_timer(&mut self, id: NodeId, generation: u64) -> bool {
+        if self.same_process(id, generation).is_none() {
+            return false;
+        }
+        if let Some(process) = self.process_mut(id) {
+            process.timer = None;
+        }
+        self.step_node(id, Node::on_time);
+        true
+    }
+
+    /// Sends a message. A node's message to itself bypasses the network.
+    pub(crate) fn send(&mut self, mut envelope: Box<Envelope>, sink: &mut impl Sink) {
+        let Envelope { from, to, request_id, .. } = *envelope;
+        self.last_message += 1;
+        let number = self.last_message;
+        sink.observe(self, Observation::Sent { envelope: &envelope, number });
+        let leaves = self.now.plus(self.departure_delay(&envelope));
+        if !envelope.travels() {
+            self.queue.schedule(leaves, SimEvent::Arrive { envelope, is_damaged: false, number });
+            return;
+        }
+
+        if self.config.draws_per_message {
+            let [subject, version] = identity(&envelope);
+            let facts = [self.now.0, from.0.into(), to.0.into(), subject, version];
+            self.network.reseed(self.streams.for_event(envelope.name(), &facts));
+        }
+
+        let mut is_damaged = false;
+        if let Body::Agent(AgentMessage::Gossip { bytes, .. }) = &mut envelope.body
+            && let Some(damaged) = self.network.damage(bytes)
+        {
+            *bytes = damaged.into();
+            is_damaged = true;
+        }
+
+        let traffic = if matches!(request_id, RequestId::Agent) { Traffic::Control } else { Traffic::Data };
+        let (delay, again) = match self.network.send(from, to, traffic) {
+            MessageFate::Dropped => {
+                return sink
+                    .observe(self, Observation::Lost { envelope: &envelope, number, cause: LossCause::Dropped });
+            }
+            MessageFate::Cut => {
+                return sink.observe(self, Observation::Lost { envelope: &envelope, number, cause: LossCause::Cut });
+            }
+            MessageFate::InFlight { delay, again } => (delay, again),
+        };
+
+        if envelope.body.data_bytes() > self.config.limits.frame_bytes {
+            // The network has counted the duplicate too.
+            if again.is_some() {
+                self.network.arrived(false);
+            }
+            return self.lose_message(&envelope, number, LossCause::TooLong, sink);
+        }
+
+        if let Some(delay) = again {
+            sink.observe(self, Observation::Duplicated(&envelope));
+            let duplicate = SimEvent::Arrive { envelope: envelope.clone(), is_damaged, number };
+            self.queue.schedule(leaves.plus(delay), duplicate);
+        }
+
+        let delay = self.delays.as_mut().and_then(|delays| delays.of(&envelope)).unwrap_or(delay);
+        let delay = match self.spring_trap(&envelope, leaves.since(self.now).plus(delay), number, sink) {
+            TrapFate::Arrives(delay) => delay,
+            TrapFate::Lost => return self.lose_message(&envelope, number, LossCause::Dropped, sink),
+            TrapFate::Held(delay) => return self.hold(to, delay, SimEvent::Arrive { envelope, is_damaged, number }),
+        };
+        self.queue.schedule(self.now.plus(delay), SimEvent::Arrive { envelope, is_damaged, number });
+    }
+
+    /// Gives a message to its receiver. Returns false if it has to wait in a queue, or is lost because the receiver is
+    /// down.
+    pub(crate) fn deliver(
+        &mut self,
+        envelope: Box<Envelope>,
+        is_damaged: bool,
+        number: u64,
+        sink: &mut impl Sink,
+    ) -> bool {
+        let id = envelope.to;
+        if envelope.travels() {
+            self.network.arrived(!self.is_down(id));
+        }
+        if self.is_down(id) {
+            sink.observe(self, Observation::Lost { envelope: &envelope, number, cause: LossCause::Dropped });
+            return false;
+        }
+        let Some(envelope) = self.enqueue(envelope, number, sink) else { return false };
+        self.receive(envelope, is_damaged, number, sink);
+        true
+    }
+
+    /// Lets a node that is up handle a message.
+    #[inline]
+    pub(super) fn receive(&mut self, envelope: Box<Envelope>, is_damaged: bool, number: u64, sink: &mut impl Sink) {
+        let id = envelope.to;
+        let Some(process) = self.process(id) else { return };
+        let is_trusted = !process.node.ignores(&self.time_at(id), &envelope);
+        if let Some(version) = envelope.body.version() {
+            self.newest = self.newest.max(version);
+        }
+
+        sink.observe(self, Observation::Receiving { envelope: &envelope, number, is_damaged, is_trusted });
+        self.step_node(id, |node, now| node.receive(now, envelope));
+        sink.observe(self, Observation::Received(id));
+    }
+
+    /// Loses a message that the network has already accepted.
+    pub(crate) fn lose_message(&mut self, envelope: &Envelope, number: u64, cause: LossCause, sink: &mut impl Sink) {
+        self.network.arrived(false);
+        sink.observe(self, Observation::Lost { envelope, number, cause });
+    }
+}
+
+/// Tells a message from others that take its link in the same microsecond. The number of its operation would not do: that
+/// changes if an earlier operation is left out.
+fn identity(envelope: &Envelope) -> [u64; 2] {
+    let subject = match (&envelope.body, envelope.request_id) {
+        (_, RequestId::Change { id, .. }) => id,
+        (Body::Request(_), _) => envelope.key().map_or(0, |key| key.token().0),
+        (Body::Answer(Ok(reply)), _) => reply.token().map_or(0, |token| token.0),
+        _ => 0,
+    };
+    [subject, envelope.body.version().map_or(0, |version| version.counter.into())]
+}

@@ -1,0 +1,173 @@
+//! Finds the effects that users notice: stale reads, lost writes, and values that vanish.
+//!
+//! Only certain cases count. A value is *replaced* once a write has been acknowledged that began after the value was
+//! stored. If several writes could have stored the value that a read returned, the latest of them is assumed. So a key
+//! with an anomaly is never linearizable, but a key without one need not be.
+
+mod counter;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kvsim_core::types::Duration;
+
+use super::register::{Access, DoneWrites, ValueId, WritesByValue, running_max};
+use super::{Action, RecordedOp};
+
+/// The anomalies of a history.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Anomalies {
+    /// Reads that returned a value which was replaced before they began.
+    pub stale_reads: u64,
+    /// The longest time from such a replacement to the start of the read, if the history has times.
+    pub max_staleness: Option<Duration>,
+    /// Acknowledged writes that the last read of their key missed: it began after them, and returned an older value.
+    pub lost_writes: u64,
+    /// Values that a read returned, and that the last read of their key missed in the same way.
+    pub vanished_values: u64,
+    /// Keys on which neither loss can be seen: they have no read, or their last read has no answer.
+    pub unread_keys: u64,
+    /// Acknowledged writes that may be lost unseen: the last read of their key neither returned nor missed them.
+    pub unchecked_writes: u64,
+    /// The acknowledged writes that are the only write of their key, and were checked. No later write can hide a loss.
+    pub sole_writes: u64,
+    /// Those of them that are lost.
+    pub lost_sole_writes: u64,
+}
+
+/// Operations that are known to make a key not linearizable.
+pub(super) enum Evidence {
+    /// A stale read with the write that it missed, or a read of a value that nobody had written. It may be empty.
+    WrongRead(Vec<Access>),
+    /// Two accesses of a counter that are a whole proof.
+    Counter([Access; 2]),
+}
+
+impl Anomalies {
+    /// Adds the anomalies of one key, in O(n log n). `accesses` are those of its `operations`.
+    ///
+    /// Returns `None` if it has none.
+    pub(super) fn add_key(&mut self, operations: &[&RecordedOp], accesses: &[Access]) -> Option<Evidence> {
+        // If the last read has no answer, the one before it may only have been stale.
+        let tries = operations.iter().enumerate().filter(|(_, it)| matches!(it.action, Action::Read(_)));
+        let last_try = tries.max_by_key(|(_, read)| read.start).map(|(index, _)| index);
+        let last_read = accesses.iter().find(|access| Some(access.index) == last_try);
+        self.unread_keys += u64::from(last_read.is_none());
+
+        let mut found = match counter::findings(accesses, last_read) {
+            Some(found) => found,
+            // Such an increment may have written any number, so the origin of a value is never certain.
+            None if accesses.iter().any(Access::has_unknown_sum) => KeyFindings::default(),
+            None => register_findings(accesses, last_read),
+        };
+        for (read, newer) in &found.stale {
+            self.stale_reads += 1;
+            self.max_staleness = self.max_staleness.max(operations[*read].start.since(operations[*newer].end));
+        }
+
+        let is_write = |index: &usize| operations[*index].action.is_write();
+        found.lost.retain(is_write);
+        let lost = found.lost.len() as u64;
+        let checked = lost + found.kept.into_iter().filter(is_write).count() as u64;
+        let writes = || accesses.iter().filter(|access| is_write(&access.index));
+        self.lost_writes += lost;
+        self.vanished_values += found.vanished;
+        self.unchecked_writes += writes().filter(|write| write.is_done()).count() as u64 - checked;
+        if writes().count() == 1 {
+            self.sole_writes += checked;
+            self.lost_sole_writes += lost;
+        }
+        found.evidence
+    }
+}
+
+/// The anomalies of one key. Each index is that of an operation.
+#[derive(Default)]
+struct KeyFindings {
+    /// Each stale read, with the first write that it has missed.
+    stale: Vec<(usize, usize)>,
+    /// The acknowledged writes that are lost.
+    lost: Vec<usize>,
+    /// The acknowledged writes that the last read shows.
+    kept: Vec<usize>,
+    vanished: u64,
+    evidence: Option<Evidence>,
+}
+
+fn register_findings(accesses: &[Access], last_read: Option<&Access>) -> KeyFindings {
+    let done_writes = DoneWrites::new(accesses);
+    let writes = WritesByValue::new(accesses);
+    let reads = reads_with_origins(accesses, &writes);
+
+    let mut found = KeyFindings::default();
+    let mut wrong = Vec::new();
+    for Read { access, stored_by, .. } in &reads {
+        let Some(stored_by) = *stored_by else {
+            wrong.push(vec![*access]);
+            continue;
+        };
+        if let Some(newer) = done_writes.first_after(stored_by).filter(|write| write.end < access.start) {
+            found.stale.push((access.index, newer.index));
+            wrong.push(vec![*access, *newer]);
+        }
+    }
+
+    if let Some(last) = reads.iter().find(|read| Some(&read.access) == last_read)
+        && let Some(stored_by) = last.stored_by
+    {
+        let is_newer = |write: &&Access| write.start > stored_by;
+        found.lost.extend(done_writes.before(last.access.start).iter().filter(is_newer).map(|write| write.index));
+        let origin = writes.of(last.value).iter().rfind(|write| write.start <= last.access.end);
+        found.kept.extend(origin.filter(|write| write.is_done()).map(|write| write.index));
+
+        let earlier_reads = reads.iter().filter(|read| read.access.end < last.access.start);
+        let seen: BTreeSet<ValueId> = earlier_reads.map(|read| read.value).collect();
+        let has_vanished = |value: &&ValueId| {
+            ![ValueId::Nil, last.value].contains(value) && writes.of(**value).first().filter(is_newer).is_some()
+        };
+        found.vanished = seen.iter().filter(has_vanished).count() as u64;
+    }
+
+    let first_wrong = wrong.into_iter().min_by_key(|accesses| accesses[0].start);
+    found.evidence = first_wrong.or((found.vanished > 0).then(Vec::new)).map(Evidence::WrongRead);
+    found
+}
+
+/// A read, and the origin of its value.
+struct Read {
+    access: Access,
+    value: ValueId,
+    /// The tick by which the value had been stored. It is 0 if the key never had one, and `None` if nobody had written it.
+    stored_by: Option<u64>,
+}
+
+fn reads_with_origins(accesses: &[Access], writes: &WritesByValue) -> Vec<Read> {
+    let mut by_value: BTreeMap<ValueId, Vec<Access>> = BTreeMap::new();
+    for access in accesses {
+        if let (Some(value), None) = (access.reads, access.writes) {
+            by_value.entry(value).or_default().push(*access);
+        }
+    }
+
+    let mut all = Vec::new();
+    for (value, reads) in by_value {
+        let writes = writes.of(value);
+        let mut latest_ends = running_max(writes.iter().map(|write| write.end));
+        // The only write of a value has taken effect once a read has seen it, even if the write is indeterminate.
+        if let [end] = &mut latest_ends[..]
+            && value != ValueId::Nil
+        {
+            let seen = reads.iter().map(|read| read.end).filter(|seen| *seen >= writes[0].start);
+            *end = seen.fold(*end, u64::min);
+        }
+
+        for access in reads {
+            let begun = writes.partition_point(|write| write.start <= access.end);
+            let initial = (value == ValueId::Nil).then_some(0);
+            all.push(Read { access, value, stored_by: latest_ends[..begun].last().copied().or(initial) });
+        }
+    }
+    all
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,164 @@
+//! Finds the longest time in which clients tried, and no request succeeded: on all keys, or on one.
+//!
+//! A store with shards can serve most keys while some are unavailable. A history does not know the shards, so each key
+//! is measured alone too.
+//!
+//! A key may be tried only now and then, and two of its failures may belong to different faults. So an outage never
+//! spans a *calm* time: a second or more in which some request succeeds, and none of the measured kind fails.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap};
+
+use kvsim_core::types::{Duration, Time, Value};
+
+use super::{Action, Moment, OpStatus, RecordedOp};
+
+/// A time in which clients tried, and no request succeeded.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Outage {
+    /// The time of its start, on the clock of the history.
+    pub from: Time,
+    pub length: Duration,
+    /// The key that it was seen on, if it was shorter on all keys together.
+    pub key: Option<Value>,
+}
+
+/// Returns the longest outage of the requests of one kind, or `None` if there are none or they have no times.
+pub(super) fn longest_outage(history: &[RecordedOp], is_of_kind: fn(&Action) -> bool) -> Option<Outage> {
+    let mut by_end = Vec::from_iter(history.iter().filter(|it| it.end.time.is_some() && is_of_kind(&it.action)));
+    by_end.sort_by_key(|operation| operation.end);
+    let calm_ends = calm_ends(history, &by_end);
+
+    // `None` stands for all keys. It sorts first, and so wins a tie.
+    let mut parts: HashMap<(Option<&Value>, usize), Vec<&RecordedOp>> = HashMap::new();
+    for operation in by_end {
+        let calm_times = calm_ends.partition_point(|end| *end <= operation.start);
+        for key in [None].into_iter().chain(operation.key.as_ref().map(Some)) {
+            parts.entry((key, calm_times)).or_default().push(operation);
+        }
+    }
+    let outage = |((key, _), part): ((Option<&Value>, usize), Vec<&RecordedOp>)| {
+        Some(Outage { key: key.cloned(), ..longest_of(&part)? })
+    };
+    BTreeMap::from_iter(parts).into_iter().filter_map(outage).min_by_key(|outage| Reverse(outage.length))
+}
+
+/// Returns the start of each failure among the `measured` requests that ends a calm time.
+fn calm_ends(history: &[RecordedOp], measured: &[&RecordedOp]) -> Vec<Moment> {
+    let mut successes = Vec::from_iter(history.iter().filter(|it| it.outcome == OpStatus::Ok).map(|it| it.end));
+    successes.sort_unstable();
+    let mut failures = Vec::from_iter(measured.iter().filter(|it| it.outcome != OpStatus::Ok));
+    failures.sort_by_key(|failure| failure.start);
+
+    let mut ends = Vec::new();
+    let mut failing_until: Option<Moment> = None;
+    for failure in failures {
+        if let Some(from) = failing_until
+            && failure.start.since(from) >= Some(MIN_CALM)
+        {
+            let next_success = successes.get(successes.partition_point(|success| *success <= from));
+            if next_success.is_some_and(|success| *success < failure.start) {
+                ends.push(failure.start);
+            }
+        }
+        failing_until = failing_until.max(Some(failure.end));
+    }
+    ends
+}
+
+/// Returns the longest outage that these operations show together. They are in the order of their ends.
+///
+/// An outage lies between two successes. It lacks the time before the first request, and if no client is waiting at the
+/// last failure, the time after that: nobody has seen the store then.
+fn longest_of(by_end: &[&RecordedOp]) -> Option<Outage> {
+    // A request that is answered after the outage may have been waiting during it. So the walk goes back in time.
+    let mut longest: Option<Outage> = None;
+    let mut first_request: Option<Moment> = None;
+    let mut periods = by_end.split_inclusive(|operation| operation.outcome == OpStatus::Ok).rev().peekable();
+    while let Some(period) = periods.next() {
+        let last_success = periods.peek().and_then(|earlier| earlier.last()).map(|operation| operation.end);
+        let (last, failures) = period.split_last()?;
+        let waiting_since = first_request.map_or(last.start, |first| first.min(last.start));
+        first_request = failures.iter().map(|operation| operation.start).chain([waiting_since]).min();
+
+        let spans = match failures.last() {
+            Some(failure) if last.outcome == OpStatus::Ok && failure.end < waiting_since => {
+                &[(waiting_since, last.end), (first_request?, failure.end)][..]
+            }
+            _ => &[(first_request?, last.end)],
+        };
+        for (from, until) in spans {
+            let from = last_success.map_or(*from, |success| success.max(*from));
+            let outage = Outage { from: from.time?, length: until.since(from)?, key: None };
+            if longest.as_ref().is_none_or(|longest| outage.length >= longest.length) {
+                longest = Some(outage);
+            }
+        }
+    }
+    longest
+}
+
+const MIN_CALM: Duration = Duration::SECOND;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::history::testing::{ended, read, value, write};
+
+    fn failed(start: u64, end: u64) -> RecordedOp {
+        ended(OpStatus::Failed, write(1, start, end))
+    }
+
+    #[test]
+    fn outage_lasts_until_next_success() {
+        let outage = |history: &[RecordedOp]| {
+            longest_outage(history, Action::is_write).map(|outage| (outage.from.0, outage.length.as_micros()))
+        };
+        assert_eq!(outage(&[]), None);
+        assert_eq!(outage(&[write(1, 1, 2), failed(10, 11), failed(20, 21), write(1, 20, 30)]), Some((10, 20)));
+        let idle = [write(1, 1, 2), failed(10, 11), failed(20, 21), write(1, 99, 100)];
+        assert_eq!(outage(&idle), Some((10, 11)), "nobody tried after the last failure");
+        assert_eq!(outage(&[write(1, 1, 4), write(1, 100, 101)]), Some((1, 3)), "no client was waiting in between");
+        assert_eq!(
+            outage(&[write(1, 1, 2), failed(10, 11), failed(20, 50)]),
+            Some((10, 40)),
+            "it ends with the history"
+        );
+        assert_eq!(outage(&[write(1, 1, 60), write(1, 2, 3), write(1, 49, 50)]), Some((3, 47)), "the first one waits");
+    }
+
+    /// Key 1 fails in each tenth of a second that `fails`, and key 2 always succeeds.
+    fn outage_of_key(fails: fn(u64) -> bool) -> Outage {
+        let tenth = |nth: u64| {
+            let start = nth * 100_000;
+            let failure = fails(nth).then(|| RecordedOp { key: value(1), ..failed(start, start + 1) });
+            failure.into_iter().chain([RecordedOp { key: value(2), ..write(1, start + 2, start + 3) }])
+        };
+        longest_outage(&Vec::from_iter((1..100).flat_map(tenth)), Action::is_write).unwrap()
+    }
+
+    #[test]
+    fn other_keys_do_not_hide_an_outage() {
+        let outage = outage_of_key(|nth| (10..=90).contains(&nth));
+        assert_eq!(
+            outage,
+            Outage {
+                from: Time::after_start(Duration::SECOND),
+                length: Duration::from_micros(8_000_001),
+                key: value(1)
+            }
+        );
+    }
+
+    #[test]
+    fn rare_failures_are_not_one_outage() {
+        let history = [failed(1, 2), read(0, 5_000_000, 5_000_001), failed(9_000_000, 9_000_001)];
+        assert_eq!(longest_outage(&history, Action::is_write).unwrap().length, Duration::from_micros(1));
+    }
+
+    #[test]
+    fn two_faults_are_not_one_outage() {
+        let outage = outage_of_key(|nth| (10..=12).contains(&nth) || (85..=90).contains(&nth));
+        assert_eq!((outage.from, outage.length), (Time(8_500_000), Duration::from_micros(500_001)));
+    }
+}

@@ -1,0 +1,306 @@
+//! Records the history of a session: each request with its node, its times and its outcome, and the faults.
+//!
+//! A request gets the lowest number of a client that is not waiting. As in Jepsen, a client whose request was
+//! indeterminate is never used again, because that request may still be under way.
+
+mod origins;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+pub use self::origins::Ownership;
+use kvsim_core::storage::key_map::KeyMap;
+use kvsim_core::types::{Condition, Duration, Key, KeyChange, Time, Value, Version, parse_integer};
+
+use super::{Action, HistoryFault, Moment, NodeNames, Omissions, OpStatus, RecordedOp, Verdict, judge};
+use crate::api::{Error, KeyAction, OpReport};
+
+/// A history that grows. The default has no room, and records nothing.
+#[derive(Debug, Default)]
+pub struct HistoryRecorder {
+    operations: Vec<RecordedOp>,
+    faults: Vec<HistoryFault>,
+    nodes: NodeNames,
+    last: Option<Moment>,
+    /// The clients that are not waiting, and the number of all clients so far.
+    idle: BTreeSet<u64>,
+    clients: u64,
+    /// The keys of the operations, which share them. That makes a pass over a long history much faster.
+    keys: KeyMap<Value>,
+    /// The keys with a write that a history cannot express: a TTL, a transaction, or a condition on any value.
+    inexpressible: BTreeSet<Value>,
+    /// For each operation, the version of the value that it has read or written, or zero.
+    versions: Vec<Version>,
+    /// The version that each write with such a condition expects, by its index.
+    expected_versions: BTreeMap<usize, Version>,
+    ownership: Ownership,
+    /// True after a restart. Clients may have written a key again since it was deleted.
+    begins_late: bool,
+    /// The bytes of memory that the operations take, and that they may take.
+    bytes: usize,
+    max_bytes: usize,
+}
+
+/// Stands for a request until it ends.
+#[derive(Clone, Copy, Debug)]
+pub struct Ticket {
+    /// The index of its operation, until the history is restarted.
+    index: usize,
+    /// The tick of its start.
+    tick: u64,
+}
+
+/// The part of a session's history that can be judged, or the history in a file.
+#[derive(Debug, Default)]
+pub struct RecordedHistory {
+    /// The operations, with the lines that they have in a [saved file](super::write).
+    pub operations: Vec<RecordedOp>,
+    /// The faults, in the order of their starts.
+    pub faults: Vec<HistoryFault>,
+    pub omissions: Omissions,
+    /// True if it begins only after the session has deleted all keys.
+    pub begins_late: bool,
+}
+
+impl RecordedHistory {
+    /// Calls [`judge`] on it. With omissions it can fail, but not pass.
+    pub fn judge(&self, progress: &mut dyn FnMut(usize)) -> Verdict {
+        Verdict { omissions: self.omissions.clone(), ..judge(&self.operations, progress) }
+    }
+}
+
+impl HistoryRecorder {
+    /// Returns a recorder that stops when its operations take about `max_bytes`.
+    pub fn new(max_bytes: usize, ownership: Ownership) -> HistoryRecorder {
+        HistoryRecorder { max_bytes, ownership, ..HistoryRecorder::default() }
+    }
+
+    /// Forgets the operations, after all keys were deleted. Only the writes that may still take effect stay.
+    pub fn restart(&mut self) {
+        let faults = self.faults.extract_if(.., |fault| fault.to.is_none()).collect();
+        // The ticks go on, so that an old ticket cannot stand for a new request.
+        let new = HistoryRecorder::new(self.max_bytes, self.ownership.clone());
+        let new = HistoryRecorder { last: self.last, clients: self.clients, faults, begins_late: true, ..new };
+        let old = std::mem::replace(self, new);
+        let now = old.last.and_then(|last| last.time).unwrap_or_default();
+        for (index, mut operation) in old.operations.into_iter().enumerate() {
+            if operation.outcome != OpStatus::Indeterminate || !operation.action.is_write() {
+                continue;
+            }
+            // Without the successes around it, its time would pass for an outage.
+            (operation.start, operation.end) = (self.next_moment(now), self.next_moment(now));
+            // The value of that version is forgotten.
+            if old.expected_versions.contains_key(&index) {
+                operation.action = Action::Write(operation.action.written().flatten());
+            }
+            self.inexpressible.extend(operation.key.clone().filter(|key| old.inexpressible.contains(key)));
+            self.push(operation);
+        }
+    }
+
+    /// Records a request, unless the history is full. Call it before the request is sent.
+    pub fn begin(&mut self, key: &Key, action: &KeyAction, ttl: Option<Duration>, now: Time) -> Option<Ticket> {
+        if self.is_full() {
+            return None;
+        }
+        if let KeyAction::Transaction(transaction) = action {
+            for key in transaction.writes.keys() {
+                if self.inexpressible.insert(key.bytes().into()) {
+                    self.bytes += KEY_BYTES + key.bytes().len();
+                }
+            }
+            return None;
+        }
+        let key = Value::clone(self.keys.get_or_insert_with(key, || {
+            self.bytes += KEY_BYTES + key.bytes().len();
+            key.bytes().into()
+        }));
+        if ttl.is_some() {
+            self.inexpressible.insert(key.clone());
+        }
+        let action = match action {
+            KeyAction::Get => Action::Read(None),
+            KeyAction::Delete => Action::Write(None),
+            KeyAction::Put(value) => Action::Write(Some(value.clone())),
+            KeyAction::Change(KeyChange::Write { value, condition: Condition::Absent }) => {
+                Action::CompareAndSet { expected: None, new: value.clone() }
+            }
+            KeyAction::Change(KeyChange::Write { value, condition: Condition::Value(expected) }) => {
+                Action::CompareAndSet { expected: Some(expected.clone()), new: value.clone() }
+            }
+            KeyAction::Change(KeyChange::Write { value, condition: Condition::Version(expected) }) => {
+                self.expected_versions.insert(self.operations.len(), *expected);
+                Action::CompareAndSet { expected: None, new: value.clone() }
+            }
+            KeyAction::Change(KeyChange::Increment(by)) => Action::Increment { by: *by, sum: None },
+            KeyAction::Change(_) | KeyAction::Transaction(_) => {
+                self.inexpressible.insert(key.clone());
+                Action::Write(None)
+            }
+        };
+
+        let client = self.idle.pop_first().unwrap_or(self.clients);
+        self.clients = self.clients.max(client + 1);
+        let start = self.next_moment(now);
+        let ticket = Ticket { index: self.operations.len(), tick: start.tick };
+        let outcome = OpStatus::Indeterminate;
+        self.push(RecordedOp { client, node: None, key: Some(key), action, outcome, start, end: start, line: 0 });
+        Some(ticket)
+    }
+
+    fn push(&mut self, operation: RecordedOp) {
+        let length = |value: &Option<Value>| value.as_ref().map_or(0, |value| value.len());
+        self.bytes += OPERATION_BYTES;
+        self.bytes += match &operation.action {
+            Action::Write(value) => length(value),
+            Action::CompareAndSet { expected, new } => length(expected) + length(new),
+            _ => 0,
+        };
+        self.operations.push(operation);
+        self.versions.push(Version::ZERO);
+    }
+
+    /// Returns the index of a ticket's operation, unless that has its answer or is forgotten.
+    fn unanswered(&self, ticket: Option<Ticket>) -> Option<usize> {
+        let Ticket { index, tick } = ticket?;
+        let operation = self.operations.get(index)?;
+        (operation.start.tick == tick && operation.end == operation.start).then_some(index)
+    }
+
+    /// Records the answer to a request. Call it after the answer has come.
+    pub fn end(&mut self, ticket: Option<Ticket>, answer: Result<&OpReport, &Error>, now: Time) {
+        // In a full history, a read may have found a write that was not recorded. So it stays without an answer.
+        if self.is_full() {
+            return;
+        }
+        let Some(index) = self.unanswered(ticket) else { return };
+        let end = self.next_moment(now);
+        let operation = &mut self.operations[index];
+        operation.end = end;
+        match answer {
+            Ok(OpReport::Read(read)) => {
+                self.bytes += read.value.as_ref().map_or(0, |value| value.len());
+                operation.outcome = OpStatus::Ok;
+                operation.action = Action::Read(read.value.clone());
+                self.versions[index] = read.version.unwrap_or(Version::ZERO);
+            }
+            Ok(OpReport::Written(written)) => {
+                if let Action::Increment { sum, .. } = &mut operation.action {
+                    *sum = written.value.as_deref().and_then(parse_integer);
+                    // Without its sum, a history can only say that it may have taken effect.
+                    if sum.is_none() {
+                        return;
+                    }
+                }
+                operation.outcome = OpStatus::Ok;
+                self.versions[index] = written.version;
+            }
+            Ok(OpReport::Committed(_)) => operation.outcome = OpStatus::Ok,
+            // It has read the key, and no more.
+            Err(Error::ConditionFailed { found, .. }) => {
+                self.bytes += found.as_ref().map_or(0, |(value, _)| value.len());
+                operation.outcome = OpStatus::Ok;
+                operation.action = Action::Read(found.clone().map(|(value, _)| value));
+                self.versions[index] = found.as_ref().map_or(Version::ZERO, |(_, version)| *version);
+                self.expected_versions.remove(&index);
+            }
+            Err(error) if OpStatus::of_error(error) == OpStatus::Indeterminate => return,
+            Err(_) => operation.outcome = OpStatus::Failed,
+        }
+        self.idle.insert(operation.client);
+    }
+
+    /// Returns the keys of the operations, in byte order.
+    pub fn keys(&self) -> Vec<Value> {
+        BTreeSet::from_iter(self.keys.iter().map(|(_, bytes)| bytes)).into_iter().cloned().collect()
+    }
+
+    /// Returns the history so far. A request without an answer is indeterminate.
+    pub fn history(&self) -> RecordedHistory {
+        let mut operations = self.operations.clone();
+        let mut inexpressible = self.inexpressible.clone();
+        inexpressible.extend(self.replace_versions(&mut operations));
+        operations.retain(|operation| operation.key.as_ref().is_none_or(|key| !inexpressible.contains(key)));
+
+        let shared_keys = self.ownership.explain_values(&mut operations, self.begins_late);
+        self.number_lines(&mut operations);
+        let inexpressible_keys = inexpressible.into_iter().collect();
+        RecordedHistory {
+            operations,
+            faults: self.faults.clone(),
+            begins_late: self.begins_late,
+            omissions: Omissions { inexpressible_keys, shared_keys, is_full: self.is_full() },
+        }
+    }
+
+    /// Lets each condition on a version expect the value of that version. Returns the keys on which no answer has named it.
+    fn replace_versions(&self, operations: &mut [RecordedOp]) -> Vec<Value> {
+        if self.expected_versions.is_empty() {
+            return Vec::new();
+        }
+        let answers = self.operations.iter().zip(&self.versions).filter(|(_, version)| **version != Version::ZERO);
+        let values: HashMap<(&Option<Value>, Version), Option<Value>> = answers
+            .filter_map(|(it, version)| Some(((&it.key, *version), it.action.written().or_else(|| it.action.found())?)))
+            .collect();
+
+        let mut unknown = Vec::new();
+        for (index, version) in &self.expected_versions {
+            let operation = &mut operations[*index];
+            match (values.get(&(&self.operations[*index].key, *version)), &mut operation.action) {
+                (Some(value), Action::CompareAndSet { expected, .. }) => expected.clone_from(value),
+                _ if operation.outcome == OpStatus::Failed => {}
+                _ => unknown.extend(operation.key.clone()),
+            }
+        }
+        unknown
+    }
+
+    /// Lets the operations without an answer end last, and gives each the line of its request.
+    fn number_lines(&self, operations: &mut [RecordedOp]) {
+        let Some(last) = self.last else { return };
+        for operation in operations.iter_mut().filter(|operation| operation.end == operation.start) {
+            operation.end = Moment { tick: last.tick + operation.start.tick, ..last };
+        }
+        let mut ticks: Vec<u64> = operations.iter().flat_map(|it| [it.start.tick, it.end.tick]).collect();
+        // The start and the end of a fault take a line too.
+        ticks.extend(self.faults.iter().flat_map(|it| [Some(it.from), it.to]).flatten().map(|moment| moment.tick));
+        ticks.sort_unstable();
+        for operation in operations {
+            operation.line = ticks.partition_point(|tick| *tick <= operation.start.tick);
+        }
+    }
+
+    /// Records the node that a request was sent to. Call it before [`HistoryRecorder::end`].
+    pub fn note_node(&mut self, ticket: Option<Ticket>, node: &str) {
+        if let Some(index) = self.unanswered(ticket) {
+            self.operations[index].node = Some(self.nodes.share(node));
+        }
+    }
+
+    /// Records that exactly these `faults` are on from `now`.
+    pub fn note_faults(&mut self, faults: Vec<String>, now: Time) {
+        let last = self.last;
+        let moment = self.next_moment(now);
+        // Requests without an answer end at the last moment. A command that changes nothing must not prolong them.
+        if self.is_full() || !HistoryFault::update(&mut self.faults, moment, faults) {
+            self.last = last;
+        }
+    }
+
+    /// Returns true if nothing more is recorded.
+    pub fn is_full(&self) -> bool {
+        self.bytes >= self.max_bytes
+    }
+
+    fn next_moment(&mut self, now: Time) -> Moment {
+        *self.last.insert(Moment { tick: self.last.map_or(FIRST_TICK, |last| last.tick + 1), time: Some(now) })
+    }
+}
+
+/// About the memory of an operation and of a key, beside their texts. A history must be full at the same point everywhere.
+const OPERATION_BYTES: usize = 160;
+const KEY_BYTES: usize = 48;
+/// The ticks before this one are for initial values.
+const FIRST_TICK: u64 = 1 << 40;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,114 @@
+//! Explains the values that a session has found, but not written.
+//!
+//! The first value that it finds on a key may be older than the session. A later one may come from somebody else: another
+//! program, or an earlier session with its TTLs and its indeterminate writes. Where nobody else can be the cause, the
+//! value stays in the history for the verdict to find.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+
+use kvsim_core::types::{Time, Value, parse_integer};
+
+use crate::history::{Action, Moment, OpStatus, RecordedOp};
+
+/// The session's knowledge of who else changes the store's keys. Such keys are *shared*.
+#[derive(Clone, Debug, Default)]
+pub enum Ownership {
+    /// Nobody does: the store is new, and only the session reaches it.
+    #[default]
+    Exclusive,
+    /// The store is a data directory that an earlier session has written. All keys are shared with that.
+    Inherited,
+    /// The session has started the store. Other programs may write the keys that lack this prefix.
+    Host(String),
+    /// Other programs use the keys that lack this prefix. They may also delete any of these at any time.
+    Guest(String),
+}
+
+impl Ownership {
+    fn is_shared(&self, key: &[u8]) -> bool {
+        match self {
+            Ownership::Exclusive => false,
+            Ownership::Inherited => true,
+            Ownership::Host(prefix) | Ownership::Guest(prefix) => !key.starts_with(prefix.as_bytes()),
+        }
+    }
+
+    /// Puts initial values before the `operations`: those of shared keys, and of all if the history `begins_late`.
+    /// Removes the shared keys that somebody else has changed, and returns these in byte order.
+    pub(super) fn explain_values(&self, operations: &mut Vec<RecordedOp>, begins_late: bool) -> Vec<Value> {
+        let mut by_key: HashMap<&Value, Vec<&RecordedOp>> = HashMap::new();
+        for operation in operations.iter() {
+            if let Some(key) = operation.key.as_ref().filter(|key| begins_late || self.is_shared(key)) {
+                by_key.entry(key).or_default().push(operation);
+            }
+        }
+
+        let mut changed = BTreeSet::new();
+        let mut initial = Vec::new();
+        for (key, operations) in BTreeMap::from_iter(by_key) {
+            let values = self.initial_values(&operations);
+            if self.is_shared(key) && self.has_foreign_value(&operations, &values) {
+                changed.insert(key.clone());
+            } else if values.iter().any(Option::is_some) {
+                initial.extend(values.into_iter().map(|value| (key.clone(), value)));
+            }
+        }
+
+        // They all overlap, so any of a key's values may be the one that stays. Each needs a client of its own for that.
+        let count = initial.len() as u64;
+        let first_client = operations.iter().map(|operation| operation.client + 1).max().unwrap_or(0);
+        let moment = |tick| Moment { tick, time: Some(Time(0)) };
+        let initial = (0..).zip(initial).map(|(nth, (key, value))| RecordedOp {
+            client: first_client + nth,
+            node: None,
+            key: Some(key),
+            action: Action::Initial(value),
+            outcome: OpStatus::Ok,
+            start: moment(1 + nth),
+            end: moment(1 + nth + count),
+            line: 0,
+        });
+        operations.retain(|operation| operation.key.as_ref().is_none_or(|key| !changed.contains(key)));
+        operations.splice(..0, initial);
+        changed.into_iter().collect()
+    }
+
+    /// Returns the values that a key may have had at first: those found by an operation that may be its first.
+    fn initial_values(&self, operations: &[&RecordedOp]) -> BTreeSet<Option<Value>> {
+        let done = || operations.iter().filter(|operation| operation.outcome == OpStatus::Ok);
+        let first_end = done().map(|operation| operation.end).min();
+        // An increment does not tell 0 from no value. On a store that the session has started, no value is likelier.
+        let found = |it: &&RecordedOp| match self {
+            Ownership::Host(_) if is_increment_from_zero(it) => Some(None),
+            _ => it.action.found(),
+        };
+        done().filter(|operation| Some(operation.start) <= first_end).filter_map(found).collect()
+    }
+
+    /// Returns true if an operation has found a value that is not an `initial` one, and that no other has tried to write.
+    fn has_foreign_value(&self, operations: &[&RecordedOp], initial: &BTreeSet<Option<Value>>) -> bool {
+        let written: HashSet<Option<Value>> = operations.iter().filter_map(|it| it.action.written()).collect();
+        let has_unknown_sum = operations.iter().any(|it| matches!(it.action, Action::Increment { sum: None, .. }));
+        let done = || operations.iter().filter(|operation| operation.outcome == OpStatus::Ok);
+        let first_written = done().filter(|it| it.action.is_write()).map(|write| write.end).min();
+
+        let is_known = |operation: &RecordedOp, value: Option<Value>| match &value {
+            _ if written.contains(&value) => true,
+            Some(bytes) => initial.contains(&value) || (has_unknown_sum && parse_integer(bytes).is_some()),
+            None if matches!(self, Ownership::Guest(_)) => {
+                initial.contains(&None) && first_written.is_none_or(|end| operation.start < end)
+            }
+            // If the first operation is a write, to find no value means that the store has lost it.
+            None => initial.is_empty() || initial.contains(&None),
+        };
+        let is_explained = |it: &RecordedOp| {
+            it.action.found().is_none_or(|value| is_known(it, value))
+                || (is_increment_from_zero(it) && is_known(it, None))
+        };
+        !done().all(|operation| is_explained(operation))
+    }
+}
+
+fn is_increment_from_zero(operation: &RecordedOp) -> bool {
+    matches!(operation.action, Action::Increment { by, sum } if sum == Some(by))
+}

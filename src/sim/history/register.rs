@@ -1,0 +1,174 @@
+//! The operations of one key, reduced to what decides whether it is linearizable.
+
+use std::collections::HashMap;
+
+use kvsim_core::types::{Value, parse_integer};
+
+use super::{Action, OpStatus, RecordedOp};
+
+/// Stands for a value of one key.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub enum ValueId {
+    /// No value, which a key has at first.
+    Nil,
+    /// An integer, if the key has increments.
+    Number(i64),
+    /// Any other value. Equal values have the same index.
+    Other(u32),
+}
+
+impl ValueId {
+    /// Returns the number that an increment adds to.
+    pub fn number(self) -> Option<i64> {
+        match self {
+            ValueId::Nil => Some(0),
+            ValueId::Number(number) => Some(number),
+            ValueId::Other(_) => None,
+        }
+    }
+}
+
+/// An operation that has taken effect, or may have. A compare-and-set both reads and writes, and so does an increment.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Access {
+    /// The value that the key must have at that moment.
+    pub reads: Option<ValueId>,
+    /// The value that it has afterwards.
+    pub writes: Option<ValueId>,
+    /// The amount of an increment. If that is indeterminate, neither of the two values is known.
+    pub adds: Option<i64>,
+    /// The tick of the request.
+    pub start: u64,
+    /// The tick by which it has taken effect; [`NEVER`] if it is indeterminate.
+    pub end: u64,
+    /// The index of its operation among those of the key.
+    pub index: usize,
+}
+
+/// The end of an indeterminate access.
+pub const NEVER: u64 = u64::MAX;
+
+impl Access {
+    pub fn is_done(&self) -> bool {
+        self.end != NEVER
+    }
+
+    /// Returns true for an indeterminate increment. It may have read and written any number.
+    pub fn has_unknown_sum(&self) -> bool {
+        self.adds.is_some() && !self.is_done()
+    }
+
+    /// Returns the values that it may have found, if it tells. An increment does not tell 0 from no value.
+    pub fn found(&self) -> impl Iterator<Item = ValueId> + use<> {
+        let is_from_zero = self.adds.is_some() && self.reads == Some(ValueId::Number(0));
+        self.reads.into_iter().chain(is_from_zero.then_some(ValueId::Nil))
+    }
+
+    /// Returns the value of the key after it, or `None` if it cannot take effect while the key has `value`.
+    pub fn apply(&self, value: ValueId) -> Option<ValueId> {
+        if self.reads.is_some() && self.found().all(|found| found != value) {
+            return None;
+        }
+        match self.adds {
+            Some(by) => value.number()?.checked_add(by).map(ValueId::Number),
+            None => Some(self.writes.unwrap_or(value)),
+        }
+    }
+}
+
+/// Returns the accesses of a key's operations. Failed operations and unanswered reads say nothing, and are left out.
+pub fn accesses(operations: &[&RecordedOp]) -> Vec<Access> {
+    let has_increments = operations.iter().any(|operation| matches!(operation.action, Action::Increment { .. }));
+    let mut ids: HashMap<&Value, u32> = HashMap::new();
+    let mut id_of = |value| {
+        let Some(value): Option<&Value> = value else { return Some(ValueId::Nil) };
+        if has_increments && let Some(number) = parse_integer(value) {
+            return Some(ValueId::Number(number));
+        }
+        let next = ids.len() as u32;
+        Some(ValueId::Other(*ids.entry(value).or_insert(next)))
+    };
+
+    let mut accesses = Vec::with_capacity(operations.len());
+    for (index, operation) in operations.iter().enumerate() {
+        let end = match (operation.outcome, &operation.action) {
+            (OpStatus::Ok, _) => operation.end.tick,
+            (OpStatus::Failed, _) | (OpStatus::Indeterminate, Action::Read(_)) => continue,
+            (OpStatus::Indeterminate, _) => NEVER,
+        };
+        let (reads, writes, adds) = match &operation.action {
+            Action::Read(value) => (id_of(value.as_ref()), None, None),
+            Action::Write(value) | Action::Initial(value) => (None, id_of(value.as_ref()), None),
+            Action::CompareAndSet { expected, new } => (id_of(expected.as_ref()), id_of(new.as_ref()), None),
+            &Action::Increment { by, sum } => {
+                let sum = sum.filter(|_| end != NEVER);
+                // If this wraps, the increment overflows, and so can never take effect.
+                let before = sum.map(|sum| sum.wrapping_sub(by));
+                (before.map(ValueId::Number), sum.map(ValueId::Number), Some(by))
+            }
+        };
+        accesses.push(Access { reads, writes, adds, start: operation.start.tick, end, index });
+    }
+    accesses
+}
+
+/// The writes of each value, in the order of their starts.
+#[derive(Debug)]
+pub struct WritesByValue(Vec<Access>);
+
+impl WritesByValue {
+    pub fn new(accesses: &[Access]) -> WritesByValue {
+        let mut writes: Vec<Access> = accesses.iter().copied().filter(|access| access.writes.is_some()).collect();
+        writes.sort_by_key(|write| (write.writes, write.start));
+        WritesByValue(writes)
+    }
+
+    /// Returns the writes of `value`, in O(log n).
+    pub fn of(&self, value: ValueId) -> &[Access] {
+        let first = self.0.partition_point(|write| write.writes < Some(value));
+        let end = self.0.partition_point(|write| write.writes <= Some(value));
+        &self.0[first..end]
+    }
+}
+
+/// The done writes of a key. Each replaces the values that were written before it began.
+#[derive(Debug)]
+pub struct DoneWrites {
+    /// The writes, in the order of their ends.
+    by_end: Vec<Access>,
+    /// For each of them, the latest start among it and the earlier ones.
+    latest_starts: Vec<u64>,
+}
+
+impl DoneWrites {
+    pub fn new(accesses: &[Access]) -> DoneWrites {
+        let is_done_write = |access: &Access| access.writes.is_some() && access.is_done();
+        let mut by_end: Vec<Access> = accesses.iter().copied().filter(is_done_write).collect();
+        by_end.sort_by_key(|write| write.end);
+        let latest_starts = running_max(by_end.iter().map(|write| write.start));
+        DoneWrites { by_end, latest_starts }
+    }
+
+    /// Returns the writes that ended before `tick`.
+    pub fn before(&self, tick: u64) -> &[Access] {
+        &self.by_end[..self.by_end.partition_point(|write| write.end < tick)]
+    }
+
+    /// Returns the latest start of a write that ended before `tick`, or 0. A read that starts at `tick` may not return
+    /// the value of a write that ended earlier than this.
+    pub fn latest_start_before(&self, tick: u64) -> u64 {
+        self.latest_starts[..self.before(tick).len()].last().copied().unwrap_or(0)
+    }
+
+    /// Returns the first write to end among those that began after `tick`.
+    pub fn first_after(&self, tick: u64) -> Option<&Access> {
+        self.by_end.get(self.latest_starts.partition_point(|start| *start <= tick))
+    }
+}
+
+/// Returns, for each number, the highest among it and the earlier ones.
+pub fn running_max<T: Ord + Copy>(numbers: impl Iterator<Item = T>) -> Vec<T> {
+    let mut highest: Option<T> = None;
+    let raise = |number: T| *highest.insert(highest.map_or(number, |highest| highest.max(number)));
+    numbers.map(raise).collect()
+}

@@ -1,0 +1,159 @@
+//! Judges a whole history, key by key.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use kvsim_core::types::Value;
+
+use super::anomalies::{Anomalies, Evidence};
+use super::outage::{Outage, longest_outage};
+use super::search::{Budget, Decision, decide};
+use super::{Action, OpStatus, RecordedOp, proof, register};
+
+/// The verdict on a history.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Verdict {
+    /// The numbers of operations, by outcome.
+    pub done: u64,
+    pub failed: u64,
+    pub indeterminate: u64,
+    /// The same for the operations that are no reads.
+    pub done_writes: u64,
+    pub indeterminate_writes: u64,
+    /// The done operations that tell which value their key had. Without any, every store would pass.
+    pub observations: u64,
+    /// The number of keys.
+    pub keys: u64,
+    /// The keys that are not linearizable, in byte order.
+    pub violated: Vec<Option<Value>>,
+    /// The keys on which the search gave up, in byte order.
+    pub undecided: Vec<Option<Value>>,
+    /// The proofs for the first three violated keys.
+    pub violations: Vec<Proof>,
+    pub anomalies: Anomalies,
+    /// The longest outage of reads, if the history has times.
+    pub read_outage: Option<Outage>,
+    /// The same for all other operations.
+    pub write_outage: Option<Outage>,
+    /// The requests of a session that are not in its history.
+    pub omissions: Omissions,
+}
+
+/// The requests of a session that its history lacks. The keys are in byte order.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Omissions {
+    /// The keys with a write that a history cannot express: a TTL, a transaction, or a condition on an unknown version.
+    pub inexpressible_keys: Vec<Value>,
+    /// The keys that somebody else may change, and that had a value which the session cannot explain.
+    pub shared_keys: Vec<Value>,
+    /// True if later requests were not recorded for lack of memory.
+    pub is_full: bool,
+}
+
+/// The proof that a key is not linearizable.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Proof {
+    pub key: Option<Value>,
+    /// Operations of the key, in the order of their starts. No order of them explains the values that they read, and
+    /// the other operations of the history cannot help.
+    pub operations: Vec<RecordedOp>,
+}
+
+impl Verdict {
+    /// Returns whether all keys are linearizable, or `None` if that is undecided: a part was not judged, or nothing was read.
+    pub fn is_linearizable(&self) -> Option<bool> {
+        if !self.violated.is_empty() {
+            return Some(false);
+        }
+        (self.undecided.is_empty() && self.observations > 0 && self.omissions == Omissions::default()).then_some(true)
+    }
+}
+
+/// Judges a history. After each key, `progress` gets the number of operations that are judged so far.
+///
+/// A key takes O(n log n) if each of its writes has its own value. Any other key may take some seconds.
+pub fn judge(history: &[RecordedOp], progress: &mut dyn FnMut(usize)) -> Verdict {
+    let requests = || history.iter().filter(|operation| !matches!(operation.action, Action::Initial(_)));
+    let writes = || requests().filter(|operation| operation.action.is_write());
+    let has = |outcome| move |operation: &&RecordedOp| operation.outcome == outcome;
+    let observations = requests().filter(has(OpStatus::Ok)).filter(|it| !matches!(it.action, Action::Write(_)));
+    let mut verdict = Verdict {
+        done_writes: writes().filter(has(OpStatus::Ok)).count() as u64,
+        indeterminate_writes: writes().filter(has(OpStatus::Indeterminate)).count() as u64,
+        done: requests().filter(has(OpStatus::Ok)).count() as u64,
+        failed: requests().filter(has(OpStatus::Failed)).count() as u64,
+        indeterminate: requests().filter(has(OpStatus::Indeterminate)).count() as u64,
+        observations: observations.count() as u64,
+        read_outage: longest_outage(history, |action| matches!(action, Action::Read(_))),
+        write_outage: longest_outage(history, Action::is_write),
+        ..Verdict::default()
+    };
+
+    let mut by_key: HashMap<&Option<Value>, Vec<&RecordedOp>> = HashMap::new();
+    for operation in history {
+        by_key.entry(&operation.key).or_default().push(operation);
+    }
+
+    let mut judged = 0;
+    for (key, operations) in BTreeMap::from_iter(by_key) {
+        judge_key(key, &operations, &mut verdict);
+        judged += operations.len();
+        progress(judged);
+    }
+    verdict
+}
+
+fn judge_key(key: &Option<Value>, operations: &[&RecordedOp], verdict: &mut Verdict) {
+    let accesses = register::accesses(operations);
+    let evidence = verdict.anomalies.add_key(operations, &accesses);
+    verdict.keys += 1;
+
+    // An anomaly decides the key, however hard the search would be.
+    let decision = match evidence {
+        None => decide(&accesses, &mut Budget::for_accesses(accesses.len())),
+        Some(_) => Decision::NotLinearizable,
+    };
+    match decision {
+        Decision::Linearizable => {}
+        Decision::Undecided => verdict.undecided.push(key.clone()),
+        Decision::NotLinearizable => {
+            verdict.violated.push(key.clone());
+            if verdict.violations.len() < MAX_PROOFS {
+                let proof = match evidence {
+                    Some(Evidence::Counter(pair)) => BTreeSet::from(pair.map(|access| access.index)),
+                    Some(Evidence::WrongRead(suspects)) => with_origins(proof::find(&accesses, suspects), operations),
+                    None => with_origins(proof::find(&accesses, Vec::new()), operations),
+                };
+                let mut operations = Vec::from_iter(proof.into_iter().map(|index| operations[index].clone()));
+                operations.sort_by_key(|operation| operation.start);
+                verdict.violations.push(Proof { key: key.clone(), operations });
+            }
+        }
+    }
+}
+
+/// Completes a `proof`. If it lacks any write of a value that it reads, the nearest such write is added, even a failed
+/// one: a reader wants to see where the value came from.
+fn with_origins(mut proof: BTreeSet<usize>, operations: &[&RecordedOp]) -> BTreeSet<usize> {
+    let mut shown: BTreeSet<_> = proof.iter().filter_map(|index| operations[*index].action.written()).collect();
+    for reader in proof.clone().into_iter().map(|index| operations[index]).take(MAX_ORIGINS) {
+        let Some(value) = reader.action.found() else { continue };
+        if !shown.insert(value.clone()) {
+            continue;
+        }
+        let writes = (0..operations.len()).filter(|index| operations[*index].action.written().as_ref() == Some(&value));
+        let distance = |index: &usize| {
+            let write = operations[*index];
+            (write.start > reader.end, write.outcome == OpStatus::Failed, write.start.tick.abs_diff(reader.end.tick))
+        };
+        proof.extend(writes.min_by_key(distance));
+    }
+    proof
+}
+
+/// The number of keys that get a proof. Nobody reads more, and each takes many searches.
+const MAX_PROOFS: usize = 3;
+/// The number of operations of a proof whose origins are looked up. Each takes a pass over the key.
+const MAX_ORIGINS: usize = 20;
+
+#[cfg(test)]
+mod tests;

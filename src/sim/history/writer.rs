@@ -1,0 +1,130 @@
+//! Writes a history in Jepsen's format, one event on each line.
+
+use kvsim_core::types::{Value, escape};
+use serde_json::Value as Json;
+
+use super::{
+    Action, FULL, LEFT_OUT, Moment, Omissions, OpStatus, RecordedHistory, RecordedOp, START_FAULT, STOP_FAULT,
+};
+
+/// The notation of a history's file.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum HistoryFormat {
+    Edn,
+    JsonLines,
+}
+
+/// Returns the text of a history in which no two moments of operations have the same tick.
+pub fn write(history: &RecordedHistory, format: HistoryFormat) -> String {
+    let mut events = Vec::new();
+    for operation in &history.operations {
+        events.extend([operation.start, operation.end].map(|moment| (moment, Subject::RecordedOp(operation))));
+    }
+    for fault in &history.faults {
+        events.push((fault.from, Subject::Nemesis(START_FAULT, &fault.fault)));
+        events.extend(fault.to.map(|moment| (moment, Subject::Nemesis(STOP_FAULT, &fault.fault))));
+    }
+    // At the end, so that the operations keep their lines.
+    let Omissions { inexpressible_keys, shared_keys, is_full } = &history.omissions;
+    let left_out = Vec::from_iter(inexpressible_keys.iter().chain(shared_keys).map(|key| escape::word(key)));
+    if let Some(last) = events.iter().map(|(moment, _)| *moment).max() {
+        events.extend(left_out.iter().map(|key| (last, Subject::Nemesis(LEFT_OUT, key))));
+        events.extend(is_full.then_some((last, Subject::Nemesis(FULL, "later requests are missing"))));
+    }
+    // The sort is stable, so a fault that replaces another begins after the end of that one.
+    events.sort_by_key(|(moment, _)| *moment);
+
+    let line = |(moment, subject)| match subject {
+        Subject::RecordedOp(operation) => event(moment, operation, format),
+        Subject::Nemesis(function, name) => nemesis_event(moment, function, name, format),
+    };
+    events.into_iter().map(line).collect()
+}
+
+impl OpStatus {
+    /// Returns the field `type` of the event that ends an operation.
+    pub fn event_type(self) -> &'static str {
+        match self {
+            OpStatus::Ok => "ok",
+            OpStatus::Failed => "fail",
+            OpStatus::Indeterminate => "info",
+        }
+    }
+}
+
+impl Action {
+    /// Returns the field `f` of an operation's events.
+    pub fn function(&self) -> &'static str {
+        match self {
+            Action::Read(_) => "read",
+            Action::Write(Some(_)) => "write",
+            Action::Write(None) => "delete",
+            Action::Initial(_) => "initial",
+            Action::Increment { .. } => "incr",
+            Action::CompareAndSet { .. } => "cas",
+        }
+    }
+}
+
+/// The thing that begins or ends on a line.
+enum Subject<'a> {
+    RecordedOp(&'a RecordedOp),
+    /// The fields `f` and `value` of an event that no client has made.
+    Nemesis(&'static str, &'a str),
+}
+
+fn event(moment: Moment, operation: &RecordedOp, format: HistoryFormat) -> String {
+    let kind = if moment == operation.start { "invoke" } else { operation.outcome.event_type() };
+    let has_result = moment != operation.start && operation.outcome == OpStatus::Ok;
+    let text = |value: &Option<Value>| literal(value.as_deref(), format);
+    let function = operation.action.function();
+    let value = match &operation.action {
+        Action::Read(_) if !has_result => text(&None),
+        Action::Read(value) | Action::Write(value) | Action::Initial(value) => text(value),
+        Action::Increment { sum: Some(sum), .. } if has_result => sum.to_string(),
+        Action::Increment { by, .. } => by.to_string(),
+        Action::CompareAndSet { expected, new } => format!("[{}, {}]", text(expected), text(new)),
+    };
+
+    let (process, key) = (operation.client, text(&operation.key));
+    let time = nanoseconds(moment, format);
+    let node = operation.node.as_ref().map(|node| literal(Some(node.as_bytes()), format));
+    match format {
+        HistoryFormat::Edn => {
+            let what = format!(":process {process}, :type :{kind}, :f :{function}");
+            let node = node.map_or(String::new(), |node| format!(", :node {node}"));
+            format!("{{{what}, :key {key}, :value {value}, :time {time}{node}}}\n")
+        }
+        HistoryFormat::JsonLines => {
+            let what = format!(r#""process":{process},"type":"{kind}","f":"{function}""#);
+            let node = node.map_or(String::new(), |node| format!(",\"node\":{node}"));
+            format!("{{{what},\"key\":{key},\"value\":{value},\"time\":{time}{node}}}\n")
+        }
+    }
+}
+
+fn nemesis_event(moment: Moment, function: &str, name: &str, format: HistoryFormat) -> String {
+    let (name, time) = (literal(Some(name.as_bytes()), format), nanoseconds(moment, format));
+    match format {
+        HistoryFormat::Edn => {
+            format!("{{:process :nemesis, :type :info, :f :{function}, :value {name}, :time {time}}}\n")
+        }
+        HistoryFormat::JsonLines => {
+            let what = format!(r#""process":"nemesis","type":"info","f":"{function}""#);
+            format!("{{{what},\"value\":{name},\"time\":{time}}}\n")
+        }
+    }
+}
+
+fn nanoseconds(moment: Moment, format: HistoryFormat) -> String {
+    moment.time.map_or_else(|| literal(None, format), |time| (u128::from(time.0) * 1_000).to_string())
+}
+
+/// Returns a string literal. Bytes that are not printable text are quoted as at the prompt first.
+fn literal(bytes: Option<&[u8]>, format: HistoryFormat) -> String {
+    let Some(bytes) = bytes else { return if format == HistoryFormat::Edn { "nil" } else { "null" }.to_owned() };
+    // A text that begins with a quote is quoted too, or it could equal the quoted form of another value.
+    let plain = str::from_utf8(bytes).ok().filter(|text| !text.starts_with('"') && !text.contains(char::is_control));
+    // Without control characters only quotes and backslashes need an escape, and EDN has the same two.
+    Json::from(plain.map_or_else(|| escape::quoted(bytes), str::to_owned)).to_string()
+}
