@@ -21,7 +21,7 @@
 //!
 //! Caveats: nodes on this machine share one clock, one disk and its cores, and all their traffic passes a proxy.
 //!
-//! Tests: `tests/engines.rs` runs the real programs. The `tests` beside the files need none.
+//! Tests: `tests/integration/engines.rs` runs the real programs. The `tests` beside the files need none.
 
 mod adapter;
 mod cluster;

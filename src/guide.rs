@@ -1,6 +1,6 @@
 //! The guide: one page a subject. `kvsim guide` lists them, `kvsim guide ring` prints one.
 //!
-//! Tests: `tests/cli/readme.rs` replays the transcripts, and checks the lists and the names of files.
+//! Tests: `tests/integration/cli/readme.rs` replays the transcripts, and checks the lists and the names of files.
 
 /// Lists the pages in reading order. Each is a Markdown file in this directory.
 macro_rules! pages {

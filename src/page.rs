@@ -5,7 +5,7 @@
 //!
 //! The page places no key. It shows the ring in [`layers`] of SVG, which `save FILE.svg` puts into a file too.
 //!
-//! Tests: `svg/ring/tests.rs` covers the ring, `svg/plots/tests.rs` covers the plots, `tests/cli/save.rs` the saved files, and `tests/cli/ui.rs` the live
+//! Tests: `svg/ring/tests.rs` covers the ring, `svg/plots/tests.rs` covers the plots, `tests/integration/cli/save.rs` the saved files, and `tests/integration/cli/ui.rs` the live
 //! page.
 
 pub mod layers;

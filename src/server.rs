@@ -3,7 +3,7 @@
 //! - [`node`]: one node of a cluster as a process of its own.
 //! - [`http`]: its HTTP server, in front of a [`service::Service`]; and the server of `kvsim ui`.
 //!
-//! Tests: the `tests` beside each module; `tests/processes` and `tests/cli/ui.rs`.
+//! Tests: the `tests` beside each module; `tests/integration/processes` and `tests/integration/cli/ui.rs`.
 
 pub mod http;
 pub mod limits;

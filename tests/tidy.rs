@@ -94,20 +94,20 @@ fn sibling_cycles_are_found() {
     assert_eq!(count("use crate::m::{\n    Own,\n    B,\n};"), 3);
 }
 
-/// Cargo does not look for tests by itself here, so a new file could lie in `tests` and never run.
+/// A test in a file that no `mod` names would never run.
 #[test]
 fn every_file_is_compiled() {
     let files = [sources("src"), sources("tests")].concat();
-    let manifest = include_str!("../Cargo.toml");
     for (path, _) in &files {
         let (directory, name) = path.trim_end_matches(".rs").rsplit_once('/').expect("a file in a directory");
         let roots = [format!("{directory}.rs"), format!("{directory}/main.rs"), format!("{directory}/lib.rs")];
-        let mut parents = files.iter().filter(|(parent, _)| roots.contains(parent) || parent == "tests/integration.rs");
+        let mut parents =
+            files.iter().filter(|(parent, _)| roots.contains(parent) || parent == "tests/integration/main.rs");
         let is_declared =
             parents.any(|(_, text)| text.contains(&format!("mod {name};")) || text.contains(&format!("/{name}.rs\"]")));
-        let is_program = ["lib", "main"].contains(&name) || manifest.contains(&format!("name = \"{name}\""));
+        let is_program = ["lib", "main", "tidy"].contains(&name);
         // The mutation run copies the planted bugs into the library.
-        assert!(is_declared || is_program || path == "tests/planted/bugs.rs", "no `mod` leads to {path}");
+        assert!(is_declared || is_program || path == "tests/campaign/planted/bugs.rs", "no `mod` leads to {path}");
     }
 }
 

@@ -16,8 +16,8 @@ COPY = FOLDER / "copy"
 # Lists the mutants that do not compile. Trying them again would touch the copy, and cost a build in every run.
 DROPPED = FOLDER / "dropped"
 SOURCES = ["Cargo.*", "README.md", "benches/**/*", "examples/**/*", "src/**/*", "tests/**/*"]
-# The modules that tests/planted.rs shares with tests/integration.rs, which runs their unit tests.
-RIG = ("tests/campaign", "tests/watcher")
+# The modules that tests/campaign/planted/main.rs shares with tests/integration/main.rs, which runs their unit tests.
+RIG = ("tests/campaign", "tests/campaign/watcher")
 # The tests of `protocol::ring_change` need replicas, and those of the library's calls need only its public items. So they
 # lie in tests/. In the copy they are unit tests.
 LIBRARY_END = """
@@ -25,10 +25,10 @@ mod mutant;
 #[cfg(test)]
 extern crate self as kvsim;
 #[cfg(test)]
-#[path = "../tests/cluster/ring_change.rs"]
+#[path = "../tests/integration/cluster/ring_change.rs"]
 mod ring_change;
 #[cfg(test)]
-#[path = "../tests/embedded"]
+#[path = "../tests/integration/embedded"]
 mod library {
     mod api;
     mod directory;
@@ -64,7 +64,7 @@ def write_copy(mutants):
     files = {COPY / path: content_in_copy(path, mutants) for path in paths}
     names = f"const NAMES: &[&str] = &{json.dumps([mutant.name for mutant in mutants])};\n"
     files[COPY / "src/mutant.rs"] = Path(__file__).with_name("switch.rs").read_bytes() + names.encode()
-    files[COPY / "src/planted.rs"] = Path("tests/planted/bugs.rs").read_bytes()
+    files[COPY / "src/planted.rs"] = Path("tests/campaign/planted/bugs.rs").read_bytes()
     for path in COPY.rglob("*"):
         if path.is_file() and path not in files:
             path.unlink()

@@ -1,11 +1,11 @@
-"""Plants the bugs of tests/planted/replacements.toml in source text. As a program, checks that all of them apply."""
+"""Plants the bugs of tests/campaign/planted/replacements.toml in source text. As a program, checks that all of them apply."""
 
 import re
 import sys
 import tomllib
 from pathlib import Path
 
-LIST = Path("tests/planted/replacements.toml")
+LIST = Path("tests/campaign/planted/replacements.toml")
 REPLACEMENTS = tomllib.loads(LIST.read_text())["replacement"]
 
 

@@ -3,8 +3,8 @@
 //! A variant holds the facts. [`Error::diagnostic`] puts them into words: a code, a message and a hint.
 //! Errors of a single layer, such as [`StorageError`], belong in that layer.
 //!
-//! Tests: `src/core/error/tests.rs` pins the messages; the golden scripts in `tests/cli/scripts` and the tests in
-//! `tests/cluster` cause the errors.
+//! Tests: `src/core/error/tests.rs` pins the messages; the golden scripts in `tests/integration/cli/scripts` and the tests in
+//! `tests/integration/cluster` cause the errors.
 
 mod absence;
 mod change;

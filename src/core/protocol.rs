@@ -21,7 +21,7 @@
 //!
 //! Tests: `operation`, `hints`, `membership`, `election` and `ring_change` have golden scripts in their folders
 //! `scripts/` (see `src/core/protocol/testing.rs`). The first four, `quorum`, `hlc` and `detector` have property tests, in or
-//! below their folders. `tests/cluster/ring_change.rs` runs ring changes on real replicas. `agent` has no scripts: `agent/tests.rs`
+//! below their folders. `tests/integration/cluster/ring_change.rs` runs ring changes on real replicas. `agent` has no scripts: `agent/tests.rs`
 //! and `agent/tests/` run several agents against each other. Campaigns run all machines together.
 
 pub mod agent;

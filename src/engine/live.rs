@@ -17,7 +17,7 @@
 //!   key, and others may write meanwhile.
 //! - A node counts as silent after a quarter more than `--timeout`. It is given that timeout, and answers by then.
 //!
-//! Tests: `live/tests.rs` against fake nodes, `tests/processes/client.rs` against real processes.
+//! Tests: `live/tests.rs` against fake nodes, `tests/integration/processes/client.rs` against real processes.
 
 mod admin;
 mod backend;

@@ -12,7 +12,7 @@
 //! - Loopback only, without encryption or users: every program on this machine can use the cluster.
 //! - All clocks are this machine's.
 //!
-//! Tests: `tests/processes.rs` and `tests/processes/`, which start real processes.
+//! Tests: `tests/integration/processes.rs` and `tests/integration/processes/`, which start real processes.
 
 mod address_book;
 mod data_dir;

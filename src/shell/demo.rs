@@ -5,7 +5,7 @@
 //! shown. So the same seed gives the same bytes on every machine. The demo's sentences must hold for every seed, so
 //! they leave the figures to the answers.
 //!
-//! Tests: `tests/cli/demo.rs` and `tests/cli/lessons.rs`.
+//! Tests: `tests/integration/cli/demo.rs` and `tests/integration/cli/lessons.rs`.
 
 mod chapters;
 mod goal;

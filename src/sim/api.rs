@@ -4,7 +4,7 @@
 //! with a reply, with an error that rules out an effect, or with one that [is indeterminate](Error::is_indeterminate).
 //! Reports and errors are plain data. The backends make them, and the prompt and the servers render them.
 //!
-//! Tests: `tests/conformance.rs` runs one suite on every backend.
+//! Tests: `tests/integration/conformance.rs` runs one suite on every backend.
 
 pub mod backend;
 pub mod latency;

@@ -24,9 +24,9 @@
 //! Caveats: a client sits beside its coordinator, so its request and the answer take no network time. A killed node
 //! is silent. All nodes share the real machine, so simulated copies do not protect against the loss of its disk.
 //!
-//! Tests: `tests/cluster/` drives it from outside, one file per topic. The golden scripts of
-//! `tests/cli/scripts.rs` pin the output. `tests.rs` in the subfolders covers recovery, data movement, forks and the
-//! checkers. Campaigns (`tests/campaign`) run all of it under random faults, while the watcher (`tests/watcher`) checks
+//! Tests: `tests/integration/cluster/` drives it from outside, one file per topic. The golden scripts of
+//! `tests/integration/cli/scripts.rs` pin the output. `tests.rs` in the subfolders covers recovery, data movement, forks and the
+//! checkers. Campaigns (`tests/campaign`) run all of it under random faults, while the watcher (`tests/campaign/watcher`) checks
 //! every event.
 
 mod admin;

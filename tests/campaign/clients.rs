@@ -2,12 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kvsim::simulator::{
-    Invariant, OpReport, OperationId, ReadReport, RequestOptions, TransactionReport, Violation, WriteReport,
-};
-use kvsim::{Cluster, Duration, Time};
-use kvsim_core::types::Key;
-use kvsim_sim::api::{KeyAction, TracedMessage};
+use kvsim_core::protocol::envelope::OperationId;
+use kvsim_core::types::{Duration, Invariant, Key, Time, Violation};
+use kvsim_sim::api::{KeyAction, OpReport, ReadReport, RequestOptions, TracedMessage, TransactionReport, WriteReport};
+use kvsim_sim::cluster::Cluster;
 
 use super::history::PeriodHistory;
 use super::plan::{PlanOp, PlanRequest, value_of};
@@ -150,7 +148,7 @@ const GRACE: Duration = Duration::SECOND;
 
 #[cfg(test)]
 mod tests {
-    use kvsim::Level;
+    use kvsim_core::types::Level;
     use kvsim_sim::cluster::{Backing, ClusterConfig};
 
     use super::*;

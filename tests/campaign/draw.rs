@@ -2,12 +2,11 @@
 
 use std::collections::VecDeque;
 
-use kvsim::simulator::{DiskFault, HealScope};
-use kvsim::{Duration, Level, SyncPolicy};
-use kvsim_core::types::Limits;
+use kvsim_core::storage::log::SyncPolicy;
 use kvsim_core::types::rng::{Rng, RngStreams};
+use kvsim_core::types::{Duration, Level, Limits};
 use kvsim_sim::api::latency::Latency;
-use kvsim_sim::api::{DiskCorruption, Fault, KillStage, MessageKind};
+use kvsim_sim::api::{DiskCorruption, DiskFault, Fault, HealScope, KillStage, MessageKind};
 use kvsim_sim::cluster::{ClusterConfig, Trap, TrapEffect, TrapEvent};
 
 use super::plan::{LastingFault, NemesisOp, PlanOp, PlanRequest, PlanStep, SeedPlan};
@@ -15,7 +14,7 @@ use super::profile::{NemesisKind, Profile, RequestMix};
 
 impl SeedPlan {
     /// Like [`SeedPlan::draw`], without the [variations](super::variations).
-    pub(super) fn draw_plain(seed: u64, profile: Profile, nodes: Option<u32>, ops: u64) -> SeedPlan {
+    pub fn draw_plain(seed: u64, profile: Profile, nodes: Option<u32>, ops: u64) -> SeedPlan {
         let streams = RngStreams::new(seed);
         let mut rng = streams.stream("swarm");
 

@@ -5,12 +5,12 @@
 
 use std::collections::BTreeMap;
 
-use kvsim::Time;
-use kvsim::command::numbers::counted;
-use kvsim::simulator::{Error, Invariant, OpReport, OperationId, Violation};
-use kvsim_core::types::Key;
-use kvsim_sim::api::KeyAction;
+use kvsim_core::protocol::envelope::OperationId;
+use kvsim_core::types::{Invariant, Key, Time, Violation};
+use kvsim_sim::api::{Error, KeyAction, OpReport};
 use kvsim_sim::history::{Action, HistoryRecorder, OpStatus, Ownership, RecordedOp, Ticket, Verdict, judge};
+
+use crate::counted;
 
 /// The puts and gets so far. Each put has its own value.
 #[derive(Debug)]
@@ -103,7 +103,7 @@ fn undecided_keys(invariant: Invariant, verdict: &Verdict) -> Result<usize, Viol
 
 #[cfg(test)]
 mod tests {
-    use kvsim::simulator::{ReadReport, WriteReport};
+    use kvsim_sim::api::{ReadReport, WriteReport};
 
     use super::*;
 

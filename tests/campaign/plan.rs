@@ -8,12 +8,10 @@
 
 use std::fmt;
 
-use kvsim::simulator::{DiskFault, Error, HealScope};
-use kvsim::{Cluster, Duration, Level};
-use kvsim_core::types::named_enum;
-use kvsim_sim::api::{AdminCommand, DiskCorruption, Fault, FaultInjection};
+use kvsim_core::types::{Duration, Level, named_enum};
+use kvsim_sim::api::{AdminCommand, DiskCorruption, DiskFault, Error, Fault, FaultInjection, HealScope};
 use kvsim_sim::cluster::world::disk_faults::DiskFailure;
-use kvsim_sim::cluster::{ClusterConfig, Trap, TrapEffect};
+use kvsim_sim::cluster::{Cluster, ClusterConfig, Trap, TrapEffect};
 
 /// The plan of one seed.
 #[derive(Clone, Debug)]

@@ -3,7 +3,7 @@
 //! Each takes the place of a plain fault, or goes along with one. So it stays within the profile and the fault budget of
 //! the plan. Each has a stream of its own, and is on in half of the seeds.
 
-use kvsim::Duration;
+use kvsim_core::types::Duration;
 use kvsim_core::types::rng::{Rng, RngStreams};
 use kvsim_sim::api::{DiskCorruption, Fault, MessageKind};
 use kvsim_sim::cluster::world::disk_faults::DiskFailure;

@@ -13,12 +13,11 @@ use std::fmt::Display;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::Arc;
 
-use kvsim::simulator::{Error, ErrorCode, Invariant, Violation};
-use kvsim::{Cluster, Duration, Time};
 use kvsim_core::storage::disk::MemoryDisk;
+use kvsim_core::types::{Duration, ErrorCode, Invariant, Time, Violation};
 use kvsim_sim::api::recording::RecordedEvent;
-use kvsim_sim::api::{Simulator, TracedMessage};
-use kvsim_sim::cluster::{AdminJob, Backing};
+use kvsim_sim::api::{Error, Simulator, TracedMessage};
+use kvsim_sim::cluster::{AdminJob, Backing, Cluster};
 
 use super::clients::PlanClients;
 use super::plan::{NemesisOp, PlanStep, SeedPlan};
@@ -93,7 +92,7 @@ fn play_prepared(plan: &SeedPlan, prepare: fn(&mut Cluster)) -> SeedOutcome {
 }
 
 /// Plays a plan with a recorder, and returns its cluster; `None` if that does not start.
-pub(super) fn record(plan: &SeedPlan) -> Option<Cluster> {
+pub fn record(plan: &SeedPlan) -> Option<Cluster> {
     let mut run = SeedRun::new(plan).ok()?;
     run.cluster.start_recording();
     let (text, ok) = match run.play() {

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use kvsim::simulator::Invariant;
+use kvsim_core::types::Invariant;
 
 use super::plan::{PlanStep, SeedPlan};
 use super::seed_run::SeedOutcome;

@@ -9,11 +9,13 @@
 
 use std::collections::BTreeMap;
 
-use kvsim::simulator::{Error, Invariant, OpReport, OperationId, RequestOptions, Violation};
-use kvsim::{Cluster, Duration, Level, Time, Value};
+use kvsim_core::protocol::envelope::OperationId;
 use kvsim_core::types::rng::Rng;
-use kvsim_core::types::{Key, Limits, parse_integer};
-use kvsim_sim::api::{Backend, Condition, KeyAction, KeyChange, KeyRequest, KeyWrite, Transaction};
+use kvsim_core::types::{Duration, Invariant, Key, Level, Limits, Time, Value, Violation, parse_integer};
+use kvsim_sim::api::{
+    Backend, Condition, Error, KeyAction, KeyChange, KeyRequest, KeyWrite, OpReport, RequestOptions, Transaction,
+};
+use kvsim_sim::cluster::Cluster;
 
 use super::dependencies::{ObservedTransaction, find_isolation_anomaly};
 use super::plan::{PlanOp, PlanRequest, PlanStep, SeedPlan, TransactionOp, number_of, value_of};

@@ -8,11 +8,11 @@
 
 use std::collections::BTreeMap;
 
-use kvsim::simulator::{Error, Invariant, OpReport, OperationId, RequestOptions, Violation};
-use kvsim::{Cluster, Duration, Level, Time, Value};
+use kvsim_core::protocol::envelope::OperationId;
 use kvsim_core::types::rng::Rng;
-use kvsim_core::types::{Key, Version};
-use kvsim_sim::api::{Backend, Condition, KeyAction, KeyChange, KeyRequest};
+use kvsim_core::types::{Duration, Invariant, Key, Level, Time, Value, Version, Violation};
+use kvsim_sim::api::{Backend, Condition, Error, KeyAction, KeyChange, KeyRequest, OpReport, RequestOptions};
+use kvsim_sim::cluster::Cluster;
 use kvsim_sim::history::{HistoryRecorder, Ownership, Ticket};
 
 use super::history::judge_keys;

@@ -5,11 +5,10 @@
 
 use std::collections::BTreeSet;
 
-use kvsim::Duration;
-use kvsim::simulator::HealScope;
+use kvsim_core::types::Duration;
 use kvsim_core::types::rng::{Rng, RngStreams};
 use kvsim_sim::api::latency::Latency;
-use kvsim_sim::api::{Fault, MessageKind};
+use kvsim_sim::api::{Fault, HealScope, MessageKind};
 use kvsim_sim::cluster::{Capacity, ServiceTime, Trap, TrapEffect, TrapEvent};
 
 use super::draw::{ENTRY_BYTES, pick, tiny};

@@ -14,7 +14,7 @@ mod crash_points;
 mod kills;
 mod log_damage;
 mod parsers;
-#[path = "../fuzzing.rs"]
+#[path = "../integration/fuzzing.rs"]
 pub mod properties;
 mod ring_changes;
 

@@ -1,5 +1,5 @@
 //! Feeds malformed input to every parser: prompt lines, logs, gossip, topologies, ballots and frames. Each input is
-//! rejected or parsed unambiguously, and never causes a panic. `tests/fuzzing` defines the properties.
+//! rejected or parsed unambiguously, and never causes a panic. `tests/integration/fuzzing` defines the properties.
 //!
 //! Most input is made of parts that are right and then damaged; bytes alone seldom get past the first check.
 

@@ -7,7 +7,7 @@
 //! meets that ballot, and answers only when the increment is accepted or outvoted for good. The deadline has
 //! passed if the coordinator has answered; otherwise it is at most one timeout after the client has closed its connection.
 //!
-//! Tests: `tests/cluster/late_effects.rs` and `tests/processes/late_effects.rs` follow the hints.
+//! Tests: `tests/integration/cluster/late_effects.rs` and `tests/integration/processes/late_effects.rs` follow the hints.
 
 use super::{Error, disk_remedy, first_remedy, node_remedy};
 use crate::types::KeyChange;

@@ -2,7 +2,7 @@
 //!
 //! A script is a file in a machine's folder `scripts/`. It has blocks of commands, each followed by `---` and by what
 //! the machine did ([goldenscript](https://docs.rs/goldenscript)). The commands of a machine are the enum in its
-//! `tests/cli/scripts.rs`.
+//! `tests/integration/cli/scripts.rs`.
 //!
 //! To add a script, write the commands and `---`, begin with a comment that says why it matters, and add its name to
 //! the machine's `scripts!`. Never type the output. Generate it, then review it with `git diff`:

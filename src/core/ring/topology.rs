@@ -20,7 +20,7 @@
 //! ring lookup, plus a binary search during a change. It neither allocates nor locks.
 //!
 //! Tests: `ring/topology/tests.rs` compares all plans with a naive ring; `ring/topology/voters/tests.rs` covers the choice of voters;
-//! `tests/fuzzing/messages.rs` decodes damaged records.
+//! `tests/integration/fuzzing/messages.rs` decodes damaged records.
 
 #[cfg(test)]
 mod tests;

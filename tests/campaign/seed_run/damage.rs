@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
-use kvsim::simulator::{Error, Invariant, RequestOptions, Violation};
-use kvsim::{Cluster, Level};
 use kvsim_core::storage::disk::Disk;
-use kvsim_sim::cluster::{Backing, ClusterConfig};
+use kvsim_core::types::{Invariant, Level, Violation};
+use kvsim_sim::api::{Error, RequestOptions};
+use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
 
 use super::healing::{POLL_INTERVAL, TIMEOUT, shown_value};
 use super::{RunResult, SeedRun, an_error, ensure_none};

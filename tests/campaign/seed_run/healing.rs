@@ -5,17 +5,20 @@
 
 use std::collections::BTreeSet;
 
-use kvsim::command::numbers::counted;
-use kvsim::simulator::{Error, HealScope, Invariant, OpReport, OperationId, RequestOptions, Violation};
-use kvsim::{Cluster, Duration, Level};
 use kvsim_core::node::SWEEP_EVERY;
+use kvsim_core::protocol::envelope::OperationId;
+use kvsim_core::types::{Duration, Invariant, Level, Violation};
 use kvsim_sim::api::recording::RecordedEvent;
-use kvsim_sim::api::{DiskCorruption, Fault, LeaderReport, NodeReport, NodeState};
+use kvsim_sim::api::{
+    DiskCorruption, Error, Fault, HealScope, LeaderReport, NodeReport, NodeState, OpReport, RequestOptions,
+};
+use kvsim_sim::cluster::Cluster;
 
 use super::{RunResult, SeedRun, an_error, ensure_none};
-use crate::campaign::plan::{LastingFault, NemesisOp, PlanOp, PlanRequest, PlanStep, TransactionOp};
-use crate::campaign::transactions::{is_of_transactions, plan_request};
-use crate::campaign::updates::is_hot;
+use crate::counted;
+use crate::plan::{LastingFault, NemesisOp, PlanOp, PlanRequest, PlanStep, TransactionOp};
+use crate::transactions::{is_of_transactions, plan_request};
+use crate::updates::is_hot;
 use crate::watcher::convergence;
 use crate::watcher::probes::Probe;
 

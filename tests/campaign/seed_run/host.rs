@@ -7,10 +7,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use kvsim::simulator::{Error, Invariant, RequestOptions, Violation};
-use kvsim::{Cluster, Duration, Level};
 use kvsim_core::storage::disk::MemoryDisk;
-use kvsim_sim::cluster::{Backing, ClusterConfig};
+use kvsim_core::types::{Duration, Invariant, Level, Violation};
+use kvsim_sim::api::{Error, RequestOptions};
+use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
 
 use super::healing::shown_value;
 use super::{RunResult, SeedRun, an_error, ensure_none};

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use kvsim::Level;
-use kvsim::simulator::{Invariant, RequestOptions, Violation};
-use kvsim_core::types::Version;
+use kvsim_core::types::{Invariant, Level, Version, Violation};
+use kvsim_sim::api::RequestOptions;
 
 use super::healing::TIMEOUT;
 use super::{RunResult, SeedRun, an_error};
-use crate::campaign::plan::{Mechanism, NemesisOp};
+use crate::plan::{Mechanism, NemesisOp};
 use crate::watcher::Watch;
 use crate::watcher::convergence;
 use crate::watcher::probes::Probe;

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use kvsim::simulator::{Error, Invariant, Violation};
-use kvsim_sim::api::AdminResult;
+use kvsim_core::types::{Invariant, Violation};
+use kvsim_sim::api::{AdminResult, Error};
 use kvsim_sim::cluster::view::WorldView;
 
 use super::SeedRun;
 use super::healing::POLL_INTERVAL;
-use crate::campaign::plan::NemesisOp;
+use crate::plan::NemesisOp;
 
 impl SeedRun<'_> {
     /// Starts all commands before any of them reaches the leader. Returns the last error if none has started.

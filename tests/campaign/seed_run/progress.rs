@@ -9,18 +9,17 @@
 
 use std::collections::BTreeMap;
 
-use kvsim::simulator::{HealScope, Invariant, Violation};
-use kvsim::{Duration, Level};
 use kvsim_core::types::rng::{Rng, RngStreams};
+use kvsim_core::types::{Duration, Invariant, Level, Violation};
 use kvsim_sim::api::latency::Latency;
-use kvsim_sim::api::{Fault, MessageKind};
+use kvsim_sim::api::{Fault, HealScope, MessageKind};
 use kvsim_sim::cluster::Capacity;
 
 use super::healing::TIMEOUT;
 use super::{RunResult, SeedRun};
-use crate::campaign::draw::pick;
-use crate::campaign::plan::{HotOp, NemesisOp, PlanOp, PlanRequest, PlanStep, TransactionOp};
-use crate::campaign::transactions::has_room_for_intents;
+use crate::draw::pick;
+use crate::plan::{HotOp, NemesisOp, PlanOp, PlanRequest, PlanStep, TransactionOp};
+use crate::transactions::has_room_for_intents;
 use crate::watcher::probes::Probe;
 use crate::watcher::{Watch, convergence};
 

@@ -1,8 +1,8 @@
-use kvsim::simulator::Violation;
+use kvsim_core::types::Violation;
 
 use super::*;
-use crate::campaign::plan::{NemesisOp, PlanOp, PlanRequest};
-use crate::campaign::profile::Profile;
+use crate::plan::{NemesisOp, PlanOp, PlanRequest};
+use crate::profile::Profile;
 
 /// Fails where `is_it` holds of the plan.
 fn fails(is_it: impl Fn(&SeedPlan) -> bool) -> impl Fn(&SeedPlan) -> SeedOutcome {

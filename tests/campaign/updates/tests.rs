@@ -1,4 +1,4 @@
-use kvsim::simulator::WriteReport;
+use kvsim_sim::api::WriteReport;
 
 use super::*;
 

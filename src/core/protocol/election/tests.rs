@@ -1,4 +1,4 @@
-//! ELECT-1 to 3 and MOVE-5 over many seeds. The golden scripts show each rule by itself (`tests/cli/scripts.rs`).
+//! ELECT-1 to 3 and MOVE-5 over many seeds. The golden scripts show each rule by itself (`tests/integration/cli/scripts.rs`).
 
 use std::collections::BTreeSet;
 

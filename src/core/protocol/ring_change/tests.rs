@@ -1,4 +1,4 @@
-//! A fake replica for the golden scripts. `tests/cluster/ring_change.rs` in the crate's root uses real ones.
+//! A fake replica for the golden scripts. `tests/integration/cluster/ring_change.rs` in the crate's root uses real ones.
 
 mod scripts;
 

@@ -1,0 +1,106 @@
+//! Scripted scenarios for bugs that a random campaign hits too rarely. Each sets up the conditions for its bug, and the
+//! seed decides the rest. Each returns the violations found at its end.
+//!
+//! Caveat: what is refused in a scene is part of it; only the checks judge.
+
+use kvsim::simulator::{DiskFault, HealScope, RequestOptions, Violation};
+use kvsim::{Cluster, Duration, Level, SyncPolicy};
+use kvsim_campaign::watcher::Watch;
+use kvsim_sim::cluster::{Backing, ClusterConfig};
+
+/// Three nodes, of which each holds everything, and somebody who sees every event.
+fn three(seed: u64, sync: SyncPolicy) -> Cluster {
+    let config = ClusterConfig { nodes: 3, seed, vnodes: 16, sync, ..ClusterConfig::default() };
+    let (mut cluster, _) = Cluster::open(config, Backing::Memory).expect("a cluster in memory");
+    cluster.watch(true);
+    cluster.advance(LONGER_THAN_AN_ELECTION);
+    cluster
+}
+
+fn via(label: &str) -> RequestOptions {
+    RequestOptions { via: Some(label.to_owned()), ..RequestOptions::default() }
+}
+
+fn verdict(mut cluster: Cluster) -> Vec<Violation> {
+    cluster.check().violations
+}
+
+/// B14: a node is away while a value is deleted and the tombstone collected; the hint for it dies with who kept it.
+pub(crate) fn long_dead(seed: u64) -> Vec<Violation> {
+    let mut cluster = three(seed, SyncPolicy::Interval);
+    drop(cluster.put(b"key", b"old", &via("node1")));
+    drop(cluster.kill("node3"));
+    cluster.advance(LONGER_THAN_A_DEATH);
+    drop(cluster.delete(b"key", &via("node1")));
+    drop(cluster.repair());
+    drop(cluster.kill("node1"));
+    drop(cluster.restart("node1"));
+    drop(cluster.restart("node3"));
+    verdict(cluster)
+}
+
+/// B15: a hint does not come through until its key was deleted and the tombstone collected.
+pub(crate) fn late_hint(seed: u64) -> Vec<Violation> {
+    let mut cluster = three(seed, SyncPolicy::Interval);
+    let leader = cluster.leader().leader.expect("a cluster at peace has a leader");
+    let others: Vec<String> =
+        ["node1", "node2", "node3"].map(str::to_owned).into_iter().filter(|it| *it != leader).collect();
+    drop(cluster.partition(&[vec![others[0].clone()], vec![others[1].clone()]], false));
+    drop(cluster.put(b"key", b"old", &via(&others[0])));
+    cluster.advance(LONGER_THAN_A_DEADLINE);
+    drop(cluster.delete(b"key", &via(&leader)));
+    drop(cluster.repair());
+    cluster.heal(HealScope::Network);
+    cluster.advance(LONGER_THAN_A_DEADLINE);
+    verdict(cluster)
+}
+
+/// B23: of two that acknowledged a write one loses it, and the other is down.
+pub(crate) fn lost_tail(seed: u64) -> Vec<Violation> {
+    let mut cluster = three(seed, SyncPolicy::Never);
+    drop(cluster.kill("node2"));
+    drop(cluster.put(b"key", b"value", &via("node1")));
+    drop(cluster.power_loss("node1"));
+    drop(cluster.kill("node3"));
+    drop(cluster.restart("node2"));
+    drop(cluster.restart("node1"));
+    drop(cluster.get(b"key", &via("node2")));
+    verdict(cluster)
+}
+
+/// B25: a client reads through a node that has missed a write. In a campaign, KV-13 ends the seed before any read is stale.
+pub(crate) fn stale_minority(seed: u64) -> Vec<Violation> {
+    let mut cluster = three(seed, SyncPolicy::Interval);
+    let sides = [vec!["node1".to_owned(), "node2".to_owned()], vec!["node3".to_owned()]];
+    drop(cluster.put(b"key", b"old", &RequestOptions { level: Some(Level::All), ..via("node1") }));
+    drop(cluster.partition(&sides, false));
+    drop(cluster.put(b"key", b"new", &via("node1")));
+    drop(cluster.get(b"key", &via("node3")));
+    verdict(cluster)
+}
+
+/// L14: a node is killed and started again while its slow disk still works on a commit.
+pub(crate) fn late_commit(seed: u64) -> Vec<Violation> {
+    let mut cluster = three(seed, SyncPolicy::Always);
+    drop(cluster.set_disk("node2", Some(DiskFault::Slow)));
+    drop(cluster.put(b"first", b"value", &via("node1")));
+    drop(cluster.kill("node2"));
+    drop(cluster.restart("node2"));
+    drop(cluster.put(b"second", b"value", &RequestOptions { level: Some(Level::All), ..via("node1") }));
+    drop(cluster.power_loss("node2"));
+    drop(cluster.restart("node2"));
+    verdict(cluster)
+}
+
+/// B34: one gossip message in five has a wrong bit.
+pub(crate) fn noise(seed: u64) -> Vec<Violation> {
+    let mut cluster = three(seed, SyncPolicy::Interval);
+    cluster.corrupt_gossip(20.0);
+    cluster.advance(LONGER_THAN_A_DEATH);
+    verdict(cluster)
+}
+
+const LONGER_THAN_AN_ELECTION: Duration = Duration::from_secs(3);
+const LONGER_THAN_A_DEATH: Duration = Duration::from_secs(5);
+/// Of an operation; and then a hint that was lost is sent again.
+const LONGER_THAN_A_DEADLINE: Duration = Duration::from_secs(3);

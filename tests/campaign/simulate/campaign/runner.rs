@@ -1,0 +1,139 @@
+//! Plays many seeds on all cores, until one fails.
+//!
+//! Seeds are begun in order, and none above one that has failed. So the first failing seed is the same on every machine, and
+//! so is the campaign's hash, which covers the seeds up to that one in order. Some seeds are played twice, and must give the
+//! same hash (DET-1).
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+use std::{sync::mpsc, thread};
+
+use kvsim::simulator::{Invariant, Violation};
+use kvsim_campaign::seed_run::{SeedOutcome, play};
+
+use super::{CampaignConfig, CampaignStatus, gate::Totals};
+
+/// A campaign that has ended.
+#[derive(Debug, Default)]
+pub(super) struct Campaign {
+    /// The sums over all seeds, up to the first that failed or was not played.
+    pub totals: Totals,
+    /// The first seed that failed.
+    pub failed: Option<FailedSeed>,
+    /// The first seed with an [unchecked history](SeedOutcome::is_undecided).
+    pub first_undecided: Option<u64>,
+    /// The time that it took, by the wall clock.
+    pub elapsed: Duration,
+    /// True if it was interrupted.
+    pub is_stopped: bool,
+    /// The requirements of the gate that it has missed. An interrupted campaign is not measured against its gate.
+    pub lacks: Vec<String>,
+}
+
+/// A seed that has violated an invariant.
+#[derive(Debug)]
+pub(super) struct FailedSeed {
+    pub seed: u64,
+    pub violation: Violation,
+    /// The number of steps of its plan that may have led to the violation.
+    pub steps: usize,
+}
+
+impl Campaign {
+    /// Adds the outcome of the next seed.
+    pub fn add(&mut self, seed: u64, outcome: SeedOutcome) {
+        self.totals.add(&outcome);
+        self.first_undecided = self.first_undecided.or(outcome.is_undecided.then_some(seed));
+        self.failed = outcome.violation.map(|violation| FailedSeed { seed, violation, steps: outcome.steps });
+    }
+
+    pub fn status(&self) -> CampaignStatus {
+        match self.failed {
+            Some(_) => CampaignStatus::Violated,
+            None if self.is_stopped => CampaignStatus::Stopped,
+            None if !self.lacks.is_empty() => CampaignStatus::BelowFloor,
+            None if self.totals.is_undecided() => CampaignStatus::Undecided,
+            None => CampaignStatus::Clean,
+        }
+    }
+}
+
+/// Plays the seeds of `config`, and calls `progress` after each. Setting `stop` ends it after the seeds under way.
+#[expect(clippy::disallowed_methods, reason = "the duration of a campaign is the user's time")]
+pub(super) fn play_all(config: &CampaignConfig, stop: &AtomicBool, progress: impl Fn(&Totals)) -> Campaign {
+    let started = Instant::now();
+    let first = *config.seeds.start();
+    let taken = AtomicU64::new(0);
+    // A failing seed lowers this, so that no higher seed is begun.
+    let last = &AtomicU64::new(*config.seeds.end());
+    let take_seed = &|| {
+        let is_over = stop.load(Relaxed) || config.duration.is_some_and(|duration| started.elapsed() >= duration);
+        if is_over { None } else { first.checked_add(taken.fetch_add(1, Relaxed)) }
+    };
+
+    let mut campaign = Campaign::default();
+    thread::scope(|scope| {
+        let (sender, receiver) = mpsc::channel();
+        // The last thread gets the original sender. So the channel closes when all threads have ended.
+        for sender in std::iter::repeat_n(sender, config.threads) {
+            scope.spawn(move || {
+                while let Some(seed) = take_seed()
+                    && seed <= last.load(Relaxed)
+                {
+                    let outcome = play_seed(config, seed);
+                    if outcome.violation.is_some() {
+                        last.fetch_min(seed, Relaxed);
+                    }
+                    if sender.send((seed, outcome)).is_err() {
+                        break;
+                    }
+                }
+            });
+        }
+
+        // Outcomes arrive in any order, and are added in the order of their seeds.
+        let mut early = BTreeMap::new();
+        let mut next = first;
+        for (seed, outcome) in receiver {
+            early.insert(seed, outcome);
+            // Seeds above a failed one may have been under way. Counting them would make the totals depend on timing.
+            while let Some(outcome) = early.remove(&next)
+                && campaign.failed.is_none()
+            {
+                campaign.add(next, outcome);
+                next = next.saturating_add(1);
+            }
+            progress(&campaign.totals);
+        }
+    });
+
+    let is_stopped = stop.load(Relaxed);
+    let lacks = match config.gate {
+        Some(gate) if !is_stopped => gate.lacks(&campaign.totals),
+        _ => Vec::new(),
+    };
+    Campaign { elapsed: started.elapsed(), is_stopped, lacks, ..campaign }
+}
+
+fn play_seed(config: &CampaignConfig, seed: u64) -> SeedOutcome {
+    let plan = config.plan(seed);
+    let mut outcome = play(&plan);
+    if outcome.violation.is_none() && seed.is_multiple_of(TWICE_EVERY) {
+        let one = outcome.hash;
+        let other = play(&plan).hash;
+        if one != other {
+            let differs = Violation::new(
+                Invariant::Det1,
+                "the hash of a second run",
+                format!("{other:016x}"),
+                format!("{one:016x}"),
+            );
+            outcome.violation = Some(differs);
+        }
+    }
+    outcome
+}
+
+/// One seed in this many is played twice.
+const TWICE_EVERY: u64 = 50;

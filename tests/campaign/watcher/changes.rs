@@ -1,0 +1,165 @@
+//! The preconditions of a leader's decisions in a ring change or a repair.
+//!
+//! | step | precondition | invariant |
+//! |---|---|---|
+//! | the next stage, or the new ring | a majority of the old and of the new owners of each moving range has confirmed the fence | MOVE-4 |
+//! | giving up on a node, or leaving it out | it has refused a request, or left one unanswered for the timeout; some fault has hit it, the leader or the network | AV-2 |
+//! | the success of a clear | it covers every write that was acknowledged before it; every member has confirmed it | KV-7 |
+//! | sending a request again | the last try is as old as the resend interval | AV-3 |
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kvsim_core::protocol::agent::ChangeId;
+use kvsim_core::protocol::envelope::{Envelope, RequestId};
+use kvsim_core::protocol::message::{Refusal, Reply};
+use kvsim_core::protocol::ring_change::{ChangeOutcome, RESEND_AFTER};
+use kvsim_core::types::{Epoch, Invariant, NodeId, Time, Violation};
+use kvsim_sim::api::latency::Latency;
+use kvsim_sim::cluster::check::rules::shown;
+use kvsim_sim::cluster::view::WorldView;
+
+use super::Watcher;
+use super::availability::Impairment;
+use super::votes::minority;
+
+/// The requests of the last change that one process has led.
+#[derive(Debug, Default)]
+pub(super) struct ChangeTraffic {
+    change: Option<ChangeId>,
+    /// The receiver of each request without an answer, and the times of its first and its last try. The checker
+    /// cannot see that a request was withdrawn, so that one stays here.
+    open: BTreeMap<u64, (NodeId, Time, Time)>,
+    /// The nodes that have refused a request, or answered one after the timeout.
+    failed: BTreeSet<NodeId>,
+    /// True if a node has reported a lost vote. The change may then abort in its name.
+    has_lost_vote: bool,
+}
+
+impl ChangeTraffic {
+    /// Checks a request that leaves its sender.
+    pub fn on_sent(&mut self, world: &WorldView, sent: &Envelope) -> Option<Violation> {
+        let RequestId::Change { change, id, .. } = sent.request_id else { return None };
+        if self.change != Some(change) {
+            *self = ChangeTraffic { change: Some(change), ..ChangeTraffic::default() };
+        }
+        let Some((.., last)) = self.open.get_mut(&id) else {
+            self.open.insert(id, (sent.to, world.now, world.now));
+            return None;
+        };
+        let waited = world.now.since(std::mem::replace(last, world.now));
+        (waited < RESEND_AFTER).then(|| {
+            let [found, expected] = [waited, RESEND_AFTER].map(|time| format!("a wait of {} us", time.as_micros()));
+            Violation::new(Invariant::Av3, format!("sends '{}' again", sent.name()), found, expected)
+                .by(&[sent.from, sent.to])
+        })
+    }
+
+    /// Notes an answer that is about to arrive.
+    pub fn on_answer(&mut self, world: &WorldView, envelope: &Envelope, answer: &Result<Reply, Refusal>) {
+        let RequestId::Change { change, id, .. } = envelope.request_id else { return };
+        if self.change != Some(change) {
+            return;
+        }
+        self.has_lost_vote |= matches!(answer, Ok(Reply::Fenced { condition, .. }) if condition.lost_vote);
+        let is_refused = answer.as_ref().is_err_and(|refusal| !matches!(refusal, Refusal::Behind { .. }));
+        // A refused request is sent again, so it stays open.
+        if is_refused || self.open.remove(&id).is_some_and(|(_, first, _)| is_overdue(world, first)) {
+            self.failed.insert(envelope.from);
+        }
+    }
+
+    /// Checks the nodes that `leader` calls silent at the end of its change.
+    pub fn on_ended(&self, world: &WorldView, leader: NodeId, outcome: &ChangeOutcome) -> Option<Violation> {
+        let has_failed = |node: &NodeId| {
+            self.failed.contains(node)
+                || self.open.values().any(|(to, first, _)| to == node && is_overdue(world, *first))
+        };
+        let node = match outcome {
+            // The last node is also called silent if it stays because it has data.
+            ChangeOutcome::Aborted { .. } if self.has_lost_vote || world.topology.nodes().len() <= 1 => return None,
+            ChangeOutcome::Aborted { silent } => Some(*silent).filter(|node| !has_failed(node))?,
+            ChangeOutcome::Complete(moved) => *moved.left_out.iter().find(|node| !has_failed(node))?,
+        };
+        let expected = "a refusal, or no answer within the timeout";
+        Some(
+            Violation::new(Invariant::Av2, "the first node calls the second silent", "only answers in time", expected)
+                .by(&[leader, node]),
+        )
+    }
+}
+
+fn is_overdue(world: &WorldView, sent: Time) -> bool {
+    world.has_passed(sent, world.config.agents.change_timeout)
+}
+
+impl Watcher {
+    /// Checks the fence of the newest topology, whose successor `leader` has just committed.
+    pub(super) fn check_fence(&self, world: &WorldView, leader: NodeId) -> Option<Violation> {
+        let (topology, epoch) = (world.topology, world.topology.epoch());
+        // The answers may have come before the watcher was turned on.
+        self.moves.record(Epoch(epoch.0.checked_sub(1)?))?;
+        if self.moves.record(epoch.next()).is_none() || self.moves.is_abort(epoch.next()) {
+            return None;
+        }
+
+        // A forced removal may take away a majority of the old owners.
+        let is_forced = !topology.record().dead.is_empty();
+        let sets = topology.moves().iter().flat_map(|moved| [Some(&moved.new), (!is_forced).then_some(&moved.old)]);
+        let has_confirmed = |node| self.fenced.get(&node).is_some_and(|fenced| *fenced >= epoch);
+        // If owners were given up, all others are enough.
+        let is_settled = |node: &NodeId| has_confirmed(*node) || world.is_given_up(*node);
+        let mut sets = sets.flatten().filter(|owners| !owners.as_slice().iter().all(is_settled));
+        let (found, expected) = sets.find_map(|owners| minority(owners.as_slice(), "owners fenced", has_confirmed))?;
+        Some(
+            Violation::new(Invariant::Move4, format!("ends the stage of epoch {}", epoch.0), found, expected)
+                .by(&[leader]),
+        )
+    }
+
+    /// Checks that a clear has deleted all that was acknowledged before it `started`.
+    pub fn check_clear_covers(&self, world: &WorldView, started: Time) -> Option<Violation> {
+        let cleared = world.topology.record().cleared_before;
+        world.newest_versions(&[]).into_iter().find_map(|(key, held)| {
+            world.acks.newest(&key).filter(|write| write.version == held && write.at() < started && held > cleared)?;
+            let subject = format!("a clear up to version {cleared}");
+            Some(Violation::new(Invariant::Kv7, subject, format!("an earlier write of {}", shown(&key)), "none"))
+        })
+    }
+
+    /// Checks that no member can acknowledge a write below the clear that has just succeeded.
+    pub fn check_clear_is_known(&self, world: &WorldView) -> Option<Violation> {
+        let mut members = world.topology.record().members.iter().map(|member| member.id);
+        let node = members.find(|node| self.fenced.get(node) < Some(&world.topology.epoch()))?;
+        Some(Violation::new(Invariant::Kv7, "a clear that has succeeded", "no confirmation", "one").by(&[node]))
+    }
+
+    /// Checks the nodes that `leader` has called silent in a change that began at the time `started`.
+    pub fn check_silence(&mut self, world: &WorldView, leader: NodeId, outcome: &ChangeOutcome, started: Time) {
+        let silent = match outcome {
+            ChangeOutcome::Aborted { silent } => *silent,
+            ChangeOutcome::Complete(moved) => {
+                let Some(node) = moved.left_out.first() else { return };
+                *node
+            }
+        };
+
+        let is_calm = world.faults_delay_nothing() && world.network_sound_since().is_some_and(|since| since < started);
+        let was_sound = |node| {
+            let faults = [Impairment::Absent(node), Impairment::Disk(node), Impairment::Recovering(node)];
+            world.process(node).is_some() && self.impairments.ended(&faults) < started
+        };
+        // The last node is also called silent if it stays because it has data.
+        let has_peers = world.topology.nodes().len() > 1;
+        let is_calm = is_calm && !world.was_overloaded(silent, started);
+        if is_calm && has_peers && was_sound(silent) && was_sound(leader) && world.config.latency == Latency::NETWORK {
+            let finding = Violation::new(
+                Invariant::Av2,
+                "the first node calls the second silent",
+                "no fault",
+                "one during the change",
+            )
+            .by(&[leader, silent]);
+            self.findings.push(finding);
+        }
+    }
+}

@@ -1,0 +1,165 @@
+//! The preconditions of what a node says about itself, and concludes about its peers.
+//!
+//! | step | precondition | invariant |
+//! |---|---|---|
+//! | `Gossip` | it has the sender's epoch, and the health of its data | MEM-6 |
+//! | a death by the node's own timer | the member has been a suspect for the suspicion timeout | MEM-2 |
+//! | a refutation; a return | the member was a suspect; it was dead or had left | MEM-6 |
+//! | a hand-off, a restore | the member's gossip asks for it | MEM-6 |
+//! | `Heartbeat` by a timer | a majority of each set of voters has answered lately | ELECT-3 |
+//! | trusting a message | no earlier run of the sender has shown a longer log | KV-3 |
+
+use std::collections::BTreeMap;
+
+use kvsim_core::protocol::agent::{AgentEvent, AgentMessage, LeaderTask};
+use kvsim_core::protocol::election::ElectionMessage;
+use kvsim_core::protocol::envelope::{Body, Envelope};
+use kvsim_core::protocol::membership::{MemberState, MembershipEvent};
+use kvsim_core::protocol::witness::LogMark;
+use kvsim_core::types::{Epoch, Invariant, NodeId, RunId, Time, Violation};
+use kvsim_sim::cluster::view::WorldView;
+
+use super::votes::{minority, voter_sets};
+
+/// What one process has learned of its peers.
+#[derive(Debug, Default)]
+pub(super) struct PeerKnowledge {
+    /// The last state that it has reported of each member, and the time.
+    states: BTreeMap<NodeId, (MemberState, Time)>,
+    /// The longest log that each node has shown to it, and the run that did.
+    marks: BTreeMap<NodeId, (RunId, LogMark)>,
+    /// The time of the last answer of each voter to its heartbeats and proposals.
+    progress_at: BTreeMap<NodeId, Time>,
+    /// The term and the epoch of its last proposal, and the time at which it was first sent.
+    proposal: Option<((u64, Epoch), Time)>,
+}
+
+impl PeerKnowledge {
+    /// Checks a message that the node is about to trust.
+    pub fn on_receiving(&mut self, world: &WorldView, envelope: &Envelope) -> Option<Violation> {
+        let Envelope { from, to, run, log, .. } = *envelope;
+        if matches!(envelope.body, Body::Agent(AgentMessage::Election(ElectionMessage::Progress { .. }))) {
+            self.progress_at.insert(from, world.now);
+        }
+
+        // A node is no witness of its own log.
+        if from == to {
+            return None;
+        }
+        let claim = log?;
+        let (seen_in, seen) = *self.marks.entry(from).or_insert((run, claim.synced));
+        if claim.synced >= seen {
+            self.marks.insert(from, (run, claim.synced));
+        }
+        // A node forgets the marks of removed nodes.
+        let is_wrong = seen_in != run && claim.first < seen && !world.agent(to)?.membership().is_removed(from);
+        is_wrong.then(|| {
+            let [found, seen] = [claim.first, seen].map(|it| format!("record {} of epoch {}", it.sequence, it.epoch.0));
+            let expected = format!("at least {seen}, as in an earlier run");
+            Violation::new(Invariant::Kv3, "trusts a node", format!("a log that ends at {found}"), expected)
+                .by(&[to, from])
+        })
+    }
+
+    /// Checks a message of an agent that leaves its node, perhaps `by_timer`.
+    pub fn on_sent(
+        &mut self,
+        world: &WorldView,
+        node: NodeId,
+        message: &AgentMessage,
+        by_timer: bool,
+    ) -> Option<Violation> {
+        match message {
+            AgentMessage::Gossip { .. } => check_self_report(world, node),
+            AgentMessage::Election(ElectionMessage::Propose { term, topology, .. }) => {
+                let position = (*term, topology.epoch());
+                self.proposal.take_if(|(last, _)| *last != position);
+                self.proposal.get_or_insert((position, world.now));
+                None
+            }
+            AgentMessage::Election(ElectionMessage::Heartbeat { term, .. }) if by_timer => {
+                let is_recent = |at: Time| !world.has_passed(at, world.config.agents.election.shortest_timeout);
+                // The voters of a new proposal have had no time to answer. It may follow this heartbeat in the same event.
+                let election = world.agent(node)?.election();
+                let accepted = election.hard_state().accepted.as_ref()?;
+                self.proposal
+                    .filter(|(sent, at)| *sent == (accepted.term, accepted.topology.epoch()) && !is_recent(*at))?;
+                let has_answered =
+                    |voter| voter == node || self.progress_at.get(&voter).copied().is_some_and(is_recent);
+                let mut sets = voter_sets(election);
+                let (found, expected) = sets.find_map(|voters| minority(voters, "recent answers", has_answered))?;
+                Some(
+                    Violation::new(Invariant::Elect3, format!("goes on leading term {term}"), found, expected)
+                        .by(&[node]),
+                )
+            }
+            _ => None,
+        }
+    }
+
+    /// Checks an event that the agent of `observer` reports, perhaps `by_timer`.
+    pub fn on_event(
+        &mut self,
+        world: &WorldView,
+        observer: NodeId,
+        event: &AgentEvent,
+        by_timer: bool,
+    ) -> Option<Violation> {
+        use MemberState::{Down, Left, Suspect, Up};
+        let event = match event {
+            AgentEvent::Membership(event) => *event,
+            AgentEvent::ChangeBegun { task, .. } => return check_task(world, observer, *task),
+            _ => return None,
+        };
+        let (node, state, allowed_before): (_, _, &[MemberState]) = match event {
+            MembershipEvent::Suspected { node, .. } => (node, Suspect, &[Up, Down, Left]),
+            MembershipEvent::Refuted { node, .. } => (node, Up, &[Suspect]),
+            MembershipEvent::Returned { node, .. } => (node, Up, &[Down, Left]),
+            MembershipEvent::Died { node } => (node, Down, &[Up, Suspect, Left]),
+            MembershipEvent::Left { node } => (node, Left, &[Up, Suspect, Down]),
+            MembershipEvent::Joined { .. } | MembershipEvent::Removed { .. } | MembershipEvent::Raised { .. } => {
+                return None;
+            }
+        };
+
+        let (before, since) = self.states.insert(node, (state, world.now))?;
+        let subject = || format!("reports that a node is {}", state.name());
+        let suspicion = world.config.agents.membership.suspicion;
+        if state == Down && by_timer && (before != Suspect || !world.has_passed(since, suspicion)) {
+            let found = format!("it {} for {} us", before.name(), world.now.since(since).as_micros());
+            return Some(
+                Violation::new(Invariant::Mem2, subject(), found, format!("a suspect for {}", suspicion.as_micros()))
+                    .by(&[observer, node]),
+            );
+        }
+        let expected = || allowed_before.iter().map(|state| state.name()).collect::<Vec<_>>().join(" or ");
+        let found = || format!("it {} before", before.name());
+        (!allowed_before.contains(&before))
+            .then(|| Violation::new(Invariant::Mem6, subject(), found(), expected()).by(&[observer, node]))
+    }
+}
+
+fn check_self_report(world: &WorldView, node: NodeId) -> Option<Violation> {
+    let process = world.process(node)?;
+    let report = process.agent().membership().self_report(node);
+    let (told, own) =
+        ((report.epoch, report.condition), (process.replica().topology_epoch(), process.replica().condition()));
+    // A failed log may have recorded only a part of a change.
+    (told != own && world.is_readable(node)).then(|| {
+        let [found, expected] = [told, own].map(|(epoch, health)| format!("epoch {} and {health:?}", epoch.0));
+        Violation::new(Invariant::Mem6, "gossips about itself", found, expected).by(&[node])
+    })
+}
+
+fn check_task(world: &WorldView, leader: NodeId, task: LeaderTask) -> Option<Violation> {
+    let health = |node| Some(world.agent(leader)?.membership().self_report(node).condition);
+    let (node, name, has_cause) = match task {
+        LeaderTask::HandOff(node) => (node, "hand-off", health(node)?.has_foreign_data),
+        LeaderTask::Restore(node) => (node, "restore", health(node)?.recovering),
+        LeaderTask::Repair | LeaderTask::ReplaceVoters => return None,
+    };
+    (!has_cause).then(|| {
+        Violation::new(Invariant::Mem6, format!("begins a {name}"), "a sound node", "one that needs it")
+            .by(&[leader, node])
+    })
+}

@@ -1,0 +1,207 @@
+//! Probes: counters of rare situations, kept while the watcher is on.
+//!
+//! A campaign that finds no violation proves little unless it has reached these situations. FoundationDB's `CODE_PROBE`
+//! and Antithesis' "sometimes" assertions ask the same of a simulation.
+//!
+//! Caveat: they count only what a run of the cluster shows. The tests of `storage` try a crash at each
+//! step of the disk.
+
+use std::collections::BTreeMap;
+
+use kvsim_core::protocol::message::Refusal;
+use kvsim_core::ring::topology::Stage;
+use kvsim_core::types::{ErrorCode, Key, NodeId, Version, named_enum};
+use kvsim_sim::api::HintOutcome;
+use kvsim_sim::cluster::view::WorldView;
+use kvsim_sim::cluster::world::disk_faults::DiskFailure;
+use kvsim_sim::cluster::{Trap, TrapEffect, TrapEvent};
+
+use super::Watcher;
+use super::convergence::stale_replica;
+
+named_enum! {
+    /// A situation that the simulation has to reach.
+    #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+    pub enum Probe {
+        /// A start found an incomplete last record, and cut it.
+        TornTail = "torn tail recovered",
+        /// A power loss undid the creation, the renaming or the removal of a file.
+        NameLost = "directory entry lost",
+        /// A node restarted after a crash that could take nothing, and all its state was compared.
+        WholeStateCompared = "whole state compared after a restart",
+        /// A read brought a replica up to date.
+        ReadRepair = "read that repaired",
+        /// The replicas that a read asked held three versions or more.
+        ThreeVersions = "three versions met",
+        /// A hint was kept for so long that it was dropped.
+        HintExpired = "hint expired",
+        /// A merge of segments left a tombstone out.
+        TombstoneCollected = "tombstone collected",
+        /// A replica refused a version that is at or below its floor.
+        BelowFloor = "version refused by a floor",
+        /// A node died while a ring change was fencing.
+        CrashAtFencing = "crash while fencing",
+        /// A node died while a ring change was copying.
+        CrashAtCopying = "crash while copying",
+        /// A node died while reads asked both rings.
+        CrashAtReading = "crash while reading both",
+        /// A node died while a ring change was retiring the old owners.
+        CrashAtRetiring = "crash while retiring",
+        /// A node died while it was recovering data lost in a power loss.
+        CrashInRecovery = "crash during recovery",
+        /// A node died while it waited for a sync of its log.
+        CrashBeforeSync = "crash before a sync",
+        /// A recovering node refused a read.
+        KeptOutOfReads = "recovering node kept out of reads",
+        /// A node learned from another that its log had lost synced records.
+        RollbackNoticed = "rolled-back log noticed",
+        /// A node got a message from the leader of an earlier term.
+        StaleLeader = "stale leader refused",
+        /// A suspected node proved to be up.
+        SuspicionRefuted = "suspicion refuted",
+        /// A log became read-only.
+        DiskFull = "disk full",
+        /// A log stopped.
+        SyncFailed = "sync failed",
+        /// A log had stopped on a disk whose later syncs lie, when its process ended.
+        LyingSync = "log stopped by a lying disk",
+        /// A replica refused a request, because a read of its log had failed.
+        ReadFailed = "read failed",
+        /// A running node had found a damaged record and stopped, when its process ended.
+        RotNoticed = "rot noticed by a running node",
+        /// A write was acknowledged by no more replicas than it needed.
+        ExactQuorum = "write at exactly W",
+        /// A read at ONE missed an acknowledged write.
+        StaleAtOne = "stale read at ONE",
+        /// A write was lost because clocks were wrong.
+        LostToSkew = "write lost to skew",
+        /// An operation succeeded while a fault was on.
+        ServedDespiteFaults = "success despite faults",
+        /// A hint reached its replica.
+        HintDelivered = "hint delivered",
+        /// A hint was dropped because its node kept as many as it may.
+        NoRoomForHint = "no room for a hint",
+        /// A node that had lost data answered reads again.
+        Restored = "node restored",
+        /// A transfer needed more than one page.
+        SecondPage = "second page",
+        /// A read found a value that had expired.
+        ExpiredValue = "expired value read",
+        /// A node coordinated an operation on a key of which it is no replica.
+        ForeignCoordinator = "coordinator without a copy",
+        /// The voters agreed to clear all data.
+        Cleared = "data cleared",
+        /// A [`Trap`] killed a node.
+        CrashAtMessage = "crash at a chosen message",
+        /// A trap lost a message.
+        ChosenMessageLost = "chosen message lost",
+        /// A trap held a message until its receiver had entered a later term.
+        HeldUntilNextTerm = "message held until the next term",
+        /// A quorum recovered while the other nodes stayed out.
+        QuorumAlone = "quorum recovered alone",
+        /// Every log was damaged at once, and no key was lost.
+        AllLogsDamaged = "all logs damaged",
+        /// The machine lost power while syncs were deferred, and tore a log in which later records stayed.
+        DeferredSyncLost = "deferred sync lost",
+        /// A ring change began to copy while the replicas of a key differed.
+        UnequalAtCopying = "copying from unequal replicas",
+        /// A ring change began to copy the data of several nodes that leave.
+        SeveralLeave = "several nodes leave at once",
+        /// Hints alone brought the replicas up to date.
+        HintsAlone = "only hints",
+        /// Read repair alone did.
+        ReadRepairAlone = "only read repair",
+        /// One pass of anti-entropy alone did.
+        RepairAlone = "only repair",
+        /// A request found the queue of its node full.
+        QueueFull = "queue full",
+        /// A queued request was dropped because its operation was too old.
+        RequestShed = "request shed",
+        /// A transaction on several keys has committed, and its history is judged.
+        JudgedCommit = "judged commit of several keys",
+        /// The steady load at the end of a seed kept the nodes busy.
+        LoadNearCapacity = "steady load near capacity",
+    }
+}
+
+impl Watcher {
+    /// Returns the number of hits of each probe that has any.
+    pub fn all_probes(&self, world: &WorldView) -> BTreeMap<Probe, u64> {
+        // The cluster counts these anyway, so they are not hit one by one.
+        let counted = [
+            (Probe::NameLost, world.lost_names()),
+            (Probe::HeldUntilNextTerm, world.released_by_term()),
+            (Probe::ReadRepair, world.read_repairs()),
+            (Probe::HintExpired, world.hint_counts().ended(HintOutcome::Expired)),
+            (Probe::NoRoomForHint, world.hint_counts().ended(HintOutcome::NoRoom)),
+            (Probe::Cleared, u64::from(world.topology.record().cleared_before > Version::ZERO)),
+            (Probe::LostToSkew, world.lost_to_skew()),
+            (Probe::StaleAtOne, world.stale_reads()),
+            (Probe::QueueFull, world.queue_counts().overflowed),
+            (Probe::RequestShed, world.queue_counts().shed),
+        ];
+        counted.into_iter().filter(|(_, count)| *count > 0).chain(self.probes.clone()).collect()
+    }
+
+    pub fn hit(&mut self, probe: Probe, count: u64) {
+        // A probe without a hit gets no entry, so that `all_probes` leaves it out.
+        if count > 0 {
+            *self.probes.entry(probe).or_default() += count;
+        }
+    }
+
+    /// Counts the situation in which the process of `node` is about to die.
+    pub fn probe_crash(&mut self, world: &WorldView, node: NodeId) {
+        let Some(process) = world.process(node) else { return };
+        self.hit(Probe::CrashInRecovery, u64::from(process.replica().is_recovering()));
+        if let Some(error) = world.log_error(node) {
+            let lies = matches!(world.disk_failure(node), Some(DiskFailure::OneSync { .. }));
+            self.hit(Probe::LyingSync, u64::from(lies && error.code() == ErrorCode::WriteFailed));
+            self.hit(Probe::RotNoticed, u64::from(error.is_damage()));
+        }
+        match world.topology.stage() {
+            Some(Stage::Fencing) => self.hit(Probe::CrashAtFencing, 1),
+            Some(Stage::Copying) => self.hit(Probe::CrashAtCopying, 1),
+            Some(Stage::ReadBoth) => self.hit(Probe::CrashAtReading, 1),
+            Some(Stage::Retiring) => self.hit(Probe::CrashAtRetiring, 1),
+            None => {}
+        }
+    }
+
+    /// Counts the refusal of a request by a replica.
+    pub fn probe_refusal(&mut self, refusal: &Refusal) {
+        self.hit(Probe::BelowFloor, u64::from(matches!(refusal, Refusal::BelowFloor { .. })));
+        self.hit(Probe::KeptOutOfReads, u64::from(matches!(refusal, Refusal::Recovering)));
+    }
+
+    /// Counts a commit that did not reach the disk.
+    pub fn probe_failed_log(&mut self, refusal: &Refusal) {
+        let probe = if matches!(refusal, Refusal::ReadOnly) { Probe::DiskFull } else { Probe::SyncFailed };
+        self.hit(probe, 1);
+    }
+
+    /// Counts a coordinator that is no replica of its key.
+    pub fn probe_coordinator(&mut self, world: &WorldView, coordinator: NodeId, key: &Key) {
+        if !world.topology.is_replica(coordinator, key.token()) {
+            self.hit(Probe::ForeignCoordinator, 1);
+        }
+    }
+
+    /// Counts the situation in which the ring change of the newest topology begins to copy.
+    pub fn probe_copying(&mut self, world: &WorldView) {
+        let record = world.topology.record();
+        let Some((Stage::Copying, next)) = &record.change else { return };
+        self.hit(Probe::UnequalAtCopying, u64::from(stale_replica(world, |_| true).is_some()));
+        self.hit(Probe::SeveralLeave, u64::from(next.len() + 1 < record.members.len()));
+    }
+
+    /// Counts a trap that has sprung.
+    pub fn probe_trap(&mut self, trap: &Trap) {
+        let is_at_sync = trap.event == TrapEvent::DiskSync;
+        match trap.effect {
+            TrapEffect::Kill { .. } if is_at_sync => self.hit(Probe::CrashBeforeSync, 1),
+            TrapEffect::Lose if !is_at_sync => self.hit(Probe::ChosenMessageLost, 1),
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,219 @@
+//! The precondition of each answer of a replica. The state before the request decides whether it must be refused.
+//!
+//! | answer | precondition | invariant |
+//! |---|---|---|
+//! | any reply | the request is for this run | KV-1 |
+//! | any reply but `Fenced` | the request has the replica's epoch | RING-6 |
+//! | a reply to `Get`, `Version`, `Prepare`, `Page` of values, `Promise`, `RaiseFloor` | the replica is not recovering | KV-3 |
+//! | `Stored` | the replica has lost no synced records | KV-3 |
+//! | `Value` or `Version` that waits for no commit | it has the version in the table, and that is in the log | KV-3 |
+//! | `Fenced` | the epoch is on disk | KV-2 |
+//! | `Stored` that waits for no commit | it names the newer version in the table, if there is one | KV-10 |
+//! | any refusal | its reason is true | AV-1 |
+//!
+//! [`durability`](super::durability) checks the versions that `Stored`, `Absorbed` and `Done` confirm,
+//! and [`transfers`](super::transfers) the content of the replies to a leader.
+
+use kvsim_core::protocol::envelope::{Envelope, RequestId};
+use kvsim_core::protocol::message::{Refusal, Reply, Request};
+use kvsim_core::types::{Epoch, ErrorCode, Invariant, Key, NodeId, TokenRange, Version, Violation};
+use kvsim_sim::cluster::check::rules::{shown, shown_version};
+use kvsim_sim::cluster::view::WorldView;
+use kvsim_sim::cluster::world::disk_faults::DiskFailure;
+
+use super::Watcher;
+use super::disks::epoch_on_disk;
+use super::probes::Probe;
+
+/// The request that a replica is serving, and the facts that decide its answer.
+#[derive(Debug)]
+pub(super) struct Serving {
+    node: NodeId,
+    request: (NodeId, RequestId),
+    name: &'static str,
+    /// The epoch of the request, and that of the replica.
+    epochs: (Epoch, Epoch),
+    is_for_other_run: bool,
+    /// The key of a read.
+    read: Option<Key>,
+    /// The key and the version of a put, or of a ballot.
+    put: Option<(Key, Version)>,
+    /// The invariant that any reply would violate, with the found and the expected value.
+    objection: Option<(Invariant, String, String)>,
+}
+
+impl Serving {
+    /// Returns the facts about a request that is about to be served.
+    pub fn of(world: &WorldView, envelope: &Envelope, request: &Request) -> Option<Serving> {
+        let node = envelope.to;
+        let process = world.process(node)?;
+        let replica = process.replica();
+        let (asked, own) = (request.epoch(), replica.topology_epoch());
+        let is_for_other_run =
+            matches!(envelope.request_id, RequestId::Change { receiver: Some(run), .. } if run != process.node.run());
+        let needs_all_data = match request {
+            Request::Get { .. }
+            | Request::Version { .. }
+            | Request::Prepare { .. }
+            | Request::Promise { .. }
+            | Request::RaiseFloor { .. } => true,
+            Request::Page { values, .. } => *values,
+            Request::Put { .. } => world.has_lost_vote(node),
+            _ => false,
+        };
+
+        let objection = if is_for_other_run {
+            Some((Invariant::Kv1, "a request for an earlier run".to_owned(), "one for this run".to_owned()))
+        } else if asked != own && !matches!(request, Request::Fence { .. }) {
+            Some((Invariant::Ring6, format!("epoch {}", asked.0), own.0.to_string()))
+        } else if needs_all_data && replica.is_recovering() {
+            Some((Invariant::Kv3, "a replica that has lost data".to_owned(), "a sound one".to_owned()))
+        } else {
+            None
+        };
+        let read = match request {
+            Request::Get { key, .. } | Request::Version { key, .. } => Some(key.clone()),
+            _ => None,
+        };
+        let put = match request {
+            Request::Put { key, entry, .. } => Some((key.clone(), entry.version)),
+            Request::Prepare { key, ballot, .. } => Some((key.ballot(), *ballot)),
+            _ => None,
+        };
+        let request = (envelope.from, envelope.request_id);
+        Some(Serving {
+            node,
+            request,
+            name: envelope.name(),
+            epochs: (asked, own),
+            is_for_other_run,
+            read,
+            put,
+            objection,
+        })
+    }
+
+    /// Checks a request that was not refused. Its reply may still wait for a commit.
+    pub fn check_served(self) -> Option<Violation> {
+        let (invariant, found, expected) = self.objection?;
+        Some(Violation::new(invariant, format!("serves '{}'", self.name), found, expected).by(&[self.node]))
+    }
+
+    fn check_refusal(&self, world: &WorldView, refusal: &Refusal) -> Option<Violation> {
+        let (asked, own) = self.epochs;
+        let (is_true, reason) = match refusal {
+            Refusal::Stale { topology } => (asked < topology.epoch(), "an older epoch"),
+            // A log that has failed stays at its epoch, although the node knows newer topologies.
+            Refusal::Behind { epoch } => {
+                (*epoch < asked && (*epoch == own || !world.is_readable(self.node)), "a newer epoch")
+            }
+            Refusal::Recovering => (world.is_recovering(self.node), "lost data"),
+            Refusal::Restarted => (self.is_for_other_run, "a restart"),
+            // The check of the request has shown that its receiver is a replica.
+            Refusal::NotReplica => (false, "a key of another node"),
+            Refusal::BelowFloor { floor } => {
+                (self.is_below(world, *floor), "a version at or below a floor or a promise")
+            }
+            // A commit can give these too, so `check_answer` looks at them.
+            Refusal::ReadOnly | Refusal::Stopped => return None,
+        };
+        let subject = || format!("refuses '{}' of epoch {} at epoch {}", self.name, asked.0, own.0);
+        (!is_true).then(|| Violation::new(Invariant::Av1, subject(), "no cause", reason).by(&[self.node]))
+    }
+
+    /// Returns true if this is a put at or below both the `named` floor and one that the replica has.
+    fn is_below(&self, world: &WorldView, named: Version) -> bool {
+        let (Some((key, version)), Some(process)) = (&self.put, world.process(self.node)) else { return false };
+        let pieces = process.replica().store().floors(&[TokenRange::single(key.token())]);
+        let cleared = process.replica().topology().record().cleared_before;
+        let own = pieces.iter().map(|piece| piece.floor.max(piece.promised)).fold(cleared, Version::max);
+        *version <= own.min(named)
+    }
+
+    fn check_stored(&self, world: &WorldView, reply: &Reply) -> Option<Violation> {
+        let ((key, version), Reply::Stored { newer, .. }) = (self.put.as_ref()?, reply) else { return None };
+        let held = world.version_at(self.node, key).filter(|held| held > version);
+        let subject = || format!("names the version that hides {version} of {}", shown(key));
+        (*newer != held).then(|| {
+            Violation::new(Invariant::Kv10, subject(), shown_version(*newer), shown_version(held)).by(&[self.node])
+        })
+    }
+
+    fn check_read(&self, world: &WorldView, reply: &Reply) -> Option<Violation> {
+        let key = self.read.as_ref()?;
+        let sent = match reply {
+            Reply::Value { entry, .. } => entry.as_ref().map(|entry| entry.version),
+            Reply::Version { version, .. } => *version,
+            _ => return None,
+        };
+        let held = world.held_of(self.node, key);
+        let (found, expected) = match held {
+            Some((version, false)) => (format!("{version} only staged"), "it in the log".to_owned()),
+            _ if sent == held.map(|(version, _)| version) => return None,
+            _ => [sent, held.map(|(version, _)| version)]
+                .map(|version| version.map_or_else(|| "no version".to_owned(), |version| version.to_string()))
+                .into(),
+        };
+        Some(
+            Violation::new(Invariant::Kv3, format!("answers a read of {}", shown(key)), found, expected)
+                .by(&[self.node]),
+        )
+    }
+}
+
+impl Watcher {
+    /// Checks an answer that leaves a replica.
+    pub(super) fn check_answer(
+        &mut self,
+        world: &WorldView,
+        sent: &Envelope,
+        answer: &Result<Reply, Refusal>,
+    ) -> Option<Violation> {
+        let serving = self.serving.take_if(|it| it.node == sent.from && it.request == (sent.to, sent.request_id));
+        let wrong = serving.and_then(|serving| match answer {
+            Ok(reply) => {
+                let wrong = serving.check_read(world, reply).or_else(|| serving.check_stored(world, reply));
+                wrong.or_else(|| serving.check_served())
+            }
+            Err(refusal) => serving.check_refusal(world, refusal),
+        });
+        wrong.or_else(|| match answer {
+            Ok(Reply::Fenced { epoch, .. }) => self.check_fenced(world, sent.from, *epoch),
+            Err(Refusal::Stopped) if fails_reads(world, sent.from) => {
+                self.hit(Probe::ReadFailed, 1);
+                None
+            }
+            Err(refusal @ (Refusal::ReadOnly | Refusal::Stopped)) => check_log_refusal(world, sent.from, refusal),
+            _ => None,
+        })
+    }
+
+    fn check_fenced(&mut self, world: &WorldView, node: NodeId, epoch: Epoch) -> Option<Violation> {
+        // Reading a disk is slow, so each epoch is checked only once.
+        if self.fenced.get(&node) >= Some(&epoch) {
+            return None;
+        }
+        self.fenced.insert(node, epoch);
+        let on_disk = epoch_on_disk(world, node)?;
+        let found = || format!("epoch {} on its disk", on_disk.0);
+        (on_disk < epoch).then(|| Violation::new(Invariant::Kv2, "confirms a topology", found(), epoch.0).by(&[node]))
+    }
+}
+
+/// Returns true if reads of a node may fail although its log works.
+fn fails_reads(world: &WorldView, node: NodeId) -> bool {
+    let is_injected = matches!(world.disk_failure(node), Some(DiskFailure::OneRead { .. } | DiskFailure::Reads));
+    // A full log can still be read. It keeps its first error, also if a read then finds a rotten record.
+    match world.log_error(node) {
+        Some(error) => error.code() == ErrorCode::DiskFull && (is_injected || world.has_rotten_record(node)),
+        None => is_injected,
+    }
+}
+
+fn check_log_refusal(world: &WorldView, node: NodeId, refusal: &Refusal) -> Option<Violation> {
+    let describe = |is_full| if is_full { "a full disk" } else { "a stopped log" };
+    let failure = world.log_error(node).map(|error| error.code() == ErrorCode::DiskFull);
+    let found = failure.map_or("a sound log", describe);
+    let named = describe(matches!(refusal, Refusal::ReadOnly));
+    (found != named).then(|| Violation::new(Invariant::Av1, "refuses a request", found, named).by(&[node]))
+}

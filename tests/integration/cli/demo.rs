@@ -1,0 +1,153 @@
+//! The demo: its output is deterministic, fits the screen, and unsupported flags are rejected.
+//!
+//! `tests/integration/cli/scripts/demo.txt` is what it prints; after a change that is meant, `KVSIM_BLESS=1 cargo test --test integration cli::demo`
+//! writes it anew, to be reviewed as a difference.
+
+#![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
+
+use std::fs;
+use std::path::Path;
+use std::process::{Command, Output, Stdio};
+
+fn kvsim(arguments: &[&str]) -> Output {
+    let directory = tempfile::tempdir().expect("a directory");
+    let output = Command::new(env!("CARGO_BIN_EXE_kvsim"))
+        .args(arguments)
+        .current_dir(directory.path())
+        .stdin(Stdio::null())
+        .output()
+        .expect("the program");
+    let left = fs::read_dir(directory.path()).expect("the directory").count();
+    assert_eq!(left, 0, "nothing is left on disk");
+    output
+}
+
+fn text(bytes: &[u8]) -> String {
+    String::from_utf8(bytes.to_vec()).expect("text")
+}
+
+#[test]
+fn output_matches_golden_file() {
+    let shown = kvsim(&["--demo"]);
+    assert!(shown.status.success() && shown.stderr.is_empty());
+    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/integration/cli/scripts/demo.txt");
+    if std::env::var_os("KVSIM_BLESS").is_some() {
+        fs::write(&golden, &shown.stdout).expect("tests/integration/cli/scripts can be written");
+    }
+    let expected = fs::read_to_string(&golden).expect("the golden text");
+    assert_eq!(text(&shown.stdout), expected, "KVSIM_BLESS=1 accepts this output");
+}
+
+/// Returns the text of each chapter.
+fn chapters(seed: &str) -> Vec<String> {
+    let all = format!("\n{}", text(&kvsim(&["--demo", "--seed", seed]).stdout));
+    all.split("\n--- ").skip(1).map(str::to_owned).collect()
+}
+
+/// A screen has 24 rows, and an empty line and the prompt follow each chapter. The whole demo is limited to 7 chapters and
+/// 1,150 words.
+#[test]
+#[ignore = "slow"]
+fn chapters_fit_one_screen() {
+    let chapters = chapters("1");
+    assert!(chapters.len() <= 7 && chapters.concat().split_whitespace().count() <= 1_150);
+    for chapter in chapters {
+        assert!(
+            chapter.trim_end().lines().count() <= 22 && chapter.lines().all(|line| line.chars().count() <= 80),
+            "{chapter}"
+        );
+        assert!(!chapter.contains("tip:") && !chapter.contains("KV-E"), "{chapter}");
+    }
+}
+
+/// The sentences of each chapter claim what these answers say.
+#[test]
+#[ignore = "slow"]
+fn claims_hold_for_every_seed() {
+    for seed in ["1", "2", "3"] {
+        let chapters = chapters(seed);
+        let claims: [&[&str]; 6] = [
+            &["\nred\n", "apple belongs on node2 "],
+            &["pear is evicted next", "  1  peach = pink", "apple is evicted next"],
+            &["  put pear = yellow", "\nyellow\nread from node2 "],
+            &["node2 is down", "\nred\nstale: green was acknowledged ", "\ngreen\n", "repaired node2"],
+            &["\n0 keys moved between the other nodes", "1,003 keys, stored as 3,009 copies on 4 nodes"],
+            &["Node removed: node3", "cache hits", "1,003 keys, 3,009 copies"],
+        ];
+        for (chapter, claims) in chapters.iter().zip(claims) {
+            claims.iter().for_each(|claim| assert!(chapter.contains(claim), "seed {seed}: {claim} in\n{chapter}"));
+        }
+        let primaries = chapters[4].lines().find(|line| line.contains("hash mod N, ")).expect("a comparison");
+        let percents = primaries.split('(').filter_map(|part| part.split_once(" %")?.0.parse::<f64>().ok());
+        let [on_ring, by_modulo] = Vec::from_iter(percents)[..] else { panic!("{primaries}") };
+        assert_eq!((by_modulo / on_ring).round(), 3.0, "{primaries}");
+    }
+}
+
+#[test]
+fn custom_script_runs_as_demo() {
+    let folder = tempfile::tempdir().expect("a directory");
+    let shown = |script: &str| {
+        let path = folder.path().join("mine");
+        fs::write(&path, script).expect("a file");
+        let output = kvsim(&["run", "--demo", path.to_str().expect("text")]);
+        text(&output.stdout) + &text(&output.stderr)
+    };
+    let story = shown(
+        "# chapter: A\n#: One,\n#: two.\nput a 1  # answers not shown\n# continue: B\nget a -q\n# chapter: C\ncount\n",
+    );
+    let expected = "--- 1 of 3: A ---\nOne, two.\nkvsim> put a 1  # answers not shown\n\n\
+        --- 2 of 3: B ---\nkvsim> get a -q\n1\n\n--- 3 of 3: C ---\nkvsim> count\n0 keys\n\n";
+    assert_eq!(story, expected);
+    assert!(shown("# nothing\n").contains("there is no command in it"));
+    assert!(shown("# continue: A\ncount\n").contains("line 1: `# continue:` has to follow a chapter"));
+    assert!(shown("count\n# continue: A\n# with: --nodes 2\n").contains("line 3: `# with:` cannot change"));
+}
+
+/// It prints the same as in `--demo`, and does not change the session's data.
+#[test]
+#[ignore = "slow"]
+fn chapter_at_prompt_is_isolated() {
+    let all = text(&kvsim(&["--demo"]).stdout);
+    let script = kvsim(&["-c", "put apple mine; demo 5; get apple -q; count"]);
+    assert!(script.status.success());
+    let script = text(&script.stdout);
+    let chapter = all.split("--- ").find(|part| part.starts_with("5 of")).expect("a fifth chapter");
+    assert!(script.contains(chapter), "{script}");
+    assert!(script.ends_with("mine\n1 key\n"), "{script}");
+}
+
+#[test]
+fn invalid_arguments_are_rejected() {
+    for flags in [
+        &["--demo", "--format", "json"][..],
+        &["--demo", "--nodes", "4"],
+        &["--demo", "-c", "count"],
+        &["--demo", "run", "-"],
+        &["--demo", "--data-dir", "x"],
+        &["--no-pause"],
+    ] {
+        let refused = kvsim(flags);
+        assert_eq!(refused.status.code(), Some(2), "{flags:?}");
+        assert!(refused.stdout.is_empty() && !refused.stderr.is_empty(), "{flags:?}");
+    }
+    let refused = kvsim(&["-c", "demo 8"]);
+    assert_eq!(refused.status.code(), Some(1));
+    assert!(text(&refused.stderr).contains("KV-E401"), "{refused:?}");
+}
+
+/// Standard output of a script stays deterministic.
+#[test]
+#[ignore = "slow"]
+fn benchmark_timings_go_to_stderr() {
+    let measured = kvsim(&["-c", "put apple 1; benchmark 200; get apple -q; count"]);
+    assert!(measured.status.success());
+    let (results, asides) = (text(&measured.stdout), text(&measured.stderr));
+    assert!(results.ends_with("virtual\n1\n1 key\n"), "{results}");
+    assert!(!results.contains("ops/s") && asides.contains("ops/s"), "{results}{asides}");
+    let large = kvsim(&["--nodes", "11", "-c", "benchmark 1"]);
+    assert!(text(&large.stderr).contains("\n5 nodes in one process"), "a large cluster takes too long to set up");
+    let json = kvsim(&["--format", "json", "-c", "benchmark 200"]);
+    assert_eq!(text(&json.stdout), "{\"command\":\"benchmark\",\"ok\":true,\"ops\":200}\n");
+    assert!(text(&json.stderr).contains("\"ops_per_sec\""));
+}

@@ -1,0 +1,566 @@
+//! `save`, `--save` and `source`: the files, and what a recording says of its session.
+
+#![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::Path;
+
+use kvsim_campaign::plan::SeedPlan;
+use kvsim_campaign::profile::Profile;
+use kvsim_campaign::seed_run;
+use serde_json::{Value, json};
+use tempfile::tempdir;
+
+use crate::cli::{kvsim, objects, parsed, simulate, text};
+
+const LECTURE: &str = include_str!("../../../examples/lecture.kvsim");
+const ROUGH: &str = "put a 1; duplicate 20%; drop 10%; kill node2; advance 5s; put a 2; del b; restart node2; pause node3; \
+    get a --consistency all; heal; advance 2s; addnode node4; kill node1 --power-loss; restart node1; removenode node2";
+
+/// Returns the exit code, and standard output followed by standard error.
+fn run(folder: &Path, arguments: &[&str]) -> (i32, String) {
+    let output = kvsim(folder).args(arguments).output().unwrap();
+    (output.status.code().unwrap(), text(&output.stdout) + &text(&output.stderr))
+}
+
+/// Returns the file that `--save` writes, and the program's output.
+fn saved(name: &str, arguments: &[&str]) -> (String, String) {
+    let folder = tempdir().unwrap();
+    let (_, output) = run(folder.path(), &[arguments, &["--save", name]].concat());
+    (fs::read_to_string(folder.path().join(name)).unwrap_or_else(|_| panic!("{output}")), output)
+}
+
+fn events(commands: &str) -> Vec<Value> {
+    objects(saved("a.jsonl", &["-c", commands]).0.as_bytes())
+}
+
+fn of<'a>(events: &'a [Value], kind: &'a str) -> impl DoubleEndedIterator<Item = &'a Value> {
+    events.iter().filter(move |event| event["type"] == kind)
+}
+
+fn counted(events: &[Value], field: &str) -> u64 {
+    of(events, "counts").map(|counts| counts[field].as_u64().unwrap_or(0)).sum()
+}
+
+fn assert_connected(events: &[Value]) {
+    assert!(events[1..].is_sorted_by_key(|event| event["virtual_us"].as_u64()));
+    let (mut messages, mut operations) = (BTreeSet::new(), BTreeSet::new());
+    for event in events {
+        match event["type"].as_str().unwrap() {
+            "start" => assert!(operations.insert(event["op"].as_u64())),
+            "send" => assert!(messages.insert(event["id"].as_u64())),
+            "arrive" => assert!(messages.contains(&event["id"].as_u64()), "{event}"),
+            _ => {}
+        }
+        assert!(event["op"].is_null() || operations.contains(&event["op"].as_u64()), "{event}");
+    }
+}
+
+#[test]
+fn lecture_recording_explains_lost_write() {
+    let events = events(LECTURE);
+    assert_eq!((LECTURE.lines().count(), &events[0]["title"]), (10, &json!("How a partition loses a write")));
+    assert_eq!(of(&events, "say").count(), 3);
+    let lost = of(&events, "mark").find(|mark| mark["kind"] == "lost").unwrap();
+    let value = |op: &Value| &of(&events, "start").find(|start| start["op"] == *op).unwrap()["value"];
+    assert_eq!([value(&lost["ops"][0]), value(&lost["ops"][1])], ["left", "right"]);
+    let fate = |send: &Value| &of(&events, "arrive").find(|arrive| arrive["id"] == send["id"]).unwrap()["fate"];
+    let crossing = of(&events, "send").filter(|send| send["op"] == lost["ops"][0] && send["to"] != "node1");
+    assert_eq!(crossing.map(fate).collect::<Vec<_>>(), ["cut", "cut"]);
+    let on_node1 = of(&events, "store").filter(|store| store["node"] == "node1").map(|store| &store["value"]);
+    assert_eq!(on_node1.collect::<Vec<_>>(), ["red", "left", "right"]);
+}
+
+#[test]
+fn recording_matches_command_output() {
+    let (file, output) =
+        saved("a.jsonl", &["--format", "json", "-c", &format!("{ROUGH}; stats; leader; where a; clock")]);
+    let (events, answers) = (objects(file.as_bytes()), objects(output.as_bytes()));
+    let answer = |command: &str| answers.iter().find(|answer| answer["command"] == command).unwrap();
+    assert_connected(&events);
+    assert_eq!(events[0]["event_hash"], answer("clock")["event_hash"]);
+    for node in answer("stats")["nodes"].as_array().unwrap() {
+        let last = |kind| of(&events, kind).rfind(|event| event["node"] == node["id"]).unwrap();
+        assert_eq!([&last("node")["state"], &last("figures")["keys"]], [&node["state"], &node["keys"]]);
+    }
+    assert_eq!(of(&events, "beliefs").next_back().unwrap()["leader"], answer("leader")["leader"]);
+    assert!(of(&events, "beliefs").any(|beliefs| beliefs["dead"] == json!(["node2"])));
+    let stores = of(&events, "store").filter(|store| store["key"] == "a");
+    let held: BTreeMap<_, _> = stores.map(|store| (store["node"].as_str(), &store["value"])).collect();
+    for replica in answer("where")["replicas"].as_array().unwrap() {
+        assert_eq!(held[&replica.as_str()], "2");
+    }
+    let hints = of(&events, "hint").filter(|hint| hint["key"] == "a").map(|hint| &hint["what"]);
+    assert_eq!(hints.collect::<Vec<_>>(), ["kept", "delivered"]);
+    let marks: BTreeSet<_> = of(&events, "mark").map(|mark| mark["kind"].as_str().unwrap()).collect();
+    assert_eq!(Vec::from_iter(marks), ["election", "failed", "fault", "heal", "ring"]);
+    assert_eq!(
+        of(&events, "ring").next_back().unwrap()["members"],
+        json!([["node1", 128, 1], ["node3", 128, 3], ["node4", 128, 4]])
+    );
+}
+
+/// Returns the number of records in the log of node1, and the last ones.
+fn log_of(events: &[Value]) -> (u64, Vec<Value>) {
+    let (mut total, mut records, mut is_merged) = (0, Vec::new(), false);
+    for log in of(events, "log").filter(|log| log["node"] == "node1") {
+        records.retain(|_| log["continues"] == true);
+        records.extend_from_slice(log["records"].as_array().unwrap());
+        let before = std::mem::replace(&mut total, log["total"].as_u64().unwrap());
+        is_merged |= total < before;
+        // A merge drops records, and the others keep their numbers.
+        let numbers = Vec::from_iter(records.iter().map(|record| record[0].as_u64().unwrap()));
+        if numbers.last().is_some_and(|last| *last > total) {
+            assert!(is_merged && numbers.is_sorted_by(|a, b| a < b), "{records:?}");
+        } else {
+            assert!(numbers.iter().rev().zip(0..).all(|(number, back)| *number == total - back), "{records:?}");
+        }
+    }
+    (total, records)
+}
+
+#[test]
+fn recorded_log_reflects_power_loss() {
+    let commands = format!("{} kill node1 --power-loss; restart node1", "put a 1; ".repeat(30));
+    let (file, output) = saved("a.jsonl", &["--sync", "never", "--format", "json", "-c", &commands]);
+    let events = objects(file.as_bytes());
+    let before = |text: &str| log_of(&events[..events.iter().position(|event| event["text"] == text).unwrap()]);
+    let ((written, records), (left, _)) = (before("kill node1 --power-loss"), before("restart node1"));
+    assert!(records.len() as u64 == written && left < written, "{left} of {written}");
+    assert!(output.contains(&format!("{left} records kept")), "{left}: {output}");
+    let mut until_answered = events.iter().take_while(|event| event["type"] != "end");
+    assert!(until_answered.any(|event| event["records"][0][1] == "put"), "a write is logged before it is acknowledged");
+}
+
+/// The recorder judges only the end of a log, and records only what has changed. The prompt reads all of it.
+#[test]
+fn recorded_log_and_cache_match_the_prompt() {
+    let start = "advance 1s; mput a 1 b 2 c 3; mget a b c; put b 4; del a; advance 150ms; put c 5; put c 6";
+    for end in ["get b", "kill node1", "kill node1 --power-loss", "kill node1 --power-loss; restart node1; get b"] {
+        let commands = format!("{start}; {end}; log node1 20{}", if end.ends_with('b') { "; cache node1" } else { "" });
+        let (file, output) =
+            saved("a.jsonl", &["--nodes", "1", "--cache-entries", "2", "--format", "json", "-c", &commands]);
+        let (events, answers) = (objects(file.as_bytes()), objects(output.as_bytes()));
+        let answer = |command: &str| answers.iter().find(|answer| answer["command"] == command);
+
+        let log = answer("log").unwrap();
+        assert_eq!(of(&events, "log").next_back().unwrap()["synced"], log["synced"], "{end}");
+        let lost = of(&events, "log").rev().find_map(|event| event.get("lost")).unwrap_or(&Value::Null);
+        assert_eq!(lost["count"], log["lost"]["count"], "{end}");
+        let mut obsolete = Vec::new();
+        for event in of(&events, "log") {
+            obsolete.retain(|_| event["continues"] == true);
+            obsolete.extend(event["obsolete"].as_array().into_iter().flatten());
+        }
+        for record in log["records"].as_array().unwrap() {
+            assert_eq!(obsolete.contains(&&record["sequence"]), record["obsolete"], "{end}: {record}");
+        }
+
+        let Some(cache) = answer("cache") else { continue };
+        let (recorded, shard) = (of(&events, "cache").next_back().unwrap(), &cache["shards"][0]);
+        let keys = Vec::from_iter(shard["newest"].as_array().unwrap().iter().map(|value| &value["key"]));
+        assert_eq!([&recorded["newest"], &recorded["oldest"]], [&json!(keys), &shard["oldest"]["key"]], "{end}");
+        assert_eq!([&recorded["hits"], &recorded["misses"]], [&cache["hits"], &cache["misses"]], "{end}");
+    }
+}
+
+#[test]
+fn recorded_log_includes_earlier_sessions() {
+    let folder = tempdir().unwrap();
+    run(folder.path(), &["--data-dir", "data", "-c", &format!("{} del a; advance 1s", "put a 1; ".repeat(30))]);
+    run(folder.path(), &["--data-dir", "data", "-c", "save a.jsonl"]);
+    let (total, records) = log_of(&objects(&fs::read(folder.path().join("a.jsonl")).unwrap()));
+    assert!(total > 31 && records.len() == 20, "{total}");
+    for part in [r#""put","1","a""#, r#""delete","","a""#, r#""clock""#] {
+        assert!(json!(records).to_string().contains(part), "{records:?}");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn saved_files_are_deterministic() {
+    for name in ["a.html", "a.jsonl", "a.kvsim", "a.svg"] {
+        assert_eq!(saved(name, &["-c", ROUGH]), saved(name, &["-c", ROUGH]), "{name}");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn recording_does_not_change_a_run() {
+    for (seed, profile) in (1..).zip(Profile::ALL) {
+        let arguments = ["--seed", &seed.to_string(), "--profile", profile.name(), "--ops", "200", "--save", "a.jsonl"];
+        let folder = tempdir().unwrap();
+        let output = simulate::program(folder.path()).args(arguments).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        let events = objects(&fs::read(folder.path().join("a.jsonl")).unwrap());
+        let unrecorded = seed_run::play(&SeedPlan::draw(seed, profile, None, 200));
+        assert_eq!(events[0]["event_hash"], format!("{:016x}", unrecorded.hash));
+        assert_connected(&events);
+    }
+}
+
+/// Reads time out, and writes are indeterminate. Each request is tried twice.
+#[test]
+fn outage_has_one_count() {
+    let commands = "config timeout 20ms; clients --rate 200 --retries 1 --for 200ms; advance 100ms; \
+                    latency 50ms; advance 1s";
+    let report = crate::cli::json(commands, &[]).0.pop().unwrap();
+    let [put, get] = [0, 1].map(|kind| &report["operations"][kind]);
+    let [failed, indeterminate] = [&get["failed"], &put["indeterminate"]].map(|count| count.as_u64().unwrap());
+    assert!(failed > 0 && indeterminate > 0 && put["failed"] == 0 && get["indeterminate"] == 0, "{report}");
+    assert_eq!(report["total"]["failures"], failed + indeterminate);
+    assert_eq!(report["frequent_error"]["count"], failed.max(indeterminate));
+
+    let (recording, output) = saved("a.jsonl", &["-c", commands]);
+    assert!(
+        output.contains(&format!(" per second), {failed} failed, {indeterminate} indeterminate\nmost")),
+        "{output}"
+    );
+    let events = objects(recording.as_bytes());
+    let on_page = ["ok", "failed", "indeterminate"].map(|field| counted(&events, field));
+    assert_eq!(on_page, [put["ok"].as_u64().unwrap() + get["ok"].as_u64().unwrap(), failed, indeterminate]);
+}
+
+#[test]
+fn saved_script_repeats_settings() {
+    let commands = "put a 1; config sync always; config vnodes 4; put b 1; config vnodes 8; back; config hedge off; \
+                    clients 2; advance 5ms; clients stop";
+    let (script, _) = saved("a.kvsim", &["-c", commands]);
+    let folder = tempdir().unwrap();
+    fs::write(folder.path().join("a.kvsim"), &script).unwrap();
+    let (again, _) = saved("b.kvsim", &["run", folder.path().join("a.kvsim").to_str().unwrap()]);
+    assert_eq!(again, script, "its last line is the event hash");
+
+    let events = events("put a 1; config sync always; config vnodes 4");
+    let recorded = Vec::from_iter(of(&events, "command").map(|command| &command["text"]));
+    assert_eq!(recorded, ["put a 1", "config sync always", "config vnodes 4"]);
+}
+
+#[test]
+fn undo_truncates_recording() {
+    let mut undone = events(&format!("{ROUGH}; show; put a 3; kill node3; advance 1s; back 3"));
+    let back = undone.iter().position(|event| event["text"] == "back 3").unwrap();
+    undone.drain(back..back + 2);
+    assert_eq!(undone, events(&format!("{ROUGH}; show")));
+    let cut = events("put a 1; advance 5s; put a 2; goto 2s; get a");
+    assert_connected(&cut);
+    assert_eq!(
+        of(&cut, "command").map(|command| &command["text"]).collect::<Vec<_>>(),
+        ["put a 1", "advance 5s", "goto 2s", "get a"]
+    );
+}
+
+fn assert_small_under_load(clients: u64, seconds: u64) {
+    let commands = format!(
+        "clients {clients} --for {seconds}s --consistency one; drop 5%; partition node1 | node2,node3,node4,node5; \
+         advance {half}s; explain put apple red --via node2; heal; kill node2; advance {half}s; advance 2s; metrics",
+        half = seconds / 2
+    );
+    let (file, output) = saved("a.jsonl", &["--nodes", "5", "--format", "json", "-c", &commands]);
+    assert!(file.len() + include_str!("../../../src/page/page.html").len() < 1_000_000, "{} bytes", file.len());
+    let (events, answers) = (objects(file.as_bytes()), objects(output.as_bytes()));
+    assert_connected(&events);
+    let metrics = answers.iter().find(|answer| answer["command"] == "metrics").unwrap();
+    let ok: u64 = metrics["operations"].as_array().unwrap().iter().map(|kind| kind["ok"].as_u64().unwrap()).sum();
+    assert_eq!(counted(&events, "ok"), ok);
+    assert!(log_of(&events).0 > 100);
+    assert!(of(&events, "start").count() < 1_000 && ok > 4_000, "{ok}");
+    let ops: Vec<_> = of(&events, "start").map(|start| &start["op"]).collect();
+    let kept = of(&events, "mark").filter(|mark| ops.contains(&&mark["ops"][0])).count() as u64;
+    let [stale, lost, failed] = ["stale", "lost", "failed"].map(|kind| counted(&events, kind));
+    let marked = kept + events[0]["only_counted"].as_u64().unwrap();
+    let errors = failed + counted(&events, "indeterminate");
+    assert!((stale + lost..=stale + lost + errors).contains(&marked), "{marked}");
+    assert_eq!(of(&events, "start").filter(|start| start["sample"] == false).count(), 1);
+    for kind in ["stale", "lost", "failed"] {
+        let is_kept = |mark: &Value| of(&events, "start").any(|start| start["op"] == mark["ops"][0]);
+        assert!(of(&events, "mark").any(|mark| mark["kind"] == kind && is_kept(mark)), "{kind}");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn load_is_counted_and_sampled() {
+    assert_small_under_load(20, 2);
+}
+
+#[test]
+#[ignore = "slow"]
+fn saved_script_replays_to_same_hash() {
+    let commands = format!(
+        "{ROUGH}; put 'a b' \"\\xff;\\n\"; put \u{200b} '--via'; nonsense; put c 1; back; advance 3s; goto 12s; get a"
+    );
+    let shape = ["--seed", "7", "--nodes", "4", "--latency", "uniform:1,3", "--read", "one"];
+    for flags in [&[][..], &shape, &["--data-dir", "data"]] {
+        let (script, output) = saved("a.kvsim", &[flags, &["-c", &commands]].concat());
+        assert!(!script.contains("# note") && !script.contains("nonsense"), "{script}{output}");
+        let folder = tempdir().unwrap();
+        fs::write(folder.path().join("a.kvsim"), &script).unwrap();
+        let (again, _) = saved("b.kvsim", &["run", folder.path().join("a.kvsim").to_str().unwrap()]);
+        assert_eq!(again, script, "its last line is the event hash");
+    }
+}
+
+#[test]
+fn save_notes_missing_script_inputs() {
+    let folder = tempdir().unwrap();
+    run(folder.path(), &["--data-dir", "data", "-c", "put a 1; dump a.tsv"]);
+    let (_, output) = run(folder.path(), &["--data-dir", "data", "--sync", "always", "-c", "load a.tsv; save a.kvsim"]);
+    for note in
+        ["lacks what the data directory held", "run it with them: --sync always\n", "'load a.tsv' needs its file"]
+    {
+        assert!(output.contains(note), "{output}");
+    }
+}
+
+#[test]
+fn save_rejects_existing_or_invalid_paths() {
+    let folder = tempdir().unwrap();
+    let old = folder.path().join("old.html");
+    fs::write(&old, "old").unwrap();
+    for (arguments, why) in [
+        (&["-c", "save old.html"][..], "the file exists"),
+        (&["-c", "put a 1", "--save", "old.html"], "the file exists"),
+        (&["demo", "1", "--save", "old.html"], "the file exists"),
+        (&["-c", "save a.png"], "unknown file extension"),
+        (&["-c", "put a 1", "--save", "no/a.html"], "its directory cannot be written"),
+        (&["--data-dir", "data", "-c", "save data/a.html"], "inside the data directory"),
+        (&["--data-dir", "data", "-c", "lesson 13; save data/a.html"], "inside the data directory"),
+        (&["--data-dir", "data", "-c", "dump data/a.tsv"], "inside the data directory"),
+    ] {
+        let (code, output) = run(folder.path(), arguments);
+        assert!(code == 1 && output.contains(why) && !output.contains("PUT"), "{arguments:?}: {output}");
+    }
+    assert_eq!(fs::read_to_string(&old).unwrap(), "old");
+    assert_eq!(run(folder.path(), &["-c", "save old.html --yes"]).0, 0);
+    assert!(fs::read_to_string(&old).unwrap().contains("event_hash"));
+    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 2);
+}
+
+#[test]
+fn values_are_escaped_in_markup() {
+    let hostile = "</script><script>alert(1)</script><!--";
+    let (page, _) = saved("a.html", &["-c", &format!("put '{hostile}' '{hostile}'")]);
+    let data = page.split_once(r#"type="application/json">"#).unwrap().1.split_once('<').unwrap().0;
+    let data = parsed(data);
+    assert_eq!(of(data["recordings"][0]["events"].as_array().unwrap(), "start").next().unwrap()["value"], hostile);
+    for commands in ["put <b>& <i>; where <b>&", "explain put <b>& <i>"] {
+        let (svg, _) = saved("a.svg", &["-c", commands]);
+        assert!(svg.contains("&lt;b&gt;&amp;") && svg.contains("&lt;i&gt;") && !svg.contains("<i>"), "{svg}");
+    }
+}
+
+#[test]
+fn svg_shows_last_explain_or_ring() {
+    let (svg, _) = saved("a.svg", &["-c", "kill node3; explain put apple red --consistency all; stats"]);
+    assert!(svg.contains("<title>put apple = red<") && svg.matches("put, lost").count() == 1, "{svg}");
+    for commands in ["stats", "explain get apple; ring", "explain put a 1; back"] {
+        assert!(saved("a.svg", &["-c", commands]).0.contains(">3 nodes, 384 virtual nodes"));
+    }
+}
+
+#[test]
+fn svg_compares_only_with_enough_keys() {
+    let svg = |commands| saved("a.svg", &["-c", commands]).0;
+    assert!(svg("fill 200; addnode node4; stats").contains("hash mod N"));
+    assert!(svg("fill 200; addnode node4; removenode node1").contains("<title>node1 leaves"));
+    assert!(svg("fill 20; partition node3; put a 1 --via node3 --consistency one; kill node3; advance 9s; removenode node3 --force").contains("Lost with node3"));
+    let few = svg("fill 20; addnode node4");
+    assert!(few.contains("<title>node4 joins") && !few.contains("hash mod N"));
+    assert!(svg("fill 20; addnode node4; clear --data --yes; put a 1; addnode node5").contains("<title>5 nodes, 640"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn dots_follow_the_stored_keys() {
+    // `save FILE.svg` lists the keys of the nodes, but the page has only the recorder's sample.
+    for commands in [
+        "fill 30; del key3; put brief 1 --ttl 1s; put kept 1 --ttl 1s; put kept 2; advance 2s",
+        "fill 30; clear --data --yes; put a 1",
+        "fill 2100; put a 1",
+        "fill 30; addnode node4; kill node1; removenode node1 --force; ring",
+    ] {
+        let (page, _) = saved("a.html", &["-c", commands]);
+        let data = parsed(page.split_once(r#"type="application/json">"#).unwrap().1.split_once('<').unwrap().0);
+        let last = |kind| of(data["recordings"][0]["events"].as_array().unwrap(), kind).last().unwrap()["id"].clone();
+        let name = format!("dots/{}/{}", last("ring").as_str().unwrap(), last("keys").as_str().unwrap());
+        let dots = data["layers"][&name]["svg"].as_str().unwrap();
+        assert!(saved("a.svg", &["-c", commands]).0.contains(dots), "{commands}");
+    }
+}
+
+#[test]
+fn readme_command_reproduces_its_picture() {
+    let line = include_str!("../../../README.md").lines().find(|line| line.contains("--save join.svg")).unwrap();
+    let [flags, commands, _] = line.split_once("kvsim ").unwrap().1.split('"').collect::<Vec<_>>()[..] else {
+        panic!("{line}")
+    };
+    let arguments: Vec<&str> = flags.split_whitespace().chain([commands]).collect();
+    assert_eq!(saved("join.svg", &arguments).0, include_str!("../../../.github/join.svg"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn each_chapter_gets_own_recording() {
+    let folder = tempdir().unwrap();
+    let path = folder.path().join("two.kvsim");
+    fs::write(&path, format!("{LECTURE}# chapter: Two\n# with: --nodes 5\nput a 1  # answers not shown\n")).unwrap();
+    let events = objects(saved("a.jsonl", &["run", "--demo", path.to_str().unwrap()]).0.as_bytes());
+    let second = &events[events.iter().position(|event| event["title"] == "Two").unwrap()..];
+    assert_eq!(["node", "command", "answer"].map(|kind| of(second, kind).count()), [5, 1, 0]);
+    assert_eq!(of(&events, "recording").count(), 2);
+    assert!(run(folder.path(), &["run", "two.kvsim"]).1.contains("kvsim run --demo gives each its own"));
+    assert!(saved("a.kvsim", &["demo", "4"]).0.contains("\nget apple --consistency one "));
+}
+
+#[test]
+fn source_runs_in_current_session() {
+    let folder = tempdir().unwrap();
+    fs::write(folder.path().join("a"), "# with: --nodes 5\nget a\nput b 2\nsource a\nexit\nput b 3\n").unwrap();
+    let (code, output) = run(folder.path(), &["-c", "put a 1; source a; get b; source none; save b.kvsim"]);
+    for part in [
+        "\n1\n",
+        "\n2\n",
+        "KV-E402 line 4: a: scripts source each other in a cycle",
+        "KV-E402 line 1: none",
+        "runs on this cluster",
+    ] {
+        assert!(code == 1 && output.contains(part), "{part}: {output}");
+    }
+    assert!(fs::read_to_string(folder.path().join("b.kvsim")).unwrap().contains("\nput a 1\nget a\nput b 2\nget b\n#"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn recording_keeps_final_value_despite_sampling() {
+    let pairs: String = (0..600).map(|n| if n == 100 { "apple new ".to_owned() } else { format!("k{n} v ") }).collect();
+    for commands in [
+        format!("get b; get b; put apple new; {}", "get apple; ".repeat(400)),
+        format!("mput {pairs}"),
+        format!("put apple new; {} get apple", "put b 1; ".repeat(400)),
+    ] {
+        let events = events(&format!("put apple old; {commands}"));
+        let stores = of(&events, "store").filter(|store| store["key"] == "apple");
+        let held: BTreeMap<_, _> = stores.map(|store| (store["node"].as_str(), &store["value"])).collect();
+        assert_eq!(Vec::from_iter(held.into_values()), ["new"; 3]);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn long_series_of_requests_is_sampled_until_another_command() {
+    let puts: String = (0..600).map(|n| format!("put k{n} v; ")).collect();
+    let is_typed =
+        |events: &[Value], key: &str| of(events, "start").any(|start| start["key"] == key && start["sample"] != true);
+
+    let series = events(&format!("{puts} put k199 new --consistency all"));
+    assert_connected(&series);
+    assert!(is_typed(&series, "k199") && !is_typed(&series, "k200"));
+    assert_eq!(counted(&series, "ok"), 601);
+    assert_eq!(of(&series, "figures").next_back().unwrap()["keys"], 600);
+    assert_eq!(of(&series, "store").rfind(|store| store["key"] == "k199").unwrap()["value"], "new");
+
+    for commands in ["put pear 1; put plum 1; back", "put pear 1; config vnodes 8"] {
+        assert!(!is_typed(&events(&format!("{puts} {commands}")), "pear"), "{commands}");
+    }
+    for commands in ["advance 1ms; put pear 1", "explain put pear 1", "kill node1; put pear 1; put plum 1; back"] {
+        assert!(is_typed(&events(&format!("{puts} {commands}")), "pear"), "{commands}");
+    }
+}
+
+#[test]
+fn figures_follow_only_the_first_requests_of_a_series_and_its_end() {
+    let events = events(&String::from_iter((0..100).map(|n| format!("put k{n} v --consistency all; "))));
+    let figures = of(&events, "figures").filter(|figures| figures["node"] == "node1");
+    let keys = BTreeSet::from_iter(figures.filter_map(|figures| figures["keys"].as_u64()));
+    assert!((1..=50).chain([100]).all(|count| keys.contains(&count)) && keys.len() < 75, "{keys:?}");
+    assert_eq!(of(&events, "start").filter(|start| start["sample"] != true).count(), 100);
+}
+
+#[test]
+fn save_prefers_session_over_open_lesson() {
+    assert!(saved("a.kvsim", &["-c", "put mine 1; lesson 6"]).0.contains("\nput mine 1\n#"));
+    assert!(saved("a.kvsim", &["-c", "lesson 6"]).0.contains("\nput apple red"));
+}
+
+#[test]
+fn saved_lesson_includes_solution_with_note() {
+    let (page, output) = saved("a.html", &["lesson", "9"]);
+    assert!(page.contains("left is hidden by right") && output.contains("the page has the solutions"), "{output}");
+}
+
+#[cfg(unix)]
+#[test]
+fn overwriting_keeps_links_and_permissions() {
+    use std::os::unix::fs::{PermissionsExt, symlink};
+    let folder = tempdir().unwrap();
+    let file = folder.path().join("file");
+    fs::write(&file, "").unwrap();
+    fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).unwrap();
+    symlink("file", folder.path().join("a.svg")).unwrap();
+    run(folder.path(), &["-c", "save a.svg --yes"]);
+    let metadata = file.metadata().unwrap();
+    assert!(metadata.len() > 0 && metadata.permissions().mode() & 0o777 == 0o600);
+}
+
+const COMPARE: &str = "compare --preset lnkd-disk --trials 2000";
+
+#[test]
+fn analysis_saves_from_cli_and_prompt() {
+    let words: Vec<_> = COMPARE.split(' ').collect();
+    let (svg, output) = saved("a.svg", &words);
+    assert!(svg.contains("<polyline") && output.contains("saved a.svg"), "{output}");
+    assert_eq!(saved("a.html", &words).0, saved("b.html", &[&words[..], &["--threads", "1"]].concat()).0);
+
+    let folder = tempdir().unwrap();
+    let (code, output) =
+        run(folder.path(), &["-c", &format!("{COMPARE} --save a.svg; save b.svg; {COMPARE} --save a.html")]);
+    assert_eq!(code, 0, "{output}");
+    let read = |name| fs::read_to_string(folder.path().join(name)).unwrap();
+    assert_eq!(read("a.svg"), read("b.svg"));
+    assert!(read("a.html").contains(&format!(r#""command":"kvsim> {COMPARE}""#)));
+}
+
+#[test]
+fn save_path_is_checked_before_analysis() {
+    let folder = tempdir().unwrap();
+    fs::write(folder.path().join("old.svg"), "old").unwrap();
+    fs::write(folder.path().join("lesson.kvsim"), "# A lesson\n\ncompare --save a.svg\n").unwrap();
+    let assert_refused = |arguments: &[&str], why| {
+        let (_, output) = run(folder.path(), arguments);
+        assert!(output.contains(why) && !output.contains('┤'), "{output}");
+    };
+    for (name, why) in [("old.svg", "the file exists"), ("a.jsonl", "or .svg"), ("no/a.svg", "its directory")] {
+        assert_refused(&["compare", "--save", name], why);
+        assert_refused(&["-c", &format!("compare --save {name}")], why);
+    }
+    assert_refused(&["--data-dir", "data", "-c", "compare --save data/a.svg"], "inside the data directory");
+    assert_refused(&["lesson", "lesson.kvsim"], "a chapter");
+    assert_eq!(fs::read_to_string(folder.path().join("old.svg")).unwrap(), "old");
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "long: .ci/run-long has it"]
+    fn long_recording_stays_below_one_megabyte() {
+        assert_small_under_load(2, 600);
+    }
+}
+
+/// Without the failed steps, the script would commit what the session did not.
+#[test]
+fn saved_script_repeats_failed_steps() {
+    let steps = ["icnr b", "put b \"1", "count", "remove node1", "source missing.kvsim", "get b --via @nobody"];
+    for (start, step) in steps
+        .map(|step| ("begin; put a 1", step))
+        .into_iter()
+        .chain([("begin a b", "put a 1"), ("begin; switch; switch a", "")])
+    {
+        let (script, _) = saved("a.kvsim", &["-c", &format!("{start}\n{step}\ncommit")]);
+        let (_, errors) = crate::cli::json(&script, &[]);
+        assert_eq!(errors.last().unwrap()["code"], "KV-E141", "{script}");
+    }
+}

@@ -1,0 +1,112 @@
+//! Tests of the simulated cluster: ring changes under load, node failures, crashes, reopening and determinism. All run
+//! in virtual time. A failing seed can be replayed alone.
+
+#![cfg(feature = "cli")]
+#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+
+mod basics;
+mod capacity;
+mod clients;
+mod clocks;
+mod crashes;
+mod deferred_syncs;
+mod determinism;
+mod disks;
+mod false_positives;
+mod faults;
+mod forced_removal;
+mod growth;
+mod hints;
+mod hot_keys;
+mod inspection;
+mod interruptions;
+mod late_effects;
+mod leader_failover;
+mod legal_states;
+mod long_commands;
+mod long_load;
+mod node_failures;
+mod node_storage;
+mod power_loss;
+mod public_api;
+mod rare_faults;
+mod rebalancing;
+mod repairs;
+mod ring_change;
+mod time_bounds;
+mod transactions;
+mod traps;
+mod updates;
+mod views;
+mod workload;
+
+use kvsim::simulator::{Error, RequestOptions};
+use kvsim::{Cluster, Duration, Level};
+use kvsim_campaign::watcher::Watch;
+use kvsim_sim::api::{AdminCommand, Fault, KillStage, MessageKind};
+use kvsim_sim::cluster::{Backing, ClusterConfig, Trap, TrapEffect, TrapEvent};
+
+/// A cluster in memory with node1 to nodeN. Every event is judged.
+fn cluster_of(nodes: u32, config: ClusterConfig) -> Cluster {
+    cluster_on(nodes, config, Backing::Memory)
+}
+
+fn cluster_on(nodes: u32, config: ClusterConfig, backing: Backing) -> Cluster {
+    let (mut cluster, opened) = Cluster::open(config, backing).unwrap();
+    assert!(opened.is_new);
+    cluster.watch(true);
+    for number in 1..=nodes {
+        cluster.add_node(&format!("node{number}"), 1.0).unwrap();
+    }
+    cluster
+}
+
+/// Few tokens, so that rings are quickly made.
+fn small(seed: u64) -> ClusterConfig {
+    ClusterConfig { seed, vnodes: 16, ..ClusterConfig::default() }
+}
+
+fn at(level: Level) -> RequestOptions {
+    RequestOptions { level: Some(level), ..RequestOptions::default() }
+}
+
+fn kill_at(node: &str, at: KillStage, power_loss: bool) -> Fault {
+    Fault::ScheduledKill { node: node.to_owned(), at, power_loss }
+}
+
+fn fill(cluster: &mut Cluster, keys: u64) {
+    for key in 0..keys {
+        cluster.put(format!("key{key}").as_bytes(), format!("value{key}").as_bytes(), &at(Level::All)).unwrap();
+    }
+}
+
+/// Clears the data, and kills `node` after it has told its newest version. It never confirms the clear, and stays down.
+#[track_caller]
+fn clear_unknown_to(cluster: &mut Cluster, node: &str) {
+    cluster.advance(Duration::SECOND);
+    let proposal = TrapEvent::Message(MessageKind::Propose);
+    let is_leader = cluster.leader().leader.as_deref() == Some(node);
+    if !is_leader {
+        cluster.set_trap(Trap { node: node.to_owned(), event: proposal, nth: 1, effect: TrapEffect::Lose }).unwrap();
+    }
+
+    let before = cluster.world_view().topology.epoch();
+    let mut job = cluster.start_admin(AdminCommand::ClearData).unwrap();
+    while cluster.world_view().topology.epoch() == before {
+        assert!(cluster.poll_admin(&mut job).is_none());
+        cluster.advance(Duration::from_micros(20));
+    }
+    cluster.kill(node).unwrap();
+    cluster.advance(Duration::from_secs(3));
+    let error = cluster.poll_admin(&mut job).unwrap().err().unwrap();
+    assert!(matches!(&error, Error::ClearUnconfirmed { label } if label == node), "{error}");
+    assert!(error.is_indeterminate());
+}
+
+#[track_caller]
+fn assert_filled(cluster: &mut Cluster, keys: u64) {
+    for key in 0..keys {
+        let read = cluster.get(format!("key{key}").as_bytes(), &RequestOptions::default()).unwrap();
+        assert_eq!(read.value, Some(format!("value{key}").into_bytes().into()));
+    }
+}

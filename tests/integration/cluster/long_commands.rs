@@ -1,0 +1,126 @@
+//! Commands that take long with much data report their progress, and can be stopped.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use kvsim::Cluster;
+use kvsim::command::grammar::BulkCommand;
+use kvsim::command::split::statements;
+use kvsim::command::{Command, CommandError, Milestone, Response, execute, parse};
+use kvsim::simulator::RequestOptions;
+use kvsim_campaign::watcher::Watch;
+use kvsim_core::types::Limits;
+use kvsim_sim::api::{NodeState, Simulator};
+use kvsim_sim::cluster::ClusterConfig;
+
+use super::{cluster_of, small};
+
+/// Three nodes with so many keys, and values of so many bytes. A page has one key.
+fn filled(keys: u32, bytes: usize) -> Cluster {
+    let mut cluster = cluster_of(3, ClusterConfig { limits: Limits { page_keys: 1, ..Limits::DEFAULT }, ..small(1) });
+    cluster.watch(false);
+    for key in 0..keys {
+        cluster.put(key.to_string().as_bytes(), &vec![b'x'; bytes], &RequestOptions::default()).unwrap();
+    }
+    cluster
+}
+
+fn command(line: &str) -> Command {
+    parse(statements(line.as_bytes()).unwrap().next().unwrap().unwrap()).unwrap().command
+}
+
+/// Runs a command, and returns the percentages that it reports. `on_report` is called after each.
+fn run(cluster: &mut Cluster, command: Command, on_report: impl Fn()) -> (Result<Response, CommandError>, Vec<u64>) {
+    let mut reports = Vec::new();
+    let result = execute(cluster, command, &mut |milestone| {
+        reports.push(match milestone {
+            Milestone::Percent(percent) => percent.into(),
+            Milestone::Dumped(done, all) => 100 * done / all,
+            other => panic!("{other:?}"),
+        });
+        on_report();
+        Ok(())
+    });
+    (result, reports)
+}
+
+#[test]
+fn check_reports_each_log_and_stops() {
+    let mut cluster = filled(2, 1 << 20);
+    let (result, reports) = run(&mut cluster, command("check"), || {});
+    assert!(result.unwrap().ok());
+    assert_eq!(reports, [0, 14, 28, 42, 57, 71, 85]);
+
+    let interrupt = Arc::new(AtomicBool::new(false));
+    cluster.set_interrupt(Arc::clone(&interrupt));
+    let (result, reports) = run(&mut cluster, command("check"), || interrupt.store(true, Ordering::Relaxed));
+    assert!(result.unwrap_err().to_string().contains("check stopped: it has no result"));
+    assert_eq!(reports, [0]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn join_and_dump_report_progress() {
+    let mut cluster = filled(2_500, 1);
+    let (result, reports) = run(&mut cluster, command("addnode node4"), || {});
+    assert!(result.is_ok() && reports.is_sorted() && reports.first() < reports.last(), "{reports:?}");
+
+    let directory = tempfile::tempdir().unwrap();
+    let dump =
+        Command::Bulk(BulkCommand::Dump { path: directory.path().join("all.tsv"), options: RequestOptions::default() });
+    assert_eq!(run(&mut cluster, dump, || {}).1, [80]);
+}
+
+#[test]
+fn short_commands_report_nothing() {
+    let mut cluster = filled(10, 1);
+    for line in ["check", "addnode node4", "repair"] {
+        assert_eq!(run(&mut cluster, command(line), || {}).1, [0; 0], "{line}");
+    }
+}
+
+#[test]
+fn commands_that_list_all_keys_stop() {
+    let mut cluster = filled(10, 1);
+    let interrupt = Arc::new(AtomicBool::new(false));
+    cluster.set_interrupt(Arc::clone(&interrupt));
+    for line in ["keys", "keys node1", "count", "show", "stats", "nodes", "plan addnode node4"] {
+        interrupt.store(true, Ordering::Relaxed);
+        let error = run(&mut cluster, command(line), || {}).0.unwrap_err();
+        assert!(matches!(error, CommandError::Stopped { .. }), "{line}: {error}");
+        interrupt.store(false, Ordering::Relaxed);
+        assert!(run(&mut cluster, command(line), || {}).0.is_ok(), "{line}");
+    }
+}
+
+/// Without an event, the command needs no place among those that `back` replays.
+#[test]
+#[ignore = "slow"]
+fn stopped_restart_changes_nothing() {
+    let mut cluster = cluster_of(1, ClusterConfig::default());
+    cluster.watch(false);
+    execute(&mut cluster, command("fill 10100"), &mut |_| Ok(())).unwrap();
+    cluster.kill("node1").unwrap();
+    let hash = cluster.trace_hash();
+
+    let interrupt = Arc::new(AtomicBool::new(true));
+    cluster.set_interrupt(Arc::clone(&interrupt));
+    let error = run(&mut cluster, command("restart node1"), || {}).0.unwrap_err();
+    assert!(error.to_string().contains("the command stopped: nothing was changed"), "{error}");
+    assert_eq!((cluster.nodes()[0].state, cluster.trace_hash()), (NodeState::Down, hash));
+
+    interrupt.store(false, Ordering::Relaxed);
+    cluster.restart("node1").unwrap();
+    assert_eq!(cluster.count(), 10_100);
+}
+
+#[test]
+fn load_waits_for_the_last_replica() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("pairs.tsv");
+    std::fs::write(&path, "apple\tred\ncherry\tred\n").unwrap();
+    let mut cluster = filled(0, 0);
+    execute(&mut cluster, command("slow node3 50x"), &mut |_| Ok(())).unwrap();
+    execute(&mut cluster, command(&format!("load '{}' --via node1", path.display())), &mut |_| Ok(())).unwrap();
+    assert_eq!(cluster.stats().copies, 6);
+}
