@@ -1,4 +1,4 @@
-"""Builds a copy of the working tree that has all mutants in it, and the planted bugs: .ci/test-planted-bugs uses it too."""
+"""Builds a copy of the working tree that has mutants in it, and the planted bugs: .ci/test-planted-bugs uses it too."""
 
 import hashlib
 import json
@@ -16,8 +16,6 @@ COPY = FOLDER / "copy"
 # Lists the mutants that do not compile. Trying them again would touch the copy, and cost a build in every run.
 DROPPED = FOLDER / "dropped"
 SOURCES = ["Cargo.*", "README.md", "benches/**/*", "examples/**/*", "src/**/*", "tests/**/*"]
-# The modules that tests/campaign/planted/main.rs shares with tests/integration/main.rs, which runs their unit tests.
-RIG = ("tests/campaign", "tests/campaign/watcher")
 # The tests of `protocol::ring_change` need replicas, and those of the library's calls need only its public items. So they
 # lie in tests/. In the copy they are unit tests.
 LIBRARY_END = """
@@ -25,10 +23,12 @@ mod mutant;
 #[cfg(test)]
 extern crate self as kvsim;
 #[cfg(test)]
-#[path = "../tests/integration/cluster/ring_change.rs"]
+extern crate self as kvsim_core;
+#[cfg(test)]
+#[path = "../../tests/integration/cluster/ring_change.rs"]
 mod ring_change;
 #[cfg(test)]
-#[path = "../tests/integration/embedded"]
+#[path = "../../tests/integration/embedded"]
 mod library {
     mod api;
     mod directory;
@@ -39,13 +39,13 @@ mod library {
 
 
 def build(mutants):
-    """Returns the mutants that compile, and the programs by kind: example (campaigns), lib (unit tests), test (planted bugs)."""
+    """Returns the mutants that compile, and the programs by name: simulate, kvsim_core (unit tests), planted."""
     planted.check()
     dropped = DROPPED.read_text().splitlines() if DROPPED.exists() else []
     while True:
         mutants = [mutant for mutant in mutants if fingerprint(mutant) not in dropped]
         write_copy(mutants)
-        programs, errors = compile_copy()
+        programs, errors = compile_copy(mutants)
         if not errors:
             DROPPED.write_text("\n".join(dropped))
             return mutants, programs
@@ -63,8 +63,8 @@ def write_copy(mutants):
     paths = [path for pattern in SOURCES for path in Path().glob(pattern) if path.is_file()]
     files = {COPY / path: content_in_copy(path, mutants) for path in paths}
     names = f"const NAMES: &[&str] = &{json.dumps([mutant.name for mutant in mutants])};\n"
-    files[COPY / "src/mutant.rs"] = Path(__file__).with_name("switch.rs").read_bytes() + names.encode()
-    files[COPY / "src/planted.rs"] = Path("tests/campaign/planted/bugs.rs").read_bytes()
+    files[COPY / "src/core/mutant.rs"] = Path(__file__).with_name("switch.rs").read_bytes() + names.encode()
+    files[COPY / "src/core/planted.rs"] = Path("tests/campaign/planted/bugs.rs").read_bytes()
     for path in COPY.rglob("*"):
         if path.is_file() and path not in files:
             path.unlink()
@@ -78,37 +78,35 @@ def content_in_copy(path, mutants):
     if indices := {mutant: index for index, mutant in enumerate(mutants) if mutant.path == path}:
         return rules.mutate(indices).encode()
     content = planted.source(path)
-    if path == Path("src/lib.rs"):
+    if path == Path("src/core/lib.rs"):
         # Before all other modules, because they use its macro.
         content = content.replace(b"\npub mod ", b"\n#[macro_use]\npub mod planted;\npub mod ", 1)
-        content += LIBRARY_END.encode()
+        if mutants:
+            content += LIBRARY_END.encode()
     if path == Path("tests/campaign/shrink.rs"):
         # Shrinking plays a failing seed hundreds of times.
         content, count = re.subn(rb"\bfn shrink\(\s*plan\b[^{]*\{", rb"\g<0> return Story::of(plan);", content)
         assert count == 1, f"{path} has no `fn shrink(plan, ..)`"
-    is_other_module = path.parts[0] == "src" and path.suffix == ".rs" and rules.module_of(path) not in rules.SHARES
-    if is_other_module or path.as_posix().startswith(RIG):
-        # The tests of other modules never run here, and take minutes to compile.
-        content = content.replace(b"#[test]", b"#[cfg(false)]")
     return content
 
 
-def compile_copy():
+def compile_copy(mutants):
     """Returns programs and errors. Errors come before code generation, so a failed build costs as little as a check."""
-    # `cargo test` would build the example as a test, without its `main`.
-    campaigns, errors = run_cargo("build --example simulate")
+    # Mutants are tried with `cargo simulate`. The planted bugs have their own program, which builds much sooner.
+    target = "--example simulate" if mutants else "--test planted"
+    campaigns, errors = run_cargo(f"build {target}")
     if errors:
         return campaigns, errors
-    tests, errors = run_cargo("test --no-run --lib --test planted")
+    tests, errors = run_cargo("test --no-run --package kvsim-core --lib")
     return campaigns | tests, errors
 
 
 def run_cargo(arguments):
-    command = f"cargo {arguments} --locked --profile checked --message-format json".split()
+    command = f"cargo {arguments} --locked --message-format json".split()
     settings = {"RUSTFLAGS": "--cfg kvsim_bugs --cap-lints allow", "CARGO_TARGET_DIR": str(FOLDER / "build")}
     cargo = subprocess.run(command, cwd=COPY, env=os.environ | settings, stdout=subprocess.PIPE)
     messages = [json.loads(line) for line in cargo.stdout.splitlines()]
-    programs = {one["target"]["kind"][0]: one["executable"] for one in messages if one.get("executable")}
+    programs = {one["target"]["name"]: one["executable"] for one in messages if one.get("executable")}
     errors = [one["message"] for one in messages if one.get("message", {}).get("level") == "error"]
     if cargo.returncode and not errors:
         sys.exit("cargo failed")

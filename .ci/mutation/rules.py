@@ -5,8 +5,7 @@
     bound   moves a bound by one: `<` and `<=` change places, `+ 1` and `- 1` go
     skip    leaves out a statement: a call, an assignment, an `if` without `else`
 
-A hash of file, function, rule and original text names a mutant and decides whether it is chosen. So nobody picks
-mutants, and an edit elsewhere changes neither names nor choice.
+A hash of file, function, rule and original text names a mutant, so an edit elsewhere does not change its name.
 
 Caveats: the arguments of macros are not parsed. The text has the planted bugs in it, so line numbers may be a few off.
 """
@@ -21,8 +20,8 @@ import planted
 import tree_sitter_rust
 from tree_sitter import Language, Node, Parser
 
-# The share of each module's possible mutants that is chosen. Small modules need more for their score to mean something.
-SHARES = {"embedded": 0.07, "node": 0.13, "protocol": 0.07, "ring": 1, "storage": 0.075, "topology": 0.4}
+CORE = Path("src/core")
+MODULES = "embedded", "node", "protocol", "ring", "storage"
 DRAWN, DRAWN_MODULES = 200, ("node", "protocol")
 # Tests and their models, simulated disks, code for other systems, prefetching, and the bytes of frames.
 SPARED_FILES = re.compile(r"\b(tests|testing|naive|disk/(faulty|memory|real/paths)|cache_line|protocol/wire)\b")
@@ -44,7 +43,6 @@ class Mutant:
     node: Node
     function: Node
     template: str
-    rank: float  # The hash, scaled so that the mutants below 1 are chosen.
 
     @property
     def module(self):
@@ -54,12 +52,6 @@ class Mutant:
         return f"{self.name}  {self.path}:{lines(self.node)[0]}  {' '.join(text(self.node).split())[:80]}"
 
 
-def choose():
-    """Returns the chosen mutants of the working tree. One that was missed once stays, whatever its hash is now."""
-    listed = {line.split()[0] for line in Path("tests/mutants.txt").read_text().splitlines() if line.strip()}
-    return [mutant for mutant in find_in(SHARES) if mutant.rank < 1 or mutant.name in listed]
-
-
 def draw(seed):
     """Returns a random sample of all mutants of the node and its protocol. Nobody has written tests for it."""
     mutants = find_in(DRAWN_MODULES)
@@ -67,7 +59,7 @@ def draw(seed):
 
 
 def find_in(modules):
-    paths = [path for path in sorted(Path("src").rglob("*.rs")) if module_of(path) in modules]
+    paths = [path for path in sorted(CORE.rglob("*.rs")) if module_of(path) in modules]
     return [mutant for path in paths if not SPARED_FILES.search(str(path)) for mutant in find(path)]
 
 
@@ -79,12 +71,11 @@ def find(path):
         for rule, node, template in changes(parent):
             if SPARED_TEXT.search(text(node)) or node.type in ("let_condition", "let_chain"):
                 continue
-            place = f"{path.relative_to('src')}:{text(field(function, 'name'))}:{rule}"
+            place = f"{path.relative_to(CORE)}:{text(field(function, 'name'))}:{rule}"
             key = place + "".join(text(node).split())
             seen[key] += 1
             digest = hashlib.sha256(f"{key}{seen[key]}".encode()).hexdigest()
-            rank = int(digest, 16) / 2**256 / SHARES[module_of(path)]
-            yield Mutant(f"{place}:{digest[-4:]}", path, node, function, template, rank)
+            yield Mutant(f"{place}:{digest[-4:]}", path, node, function, template)
 
 
 def changes(node):
@@ -172,9 +163,7 @@ def mutate(indices):
 
 
 def module_of(path):
-    # The topology lies in `ring`, but is much larger, and has a share of its own.
-    parts = [part.removesuffix(".rs") for part in path.parts[1:3]]
-    return "topology" if parts == ["ring", "topology"] else parts[0]
+    return path.relative_to(CORE).parts[0].removesuffix(".rs")
 
 
 def lines(node):

@@ -64,7 +64,7 @@ def seeds(program):
 def unit_tests(program):
     listing = subprocess.check_output([program, "--list", "--format=terse", "--skip=::long::"], text=True)
     names = [line.removesuffix(": test") for line in listing.splitlines()]
-    modules = [name.replace("ring::topology", "topology").split("::")[0] for name in names]
+    modules = [name.split("::")[0] for name in names]
     modules = [MODULE_OF_TESTS.get(module, module) for module in modules]
     return [Trial(name, [program, "--exact", name, "--include-ignored"], module) for name, module in zip(names, modules)]
 
@@ -79,7 +79,7 @@ def run(command, variables, max_cpu_seconds):
     with tempfile.TemporaryDirectory(dir=FOLDER) as scratch:
         environment = os.environ | SETTINGS | variables | {"TMPDIR": scratch}
         pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
-        with subprocess.Popen(timeout + limits + command, cwd=COPY, env=environment, **pipes) as child:
+        with subprocess.Popen(timeout + limits + command, cwd=COPY / "src/core", env=environment, **pipes) as child:
             output = child.stdout.read().decode(errors="replace")
             _, status, usage = os.wait4(child.pid, 0)
     # An undecided seed has caught no mutant.

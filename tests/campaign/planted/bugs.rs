@@ -15,6 +15,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Returns true if this bug is planted.
+#[macro_export]
 macro_rules! planted {
     ($bug:ident) => {
         $crate::planted::is_chosen($crate::planted::Bug::$bug)

@@ -17,11 +17,11 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
-use kvsim::simulator::{Invariant, Violation};
 use kvsim_campaign::plan::SeedPlan;
 use kvsim_campaign::profile::Profile;
 use kvsim_campaign::seed_run::{SeedOutcome, play};
 use kvsim_core::planted::{Bug, choose};
+use kvsim_core::types::{Invariant, Violation};
 
 mod scenarios;
 

@@ -3,10 +3,11 @@
 //!
 //! Caveat: what is refused in a scene is part of it; only the checks judge.
 
-use kvsim::simulator::{DiskFault, HealScope, RequestOptions, Violation};
-use kvsim::{Cluster, Duration, Level, SyncPolicy};
 use kvsim_campaign::watcher::Watch;
-use kvsim_sim::cluster::{Backing, ClusterConfig};
+use kvsim_core::storage::log::SyncPolicy;
+use kvsim_core::types::{Duration, Level, Violation};
+use kvsim_sim::api::{DiskFault, HealScope, RequestOptions};
+use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
 
 /// Three nodes, of which each holds everything, and somebody who sees every event.
 fn three(seed: u64, sync: SyncPolicy) -> Cluster {

@@ -3,7 +3,6 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use kvsim::{Level, SyncPolicy, Time, Value};
 use kvsim_core::embedded::inline::InlineDriver;
 use kvsim_core::node::Replica;
 use kvsim_core::protocol::message::{Origin, Refusal, Request};
@@ -16,6 +15,7 @@ use kvsim_core::storage::log::{Log, LogIdentity, LogOptions};
 use kvsim_core::storage::record::{Record, RecordBody};
 use kvsim_core::storage::store::{PutResult, Store, StoreOptions, StoreRefusal};
 use kvsim_core::types::{Entry, Epoch, Key, NodeId, TokenRange, Version};
+use kvsim_core::{Level, SyncPolicy, Time, Value};
 use shuttle::rand::{Rng, thread_rng};
 use shuttle::thread;
 

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use kvsim::KeyValueStore;
+use kvsim_core::KeyValueStore;
 use kvsim_sim::history::{Action, OpStatus, RecordedOp, judge};
 use shuttle::rand::{Rng, thread_rng};
 use shuttle::thread;
