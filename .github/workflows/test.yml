@@ -24,6 +24,6 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - run: cargo fmt --check
+      - run: cargo fmt --check --all
       - run: cargo clippy --all-targets --locked -- -D warnings
       - run: cargo test --locked
