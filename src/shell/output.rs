@@ -6,8 +6,6 @@ use std::io::{self, IsTerminal, Write};
 use anstream::{AutoStream, ColorChoice};
 use console::Term;
 use indicatif::{ProgressBar, ProgressStyle};
-use kvsim_core::types::Duration;
-use kvsim_core::types::clock::time::MonotonicClock;
 
 use super::interrupt::CtrlC;
 use super::spinner::Spinner;
@@ -31,8 +29,8 @@ pub struct Printer {
     pub(super) format: OutputFormat,
     pub(super) answers: Box<dyn Write>,
     answer_style: TextStyle,
-    /// The answers that are [held back](Printer::hold), with the time since which that is done.
-    held: Option<(Vec<u8>, MonotonicClock)>,
+    /// The unwritten answers, while [buffering](Printer::start_buffering).
+    buffer: Option<Vec<u8>>,
     pub(super) notes: Box<dyn Write>,
     note_style: TextStyle,
     progress: Option<ProgressBar>,
@@ -63,7 +61,7 @@ impl Printer {
             format,
             answers,
             answer_style: style,
-            held: None,
+            buffer: None,
             notes,
             note_style: style,
             progress: None,
@@ -84,28 +82,26 @@ impl Printer {
         fitted(self.answer_style)
     }
 
-    /// Holds the next answers back, to print many with one system call. Answers that have waited long are printed first.
+    /// Buffers the next answers to save system calls, unless they go to a terminal.
     ///
-    /// A note prints them too. The caller must [release](Printer::release) them before it waits for anything.
-    pub(super) fn hold(&mut self) -> io::Result<()> {
-        if self.held.as_ref().is_some_and(|(bytes, since)| bytes.len() >= PART_BYTES || since.elapsed() >= MAX_HELD) {
-            self.release()?;
+    /// A note or a full buffer flushes them. The caller must [flush](Printer::flush) before it waits for anything.
+    pub(super) fn start_buffering(&mut self) {
+        if !self.answer_style.terminal {
+            self.buffer.get_or_insert_default();
         }
-        self.held.get_or_insert_with(|| (Vec::with_capacity(PART_BYTES), MonotonicClock::start()));
-        Ok(())
     }
 
-    /// Prints the answers that are held back, and holds no more.
-    pub(super) fn release(&mut self) -> io::Result<()> {
-        let Some((bytes, _)) = &self.held else { return Ok(()) };
-        // After an error they stay, so the next call fails too.
-        self.answers.write_all(bytes)?;
+    /// Writes the buffered answers, and stops buffering.
+    pub(super) fn flush(&mut self) -> io::Result<()> {
+        let Some(buffer) = &self.buffer else { return Ok(()) };
+        // After an error the buffer stays, so the next call fails too.
+        self.answers.write_all(buffer)?;
         self.answers.flush()?;
-        self.held = None;
+        self.buffer = None;
         Ok(())
     }
 
-    /// Prints an answer and flushes it, since a program may be waiting for it.
+    /// Prints an answer. Unless buffering, it also flushes, since a program may be waiting for the answer.
     pub(super) fn answer(&mut self, command: &str, response: &Response) -> io::Result<()> {
         self.answer_with(command, response, None)
     }
@@ -143,14 +139,14 @@ impl Printer {
 
     /// A terminal takes seconds for a million keys, so there an interrupt ends the answer after some whole line.
     fn write_answer(&mut self, mut bytes: &[u8]) -> io::Result<()> {
-        if let Some((held, _)) = &mut self.held
-            && bytes.len() < PART_BYTES
+        if let Some(buffer) = &mut self.buffer
+            && buffer.len() + bytes.len() <= PART_BYTES
         {
-            held.extend_from_slice(bytes);
+            buffer.extend_from_slice(bytes);
             return Ok(());
         }
 
-        self.release()?;
+        self.flush()?;
         while self.answer_style.terminal
             && let Some(line_end) = bytes.iter().skip(PART_BYTES).position(|byte| *byte == b'\n')
         {
@@ -192,7 +188,7 @@ impl Printer {
 
     /// Prints an error that a lesson is meant to show, among the answers.
     pub(super) fn expected_failure(&mut self, command: Option<&str>, error: &CommandError) -> io::Result<()> {
-        self.release()?;
+        self.flush()?;
         self.answers.write_all(&self.render_error(command, error, None, self.answer_style))
     }
 
@@ -293,7 +289,7 @@ impl Printer {
     /// Ignores errors: a closed stream for notes does not end the session.
     fn write_note(&mut self, bytes: &[u8]) {
         // Both streams may go to one place.
-        let _ = self.release();
+        let _ = self.flush();
         let _ = self.notes.write_all(bytes).and_then(|()| self.notes.flush());
     }
 }
@@ -331,12 +327,22 @@ fn escape_fields(lines: &[u8]) -> String {
 
 /// The bytes of answers that are written at once.
 const PART_BYTES: usize = 64 << 10;
-/// A person does not notice such a delay.
-const MAX_HELD: Duration = Duration::from_millis(20);
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn terminal_output_is_never_buffered() {
+        for terminal in [true, false] {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            let mut printer = Printer::to(OutputFormat::Text, Box::new(file.reopen().unwrap()), Box::new(io::sink()));
+            printer.answer_style.terminal = terminal;
+            printer.start_buffering();
+            printer.write_answer(b"red").unwrap();
+            assert_eq!(std::fs::read(file.path()).unwrap() == b"red", terminal);
+        }
+    }
 
     #[test]
     fn interrupt_cuts_long_answer_on_terminal_only() {

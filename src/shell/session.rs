@@ -2,13 +2,13 @@
 
 mod lesson;
 mod roles;
-mod series;
 mod source;
 mod steps;
 
 use std::io;
 use std::path::{Path, PathBuf};
 
+use kvsim_core::storage::log::SyncPolicy;
 use kvsim_core::types::clock::time::MonotonicClock;
 use kvsim_core::types::{ErrorCode, Key};
 use kvsim_sim::api::backend::unsupported;
@@ -17,7 +17,6 @@ use kvsim_sim::history::Verdict;
 
 use self::lesson::OpenLesson;
 use self::roles::Roles;
-use self::series::Series;
 use super::complete::{KnownNames, UsedKeys};
 use super::editor::LineEditor;
 use super::save::{self, SaveTarget};
@@ -202,7 +201,6 @@ pub struct Session {
     /// The key that `ring` draws if it is given none.
     pub last_key: Option<Vec<u8>>,
     is_timing: bool,
-    series: Series,
 }
 
 impl Session {
@@ -227,7 +225,6 @@ impl Session {
             roles: Roles::default(),
             last_key: None,
             is_timing: false,
-            series: Series::default(),
         }
     }
 
@@ -355,7 +352,12 @@ impl Session {
 
         let parsed = parse(statement);
         let failures = self.failures;
-        self.prepare_for(parsed.as_ref().ok(), context)?;
+        self.poll_sync_timer(context)?;
+        if context.has_next && parsed.as_ref().is_ok_and(|parsed| self.is_fast(&parsed.command)) {
+            self.output.start_buffering();
+        } else {
+            self.output.flush()?;
+        }
         if context.bail && self.failures > failures {
             return Ok(Flow::Continue);
         }
@@ -391,6 +393,48 @@ impl Session {
             self.check_exercise()?;
         }
         Ok(flow)
+    }
+
+    /// Returns true for a simulated single-key request. Any other command may take long, so buffered output must not wait
+    /// for it.
+    fn is_fast(&self, command: &Command) -> bool {
+        match command {
+            Command::Data(DataCommand::PutMany { .. } | DataCommand::GetMany { .. }) => false,
+            Command::Data(_) => self.lesson.is_none() && self.subject.real().is_none(),
+            _ => false,
+        }
+    }
+
+    /// Applies the current sync policy to the timer, and reports a failed background sync.
+    fn poll_sync_timer(&mut self, context: LineContext) -> io::Result<()> {
+        let policy = self.own_cluster().map(|own| own.cluster.config().sync);
+        let Some(timer) = &self.sync_timer else { return Ok(()) };
+        timer.turn(policy != Some(SyncPolicy::Never));
+        if timer.take_failure() {
+            // The file's next sync returns the error, and stops the node.
+            self.sync_directory(context)?;
+        }
+        Ok(())
+    }
+
+    /// Syncs the data directory, if there is one. Prints and counts a failure.
+    fn sync_directory(&mut self, context: LineContext) -> io::Result<()> {
+        if self.data_dir.is_some()
+            && let Some(own) = self.own_cluster()
+            && let Err(error) = own.cluster.sync_host()
+        {
+            // The current line did not cause the error.
+            self.fail(None, error.into(), LineContext { number: None, ..context })?;
+        }
+        Ok(())
+    }
+
+    /// Returns the simulated cluster of the session, even while a lesson has put it aside.
+    fn own_cluster(&mut self) -> Option<&mut SimSession> {
+        match &mut self.lesson {
+            Some(lesson) => Some(&mut lesson.own_cluster),
+            None => self.subject.simulated(),
+        }
     }
 
     fn check_allowed(&self, parsed: &ParsedCommand, text: &str, context: LineContext) -> Result<(), CommandError> {

@@ -65,9 +65,7 @@ impl SeedPlan {
 
         let outage = outage(rng);
         let damages_all = generator.kinds.iter().any(|(kind, _)| *kind == NemesisKind::Rot) && rng.below(2) == 0;
-        let may_defer = !damages_all && config.sync == SyncPolicy::Interval;
-        let cuts_host_power = may_defer && streams.stream("host").below(2) == 0;
-        SeedPlan { config, steps, outage, damages_all, cuts_host_power, only: None }
+        SeedPlan { config, steps, outage, damages_all, only: None }
     }
 }
 

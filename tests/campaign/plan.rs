@@ -24,8 +24,6 @@ pub struct SeedPlan {
     pub outage: Option<LastingFault>,
     /// True if the logs of all nodes are damaged at the very end.
     pub damages_all: bool,
-    /// True if the machine loses power at the very end, while the nodes' syncs are deferred.
-    pub cuts_host_power: bool,
     /// If set, this alone brings stale replicas up to date, and has to do all of that.
     pub only: Option<Mechanism>,
 }

@@ -2,7 +2,6 @@
 
 mod damage;
 mod healing;
-mod host;
 mod mechanisms;
 mod operators;
 mod progress;
@@ -13,7 +12,7 @@ use std::fmt::Display;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::Arc;
 
-use kvsim_core::storage::disk::MemoryDisk;
+use kvsim_core::storage::disk::{Disk, MemoryDisk};
 use kvsim_core::types::{Duration, ErrorCode, Invariant, Time, Violation};
 use kvsim_sim::api::recording::RecordedEvent;
 use kvsim_sim::api::{Error, Simulator, TracedMessage};
@@ -114,7 +113,7 @@ struct SeedRun<'a> {
     plan: &'a SeedPlan,
     cluster: Cluster,
     /// The files of all nodes.
-    disk: MemoryDisk,
+    disk: Arc<dyn Disk>,
     clients: PlanClients,
     /// The admin commands that were given together and have no result yet.
     jobs: Vec<(NemesisOp, AdminJob)>,
@@ -137,8 +136,8 @@ fn an_error(error: impl Display) -> String {
 
 impl<'a> SeedRun<'a> {
     fn new(plan: &'a SeedPlan) -> Result<SeedRun<'a>, Error> {
-        let disk = MemoryDisk::new();
-        let (mut cluster, _) = Cluster::open(plan.config.clone(), Backing::Disk(Arc::new(disk.clone())))?;
+        let disk: Arc<dyn Disk> = Arc::new(MemoryDisk::new());
+        let (mut cluster, _) = Cluster::open(plan.config.clone(), Backing::Disk(Arc::clone(&disk)))?;
         cluster.watch(true);
         Ok(SeedRun {
             plan,

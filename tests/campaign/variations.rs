@@ -237,7 +237,6 @@ fn rely_on(plan: &mut SeedPlan, only: Mechanism) {
     // These endings need repairs that start by themselves.
     plan.outage = None;
     plan.damages_all = false;
-    plan.cuts_host_power = false;
     plan.config.agents.repair_every = LONGER_THAN_A_RUN;
 
     let hints = &mut plan.config.hints;

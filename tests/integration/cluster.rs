@@ -9,7 +9,6 @@ mod capacity;
 mod clients;
 mod clocks;
 mod crashes;
-mod deferred_syncs;
 mod determinism;
 mod disks;
 mod false_positives;

@@ -9,7 +9,6 @@
 //! | `_BOOTS`, `_BOOTS.tmp` | for simulated nodes: how often each has lost power |
 //! | `_MARKS`, `_MARKS.tmp` | how far the log of each node is known to have been synced |
 //! | `_CLOSED`, `_CLOSED.tmp` | from a clean close until the next opening: where each log ends |
-//! | `_DEFERRED`, `_DEFERRED.tmp` | while a script defers the syncs of simulated nodes: how far each log is really synced |
 //! | `_UNDO/`, `_UNDO.*` | the old files while `back` or `goto` runs: see [`rewrite`] |
 //! | `_ASIDE.<label>.<number>/` | a node's directory that a recovery or a join has moved aside |
 //! | `<label>/` | the log of that node |
@@ -96,8 +95,6 @@ named_enum! {
         Marks = "_MARKS",
         /// Where the log of each node ended at a clean close. A log that has more comes from a copy of the directory.
         Closed = "_CLOSED",
-        /// How far each simulated log was really synced, while its later syncs are deferred.
-        Deferred = "_DEFERRED",
     }
 }
 
@@ -271,18 +268,6 @@ impl Directory {
     /// Like [`Directory::write_note`], but writes nothing if the note has that text already.
     pub fn update_note(&self, note: Note, text: &str) -> Result<(), StorageError> {
         if self.read_note(note)? == text { Ok(()) } else { self.write_note(note, text) }
-    }
-
-    /// Removes a note, durably. Succeeds if there is none.
-    pub fn remove_note(&self, note: Note) -> Result<(), StorageError> {
-        let name = note.name();
-        self.update(name, |disk| {
-            if disk.contains(name)? {
-                disk.remove(name)?;
-                disk.sync_dir("")?;
-            }
-            Ok(())
-        })
     }
 
     /// Like [`Directory::write_note`], with a checksum in the first line.

@@ -64,12 +64,6 @@ pub trait DiskFile: Send + Sync + std::fmt::Debug {
     /// Cuts the file to `size` bytes.
     fn truncate(&self, size: u64) -> io::Result<()>;
 
-    /// Like [`DiskFile::sync`], but a simulated disk leaves the files below it unsynced. The appends then survive only
-    /// a simulated power loss.
-    fn simulate_sync(&self) -> io::Result<()> {
-        self.sync()
-    }
-
     /// Reads `length` bytes from `offset` into a new vector.
     fn read(&self, offset: u64, length: u64) -> io::Result<Vec<u8>> {
         let length = usize::try_from(length).map_err(|_| io::ErrorKind::OutOfMemory)?;

@@ -26,7 +26,7 @@ use std::{fmt, io};
 use super::disk::{Disk, DiskFile};
 use super::record::{self, Record, RecordError};
 use super::{StorageError, lock};
-use crate::types::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use crate::types::sync::atomic::{AtomicU64, Ordering};
 use crate::types::sync::{Arc, InterruptFlag, Mutex, OnceLock};
 use crate::types::{Duration, named_enum};
 pub use merge::MergeWriter;
@@ -60,9 +60,6 @@ pub struct LogOptions {
     pub recover_prefix: bool,
     /// Once this is set, a long replay ends with [`StorageError::Interrupted`].
     pub interrupt: InterruptFlag,
-    /// The last sequence number that was synced before [`Log::defer_syncs`], if the log has stopped in that state.
-    /// Recovery does not believe a record that says that a later one was synced.
-    pub deferred_after: Option<u64>,
 }
 
 impl Default for LogOptions {
@@ -72,7 +69,6 @@ impl Default for LogOptions {
             segment_bytes: 64 << 20,
             recover_prefix: false,
             interrupt: Default::default(),
-            deferred_after: None,
         }
     }
 }
@@ -210,8 +206,6 @@ pub struct Log {
     synced_sequence: AtomicU64,
     /// The time of the last sync of the policy `interval`.
     last_sync: AtomicU64,
-    /// See [`Log::defer_syncs`].
-    is_deferring: AtomicBool,
     failure: OnceLock<StorageError>,
 }
 
@@ -246,7 +240,6 @@ impl Log {
             writer: Mutex::new(LogWriter { end, spare: Vec::new() }),
             syncing: Mutex::new(()),
             last_sync: AtomicU64::new(0),
-            is_deferring: AtomicBool::new(false),
             failure: report.failure.clone().map_or_else(OnceLock::new, OnceLock::from),
         };
         Ok((log, report))

@@ -398,11 +398,6 @@ impl Store {
         self.merge_step()
     }
 
-    /// See [`Log::defer_syncs`].
-    pub fn defer_syncs(&self, is_deferring: bool) {
-        self.log.defer_syncs(is_deferring);
-    }
-
     /// Stops the log: see [`Log::stop`].
     pub fn stop(&self, name: &str, error: &std::io::Error) -> StorageError {
         self.log.stop(name, error)

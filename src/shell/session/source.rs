@@ -33,10 +33,11 @@ impl Session {
         flow.map(|flow| if flow == Flow::Exit { Flow::Continue } else { flow })
     }
 
-    /// Runs every line of a script; with `bail`, up to the first error. A series of requests ends with it.
+    /// Runs every line of a script; with `bail`, up to the first error.
     pub fn run_script(&mut self, script: Script, context: LineContext) -> Result<Flow, CommandError> {
         let flow = self.run_lines(script, context);
-        self.prepare_for(None, context)?;
+        self.poll_sync_timer(context)?;
+        self.output.flush()?;
         flow
     }
 
@@ -53,7 +54,7 @@ impl Session {
             number += 1;
             let context = LineContext { number: Some(number), access: Some(&script.access), has_next, ..context };
             if !has_next {
-                self.output.release()?;
+                self.output.flush()?;
             }
 
             let mut text = line.as_slice();

@@ -20,17 +20,16 @@ use kvsim_core::storage::directory::{self, ClosedLogs, IncompleteLogs, LogState,
 use kvsim_core::storage::disk::FaultyDisk;
 use kvsim_core::storage::log::{Log, LogIdentity, LogRecovery};
 use kvsim_core::storage::store::{RecoveredState, Store, StoreOptions};
-use kvsim_core::types::sync::InterruptFlag;
 use kvsim_core::types::{Duration, MAX_NODES, NodeId, Time};
 use rayon::prelude::*;
 
+use super::Cluster;
 use super::admin::settle::poll_settled;
 use super::admin::wait::{WaitTimer, await_leader, poll_change};
 use super::lifecycle::{create_founders, hurry_election};
 use super::world::World;
 use super::world::disks::{ClusterDir, files_remain};
 use super::world::observation::{Observation, Sink};
-use super::{Cluster, ClusterConfig};
 use crate::api::{Error, OpenReport};
 
 /// The result of reading all logs once.
@@ -57,28 +56,21 @@ struct ClusterScan {
 
 impl ClusterDir {
     /// Reads every log once. An incomplete log is an error, unless it is left over from a removal.
-    fn scan(
-        &mut self,
-        labels: &[String],
-        config: &ClusterConfig,
-        interrupt: &InterruptFlag,
-    ) -> Result<ClusterScan, StorageError> {
+    fn scan(&mut self, labels: &[String], options: &StoreOptions) -> Result<ClusterScan, StorageError> {
         let mut scan = ClusterScan { closed: self.directory.closed_logs()?, ..ClusterScan::default() };
         let mut incomplete = IncompleteLogs::default();
         let mut without_log = Vec::new();
         let mut logs = Vec::new();
         for label in labels {
             if Log::exists(&*self.disk(), label)? {
-                let mut options = self.store_options(label, config);
-                options.log.interrupt = Arc::clone(interrupt);
-                logs.push((self.disk_of(label), self.directory.log_identity(label), options));
+                logs.push((self.disk_of(label), self.directory.log_identity(label)));
             } else {
                 without_log.push(label.clone());
             }
         }
 
-        let open = |(disk, identity, options): (Arc<FaultyDisk>, LogIdentity, StoreOptions)| {
-            (identity.directory.clone(), Store::open(disk, identity, options))
+        let open = |(disk, identity): (Arc<FaultyDisk>, LogIdentity)| {
+            (identity.directory.clone(), Store::open(disk, identity, options.clone()))
         };
         // Real logs are replayed side by side. A simulated disk numbers its steps, so there the order must be fixed.
         let is_real = self.directory.is_locked();
@@ -176,7 +168,9 @@ pub(super) fn create(cluster: &mut Cluster) -> Result<(), Error> {
 
 /// Restarts the cluster from the node directories `labels`, and waits until it has settled.
 pub(super) fn recover(cluster: &mut Cluster, labels: &[String], report: &mut OpenReport) -> Result<(), Error> {
-    let mut scan = cluster.world.dir.scan(labels, &cluster.world.config, &cluster.world.interrupt)?;
+    let mut options = cluster.world.config.store_options();
+    options.log.interrupt = Arc::clone(&cluster.world.interrupt);
+    let mut scan = cluster.world.dir.scan(labels, &options)?;
     find_logs(&cluster.world, &scan, report)?;
 
     // The note of the last close must go before any log grows. After a crash, that log would not match the note.
@@ -184,8 +178,6 @@ pub(super) fn recover(cluster: &mut Cluster, labels: &[String], report: &mut Ope
     let boots = scan.stores.iter().filter_map(|(label, (store, _))| Some((label.as_str(), store.boot()?)));
     cluster.world.dir.load_power_losses(boots, scan.closed.is_known())?;
     start_recovered(cluster, &mut scan, report)?;
-    // Each node has taken itself out of this note. One that is damaged, or names other nodes, must go too.
-    let _ = cluster.world.dir.save_deferred();
 
     // Leftovers go only now: the one log with the newest topology may belong to a node that has left.
     let has_nodes = scan.newest.as_ref().is_some_and(|newest| !newest.nodes().is_empty());

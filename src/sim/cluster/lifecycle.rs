@@ -109,8 +109,7 @@ impl Cluster {
         }
     }
 
-    /// Syncs the real files, unless the policy is `never`, and ends [`Cluster::defer_syncs`]. The shell calls this
-    /// before each prompt.
+    /// Syncs the real files, unless the policy is `never`. The shell calls this before each prompt.
     ///
     /// The nodes do not count it as their own sync, so a simulated power loss still takes their unsynced bytes.
     #[doc(hidden)]
@@ -118,23 +117,10 @@ impl Cluster {
         self.world.sync_host()
     }
 
-    /// Syncs the real files. From then on the nodes' syncs of the policy `interval` leave them out, unless a fault or a
-    /// ring change is under way.
-    ///
-    /// The caller must sync the real files every 100 ms of the wall clock, and call [`Cluster::sync_host`] before any
-    /// command other than a request. Calling this again moves up the point from which recovery expects a torn end.
-    #[doc(hidden)]
-    pub fn defer_syncs(&mut self) -> Result<(), Error> {
-        self.world.defer_syncs()
-    }
-
     /// Syncs and closes every log, and returns their number. Logs that have already failed are skipped.
     #[doc(hidden)]
-    pub fn close(mut self) -> Result<usize, Error> {
+    pub fn close(self) -> Result<usize, Error> {
         let closed = self.world.seal_logs()?;
-        if self.world.has_deferred() {
-            self.world.sync_host()?;
-        }
         self.world.save_marks();
         self.world.note_closed();
         Ok(closed)

@@ -13,7 +13,6 @@ pub(super) mod disks;
 pub mod event;
 pub(super) mod faults;
 pub mod host;
-mod host_sync;
 pub(super) mod lifecycle;
 mod logs;
 pub(super) mod network;

@@ -141,8 +141,6 @@ bugs! {
     L81 "AV-4" "a get that meets a ballot takes one of its own"
     L82 "AV-4" "the clean-up of an intent ends with the request that began it"
     L83 "AV-4" "hints do not yield to clients"
-    L84 "WAL-4" "recovery believes a record about a sync that was deferred"
-    L85 "WAL-4" "a deferred sync stands in for the sync of a full segment"
 }
 
 /// The place of the chosen bug in [`Bug::ALL`], or one of the two below.

@@ -123,7 +123,6 @@ fn search(bug: Bug) -> Search {
         Bug::L81 => runs(Profile::Network, 20, 50),
         Bug::L82 => runs(Profile::Transactions, 20, 600),
         Bug::L83 => runs(Profile::Network, 20, 600),
-        Bug::L84 | Bug::L85 => runs(Profile::Network, 20, 600),
         Bug::L23 => runs(Profile::Membership, 300, 200),
     }
 }

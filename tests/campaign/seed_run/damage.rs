@@ -29,7 +29,7 @@ impl SeedRun<'_> {
         // Damage differs from a torn tail only where a later record says that the place was synced.
         let sealed = self.cluster.seal_logs().map_err(io::Error::other);
         self.say("stop all nodes, flip a bit in every log, and start them with --recover prefix".to_owned());
-        let damaged = sealed.and_then(|()| flip_bits(&self.disk, &labels, &keys));
+        let damaged = sealed.and_then(|()| flip_bits(&*self.disk, &labels, &keys));
         let reopened = damaged.and_then(|()| self.reopen(&keys).map_err(io::Error::other));
         match reopened {
             Ok(found) => ensure_none(found)?,
@@ -50,7 +50,7 @@ impl SeedRun<'_> {
     /// Starts another cluster on the same files. Returns its first violation.
     fn reopen(&self, keys: &BTreeSet<String>) -> Result<Option<Violation>, Error> {
         let config = ClusterConfig { recover_prefix: true, ..self.cluster.config().clone() };
-        let (mut cluster, _) = Cluster::open(config, Backing::Disk(Arc::new(self.disk.clone())))?;
+        let (mut cluster, _) = Cluster::open(config, Backing::Disk(Arc::clone(&self.disk)))?;
 
         let deadline = cluster.now().plus(TIMEOUT);
         while let Some(work) = convergence::unfinished_work(&cluster, &[]) {

@@ -102,8 +102,6 @@ impl SeedRun<'_> {
 
         if self.plan.damages_all {
             self.damage_all_logs()?;
-        } else if self.plan.cuts_host_power {
-            self.cut_host_power()?;
         }
         Ok(())
     }

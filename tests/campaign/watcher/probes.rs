@@ -101,8 +101,6 @@ named_enum! {
         QuorumAlone = "quorum recovered alone",
         /// Every log was damaged at once, and no key was lost.
         AllLogsDamaged = "all logs damaged",
-        /// The machine lost power while syncs were deferred, and tore a log in which later records stayed.
-        DeferredSyncLost = "deferred sync lost",
         /// A ring change began to copy while the replicas of a key differed.
         UnequalAtCopying = "copying from unequal replicas",
         /// A ring change began to copy the data of several nodes that leave.

@@ -69,13 +69,10 @@ fn kill_in_long_script_loses_no_answered_put() {
     child.kill().unwrap();
     child.wait().unwrap();
 
-    let note = folder.path().join("d/_DEFERRED");
-    assert!(note.exists());
     let answered = 301 + answers.filter(is_put).count();
     let (code, out, said) = on_directory(folder.path(), "count; check", &[]);
     let count: usize = out.split(' ').next().unwrap().replace(',', "").parse().unwrap();
     assert!(code == Some(0) && count >= answered, "{answered} {out}{said}");
-    assert!(!note.exists());
 }
 
 #[test]
@@ -86,7 +83,6 @@ fn long_script_prints_the_same_on_a_directory() {
     let in_memory = kvsim(folder.path()).args(["-c", &commands]).output().unwrap();
     let (code, out, said) = on_directory(folder.path(), &commands, &[]);
     assert_eq!((code, out), (Some(0), text(&in_memory.stdout)), "{said}");
-    assert!(!folder.path().join("d/_DEFERRED").exists());
 }
 
 #[test]

@@ -1,11 +1,11 @@
-//! Scripts in pipes: the answers of a long one are printed in batches, and a timer syncs the data directory.
+//! Scripts in pipes: output is buffered, and a timer syncs the data directory.
 
 use std::fs;
 use std::io::{BufRead, BufReader, PipeWriter, Write};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-/// Answers are held back only while the next line is there already.
+/// Output is buffered only while more input is waiting.
 #[test]
 fn pipe_gets_all_answers_before_the_script_waits() {
     let mut command = Command::new(env!("CARGO_BIN_EXE_kvsim"));
@@ -39,17 +39,20 @@ fn answers_and_errors_keep_their_order_in_one_file() {
     assert!(before.matches("(nil)\n").count() == 300 && after.ends_with("(nil)\n"), "{both}");
 }
 
-/// Only a long series may run ahead of its answers.
+/// A script notices a closed output when it flushes, so the stored keys show where that was.
 #[test]
-fn short_script_stops_at_a_closed_output() {
-    let folder = tempfile::tempdir().unwrap();
-    let kvsim = |script: &str| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_kvsim"));
-        command.arg("--data-dir").arg(folder.path()).args(["-c", script]).stderr(Stdio::null());
-        command
-    };
-    kvsim("put a 1; put b 2").stdout(closed_pipe()).status().unwrap();
-    assert_eq!(kvsim("get a -q; get b -q").output().unwrap().stdout, b"1\n(nil)\n");
+fn slow_command_or_full_buffer_flushes() {
+    let large = format!("put large {}{}", "x".repeat(1_000), "; get large -q".repeat(100));
+    for flushing in ["fill 1", "mput c 3 d 4", &large] {
+        let folder = tempfile::tempdir().unwrap();
+        let kvsim = |script: &str| {
+            let mut command = Command::new(env!("CARGO_BIN_EXE_kvsim"));
+            command.arg("--data-dir").arg(folder.path()).args(["-c", script]).stderr(Stdio::null());
+            command
+        };
+        kvsim(&format!("put a 1; put b 2; {flushing}; put c 3")).stdout(closed_pipe()).status().unwrap();
+        assert_eq!(kvsim("get b -q; get c -q").output().unwrap().stdout, b"2\n(nil)\n");
+    }
 }
 
 #[test]
@@ -99,19 +102,4 @@ fn failed_sync_of_the_timer_ends_a_script_with_bail() {
     let output = child.wait_with_output().unwrap();
     let errors = String::from_utf8(output.stderr).unwrap();
     assert!(output.status.code() == Some(1) && errors.contains("KV-E121"), "{errors}");
-}
-
-/// The page goes on after a script without a command, and must not find the syncs deferred.
-#[test]
-fn deferral_ends_with_its_script() {
-    let folder = tempfile::tempdir().unwrap();
-    fs::write(folder.path().join("long"), "get a -q\n".repeat(300)).unwrap();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_kvsim"));
-    command.args(["--trust", "--data-dir", "data"]).current_dir(&folder).stderr(Stdio::null());
-    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-
-    child.stdin.as_mut().unwrap().write_all(b"source long\n").unwrap();
-    assert_eq!(BufReader::new(child.stdout.as_mut().unwrap()).lines().take(300).count(), 300);
-    assert!(!folder.path().join("data/_DEFERRED").exists());
-    assert!(child.wait().unwrap().success());
 }

@@ -56,6 +56,31 @@ fn full_disk_is_read_only_until_restart() {
     assert_sound(&mut cluster);
 }
 
+/// Later WAL records claim this fsync, so it must not stop at the simulated disk.
+#[test]
+fn periodic_sync_reaches_host_disk() {
+    let disk = MemoryDisk::new();
+    let mut cluster = cluster_on(3, small(1), Backing::Disk(Arc::new(disk.clone())));
+    // The first election syncs too, so it must be over.
+    cluster.advance(Duration::from_millis(200));
+    cluster.put(b"apple", b"red", &PLAIN).unwrap();
+    let is_durable = || {
+        let wal = &disk.after_power_loss().dump()["node1/00000000000000000001.wal"];
+        wal.windows(5).any(|bytes| bytes == b"apple")
+    };
+    assert!(!is_durable());
+    cluster.advance(Duration::from_millis(200));
+    assert!(is_durable());
+}
+
+#[test]
+fn broken_host_disk_is_reported_once() {
+    let (disk, mut cluster) = faulty();
+    disk.fail_syncs(SyncFault::Always);
+    assert_eq!(cluster.sync_host().unwrap_err().code(), "KV-E121");
+    cluster.sync_host().unwrap();
+}
+
 #[test]
 fn failed_sync_stops_node() {
     let (disk, mut cluster) = faulty();

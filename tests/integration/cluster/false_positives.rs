@@ -22,8 +22,7 @@ fn play_clean(nodes: usize, config: ClusterConfig, steps: Vec<PlanStep>) -> Seed
     let mut config = ClusterConfig { nodes, vnodes: 4, ..config };
     // The healing waits for a repair.
     config.agents.repair_every = Duration::from_secs(3);
-    let outcome =
-        play(&SeedPlan { config, steps, outage: None, damages_all: false, cuts_host_power: false, only: None });
+    let outcome = play(&SeedPlan { config, steps, outage: None, damages_all: false, only: None });
     assert_eq!((&outcome.violation, outcome.is_undecided), (&None, false));
     outcome
 }

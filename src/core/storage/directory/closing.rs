@@ -84,7 +84,14 @@ impl Directory {
 
     /// Removes the note of the last close, durably. Call it before any log grows, or a crash would make that log foreign.
     pub fn forget_closed(&self) -> Result<(), StorageError> {
-        self.remove_note(Note::Closed)
+        let name = Note::Closed.name();
+        self.update(name, |disk| {
+            if disk.contains(name)? {
+                disk.remove(name)?;
+                disk.sync_dir("")?;
+            }
+            Ok(())
+        })
     }
 }
 

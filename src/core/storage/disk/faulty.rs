@@ -380,26 +380,6 @@ struct FaultyFile {
     state: Arc<Mutex<FaultState>>,
 }
 
-impl FaultyFile {
-    /// Counts the file as durable after `sync_inner`, unless this sync or an earlier one has failed.
-    fn sync_with(&self, sync_inner: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
-        step(&self.state, || {
-            // Taken before the sync, which promises nothing about bytes that are appended meanwhile.
-            let size = self.inner.size()?;
-            let result = lock(&self.state).next_sync();
-            let mut synced = lock(&self.synced);
-            if result.is_err() {
-                synced.is_lying = true;
-            }
-            if !synced.is_lying {
-                sync_inner()?;
-                synced.bytes = size;
-            }
-            result
-        })
-    }
-}
-
 impl DiskFile for FaultyFile {
     fn size(&self) -> io::Result<u64> {
         lock(&self.state).check_alive()?;
@@ -452,11 +432,20 @@ impl DiskFile for FaultyFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.sync_with(|| self.inner.sync())
-    }
-
-    fn simulate_sync(&self) -> io::Result<()> {
-        self.sync_with(|| Ok(()))
+        step(&self.state, || {
+            // Taken before the sync, which promises nothing about bytes that are appended meanwhile.
+            let size = self.inner.size()?;
+            let result = lock(&self.state).next_sync();
+            let mut synced = lock(&self.synced);
+            if result.is_err() {
+                synced.is_lying = true;
+            }
+            if !synced.is_lying {
+                self.inner.sync()?;
+                synced.bytes = size;
+            }
+            result
+        })
     }
 
     fn truncate(&self, size: u64) -> io::Result<()> {

@@ -10,8 +10,7 @@
 //! - A bad record before the last segment is damage, because a segment is synced before the next is created.
 //! - A merged segment without the trailer that its header announces is damage.
 //! - A bad record in the last segment is a *hole*. If a valid record after it says that the hole was synced, it is
-//!   damage too. Otherwise it is the torn end of unsynced writes, and the log is truncated there. A record
-//!   cannot speak for a sync that was [deferred](LogOptions::deferred_after).
+//!   damage too. Otherwise it is the torn end of unsynced writes, and the log is truncated there.
 //! - Damage is refused. With `--recover prefix`, everything from it on is set aside instead, and a record says that
 //!   the node has lost data.
 //! - A read error refuses the log. It is never taken for the end of the log, nor cut off by `--recover prefix`.
@@ -54,7 +53,7 @@ pub(super) fn recover(
     let mut known_loss = LostData::Nothing;
     let mut has_acked_unsynced = false;
     let LogScan { mut segments, superseded, unproven, epoch, mut report, damage } =
-        LogScan::run(disk, identity, &files.segments, options, &mut |at, record| {
+        LogScan::run(disk, identity, &files.segments, &options.interrupt, &mut |at, record| {
             match record.body {
                 RecordBody::Recovering { lost } => known_loss = lost,
                 RecordBody::Boot { boot } => has_acked_unsynced = boot.is_some(),

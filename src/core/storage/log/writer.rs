@@ -1,6 +1,6 @@
 //! The write path: staging records in a buffer, writing the buffer, and syncing.
 
-use std::{io, mem};
+use std::mem;
 
 use super::segments::Segment;
 use super::{GENERATION_BITS, Location, Log, LogPosition, SYNC_INTERVAL, SyncPolicy, decode_whole, files};
@@ -160,18 +160,7 @@ impl Log {
         }
         // A copy of the end, so that the writer is not locked during the sync.
         let end = lock(&self.writer).end.clone();
-        if self.is_deferring.load(Ordering::Acquire) {
-            return self.sync_upto_with(&end, || end.file.simulate_sync());
-        }
         self.sync_upto(&end)
-    }
-
-    /// Sets whether the syncs of the policy `interval` are [only simulated](DiskFile::simulate_sync). All others stay real.
-    ///
-    /// Meanwhile the caller syncs the real files itself, and once more before it turns this off. After a crash it must
-    /// set [`LogOptions::deferred_after`](super::LogOptions::deferred_after).
-    pub fn defer_syncs(&self, is_deferring: bool) {
-        self.is_deferring.store(is_deferring, Ordering::Release);
     }
 
     /// Like [`Log::read`], but a staged record stays staged. Writing it early would change what a crash takes.
@@ -298,16 +287,11 @@ impl Log {
 
     /// Syncs the log up to `end`. It needs no lock on the writer: earlier segments were synced when they were closed.
     fn sync_upto(&self, end: &WrittenEnd) -> Result<(), StorageError> {
-        self.sync_upto_with(end, || end.file.sync())
-    }
-
-    fn sync_upto_with(&self, end: &WrittenEnd, sync: impl Fn() -> io::Result<()>) -> Result<(), StorageError> {
         let _exclusive = lock(&self.syncing);
         // Checked under the lock: after another thread's sync has failed, a success of this one would prove nothing.
         self.check()?;
-        // A deferred sync has moved `synced` too, and must not stand in for a real one.
-        if self.synced.load(Ordering::Acquire) < end.segment.end().0 || self.is_deferring.load(Ordering::Acquire) {
-            sync().map_err(|error| self.stop_unsynced(&end.segment.name, &error))?;
+        if self.synced.load(Ordering::Acquire) < end.segment.end().0 {
+            end.file.sync().map_err(|error| self.stop_unsynced(&end.segment.name, &error))?;
             self.synced.store(end.segment.end().0, Ordering::Release);
             self.synced_sequence.store(end.last_sequence, Ordering::Release);
         }

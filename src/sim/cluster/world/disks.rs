@@ -22,8 +22,6 @@ pub(crate) struct ClusterDir {
     disks: BTreeMap<String, Arc<FaultyDisk>>,
     /// The number of power losses of each node.
     power_losses: BTreeMap<String, u64>,
-    /// The logs whose syncs are [deferred](super::host_sync), each with the last sequence number that is really synced.
-    pub(super) deferred: BTreeMap<String, u64>,
 }
 
 impl ClusterConfig {
@@ -64,32 +62,7 @@ impl ClusterDir {
         };
         config.replicas = directory.format.copies;
         config.vnodes = directory.format.vnodes;
-        let mut deferred = numbers_of(&directory.read_checked_note(Note::Deferred)?.unwrap_or_default());
-        deferred.retain(|label, _| labels.contains(label));
-        Ok((ClusterDir { directory, disks: BTreeMap::new(), power_losses: BTreeMap::new(), deferred }, labels))
-    }
-
-    /// Returns the options with which a node's log is opened.
-    pub(crate) fn store_options(&self, label: &str, config: &ClusterConfig) -> StoreOptions {
-        let mut options = config.store_options();
-        options.log.deferred_after = self.deferred.get(label).copied();
-        options
-    }
-
-    /// Writes the note on deferred syncs, durably, or removes it if there are none.
-    pub(crate) fn save_deferred(&self) -> Result<(), StorageError> {
-        if self.deferred.is_empty() {
-            return self.directory.remove_note(Note::Deferred);
-        }
-        self.directory.write_checked_note(Note::Deferred, &lines_of(&self.deferred))
-    }
-
-    /// Notes that a log is gone, or has been recovered. Recovery really syncs it.
-    pub(super) fn forget_deferral(&mut self, label: &str) {
-        if self.deferred.remove(label).is_some() {
-            // With an outdated note, the next start only takes more damage for a torn end.
-            let _ = self.save_deferred();
-        }
+        Ok((ClusterDir { directory, disks: BTreeMap::new(), power_losses: BTreeMap::new() }, labels))
     }
 
     /// Reads the power losses of earlier sessions. `logged` has the boot id in each node's log.
@@ -110,13 +83,15 @@ impl ClusterDir {
             return Ok(());
         };
 
-        self.power_losses = numbers_of(&note);
+        let lines = note.lines().filter_map(|line| line.split_once(' '));
+        self.power_losses = lines.filter_map(|(label, count)| Some((label.to_owned(), count.parse().ok()?))).collect();
         Ok(())
     }
 
-    /// Writes the note, durably.
+    /// Writes the note, durably. Each line holds a label and the number of its power losses.
     pub(crate) fn save_power_losses(&self) -> Result<(), StorageError> {
-        self.directory.write_checked_note(Note::Boots, &lines_of(&self.power_losses))
+        let lines = self.power_losses.iter().map(|(label, count)| format!("{label} {count}\n"));
+        self.directory.write_checked_note(Note::Boots, &lines.collect::<String>())
     }
 
     /// Returns the disk that all nodes share.
@@ -151,9 +126,7 @@ impl ClusterDir {
     /// Deletes a node's directory, or moves it aside during recovery. Its files must be closed.
     pub(crate) fn remove(&mut self, label: &str) -> Result<(), StorageError> {
         self.disks.remove(label);
-        self.directory.remove_node(label)?;
-        self.forget_deferral(label);
-        Ok(())
+        self.directory.remove_node(label)
     }
 
     /// Moves aside a directory that has the name of a new node.
@@ -186,17 +159,6 @@ impl ClusterDir {
         // The store is read once, so more shards would be wasted.
         Store::open(Arc::new(image), identity, StoreOptions { shards: 1, ..config.store_options() }).ok()
     }
-}
-
-/// Returns the text of a note in which each line holds a label and a number.
-fn lines_of(numbers: &BTreeMap<String, u64>) -> String {
-    numbers.iter().map(|(label, number)| format!("{label} {number}\n")).collect()
-}
-
-/// Parses the text of [`lines_of`].
-fn numbers_of(note: &str) -> BTreeMap<String, u64> {
-    let lines = note.lines().filter_map(|line| line.split_once(' '));
-    lines.filter_map(|(label, number)| Some((label.to_owned(), number.parse().ok()?))).collect()
 }
 
 /// Returns the id of a cluster that has no real directory.

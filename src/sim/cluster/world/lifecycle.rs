@@ -19,7 +19,7 @@ use kvsim_core::ring::topology::{Topology, TopologyCache};
 use kvsim_core::storage::StorageError;
 use kvsim_core::storage::directory::{self, Note};
 use kvsim_core::storage::disk::Disk;
-use kvsim_core::storage::log::Log;
+use kvsim_core::storage::log::{Log, SyncPolicy};
 use kvsim_core::storage::store::RecoveredState;
 use kvsim_core::types::{Duration, NodeId, Version};
 
@@ -214,7 +214,7 @@ impl World {
             id,
             label: label.into(),
             uid: self.dir.uid(label),
-            store: self.dir.store_options(label, &self.config),
+            store: self.config.store_options(),
             opened: None,
             topology: self.empty_topology(),
             contact: None,
@@ -238,13 +238,11 @@ impl World {
         sink: &mut impl Sink,
     ) -> Result<RecoveredState, Error> {
         let id = config.id;
-        let label = Arc::clone(&config.label);
         let now = self.now;
         self.expose_reads(id, true);
         let opened = Node::open(config, &self.time_at(id), cache);
         self.expose_reads(id, false);
         let (mut node, recovered) = opened?;
-        self.dir.forget_deferral(&label);
         node.observe();
         node.set_limits(self.config.limits);
         node.set_rare_branches(self.config.rare_branches);
@@ -302,6 +300,28 @@ impl World {
             sink.observe(self, Observation::HostRemoved(id));
         }
         notes
+    }
+
+    /// Implements [`Cluster::sync_host`](crate::cluster::Cluster::sync_host).
+    pub(crate) fn sync_host(&mut self) -> Result<(), Error> {
+        if self.config.sync == SyncPolicy::Never {
+            return Ok(());
+        }
+
+        let mut result = Ok(());
+        for host in self.nodes.values() {
+            let Some(process) = &host.process else { continue };
+            if let Err((file, error)) = self.dir.disk_of(&host.label).sync_inner() {
+                let store = process.replica().store();
+                let is_first_failure = store.failure().is_none();
+                // The log stops after a failed sync, because a later success would prove nothing.
+                let failure = store.stop_unsynced(&file, &error);
+                if is_first_failure {
+                    result = result.and(Err(failure.into()));
+                }
+            }
+        }
+        result
     }
 
     /// Syncs and closes every log that has not failed, and returns their number. The nodes keep running.

@@ -6,9 +6,10 @@ use crate::storage::StorageError;
 use crate::storage::disk::Disk;
 use crate::storage::log::reader::{ScanItem, SegmentReader};
 use crate::storage::log::segments::Segment;
-use crate::storage::log::{self, Location, LogIdentity, LogOptions, LogRecovery, TornTail};
+use crate::storage::log::{self, Location, LogIdentity, LogRecovery, TornTail};
 use crate::storage::record::{FRAME_BYTES, Record, RecordError, RecordHeader};
 use crate::types::Epoch;
+use crate::types::sync::InterruptFlag;
 use crate::types::sync::atomic::Ordering;
 
 /// So many records are replayed in a moment, so an interrupt lets a shorter log open.
@@ -44,7 +45,7 @@ impl LogScan {
         disk: &dyn Disk,
         identity: &LogIdentity,
         firsts: &[u64],
-        options: &LogOptions,
+        interrupt: &InterruptFlag,
         replay: &mut dyn FnMut(Location, Record),
     ) -> Result<LogScan, StorageError> {
         // All headers come first, so that a foreign or newer file is refused before any record is judged.
@@ -66,7 +67,7 @@ impl LogScan {
             let has_good_part = segment.is_ok();
             let is_last = index + 1 == firsts.len();
             let damage = match segment {
-                Ok(segment) => scan.read(SegmentReader::open(disk, segment)?, is_last, options, replay)?,
+                Ok(segment) => scan.read(SegmentReader::open(disk, segment)?, is_last, interrupt, replay)?,
                 Err(error) => Some(error),
             };
             if let Some(error) = damage {
@@ -95,28 +96,26 @@ impl LogScan {
         &mut self,
         mut reader: SegmentReader,
         is_last: bool,
-        options: &LogOptions,
+        interrupt: &InterruptFlag,
         replay: &mut dyn FnMut(Location, Record),
     ) -> Result<Option<StorageError>, StorageError> {
         let header = reader.segment.header;
         self.epoch = self.epoch.max(header.epoch);
         self.unproven.clear();
-        let provable = options.deferred_after.unwrap_or(u64::MAX);
 
         let (good_bytes, error) = loop {
             // A merged segment may skip sequence numbers.
             let next = self.report.last_sequence + 1;
             let expected = next..=header.merged_upto.unwrap_or(next);
             match reader.next()? {
-                _ if self.report.records >= SHORT_LOG_RECORDS && options.interrupt.load(Ordering::Relaxed) => {
+                _ if self.report.records >= SHORT_LOG_RECORDS && interrupt.load(Ordering::Relaxed) => {
                     return Err(StorageError::Interrupted);
                 }
                 ScanItem::Record(at, record) if expected.contains(&record.sequence) => {
                     self.report.last_sequence = record.sequence;
                     self.epoch = record.epoch;
                     self.report.records += 1;
-                    let synced = record.synced.min(provable);
-                    while self.unproven.len() as u64 >= record.sequence.saturating_sub(synced).max(1) {
+                    while self.unproven.len() as u64 >= record.sequence.saturating_sub(record.synced).max(1) {
                         self.unproven.pop_front();
                     }
                     self.unproven.push_back(at.offset);
@@ -134,7 +133,7 @@ impl LogScan {
             Some(error @ (RecordError::Sequence | RecordError::RecordBody)) => Some(error.to_string()),
             // A closed or merged segment was synced as a whole, so no crash can have torn it.
             Some(error) if !is_last || header.merged_upto.is_some() => Some(error.to_string()),
-            Some(error) => self.judge_hole(&reader.rest()?, reader.segment.seed, provable, error),
+            Some(error) => self.judge_hole(&reader.rest()?, reader.segment.seed, error),
         };
 
         let file = reader.segment.name.to_string();
@@ -150,12 +149,9 @@ impl LogScan {
     }
 
     /// Judges `rest`, the end of the log from a bad record on. Returns why it is damage, or else reports it as torn.
-    /// No record can show that one after the sequence number `provable` was synced.
-    fn judge_hole(&mut self, rest: &[u8], seed: u64, provable: u64, error: RecordError) -> Option<String> {
+    fn judge_hole(&mut self, rest: &[u8], seed: u64, error: RecordError) -> Option<String> {
         let after = self.report.last_sequence;
-        if after < provable
-            && let Some(distance) = find_witness(rest, seed, after + 1)
-        {
+        if let Some(distance) = find_witness(rest, seed, after + 1) {
             return Some(format!("{error}; a record {distance} bytes later shows that it was synced"));
         }
 
