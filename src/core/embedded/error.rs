@@ -129,7 +129,7 @@ impl Error {
             ErrorCode::Damaged
             | ErrorCode::MissingFiles
             | ErrorCode::ForeignFile
-            | ErrorCode::NewerFormat
+            | ErrorCode::UnsupportedFormat
             | ErrorCode::WrongLog
             | ErrorCode::WrongDirectoryKind
             | ErrorCode::DamagedMerge => ErrorKind::Damaged,
@@ -332,6 +332,8 @@ fn storage_text(error: &StorageError) -> Option<String> {
             )
         }
         StorageError::Newer { .. }
+        | StorageError::Older { .. }
+        | StorageError::DeferredSync { .. }
         | StorageError::Unreadable { .. }
         | StorageError::Interrupted
         | StorageError::SegmentReplaced { .. }

@@ -31,7 +31,7 @@
 //!
 //! FORMAT says `nodes: some` from after the first node is durable until before the last one is removed. So a directory
 //! whose logs are all gone is not mistaken for an empty cluster. After a crash it may say `none` although there are
-//! nodes; the next start corrects that with [`Directory::set_has_nodes`]. Format 1 had no such line.
+//! nodes; the next start corrects that with [`Directory::set_has_nodes`].
 //!
 //! # Untrusted directories
 //! Opening a directory changes no file outside it. [`RealDisk`] follows no symbolic link and takes no name that leads
@@ -55,6 +55,7 @@ use self::locking::DirLock;
 pub use self::logs::{IncompleteLogs, LogSummary, expect_empty_cluster, log_identity, missing_log_note};
 use super::disk::{Disk, RealDisk, if_found};
 use super::log::files::LogFiles;
+use super::record::{HEADER_BYTES, HeaderError, SegmentHeader};
 use super::{StorageError, lock};
 use crate::types::sync::{Arc, Mutex};
 use crate::types::{NodeId, check_label, named_enum};
@@ -111,7 +112,8 @@ impl LockedDir {
     /// Creates the directory if it is missing, locks it, and recovers from an interrupted rewrite of its logs.
     ///
     /// # Errors
-    /// E110 if another process has locked it, E103 if it holds a foreign file, E120 or E122 if it cannot be created.
+    /// E110 if another process has locked it, E103 if it holds a foreign file, E104 if an older kvsim wrote it, E120 or
+    /// E122 if it cannot be created.
     pub fn lock(path: &Path) -> Result<LockedDir, StorageError> {
         create_if_missing(path).map_err(|error| match error.kind() {
             ErrorKind::NotADirectory | ErrorKind::AlreadyExists => StorageError::Foreign { file: shown(path) },
@@ -122,6 +124,7 @@ impl LockedDir {
             // Checked before locking too, so that not even a LOCK file is left in a foreign directory.
             DirListing::read(&*disk, path)?;
         }
+        refuse_old_formats(&disk, path)?;
 
         let lock = Some(Arc::new(DirLock::acquire(&disk, path)?));
         // The recovery moves and removes files, so a directory with links is refused before it.
@@ -141,7 +144,7 @@ pub struct Directory {
     /// `true` if it was created just now, and so needs [`Directory::finish_creation`].
     pub is_new: bool,
     path: PathBuf,
-    /// FORMAT's `nodes` line; `None` if it has none, or after a failed update.
+    /// FORMAT's `nodes` line; `None` after a failed update.
     has_nodes: Mutex<Option<bool>>,
     aside: Mutex<AsideState>,
     /// `None` on a disk that no other process can reach.
@@ -155,7 +158,7 @@ impl Directory {
     ///
     /// # Errors
     /// E110 if another process has locked it, E106 if its clock differs from `fresh`'s, E103 if it holds a foreign
-    /// file, E104 if a newer kvsim wrote it, E101 if FORMAT is damaged, E120 or E122 if it cannot be created.
+    /// file, E104 if its format is unsupported, E101 if FORMAT is damaged, E120 or E122 if it cannot be created.
     pub fn open(path: &Path, fresh: &Manifest) -> Result<(Directory, Vec<String>), StorageError> {
         Directory::open_locked(LockedDir::lock(path)?, fresh)
     }
@@ -169,13 +172,13 @@ impl Directory {
     pub fn open_locked(locked: LockedDir, fresh: &Manifest) -> Result<(Directory, Vec<String>), StorageError> {
         let LockedDir { disk, path, lock } = locked;
         let DirListing { has_format, has_temporary, mut labels } = DirListing::read(&*disk, &path)?;
-        let (format, has_nodes) = if has_format { read_format(&*disk, FORMAT)? } else { (*fresh, Some(false)) };
+        let (format, has_nodes) = if has_format { read_format(&*disk, FORMAT)? } else { (*fresh, false) };
         let directory = Directory {
             disk,
             format,
             is_new: !has_format,
             path,
-            has_nodes: Mutex::new(has_nodes),
+            has_nodes: Mutex::new(Some(has_nodes)),
             aside: Mutex::new(AsideState::default()),
             lock,
         };
@@ -224,7 +227,7 @@ impl Directory {
         // Taken, because after a failure either FORMAT may be on disk.
         if recorded.take() != Some(has_nodes) {
             self.update(FORMAT, |disk| {
-                write_temporary(disk, FORMAT, &self.format.to_text(Some(has_nodes)))?;
+                write_temporary(disk, FORMAT, &self.format.to_text(has_nodes))?;
                 disk.sync_dir("")?;
                 rename_temporary(disk, FORMAT)
             })?;
@@ -322,24 +325,20 @@ pub fn node_uid(cluster_uid: u64, label: &str, node: NodeId) -> u64 {
 }
 
 impl Manifest {
-    /// Returns the text of FORMAT. It ends with a checksum against bit rot and editing. Without `has_nodes` it is format 1.
-    fn to_text(self, has_nodes: Option<bool>) -> String {
-        let version = if has_nodes.is_some() { FORMAT_VERSION } else { 1 };
-        let nodes = match has_nodes {
-            Some(true) => "nodes: some\n",
-            Some(false) => "nodes: none\n",
-            None => "",
-        };
+    /// Returns the text of FORMAT. It ends with a checksum against bit rot and editing.
+    fn to_text(self, has_nodes: bool) -> String {
+        let nodes = if has_nodes { "some" } else { "none" };
         let Manifest { clock, copies, vnodes, cluster_uid: uid } = self;
         let clock = clock.name();
         let text = format!(
-            "{TITLE}\nformat: {version}\nclock: {clock}\ncopies: {copies}\nvnodes: {vnodes}\ncluster: {uid:016x}\n{nodes}"
+            "{TITLE}\nformat: {FORMAT_VERSION}\nclock: {clock}\ncopies: {copies}\nvnodes: {vnodes}\ncluster: {uid:016x}\n\
+             nodes: {nodes}\n"
         );
         format!("{text}check: {:016x}\n", xxh3_64_with_seed(text.as_bytes(), 0))
     }
 
     /// Parses FORMAT. Returns `None` unless `text` is exactly what [`Manifest::to_text`] writes.
-    fn from_text(text: &str) -> Option<(Manifest, Option<bool>)> {
+    fn from_text(text: &str) -> Option<(Manifest, bool)> {
         let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
         let format = Manifest {
             clock: ClockKind::ALL.into_iter().find(|kind| Some(kind.name()) == field("clock"))?,
@@ -347,7 +346,7 @@ impl Manifest {
             vnodes: field("vnodes")?.parse().ok()?,
             cluster_uid: u64::from_str_radix(field("cluster")?, 16).ok()?,
         };
-        let has_nodes = field("nodes").map(|nodes| nodes == "some");
+        let has_nodes = field("nodes")? == "some";
         // Writing it again checks the checksum and every other byte at once.
         (format.to_text(has_nodes) == text).then_some((format, has_nodes))
     }
@@ -362,7 +361,7 @@ struct DirListing {
 }
 
 impl DirListing {
-    /// Lists the directory. Fails with E103 if it is not a data directory.
+    /// Lists the directory. Fails with E103 if it is not a data directory, and with E104 if it has [`DEFERRED`].
     fn read(disk: &dyn Disk, path: &Path) -> Result<DirListing, StorageError> {
         let foreign = |name: &str| StorageError::Foreign { file: shown(&path.join(name)) };
         let names = disk.list("").map_err(|error| listing_error(path, &error))?;
@@ -377,6 +376,7 @@ impl DirListing {
             match (name.as_str(), name.strip_suffix('/')) {
                 (FORMAT, _) => listing.has_format = true,
                 (FORMAT_TMP, _) => listing.has_temporary = true,
+                (DEFERRED, _) => return Err(StorageError::DeferredSync { file: shown(&path.join(name)) }),
                 (_, Some(label)) if check_label(label).is_ok() => listing.labels.push(label.to_owned()),
                 _ => return Err(foreign(name)),
             }
@@ -398,10 +398,41 @@ impl DirListing {
     }
 }
 
+/// Fails with E104 if FORMAT or any segment has an old format.
+///
+/// It runs first, because locking writes to LOCK, and recovery may repair one node's WAL before it reads the next.
+/// Other errors are left to those steps: without the lock, another process may be changing the files.
+fn refuse_old_formats(disk: &RealDisk, path: &Path) -> Result<(), StorageError> {
+    for name in list_files(disk, path).unwrap_or_default() {
+        let is_old = if name.ends_with(".wal") {
+            let header = disk.open(&name).and_then(|file| file.read(0, HEADER_BYTES as u64));
+            header.is_ok_and(|header| SegmentHeader::decode(&header) == Err(HeaderError::Older))
+        } else {
+            name == FORMAT && matches!(read_format(disk, FORMAT), Err(StorageError::Older { .. }))
+        };
+        if is_old {
+            return Err(StorageError::Older { file: shown(&path.join(name)) });
+        }
+    }
+    Ok(())
+}
+
 /// Fails with E103 if the directory holds a link or a special file, or if `_UNDO/` holds a foreign file.
 ///
 /// Hard links are looked for only here: a backup that links to the files of a running node must not stop it.
 fn check_files(disk: &RealDisk, path: &Path) -> Result<(), StorageError> {
+    for name in list_files(disk, path)? {
+        let file = shown(&path.join(&name));
+        // A name that is not UTF-8 is not found again. It is refused later, as a foreign file.
+        if if_found(disk.is_plain(&name)).map_err(|error| StorageError::reading(&file, 0, &error))? == Some(false) {
+            return Err(StorageError::NotPlain { file });
+        }
+    }
+    Ok(())
+}
+
+/// Lists the files of the directory, of its nodes and of `_UNDO/`. Fails with E103 if `_UNDO/` holds a foreign file.
+fn list_files(disk: &RealDisk, path: &Path) -> Result<Vec<String>, StorageError> {
     let unreadable = |name: &str, error| StorageError::reading(&shown(&path.join(name)), 0, &error);
     let mut names = disk.list("").map_err(|error| listing_error(path, &error))?;
     let dirs = names.iter().filter_map(|name| name.strip_suffix('/'));
@@ -414,14 +445,8 @@ fn check_files(disk: &RealDisk, path: &Path) -> Result<(), StorageError> {
             names.push(format!("{dir}/{name}"));
         }
     }
-
-    for name in names.iter().filter(|name| !name.ends_with('/')) {
-        // A name that is not UTF-8 is not found again. It is refused later, as a foreign file.
-        if if_found(disk.is_plain(name)).map_err(|error| unreadable(name, error))? == Some(false) {
-            return Err(StorageError::NotPlain { file: shown(&path.join(name)) });
-        }
-    }
-    Ok(())
+    names.retain(|name| !name.ends_with('/'));
+    Ok(names)
 }
 
 /// Returns `true` for the name of a [`Note`] or of its temporary file.
@@ -452,27 +477,30 @@ fn create_if_missing(path: &Path) -> io::Result<()> {
     RealDisk::new(parent.unwrap_or(Path::new(".")))?.sync_dir("")
 }
 
-fn read_format(disk: &dyn Disk, name: &str) -> Result<(Manifest, Option<bool>), StorageError> {
+fn read_format(disk: &dyn Disk, name: &str) -> Result<(Manifest, bool), StorageError> {
     let text = read_text(disk, name, MAX_FORMAT_BYTES)?;
     let file = name.to_owned();
     let mut lines = text.lines();
     let title = lines.next();
     let version = lines.next().and_then(|line| line.strip_prefix("format: ")?.parse().ok());
 
-    // The version is judged first, because a newer FORMAT would not parse and would look damaged.
+    // The version is judged first, because a FORMAT of another version would not parse and would look damaged.
     match (title, version) {
         (Some(TITLE), Some(found)) if found > FORMAT_VERSION && !has_damaged_version(&text, found) => {
             Err(StorageError::Newer { file, found, known: FORMAT_VERSION })
+        }
+        (Some(TITLE), Some(found)) if found < FORMAT_VERSION && !has_damaged_version(&text, found) => {
+            Err(StorageError::Older { file })
         }
         // Even without the title it is no foreign file: the advice to move it away would leave the logs without FORMAT.
         _ => Manifest::from_text(&text).ok_or(StorageError::DamagedFormat { file }),
     }
 }
 
-/// Returns `true` if the checksum of FORMAT proves that it was written with a known version, and not with `found`.
+/// Returns `true` if the checksum of FORMAT proves that it was written with the current version, and not with `found`.
 fn has_damaged_version(text: &str, found: u32) -> bool {
-    let with_version = |version| text.replacen(&format!("format: {found}"), &format!("format: {version}"), 1);
-    (1..=FORMAT_VERSION).any(|version| Manifest::from_text(&with_version(version)).is_some())
+    let repaired = text.replacen(&format!("format: {found}"), &format!("format: {FORMAT_VERSION}"), 1);
+    Manifest::from_text(&repaired).is_some()
 }
 
 fn checksum_line(text: &str) -> String {
@@ -506,6 +534,8 @@ fn rename_temporary(disk: &dyn Disk, name: &str) -> io::Result<()> {
 pub const LOCK: &str = "LOCK";
 pub const FORMAT: &str = "FORMAT";
 const FORMAT_TMP: &str = "FORMAT.tmp";
+/// The marker file of an older kvsim that skipped fsyncs. It exists only after a crash.
+const DEFERRED: &str = "_DEFERRED";
 /// The first line of FORMAT.
 const TITLE: &str = "kvsim data directory";
 /// The version of FORMAT, and of the directory's layout, that this code writes.

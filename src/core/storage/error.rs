@@ -29,6 +29,10 @@ pub enum StorageError {
     NoFormat { directory: String },
     /// A newer kvsim wrote the file. Nothing was changed.
     Newer { file: String, found: u32, known: u32 },
+    /// An older kvsim wrote the file, in a format that is no longer supported. Nothing was changed.
+    Older { file: String },
+    /// An older kvsim crashed and left this marker file: its WAL may claim fsyncs that did not happen. Nothing was changed.
+    DeferredSync { file: String },
     /// The file belongs to another node, or to a node of another cluster. Nothing was changed.
     OtherNode { file: String, found: u64, expected: u64 },
     /// A node's log holds more than it did when the data directory was closed. Nothing was changed.
@@ -75,7 +79,7 @@ impl StorageError {
             | Self::NothingIntact { .. }
             | Self::SegmentReplaced { .. } => ErrorCode::MissingFiles,
             Self::Foreign { .. } | Self::NotPlain { .. } | Self::NoFormat { .. } => ErrorCode::ForeignFile,
-            Self::Newer { .. } => ErrorCode::NewerFormat,
+            Self::Newer { .. } | Self::Older { .. } | Self::DeferredSync { .. } => ErrorCode::UnsupportedFormat,
             Self::OtherNode { .. } | Self::FromCopy { .. } => ErrorCode::WrongLog,
             Self::OtherClock { .. } | Self::OfLiveNode { .. } => ErrorCode::WrongDirectoryKind,
             Self::BadMerge { .. } => ErrorCode::DamagedMerge,
@@ -96,7 +100,7 @@ impl StorageError {
             ErrorCode::Damaged
                 | ErrorCode::MissingFiles
                 | ErrorCode::ForeignFile
-                | ErrorCode::NewerFormat
+                | ErrorCode::UnsupportedFormat
                 | ErrorCode::WrongLog
                 | ErrorCode::DamagedMerge
         )
@@ -196,6 +200,16 @@ impl StorageError {
                 error(format!("{file} has format version {found}, but this kvsim supports only up to {known}"))
                     .hint("use a newer kvsim")
             }
+            Self::Older { file } => error(format!("{file} has an old format that this kvsim cannot read"))
+                .unchanged()
+                .hint("choose a new directory; to keep the data, export it with the kvsim that wrote it"),
+            Self::DeferredSync { file } => error(format!(
+                "an older kvsim crashed with unsynced writes and left {file}"
+            ))
+            .unchanged()
+            .hint(
+                "open the directory once with that kvsim, or delete the file (a torn write then counts as corruption)",
+            ),
             Self::OtherNode { file, found, expected } => error(format!(
                 "{file} is the log of another node or of another cluster (uid {found:016x}, expected \
                  {expected:016x})"

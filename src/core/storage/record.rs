@@ -24,13 +24,9 @@ use crate::types::{
     Entry, Epoch, Intent, Key, Lineage, MAX_VALUE_CAP, NodeId, Time, Token, TokenRange, TransactionId, Version,
 };
 
-/// The newest format version that this code writes and reads.
+/// The format version of a merged segment, and the highest that this code writes.
 ///
-/// Version 1 had no promises, version 2 no ballots of keys and no lineages, and version 3 no intents and no records of
-/// transactions. An older log is continued in its last segment, so an old program may find a promise there and report
-/// damage. The first write that [needs a newer format](format_of) begins a segment.
-///
-/// Version 5 adds the [`trailer`] of a merged segment. Other segments have not changed, and keep version 4.
+/// A segment that takes appends has no [`trailer`], and has version 4. Every other version is refused.
 pub const FORMAT_VERSION: u32 = 5;
 /// The size of a segment's header, in bytes.
 pub const HEADER_BYTES: usize = 64;
@@ -117,18 +113,6 @@ pub enum RecordError {
 impl From<TryGetError> for RecordError {
     fn from(_: TryGetError) -> RecordError {
         RecordError::RecordBody
-    }
-}
-
-/// Returns the oldest format version that has such a write.
-#[inline]
-pub fn format_of(key: &Key, entry: &Entry) -> u32 {
-    if !key.is_hidden() && entry.lineage.is_none() {
-        1
-    } else if !key.is_record() && entry.intent().is_none() {
-        3
-    } else {
-        4
     }
 }
 
@@ -427,8 +411,6 @@ pub struct SegmentHeader {
     pub previous_last: u64,
     /// In a merged segment, the last sequence number that it covers. Records up to there may have been left out.
     pub merged_upto: Option<u64>,
-    /// `true` if the file ends with a [`trailer`], as every merged segment does since format version 5.
-    pub has_trailer: bool,
 }
 
 /// The reason why bytes are not a valid segment header.
@@ -438,6 +420,8 @@ pub enum HeaderError {
     NoMagic,
     /// The file has this newer format version.
     Newer(u32),
+    /// The header is intact, but has a format version that is no longer supported.
+    Older,
     /// The header is cut off, or is not what was written.
     Damaged,
 }
@@ -446,14 +430,22 @@ impl SegmentHeader {
     /// Returns the header of a new segment that follows the record `previous_last`.
     pub(super) fn after(uid: u64, previous_last: u64, epoch: Epoch) -> SegmentHeader {
         let first_sequence = previous_last + 1;
-        SegmentHeader { uid, first_sequence, epoch, previous_last, merged_upto: None, has_trailer: false }
+        SegmentHeader { uid, first_sequence, epoch, previous_last, merged_upto: None }
+    }
+
+    /// Returns `true` if the file ends with a [`trailer`], as every merged segment does.
+    pub fn has_trailer(&self) -> bool {
+        self.merged_upto.is_some()
+    }
+
+    fn version(&self) -> u32 {
+        if self.has_trailer() { FORMAT_VERSION } else { UNMERGED_VERSION }
     }
 
     /// Returns the header's bytes. The format version takes eight, of which the upper four are reserved.
     pub fn encode(&self) -> [u8; HEADER_BYTES] {
-        let SegmentHeader { uid, first_sequence, epoch, previous_last, merged_upto, has_trailer } = *self;
-        let version = if has_trailer { TRAILER_VERSION } else { TRAILER_VERSION - 1 };
-        let fields = [version.into(), uid, first_sequence, epoch.0, previous_last, merged_upto.unwrap_or(0)];
+        let SegmentHeader { uid, first_sequence, epoch, previous_last, merged_upto } = *self;
+        let fields = [self.version().into(), uid, first_sequence, epoch.0, previous_last, merged_upto.unwrap_or(0)];
         let mut bytes = MAGIC.to_vec();
         for field in fields {
             bytes.put_u64_le(field);
@@ -475,11 +467,11 @@ impl SegmentHeader {
         };
 
         // The version is judged before the length and the checksum, which a newer format may have changed.
-        let has_trailer = match rest.try_get_u32_le() {
+        let version = match rest.try_get_u32_le() {
             Ok(version) if (FORMAT_VERSION + 1..=MAX_FORMAT_VERSION).contains(&version) => {
                 return Err(HeaderError::Newer(version));
             }
-            Ok(version) if bytes.len() >= HEADER_BYTES => version == TRAILER_VERSION,
+            Ok(version) if bytes.len() >= HEADER_BYTES => version,
             _ => return Err(HeaderError::Damaged),
         };
         rest.advance(size_of::<u32>());
@@ -487,12 +479,16 @@ impl SegmentHeader {
         let [uid, first_sequence, epoch, previous_last, upto, checksum] = std::array::from_fn(|_| rest.get_u64_le());
         let merged_upto = Some(upto).filter(|upto| *upto != 0);
         let is_valid = checksum == header_checksum(bytes)
-            && (merged_upto.is_some() || !has_trailer)
             && previous_last.checked_add(1) == Some(first_sequence)
             && (first_sequence..=MAX_SEQUENCE).contains(&merged_upto.unwrap_or(first_sequence));
-        let header =
-            SegmentHeader { uid, first_sequence, epoch: Epoch(epoch), previous_last, merged_upto, has_trailer };
-        if is_valid { Ok(header) } else { Err(HeaderError::Damaged) }
+        let header = SegmentHeader { uid, first_sequence, epoch: Epoch(epoch), previous_last, merged_upto };
+        if !is_valid || version > header.version() {
+            return Err(HeaderError::Damaged);
+        }
+        if version < header.version() {
+            return Err(HeaderError::Older);
+        }
+        Ok(header)
     }
 }
 
@@ -504,7 +500,7 @@ fn has_damaged_signature(bytes: &[u8]) -> bool {
     if header_checksum(header) == checksum {
         return false;
     }
-    (1..=FORMAT_VERSION).any(|version| {
+    [UNMERGED_VERSION, FORMAT_VERSION].into_iter().any(|version| {
         let mut written = MAGIC.to_vec();
         written.put_u32_le(version);
         written.put_slice(&header[written.len()..]);
@@ -519,8 +515,8 @@ fn header_checksum(header: &[u8]) -> u64 {
 
 /// The first bytes of every segment.
 const MAGIC: [u8; 8] = *b"kvsimlog";
-/// The format version that announces a trailer.
-const TRAILER_VERSION: u32 = 5;
+/// The format version of a segment that is not merged.
+const UNMERGED_VERSION: u32 = 4;
 /// No kvsim will have a higher format version. A higher number is garbage, and must not ask for a newer kvsim.
 const MAX_FORMAT_VERSION: u32 = 255;
 /// No log gets this far, and counting on from here cannot overflow.
@@ -551,4 +547,4 @@ const KEY_KIND_SHIFT: u8 = 3;
 const HAS_INTENT: u8 = 128;
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

@@ -30,10 +30,10 @@
 use super::cache::{Cache, CacheIndex, CacheLimit};
 use super::disk::Disk;
 use super::log::{Location, Log, LogIdentity, LogOptions, LogPosition, LogRecovery, SegmentInfo, SyncPolicy};
-use super::record::{HEADER_BYTES, LostData, Record, RecordBody, format_of};
+use super::record::{HEADER_BYTES, LostData, Record, RecordBody};
 use super::table::{Shard, ShardGuard, Slot, Table};
 use super::{StorageError, lock, try_lock};
-use crate::types::sync::atomic::{AtomicU64, Ordering};
+use crate::types::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use crate::types::sync::{Arc, Mutex, MutexGuard};
 use crate::types::{Entry, Epoch, Key, Limits, RangeDigest, RangeFloor, Time, TokenRange, Value, Version};
 use control::{ControlRecords, LatestRecords};
@@ -163,8 +163,8 @@ pub struct Store {
     cache: Cache,
     /// It changes only while all shards are locked, so it is stable under the lock of any one.
     epoch: AtomicU64,
-    /// The newest [format](format_of) that an entry of the store has needed. While it is 1, no request looks for a ballot.
-    format: AtomicU64,
+    /// `true` once the store has had a hidden key or a lineage. Until then, no request looks for a ballot.
+    has_updates: AtomicBool,
     control: Mutex<ControlRecords>,
     merging: Mutex<MergeState>,
     read_ahead: Mutex<ReadAhead>,
@@ -232,10 +232,8 @@ impl Store {
             return Err(StoreRefusal::BelowFloor(bound));
         }
 
-        let format = u64::from(format_of(key, entry));
-        if format > 1 && self.format.fetch_max(format, Ordering::AcqRel) < format {
-            // The open segment may be of an older format. A program of that format would take this record for damage.
-            self.log.close_segment();
+        if ballots::is_update(key, entry) {
+            self.has_updates.store(true, Ordering::Release);
         }
         // The append comes first, so that its failure leaves the cache and the table as they were.
         let at = self.log.append(epoch, &RecordBody::Version { key: key.clone(), entry: entry.clone() })?;

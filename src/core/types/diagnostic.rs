@@ -19,8 +19,8 @@ named_enum! {
         MissingFiles = "KV-E102",
         /// E103: the data directory holds a file that kvsim did not create, or has lost its FORMAT file.
         ForeignFile = "KV-E103",
-        /// E104: a newer kvsim wrote the files.
-        NewerFormat = "KV-E104",
+        /// E104: a newer or an older kvsim wrote the files.
+        UnsupportedFormat = "KV-E104",
         /// E105: a log belongs to another node or cluster.
         WrongLog = "KV-E105",
         /// E106: the directory belongs to another kind of cluster.

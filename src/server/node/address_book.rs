@@ -75,11 +75,7 @@ fn parse_line(line: &str) -> Option<PeerAddr> {
     let node = NodeId(words.next()?.parse().ok()?);
     let label = words.next()?.to_owned();
     let address = words.next()?.to_owned();
-    let since = match words.next() {
-        Some(since) => Time(since.parse().ok()?),
-        // Older versions of kvsim did not write the time.
-        None => Time(0),
-    };
+    let since = Time(words.next()?.parse().ok()?);
     Some(PeerAddr { node, label, address, since })
 }
 
@@ -108,8 +104,7 @@ mod tests {
         addresses.merge(&[peer(1, "127.0.0.1:1", 0), peer(2, "127.0.0.1:2", 7)]);
         let text = addresses.to_text();
         assert_eq!(AddressBook::from_text(&text), addresses);
-        assert_eq!(AddressBook::from_text("1 n1 127.0.0.1:1\n2 n2 127.0.0.1:2 7\n"), addresses);
-        let spoiled = format!("x\n7 ../up 127.0.0.1:7\n8 n8\n{text}");
+        let spoiled = format!("x\n7 ../up 127.0.0.1:7 0\n8 n8 127.0.0.1:8\n{text}");
         assert_eq!(AddressBook::from_text(&spoiled), addresses);
     }
 

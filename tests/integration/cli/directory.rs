@@ -8,10 +8,6 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use kvsim::Cluster;
-use kvsim_core::storage::directory::LockedDir;
-use kvsim_sim::cluster::{Backing, ClusterConfig};
-
 use crate::cli::{kvsim, objects, text};
 
 fn temporary() -> tempfile::TempDir {
@@ -453,33 +449,6 @@ fn random_cluster_id_does_not_affect_output() {
     let (code, out, said) = on_directory(temporary().path(), commands, &[]);
     assert_eq!(code, Some(0), "{said}");
     assert_eq!(out, text(&crate::cli::run(commands, &[]).stdout));
-}
-
-/// An earlier kvsim derived the cluster's id from the seed, and wrote no `.newest`, `_MARKS` or `_CLOSED`.
-#[test]
-fn legacy_directory_opens() {
-    let folder = temporary();
-    let data = folder.path().join("d");
-    let (locked, new_uid) =
-        (LockedDir::lock(&data).expect("a lock"), xxhash_rust::xxh3::xxh3_64_with_seed(b"cluster", 1));
-    let backing = Backing::Directory { locked, replicas: None, vnodes: None, new_uid };
-    Cluster::open(ClusterConfig::default(), backing).expect("a cluster").0.close().expect("a close");
-    // The merge of the expired keys begins a second segment, and only that gets a `.newest`.
-    let puts: String = (0..1_200).map(|number| format!("put k{number} x --ttl 1s; ")).collect();
-    let commands = format!("addnode a; addnode b; {puts}advance 2s; repair; advance 5s; put plum blue; advance 5s");
-    let (code, _, said) = on_directory(folder.path(), &commands, &[]);
-    assert_eq!(code, Some(0), "{said}");
-    for ending in [".newest", "_MARKS", "_CLOSED"] {
-        let mut files = image(&data);
-        files.retain(|(path, _)| path.to_string_lossy().ends_with(ending));
-        assert!(!files.is_empty(), "{ending}");
-        files.iter().for_each(|(path, _)| fs::remove_file(path).expect("a file"));
-    }
-    for _ in 0..2 {
-        let (code, out, said) = on_directory(folder.path(), "get plum -q --consistency all", &[]);
-        assert_eq!((code, out.as_str()), (Some(0), "blue\n"), "{said}");
-        assert!(!said.contains("note:"), "{said}");
-    }
 }
 
 #[test]

@@ -315,7 +315,7 @@ fn power_loss_is_not_forgotten_with_its_note() {
     }
 }
 
-/// An earlier kvsim wrote the note only after a power loss, and without a checksum.
+/// A clean close with all nodes up proves that every power loss has been handled.
 #[test]
 fn closed_cluster_needs_no_note_of_power_losses() {
     let disk = MemoryDisk::new();

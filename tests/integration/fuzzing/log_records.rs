@@ -173,14 +173,14 @@ fn range(supply: &mut Supply<'_>) -> TokenRange {
 
 fn header(supply: &mut Supply<'_>) -> SegmentHeader {
     let merged_upto = supply.flag().then(|| supply.number());
-    let has_trailer = merged_upto.is_some() && supply.flag();
     let epoch = Epoch(supply.number());
-    SegmentHeader { uid: UID, first_sequence: 1, epoch, previous_last: 0, merged_upto, has_trailer }
+    SegmentHeader { uid: UID, first_sequence: 1, epoch, previous_last: 0, merged_upto }
 }
 
 /// A segment of records that nobody wrote, with right checksums.
 fn forged(supply: &mut Supply<'_>) -> Vec<u8> {
-    let mut bytes = header(supply).encode().to_vec();
+    let header = header(supply);
+    let mut bytes = header.encode().to_vec();
     let (seed, mut next) = (record_seed(UID, 1), 1);
     while !supply.is_empty() && bytes.len() < 1 << 16 {
         let start = bytes.len();
@@ -194,6 +194,10 @@ fn forged(supply: &mut Supply<'_>) -> Vec<u8> {
         let checksum = xxh3_64_with_seed(&forged[8..], seed);
         forged[..8].copy_from_slice(&checksum.to_le_bytes());
         next = sequence.wrapping_add(1);
+    }
+    if header.has_trailer() {
+        let trailer = xxh3_64_with_seed(&(bytes.len() as u32).to_le_bytes(), seed);
+        bytes.extend(trailer.to_le_bytes());
     }
     let end = bytes.len() - supply.below(2) * supply.below(bytes.len() - HEADER_BYTES + 1);
     bytes.truncate(end);

@@ -101,18 +101,6 @@ fn late_accept_gets_no_vote_below_floor() {
     assert_eq!(net.store(1, entry("late", 10), Origin::Client).unwrap(), Version::ZERO, "it counts as overwritten");
 }
 
-/// A program of the format before must find a newer header, and no record that it takes for damage.
-#[test]
-fn first_update_begins_a_segment() {
-    let mut net = Net::of(1, 1);
-    let segments =
-        |net: &Net| net.disks[&NodeId(1)].list("node1").unwrap().iter().filter(|it| it.ends_with(".wal")).count();
-    let before = segments(&net);
-    net.prepare(1, 10).unwrap();
-    net.prepare(1, 20).unwrap();
-    assert_eq!(segments(&net), before + 1);
-}
-
 #[test]
 fn inherited_floor_drops_no_ballot() {
     let mut net = Net::of(1, 1);

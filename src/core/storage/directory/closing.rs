@@ -1,9 +1,8 @@
 //! Notices a node's directory that comes from a copy of the data directory.
 //!
-//! A copy has the cluster's id, as has a directory that an older kvsim made with the same seed. The newest topology in
-//! any log wins, so a single foreign log could clear all keys. But a log cannot grow while its data directory is closed.
-//! So a clean close notes where each log ends, and the next opening refuses a log that has more. It removes the note
-//! before it appends anything.
+//! A copy has the cluster's id. The newest topology in any log wins, so a single foreign log could clear all keys. But a
+//! log cannot grow while its data directory is closed. So a clean close notes where each log ends, and the next opening
+//! refuses a log that has more. It removes the note before it appends anything.
 //!
 //! # Caveats
 //! - There is no note after a crash, or if a node was down or had a failed log. Any log may then have grown.

@@ -60,7 +60,7 @@ fn open_lists_nodes_sorted() {
 
 #[test]
 fn format_file_is_pinned() {
-    insta::assert_snapshot!(FRESH.to_text(Some(false)), @r"
+    insta::assert_snapshot!(FRESH.to_text(false), @r"
     kvsim data directory
     format: 2
     clock: virtual
@@ -70,11 +70,11 @@ fn format_file_is_pinned() {
     nodes: none
     check: 5aef58d725531d63
     ");
-    for has_nodes in [None, Some(false), Some(true)] {
+    for has_nodes in [false, true] {
         assert_eq!(Manifest::from_text(&FRESH.to_text(has_nodes)), Some((FRESH, has_nodes)));
     }
     let wall = Manifest { clock: ClockKind::Wall, copies: 1, vnodes: 4_096, cluster_uid: u64::MAX };
-    assert_eq!(Manifest::from_text(&wall.to_text(None)), Some((wall, None)));
+    assert_eq!(Manifest::from_text(&wall.to_text(true)), Some((wall, true)));
 }
 
 #[test]
@@ -181,12 +181,12 @@ fn damaged_format_file_is_refused() {
     drop(founded(root.path()));
     let good = fs::read(root.path().join("FORMAT")).unwrap();
     for (changed, code) in [
-        (FRESH.to_text(Some(false)).replace("copies: 3", "copies: 2"), "KV-E101"),
-        (FRESH.to_text(Some(false)).replace("vnodes: 128", "vnodes: many"), "KV-E101"),
-        (FRESH.to_text(Some(false)) + "more\n", "KV-E101"),
-        (FRESH.to_text(Some(false)).replace("format: 2", "format: 3\nzones: 2"), "KV-E104"),
-        (FRESH.to_text(Some(false)).replace("format: 2", "format: x"), "KV-E101"),
-        (FRESH.to_text(Some(false)).replace("kvsim", "other"), "KV-E101"),
+        (FRESH.to_text(false).replace("copies: 3", "copies: 2"), "KV-E101"),
+        (FRESH.to_text(false).replace("vnodes: 128", "vnodes: many"), "KV-E101"),
+        (FRESH.to_text(false) + "more\n", "KV-E101"),
+        (FRESH.to_text(false).replace("format: 2", "format: 3\nzones: 2"), "KV-E104"),
+        (FRESH.to_text(false).replace("format: 2", "format: x"), "KV-E101"),
+        (FRESH.to_text(false).replace("kvsim", "other"), "KV-E101"),
         (String::new(), "KV-E101"),
         ("x".repeat(100_000), "KV-E101"),
     ] {
@@ -207,7 +207,7 @@ fn damaged_format_file_is_refused() {
         disk.plant(FORMAT, &good[..len]);
         assert_eq!(read_format(&disk, FORMAT).unwrap_err().code(), "KV-E101", "cut to {len} bytes");
     }
-    fs::write(root.path().join("FORMAT"), FRESH.to_text(Some(false)).replace("copies: 3", "copies: 2")).unwrap();
+    fs::write(root.path().join("FORMAT"), FRESH.to_text(false).replace("copies: 3", "copies: 2")).unwrap();
     insta::assert_snapshot!(Directory::open(root.path(), &FRESH).unwrap_err(), @"KV-E101 FORMAT is damaged: nothing was changed; restore it from a backup, or choose another --data-dir");
 }
 
@@ -293,7 +293,7 @@ fn creation_is_atomic_across_crashes() {
 /// then moved aside. Otherwise the directory is refused.
 #[test]
 fn interrupted_creation_needs_valid_temp_format() {
-    let text = FRESH.to_text(Some(false));
+    let text = FRESH.to_text(false);
     for (temporary, is_ours) in [
         (Some(text.clone()), true),
         (Some(text[..text.len() - 1].to_owned()), false),
@@ -326,20 +326,6 @@ fn interrupted_creation_needs_valid_temp_format() {
     }
 }
 
-/// A directory of format 1 opens. It is upgraded when FORMAT first records whether there are nodes.
-#[test]
-fn format_version_1_is_upgraded() {
-    let disk: Arc<dyn Disk> = Arc::new(MemoryDisk::new());
-    let file = disk.create(FORMAT).unwrap();
-    file.append(FRESH.to_text(None).as_bytes()).unwrap();
-    let (directory, _) = Directory::on_disk(Arc::clone(&disk), &FRESH).unwrap();
-    directory.expect_no_nodes().unwrap();
-    directory.set_has_nodes(true).unwrap();
-    assert_eq!(read_format(&*disk, FORMAT).unwrap(), (FRESH, Some(true)));
-    assert_eq!(directory.expect_no_nodes().unwrap_err().code(), "KV-E102");
-    directory.verify().unwrap();
-}
-
 /// After a crash at any step, FORMAT is valid and holds the old or the new value.
 #[test]
 fn format_update_is_atomic() {
@@ -358,7 +344,7 @@ fn format_update_is_atomic() {
         Directory::on_disk(Arc::new(image.clone()), &FRESH).unwrap();
         note(Arc::new(FaultyDisk::new(Arc::new(image)))).unwrap();
     }
-    assert_eq!(said, BTreeSet::from([Some(false), Some(true)]));
+    assert_eq!(said, BTreeSet::from([false, true]));
 }
 
 /// After a failed write the contents of FORMAT are unknown, so the next update writes it again.
@@ -372,7 +358,7 @@ fn failed_format_write_is_retried() {
     disk.set_room(None);
     for has_nodes in [true, false] {
         directory.set_has_nodes(has_nodes).unwrap();
-        assert_eq!(read_format(&*disk, FORMAT).unwrap().1, Some(has_nodes));
+        assert_eq!(read_format(&*disk, FORMAT).unwrap().1, has_nodes);
     }
 }
 
@@ -496,7 +482,7 @@ fn lock_survives_lock_file_replacement() {
 #[test]
 fn crash_while_moving_aside_keeps_log() {
     let start = MemoryDisk::new();
-    start.plant(FORMAT, FRESH.to_text(Some(true)).as_bytes());
+    start.plant(FORMAT, FRESH.to_text(true).as_bytes());
     start.plant("_ASIDE.node1.1/log", b"older");
     start.plant("node1/log", b"newer");
     let recover = |disk: Arc<FaultyDisk>| Directory::on_disk(disk, &FRESH)?.0.remove_node("node1");

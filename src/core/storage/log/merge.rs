@@ -57,7 +57,7 @@ impl Log {
             "segments of {bytes} bytes are too long to be merged"
         );
 
-        let header = SegmentHeader { merged_upto, has_trailer: true, ..inputs[0].header };
+        let header = SegmentHeader { merged_upto, ..inputs[0].header };
         let mut output = Segment::new(&self.identity.directory, next_generation(first), header);
         output.name = files::temporary_name(&self.identity.directory, header.first_sequence).into();
         // The file exists if this process has abandoned a merge of the same segment.

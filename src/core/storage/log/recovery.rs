@@ -8,7 +8,7 @@
 //! - A bad header is damage, because it is synced before the file gets its name. But a file that shows no sign of
 //!   having been a segment is foreign, and is never touched.
 //! - A bad record before the last segment is damage, because a segment is synced before the next is created.
-//! - A merged segment without the trailer that its header announces is damage.
+//! - A merged segment without its trailer is damage.
 //! - A bad record in the last segment is a *hole*. If a valid record after it says that the hole was synced, it is
 //!   damage too. Otherwise it is the torn end of unsynced writes, and the log is truncated there.
 //! - Damage is refused. With `--recover prefix`, everything from it on is set aside instead, and a record says that
@@ -164,7 +164,7 @@ fn read_end(disk: &dyn Disk, segment: &Segment, unproven: &VecDeque<u32>) -> Res
         let damaged = |error| StorageError::damaged(&segment.name, segment.bytes - rest.len() as u32, error);
         rest = &rest[length.map_err(damaged)?..];
     }
-    if segment.header.has_trailer {
+    if segment.header.has_trailer() {
         end.extend(record::trailer(segment.seed, segment.bytes));
     }
     Ok((offset, end))
@@ -192,7 +192,7 @@ fn make_durable(
 /// Truncates a segment's file to its good part. The rest of a merged segment gets a new trailer.
 fn truncate(disk: &dyn Disk, segment: &mut Segment) -> io::Result<Arc<dyn DiskFile>> {
     let file = disk.open(&segment.name)?;
-    let keeps_trailer = segment.header.has_trailer && !segment.lacks_trailer;
+    let keeps_trailer = segment.header.has_trailer() && !segment.lacks_trailer;
     if !keeps_trailer && file.size()? > u64::from(segment.bytes) {
         file.truncate(u64::from(segment.bytes))?;
     }

@@ -62,6 +62,7 @@ impl Segment {
             (Err(HeaderError::Newer(found)), _) => {
                 return Err(StorageError::Newer { file, found, known: FORMAT_VERSION });
             }
+            (Err(HeaderError::Older), _) => return Err(StorageError::Older { file }),
             (Ok(SegmentHeader { uid: found, .. }), _) if found != identity.uid => {
                 return Err(StorageError::OtherNode { file, found, expected: identity.uid });
             }
@@ -70,7 +71,7 @@ impl Segment {
             (Ok(_), Err(_)) => "the file is too long",
             (Ok(header), Ok(bytes)) => {
                 let segment = Segment { bytes, ..Segment::new(&identity.directory, ordinal, header) };
-                return if header.has_trailer { segment.without_trailer(disk).map(Ok) } else { Ok(Ok(segment)) };
+                return if header.has_trailer() { segment.without_trailer(disk).map(Ok) } else { Ok(Ok(segment)) };
             }
         };
         Ok(Err(StorageError::damaged(&file, 0, why)))

@@ -18,6 +18,13 @@ fn range(first: u64, last: u64) -> TokenRange {
     TokenRange { first: Token(first), last: Token(last) }
 }
 
+/// Changes the format version in the header of `segment`, and keeps its checksum valid.
+pub fn set_version(segment: &mut [u8], version: u8) {
+    segment[MAGIC.len()] = version;
+    let checksum = header_checksum(segment);
+    segment[HEADER_BYTES - CHECKSUM_BYTES..HEADER_BYTES].copy_from_slice(&checksum.to_le_bytes());
+}
+
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
@@ -94,19 +101,12 @@ fn header_encoding_and_hashes_are_pinned() {
         epoch: Epoch(5),
         previous_last: 100,
         merged_upto: None,
-        has_trailer: false,
     };
     insta::assert_snapshot!(hex(&header.encode()), @"6b7673696d6c6f67040000000000000088776655443322116500000000000000050000000000000064000000000000000000000000000000f6acc31d6fcbbafa");
-    insta::assert_snapshot!(hex(&SegmentHeader { merged_upto: Some(250), ..header }.encode()), @"6b7673696d6c6f6704000000000000008877665544332211650000000000000005000000000000006400000000000000fa000000000000004c6886b1a314b701");
-    let merged = SegmentHeader { merged_upto: Some(250), has_trailer: true, ..header };
+    let merged = SegmentHeader { merged_upto: Some(250), ..header };
     insta::assert_snapshot!(hex(&merged.encode()), @"6b7673696d6c6f6705000000000000008877665544332211650000000000000005000000000000006400000000000000fa000000000000004801d3b438f9b6b3");
     insta::assert_snapshot!(hex(&trailer(seed(0, 1), 1_000)), @"7d9c8e214bb81f32");
     insta::assert_snapshot!(format!("{:016x} {:016x}", seed(0, 1), seed(u64::MAX, 1)), @"2fbc593564db792e 7928e38151286e3c");
-    // As version 1 wrote it.
-    let first = "6b7673696d6c6f6701000000000000008877665544332211650000000000000005000000000000006400000000000000000000000000000047c8ea4a2e4158c4";
-    let first: Vec<u8> =
-        (0..HEADER_BYTES).map(|at| u8::from_str_radix(&first[2 * at..2 * at + 2], 16).unwrap()).collect();
-    assert_eq!(SegmentHeader::decode(&first), Ok(header));
     // Of the reference implementation: the empty input, seed 0, and the same with another seed.
     assert_eq!(xxh3_64_with_seed(b"", 0), 0x2d06_8005_38d3_94c2);
     assert_ne!(xxh3_64_with_seed(b"", 1), xxh3_64_with_seed(b"", 0));
@@ -114,8 +114,8 @@ fn header_encoding_and_hashes_are_pinned() {
 
 #[test]
 fn truncated_or_flipped_header_is_rejected() {
-    for (merged_upto, has_trailer) in [(None, false), (Some(101), false), (Some(u64::MAX / 2), true)] {
-        let header = SegmentHeader { merged_upto, has_trailer, ..SegmentHeader::after(7, 100, Epoch(5)) };
+    for merged_upto in [None, Some(101), Some(u64::MAX / 2)] {
+        let header = SegmentHeader { merged_upto, ..SegmentHeader::after(7, 100, Epoch(5)) };
         let bytes = header.encode();
         assert_eq!(SegmentHeader::decode(&bytes), Ok(header));
         for cut in 0..HEADER_BYTES {
@@ -138,10 +138,12 @@ fn inconsistent_header_is_rejected() {
         SegmentHeader { merged_upto: Some(u64::MAX / 2 + 1), ..header },
         SegmentHeader { previous_last: u64::MAX, first_sequence: 0, ..header },
         SegmentHeader { merged_upto: Some(100), ..header },
-        SegmentHeader { has_trailer: true, ..header },
     ] {
         assert_eq!(SegmentHeader::decode(&wrong.encode()), Err(HeaderError::Damaged));
     }
+    let mut unmerged = header.encode();
+    set_version(&mut unmerged, 5);
+    assert_eq!(SegmentHeader::decode(&unmerged), Err(HeaderError::Damaged));
 }
 
 #[test]
@@ -255,7 +257,6 @@ fn header_with_max_sequence_is_rejected() {
         epoch: Epoch(0),
         previous_last: u64::MAX - 1,
         merged_upto: None,
-        has_trailer: false,
     };
     assert_eq!(SegmentHeader::decode(&header.encode()), Err(HeaderError::Damaged));
 }

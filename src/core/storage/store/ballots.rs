@@ -31,7 +31,7 @@ impl Store {
     /// Returns `true` if the store has ever had a hidden key or a lineage.
     #[inline]
     pub(super) fn has_updates(&self) -> bool {
-        self.format.load(Ordering::Acquire) > 1
+        self.has_updates.load(Ordering::Acquire)
     }
 
     #[cold]
@@ -75,4 +75,9 @@ impl Store {
         }
         Ok(())
     }
+}
+
+/// Returns `true` if an update or a transaction wrote the entry, and not a plain put.
+pub(super) fn is_update(key: &Key, entry: &Entry) -> bool {
+    key.is_hidden() || entry.lineage.is_some()
 }

@@ -52,13 +52,13 @@ impl Store {
         let mut control = ControlRecords::default();
         let mut state = RecoveredState::default();
         let mut epoch = Epoch(0);
-        let mut format = 1;
+        let mut has_updates = false;
 
         let (log, report) = Log::open(disk, identity, options.log, &mut |at, record| {
             state.newest = state.newest.max(replay(&table, &mut control, at, &record.body));
             match record.body {
                 RecordBody::Version { key, entry } => {
-                    format = format_of(&key, &entry).max(format);
+                    has_updates |= ballots::is_update(&key, &entry);
                     state.time = state.time.max(entry.version.time);
                 }
                 RecordBody::Clock { time } => state.time = state.time.max(time),
@@ -82,7 +82,7 @@ impl Store {
             table,
             cache: Cache::new(options.cache),
             epoch: AtomicU64::new(epoch.0),
-            format: AtomicU64::new(format.into()),
+            has_updates: AtomicBool::new(has_updates),
             control: Mutex::new(control),
             merging: Mutex::new(merging),
             read_ahead: Mutex::default(),

@@ -140,7 +140,7 @@ impl LogScan {
         let offset = u64::from(good_bytes);
         // The next segment begins after all that a merge covers, even if the merge dropped the last records.
         self.report.last_sequence = header.merged_upto.unwrap_or(self.report.last_sequence);
-        let lacks_trailer = header.has_trailer && why.is_some();
+        let lacks_trailer = header.has_trailer() && why.is_some();
         self.segments.push(Segment { bytes: good_bytes, lacks_trailer, ..reader.segment });
         Ok(why.map(|why| match header.merged_upto {
             Some(_) => StorageError::BadMerge { file, offset, why },

@@ -5,7 +5,7 @@ use crate::storage::disk::SyncFault;
 use crate::types::rng::Rng;
 
 fn header(first: u64, merged_upto: Option<u64>) -> SegmentHeader {
-    SegmentHeader { merged_upto, has_trailer: merged_upto.is_some(), ..SegmentHeader::after(UID, first - 1, Epoch(0)) }
+    SegmentHeader { merged_upto, ..SegmentHeader::after(UID, first - 1, Epoch(0)) }
 }
 
 /// The bytes of a segment with records of these numbers.
@@ -15,7 +15,7 @@ fn made(header: SegmentHeader, sequences: impl IntoIterator<Item = u64>) -> Vec<
     for sequence in sequences {
         record::encode(&mut bytes, seed, sequence, 0, Epoch(0), &body(sequence));
     }
-    if header.has_trailer {
+    if header.has_trailer() {
         bytes.extend(record::trailer(seed, bytes.len() as u32));
     }
     bytes
@@ -248,15 +248,14 @@ fn merged_segment_cut_anywhere_is_damage() {
 }
 
 #[test]
-fn merged_segment_of_format_4_opens_and_merges() {
-    let old = made(SegmentHeader { has_trailer: false, ..header(1, Some(4)) }, [2, 3]);
-    assert_eq!(old[8], 4);
-    let disk = planted(&[(FIRST, old)]);
-    let (log, _, replayed) = open(&disk, one_segment()).unwrap();
-    let mut merge = log.start_merge(&[log.segments()[0].segment]).unwrap();
-    replayed.iter().for_each(|(at, _)| merge.keep(*at).unwrap());
-    log.finish_merge(merge, &mut |_, _| {}).unwrap();
-    assert_eq!(disk.dump()[&segment(&disk, 0)], made(header(1, Some(4)), [2, 3]));
+fn older_format_is_refused() {
+    for (version, merged_upto) in [(1, None), (2, None), (3, None), (4, Some(4))] {
+        let mut old = made(header(1, merged_upto), 1..=2);
+        record::tests::set_version(&mut old, version);
+        let disk = planted(&[(FIRST, old)]);
+        is_refused("older", &disk, "KV-E104");
+        assert!(matches!(error(&disk, recover_prefix()), StorageError::Older { .. }));
+    }
 }
 
 #[test]

@@ -60,8 +60,7 @@ fn keeps_prefix_and_moves_rest_aside() {
     }
 }
 
-/// An earlier kvsim wrote this marker when a simulated node lost power. Ballots are always synced, so the ballot is not
-/// reset.
+/// This marker reports the loss of unsynced writes. Ballots are always synced, so the ballot is not reset.
 #[test]
 fn power_loss_marker_keeps_ballot() {
     let disk = written(10, 400, &[]);
