@@ -97,7 +97,7 @@ impl Row<'_> {
     }
 }
 
-/// Returns the line that is printed before the workloads run: the cluster and its data.
+/// Returns the lines that are printed before the workloads run: the build, the cluster and its data.
 pub fn opening(settings: &Settings, style: TextStyle) -> Vec<u8> {
     let nodes = counted(settings.nodes as u64, "node");
     let replicas = counted(settings.copies_held() as u64, "replica");
@@ -105,6 +105,9 @@ pub fn opening(settings: &Settings, style: TextStyle) -> Vec<u8> {
     let size = grouped(settings.value_bytes as u64);
 
     let mut out = TextWriter::new(style);
+    if cfg!(debug_assertions) {
+        out.line("this is a debug build; cargo run --release is faster");
+    }
     out.line(&format!("{nodes} in one process, {replicas}, quorum {}; {keys}, {size}-byte values", settings.quorum()));
     out.into_bytes()
 }
@@ -137,9 +140,6 @@ pub fn text(settings: &Settings, rows: &[Row<'_>], style: TextStyle) -> Vec<u8> 
     }
     if rows.iter().any(|row| !row.workload.is_simulated()) {
         out.dim(&format!("--sync {}: {}", settings.sync.name(), durability(settings.sync)));
-    }
-    if cfg!(debug_assertions) {
-        out.line("this is a debug build; for real figures use cargo run --release");
     }
     if settings.workloads.len() < BenchWorkload::ALL.len() {
         out.dim("more workloads: kvsim benchmark --all");

@@ -75,7 +75,7 @@ fn benchmark_settings(ops: Option<u64>, cluster: &Cluster, format: OutputFormat)
     if settings.validate().is_ok() { settings } else { benchmark::Settings { level: Default::default(), ..settings } }
 }
 
-/// The keys of the prompt's benchmark. Even a debug build loads them in a moment.
+/// The keys of the prompt's benchmark. They are few, so that loading leaves time to measure.
 const KEYS: u32 = 1_000;
 /// The embedded store adds its nodes one by one. With more than these, that would take longer than the benchmark.
 const MAX_NODES: usize = 10;

@@ -10,7 +10,6 @@ use kvsim_core::types::clock::time::MonotonicClock;
 use kvsim_sim::history::{self, RecordedHistory, Verdict};
 
 use super::save::SaveTarget;
-use super::spinner::ReleaseNote;
 use super::{OutputFormat, Printer, SessionStatus, ShellError};
 use crate::command::{CommandError, Milestone, Response, escape, files};
 
@@ -47,7 +46,6 @@ fn read_and_judge(path: &Path, output: &mut Printer) -> Result<(RecordedHistory,
         let remedy = "to check a data directory, run kvsim --data-dir DIR -c check";
         return Err(failure("it is a directory, not the file of a history".to_owned(), remedy));
     }
-    let _note = ReleaseNote::start();
     let clock = MonotonicClock::start();
     let mut report = |done: usize, all: usize| {
         if clock.elapsed() > QUIET_TIME {

@@ -13,7 +13,7 @@ use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
 use super::save::SaveTarget;
 use super::session::{Session, Subject};
 use super::simulated::SimSession;
-use super::spinner::{ReleaseNote, Spinner};
+use super::spinner::Spinner;
 use super::sync_timer::SyncTimer;
 use super::{Printer, SessionOptions, ShellError};
 use crate::command::cluster_flags::DEFAULT_NODES;
@@ -36,9 +36,7 @@ pub fn session(options: &SessionOptions, mut output: Printer) -> Result<Session,
         new_uid: boot_id::random(),
     });
     let spinner = Spinner::start("opening");
-    let note = ReleaseNote::start();
     let (simulated, opened) = SimSession::open(config, backing)?;
-    drop(note);
     drop(spinner);
 
     let cluster = &simulated.cluster;

@@ -6,7 +6,6 @@ use std::path::Path;
 use kvsim_sim::cluster::ClusterConfig;
 
 use super::save::SaveTarget;
-use super::spinner::ReleaseNote;
 use super::{CtrlC, OutputFormat, Printer, SessionStatus, ShellError, demo, editor};
 use crate::benchmark::{Curve, Settings};
 use crate::calculators;
@@ -18,9 +17,7 @@ use crate::command::{CommandError, Query, Response};
 pub fn run_query(query: &Query, format: OutputFormat) -> Result<SessionStatus, ShellError> {
     let target = SaveTarget::of_query(query, "kvsim", None, editor::confirm)?;
     let interrupt = CtrlC::listen(None);
-    let note = ReleaseNote::start();
     let findings = calculators::answer(query, None, interrupt.flag());
-    drop(note);
     report(query.spec.name, findings, target, format)
 }
 
@@ -35,9 +32,7 @@ pub fn run_curve(
     let command = format!("kvsim benchmark --curve {}{}", curve.name(), CapacityFlags::of(config));
     let target = save.map(|path| SaveTarget::of_findings(path, command, None, editor::confirm)).transpose()?;
     let interrupt = CtrlC::listen(None);
-    let note = ReleaseNote::start();
     let findings = curve.measure(config, settings, &interrupt.flag());
-    drop(note);
     let findings =
         findings.map_err(|error| if error.is_interrupt() { demo::stopped("benchmark") } else { error.into() });
     report("benchmark", findings, target, format)

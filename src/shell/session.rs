@@ -21,7 +21,6 @@ use super::complete::{KnownNames, UsedKeys};
 use super::editor::LineEditor;
 use super::save::{self, SaveTarget};
 use super::simulated::SimSession;
-use super::spinner::ReleaseNote;
 use super::sync_timer::SyncTimer;
 use super::{CtrlC, OutputFormat, Printer, SessionStatus, ShellError, benchmark, demo, engine};
 use crate::calculators;
@@ -107,7 +106,6 @@ impl Subject {
         let slow_name = parsed.command.keys().is_empty().then_some(parsed.spec.name);
         match self {
             Subject::Simulated(simulated) => {
-                let _note = slow_name.map(|_| ReleaseNote::start());
                 output.with_spinner(slow_name, |output| simulated.execute(parsed, text, output))
             }
             Subject::Engine(cluster) if cluster.is_operator() => {
@@ -710,17 +708,14 @@ impl Session {
             SessionCommand::CheckHistory => {
                 let simulated = subject.require_simulated()?;
                 simulated.script.push(text);
-                let _note = ReleaseNote::start();
                 output.with_spinner(Some(spec.name), |output| simulated.check_history(output))?
             }
             SessionCommand::Back { count } => {
                 let simulated = subject.require_simulated()?;
-                let _note = ReleaseNote::start();
                 output.with_spinner(Some(spec.name), |output| simulated.back(count, text, output))?
             }
             SessionCommand::Replay { vnodes } => {
                 let simulated = subject.require_simulated()?;
-                let _note = ReleaseNote::start();
                 output.with_spinner(Some(spec.name), |_| simulated.set_vnodes(vnodes, text))?
             }
             SessionCommand::Benchmark { ops } => {
@@ -731,7 +726,6 @@ impl Session {
             }
             SessionCommand::Query(query) => {
                 let simulated = subject.require_simulated()?;
-                let _note = ReleaseNote::start();
                 let findings = calculators::answer(&query, Some(&simulated.cluster), interrupt.flag())?;
                 simulated.draw_findings(&findings);
                 Response::Findings(Box::new(findings))

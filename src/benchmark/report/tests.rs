@@ -40,14 +40,11 @@ recovery       1,545,595       -       -  log records read at startup
 
 ";
     let page = page(TextStyle::default());
+    let note = if cfg!(debug_assertions) { "this is a debug build; cargo run --release is faster\n" } else { "" };
+    let page = page.strip_prefix(note).unwrap();
     assert!(page.starts_with(expected), "{page}");
-    assert!(
-        page.lines().filter(|line| !line.contains("debug build")).count() < 24
-            && page.lines().all(|line| line.len() <= 80),
-        "{page}"
-    );
+    assert!(page.lines().count() < 24 && page.lines().all(|line| line.len() <= 80), "{page}");
     assert!(page.contains("; 16.7 % of all is fair\n"), "{page}");
-    assert_eq!(page.contains("debug build"), cfg!(debug_assertions));
     assert!(!page.contains("--all"), "all have run");
 }
 

@@ -68,7 +68,7 @@ fn json_has_all_workloads_and_fields() {
         let [rate, p50, p99, p999] = ["ops_per_sec", "p50_us", "p99_us", "p999_us"].map(|name| figure(&row[name]));
         assert!(rate > 0.0 && 0.0 < p50 && p50 <= p99 && p99 <= p999, "{row}");
     }
-    assert!(text(&output.stderr).starts_with("5 nodes"), "configuration goes beside the results");
+    assert!(text(&output.stderr).contains("5 nodes in one process"), "configuration goes beside the results");
     assert_left_nothing(folder.path());
 }
 

@@ -221,26 +221,6 @@ fn command_without_a_bar_shows_a_spinner() {
     assert_eq!(leave(terminal), 0);
 }
 
-/// Each `load` waits for the pipe, for longer than the note's delay.
-#[test]
-#[cfg(debug_assertions)]
-#[ignore = "slow"]
-fn debug_build_names_release_once() {
-    let folder = temporary();
-    let pipe = folder.path().join("pipe");
-    assert!(Command::new("mkfifo").arg(&pipe).status().expect("mkfifo").success());
-    let mut terminal = start(folder.path(), &["--ephemeral"]);
-    terminal.send("load pipe; load pipe; exit\r").expect("keys");
-    see(&mut terminal, "cargo run --release is much faster");
-    fs::write(&pipe, "apple\tred\n").expect("a reader");
-    see(&mut terminal, "loaded 1 key");
-
-    let second_wait = terminal.expect(expectrl::Regex(" load: [4-9] s")).expect("a spinner");
-    assert!(!String::from_utf8_lossy(second_wait.before()).contains("--release"));
-    fs::write(&pipe, "apple\tred\n").expect("a reader");
-    assert_eq!(end_of(terminal), 0);
-}
-
 #[test]
 fn history_persists_across_sessions() {
     let folder = temporary();
