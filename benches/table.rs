@@ -11,7 +11,6 @@ use kvsim_core::storage::cache::CacheLimit;
 use kvsim_core::storage::disk::MemoryDisk;
 use kvsim_core::storage::log::{LogIdentity, LogOptions};
 use kvsim_core::storage::store::{PutResult, Store, StoreOptions};
-use kvsim_core::types::rng::Rng;
 use kvsim_core::types::{Entry, Epoch, Key, NodeId, Token, TokenRange, Version};
 
 const KEYS: u64 = 100_000;
@@ -99,36 +98,5 @@ fn store(criterion: &mut Criterion) {
     group.finish();
 }
 
-/// Cached reads of random keys from a store that is much larger than the processor's caches, 32 at a time as the embedded
-/// store does them. The difference between the two results justifies `storage::cache_line`.
-fn prefetch(criterion: &mut Criterion) {
-    const COLD_KEYS: u64 = 2_000_000;
-    const BATCH: usize = 32;
-    let store = open(2 * COLD_KEYS as usize);
-    for key in (0..COLD_KEYS).map(key) {
-        put(&store, &key, &entry(1));
-        store.get(Epoch(0), &key).expect("the log has it");
-    }
-    let mut rng = Rng::from_seed(1);
-    let keys: Vec<Key> = (0..COLD_KEYS).map(|_| key(rng.below(COLD_KEYS))).collect();
-    let mut batches = keys.as_chunks::<BATCH>().0.iter().cycle();
-    let mut group = criterion.benchmark_group("prefetch");
-    group.throughput(Throughput::Elements(BATCH as u64));
-    for (name, prefetches) in [("without", false), ("with", true)] {
-        group.bench_function(name, |bencher| {
-            bencher.iter(|| {
-                let batch = batches.next().expect("the cycle has no end");
-                if prefetches {
-                    batch.iter().for_each(|key| store.prefetch(key));
-                    let indices = batch.each_ref().map(|key| store.prefetch_cached(key));
-                    batch.iter().zip(indices).for_each(|(key, index)| store.prefetch_value(key, index));
-                }
-                batch.iter().for_each(|key| drop(black_box(store.get(Epoch(0), key))));
-            });
-        });
-    }
-    group.finish();
-}
-
-criterion_group!(benches, table, store, prefetch);
+criterion_group!(benches, table, store);
 criterion_main!(benches);

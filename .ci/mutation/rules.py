@@ -23,10 +23,10 @@ from tree_sitter import Language, Node, Parser
 CORE = Path("src/core")
 MODULES = "embedded", "node", "protocol", "ring", "storage"
 DRAWN, DRAWN_MODULES = 200, ("node", "protocol")
-# Tests and their models, simulated disks, code for other systems, prefetching, and the bytes of frames.
-SPARED_FILES = re.compile(r"\b(tests|testing|naive|disk/(faulty|memory|real/paths)|cache_line|protocol/wire)\b")
+# Tests and their models, simulated disks, code for other systems, and the bytes of frames.
+SPARED_FILES = re.compile(r"\b(tests|testing|naive|disk/(faulty|memory|real/paths)|protocol/wire)\b")
 SPARED_ATTRIBUTES = re.compile(r"#\[cfg\((all\()?(test|kvsim_bugs|windows|not\(unix)")
-SPARED_TEXT = re.compile(r"planted!|assert\w*!|prefetch|\.reserve\(|\.shrink_to")
+SPARED_TEXT = re.compile(r"planted!|assert\w*!|\.reserve\(|\.shrink_to")
 CONSTANTS = {"const_item", "static_item", "const_block", "enum_item", "array_type", "type_arguments"}
 STATEMENTS = {"call_expression", "try_expression", "assignment_expression", "compound_assignment_expr"}
 ORDERS = {"<": "lt", "<=": "le", ">": "gt", ">=": "ge"}
@@ -123,7 +123,7 @@ def is_spared(node):
         before = before.prev_named_sibling
     match node.type:
         case "function_item":
-            return re.search(r"\bconst fn|fn (fmt|prefetch)", text(node).partition("\n")[0])
+            return re.search(r"\bconst fn|fn fmt", text(node).partition("\n")[0])
         case "block":
             condition = text(field(node.parent, "condition"))
             return condition.startswith("planted!") and "||" not in condition
@@ -134,7 +134,7 @@ def is_spared(node):
         case "binary_expression":
             return re.match(r"planted!\(\w+\) &&", text(node))
         case "call_expression":
-            return re.search(r"(with_capacity|reserve|shrink_to|prefetch)$", text(field(node, "function")))
+            return re.search(r"(with_capacity|reserve|shrink_to)$", text(field(node, "function")))
     return node.type in CONSTANTS
 
 

@@ -11,7 +11,6 @@
 //! `tests/stress/` and `src/core/tests/shuttle/main.rs` run more damage and thread schedules.
 
 pub mod cache;
-pub mod cache_line;
 pub mod directory;
 pub mod disk;
 mod error;

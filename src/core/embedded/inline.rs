@@ -15,12 +15,10 @@ mod running_op;
 
 use crate::node::Replica;
 use crate::ring::topology::{NoPlan, Topology};
-use crate::storage::cache::CacheIndex;
-use crate::storage::store::Store;
+use crate::types::NodeId;
 use crate::types::clock::time::ProcessClock;
 use crate::types::sync::atomic::{AtomicU64, Ordering};
 use crate::types::sync::{Arc, ArcSwap, Guard};
-use crate::types::{Key, NodeId};
 
 use commit_round::CommitRound;
 pub use nodes::NodeTable;
@@ -90,61 +88,7 @@ impl InlineDriver {
 
     /// Runs all operations to their end. They share one commit per round of each log that they touch.
     pub fn run(&self, ops: &mut [RunningOp]) {
-        let round = CommitRound::new(self);
-        prefetch_slots(&round.nodes, ops);
-        self.settle(ops, round);
-    }
-
-    /// Starts and runs more operations than fit into the processor's caches, and returns what `finish` makes of each.
-    ///
-    /// They start in windows, so that prefetched memory is used before it is evicted. Those that wait for no log finish
-    /// before the next window starts. From the first one without a plan on, none is run.
-    pub fn start_and_run<T>(
-        &self,
-        mut starts: impl Iterator<Item = Result<RunningOp, NoPlan>>,
-        finish: impl Fn(FinishedOp) -> T,
-    ) -> Vec<T> {
         let mut round = CommitRound::new(self);
-        let mut results = Vec::with_capacity(starts.size_hint().0);
-        let mut ops = Vec::with_capacity(WINDOW);
-        let mut unplanned = None;
-        while unplanned.is_none() {
-            let first = ops.len();
-            for start in starts.by_ref().take(WINDOW) {
-                match start {
-                    Ok(op) => ops.push(op),
-                    Err(no_plan) => {
-                        unplanned = Some(no_plan);
-                        break;
-                    }
-                }
-            }
-            if ops.len() == first {
-                break;
-            }
-
-            prefetch_values(&round.nodes, &ops[first..]);
-            for (index, op) in ops.iter_mut().enumerate().skip(first) {
-                self.advance(index, op, &mut round);
-            }
-            // A reply that is held back names its operation by its index, so `ops` is cleared only if there is none.
-            if round.is_empty() {
-                results.extend(ops.iter_mut().map(|op| finish(Ok(op))));
-                ops.clear();
-            }
-        }
-
-        self.settle(&mut ops, round);
-        results.extend(ops.iter_mut().map(|op| finish(Ok(op))));
-        if let Some(no_plan) = unplanned {
-            // One result for the operation without a plan, and one for each after it.
-            results.extend((0..=starts.count()).map(|_| finish(Err(no_plan))));
-        }
-        results
-    }
-
-    /// Advances the operations and commits `round`, in turns, until all are over.
-    fn settle(&self, ops: &mut [RunningOp], mut round: CommitRound<usize>) {
         loop {
             for (index, op) in ops.iter_mut().enumerate() {
                 self.advance(index, op, &mut round);
@@ -156,48 +100,36 @@ impl InlineDriver {
             round.commit(|index, from, answer| ops[index].on_held_reply(from, answer));
         }
     }
-}
 
-/// Takes a `step` of prefetching at the replicas that are `asked`, so that their lookups wait for memory together.
-#[inline]
-fn prefetch(nodes: &NodeTable, key: &Key, asked: &[NodeId], step: impl Fn(&Store, &Key)) {
-    for node in asked {
-        if let Some(replica) = nodes.get(*node) {
-            step(replica.store(), key);
+    /// Starts and runs operations with shared commits, and returns what `finish` makes of each.
+    ///
+    /// From the first operation without a plan on, none is run.
+    pub fn start_and_run<T>(
+        &self,
+        mut starts: impl Iterator<Item = Result<RunningOp, NoPlan>>,
+        finish: impl Fn(FinishedOp) -> T,
+    ) -> Vec<T> {
+        let mut ops = Vec::with_capacity(starts.size_hint().0);
+        let mut unplanned = None;
+        for start in starts.by_ref() {
+            match start {
+                Ok(op) => ops.push(op),
+                Err(no_plan) => {
+                    unplanned = Some(no_plan);
+                    break;
+                }
+            }
         }
-    }
-}
 
-/// Prefetches the slots that the operations will read or write. Their start has prefetched the cells of the index.
-#[inline]
-fn prefetch_slots(nodes: &NodeTable, ops: &[RunningOp]) {
-    for op in ops {
-        if op.is_put() {
-            prefetch(nodes, op.key(), op.asked(), Store::prefetch_put_slot);
-        } else {
-            prefetch(nodes, op.key(), op.asked(), Store::prefetch_slot);
+        self.run(&mut ops);
+        let mut results = Vec::from_iter(ops.iter_mut().map(|op| finish(Ok(op))));
+        if let Some(no_plan) = unplanned {
+            // One result for the operation without a plan, and one for each after it.
+            results.extend((0..=starts.count()).map(|_| finish(Err(no_plan))));
         }
+        results
     }
 }
-
-/// Prefetches the cached values at the coordinators. That takes three dependent steps; each is done for all operations
-/// before the next.
-fn prefetch_values(nodes: &NodeTable, ops: &[RunningOp]) {
-    let mut places = [CacheIndex::NONE; WINDOW];
-    let store = |op: &RunningOp| nodes.get(op.coordinator()).map(|replica| replica.store());
-    prefetch_slots(nodes, ops);
-    for (op, place) in ops.iter().zip(&mut places) {
-        *place = store(op).map_or(CacheIndex::NONE, |store| store.prefetch_cached(op.key()));
-    }
-    for (op, place) in ops.iter().zip(places) {
-        if let Some(store) = store(op) {
-            store.prefetch_value(op.key(), place);
-        }
-    }
-}
-
-/// The number of operations that are prefetched together. Their cache lines fit into the first-level cache.
-const WINDOW: usize = 32;
 
 #[cfg(test)]
 mod tests;

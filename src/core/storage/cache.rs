@@ -18,9 +18,8 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::collections::binary_heap::PeekMut;
-use std::mem::{self, offset_of};
+use std::mem;
 
-use super::cache_line::{CacheLine, LINE_BYTES, prefetch_bytes};
 use super::lock;
 use crate::types::sync::{Mutex, MutexGuard};
 use crate::types::{Key, Token, Value, Version};
@@ -84,7 +83,7 @@ impl CacheLimit {
 #[derive(Debug)]
 pub struct Cache {
     /// Their number is a power of two.
-    shards: Box<[CacheLine<Mutex<CacheShard>>]>,
+    shards: Box<[Mutex<CacheShard>]>,
     limit: CacheLimit,
 }
 
@@ -103,8 +102,7 @@ impl Cache {
     /// Creates an empty cache. Its capacity may be 0. Memory is allocated as values arrive.
     pub fn new(limit: CacheLimit) -> Cache {
         let count = limit.shards();
-        let shard =
-            |index| CacheLine(Mutex::new(CacheShard { capacity: limit.share(index, count), ..CacheShard::default() }));
+        let shard = |index| Mutex::new(CacheShard { capacity: limit.share(index, count), ..CacheShard::default() });
         Cache { shards: (0..count).map(shard).collect(), limit }
     }
 
@@ -116,14 +114,14 @@ impl Cache {
         let before = self.stats();
         if limit.shards() < self.shards.len() {
             *self = Cache::new(limit);
-            let mut first = lock(&self.shards[0].0);
+            let mut first = lock(&self.shards[0]);
             (first.hits, first.misses) = (before.hits, before.misses);
             return before.entries;
         }
 
         self.limit = limit;
         for (index, line) in self.shards.iter().enumerate() {
-            let mut shard = lock(&line.0);
+            let mut shard = lock(line);
             shard.capacity = limit.share(index, self.shards.len());
             shard.evict(limit);
         }
@@ -133,11 +131,7 @@ impl Cache {
     /// Returns the value of this version if it is still at `index`, and marks it as used. Counts a hit or a miss.
     pub fn get(&self, key: &Key, version: Version, index: CacheIndex) -> Option<Value> {
         let mut shard = self.shard(key);
-        let value = shard.touch((key.token(), version), index).map(|(_, value)| {
-            // The clone waits for the count in front of the bytes, and the caller would then wait for the rest of them.
-            prefetch_bytes(value);
-            value.clone()
-        });
+        let value = shard.touch((key.token(), version), index).map(|(_, value)| value.clone());
         match value {
             Some(_) => shard.hits += 1,
             None => shard.misses += 1,
@@ -221,14 +215,14 @@ impl Cache {
 
     /// Returns the running total of the values' [weights](CacheLimit::weight). For checkers.
     pub fn weight(&self) -> usize {
-        self.shards.iter().map(|shard| lock(&shard.0).weight).sum()
+        self.shards.iter().map(|shard| lock(shard).weight).sum()
     }
 
     /// Returns the counters, in O(shards).
     pub fn stats(&self) -> CacheStats {
         let mut stats = CacheStats::default();
         for line in &self.shards {
-            let shard = lock(&line.0);
+            let shard = lock(line);
             stats.hits += shard.hits;
             stats.misses += shard.misses;
             stats.entries += shard.len();
@@ -236,46 +230,19 @@ impl Cache {
         stats
     }
 
-    /// Prefetches the lock of the shard of `key`.
-    #[inline]
-    pub(super) fn prefetch(&self, key: &Key) {
-        self.line(key).prefetch();
-    }
-
-    /// Prefetches the entry at `index`.
-    #[inline]
-    pub(super) fn prefetch_entry(&self, key: &Key, index: CacheIndex) {
-        let shard = self.shard(key);
-        if let Some(entry) = shard.entries.get(index.0 as usize) {
-            entry.prefetch();
-        }
-    }
-
-    /// Prefetches the beginning of the value at `index`.
-    #[inline]
-    pub(super) fn prefetch_value(&self, key: &Key, index: CacheIndex) {
-        let shard = self.shard(key);
-        if let Some(CacheLine(entry)) = shard.entries.get(index.0 as usize)
-            && let Some((_, value)) = &entry.value
-        {
-            prefetch_bytes(value);
-        }
-    }
-
-    fn line(&self, key: &Key) -> &CacheLine<Mutex<CacheShard>> {
+    fn line(&self, key: &Key) -> &Mutex<CacheShard> {
         &self.shards[(key.token().0 >> SHARD_BITS_FROM) as usize & (self.shards.len() - 1)]
     }
 
     fn shard(&self, key: &Key) -> MutexGuard<'_, CacheShard> {
-        lock(&self.line(key).0)
+        lock(self.line(key))
     }
 }
 
 /// A slab of entries and their order of use. The fields that a lookup needs come first, to share the lock's line.
 #[derive(Debug, Default)]
-#[repr(C)]
 struct CacheShard {
-    entries: Vec<CacheLine<CacheEntry>>,
+    entries: Vec<CacheEntry>,
     /// Counts uses, so that each has its own time.
     clock: u64,
     hits: u64,
@@ -289,9 +256,6 @@ struct CacheShard {
     order: BinaryHeap<Reverse<(u64, u32)>>,
     evictions: u64,
 }
-
-// The lock takes eight bytes of the line.
-const _: () = assert!(offset_of!(CacheShard, capacity) <= LINE_BYTES - 8);
 
 #[derive(Debug, Default)]
 struct CacheEntry {
@@ -311,7 +275,7 @@ impl CacheShard {
 
     /// Returns the entry at `index` if it holds the value with this tag.
     fn find(&mut self, tag: CacheTag, index: CacheIndex) -> Option<&mut CacheEntry> {
-        let CacheLine(entry) = self.entries.get_mut(index.0 as usize)?;
+        let entry = self.entries.get_mut(index.0 as usize)?;
         let (found, _) = entry.value.as_ref()?;
         (*found == tag).then_some(entry)
     }
@@ -328,12 +292,12 @@ impl CacheShard {
     /// Puts a value into a free entry or a new one, as the most recently used. The caller has added its weight.
     fn insert(&mut self, tag: CacheTag, value: Value) -> CacheIndex {
         let index = self.free.pop().unwrap_or_else(|| {
-            self.entries.push(CacheLine::default());
+            self.entries.push(CacheEntry::default());
             self.entries.len() as u32 - 1
         });
         self.clock += 1;
         let entry = CacheEntry { used: self.clock, is_ordered: true, value: Some((tag, value)) };
-        if !mem::replace(&mut self.entries[index as usize].0, entry).is_ordered {
+        if !mem::replace(&mut self.entries[index as usize], entry).is_ordered {
             self.order.push(Reverse((self.clock, index)));
         }
         CacheIndex(index)
@@ -341,7 +305,7 @@ impl CacheShard {
 
     /// Frees an entry, and returns its value.
     fn take(&mut self, index: u32, limit: CacheLimit) -> Option<Value> {
-        let (_, value) = self.entries[index as usize].0.value.take()?;
+        let (_, value) = self.entries[index as usize].value.take()?;
         self.weight -= limit.weight(&value);
         self.free.push(index);
         Some(value)
@@ -353,7 +317,7 @@ impl CacheShard {
         while self.weight > self.capacity {
             let mut oldest = self.order.peek_mut()?;
             let Reverse((time, index)) = *oldest;
-            let CacheLine(entry) = &mut self.entries[index as usize];
+            let entry = &mut self.entries[index as usize];
             // Times only grow. So if the heap's oldest time is up to date, its entry is the oldest of all.
             if time == entry.used {
                 PeekMut::pop(oldest);
@@ -371,7 +335,7 @@ impl CacheShard {
 }
 
 /// The memory of a value beside its bytes: its entry, its place in the heap, and the header of its allocation.
-const ENTRY_BYTES: usize = LINE_BYTES + 32;
+const ENTRY_BYTES: usize = 96;
 /// The smallest shard of a cache that counts bytes, if it has several. The largest value of the default settings fits.
 const SHARD_BYTES: usize = 2 << 20;
 /// A cache with a smaller capacity has one shard, and so an exact order of eviction.

@@ -10,7 +10,6 @@
 
 use std::mem;
 
-use super::cache_line::{prefetch_ends, prefetch_next};
 use crate::types::{Key, Token};
 
 /// A map from keys to values. Its order is that of insertion, except that a removal moves the last entry into the gap.
@@ -104,11 +103,7 @@ impl<V> KeyMap<V> {
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (&Key, &V)> {
-        // The processor prefetches only within a page of memory, and the next chunk lies in another.
-        let entries = self.full.iter().enumerate().flat_map(|(number, chunk)| {
-            let mut ahead = self.full.get(number + 1).map_or(self.last.iter(), |next| next.iter());
-            chunk.iter().inspect(move |_| ahead.next().into_iter().for_each(prefetch_ends))
-        });
+        let entries = self.full.iter().flat_map(|chunk| chunk.iter());
         entries.chain(&self.last).map(|(key, value)| (key, value))
     }
 
@@ -128,26 +123,6 @@ impl<V> KeyMap<V> {
             }
         }
         extracted
-    }
-
-    /// Starts to load the entry of `key`, after a look at the index.
-    #[inline]
-    pub fn prefetch(&self, key: &Key) {
-        self.search(key.token(), |entry| {
-            prefetch_ends(entry);
-            true
-        });
-    }
-
-    /// Starts to load the place of the next new entry.
-    #[inline]
-    pub fn prefetch_room(&self) {
-        prefetch_next(&self.last);
-    }
-
-    /// Returns the index, for prefetching. A lookup begins at the cell that the token's low bits name.
-    pub(super) fn index(&self) -> &[u32] {
-        &self.index
     }
 
     #[inline]

@@ -298,54 +298,6 @@ impl Store {
         self.cache.peek(key, slot.version, slot.cached)
     }
 
-    /// Prefetches the locks and the cell of the index that an operation on `key` will need. This is the first of four steps.
-    #[inline]
-    pub fn prefetch(&self, key: &Key) {
-        self.table.prefetch(key.token());
-        self.cache.prefetch(key);
-    }
-
-    /// Prefetches the slot of `key`. It waits for the lines of the first step.
-    #[inline]
-    pub fn prefetch_slot(&self, key: &Key) {
-        self.table.prefetch_slot(key);
-    }
-
-    /// Like [`Store::prefetch`], for a put. It changes more of the shard than a read looks at.
-    #[inline]
-    pub fn prefetch_put(&self, key: &Key) {
-        self.table.prefetch_put(key.token());
-        self.cache.prefetch(key);
-    }
-
-    /// Like [`Store::prefetch_slot`], for a put.
-    #[inline]
-    pub fn prefetch_put_slot(&self, key: &Key) {
-        self.table.prefetch_put_slot(key);
-    }
-
-    /// Prefetches the cache entry of `key`, and returns its index. It waits for the second step.
-    #[inline]
-    pub fn prefetch_cached(&self, key: &Key) -> CacheIndex {
-        if self.cache.limit().capacity() == 0 {
-            return CacheIndex::NONE;
-        }
-        let slot = self.table.lock(key.token()).get(key);
-        let index = slot.map_or(CacheIndex::NONE, |slot| slot.cached);
-        if index != CacheIndex::NONE {
-            self.cache.prefetch_entry(key, index);
-        }
-        index
-    }
-
-    /// Prefetches the value at the `index` that [`Store::prefetch_cached`] returned. It waits for the third step.
-    #[inline]
-    pub fn prefetch_value(&self, key: &Key, index: CacheIndex) {
-        if index != CacheIndex::NONE {
-            self.cache.prefetch_value(key, index);
-        }
-    }
-
     /// Commits the log up to `position`: see [`Log::commit`].
     pub fn commit(&self, position: LogPosition) -> Result<(), StorageError> {
         self.log.commit(position)

@@ -12,10 +12,8 @@
 //! a snapshot.
 
 use std::collections::BTreeMap;
-use std::mem::offset_of;
 
 use super::cache::CacheIndex;
-use super::cache_line::{CacheLine, IndexAddresses, LINE_BYTES, prefetch_ends};
 use super::lock;
 use super::log::Location;
 use crate::types::sync::{Mutex, MutexGuard};
@@ -85,8 +83,7 @@ impl Slot {
 #[derive(Debug)]
 pub struct Table {
     /// Their number is a power of two.
-    shards: Box<[CacheLine<Mutex<Shard>>]>,
-    addresses: IndexAddresses,
+    shards: Box<[Mutex<Shard>]>,
 }
 
 /// A locked shard.
@@ -96,9 +93,7 @@ impl Table {
     /// Creates an empty table. The number of shards is rounded up to a power of two.
     pub fn new(shards: usize) -> Table {
         let count = shards.clamp(1, MAX_SHARDS).next_power_of_two();
-        let addresses = IndexAddresses::new(count);
-        let shard = |index| Shard { slots: Slots::new(addresses.clone(), index), ..Shard::default() };
-        Table { shards: (0..count).map(|index| CacheLine(Mutex::new(shard(index)))).collect(), addresses }
+        Table { shards: (0..count).map(|_| Mutex::default()).collect() }
     }
 
     /// Locks the shard of `token`.
@@ -107,12 +102,12 @@ impl Table {
     }
 
     pub fn lock_shard(&self, index: usize) -> ShardGuard<'_> {
-        lock(&self.shards[index].0)
+        lock(&self.shards[index])
     }
 
     /// Locks the shards in ascending order, which is the only order in which several may be held.
     pub fn lock_each(&self) -> impl Iterator<Item = ShardGuard<'_>> {
-        self.shards.iter().map(|shard| lock(&shard.0))
+        self.shards.iter().map(lock)
     }
 
     /// Splits `range` at the shards' bounds. Returns each part with the index of its shard, ascending.
@@ -129,37 +124,6 @@ impl Table {
     /// Returns `true` if `test` accepts the floor and promise of any [piece](Shard::pieces) of `range`.
     pub fn any_piece(&self, range: TokenRange, test: impl Fn(&Shard, RangeFloor) -> bool) -> bool {
         self.lock_parts(range).any(|(shard, part)| shard.pieces(part).any(|piece| test(&shard, piece)))
-    }
-
-    /// Prefetches the lock and the cell of the index that a lookup of `token` will read.
-    #[inline]
-    pub fn prefetch(&self, token: Token) {
-        let index = self.index(token);
-        self.shards[index].prefetch();
-        self.addresses.prefetch(index, token.0);
-    }
-
-    /// Prefetches the slot of `key`. It waits for the lines of [`Table::prefetch`].
-    #[inline]
-    pub fn prefetch_slot(&self, key: &Key) {
-        self.lock(key.token()).slots.prefetch(key);
-    }
-
-    /// Like [`Table::prefetch`], with the totals and the floors that a put needs.
-    #[inline]
-    pub fn prefetch_put(&self, token: Token) {
-        let index = self.index(token);
-        self.shards[index].prefetch_whole();
-        self.addresses.prefetch(index, token.0);
-    }
-
-    /// Like [`Table::prefetch_slot`], with the room for a new slot and the usage of the newest segment.
-    #[inline]
-    pub fn prefetch_put_slot(&self, key: &Key) {
-        let shard = self.lock(key.token());
-        shard.slots.prefetch_room();
-        shard.usage.0.last().into_iter().for_each(prefetch_ends);
-        shard.slots.prefetch(key);
     }
 
     /// Returns at most `limit` entries in `ranges` (ascending, disjoint) after the key `after`, and whether more follow.
@@ -255,9 +219,8 @@ impl Table {
     }
 }
 
-/// The keys, counts and floors of one range of tokens. The fields that a read needs come first, to share the lock's line.
+/// The keys, counts and floors of one range of tokens.
 #[derive(Debug, Default)]
-#[repr(C)]
 pub struct Shard {
     /// The number of reads of values. The store counts them here because it holds this lock anyway.
     pub reads: u64,
@@ -286,9 +249,6 @@ pub struct Shard {
     /// The keys with a value that expires and is not droppable.
     pub expiring: u64,
 }
-
-// The lock takes eight bytes of the line, and a lookup reads only the slice and the vector at the start of `Slots`.
-const _: () = assert!(offset_of!(Shard, slots) + size_of::<(&[u8], Vec<u8>)>() <= LINE_BYTES - 8);
 
 impl Shard {
     /// Returns the number of entries, including tombstones and droppable ones.

@@ -129,11 +129,6 @@ impl Cluster {
         }
         let coordinator = coordinator?;
 
-        // In large tables, each replica's lookup would wait for memory.
-        for &replica in self.world.topology.replicas(key.token()).as_slice() {
-            self.world.store(replica).inspect(|store| store.prefetch(&key));
-        }
-
         self.world.clients.next_operation += 1;
         self.world.clients.counts.issued += 1;
 

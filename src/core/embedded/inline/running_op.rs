@@ -1,13 +1,12 @@
 //! One put or get, from its plan to its outcome.
 
+use super::InlineDriver;
 use super::commit_round::CommitRound;
-use super::{InlineDriver, prefetch};
 use crate::protocol::message::{Refusal, Reply, Request};
 use crate::protocol::operation::{MissingReplicas, NodeList, Operation, Outcome, Step, Unavailable};
 use crate::ring::topology::{Need, NoPlan, Topology};
-use crate::storage::store::Store;
 use crate::types::sync::atomic::Ordering;
-use crate::types::{Duration, Entry, Key, Level, NodeId, Replicas, Time, Version};
+use crate::types::{Duration, Entry, Key, Level, NodeId, Time, Version};
 
 /// The deadline of an operation, as in a cluster. Replicas in the same process answer at once or not at all.
 const TIMEOUT: Duration = Duration::SECOND;
@@ -25,9 +24,8 @@ struct InlineOpState {
     level: Level,
     /// The current version of a put; `None` for a get.
     version: Option<Version>,
-    /// The replicas of its first plan, and how many of them it asks at first.
-    replicas: Replicas,
-    asked: u8,
+    /// The first replica of its first plan.
+    coordinator: NodeId,
     /// The number of replies that are held back until their logs are committed.
     held_replies: u32,
     outcome: Option<Result<Outcome, Unavailable>>,
@@ -37,14 +35,8 @@ struct InlineOpState {
 impl InlineOpState {
     #[inline]
     fn new(need: &Need, level: Level, version: Option<Version>) -> InlineOpState {
-        let replicas = need.replicas;
-        let asked = if version.is_some() { replicas.len() as u8 } else { need.need };
-        InlineOpState { level, version, replicas, asked, held_replies: 0, outcome: None, is_over: false }
-    }
-
-    #[inline]
-    fn asked(&self) -> &[NodeId] {
-        self.replicas.as_slice().get(..usize::from(self.asked)).unwrap_or_default()
+        let coordinator = need.replicas.as_slice().first().copied().unwrap_or(NodeId(0));
+        InlineOpState { level, version, coordinator, held_replies: 0, outcome: None, is_over: false }
     }
 
     /// Delivers the reply to a request, or notes that it is held back.
@@ -60,16 +52,7 @@ impl InlineOpState {
 impl RunningOp {
     /// Returns the key's first replica, which counts as the coordinator.
     pub fn coordinator(&self) -> NodeId {
-        self.state.replicas.as_slice().first().copied().unwrap_or(NodeId(0))
-    }
-
-    /// Returns the replicas that it asks at first.
-    pub(super) fn asked(&self) -> &[NodeId] {
-        self.state.asked()
-    }
-
-    pub(super) fn is_put(&self) -> bool {
-        self.state.version.is_some()
+        self.state.coordinator
     }
 
     /// Returns the key that it reads or writes.
@@ -101,7 +84,6 @@ impl InlineDriver {
     pub fn start_put(&self, key: Key, mut put: Entry, level: Level) -> Result<RunningOp, NoPlan> {
         let topology = self.topology.load();
         let plan = topology.write_plan(key.token(), level)?;
-        prefetch(&self.nodes.load(), &key, plan.current.replicas.as_slice(), Store::prefetch_put);
 
         if let Some(newer) = self.version_after_clear(put.version, &topology) {
             put.version = newer;
@@ -117,7 +99,6 @@ impl InlineDriver {
     pub fn start_get(&self, key: Key, level: Level) -> Result<RunningOp, NoPlan> {
         let (plan, repair) = self.topology.load().read_and_repair_plans(key.token(), level)?;
         let state = InlineOpState::new(&plan.current, level, None);
-        prefetch(&self.nodes.load(), &key, state.asked(), Store::prefetch);
         // A get needs no clock: replicas judge no read by the time, and its own time passes only if nobody answers.
         Ok(RunningOp {
             operation: Operation::get(plan, repair, key, NodeList::NONE, Time(0), Time::after_start(TIMEOUT)),

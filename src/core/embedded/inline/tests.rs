@@ -12,7 +12,7 @@ use crate::storage::cache::CacheLimit;
 use crate::storage::disk::{FaultyDisk, MemoryDisk};
 use crate::storage::log::{LogOptions, SyncPolicy};
 use crate::storage::store::StoreOptions;
-use crate::types::{Duration, Entry, Level, Time, Value, Version};
+use crate::types::{Duration, Entry, Key, Level, Time, Value, Version};
 
 /// Nodes 1, 2 and so on, each on a disk of its own.
 struct Cluster {

@@ -161,8 +161,6 @@ impl Replica {
         let mut keys = Vec::new();
         let mut deleted = Vec::new();
         let mut last_position = None;
-        versions.iter().for_each(|(key, _)| self.store.prefetch(key));
-        versions.iter().for_each(|(key, _)| self.store.prefetch_slot(key));
         for (key, version) in versions {
             let lacks = self.store.lacks(epoch, key, *version)?;
             // An entry that the reply confirms may not be committed yet, so the reply waits for it.

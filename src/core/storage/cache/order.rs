@@ -3,7 +3,6 @@
 use std::cmp::Reverse;
 
 use super::{Cache, CacheTag};
-use crate::storage::cache_line::CacheLine;
 use crate::storage::lock;
 use crate::types::{Key, Token, Value, Version};
 
@@ -29,10 +28,10 @@ impl Cache {
     pub fn order(&self, limit: usize, key_of: impl Fn(Token, Version) -> Option<Key>) -> Vec<ShardOrder> {
         let with_key = |((token, version), value): (CacheTag, Value)| Some((key_of(token, version)?, value));
         let mut orders = Vec::new();
-        for CacheLine(shard) in &self.shards {
+        for shard in &self.shards {
             let shard = lock(shard);
             // The heap's times may be out of date. Eviction corrects them to those of the entries.
-            let entries = shard.entries.iter().map(|CacheLine(entry)| entry);
+            let entries = shard.entries.iter().map(|entry| entry);
             let mut values = Vec::from_iter(entries.filter_map(|entry| Some((entry.used, entry.value.as_ref()?))));
             let oldest = values.iter().min_by_key(|(used, _)| *used).map(|(_, value)| (*value).clone());
 

@@ -71,11 +71,11 @@ impl Placed {
         for (number, shard) in self.cache.shards.iter().enumerate() {
             let found = |(key, (version, place)): (&Key, &(Version, CacheIndex))| {
                 let value = self.cache.peek(key, *version, *place)?;
-                Some((lock(&shard.0).entries[place.0 as usize].0.used, key.clone(), value))
+                Some((lock(shard).entries[place.0 as usize].0.used, key.clone(), value))
             };
             let is_here = |key: &Key| (key.token().0 >> SHARD_BITS_FROM) as usize % self.cache.shards.len() == number;
             let mut held: Vec<_> = self.places.iter().filter(|(key, _)| is_here(key)).filter_map(found).collect();
-            assert_eq!(held.len(), lock(&shard.0).len(), "a value that nobody can find");
+            assert_eq!(held.len(), lock(shard).len(), "a value that nobody can find");
             held.sort_unstable_by_key(|(used, ..)| std::cmp::Reverse(*used));
             contents.extend(held.into_iter().map(|(_, key, value)| (key, value)));
         }
@@ -194,7 +194,7 @@ fn each_shard_matches_naive_lru() {
     let shards = cache.cache.shards.len();
     assert_eq!(shards, 4);
     let mut naive: Vec<Naive> = (0..shards)
-        .map(|shard| Naive { capacity: lock(&cache.cache.shards[shard].0).capacity, ..Naive::default() })
+        .map(|shard| Naive { capacity: lock(&cache.cache.shards[shard]).capacity, ..Naive::default() })
         .collect();
     assert_eq!(naive.iter().map(|naive| naive.capacity).sum::<usize>(), capacity);
     // More keys than fit, so that hits, misses and evictions all occur.
@@ -239,7 +239,7 @@ fn cache_sharding_is_independent_of_table() {
     for key in (0..200_000).map(key).filter(|key| key.token().0 >> 56 == 7) {
         cache.put(&key, version(0), value(0));
     }
-    assert!(cache.cache.shards.iter().all(|shard| !lock(&shard.0).entries.is_empty()));
+    assert!(cache.cache.shards.iter().all(|shard| !lock(shard).entries.is_empty()));
 }
 
 #[test]

@@ -267,9 +267,6 @@ impl Store {
         let mut output = None;
         self.log.finish_merge(writer, &mut |from, to| {
             output = Some(to.segment);
-            if let Some((_, MovedRecord::Entry(later))) = copied.as_slice().get(PREFETCH_DISTANCE) {
-                self.table.prefetch(later.token());
-            }
             // The log reports the records in the order in which they were copied, so this finds the next one.
             match copied.find(|(at, _)| *at == from) {
                 Some((_, MovedRecord::Entry(key))) => self.table.lock(key.token()).relocate(&key, from, to),
@@ -315,8 +312,6 @@ pub(super) fn is_in_force(table: &Table, body: &RecordBody) -> bool {
 const KEYS_PER_RECORD: usize = 10;
 /// A step also ends after this many bytes: about what a disk reads and writes in ten milliseconds.
 const STEP_BYTES: u32 = 1 << 20;
-/// While the table is updated, the bucket of the key this many records ahead is prefetched.
-const PREFETCH_DISTANCE: usize = 32;
 /// The number of searches for a run while the open segment fills up.
 const SEARCHES: u64 = 16;
 /// Another search is due when the live bytes have lost one part in so many.

@@ -8,7 +8,6 @@ use std::mem;
 
 use super::Slot;
 use crate::storage::cache::CacheIndex;
-use crate::storage::cache_line::{IndexAddresses, prefetch_ends};
 use crate::storage::key_map::KeyMap;
 use crate::storage::log::Location;
 use crate::storage::record::MAX_RECORD_BYTES;
@@ -16,7 +15,6 @@ use crate::types::{ByToken, Key, Time, Token, TokenRange, Version};
 
 /// A map from keys to slots.
 #[derive(Debug, Default)]
-#[repr(C)]
 pub struct Slots {
     map: KeyMap<PackedSlot>,
     /// The positions in `map` in key order, kept from one page to the next. It is out of date if its length differs from
@@ -24,15 +22,9 @@ pub struct Slots {
     order: Vec<u32>,
     /// The expiry times of the flagged slots. All tokens here have the same top bits, so the hash rotates them away.
     expiries: HashMap<Key, Time, ByToken<32>>,
-    /// The place to publish the address of the map's index for prefetching, and this shard's number there.
-    addresses: (IndexAddresses, usize),
 }
 
 impl Slots {
-    pub fn new(addresses: IndexAddresses, shard: usize) -> Slots {
-        Slots { addresses: (addresses, shard), ..Slots::default() }
-    }
-
     pub fn len(&self) -> usize {
         self.map.len()
     }
@@ -42,21 +34,11 @@ impl Slots {
         Some(self.unpack(key, *self.map.get(key)?))
     }
 
-    #[inline]
-    pub fn prefetch(&self, key: &Key) {
-        self.map.prefetch(key);
-    }
-
-    #[inline]
-    pub fn prefetch_room(&self) {
-        self.map.prefetch_room();
-    }
-
     /// Inserts or replaces the slot of `key`, and returns the old one.
     pub fn insert(&mut self, key: &Key, slot: Slot) -> Option<Slot> {
         let packed = PackedSlot::new(slot);
         let len = self.len();
-        let old = self.change(|map| mem::replace(map.get_or_insert_with(key, || packed), packed));
+        let old = mem::replace(self.map.get_or_insert_with(key, || packed), packed);
 
         // The old expiry time goes first, because the new one has the same key in the map.
         let old = (self.len() == len).then(|| self.take_expiry(key, old));
@@ -67,7 +49,7 @@ impl Slots {
     }
 
     pub fn remove(&mut self, key: &Key) -> Option<Slot> {
-        let packed = self.change(|map| map.remove(key))?;
+        let packed = self.map.remove(key)?;
         self.order = Vec::new();
         Some(self.take_expiry(key, packed))
     }
@@ -99,11 +81,7 @@ impl Slots {
         let entry = |position: &u32| self.map.at(*position as usize);
         let is_before = |key: &Key| key.token() < range.first || after.is_some_and(|after| key <= after);
         let start = self.order.partition_point(|position| is_before(&entry(position).0));
-        let entries = (start..self.order.len()).map(move |at| {
-            // The entries lie in another order, so each would be a wait for memory.
-            self.order.get(at + LOOK_AHEAD).into_iter().map(entry).for_each(prefetch_ends);
-            entry(&self.order[at])
-        });
+        let entries = self.order[start..].iter().map(entry);
         let entries = entries.take_while(move |(key, _)| key.token() <= range.last);
         entries.map(|(key, packed)| (key, self.unpack(key, *packed)))
     }
@@ -121,18 +99,6 @@ impl Slots {
             ties.sort_unstable_by_key(|(_, position)| &self.map.at(*position as usize).0);
         }
         self.order = order.iter().map(|(_, position)| *position).collect();
-    }
-
-    /// Changes the map, and publishes its index if that has been resized.
-    #[inline]
-    fn change<T>(&mut self, change: impl FnOnce(&mut KeyMap<PackedSlot>) -> T) -> T {
-        let cells = self.map.index().len();
-        let result = change(&mut self.map);
-        if self.map.index().len() != cells {
-            let (addresses, shard) = &self.addresses;
-            addresses.set(*shard, self.map.index());
-        }
-        result
     }
 
     #[inline]
@@ -191,9 +157,6 @@ impl PackedSlot {
         }
     }
 }
-
-/// A page prefetches the entry that it will need so many steps later.
-const LOOK_AHEAD: usize = 12;
 
 const TOMBSTONE: u32 = 1 << 31;
 const EXPIRES: u32 = 1 << 30;

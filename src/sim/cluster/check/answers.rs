@@ -29,7 +29,6 @@ impl Checkers {
                 |key: &Key, version| other_replicas(key).any(|other| other < id && holds(other, key, version));
 
             process.replica().store().each_entry_except(is_known, &mut |key, entry| {
-                other_replicas(&key).filter_map(|other| world.store(other)).for_each(|store| store.prefetch(&key));
                 let replicas = world.topology.replicas(key.token()).as_slice();
                 let mut running = replicas.iter().filter_map(|id| world.process(*id));
                 let is_deleted = running.any(|process| process.replica().knows_deleted(&key, entry.version).is_some());

@@ -13,7 +13,6 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 pub use self::kind::EventKind;
 use kvsim_core::protocol::transaction::Phase;
-use kvsim_core::storage::cache_line::prefetch_ends;
 use kvsim_core::types::{Key, NodeId, Time, Version};
 
 use crate::api::MessageKind;
@@ -127,8 +126,6 @@ impl Trace {
             self.latest.pop_front();
         }
         self.latest.push_back(event);
-        // The oldest events have left the processor's cache by the time that they are dropped.
-        self.latest.get(2).into_iter().for_each(prefetch_ends);
     }
 
     /// Drops the events kept so far, and keeps no more.

@@ -102,30 +102,6 @@ proptest! {
 }
 
 #[test]
-fn prefetch_address_follows_the_index() {
-    let addresses = IndexAddresses::new(3);
-    let mut slots = Slots::new(addresses.clone(), 1);
-    let (version, at) = (Version::ZERO, Location { segment: 0, offset: 0, length: 1 });
-    let slot = Slot {
-        version,
-        expires: None,
-        tombstone: false,
-        at,
-        cached: CacheIndex::NONE,
-        has_lineage: false,
-        has_intent: false,
-    };
-    for number in 0..100_u64 {
-        let key = Key::new(number.to_string()).unwrap();
-        slots.insert(&key, slot);
-        let index = slots.map.index();
-        let home = &index[key.token().0 as usize % index.len()];
-        assert_eq!(addresses.address(1, key.token().0), ptr::from_ref(home), "after {number}");
-    }
-    assert!(addresses.address(0, 7).is_null() && addresses.address(2, 7).is_null(), "those of other shards");
-}
-
-#[test]
 fn expiries_shrink_after_removals() {
     let mut slots = Slots::default();
     let key = |number: u32| Key::new(format!("key{number}")).unwrap();
