@@ -2,17 +2,14 @@
 
 use std::collections::HashMap;
 use std::hint::black_box;
-use std::num::NonZeroUsize;
-use std::sync::Mutex;
 use std::time::Instant;
 
-use anyhow::{Context, Result};
-use kvsim::{Ring, Value};
-use kvsim_core::storage::cache::{Cache, CacheIndex, CacheLimit};
+use anyhow::Result;
+use kvsim::Ring;
 use kvsim_core::storage::key_map::KeyMap;
-use kvsim_core::types::{ByToken, Key, Version};
+use kvsim_core::types::{ByToken, Key};
 
-use crate::data::{key, scatter, value};
+use crate::data::{key, scatter};
 use crate::table::{Plan, median, print_head, print_row, rate};
 
 /// The work, kvsim's rate, the peer, and its rate.
@@ -20,7 +17,7 @@ type Row = (&'static str, f64, &'static str, f64);
 
 pub fn compare(plan: &Plan) -> Result<()> {
     let keys = (0..plan.keys).map(|number| Key::new(key(number))).collect::<Result<Vec<_>, _>>()?;
-    let rounds = plan.repeat(|| Ok([&rings(&keys)[..], &tables(&keys), &caches(&keys)?].concat()))?;
+    let rounds = plan.repeat(|| Ok([&rings(&keys)[..], &tables(&keys)].concat()))?;
 
     print_head(plan, &format!("The parts, {} keys, one thread; operations per second", plan.keys));
     for (index, &(work, _, peer, _)) in rounds[0].iter().enumerate() {
@@ -52,29 +49,6 @@ fn tables(keys: &[Key]) -> [Row; 2] {
     let our_gets = each(&shuffled, |key| ours.get(key).copied());
     let their_gets = each(&shuffled, |key| theirs.get(key).copied());
     [("table: insert", our_inserts, "hashbrown", their_inserts), ("table: get", our_gets, "hashbrown", their_gets)]
-}
-
-/// Both caches are behind a lock, and have room for a tenth of the keys. The table finds kvsim's index of a value in the
-/// lookup that a read needs anyway.
-fn caches(keys: &[Key]) -> Result<[Row; 2]> {
-    let capacity = keys.len() / 10;
-    let ours = Cache::new(CacheLimit::Entries(capacity));
-    let theirs =
-        lru::LruCache::with_hasher(NonZeroUsize::new(capacity).context("too few keys")?, ByToken::<0>::default());
-    let theirs = Mutex::new(theirs);
-    let theirs = || theirs.lock().expect("no thread has panicked");
-
-    let value = Value::from(value(0, 0));
-    let mut indices: Vec<CacheIndex> = Vec::with_capacity(keys.len());
-    let our_puts = each(keys, |key| indices.push(ours.put(key, Version::ZERO, value.clone())));
-    let their_puts = each(keys, |key| theirs().put(key.clone(), value.clone()));
-
-    // Shards fill unevenly, so only the newer half is sure to be there.
-    let newest = |number| keys.len() - 1 - scatter(number) as usize % (capacity / 2);
-    let cached = Vec::from_iter((0..).take(keys.len()).map(newest).map(|at| (keys[at].clone(), indices[at])));
-    let our_hits = each(&cached, |(key, index)| ours.get(key, Version::ZERO, *index).expect("a hit"));
-    let their_hits = each(&cached, |(key, _)| theirs().get(key).cloned().expect("a hit"));
-    Ok([("cache: hit", our_hits, "lru", their_hits), ("cache: eviction", our_puts, "lru", their_puts)])
 }
 
 /// Returns the items per second at which `work` takes them.

@@ -2,11 +2,11 @@
 
 use anstyle::Style;
 use console::{Alignment, pad_str};
-use kvsim_core::storage::cache::ShardOrder;
+use kvsim_core::storage::cache::CacheStats;
 use kvsim_core::storage::log::{LogProgress, SYNC_INTERVAL, SyncPolicy};
-use kvsim_core::types::{Key, Time, Value};
+use kvsim_core::types::{Key, Time};
 use kvsim_sim::api::{
-    CacheReport, CacheResult, LogLoss, LogRecord, LogReport, TracedAppend, TracedLookup, TracedStorage,
+    CacheReport, CacheResult, CachedValue, LogLoss, LogRecord, LogReport, TracedAppend, TracedLookup, TracedStorage,
 };
 
 use super::TextWriter;
@@ -156,70 +156,53 @@ fn policy(sync: SyncPolicy) -> String {
     }
 }
 
-pub(super) fn cache(out: &mut TextWriter, CacheReport { node, hits, misses, shards }: &CacheReport) {
-    let len: u64 = shards.iter().map(|shard| shard.len as u64).sum();
-    let capacity: u64 = shards.iter().map(|shard| shard.capacity as u64).sum();
-    let evictions = counted(shards.iter().map(|shard| shard.evictions).sum(), "eviction");
-    let misses = format!("{} {}", grouped(*misses), if *misses == 1 { "miss" } else { "misses" });
-    let counts = format!("{}, {misses}, {evictions}", counted(*hits, "hit"));
+pub(super) fn cache(out: &mut TextWriter, report: &CacheReport) {
+    let node = &report.node;
+    let CacheStats { hits, misses, evictions, entries, limit, .. } = report.stats;
+    let len = entries as u64;
+    let capacity = limit.capacity() as u64;
+    let evictions = counted(evictions, "eviction");
+    let misses = format!("{} {}", grouped(misses), if misses == 1 { "miss" } else { "misses" });
+    let counts = format!("{}, {misses}, {evictions}", counted(hits, "hit"));
     out.lead(&format!("{node} caches {} of {}: {counts}", grouped(len), counted(capacity, "value")));
 
-    match &shards[..] {
-        _ if len == 0 => {}
-        [shard] => values(out, shard),
-        _ => sharded(out, shards),
-    }
+    values(out, report);
     if len < capacity {
         out.dim(&format!("a get caches a value at the key's primary; show {node} lists such keys"));
     }
 }
 
-fn values(out: &mut TextWriter, shard: &ShardOrder) {
-    let Some(oldest) = &shard.oldest else { return };
-    let row = |rank: usize, (key, value): &(Key, Value)| {
+fn values(out: &mut TextWriter, CacheReport { stats, newest, oldest, .. }: &CacheReport) {
+    let Some(oldest) = oldest else { return };
+    let row = |rank: usize, CachedValue { key, value, is_expired }: &CachedValue| {
         let remark = match rank {
-            _ if rank == shard.len => "least recently used",
+            _ if rank == stats.entries => "least recently used",
             1 => "most recently used",
             _ => "",
         };
         let value = if value.is_empty() { "\"\"".to_owned() } else { escape::abbreviated(value) };
-        let content = format!("{} = {value}", key_word(key));
+        let key = key_word(key);
+        let content = if *is_expired { format!("{key} (expired)") } else { format!("{key} = {value}") };
         Row { number: grouped(rank as u64), content, remark: remark.to_owned(), is_dim: false }
     };
 
-    let mut rows = Vec::from_iter((1..).zip(&shard.newest).map(|(rank, value)| row(rank, value)));
-    let hidden = shard.len.saturating_sub(rows.len());
+    let mut rows = Vec::from_iter((1..).zip(newest).map(|(rank, value)| row(rank, value)));
+    let hidden = stats.entries.saturating_sub(rows.len());
     if hidden > 1 {
         let content = format!("and {} more", grouped(hidden as u64 - 1));
         rows.push(Row { number: String::new(), content, remark: String::new(), is_dim: true });
     }
     if hidden > 0 {
-        rows.push(row(shard.len, oldest));
+        rows.push(row(stats.entries, oldest));
     }
     list(out, rows);
 
-    let key = key_word(&oldest.0);
-    match shard.capacity.saturating_sub(shard.len) {
+    let key = key_word(&oldest.key);
+    match stats.limit.capacity().saturating_sub(stats.entries) {
         0 => out.line(&format!("{key} is evicted next")),
         room => {
             out.line(&format!("there is room for {}; then {key} is evicted next", counted(room as u64, "more value")))
         }
-    }
-}
-
-/// A large cache has no single order: the key that is read chooses the shard that evicts.
-fn sharded(out: &mut TextWriter, shards: &[ShardOrder]) {
-    out.line(&format!("it has {} shards; a new value evicts only from its own, when that is full", shards.len()));
-    let key = |value: Option<&(Key, Value)>| {
-        value.map_or("-".to_owned(), |(key, _)| clipped(&key_word(key), SHARD_KEY_WIDTH))
-    };
-    let rows = shards.iter().take(MAX_SHARD_ROWS).map(|shard| {
-        let values = format!("{} of {}", grouped(shard.len as u64), grouped(shard.capacity as u64));
-        [values, key(shard.oldest.as_ref()), key(shard.newest.first())]
-    });
-    out.table_keeping(2, ["values", "evicted next", "most recently used"], 3, rows);
-    if shards.len() > MAX_SHARD_ROWS {
-        out.dim(&format!("and {} more shards", shards.len() - MAX_SHARD_ROWS));
     }
 }
 
@@ -283,7 +266,3 @@ const MIN_NUMBER_WIDTH: usize = 3;
 /// The columns that a row's content keeps in the narrowest window.
 const MIN_CONTENT_WIDTH: usize = 12;
 const KEY_WIDTH: usize = 40;
-/// Two keys fit beside the size of a shard in 80 columns, and one in 40.
-const SHARD_KEY_WIDTH: usize = 22;
-/// The shards that fit on a screen.
-const MAX_SHARD_ROWS: usize = 16;

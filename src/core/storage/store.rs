@@ -27,7 +27,7 @@
 //! failed commit the table is ahead of the disk. The log then acknowledges nothing more, and a restart goes back to what
 //! the disk has.
 
-use super::cache::{Cache, CacheIndex, CacheLimit};
+use super::cache::{Cache, CacheLimit};
 use super::disk::Disk;
 use super::log::{Location, Log, LogIdentity, LogOptions, LogPosition, LogRecovery, SegmentInfo, SyncPolicy};
 use super::record::{HEADER_BYTES, LostData, Record, RecordBody};
@@ -160,7 +160,7 @@ impl KeyListing {
 pub struct Store {
     log: Log,
     table: Table,
-    cache: Cache,
+    cache: Mutex<Cache>,
     /// It changes only while all shards are locked, so it is stable under the lock of any one.
     epoch: AtomicU64,
     /// `true` once the store has had a hidden key or a lineage. Until then, no request looks for a ballot.
@@ -237,8 +237,10 @@ impl Store {
         }
         // The append comes first, so that its failure leaves the cache and the table as they were.
         let at = self.log.append(epoch, &RecordBody::Version { key: key.clone(), entry: entry.clone() })?;
-        let cached = old.map_or(CacheIndex::NONE, |slot| self.update_cache(key, entry, slot));
-        shard.insert(key, Slot::new(entry, at, cached));
+        if old.is_some() {
+            self.update_cache(key, entry);
+        }
+        shard.insert(key, Slot::new(entry, at));
         Ok(PutResult::Applied { position: at.into(), known: current.is_some() })
     }
 
@@ -250,10 +252,10 @@ impl Store {
         shard.reads += 1;
         let Lookup { found: slot, staged, floor } = self.lookup(&shard, key, |slot| slot);
         let found = match slot {
-            Some(slot) if slot.is_plain_value() => Some(slot.entry(Some(self.value(&mut shard, key, slot)?))),
+            Some(slot) if slot.is_plain_value() => Some(slot.entry(Some(self.value(key, slot.at)?))),
             _ => {
                 // The cache is not asked, but hits and misses must add up to the reads (STAT-1).
-                self.cache.count_miss(key);
+                self.cache().count_miss();
                 slot.map(|slot| self.read_entry(key, slot)).transpose()?
             }
         };
@@ -294,8 +296,7 @@ impl Store {
 
     /// Returns the cached value of `key`, without marking it as used or counting a read.
     pub fn cached(&self, key: &Key) -> Option<Value> {
-        let slot = self.table.lock(key.token()).get(key)?;
-        self.cache.peek(key, slot.version, slot.cached)
+        self.cache().peek(key).cloned()
     }
 
     /// Commits the log up to `position`: see [`Log::commit`].
@@ -320,7 +321,7 @@ impl Store {
 
     /// See [`Cache::resize`].
     pub fn resize_cache(&mut self, limit: CacheLimit) -> usize {
-        self.cache.resize(limit)
+        self.cache().resize(limit)
     }
 
     /// Returns the last sequence number that is certain to survive a power loss.
@@ -367,7 +368,7 @@ impl Store {
     pub fn stats(&self) -> StoreStats {
         // A read is counted in its shard and in the cache under the shard's lock. With all locks held, the sums agree.
         let shards: Vec<_> = self.table.lock_each().collect();
-        let cache = self.cache.stats();
+        let cache = self.cache().stats();
         let log_bytes = self.log.bytes();
 
         let mut stats = StoreStats { hits: cache.hits, misses: cache.misses, log_bytes, ..StoreStats::default() };
@@ -421,7 +422,7 @@ impl Store {
         } else if entry.value.is_none() {
             // Against a tombstone it only matters that there is a value.
             Some(Value::default())
-        } else if let Some(cached) = self.cache.peek(key, slot.version, slot.cached) {
+        } else if let Some(cached) = self.cached(key) {
             Some(cached)
         } else {
             Some(self.read_value(key, slot.at)?)
@@ -429,24 +430,27 @@ impl Store {
         Ok(entry.supersedes(&slot.entry(value)))
     }
 
-    /// Returns the value in `slot` from the cache, or reads it from the log and caches it.
-    fn value(&self, shard: &mut Shard, key: &Key, slot: Slot) -> Result<Value, StorageError> {
-        if let Some(value) = self.cache.get(key, slot.version, slot.cached) {
-            return Ok(value);
+    /// Returns a value from the cache, or reads it from the log and caches it. The caller holds the shard's lock.
+    fn value(&self, key: &Key, at: Location) -> Result<Value, StorageError> {
+        if let Some(value) = self.cache().get(key) {
+            return Ok(value.clone());
         }
-        let value = self.read_value(key, slot.at)?;
-        let index = self.cache.put(key, slot.version, value.clone());
-        shard.set_cached(key, index);
+        // The cache is unlocked during the I/O, so that reads of other keys continue.
+        let value = self.read_value(key, at)?;
+        self.cache().put(key, &value);
         Ok(value)
     }
 
-    /// Replaces the cached value of `old`, if there is one, by that of `entry`. Returns the new index.
-    fn update_cache(&self, key: &Key, entry: &Entry, old: Slot) -> CacheIndex {
-        let (Some(value), None) = (&entry.value, &entry.lineage) else {
-            self.cache.remove(key, old.version, old.cached);
-            return CacheIndex::NONE;
-        };
-        self.cache.replace(key, old.version, old.cached, entry.version, value.clone())
+    /// Replaces or removes the cached value of `key`, which `entry` has overwritten.
+    fn update_cache(&self, key: &Key, entry: &Entry) {
+        match (&entry.value, &entry.lineage) {
+            (Some(value), None) => self.cache().replace(key, value),
+            _ => self.cache().remove(key),
+        }
+    }
+
+    fn cache(&self) -> MutexGuard<'_, Cache> {
+        lock(&self.cache)
     }
 
     /// Reads a value from the log. The caller holds the shard's lock, so that a merge cannot move the record.

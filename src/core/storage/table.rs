@@ -13,7 +13,6 @@
 
 use std::collections::BTreeMap;
 
-use super::cache::CacheIndex;
 use super::lock;
 use super::log::Location;
 use crate::types::sync::{Mutex, MutexGuard};
@@ -40,12 +39,10 @@ pub struct Slot {
     pub has_intent: bool,
     /// The location of its record.
     pub at: Location,
-    /// The index of its value in the cache. The value may have been evicted since.
-    pub cached: CacheIndex,
 }
 
 impl Slot {
-    pub fn new(entry: &Entry, at: Location, cached: CacheIndex) -> Slot {
+    pub fn new(entry: &Entry, at: Location) -> Slot {
         let Entry { value, version, expires, lineage } = entry;
         Slot {
             version: *version,
@@ -54,7 +51,6 @@ impl Slot {
             has_lineage: lineage.is_some(),
             has_intent: entry.intent().is_some(),
             at,
-            cached,
         }
     }
 
@@ -293,15 +289,6 @@ impl Shard {
     pub fn insert(&mut self, key: &Key, slot: Slot) {
         let old = self.slots.insert(key, slot);
         self.count_replacement(key, old, slot);
-    }
-
-    pub fn set_cached(&mut self, key: &Key, index: CacheIndex) {
-        self.slots.set_cached(key, index);
-    }
-
-    /// Returns the key of the cached value that has this token and version.
-    pub fn cached_key(&self, token: Token, version: Version) -> Option<&Key> {
-        self.slots.cached_key(token, version)
     }
 
     pub fn remove(&mut self, key: &Key) -> Option<Slot> {

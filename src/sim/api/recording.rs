@@ -295,9 +295,9 @@ pub struct CacheFigures {
     pub capacity: usize,
     pub hits: u64,
     pub misses: u64,
-    /// The keys that were used last, the latest first. A cache with several shards has no such order.
+    /// The keys that were used last, the latest first.
     pub newest: Vec<AsText<ShortKey>>,
-    /// The least recently used key, unless the cache has several shards.
+    /// The least recently used key, unless the cache is empty.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub oldest: Option<AsText<ShortKey>>,
 }

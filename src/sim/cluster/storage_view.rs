@@ -8,7 +8,7 @@ use kvsim_core::storage::store::{ObsoleteRecords, Store};
 
 use super::Cluster;
 use super::record::recorder::logs::{describe, describe_loss};
-use crate::api::{CacheReport, Error, LogReport};
+use crate::api::{CacheReport, CachedValue, Error, LogReport};
 
 impl Cluster {
     /// Returns the state of a node's log, with its last `limit` records. It replays the whole log.
@@ -63,7 +63,7 @@ impl Cluster {
         })
     }
 
-    /// Returns the state of a node's cache, with the `limit` values of each shard that were used last.
+    /// Returns the state of a node's cache, with the `limit` values that were used last.
     ///
     /// # Errors
     /// E133 for an unknown node, E136 for one that is down.
@@ -71,11 +71,16 @@ impl Cluster {
     pub fn cache_of(&self, label: &str, limit: usize) -> Result<CacheReport, Error> {
         let id = self.world.find(label)?;
         let store = self.world.store(id).ok_or_else(|| Error::NodeDown { label: label.to_owned() })?;
-        let (stats, _) = store.cache_stats();
-        let shards = store.cache_order(limit.min(MAX_ROWS));
-        Ok(CacheReport { node: label.to_owned(), hits: stats.hits, misses: stats.misses, shards })
+        let describe = |key| {
+            let value = store.cached(&key)?;
+            let is_expired = store.expiry(&key).is_some_and(|at| at <= self.world.now);
+            Some(CachedValue { key, value, is_expired })
+        };
+        let newest = store.newest_cached(limit.min(MAX_ROWS)).into_iter().filter_map(describe).collect();
+        let oldest = store.oldest_cached().and_then(describe);
+        Ok(CacheReport { node: label.to_owned(), stats: store.cache_stats(), newest, oldest })
     }
 }
 
-/// The most records or values that one answer lists. All values of a cache with one shard fit.
+/// The most records or values that one answer lists.
 const MAX_ROWS: usize = 5_000;

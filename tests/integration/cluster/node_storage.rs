@@ -132,10 +132,11 @@ fn cache_and_explain_match_naive_lru() {
     for step in 0..300 {
         let name = format!("key{}", rng.below(6));
         let key = Key::new(&name).unwrap();
-        let was_cached = cached.iter().position(|it| *it == key).map(|index| cached.remove(index)).is_some();
+        let was_cached = cached.contains(&key);
         match rng.below(10) {
             0 => {
                 run(&mut cluster, &format!("del {name}"));
+                cached.retain(|it| *it != key);
                 // A delete reads the value first, which may evict another.
                 if stored.remove(&name) && cached.len() == 3 {
                     cached.pop();
@@ -145,7 +146,6 @@ fn cache_and_explain_match_naive_lru() {
             1..4 => {
                 run(&mut cluster, &format!("put {name} {step}"));
                 stored.insert(name);
-                cached.splice(..0, was_cached.then_some(key));
             }
             _ => {
                 let Response::Explained { explanation, .. } = run(&mut cluster, &format!("explain get {name}")) else {
@@ -156,6 +156,7 @@ fn cache_and_explain_match_naive_lru() {
                     (false, true) => CacheResult::Miss,
                     (false, false) => CacheResult::NoValue,
                 };
+                cached.retain(|it| *it != key);
                 cached.splice(..0, stored.contains(&name).then_some(key));
                 let evicted = if cached.len() > 3 { cached.pop() } else { None };
                 evictions += u64::from(evicted.is_some());
@@ -164,11 +165,22 @@ fn cache_and_explain_match_naive_lru() {
             }
         }
 
-        let shard = cluster.cache_report("node1", 3).unwrap().shards.remove(0);
-        assert!(shard.newest.iter().map(|(key, _)| key).eq(&cached), "step {step}");
-        assert_eq!((shard.oldest.map(|(key, _)| key).as_ref(), shard.evictions), (cached.last(), evictions));
+        let report = cluster.cache_report("node1", 3).unwrap();
+        assert!(report.newest.iter().map(|it| &it.key).eq(&cached), "step {step}");
+        assert_eq!((report.oldest.map(|it| it.key).as_ref(), report.stats.evictions), (cached.last(), evictions));
     }
     assert!(evictions > 20, "{evictions}");
+}
+
+#[test]
+fn resize_evicts_only_the_excess() {
+    let mut cluster = open(1, ClusterConfig { cache_entries: 5_000, ..small(1) });
+    run(&mut cluster, "mput a 1 b 2 c 3; mget a b c");
+    for (capacity, kept) in [(4_000, "cba"), (2, "cb"), (5_000, "cb"), (0, "")] {
+        run(&mut cluster, &format!("config cache-entries {capacity}"));
+        let values = cluster.cache_report("node1", 3).unwrap().newest;
+        assert!(values.iter().flat_map(|it| it.key.bytes()).eq(kept.as_bytes()), "{capacity}: {values:?}");
+    }
 }
 
 #[test]
@@ -221,20 +233,18 @@ fn looking_inside_changes_nothing() {
 #[test]
 fn long_keys_fit_the_window() {
     let key = [&[0xff, b'\x1b'][..], "é".repeat(300).as_bytes()].concat();
-    for cache_entries in [3, 100_000] {
-        let mut cluster = open(1, ClusterConfig { cache_entries, ..small(1) });
-        for _ in 0..12 {
-            cluster.put(&key, &key, &RequestOptions::default()).unwrap();
-        }
-        cluster.get(&key, &RequestOptions::default()).unwrap();
-        for commands in ["cache node1", "log node1", "kill node1 --power-loss; restart node1; advance 1s; log node1"] {
-            let response = run(&mut cluster, commands);
-            for width in [40, 80] {
-                let style = TextStyle { terminal: true, color: false, width };
-                let text = String::from_utf8(render_text(&response, style)).unwrap();
-                assert!(text.lines().all(|line| console::measure_text_width(line) <= width), "{text}");
-                assert!(!text.contains('\x1b') && (width < 80 || text.lines().count() < 24), "{text}");
-            }
+    let mut cluster = open(1, ClusterConfig { cache_entries: 3, ..small(1) });
+    for _ in 0..12 {
+        cluster.put(&key, &key, &RequestOptions::default()).unwrap();
+    }
+    cluster.get(&key, &RequestOptions::default()).unwrap();
+    for commands in ["cache node1", "log node1", "kill node1 --power-loss; restart node1; advance 1s; log node1"] {
+        let response = run(&mut cluster, commands);
+        for width in [40, 80] {
+            let style = TextStyle { terminal: true, color: false, width };
+            let text = String::from_utf8(render_text(&response, style)).unwrap();
+            assert!(text.lines().all(|line| console::measure_text_width(line) <= width), "{text}");
+            assert!(!text.contains('\x1b') && (width < 80 || text.lines().count() < 24), "{text}");
         }
     }
 }

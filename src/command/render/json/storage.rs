@@ -1,8 +1,9 @@
 //! The JSON of `log` and `cache`, and the fields of `explain` about both.
 
-use kvsim_core::storage::cache::ShardOrder;
-use kvsim_core::types::{self, Key, Time};
-use kvsim_sim::api::{CacheReport, LogLoss, LogRecord, LogReport, TracedAppend, TracedLookup, TracedStorage};
+use kvsim_core::types::Time;
+use kvsim_sim::api::{
+    CacheReport, CachedValue, LogLoss, LogRecord, LogReport, TracedAppend, TracedLookup, TracedStorage,
+};
 use serde_json::{Value, json};
 
 use super::{bytes, list, merge, optional};
@@ -30,15 +31,15 @@ fn record(record: &LogRecord) -> Value {
     merge([json!({ "sequence": record.sequence(), "kind": kind, "content": content }), optional("version", version)])
 }
 
-pub(super) fn cache(CacheReport { node, hits, misses, shards }: &CacheReport) -> Value {
-    let cached = |(key, value): &(Key, types::Value)| merge([bytes("key", key.bytes()), bytes("value", value)]);
-    let shard = |ShardOrder { capacity, len, evictions, newest, oldest }: &ShardOrder| {
-        json!({
-            "capacity": capacity, "entries": len, "evictions": evictions,
-            "newest": list(newest, cached), "oldest": oldest.as_ref().map(cached),
-        })
+pub(super) fn cache(CacheReport { node, stats, newest, oldest }: &CacheReport) -> Value {
+    let cached = |CachedValue { key, value, is_expired }: &CachedValue| {
+        merge([bytes("key", key.bytes()), bytes("value", value), optional("expired", is_expired.then_some(true))])
     };
-    json!({ "node": node, "hits": hits, "misses": misses, "shards": list(shards, shard) })
+    let contents = json!({
+        "capacity": stats.limit.capacity(), "entries": stats.entries, "evictions": stats.evictions,
+        "newest": list(newest, cached), "oldest": oldest.as_ref().map(cached),
+    });
+    json!({ "node": node, "hits": stats.hits, "misses": stats.misses, "shards": [contents] })
 }
 
 pub(super) fn traced(storage: &TracedStorage, started: Time) -> Value {

@@ -3,19 +3,29 @@
 use super::merge::is_in_force;
 use super::recover::replay;
 use super::*;
-use crate::storage::cache::{CacheStats, ShardOrder};
+use crate::storage::cache::CacheStats;
 use crate::storage::log::{LogFollower, LogProgress, NewRecords};
 use crate::storage::record::encoded_len;
 
 impl Store {
-    /// Returns the cache's counters and its limit, in O(shards of the cache).
-    pub fn cache_stats(&self) -> (CacheStats, CacheLimit) {
-        (self.cache.stats(), self.cache.limit())
+    /// Returns the cache's counters and its size.
+    pub fn cache_stats(&self) -> CacheStats {
+        self.cache().stats()
     }
 
-    /// Returns the cached values in their order of use: see [`Cache::order`].
-    pub fn cache_order(&self, limit: usize) -> Vec<ShardOrder> {
-        self.cache.order(limit, |token, version| self.table.lock(token).cached_key(token, version).cloned())
+    /// Returns at most `limit` cached keys, the most recently used first.
+    pub fn newest_cached(&self, limit: usize) -> Vec<Key> {
+        self.cache().iter().take(limit).map(|(key, _)| key.clone()).collect()
+    }
+
+    /// Returns the least recently used key of the cache, which is evicted next.
+    pub fn oldest_cached(&self) -> Option<Key> {
+        self.cache().iter().next_back().map(|(key, _)| key.clone())
+    }
+
+    /// Returns the time at which the value of `key` expires, if it has a TTL.
+    pub fn expiry(&self, key: &Key) -> Option<Time> {
+        self.table.lock(key.token()).get(key)?.expires
     }
 
     /// Returns how far the log is appended, written and synced.

@@ -278,9 +278,9 @@ impl Store {
         for (at, key) in records.dropped_entries {
             let mut shard = self.table.lock(key.token());
             // The key may have been written again during the merge. That entry must stay.
-            if let Some(slot) = shard.get(&key).filter(|slot| slot.at == at) {
+            if shard.get(&key).is_some_and(|slot| slot.at == at) {
                 shard.remove(&key);
-                self.cache.remove(&key, slot.version, slot.cached);
+                self.cache().remove(&key);
             }
         }
 

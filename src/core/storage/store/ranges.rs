@@ -366,7 +366,7 @@ impl Store {
     fn forget(&self, control: &mut ControlRecords, discarded: Vec<(Key, Slot)>) {
         for (key, slot) in discarded {
             control.add_discarded(slot.at.segment, slot.version.time);
-            self.cache.remove(&key, slot.version, slot.cached);
+            self.cache().remove(&key);
         }
     }
 }

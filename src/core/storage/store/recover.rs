@@ -80,7 +80,7 @@ impl Store {
         let store = Store {
             log,
             table,
-            cache: Cache::new(options.cache),
+            cache: Mutex::new(Cache::new(options.cache)),
             epoch: AtomicU64::new(epoch.0),
             has_updates: AtomicBool::new(has_updates),
             control: Mutex::new(control),
@@ -98,7 +98,7 @@ pub(super) fn replay(table: &Table, control: &mut ControlRecords, at: Location, 
         let mut shard = table.lock(key.token());
         // An entry is appended only if it supersedes the old one, so at equal versions the later record won the tie.
         if shard.get(key).is_none_or(|old| old.version <= entry.version) {
-            shard.insert(key, Slot::new(entry, at, CacheIndex::NONE));
+            shard.insert(key, Slot::new(entry, at));
         }
         return Some(entry.version);
     }

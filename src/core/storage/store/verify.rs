@@ -88,7 +88,7 @@ impl NaiveReplay {
 
         match body {
             RecordBody::Version { key, entry } => {
-                self.write(table.index(key.token()), &key, Slot::new(&entry, at, CacheIndex::NONE));
+                self.write(table.index(key.token()), &key, Slot::new(&entry, at));
             }
             RecordBody::Discard { ranges, upto } => {
                 let stays = |key: &Key| {
@@ -188,8 +188,7 @@ impl StoreCheck<'_> {
                     "no version",
                     as_logged(logged.version),
                 )),
-                // The log knows nothing of the cache, so the index is left out of the comparison.
-                Some(slot) if (Slot { cached: CacheIndex::NONE, ..slot }) == *logged => {}
+                Some(slot) if slot == *logged => {}
                 Some(slot) => {
                     let how =
                         if slot.version == logged.version { "another location or expiry" } else { "another version" };
@@ -348,7 +347,8 @@ impl StoreCheck<'_> {
     }
 
     fn cache(&self, report: &mut dyn FnMut(Violation)) -> Result<(), StorageError> {
-        let CacheStats { hits, misses, entries } = self.store.cache.stats();
+        let cache = self.store.cache();
+        let CacheStats { hits, misses, weight: total, limit, .. } = cache.stats();
         let reads: u64 = self.shards.iter().map(|shard| shard.reads).sum();
         if reads != hits + misses {
             report(Violation::new(
@@ -359,18 +359,14 @@ impl StoreCheck<'_> {
             ));
         }
 
-        let limit = self.store.cache.limit();
-        let mut reached = 0;
         let mut weight = 0;
-        for (key, slot) in self.slots().filter(|(_, slot)| slot.cached != CacheIndex::NONE) {
-            let Some(cached) = self.store.cache.peek(key, slot.version, slot.cached) else { continue };
-            reached += 1;
-            weight += limit.weight(&cached);
+        for (key, cached) in cache.iter() {
+            weight += limit.weight(cached);
             let logged = match self.logged(key) {
                 Some(logged) if !logged.tombstone => entry_in(key, *logged, |at| self.store.log.peek(at))?.value,
                 _ => None,
             };
-            if logged != Some(cached) {
+            if logged.as_ref() != Some(cached) {
                 report(Violation::new(
                     Invariant::Cache1,
                     format!("{} in the cache", key.bytes().escape_ascii()),
@@ -389,17 +385,8 @@ impl StoreCheck<'_> {
                 format!("at most {capacity}"),
             ));
         }
-        let total = self.store.cache.weight();
-        if reached == entries && total != weight {
+        if total != weight {
             report(Violation::new(Invariant::Cache1, "the total weight of the cache", total, weight));
-        }
-        if reached != entries {
-            report(Violation::new(
-                Invariant::Cache1,
-                "the cache",
-                format!("{} values that the table does not refer to", entries.abs_diff(reached)),
-                "none",
-            ));
         }
         Ok(())
     }

@@ -7,7 +7,6 @@ use std::collections::HashMap;
 use std::mem;
 
 use super::Slot;
-use crate::storage::cache::CacheIndex;
 use crate::storage::key_map::KeyMap;
 use crate::storage::log::Location;
 use crate::storage::record::MAX_RECORD_BYTES;
@@ -52,17 +51,6 @@ impl Slots {
         let packed = self.map.remove(key)?;
         self.order = Vec::new();
         Some(self.take_expiry(key, packed))
-    }
-
-    pub fn set_cached(&mut self, key: &Key, cached: CacheIndex) {
-        if let Some(packed) = self.map.get_mut(key) {
-            packed.cached = cached;
-        }
-    }
-
-    pub fn cached_key(&self, token: Token, version: Version) -> Option<&Key> {
-        // The ballot of a key has the same token, and may have the same version. It is never cached.
-        self.map.find(token, |packed| packed.version == version && packed.cached != CacheIndex::NONE)
     }
 
     /// Returns `true` if any entry has an expiry time.
@@ -124,37 +112,28 @@ struct PackedSlot {
     version: Version,
     /// The top four bits of its length are the flags [`TOMBSTONE`], [`EXPIRES`], [`HAS_LINEAGE`] and [`HAS_INTENT`].
     at: Location,
-    cached: CacheIndex,
 }
 
 impl PackedSlot {
-    fn new(Slot { version, expires, tombstone, has_lineage, has_intent, at, cached }: Slot) -> PackedSlot {
+    fn new(Slot { version, expires, tombstone, has_lineage, has_intent, at }: Slot) -> PackedSlot {
         debug_assert!(at.length <= LENGTH, "the log takes no record of {} bytes", at.length);
         let tombstone_flag = if tombstone { TOMBSTONE } else { 0 };
         let expiry_flag = if expires.is_some() { EXPIRES } else { 0 };
         let lineage_flag = if has_lineage { HAS_LINEAGE } else { 0 };
         let intent_flag = if has_intent { HAS_INTENT } else { 0 };
         let flags = tombstone_flag | expiry_flag | lineage_flag | intent_flag;
-        PackedSlot { version, at: Location { length: at.length | flags, ..at }, cached }
+        PackedSlot { version, at: Location { length: at.length | flags, ..at } }
     }
 
     /// Returns the whole slot. `expiry` is called only if it has an expiry time.
     #[inline]
     fn unpack(self, expiry: impl FnOnce() -> Option<Time>) -> Slot {
-        let PackedSlot { version, at, cached } = self;
+        let PackedSlot { version, at } = self;
         let tombstone = at.length & TOMBSTONE != 0;
         let expires = if at.length & EXPIRES != 0 { expiry() } else { None };
         let has_lineage = at.length & HAS_LINEAGE != 0;
         let has_intent = at.length & HAS_INTENT != 0;
-        Slot {
-            version,
-            expires,
-            tombstone,
-            has_lineage,
-            has_intent,
-            at: Location { length: at.length & LENGTH, ..at },
-            cached,
-        }
+        Slot { version, expires, tombstone, has_lineage, has_intent, at: Location { length: at.length & LENGTH, ..at } }
     }
 }
 

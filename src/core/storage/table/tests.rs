@@ -19,7 +19,6 @@ fn slot(time: u64, tombstone: bool, segment: u32, offset: u32) -> Slot {
         expires: None,
         tombstone,
         at: Location { segment, offset, length: 10 },
-        cached: CacheIndex::NONE,
         has_lineage: false,
         has_intent: false,
     }
@@ -49,7 +48,6 @@ fn ranges() -> impl Strategy<Value = Vec<TokenRange>> {
 #[derive(Clone, Debug)]
 enum Action {
     Insert { key: u16, time: u64, expires: Option<u64>, tombstone: bool, segment: u32 },
-    SetCached(u16, u32),
     Remove(u16),
     Relocate(u16, bool, u32),
     Discard(TokenRange),
@@ -63,7 +61,6 @@ fn action() -> impl Strategy<Value = Action> {
         12 => (key.clone(), 0_u64..50, prop::option::of(0_u64..3), any::<bool>(), 0_u32..5).prop_map(
             |(key, time, expires, tombstone, segment)| Action::Insert { key, time, expires, tombstone, segment }
         ),
-        2 => (key.clone(), any::<u32>()).prop_map(|(k, place)| Action::SetCached(k, place)),
         2 => key.clone().prop_map(Action::Remove),
         4 => (key, any::<bool>(), 0_u32..5).prop_map(|(k, held, s)| Action::Relocate(k, held, s)),
         1 => range().prop_map(Action::Discard),
@@ -136,10 +133,6 @@ fn apply(table: &Table, naive: &mut Naive, step: u32, action: Action) {
             let slot = Slot { expires: expires.map(Time), ..slot(time, tombstone, segment, step) };
             table.lock(key(k).token()).insert(&key(k), slot);
             naive.slots.insert(key(k), slot);
-        }
-        Action::SetCached(k, place) => {
-            table.lock(key(k).token()).set_cached(&key(k), CacheIndex(place));
-            naive.slots.entry(key(k)).and_modify(|slot| slot.cached = CacheIndex(place));
         }
         Action::Remove(k) => {
             assert_eq!(table.lock(key(k).token()).remove(&key(k)), naive.slots.remove(&key(k)));

@@ -179,7 +179,7 @@ export type Event = { virtual_us: number } & (
       /** The first event after a crash has it, and the first after the restart. A kill that took nothing has none. */
       lost?: LogLoss;
     }
-  /** `newest` has the keys that were used last, the latest first. A cache with several shards has no order. */
+  /** `newest` has the keys that were used last, the latest first. */
   | {
       type: "cache";
       node: string;

@@ -1,8 +1,8 @@
 //! The inside of one node: its write-ahead log and its cache.
 
-use kvsim_core::storage::cache::ShardOrder;
+use kvsim_core::storage::cache::CacheStats;
 use kvsim_core::storage::log::{LogProgress, LogSize, SyncPolicy, TornTail};
-use kvsim_core::types::{Key, Time, named_enum};
+use kvsim_core::types::{Key, Time, Value, named_enum};
 use serde::Serialize;
 
 /// A node's write-ahead log, for the `log` command.
@@ -71,12 +71,23 @@ impl LogRecord {
 pub struct CacheReport {
     /// The node.
     pub node: String,
-    /// The reads that the cache has answered since the node started.
-    pub hits: u64,
-    /// The other reads of values.
-    pub misses: u64,
-    /// The values of each shard. A small cache has one shard.
-    pub shards: Vec<ShardOrder>,
+    /// The size, and the counters since the node started.
+    pub stats: CacheStats,
+    /// The most recently used values, the latest first.
+    pub newest: Vec<CachedValue>,
+    /// The least recently used value, which is evicted next.
+    pub oldest: Option<CachedValue>,
+}
+
+/// A value in a node's cache.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct CachedValue {
+    /// The key.
+    pub key: Key,
+    /// The value.
+    pub value: Value,
+    /// True if its TTL has run out. It stays cached until it is evicted or purged, but no get returns it.
+    pub is_expired: bool,
 }
 
 /// The work of the replicas' caches and logs for one operation, until its answer.

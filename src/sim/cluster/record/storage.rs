@@ -5,7 +5,7 @@
 
 use kvsim_core::protocol::envelope::{Body, Envelope, OperationId, RequestId};
 use kvsim_core::protocol::message::Request;
-use kvsim_core::storage::cache::{CacheStats, ShardOrder};
+use kvsim_core::storage::cache::CacheStats;
 use kvsim_core::storage::store::Store;
 use kvsim_core::types::{Key, NodeId, Version};
 
@@ -27,7 +27,7 @@ pub(in crate::cluster) struct StorageTracer {
 /// A request, with the state of the store before it.
 #[derive(Debug)]
 enum PendingRequest {
-    Get { stats: CacheStats, shards: Vec<ShardOrder> },
+    Get { stats: CacheStats, oldest: Option<Key> },
     Put { version: Version, appended: u64 },
 }
 
@@ -62,7 +62,7 @@ impl StorageTracer {
         let store = world.store(envelope.to)?;
         match request {
             Request::Get { key, .. } if *key == self.key => {
-                Some(PendingRequest::Get { stats: store.cache_stats().0, shards: store.cache_order(0) })
+                Some(PendingRequest::Get { stats: store.cache_stats(), oldest: store.oldest_cached() })
             }
             Request::Put { key, entry, .. } if *key == self.key => {
                 Some(PendingRequest::Put { version: entry.version, appended: store.log_progress().appended })
@@ -78,12 +78,11 @@ impl StorageTracer {
         };
         let node = world.label(id);
         match pending {
-            PendingRequest::Get { stats, shards } => {
+            PendingRequest::Get { stats, oldest } => {
                 let Some(result) = cache_result(store, &self.key, stats) else { return };
                 // The simulated cache counts values, so a read evicts at most one.
-                let mut pairs = shards.into_iter().zip(store.cache_order(0));
-                let evicted = pairs.find(|(old, new)| old.evictions < new.evictions).and_then(|(old, _)| old.oldest);
-                self.lookups.push(TracedLookup { node, result, evicted: evicted.map(|(key, _)| key) });
+                let evicted = oldest.filter(|_| store.cache_stats().evictions > stats.evictions);
+                self.lookups.push(TracedLookup { node, result, evicted });
             }
             PendingRequest::Put { version, appended } => {
                 // A replica appends nothing if it refuses the write, or has it already.
@@ -112,7 +111,7 @@ impl StorageTracer {
 
 /// Judges a read of `key` by the counters `before` it. Returns `None` if the replica has refused it.
 fn cache_result(store: &Store, key: &Key, before: CacheStats) -> Option<CacheResult> {
-    let (after, _) = store.cache_stats();
+    let after = store.cache_stats();
     if after.hits > before.hits {
         return Some(CacheResult::Hit);
     }

@@ -434,7 +434,7 @@ fn failed_log_refuses_writes() {
 #[test]
 fn verify_reports_each_inconsistency() {
     type Damage = fn(&Store);
-    let damages: [(&str, Damage); 13] = [
+    let damages: [(&str, Damage); 12] = [
         ("in the table: found no version", |store| {
             store.table.lock(key(1).token()).remove(&key(1));
         }),
@@ -448,17 +448,9 @@ fn verify_reports_each_inconsistency() {
             shard.insert(&key(1), Slot { expires: Some(Time(1)), ..slot });
         }),
         ("the floor at token", |store| store.table.lock(Token(0)).raise_floor(TokenRange::ALL, version(50))),
-        ("in the cache: found another value", |store| {
-            let slot = store.table.lock(key(1).token()).get(&key(1)).unwrap();
-            store.cache.replace(&key(1), slot.version, slot.cached, slot.version, value(2, 2));
-        }),
-        ("that the table does not refer to", |store| {
-            store.cache.put(&key(2), version(10), value(2, 2));
-        }),
-        ("that the table does not refer to", |store| {
-            store.table.lock(key(1).token()).set_cached(&key(1), CacheIndex::NONE);
-        }),
-        ("misses, expected", |store| store.cache.count_miss(&key(1))),
+        ("in the cache: found another value", |store| store.cache().replace(&key(1), &value(2, 2))),
+        ("in the cache: found another value", |store| store.cache().put(&key(99), &value(2, 2))),
+        ("misses, expected", |store| store.cache().count_miss()),
         ("updated keys", |store| store.table.lock(key(1).token()).updated += 1),
         ("intents and records", |store| store.table.lock(key(1).token()).unfinished += 1),
         ("floors and promises", |store| store.control().floors += 1),

@@ -272,8 +272,11 @@ impl Machine {
                 let Ok(PutResult::Applied { position, known }) = applied else { panic!("{applied:?} by {entry:?}") };
                 assert_eq!(known, held.is_some());
                 self.wait_for(position);
-                if self.cached.iter().any(|(cached, _)| cached == key) {
-                    self.cache(key, entry.value.clone());
+                if let Some(at) = self.cached.iter().position(|(cached, _)| cached == key) {
+                    match &entry.value {
+                        Some(value) => self.cached[at].1 = value.clone(),
+                        None => self.cache(key, None),
+                    }
                 }
                 self.record(|state| {
                     state.versions.insert(key.clone(), entry.clone());

@@ -28,15 +28,14 @@ fn slot() -> impl Strategy<Value = Slot> {
     let expires = prop_oneof![2 => Just(None), 1 => any::<u64>().prop_map(Some), 1 => Just(Some(u64::MAX))];
     let at = (any::<u32>(), any::<u32>(), 0..=MAX_RECORD_BYTES as u32);
     let at = at.prop_map(|(segment, offset, length)| Location { segment, offset, length });
-    (version, expires, any::<[bool; 3]>(), at, any::<u32>()).prop_map(
-        |(version, expires, [tombstone, has_lineage, has_intent], at, cached)| Slot {
+    (version, expires, any::<[bool; 3]>(), at).prop_map(
+        |(version, expires, [tombstone, has_lineage, has_intent], at)| Slot {
             version,
             expires: expires.map(Time),
             tombstone,
             at,
             has_lineage,
             has_intent,
-            cached: CacheIndex(cached),
         },
     )
 }
@@ -45,7 +44,6 @@ fn slot() -> impl Strategy<Value = Slot> {
 enum Action {
     Insert(usize, Slot),
     Remove(usize),
-    SetCached(usize, u32),
     Sort,
 }
 
@@ -54,7 +52,6 @@ fn action() -> impl Strategy<Value = Action> {
     prop_oneof![
         3 => (key.clone(), slot()).prop_map(|(key, slot)| Action::Insert(key, slot)),
         2 => key.clone().prop_map(Action::Remove),
-        1 => (key, any::<u32>()).prop_map(|(key, place)| Action::SetCached(key, place)),
         1 => Just(Action::Sort),
     ]
 }
@@ -81,10 +78,6 @@ proptest! {
                     prop_assert_eq!(slots.insert(&keys[k], slot), naive.insert(keys[k].clone(), slot));
                 }
                 Action::Remove(k) => prop_assert_eq!(slots.remove(&keys[k]), naive.remove(&keys[k])),
-                Action::SetCached(k, place) => {
-                    slots.set_cached(&keys[k], CacheIndex(place));
-                    naive.entry(keys[k].clone()).and_modify(|slot| slot.cached = CacheIndex(place));
-                }
                 Action::Sort => {
                     slots.sort();
                     prop_assert!(slots.sorted(TokenRange::ALL, None).map(|(key, _)| key).eq(naive.keys()));
@@ -111,7 +104,6 @@ fn expiries_shrink_after_removals() {
         expires: Some(Time(1)),
         tombstone: false,
         at,
-        cached: CacheIndex::NONE,
         has_lineage: false,
         has_intent: false,
     };

@@ -27,7 +27,6 @@ export function Cache({ node }: { node: Node }) {
           Hit rate <b>{((100 * hits) / (hits + misses)).toFixed(1)} %</b>
         </p>
       )}
-      {entries > 0 && oldest === undefined && <p>It has several shards, and each evicts on its own.</p>}
       {oldest !== undefined && (
         <dl class="cache">
           <dt>Latest first</dt>
