@@ -1,15 +1,13 @@
 //! The parts that kvsim has written itself, beside the crates that it could use in their place.
 
-use std::collections::HashMap;
 use std::hint::black_box;
 use std::time::Instant;
 
 use anyhow::Result;
 use kvsim::Ring;
-use kvsim_core::storage::key_map::KeyMap;
-use kvsim_core::types::{ByToken, Key};
+use kvsim_core::types::Key;
 
-use crate::data::{key, scatter};
+use crate::data::key;
 use crate::table::{Plan, median, print_head, print_row, rate};
 
 /// The work, kvsim's rate, the peer, and its rate.
@@ -17,7 +15,7 @@ type Row = (&'static str, f64, &'static str, f64);
 
 pub fn compare(plan: &Plan) -> Result<()> {
     let keys = (0..plan.keys).map(|number| Key::new(key(number))).collect::<Result<Vec<_>, _>>()?;
-    let rounds = plan.repeat(|| Ok([&rings(&keys)[..], &tables(&keys)].concat()))?;
+    let rounds = plan.repeat(|| Ok(rings(&keys)))?;
 
     print_head(plan, &format!("The parts, {} keys, one thread; operations per second", plan.keys));
     for (index, &(work, _, peer, _)) in rounds[0].iter().enumerate() {
@@ -35,20 +33,6 @@ fn rings(keys: &[Key]) -> [Row; 1] {
 
     let our_rate = each(keys, |key| ours.primary(key.bytes()));
     [("ring: owner of a key", our_rate, "hashring", each(keys, |key| theirs.get(&key.bytes()).copied()))]
-}
-
-/// The standard `HashMap` is hashbrown. Both maps take the token as the hash, and a slot has 32 bytes.
-fn tables(keys: &[Key]) -> [Row; 2] {
-    let mut ours = KeyMap::default();
-    let mut theirs = HashMap::<Key, [u64; 4], ByToken<0>>::default();
-    let our_inserts = each(keys, |key| *ours.get_or_insert_with(key, || [0_u64; 4]));
-    let their_inserts = each(keys, |key| theirs.insert(key.clone(), [0; 4]));
-
-    let shuffled =
-        Vec::from_iter((0..).take(keys.len()).map(|number| keys[scatter(number) as usize % keys.len()].clone()));
-    let our_gets = each(&shuffled, |key| ours.get(key).copied());
-    let their_gets = each(&shuffled, |key| theirs.get(key).copied());
-    [("table: insert", our_inserts, "hashbrown", their_inserts), ("table: get", our_gets, "hashbrown", their_gets)]
 }
 
 /// Returns the items per second at which `work` takes them.
