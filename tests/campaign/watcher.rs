@@ -217,8 +217,8 @@ impl Observer for Watcher {
     }
 
     fn check(&self, world: &WorldView, report: &mut CheckReport) {
-        let losses = world.nodes().iter().flat_map(|node| self.losses_of(world, *node));
-        let totals = world.nodes().iter().filter_map(|node| hints::check_bytes(world, *node));
+        let losses = world.nodes().flat_map(|node| self.losses_of(world, *node));
+        let totals = world.nodes().filter_map(|node| hints::check_bytes(world, *node));
         report.violations.extend(losses.chain(totals).map(|finding| finding.with_labels(|node| world.label(node))));
         report.checked.extend([
             ("watched", self.memberships.beliefs),

@@ -42,7 +42,11 @@ impl Cluster {
         match setting {
             Setting::CacheEntries(entries) => {
                 config.cache_entries = entries;
-                change.evicted = nodes.running_mut().map(|node| node.set_cache_entries(entries) as u64).sum();
+                change.evicted = nodes
+                    .values_mut()
+                    .filter_map(|host| host.node_mut())
+                    .map(|node| node.set_cache_entries(entries) as u64)
+                    .sum();
             }
             Setting::Sync(policy) => change.notes = set_sync(&mut self.world, policy)?,
             Setting::Capacity(None) => {
@@ -55,7 +59,7 @@ impl Cluster {
             Setting::Shed(shed) => config.capacity = config.capacity.map(|old| Capacity { shed, ..old }),
             Setting::Hedge(hedge) => {
                 config.resends.hedge = hedge;
-                nodes.running_mut().for_each(|node| node.set_hedge(hedge));
+                nodes.values_mut().filter_map(|host| host.node_mut()).for_each(|node| node.set_hedge(hedge));
             }
             Setting::Timeout(timeout) => config.timeout = timeout,
             Setting::Vnodes(_) => return Err(unsupported("a change of the virtual nodes")),

@@ -95,8 +95,8 @@ impl<'a> WorldView<'a> {
 /// Hosts, and the nodes that run on them.
 impl<'a> WorldView<'a> {
     /// Returns the nodes that have a host, up or down, in ascending order.
-    pub fn nodes(&self) -> &'a [NodeId] {
-        self.world.nodes.keys().as_slice()
+    pub fn nodes(&self) -> impl ExactSizeIterator<Item = &'a NodeId> + use<'a> {
+        self.world.nodes.keys()
     }
 
     /// Returns every node that ever existed.

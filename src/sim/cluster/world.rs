@@ -38,7 +38,7 @@ use self::clients::PendingClients;
 use self::disks::ClusterDir;
 use self::event::SimEvent;
 use self::faults::Faults;
-use self::host::{Host, HostProcess, NodeMap};
+use self::host::{Host, HostProcess};
 use self::network::Network;
 use self::queue::EventQueue;
 use super::ClusterConfig;
@@ -65,7 +65,7 @@ pub struct World {
     pub(crate) dir: ClusterDir,
     pub(crate) now: Time,
     pub(crate) network: Network,
-    pub(crate) nodes: NodeMap,
+    pub(crate) nodes: BTreeMap<NodeId, Host>,
     /// The label of every node that ever existed, for the trace.
     pub(crate) labels: BTreeMap<NodeId, Arc<str>>,
     /// The newest committed topology. A node's own topology may be older.
@@ -106,7 +106,7 @@ impl World {
         World {
             now: Time(0),
             network: Network::new(config.latency.clone(), &streams),
-            nodes: NodeMap::default(),
+            nodes: BTreeMap::new(),
             labels: BTreeMap::new(),
             topology: Arc::new(Topology::empty(config.replicas, config.vnodes)),
             faults: Faults::default(),

@@ -175,7 +175,7 @@ impl Impairments {
 
     /// Like [`Impairments::running_since`], but the node may be a little slow.
     fn present_since(&self, world: &WorldView, node: NodeId) -> Time {
-        if world.nodes().contains(&node) {
+        if world.nodes().any(|other| *other == node) {
             self.ended(&[Impairment::Absent(node), Impairment::Disk(node)])
         } else {
             Time::NEVER

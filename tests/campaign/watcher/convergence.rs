@@ -63,7 +63,7 @@ pub fn stale_replica(world: &WorldView, is_due: impl Fn(Version) -> bool) -> Opt
 /// Returns true if no change or slow commit is in progress, and every node is up, settled and believed alive.
 pub fn is_at_rest(cluster: &Cluster) -> bool {
     let world = cluster.world_view();
-    let all = || world.nodes().iter().copied();
+    let all = || world.nodes().copied();
     let is_believed = |node| all().all(|observer| observer == node || world.is_believed_alive(observer, node));
     let is_quiet = cluster.ring_change().is_none() && !world.has_slow_commit();
     is_quiet && all().all(|node| world.is_settled(node) && is_believed(node))
@@ -157,7 +157,7 @@ fn is_log_too_long(world: &WorldView, node: NodeId, store: &Store) -> bool {
 /// Returns true if `node` has dropped this version of `key` by a floor that some clock has yet to reach.
 fn has_future_floor(world: &WorldView, node: NodeId, key: &Key, version: Version) -> bool {
     let floor = world.process(node).and_then(|process| process.replica().knows_deleted(key, version));
-    floor.is_some_and(|floor| world.nodes().iter().any(|node| floor.time > world.now_at(*node)))
+    floor.is_some_and(|floor| world.nodes().any(|node| floor.time > world.now_at(*node)))
 }
 
 /// Describes an entry of `node` that differs on another replica: in version, value or expiry.

@@ -11,7 +11,7 @@ use super::Watcher;
 impl Watcher {
     /// See [`Watch::linearizable_since`](super::Watch::linearizable_since).
     pub fn linearizable_since(&self, world: &WorldView) -> Time {
-        if world.nodes().iter().any(|node| self.is_damaged(*node)) || may_remove_writes(world, world.topology) {
+        if world.nodes().any(|node| self.is_damaged(*node)) || may_remove_writes(world, world.topology) {
             return Time::NEVER;
         }
         self.last_loss.max(world.topology.record().cleared_before.time).max(world.versions_right_since())

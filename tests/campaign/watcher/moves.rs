@@ -85,7 +85,7 @@ impl Watcher {
         for (key, write) in world.acks.acked() {
             let holds = |node| can_give(node) && has_version(world, node, key, write.version);
             if self.moves.is_to_be_copied(epoch, key.token(), holds) {
-                let holders = world.nodes().iter().copied().filter(|node| holds(*node));
+                let holders = world.nodes().copied().filter(|node| holds(*node));
                 let holders = holders.filter_map(|node| Some((node, world.generation(node)?))).collect();
                 self.to_copy.push((key.clone(), write.version, holders));
             }

@@ -223,7 +223,7 @@ impl Watcher {
         let intact = |owner| replica_at_epoch(world, owner, epoch).filter(|replica| is_whole(replica.id()));
         let replica = intact(node)?;
         // The range may join several that have other owners, so all nodes are looked at.
-        let others = world.nodes().iter().filter(|other| !self.written_off.contains(other));
+        let others = world.nodes().filter(|other| !self.written_off.contains(other));
         others.filter_map(|other| intact(*other)).find_map(|other| {
             let covered =
                 other.store().versions(&[range], None, usize::MAX).0.into_iter().filter(|(_, it)| *it <= floor);

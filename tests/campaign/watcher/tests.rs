@@ -405,7 +405,7 @@ fn election_waits_for_incoming_voters() {
     while cluster.ring_change().is_some_and(|(stage, _)| stage != Some(Stage::Retiring)) {
         assert!(cluster.step());
     }
-    let others = cluster.world_view().nodes().iter().copied().filter(|node| *node != leader).collect::<Vec<_>>();
+    let others = cluster.world_view().nodes().copied().filter(|node| *node != leader).collect::<Vec<_>>();
     for node in &others[..2] {
         cluster.kill(&cluster.world_view().label(*node)).unwrap();
     }

@@ -149,7 +149,7 @@ impl Watcher {
         // A put that the network has duplicated may take effect after all, so the cluster does not count it as failed.
         if world.has_failed(version) {
             let holds = |node: &NodeId| world.version_at(*node, &answer.key) == Some(version);
-            let holders: Vec<NodeId> = world.nodes().iter().copied().filter(holds).collect();
+            let holders: Vec<NodeId> = world.nodes().copied().filter(holds).collect();
             self.findings.extend(VersionChecker::on_failed(node, version, &holders));
         }
     }

@@ -540,6 +540,6 @@ fn only_node_may_forget_a_former_member() {
     cluster.damage_disk("node1", DiskCorruption::Wiped).unwrap();
     cluster.restart("node1").unwrap();
     cluster.add_node("node3", 1.0).unwrap();
-    assert_eq!(cluster.world_view().nodes(), [NodeId(1), NodeId(2)]);
+    assert!(cluster.world_view().nodes().eq(&[NodeId(1), NodeId(2)]));
     assert_sound(&mut cluster);
 }

@@ -59,7 +59,7 @@ impl Load {
 fn stored(cluster: &Cluster, key: &[u8]) -> Vec<(Option<Version>, Version)> {
     let (world, key) = (cluster.world_view(), Key::new(key).unwrap());
     let at_node = |&node| Some((world.version_at(node, &key), world.store(node)?.key_ballot(&key)));
-    world.nodes().iter().filter_map(at_node).collect()
+    world.nodes().filter_map(at_node).collect()
 }
 
 pub(super) fn set_latency(cluster: &mut Cluster, ms: f64) {

@@ -528,7 +528,7 @@ impl World {
         self.config.rare_branches = false;
         // Overload ends like any other fault. Requests still pass through the queues.
         self.config.capacity = self.config.capacity.map(|_| Capacity::new(AMPLE_CAPACITY));
-        for node in self.nodes.running_mut() {
+        for node in self.nodes.values_mut().filter_map(|host| host.node_mut()) {
             node.set_rare_branches(false);
         }
         self.end_unnoticed_rot();

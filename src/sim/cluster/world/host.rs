@@ -9,7 +9,7 @@ use kvsim_core::protocol::envelope::RequestId;
 use kvsim_core::storage::StorageError;
 use kvsim_core::storage::log::TornTail;
 use kvsim_core::storage::record::Record;
-use kvsim_core::types::{Epoch, NodeId, Time};
+use kvsim_core::types::{Epoch, Time};
 
 use super::capacity::RequestQueue;
 use super::queue::EventId;
@@ -77,6 +77,11 @@ pub struct HostProcess {
 }
 
 impl Host {
+    /// Returns the node, if it is up.
+    pub(crate) fn node_mut(&mut self) -> Option<&mut Node> {
+        self.process.as_mut().map(|process| &mut process.node)
+    }
+
     pub(crate) fn start(&mut self, node: Node, started: Time) {
         self.generation += 1;
         let is_serving = is_in_own_topology(&node);
@@ -116,75 +121,4 @@ impl HostProcess {
 
 pub(crate) fn is_in_own_topology(node: &Node) -> bool {
     node.replica().topology().label(node.id()).is_some()
-}
-
-/// The hosts, sorted by node id.
-///
-/// Each event looks up hosts a dozen times, so the ids are stored densely, apart from the large hosts.
-#[derive(Debug, Default)]
-pub(crate) struct NodeMap {
-    ids: Vec<NodeId>,
-    hosts: Vec<Host>,
-}
-
-impl NodeMap {
-    pub(crate) fn get(&self, id: &NodeId) -> Option<&Host> {
-        self.hosts.get(self.index(id)?)
-    }
-
-    pub(crate) fn get_mut(&mut self, id: &NodeId) -> Option<&mut Host> {
-        let index = self.index(id)?;
-        self.hosts.get_mut(index)
-    }
-
-    /// Returns the position of a host in both vectors.
-    #[inline]
-    fn index(&self, id: &NodeId) -> Option<usize> {
-        // Until a node leaves, node n is the n-th, and no search is needed.
-        let guess = (id.0 as usize).wrapping_sub(1);
-        if self.ids.get(guess) == Some(id) { Some(guess) } else { self.ids.binary_search(id).ok() }
-    }
-
-    pub(crate) fn contains_key(&self, id: &NodeId) -> bool {
-        self.index(id).is_some()
-    }
-
-    /// Adds a host, replacing any that has the same id.
-    pub(crate) fn insert(&mut self, id: NodeId, host: Host) {
-        self.remove(&id);
-        let index = self.ids.partition_point(|other| *other < id);
-        self.ids.insert(index, id);
-        self.hosts.insert(index, host);
-    }
-
-    pub(crate) fn remove(&mut self, id: &NodeId) -> Option<Host> {
-        let index = self.index(id)?;
-        self.ids.remove(index);
-        Some(self.hosts.remove(index))
-    }
-
-    pub(crate) fn len(&self) -> usize {
-        self.ids.len()
-    }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        self.ids.is_empty()
-    }
-
-    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = (&NodeId, &Host)> {
-        self.keys().zip(self.values())
-    }
-
-    pub(crate) fn keys(&self) -> std::slice::Iter<'_, NodeId> {
-        self.ids.iter()
-    }
-
-    pub(crate) fn values(&self) -> std::slice::Iter<'_, Host> {
-        self.hosts.iter()
-    }
-
-    /// Returns the nodes that are up.
-    pub(crate) fn running_mut(&mut self) -> impl Iterator<Item = &mut Node> {
-        self.hosts.iter_mut().filter_map(|host| Some(&mut host.process.as_mut()?.node))
-    }
 }
