@@ -50,7 +50,7 @@ const CLOCKLESS: &[&str] =
 const THREADED: &[&str] = &["embedded", "node", "storage", "types/clock"];
 
 /// The most crates that a program with the store builds, kvsim included.
-const MAX_CRATES: usize = 27;
+const MAX_CRATES: usize = 28;
 
 #[test]
 fn imports_point_down() {

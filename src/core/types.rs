@@ -27,6 +27,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use tinyvec::ArrayVec;
 
 pub use diagnostic::{Diagnostic, ErrorCode, error_with_diagnostic};
 pub use duration::Duration;
@@ -346,66 +347,66 @@ fn deserialize_value<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Optio
     Ok(Option::<&[u8]>::deserialize(deserializer)?.map(Value::from))
 }
 
-/// The distinct nodes that hold one token, in preference order. At most [`MAX_COPIES`], on the stack.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Replicas {
-    nodes: [NodeId; MAX_COPIES],
-    len: u8,
-}
+/// The nodes that hold one token, in preference order.
+pub type Replicas = NodeSet<MAX_COPIES>;
 
-impl Replicas {
-    /// No node at all: the replicas of a ring without members.
-    pub const NONE: Replicas = Replicas { nodes: [NodeId(u32::MAX); MAX_COPIES], len: 0 };
+/// At most `N` distinct nodes in the order of insertion, on the stack.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct NodeSet<const N: usize>(ArrayVec<[NodeId; N]>);
+
+impl<const N: usize> NodeSet<N> {
+    /// The empty set.
+    pub const NONE: Self = NodeSet(ArrayVec::from_array_empty([NodeId(0); N]));
 
     /// Adds `node` at the end. Returns false, changing nothing, when it is there already or the set is full.
     pub fn push(&mut self, node: NodeId) -> bool {
-        let free = usize::from(self.len) < MAX_COPIES && !self.contains(node);
-        if free {
-            self.nodes[usize::from(self.len)] = node;
-            self.len += 1;
+        !self.contains(node) && self.0.try_push(node).is_none()
+    }
+
+    /// [Pushes](NodeSet::push) each of `nodes`.
+    pub fn extend(&mut self, nodes: impl IntoIterator<Item = NodeId>) {
+        for node in nodes {
+            self.push(node);
         }
-        free
     }
 
-    /// Returns the nodes in preference order.
+    /// Returns the nodes in order.
     pub fn as_slice(&self) -> &[NodeId] {
-        &self.nodes[..usize::from(self.len)]
+        &self.0
     }
 
-    /// Returns `true` if `node` is a replica.
+    /// Returns `true` if `node` is in the set.
     pub fn contains(&self, node: NodeId) -> bool {
-        self.as_slice().contains(&node)
+        self.0.contains(&node)
     }
 
-    /// Returns the number of replicas.
+    /// Returns the number of nodes.
     pub fn len(&self) -> usize {
-        usize::from(self.len)
+        self.0.len()
     }
 
-    /// Returns `true` if there are no replicas.
+    /// Returns `true` if there are no nodes.
     pub fn is_empty(&self) -> bool {
-        self.len == 0
+        self.0.is_empty()
     }
 
     /// Returns the nodes that are not in `other`, in this set's order.
     #[must_use]
-    pub fn without(&self, other: &Replicas) -> Replicas {
+    pub fn without(&self, other: &Self) -> Self {
         self.as_slice().iter().filter(|node| !other.contains(**node)).copied().collect()
     }
 
     /// Returns `true` if both hold the same nodes, in any order.
-    pub fn same_set(&self, other: &Replicas) -> bool {
-        self.len == other.len && self.without(other).is_empty()
+    pub fn same_set(&self, other: &Self) -> bool {
+        self.len() == other.len() && self.without(other).is_empty()
     }
 }
 
-impl FromIterator<NodeId> for Replicas {
-    fn from_iter<I: IntoIterator<Item = NodeId>>(nodes: I) -> Replicas {
-        let mut replicas = Replicas::NONE;
-        for node in nodes {
-            replicas.push(node);
-        }
-        replicas
+impl<const N: usize> FromIterator<NodeId> for NodeSet<N> {
+    fn from_iter<I: IntoIterator<Item = NodeId>>(nodes: I) -> Self {
+        let mut set = Self::NONE;
+        set.extend(nodes);
+        set
     }
 }
 

@@ -7,7 +7,8 @@ use super::{Node, NodeEvent, NodeOutput, Now};
 use crate::protocol::envelope::{Body, OperationId, RequestId, TaskId};
 use crate::protocol::message::{Refusal, Reply};
 use crate::protocol::operation::{
-    Effect, Goal, MissingReplicas, NodeList, Operation, Outcome, RETRY_EVERY, Step, Unavailable, believed_dead,
+    Effect, Goal, MissingReplicas, NodeList, Operation, Outcome, RETRY_EVERY, Step, Unavailable, all_replicas,
+    believed_dead,
 };
 use crate::protocol::resends::SentRequests;
 use crate::protocol::transaction::{StepFailure, StepSuccess};
@@ -102,7 +103,7 @@ pub struct PlanSummary {
 
 impl PlanSummary {
     pub(super) fn new(epoch: Epoch, current: &Need, next: Option<&Need>) -> PlanSummary {
-        let all_replicas = NodeList::union(current, next);
+        let all_replicas = all_replicas(current, next);
         PlanSummary { epoch, replicas: current.replicas, needed: current.need, all_replicas }
     }
 }

@@ -35,7 +35,6 @@
 //! takes a new version although it was applied.
 
 mod get;
-mod node_list;
 mod progress;
 mod put;
 mod read;
@@ -46,13 +45,12 @@ mod write;
 
 use std::sync::Arc;
 
-pub use node_list::NodeList;
 pub use put::MAX_NEW_VERSIONS;
 pub use update::{Effect, Goal};
 
 use super::message::{Refusal, Reply, Request};
 use crate::ring::topology::{Need, NoPlan, Topology};
-use crate::types::{Duration, Entry, Key, NodeId, Time, Version};
+use crate::types::{Duration, Entry, Key, MAX_COPIES, NodeId, NodeSet, Time, Version};
 
 /// The time after which a silent replica gets the request again: 50 ms, about fifty round trips on a local network.
 /// That allows twenty attempts within the default deadline of a second, and does not flood a slow replica.
@@ -60,6 +58,12 @@ pub const RETRY_EVERY: Duration = Duration::from_millis(50);
 /// The default time after which a read asks further replicas: 10 ms, several times what a healthy replica needs. Asking one
 /// replica too many is cheap; waiting delays the client.
 pub const WIDEN_AFTER: Duration = Duration::from_millis(10);
+
+/// The most nodes in one plan: an old and a new replica set without a common node.
+const MAX_PLAN_NODES: usize = 2 * MAX_COPIES;
+
+/// Some of the nodes of one plan.
+pub type NodeList = NodeSet<MAX_PLAN_NODES>;
 
 /// A running put, get or update. [`Operation::put`], [`Operation::get`] and [`Operation::update`] create one.
 #[derive(Debug)]
@@ -231,6 +235,15 @@ impl From<NoPlan> for Unavailable {
     fn from(no_plan: NoPlan) -> Unavailable {
         Unavailable::NoPlan(no_plan)
     }
+}
+
+/// Returns the replicas of `current`, followed by those that only `next` has.
+pub fn all_replicas(current: &Need, next: Option<&Need>) -> NodeList {
+    let mut nodes = NodeList::from_iter(current.replicas.as_slice().iter().copied());
+    if let Some(next) = next {
+        nodes.extend(next.replicas.as_slice().iter().copied());
+    }
+    nodes
 }
 
 /// Returns the replicas of both sets that are not alive.

@@ -2,18 +2,20 @@
 
 use std::sync::Arc;
 
+use tinyvec::ArrayVec;
+
 use self::ProgressState::{Due, Failed, Floored, Idle, Outdated, Outvoted, Sent, TopologyDue, TopologySent};
-use super::node_list::{MAX_PLAN_NODES, NodeList};
-use super::{FailureReason, MissingReplicas, Step};
+use super::{FailureReason, MAX_PLAN_NODES, MissingReplicas, NodeList, Step, all_replicas};
 use crate::protocol::message::Request;
 use crate::protocol::quorum::Tally;
 use crate::ring::topology::{Topology, WritePlan};
 use crate::types::{Epoch, NodeId};
 
 /// The state of a request at one replica.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum ProgressState {
     /// The replica is not being asked.
+    #[default]
     Idle,
     /// The request is to be sent.
     Due,
@@ -36,7 +38,7 @@ pub enum ProgressState {
 }
 
 /// One replica of a plan. A read keeps the replica's answer in `vote`.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct ReplicaProgress<T = ()> {
     pub node: NodeId,
     pub state: ProgressState,
@@ -82,7 +84,7 @@ impl<T> ReplicaProgress<T> {
 
 /// The progress of a request at all replicas of a plan, and the votes that follow from it.
 #[derive(Debug)]
-pub struct ProgressTracker<T = ()> {
+pub struct ProgressTracker<T: Default = ()> {
     /// The epoch and the replica sets. A read's plan has the same three parts.
     pub plan: WritePlan,
     pub tally: Tally,
@@ -91,34 +93,29 @@ pub struct ProgressTracker<T = ()> {
     /// The replicas that are believed dead. They are asked last.
     pub absent: NodeList,
     /// Each replica once, the current set first.
-    replicas: [ReplicaProgress<T>; MAX_PLAN_NODES],
-    len: usize,
+    replicas: ArrayVec<[ReplicaProgress<T>; MAX_PLAN_NODES]>,
 }
 
-impl<T: Copy> ProgressTracker<T> {
+impl<T: Copy + Default> ProgressTracker<T> {
     /// Creates a tracker in which every replica is idle and has `vote`.
     #[inline]
     pub fn new(plan: WritePlan, absent: NodeList, vote: T) -> ProgressTracker<T> {
-        let nodes = NodeList::union(&plan.current, plan.next.as_ref());
+        let nodes = all_replicas(&plan.current, plan.next.as_ref());
         let idle = |node| ReplicaProgress { node, state: Idle, asked: false, open_sends: 0, was_behind: false, vote };
-        // The array has a fixed size, so that an operation needs no allocation. Places from `len` on are never read.
-        let mut replicas = [idle(NodeId(u32::MAX)); MAX_PLAN_NODES];
-        for (replica, node) in replicas.iter_mut().zip(nodes.as_slice()) {
-            replica.node = *node;
-        }
+        let replicas = nodes.as_slice().iter().copied().map(idle).collect();
 
         let tally = Tally::joint(&plan.current, plan.next.as_ref());
-        ProgressTracker { plan, tally, acks: NodeList::NONE, absent, replicas, len: nodes.len() }
+        ProgressTracker { plan, tally, acks: NodeList::NONE, absent, replicas }
     }
 
     #[inline]
     pub fn iter(&self) -> impl Iterator<Item = &ReplicaProgress<T>> {
-        self.replicas[..self.len].iter()
+        self.replicas.iter()
     }
 
     #[inline]
     pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut ReplicaProgress<T>> {
-        self.replicas[..self.len].iter_mut()
+        self.replicas.iter_mut()
     }
 
     #[inline]

@@ -27,7 +27,7 @@ pub struct QuorumRead {
 }
 
 /// The question to one replica, and its answer.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct Vote {
     /// Set if the replica is asked for the value, not only for the version.
     wants_value: bool,

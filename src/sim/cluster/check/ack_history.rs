@@ -326,7 +326,7 @@ impl AckHistory {
             && write.version == version
             && !write.confirmed().contains(node)
         {
-            self.holders.change(write, |holders| holders.confirmed.push(node));
+            self.holders.change(write, |holders| _ = holders.confirmed.push(node));
         }
     }
 
