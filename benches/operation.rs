@@ -10,7 +10,7 @@ use kvsim::{Duration, Time};
 use kvsim_core::protocol::message::{Refusal, Reply, Request};
 use kvsim_core::protocol::operation::{NodeList, Operation, Outcome, Step};
 use kvsim_core::ring::topology::{Need, ReadPlan, WritePlan};
-use kvsim_core::types::{Entry, Epoch, Key, NodeId, Token, Version};
+use kvsim_core::types::{CacheMode, Entry, Epoch, Key, NodeId, Token, Version};
 
 const NOW: Time = Time(0);
 const DEADLINE: Time = Time::after_start(Duration::SECOND);
@@ -98,7 +98,9 @@ fn operations(criterion: &mut Criterion) {
             )
         });
     });
-    let get = |next| Operation::get(read_plan(next), write_plan(next), key.clone(), NodeList::NONE, NOW, DEADLINE);
+    let get = |next| {
+        Operation::get(read_plan(next), write_plan(next), key.clone(), CacheMode::Fill, NodeList::NONE, NOW, DEADLINE)
+    };
     let equal = holds(u32::MAX);
     group.bench_function("get/2 of 3 replicas", |bench| bench.iter(|| play(black_box(get(None)), &equal)));
     group.bench_function("get/2 of 3 and 2 of 3 replicas", |bench| bench.iter(|| play(black_box(get(next)), &equal)));

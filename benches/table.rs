@@ -11,7 +11,7 @@ use kvsim_core::storage::cache::CacheLimit;
 use kvsim_core::storage::disk::MemoryDisk;
 use kvsim_core::storage::log::{LogIdentity, LogOptions};
 use kvsim_core::storage::store::{PutResult, Store, StoreOptions};
-use kvsim_core::types::{Entry, Epoch, Key, NodeId, Token, TokenRange, Version};
+use kvsim_core::types::{CacheMode, Entry, Epoch, Key, NodeId, Token, TokenRange, Version};
 
 const KEYS: u64 = 100_000;
 
@@ -92,7 +92,7 @@ fn store(criterion: &mut Criterion) {
         let store = filled(cache_entries);
         let mut next = keys.iter().cycle();
         group.bench_function(name, |bencher| {
-            bencher.iter(|| next.next().map(|key| black_box(store.get(Epoch(0), key))));
+            bencher.iter(|| next.next().map(|key| black_box(store.get(Epoch(0), key, CacheMode::Fill))));
         });
     }
     group.finish();

@@ -19,7 +19,7 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, ErrorKind, Read, Write};
 use std::path::Path;
 
-use kvsim_core::types::{Duration, Key, Value};
+use kvsim_core::types::{CacheMode, Duration, Key, Value};
 use kvsim_sim::api::summary::down_note;
 use kvsim_sim::api::{Backend, Error, KeyAction, KeyRequest, ReadReport, RequestOptions, Scanned, WriteReport};
 
@@ -385,7 +385,7 @@ fn write_lines(
             progress(Milestone::Dumped(number, all))?;
         }
 
-        let read = backend.read_with_ttl(KeyRequest::new(&key, KeyAction::Get, options)?)?;
+        let read = backend.read_with_ttl(dump_request(&key, options)?)?;
         // The key may have expired or been deleted since the scan.
         let Some(value) = read.value else { continue };
         let line = format_line(&key, &value, read.ttl);
@@ -404,10 +404,15 @@ pub(super) fn read_all(backend: &mut impl Backend, options: &RequestOptions) {
         return;
     }
     for key in found {
-        if backend.must_stop() || get(backend, &key, options).is_err() {
+        if backend.must_stop() || dump_request(&key, options).and_then(|get| backend.call(get)).is_err() {
             return;
         }
     }
+}
+
+/// Returns a get that only peeks into the caches, because reading every key would evict the values that clients use.
+fn dump_request(key: &[u8], options: &RequestOptions) -> Result<KeyRequest, Error> {
+    KeyRequest::new(key, KeyAction::Get, &RequestOptions { cache: CacheMode::Peek, ..options.clone() })
 }
 
 /// Returns true if so many replicas of some range were `skipped` that a read would fail. The others may lack acknowledged

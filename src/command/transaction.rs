@@ -9,7 +9,7 @@
 //! After an indeterminate commit, `commit NAME` sends the same conditions and writes again. A new transaction would not be
 //! safe: it may read the writes of the first, and with other clients about no read can show whether that has committed.
 
-use kvsim_core::types::{Key, KeyChange, KeyWrite, Transaction, TransactionDraft, Value};
+use kvsim_core::types::{CacheMode, Key, KeyChange, KeyWrite, Transaction, TransactionDraft, Value};
 use kvsim_sim::api::backend::unsupported;
 use kvsim_sim::api::{
     Backend, Diagnostic, Error, ErrorCode, FailedStep, KeyAction, KeyRequest, OpReport, OpenTransaction,
@@ -422,7 +422,7 @@ impl<B: Backend> InTransaction<'_, B> {
     fn change(&mut self, key: Vec<u8>, change: &KeyChange, options: &RequestOptions) -> Result<KeyAccess, Error> {
         KeyAction::Change(change.clone()).check_limits(self.backend.max_value())?;
         let key = Key::new(key)?;
-        self.read(&key, options)?;
+        self.read(&key, &RequestOptions { cache: CacheMode::Peek, ..options.clone() })?;
         let changed = self.draft()?.changed(&key, change, options.ttl);
         let write = changed.map_err(|reason| Error::unchanged(&key, reason))?;
         self.add(key, write)

@@ -29,7 +29,7 @@ use std::fmt;
 
 use crate::error::Error as ClusterError;
 use crate::types::sync::Arc;
-use crate::types::{Duration, Key, Time, Value};
+use crate::types::{CacheMode, Duration, Key, Time, Value};
 
 pub use builder::Builder;
 pub use error::{Error, ErrorKind};
@@ -250,7 +250,7 @@ impl KeyValueStore {
     /// ```
     pub fn ttl(&self, key: impl AsRef<[u8]>) -> Result<Option<Option<std::time::Duration>>, Error> {
         let inner = self.enter("ttl")?;
-        let entry = inner.get(Key::new(key.as_ref())?)?;
+        let entry = inner.get(Key::new(key.as_ref())?, CacheMode::Fill)?;
         let left = |at: Time| at.since(inner.now()).into();
         Ok(entry.map(|entry| entry.expires.map(left)))
     }
@@ -297,7 +297,7 @@ impl KeyValueStore {
     #[inline]
     fn read(&self, call: &'static str, key: &[u8]) -> Result<Option<Value>, Error> {
         let inner = self.enter(call)?;
-        let entry = inner.get(Key::new(key)?)?;
+        let entry = inner.get(Key::new(key)?, CacheMode::Fill)?;
         Ok(entry.and_then(|entry| entry.value))
     }
 

@@ -347,6 +347,16 @@ fn deserialize_value<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Optio
     Ok(Option::<&[u8]>::deserialize(deserializer)?.map(Value::from))
 }
 
+/// The effect of a read on a replica's cache.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub enum CacheMode {
+    /// Counts a hit or a miss, and makes the value the most recently used. For a client's get.
+    #[default]
+    Fill,
+    /// Uses a cached value, but changes neither the cache nor its counters. For scans, and for reads that serve a write.
+    Peek,
+}
+
 /// The nodes that hold one token, in preference order.
 pub type Replicas = NodeSet<MAX_COPIES>;
 

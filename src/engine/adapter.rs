@@ -19,7 +19,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 
 use kvsim_core::types::clock::time::MonotonicClock;
-use kvsim_core::types::{Duration, Key, Level, Levels, Value, Version};
+use kvsim_core::types::{CacheMode, Duration, Key, Level, Levels, Value, Version};
 use kvsim_sim::api::{
     Diagnostic, Error, ErrorCode, KeyAction, NodeState, OpReport, ReadReport, Role, Scanned, WriteReport,
 };
@@ -135,6 +135,8 @@ pub struct Request<'a> {
     pub only_if_absent: bool,
     /// True for a get that must report the value's TTL.
     pub reads_ttl: bool,
+    /// The effect of a get on the caches of kvsim's nodes. Other stores ignore it.
+    pub cache: CacheMode,
     /// The name of the node that the client has tried last, for the history.
     pub sent_to: Cell<Option<String>>,
 }
@@ -150,6 +152,7 @@ impl<'a> Request<'a> {
             ttl: None,
             only_if_absent: false,
             reads_ttl: false,
+            cache: CacheMode::Fill,
             sent_to: Cell::default(),
         }
     }

@@ -657,6 +657,7 @@ impl EngineCluster {
             ttl: options.ttl,
             only_if_absent: self.must_keep(&key),
             reads_ttl,
+            cache: options.cache,
             sent_to: None.into(),
         };
         self.engine.check(&request)?;

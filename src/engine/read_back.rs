@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::thread;
 
-use kvsim_core::types::{Key, Level};
+use kvsim_core::types::{CacheMode, Key, Level};
 use kvsim_sim::api::{Error, ErrorCode, KeyAction};
 
 use super::adapter::{Client, Request, Retry};
@@ -53,7 +53,8 @@ impl<'a> ReadBack<'a> {
             return false;
         }
         let Some(key) = self.keys.get(self.next.fetch_add(1, Relaxed)) else { return false };
-        match self.history.call(client, &Request::new(key, &KeyAction::Get, self.level)) {
+        let get = Request { cache: CacheMode::Peek, ..Request::new(key, &KeyAction::Get, self.level) };
+        match self.history.call(client, &get) {
             Ok(_) => self.read.fetch_add(1, Relaxed),
             // It has asked all of kvsim's own nodes, and may have waited for each.
             Err(Error::NoNodeAnswered { .. }) => self.timeouts.fetch_add(1, Relaxed),

@@ -2,7 +2,7 @@
 //!
 //! | request | answer |
 //! |---|---|
-//! | `GET`, `HEAD /kv/KEY?consistency=quorum&timeout=1s` | 200 with the bytes of the value and its version as `ETag`; 304; 404 |
+//! | `GET`, `HEAD /kv/KEY?consistency=quorum&timeout=1s&cache=peek` | 200 with the bytes of the value and its version as `ETag`; 304; 404 |
 //! | `PUT`, `POST /kv/KEY?ttl=5s&consistency=all&timeout=1s` | 200 `{"version":..}`: the body is stored as it is |
 //! | `DELETE /kv/KEY?consistency=one&timeout=1s` | 200 `{"existed":true,"version":..}` |
 //! | `GET /status`, `/ring`, `/members` | 200 with JSON |

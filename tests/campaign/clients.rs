@@ -35,7 +35,8 @@ impl PlanClients {
     /// Starts a request, and does not wait for its answer.
     pub fn start(&mut self, cluster: &mut Cluster, request: &PlanRequest) {
         let ttl = if let PlanOp::Put(_, ttl) = request.op { ttl } else { None };
-        let options = RequestOptions { level: Some(request.level), via: request.via.clone(), ttl };
+        let options =
+            RequestOptions { level: Some(request.level), via: request.via.clone(), ttl, ..RequestOptions::default() };
         if !self.keys.contains(&request.key) {
             self.keys.insert(request.key.clone());
         }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use kvsim::simulator::RequestOptions;
 use kvsim::{Cluster, Duration, Level, SyncPolicy};
 use kvsim_core::storage::disk::{Disk, MemoryDisk};
+use kvsim_core::types::CacheMode;
 use kvsim_core::types::rng::Rng;
 use kvsim_sim::api::OpenReport;
 use kvsim_sim::cluster::{Backing, ClusterConfig};
@@ -112,7 +113,8 @@ fn rots_running(context: &str, disk: &MemoryDisk, name: &str, rot: impl Fn(&mut 
     rot(&mut bytes);
     file.truncate(0).and_then(|()| file.append(&bytes)).unwrap();
     for (key, level) in (0..KEYS).flat_map(|key| [(key, Level::Quorum), (key, Level::One), (key, Level::All)]) {
-        let asked = RequestOptions { level: Some(level), via: Some("node2".to_owned()), ttl: None };
+        let asked =
+            RequestOptions { level: Some(level), via: Some("node2".to_owned()), ttl: None, cache: CacheMode::Fill };
         if let Ok(read) = cluster.get(format!("key{key}").as_bytes(), &asked) {
             assert_eq!(read.value, Some(value(key).into()), "{context}: key{key}");
         }

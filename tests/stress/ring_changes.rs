@@ -9,13 +9,14 @@ use std::sync::{Arc, Mutex};
 use kvsim::simulator::{OpReport, OperationId, RequestOptions};
 use kvsim::{Cluster, Duration, SyncPolicy};
 use kvsim_core::storage::disk::{Disk, FaultyDisk, MemoryDisk};
+use kvsim_core::types::CacheMode;
 use kvsim_sim::cluster::{Backing, ClusterConfig};
 
 use crate::crash_harness::{Points, Remains, everywhere};
 use crate::{Row, is_hour};
 
 const KEYS: u64 = 6;
-const USUAL: RequestOptions = RequestOptions { level: None, via: None, ttl: None };
+const USUAL: RequestOptions = RequestOptions { level: None, via: None, ttl: None, cache: CacheMode::Fill };
 
 #[test]
 fn ring_changes_survive_every_crash_point() {

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::vec::IntoIter;
 
-use kvsim_core::types::{Condition, KeyChange};
+use kvsim_core::types::{CacheMode, Condition, KeyChange};
 use kvsim_sim::api::RequestOptions;
 
 use super::{ArgKind, Command, DataCommand, Effect, Flag, HelpSubject, Need, Query, SessionCommand, Spec, level};
@@ -171,6 +171,7 @@ impl Args {
             level: self.flag("--consistency", level),
             via: self.flag_text("--via"),
             ttl: self.flag("--ttl", units::duration),
+            cache: CacheMode::Fill,
         }
     }
 

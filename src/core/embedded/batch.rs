@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{Error, KeyValueStore};
-use crate::types::{Duration, Key, Value};
+use crate::types::{CacheMode, Duration, Key, Value};
 
 impl KeyValueStore {
     /// Writes all pairs, in order: of two pairs with one key the later wins. Faster than as many calls of
@@ -104,7 +104,10 @@ impl KeyValueStore {
             inner.reservations.wait(chunk.iter().map(Key::token));
             // No other write may come between the read and the delete, or the count would be wrong.
             let _alone = inner.stripes.own_each(chunk.iter().map(Key::token));
-            let old = inner.get_all(chunk, |op| inner.visible(op)).into_iter().collect::<Result<Vec<_>, _>>()?;
+            let old = inner
+                .get_all(chunk, CacheMode::Peek, |op| inner.visible(op))
+                .into_iter()
+                .collect::<Result<Vec<_>, _>>()?;
             let puts = chunk.iter().zip(&old).filter_map(|(key, old)| {
                 let tombstone = inner.removal(old.is_some())?;
                 Some((key.clone(), tombstone))
@@ -136,7 +139,7 @@ impl KeyValueStore {
 
         let mut values = Vec::new();
         for chunk in keys.chunks(CHUNK) {
-            for found in inner.get_all(chunk, |op| inner.visible(op)) {
+            for found in inner.get_all(chunk, CacheMode::Fill, |op| inner.visible(op)) {
                 let value = found?.and_then(|entry| entry.value);
                 values.push(value.map(|value| value.to_vec()));
             }

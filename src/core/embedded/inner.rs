@@ -17,7 +17,7 @@ use crate::storage::log::SyncPolicy;
 use crate::types::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use crate::types::sync::process::OwnerProcess;
 use crate::types::sync::{Arc, RwLock};
-use crate::types::{Duration, Entry, Key, LimitError, NodeId, Time, Value};
+use crate::types::{CacheMode, Duration, Entry, Key, LimitError, NodeId, Time, Value};
 
 /// The state behind a [`KeyValueStore`](super::KeyValueStore).
 #[derive(Debug)]
@@ -108,8 +108,8 @@ impl StoreInner {
 
     /// Returns the newest entry of a key, if it has a visible value.
     #[inline]
-    pub fn get(&self, key: Key) -> Result<Option<Entry>, Error> {
-        self.visible(self.run(&mut self.driver.start_get(key, self.settings.read_level)))
+    pub fn get(&self, key: Key, cache: CacheMode) -> Result<Option<Entry>, Error> {
+        self.visible(self.run(&mut self.driver.start_get(key, self.settings.read_level, cache)))
     }
 
     /// Runs one operation in place: it is too large to be moved on a hot path.
@@ -127,9 +127,9 @@ impl StoreInner {
     }
 
     /// Reads keys together, and returns what `finish` makes of each get.
-    pub fn get_all<T>(&self, keys: &[Key], finish: impl Fn(FinishedOp) -> T) -> Vec<T> {
+    pub fn get_all<T>(&self, keys: &[Key], cache: CacheMode, finish: impl Fn(FinishedOp) -> T) -> Vec<T> {
         let level = self.settings.read_level;
-        self.driver.start_and_run(keys.iter().map(|key| self.driver.start_get(key.clone(), level)), finish)
+        self.driver.start_and_run(keys.iter().map(|key| self.driver.start_get(key.clone(), level, cache)), finish)
     }
 
     /// Returns the result of a put.

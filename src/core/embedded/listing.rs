@@ -12,7 +12,7 @@ use crate::ring::topology::Topology;
 use crate::storage::store::KeyListing;
 use crate::types::sync::Arc;
 use crate::types::sync::atomic::Ordering;
-use crate::types::{ByToken, Epoch, Key, NodeId, Time, Token, TokenRange, Version};
+use crate::types::{ByToken, CacheMode, Entry, Epoch, Key, NodeId, Time, Token, TokenRange, Version};
 
 /// An iterator over keys and their values, made by [`KeyValueStore::iter`] or [`KeyValueStore::scan_prefix`].
 ///
@@ -195,8 +195,10 @@ impl Iterator for Iter {
                 continue;
             }
             // A key that was removed after the page was read is skipped.
-            if let Some(value) = self.store.get(key.bytes()).transpose() {
-                return Some(value.map(|value| (key.bytes().to_vec(), value)));
+            match self.store.inner().get(key.clone(), CacheMode::Peek) {
+                Ok(Some(Entry { value: Some(value), .. })) => return Some(Ok((key.bytes().to_vec(), value.to_vec()))),
+                Ok(_) => {}
+                Err(error) => return Some(Err(error.into())),
             }
         }
     }

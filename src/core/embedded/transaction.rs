@@ -20,8 +20,8 @@ use crate::protocol::transaction::{
 };
 use crate::types::sync::{Arc, PoisonError};
 use crate::types::{
-    Duration, Entry, Expiry, Found, Key, KeyChange, KeyWrite, Level, NodeId, Token, Transaction, TransactionDraft,
-    TransactionId, escape, parse_integer,
+    CacheMode, Duration, Entry, Expiry, Found, Key, KeyChange, KeyWrite, Level, NodeId, Token, Transaction,
+    TransactionDraft, TransactionId, escape, parse_integer,
 };
 
 /// The reads and writes of one run of a [transaction](KeyValueStore::transaction).
@@ -43,7 +43,9 @@ impl Txn<'_> {
     /// # Errors
     /// As [`KeyValueStore::get`].
     pub fn get(&mut self, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>, Error> {
-        self.step("get", key.as_ref(), |txn, key| Ok(txn.read(&key)?.value.map(|value| value.to_vec())))
+        self.step("get", key.as_ref(), |txn, key| {
+            Ok(txn.read(&key, CacheMode::Fill)?.value.map(|value| value.to_vec()))
+        })
     }
 
     /// Returns true if `key` has a value.
@@ -51,7 +53,7 @@ impl Txn<'_> {
     /// # Errors
     /// As [`KeyValueStore::get`].
     pub fn exists(&mut self, key: impl AsRef<[u8]>) -> Result<bool, Error> {
-        self.step("exists", key.as_ref(), |txn, key| Ok(txn.read(&key)?.value.is_some()))
+        self.step("exists", key.as_ref(), |txn, key| Ok(txn.read(&key, CacheMode::Fill)?.value.is_some()))
     }
 
     /// Returns the time until `key` expires: `None` if it has no value, `Some(None)` if it does not expire. A TTL that this
@@ -61,7 +63,7 @@ impl Txn<'_> {
     /// As [`KeyValueStore::get`].
     pub fn ttl(&mut self, key: impl AsRef<[u8]>) -> Result<Option<Option<std::time::Duration>>, Error> {
         self.step("ttl", key.as_ref(), |txn, key| {
-            let found = txn.read(&key)?;
+            let found = txn.read(&key, CacheMode::Fill)?;
             let now = txn.inner.now();
             let left = found.expires(now).map(|at| at.since(now).into());
             Ok(found.value.map(|_| left))
@@ -96,7 +98,7 @@ impl Txn<'_> {
     /// As [`Txn::get`] and [`Txn::set`].
     pub fn set_keep_ttl(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<(), Error> {
         self.step("set_keep_ttl", key.as_ref(), |txn, key| {
-            let expiry = txn.read(&key)?.expiry;
+            let expiry = txn.read(&key, CacheMode::Peek)?.expiry;
             txn.write(key, value.as_ref(), expiry)
         })
     }
@@ -109,7 +111,7 @@ impl Txn<'_> {
     /// [`Txn::set`].
     pub fn increment(&mut self, key: impl AsRef<[u8]>, by: i64) -> Result<i64, Error> {
         self.step("increment", key.as_ref(), |txn, key| {
-            txn.read(&key)?;
+            txn.read(&key, CacheMode::Peek)?;
             let changed = txn.draft.changed(&key, &KeyChange::Increment(by), None);
             let KeyWrite { value, expiry } = changed.map_err(|reason| ClusterError::unchanged(&key, reason))?;
             let text = value.unwrap_or_default();
@@ -147,9 +149,9 @@ impl Txn<'_> {
     }
 
     /// Returns the key's value as the transaction sees it. It asks the servers only the first time.
-    fn read(&mut self, key: &Key) -> Result<KeyWrite, Error> {
+    fn read(&mut self, key: &Key, cache: CacheMode) -> Result<KeyWrite, Error> {
         if !self.draft.knows(key) {
-            let started = &mut self.inner.driver.start_get(key.clone(), self.inner.majority());
+            let started = &mut self.inner.driver.start_get(key.clone(), self.inner.majority(), cache);
             let entry = self.inner.visible(self.inner.run(started))?;
             let expires = entry.as_ref().and_then(|entry| entry.expires);
             let found = entry.and_then(|entry| Some((entry.value.clone()?, entry.id())));
@@ -262,7 +264,7 @@ impl StoreInner {
     pub fn read_past_intent(&self, key: &Key) -> Result<Option<Entry>, ClusterError> {
         // A commit takes this lock after its stripes, so the caller may hold any stripe.
         let _no_commits = self.commits.write().unwrap_or_else(PoisonError::into_inner);
-        let started = &mut self.driver.start_get(key.clone(), self.majority());
+        let started = &mut self.driver.start_get(key.clone(), self.majority(), CacheMode::Peek);
         let op = planned(self.run(started), ReadOrWrite::Read)?;
         let entry = match op.take_outcome() {
             Ok(Outcome::Found { entry, .. }) => entry,
@@ -318,7 +320,7 @@ impl StoreInner {
     /// Reads the keys of all steps, and then writes those that change, with one commit of each log.
     fn run_steps(&self, steps: &[(Key, KeyStep)]) -> Vec<StepResult> {
         let level = self.majority();
-        let gets = steps.iter().map(|(key, _)| self.driver.start_get(key.clone(), level));
+        let gets = steps.iter().map(|(key, _)| self.driver.start_get(key.clone(), level, CacheMode::Peek));
         let olds = self.driver.start_and_run(gets, found);
 
         let mut results = Vec::with_capacity(steps.len());

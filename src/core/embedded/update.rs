@@ -7,7 +7,7 @@ use super::inner::StoreInner;
 use super::reservations::Retries;
 use super::{Error, KeyValueStore};
 use crate::error::Error as ClusterError;
-use crate::types::{Entry, Key, parse_integer};
+use crate::types::{CacheMode, Entry, Key, parse_integer};
 
 impl KeyValueStore {
     /// Deletes `key`. Returns true if it was there. If several threads remove it at once, only one gets true.
@@ -127,7 +127,7 @@ impl KeyValueStore {
         let key = Key::new(key.as_ref())?;
         let mut retries = Retries::new(&inner.reservations);
         loop {
-            let seen = inner.get(key.clone())?.and_then(|entry| entry.value);
+            let seen = inner.get(key.clone(), CacheMode::Peek)?.and_then(|entry| entry.value);
             let run = ClosureRun::new("update");
             let new = run.call(inner, || change(seen.as_deref()));
             run.check()?;
@@ -230,7 +230,7 @@ impl StoreInner {
         change: impl FnOnce(Option<&Entry>) -> Result<(Option<Entry>, T), Error>,
     ) -> Result<T, Error> {
         let _alone = self.stripes.own(key.token());
-        let (next, result) = change(self.get(key.clone())?.as_ref())?;
+        let (next, result) = change(self.get(key.clone(), CacheMode::Peek)?.as_ref())?;
         if let Some(next) = next {
             self.put(key, next)?;
         }

@@ -15,7 +15,8 @@ use crate::protocol::transaction::{StepFailure, StepSuccess};
 use crate::ring::topology::Need;
 use crate::types::sync::Arc;
 use crate::types::{
-    Duration, Entry, Epoch, Key, KeyChange, Level, NodeId, Replicas, Time, Transaction, TransactionId, Value, Version,
+    CacheMode, Duration, Entry, Epoch, Key, KeyChange, Level, NodeId, Replicas, Time, Transaction, TransactionId,
+    Value, Version,
 };
 
 /// A client's request to a node.
@@ -25,6 +26,8 @@ pub struct ClientRequest {
     pub op: ClientOp,
     /// The consistency level: how many replicas must answer.
     pub level: Level,
+    /// The effect of a get on the replicas' caches.
+    pub cache: CacheMode,
     /// The monotonic time at which the client gives up.
     pub deadline: Time,
 }
@@ -314,7 +317,7 @@ impl Node {
 
     /// Plans the task with this node's topology, and creates its operation.
     fn plan(&mut self, now: &Now, task: &mut Task) -> Result<Box<Operation>, Unavailable> {
-        let ClientRequest { key, op, level, deadline } = task.request.clone();
+        let ClientRequest { key, op, level, cache, deadline } = task.request.clone();
         let topology = self.replica.topology();
         task.is_in_ring_change = topology.stage().is_some();
 
@@ -331,10 +334,11 @@ impl Node {
         }
 
         // A delete begins as a read too. `on_outcome` then starts its write.
+        let cache = if op.is_write() { CacheMode::Peek } else { cache };
         let (plan, repair) = topology.read_and_repair_plans(key.token(), level)?;
         let absent = self.absent(&plan.current, plan.next.as_ref())?;
         task.planned = PlanSummary::new(plan.epoch, &plan.current, plan.next.as_ref());
-        let mut get = Box::new(Operation::get(plan, repair, key, absent, now.monotonic, deadline));
+        let mut get = Box::new(Operation::get(plan, repair, key, cache, absent, now.monotonic, deadline));
         get.hedge_after(now.monotonic, self.hedge);
         if self.asks_all_once {
             get.ask_all();

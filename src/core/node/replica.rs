@@ -323,9 +323,9 @@ impl Replica {
     fn apply(&self, now: Time, request: &Request) -> Result<Staged, Refusal> {
         match request {
             Request::Put { epoch, key, entry, origin } => self.put(*epoch, key, entry, *origin),
-            Request::Get { epoch, key } => {
+            Request::Get { epoch, key, cache } => {
                 self.check_readable(*epoch, key)?;
-                let Lookup { found, floor, staged } = self.store.get(*epoch, key)?;
+                let Lookup { found, floor, staged } = self.store.get(*epoch, key, *cache)?;
                 let ballot = self.store.key_ballot(key);
                 Ok(Staged::after(staged, Reply::Value { token: key.token(), entry: found, floor, ballot }))
             }

@@ -29,7 +29,7 @@ use crate::protocol::envelope::{OperationId, TaskId};
 use crate::protocol::operation::{Goal, MissingReplicas, NodeList, Operation, Outcome, Unavailable};
 use crate::protocol::quorum::{Tally, VoteResult};
 use crate::ring::topology::WritePlan;
-use crate::types::{Duration, Entry, Key, Level, Time, Version};
+use crate::types::{CacheMode, Duration, Entry, Key, Level, Time, Version};
 
 /// The shared reads of a node. Each has either a timer or a running task.
 #[derive(Debug, Default)]
@@ -110,7 +110,9 @@ impl Node {
 
             let timeout = read.round_trip.times(TIMEOUT_ROUND_TRIPS).clamp(MIN_TIMEOUT, MAX_TIMEOUT);
             let deadline = now.monotonic.plus(timeout);
-            let request = ClientRequest { key: id.0, op: ClientOp::Get, level: read.level, deadline };
+            // The waiting gets have already counted as hits or misses.
+            let request =
+                ClientRequest { key: id.0, op: ClientOp::Get, level: read.level, cache: CacheMode::Peek, deadline };
             let operation = read.operation;
             read.task = Some(TaskId(self.next_task));
             self.start_task(now, operation, request, TaskOwner::SharedRead, None);

@@ -18,7 +18,7 @@ use crate::storage::cache::CacheLimit;
 use crate::storage::disk::{CrashEffect, FaultyDisk, MemoryDisk};
 use crate::storage::log::{LogOptions, SyncPolicy};
 use crate::types::rng::Rng;
-use crate::types::{Epoch, Key, Level, TokenRange};
+use crate::types::{CacheMode, Epoch, Key, Level, TokenRange};
 
 struct Net {
     nodes: BTreeMap<NodeId, Node>,
@@ -219,7 +219,11 @@ impl Net {
         self.next_operation += 1;
         let (now, operation) = (self.now(), OperationId(self.next_operation));
         let deadline = now.monotonic.plus(Duration::SECOND);
-        self.node(via).request(&now, operation, ClientRequest { key: Key::new(key).unwrap(), op, level, deadline });
+        self.node(via).request(
+            &now,
+            operation,
+            ClientRequest { key: Key::new(key).unwrap(), op, level, cache: CacheMode::Fill, deadline },
+        );
         operation
     }
 
@@ -537,7 +541,7 @@ fn lagging_clock_still_exceeds_floor() {
     let (slow, (key, Entry { value, version: floor, .. })) = (Now::new(net.monotonic, BEGINNING), net.apple());
     let (node, op) = (net.node(1), ClientOp::Put { value, expires: None });
     let deadline = slow.monotonic.plus(Duration::SECOND);
-    node.request(&slow, OperationId(1), ClientRequest { key, op, level: Level::All, deadline });
+    node.request(&slow, OperationId(1), ClientRequest { key, op, level: Level::All, cache: CacheMode::Fill, deadline });
     for Envelope { from, run, to, request_id, .. } in take_messages(node) {
         let body = Body::Answer(Err(Refusal::BelowFloor { floor }));
         node.receive(&slow, Box::new(Envelope { from: to, run, log: None, future: None, to: from, request_id, body }));

@@ -16,7 +16,7 @@ use crate::protocol::transaction::{
     Blocker, Clocks, Conclusion, Demand, KeyStep, Phase, Procedure, StepFailure, StepResult, max_wait,
 };
 use crate::types::sync::Arc;
-use crate::types::{Duration, Key, Level, Time, Transaction, TransactionId, Version};
+use crate::types::{CacheMode, Duration, Key, Level, Time, Transaction, TransactionId, Version};
 
 /// The time between two sweeps. It is also the time for one step of clean-up, unless a client that waits allows more.
 pub const SWEEP_EVERY: Duration = Duration::from_secs(10);
@@ -284,7 +284,8 @@ impl Node {
                 KeyStep::Intent(change) => (ClientOp::Get, Some(Goal::Intent(change))),
             };
             let owner = TaskOwner::Step(Box::new(StepId { procedure: id.clone(), number }));
-            tasks.push(self.start_task(now, operation, ClientRequest { key, op, level, deadline }, owner, goal));
+            let request = ClientRequest { key, op, level, cache: CacheMode::Peek, deadline };
+            tasks.push(self.start_task(now, operation, request, owner, goal));
         }
         if let Some(running) = self.procedures.running.get_mut(&id) {
             running.tasks = tasks;

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::membership::DataHealth;
 use crate::ring::topology::Topology;
-use crate::types::{Entry, Epoch, Key, RangeDigest, RangeFloor, Time, Token, TokenRange, Version};
+use crate::types::{CacheMode, Entry, Epoch, Key, RangeDigest, RangeFloor, Time, Token, TokenRange, Version};
 
 /// A request to a replica.
 ///
@@ -21,8 +21,8 @@ pub enum Request {
     /// From a coordinator, for a client's put or delete, a read repair or a hint: store `entry`, which may be a
     /// tombstone, unless you have a newer one.
     Put { epoch: Epoch, key: Key, entry: Entry, origin: Origin },
-    /// From a coordinator, for a client's get: return your entry for `key`, with its value.
-    Get { epoch: Epoch, key: Key },
+    /// From a coordinator, for a read: return your entry for `key`, with its value.
+    Get { epoch: Epoch, key: Key, cache: CacheMode },
     /// From a coordinator that gets the value from another replica: return only the version of your entry.
     Version { epoch: Epoch, key: Key },
     /// From the leader at each stage of a ring change, and from a coordinator that got [`Refusal::Behind`]: adopt

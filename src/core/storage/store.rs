@@ -35,7 +35,7 @@ use super::table::{Shard, ShardGuard, Slot, Table};
 use super::{StorageError, lock, try_lock};
 use crate::types::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use crate::types::sync::{Arc, Mutex, MutexGuard};
-use crate::types::{Entry, Epoch, Key, Limits, RangeDigest, RangeFloor, Time, TokenRange, Value, Version};
+use crate::types::{CacheMode, Entry, Epoch, Key, Limits, RangeDigest, RangeFloor, Time, TokenRange, Value, Version};
 use control::{ControlRecords, LatestRecords};
 pub use inspect::ObsoleteRecords;
 use merge::MergeState;
@@ -110,7 +110,7 @@ pub enum PutResult {
 /// The counters of a store since it was opened, and its current sizes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct StoreStats {
-    /// The reads of values: `hits + misses`.
+    /// Clients' reads of values: `hits + misses`.
     pub reads: u64,
     /// The reads that the cache answered.
     pub hits: u64,
@@ -155,7 +155,7 @@ impl KeyListing {
 /// - A put replaces an entry only by one that supersedes it. An entry that a floor has made droppable counts as missing.
 /// - [`Store::put`] applies nothing at or below the floor or the promise of its key.
 /// - The result of a put or a get names the position to commit, if the entry's record is only staged.
-/// - Every read counts as one hit or one miss (STAT-1).
+/// - Every client read counts as one hit or one miss (STAT-1).
 #[derive(Debug)]
 pub struct Store {
     log: Log,
@@ -246,18 +246,16 @@ impl Store {
 
     /// Returns the newest entry of `key`. Its value comes from the cache, or from one read of the log.
     ///
-    /// It counts a hit or a miss. A missing or deleted key is a miss, and so is an entry with a lineage.
-    pub fn get(&self, epoch: Epoch, key: &Key) -> StoreResult<Lookup<Option<Entry>>> {
+    /// [`CacheMode::Fill`] counts a hit or a miss. A missing or deleted key is a miss, and so is an entry with a lineage.
+    pub fn get(&self, epoch: Epoch, key: &Key, mode: CacheMode) -> StoreResult<Lookup<Option<Entry>>> {
         let mut shard = self.shard_in(epoch, key)?;
-        shard.reads += 1;
         let Lookup { found: slot, staged, floor } = self.lookup(&shard, key, |slot| slot);
-        let found = match slot {
-            Some(slot) if slot.is_plain_value() => Some(slot.entry(Some(self.value(key, slot.at)?))),
-            _ => {
-                // The cache is not asked, but hits and misses must add up to the reads (STAT-1).
-                self.cache().count_miss();
-                slot.map(|slot| self.read_entry(key, slot)).transpose()?
+        let found = match mode {
+            CacheMode::Fill => {
+                shard.reads += 1;
+                self.read_through_cache(key, slot)?
             }
+            CacheMode::Peek => slot.map(|slot| self.cached_or_logged(key, slot)).transpose()?,
         };
         Ok(Lookup { found, staged, floor })
     }
@@ -430,15 +428,28 @@ impl Store {
         Ok(entry.supersedes(&slot.entry(value)))
     }
 
-    /// Returns a value from the cache, or reads it from the log and caches it. The caller holds the shard's lock.
-    fn value(&self, key: &Key, at: Location) -> Result<Value, StorageError> {
+    /// Returns the entry in `slot`, counts a hit or a miss, and caches the value. The caller holds the shard's lock.
+    fn read_through_cache(&self, key: &Key, slot: Option<Slot>) -> Result<Option<Entry>, StorageError> {
+        let Some(slot) = slot.filter(Slot::is_plain_value) else {
+            // The cache is not asked, but hits and misses must add up to the reads (STAT-1).
+            self.cache().count_miss();
+            return slot.map(|slot| self.read_entry(key, slot)).transpose();
+        };
         if let Some(value) = self.cache().get(key) {
-            return Ok(value.clone());
+            return Ok(Some(slot.entry(Some(value.clone()))));
         }
         // The cache is unlocked during the I/O, so that reads of other keys continue.
-        let value = self.read_value(key, at)?;
+        let value = self.read_value(key, slot.at)?;
         self.cache().put(key, &value);
-        Ok(value)
+        Ok(Some(slot.entry(Some(value))))
+    }
+
+    /// Returns the entry in `slot`, and leaves the cache as it is. The caller holds the shard's lock.
+    fn cached_or_logged(&self, key: &Key, slot: Slot) -> Result<Entry, StorageError> {
+        match self.cached(key) {
+            Some(value) => Ok(slot.entry(Some(value))),
+            None => self.read_entry(key, slot),
+        }
     }
 
     /// Replaces or removes the cached value of `key`, which `entry` has overwritten.

@@ -3,7 +3,8 @@
 use axum::http::HeaderName;
 use axum::http::header::ETAG;
 use kvsim_core::types::{
-    Condition, Duration, Found, Key, KeyChange, Level, MAX_VALUE_CAP, Time, Transaction, Unchanged, Value, Version,
+    CacheMode, Condition, Duration, Found, Key, KeyChange, Level, MAX_VALUE_CAP, Time, Transaction, Unchanged, Value,
+    Version,
 };
 use kvsim_sim::api::{
     Absence, Error, ErrorCode, KeyAction, OpReport, ReadReport, RequestOptions, TransactionReport, WriteReport,
@@ -28,6 +29,15 @@ impl NodeRequest {
         let ttl = ttl.map_or(String::new(), |ttl| format!("&ttl={}us", ttl.as_micros()));
         let options = format!("consistency={}&timeout={}us{ttl}", level.name(), timeout.as_micros());
         NodeRequest { body, ..NodeRequest::new(method, &format!("/kv/{}?{options}", percent_encoded(key.bytes()))) }
+    }
+
+    /// Returns a get for a key.
+    fn read(key: &Key, level: Level, timeout: Duration, cache: CacheMode) -> Self {
+        let mut request = NodeRequest::for_key("GET", key, Vec::new(), level, timeout, None);
+        if cache == CacheMode::Peek {
+            request.path += "&cache=peek";
+        }
+        request
     }
 }
 
@@ -60,8 +70,7 @@ fn send_change(
             Condition::Present => ("if-match", "*".to_owned()),
             Condition::Version(version) => ("if-match", format!("\"{version}\"")),
             Condition::Value(_) => {
-                let found =
-                    send(&NodeRequest::for_key("GET", key, Vec::new(), Level::Quorum, timeout, None))?.found()?;
+                let found = send(&NodeRequest::read(key, Level::Quorum, timeout, CacheMode::Peek))?.found()?;
                 match found {
                     Some((_, version)) if condition.holds(found.as_ref()) => ("if-match", format!("\"{version}\"")),
                     found => return Err(Error::unchanged(key, Unchanged::Condition(found))),
@@ -140,7 +149,7 @@ impl LiveClient {
     pub(super) fn get(&mut self, key: &Key, options: &RequestOptions) -> Result<ReadReport, Error> {
         let started = self.http.now();
         let level = options.level.unwrap_or_default();
-        let request = NodeRequest::for_key("GET", key, Vec::new(), level, self.config.timeout, None);
+        let request = NodeRequest::read(key, level, self.config.timeout, options.cache);
         let (node, response) = self.send(key, &request, options, self.config.timeout)?;
         let (value, version) = response.found()?.unzip();
         let (expires, ttl) = response.expiry()?.unzip();

@@ -7,7 +7,7 @@ use axum::body::{Body, HttpBody as _};
 use axum::http::header::{HOST, IF_MATCH, IF_NONE_MATCH, ORIGIN};
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use http_body_util::BodyExt as _;
-use kvsim_core::types::{Condition, Duration, Key, LimitError, Version};
+use kvsim_core::types::{CacheMode, Condition, Duration, Key, LimitError, Version};
 use kvsim_sim::api::{Error, RequestOptions};
 
 use super::counters::HostileKind;
@@ -105,6 +105,13 @@ impl Parameters {
             "timeout" => self.timeout = Some(timeout.ok_or_else(|| invalid(TIMEOUTS))?),
             "ttl" => self.options.ttl = Some(duration.ok_or_else(|| invalid(ArgKind::Lifetime.name()))?),
             "increment" => self.increment = Some(text.parse().map_err(|_| invalid(ArgKind::Integer.name()))?),
+            "cache" => {
+                self.options.cache = match text {
+                    "fill" => CacheMode::Fill,
+                    "peek" => CacheMode::Peek,
+                    _ => return Err(invalid("fill or peek")),
+                };
+            }
             "after" => self.after = Some(Key::new(value).map_err(Error::Limit)?),
             "limit" => self.limit = Some(limit.ok_or_else(|| invalid("a number from 1 to 10000"))?),
             // `parse` has rejected unknown names, so only `force` is left.

@@ -78,7 +78,7 @@ fn routes<S: Service>() -> Router<Arc<AppState<S>>> {
 }
 
 async fn read<S: Service>(app: App<S>, client: Client, uri: Uri, headers: HeaderMap) -> Result<Response, HttpError> {
-    let query = Parameters::parse(&uri, &["consistency", "timeout"])?;
+    let query = Parameters::parse(&uri, &["consistency", "timeout", "cache"])?;
     let key = request::key(&uri)?;
     let request = KeyRequest { key: key.clone(), action: KeyAction::Get, options: query.options };
     let read = app.service.request(request, query.timeout, client.0).await?.into_read();

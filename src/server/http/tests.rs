@@ -142,6 +142,7 @@ fn query_parameters_are_validated_and_forwarded() {
     for (method, target, call) in [
         ("GET", "/kv/k?consistency=one", "get Some(One)"),
         ("GET", "/kv/k?", "get None"),
+        ("GET", "/kv/k?cache=fill", "get None"),
         ("GET", "/kv/k?timeout=2s", "get None Duration(2000000)"),
         ("PUT", "/kv/k?ttl=1.5s&consistency=ALL", "put Some(Duration(1500000)) Some(All)"),
         ("PUT", "/kv/k?ttl=%31%30ms", "put Some(Duration(10000)) None"),
@@ -165,6 +166,7 @@ fn query_parameters_are_validated_and_forwarded() {
         ("GET", "/kv/k?consistency=%ff"),
         ("GET", "/kv/k?ttl=5s"),
         ("GET", "/kv/k?timeout=0s"),
+        ("GET", "/kv/k?cache=no"),
         ("GET", "/kv/k?timeout=61m"),
         ("GET", "/kv/k?consistency=one&consistency=one"),
         ("PUT", "/kv/k?ttl=0s"),

@@ -6,7 +6,7 @@ use super::Error;
 use super::report::{PairReport, RepairReport, RestartReport, RingChangeReport, ServerChangeReport};
 pub use kvsim_core::node::AdminCommand;
 use kvsim_core::node::ClientOp;
-use kvsim_core::types::{Duration, Key, KeyChange, Level, LimitError, Time, Transaction, Value};
+use kvsim_core::types::{CacheMode, Duration, Key, KeyChange, Level, LimitError, Time, Transaction, Value};
 
 /// A client's request for one key, or a transaction.
 #[derive(Clone, Debug)]
@@ -114,6 +114,9 @@ pub struct RequestOptions {
     pub via: Option<String>,
     /// The time to live of a put.
     pub ttl: Option<Duration>,
+    /// The effect of a get on the caches of kvsim's nodes.
+    #[doc(hidden)]
+    pub cache: CacheMode,
 }
 
 /// The result of an [`AdminCommand`].

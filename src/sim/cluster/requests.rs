@@ -135,7 +135,8 @@ impl Cluster {
         let epoch =
             self.world.process(coordinator).map(|process| process.replica().topology_epoch()).unwrap_or_default();
         let timeout = op.timeout(self.world.config.timeout);
-        let request = ClientRequest { key, op, level, deadline: self.world.monotonic().plus(timeout) };
+        let request =
+            ClientRequest { key, op, level, cache: options.cache, deadline: self.world.monotonic().plus(timeout) };
         let client = PendingClient { coordinator, request, ttl: options.ttl, started: self.world.now, epoch };
         self.observers.observe(&self.world, Observation::Requested { id, client: &client });
         self.world.clients.open.insert(id, Box::new(client));

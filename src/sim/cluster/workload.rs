@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 
 use kvsim_core::protocol::envelope::OperationId;
 use kvsim_core::types::rng::Rng;
-use kvsim_core::types::{Duration, Key, NodeId, Time, Version};
+use kvsim_core::types::{CacheMode, Duration, Key, NodeId, Time, Version};
 
 use super::Cluster;
 use super::observers::Observers;
@@ -275,7 +275,7 @@ impl Cluster {
         let node = serving.get(index).copied();
         let travel = node.map_or(Duration::ZERO, |node| self.world.network.round_trip(node, &mut clients.rng));
         let via = node.map(|node| self.world.label(node));
-        let options = RequestOptions { level: clients.workload.options.level, via, ttl: None };
+        let options = RequestOptions { level: clients.workload.options.level, via, ttl: None, cache: CacheMode::Fill };
 
         let key = Key::new(key);
         let due = key.clone().ok().filter(|_| is_read);

@@ -3,14 +3,14 @@
 use kvsim::simulator::{Error, RequestOptions};
 use kvsim::{Cluster, Duration, Level, Time};
 use kvsim_core::ring::topology::Stage;
-use kvsim_core::types::Levels;
+use kvsim_core::types::{CacheMode, Levels};
 use kvsim_sim::api::{Administration, Inspection, NodeState, Simulator};
 use kvsim_sim::cluster::{Backing, ClusterConfig, MAX_IN_FLIGHT};
 
 use super::workload::assert_sound;
 use super::{at, cluster_of, fill, small};
 
-const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None };
+const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None, cache: CacheMode::Fill };
 
 #[track_caller]
 fn code<T: std::fmt::Debug>(result: Result<T, Error>) -> &'static str {

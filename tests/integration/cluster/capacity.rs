@@ -132,6 +132,10 @@ fn only_a_cache_miss_costs_extra() {
     cluster.get(b"b", &usual).unwrap();
     let took = [b"a", b"a", b"b", b"c"].map(|key| ms(cluster.get(key, &usual).unwrap().took));
     assert_eq!(took, [6.0, 1.0, 6.0, 1.0]);
+
+    // The read of a delete counts no miss, but it still has to read the log.
+    let [uncached, cached] = [b"a", b"b"].map(|key| ms(cluster.delete(key, &usual).unwrap().took));
+    assert!(uncached > cached + 3.0, "{uncached} ms and {cached} ms");
 }
 
 /// `slow` also multiplies the time of a node's messages, and no hedge helps the clients that it coordinates. The network is

@@ -8,13 +8,14 @@ use kvsim_campaign::watcher::Watch;
 use kvsim_core::ring::topology::Stage;
 use kvsim_core::storage::directory::LockedDir;
 use kvsim_core::storage::disk::{CrashEffect, Disk, FaultyDisk, MemoryDisk};
+use kvsim_core::types::CacheMode;
 use kvsim_sim::api::{DiskCorruption, NodeState, OpenReport};
 use kvsim_sim::cluster::{Backing, ClusterConfig};
 
 use super::workload::{TestClients, assert_sound, none};
 use super::{assert_filled, at, cluster_on, fill, small};
 
-const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None };
+const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None, cache: CacheMode::Fill };
 
 fn on(disk: &MemoryDisk) -> Backing {
     Backing::Disk(Arc::new(disk.clone()))

@@ -8,13 +8,14 @@ use kvsim::{Cluster, Duration, Level};
 use kvsim_campaign::watcher::Watch;
 use kvsim_core::protocol::membership::MemberState;
 use kvsim_core::storage::disk::{Disk, DiskFile, FaultyDisk, MemoryDisk, SyncFault};
+use kvsim_core::types::CacheMode;
 use kvsim_sim::api::{DiskCorruption, FaultInjection, NodeState, NodeViews, OpenReport};
 use kvsim_sim::cluster::{Backing, ClusterConfig};
 
 use super::workload::assert_sound;
 use super::{assert_filled, at, cluster_of, cluster_on, fill, small};
 
-const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None };
+const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None, cache: CacheMode::Fill };
 
 fn faulty() -> (Arc<FaultyDisk>, Cluster) {
     let disk = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));

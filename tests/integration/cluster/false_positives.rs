@@ -9,7 +9,7 @@ use kvsim_campaign::plan::{NemesisOp, PlanOp, PlanRequest, PlanStep, SeedPlan};
 use kvsim_campaign::seed_run::{SeedOutcome, play};
 use kvsim_campaign::watcher::Watch;
 use kvsim_campaign::watcher::probes::Probe;
-use kvsim_core::types::Limits;
+use kvsim_core::types::{CacheMode, Limits};
 use kvsim_sim::api::{DiskCorruption, Fault, KillStage, MessageKind};
 use kvsim_sim::cluster::{Backing, ClusterConfig, Trap, TrapEffect, TrapEvent};
 
@@ -183,7 +183,12 @@ fn owner_may_have_purged_unacknowledged_put() {
         cluster.watch(true);
         cluster.kill("node2").unwrap();
         cluster.skew_all(1_400_000);
-        let options = RequestOptions { level: Some(Level::All), via: Some(node(1)), ttl: Some(Duration::SECOND) };
+        let options = RequestOptions {
+            level: Some(Level::All),
+            via: Some(node(1)),
+            ttl: Some(Duration::SECOND),
+            cache: CacheMode::Fill,
+        };
         assert!(cluster.put(b"dall1", b"value", &options).unwrap_err().is_indeterminate());
 
         cluster.kill("node1").unwrap();

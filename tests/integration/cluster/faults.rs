@@ -15,7 +15,7 @@ use super::workload::{TestClients, assert_sound};
 use super::{at, cluster_of, fill, small};
 
 fn via(node: &str, level: Level) -> RequestOptions {
-    RequestOptions { via: Some(node.to_owned()), level: Some(level), ttl: None }
+    RequestOptions { via: Some(node.to_owned()), level: Some(level), ..RequestOptions::default() }
 }
 
 fn sides(text: &str) -> Vec<Vec<String>> {

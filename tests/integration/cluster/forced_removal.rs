@@ -8,8 +8,8 @@ use kvsim::simulator::{DiskFault, Error, HealScope, RequestOptions, RingChangeRe
 use kvsim::{Duration, Level};
 use kvsim_core::ring::topology::Stage;
 use kvsim_core::storage::disk::{Disk, MemoryDisk};
-use kvsim_core::types::NodeId;
 use kvsim_core::types::rng::Rng;
+use kvsim_core::types::{CacheMode, NodeId};
 use kvsim_sim::api::{AdminCommand, DiskCorruption, FaultInjection, NodeState};
 use kvsim_sim::cluster::Backing;
 
@@ -34,7 +34,9 @@ fn forced_removal_completes_despite_restart() {
     let (one, alone) = (Some(Level::One), cluster.locate(b"alone").unwrap().replicas[0].clone());
     let others: Vec<String> = cluster.members().into_iter().filter(|node| *node != alone).collect();
     cluster.partition(&[vec![alone.clone()], others], false).unwrap();
-    cluster.put(b"alone", b"1", &RequestOptions { level: one, via: Some(alone.clone()), ttl: None }).unwrap();
+    cluster
+        .put(b"alone", b"1", &RequestOptions { level: one, via: Some(alone.clone()), ..RequestOptions::default() })
+        .unwrap();
     cluster.heal(HealScope::Network);
     cluster.kill(&alone).unwrap();
     cluster.start_remove_node(&alone, true).unwrap();
@@ -465,7 +467,12 @@ fn rejected_removal_keeps_voters() {
         (
             |cluster| {
                 cluster.set_disk("node5", Some(DiskFault::Full)).unwrap();
-                let one = RequestOptions { level: Some(Level::One), via: Some("node5".into()), ttl: None };
+                let one = RequestOptions {
+                    level: Some(Level::One),
+                    via: Some("node5".into()),
+                    ttl: None,
+                    cache: CacheMode::Fill,
+                };
                 (0..9).for_each(|key| drop(cluster.put(&[key], b"x", &one)));
             },
             &["node1", "node2", "node3"],

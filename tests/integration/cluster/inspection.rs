@@ -5,13 +5,14 @@ use kvsim::command::{Response, execute, parse};
 use kvsim::simulator::{OpReport, RequestOptions};
 use kvsim::{Cluster, Duration, Level};
 use kvsim_core::ring::topology::Stage;
+use kvsim_core::types::CacheMode;
 use kvsim_sim::api::{
     Explanation, Inspection, MessageEnd, MessageKind, NodeState, PlannedMember, Simulator, TracedMessage,
 };
 
 use super::{at, cluster_of, fill, small};
 
-const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None };
+const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None, cache: CacheMode::Fill };
 
 #[test]
 fn plan_predicts_change_without_side_effects() {

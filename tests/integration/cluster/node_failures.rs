@@ -3,6 +3,7 @@
 use kvsim::simulator::{Absence, Error, HealScope, OpReport, RequestOptions};
 use kvsim::{Cluster, Duration, Level};
 use kvsim_core::ring::topology::Stage;
+use kvsim_core::types::CacheMode;
 use kvsim_core::types::rng::Rng;
 use kvsim_sim::api::Simulator;
 use kvsim_sim::cluster::ClusterConfig;
@@ -10,7 +11,7 @@ use kvsim_sim::cluster::ClusterConfig;
 use super::workload::{TestClients, assert_sound};
 use super::{assert_filled, at, cluster_of, fill, small};
 
-const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None };
+const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None, cache: CacheMode::Fill };
 
 #[test]
 fn quorum_tolerates_only_one_failure() {
@@ -59,7 +60,7 @@ fn restarted_node_recovers_and_catches_up() {
     cluster.advance(Duration::SECOND);
     let report = cluster.restart("node2").unwrap();
     assert!(report.records >= 10 && report.notes.is_empty(), "{report:?}");
-    let via = RequestOptions { via: Some("node2".to_owned()), level: Some(Level::Quorum), ttl: None };
+    let via = RequestOptions { via: Some("node2".to_owned()), level: Some(Level::Quorum), ..RequestOptions::default() };
     assert_eq!(cluster.get(b"key1", &via).unwrap().value, Some((*b"newer").into()));
     cluster.advance(Duration::from_secs(3));
     cluster.kill("node1").unwrap();
@@ -103,7 +104,7 @@ fn kill_drops_uncommitted_write() {
 fn requests_to_dead_coordinator_time_out() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 1);
-    let via = RequestOptions { via: Some("node1".to_owned()), level: Some(Level::All), ttl: None };
+    let via = RequestOptions { via: Some("node1".to_owned()), level: Some(Level::All), ..RequestOptions::default() };
     let (put, get) = (cluster.start_put(b"k", b"v", &via).unwrap(), cluster.start_get(b"key0", &via).unwrap());
     let delete = cluster.start_delete(b"key0", &via).unwrap();
     cluster.step();
@@ -485,7 +486,8 @@ fn stored_at_node2_alone() -> (Cluster, Vec<u8>) {
     let is_its = |key: &Vec<u8>| cluster.locate(key).unwrap().replicas[0] == "node2";
     let key = (0..).map(|n| format!("key{n}").into_bytes()).find(is_its).unwrap();
     cut_off(&mut cluster);
-    let alone = RequestOptions { level: Some(Level::One), via: Some("node2".into()), ttl: None };
+    let alone =
+        RequestOptions { level: Some(Level::One), via: Some("node2".into()), ttl: None, cache: CacheMode::Fill };
     cluster.put(&key, b"here", &alone).unwrap();
     (cluster, key)
 }

@@ -137,11 +137,7 @@ fn cache_and_explain_match_naive_lru() {
             0 => {
                 run(&mut cluster, &format!("del {name}"));
                 cached.retain(|it| *it != key);
-                // A delete reads the value first, which may evict another.
-                if stored.remove(&name) && cached.len() == 3 {
-                    cached.pop();
-                    evictions += 1;
-                }
+                stored.remove(&name);
             }
             1..4 => {
                 run(&mut cluster, &format!("put {name} {step}"));
@@ -170,6 +166,29 @@ fn cache_and_explain_match_naive_lru() {
         assert_eq!((report.oldest.map(|it| it.key).as_ref(), report.stats.evictions), (cached.last(), evictions));
     }
     assert!(evictions > 20, "{evictions}");
+}
+
+#[test]
+fn only_client_reads_change_the_cache() {
+    let mut cluster = open(1, ClusterConfig { cache_entries: 2, ..small(1) });
+    run(&mut cluster, "mput a 1 b 2 c 3 d 4 e 5 f 6; mget a b");
+    let before = cluster.cache_report("node1", 2).unwrap();
+    let writes = ["del c", "put a 1", "incr d", "begin; incr e; put f 1; commit"];
+    for commands in writes.into_iter().chain(["dump -", "keys", "repair", "check", "addnode node2"]) {
+        run(&mut cluster, commands);
+        assert_eq!(cluster.cache_report("node1", 2).unwrap(), before, "{commands}");
+    }
+}
+
+#[test]
+fn cache_marks_expired_values() {
+    let mut cluster = open(1, small(1));
+    run(&mut cluster, "put token secret --ttl 1s; get token");
+    for (commands, row) in [("cache node1", "token = secret"), ("advance 1s; cache node1", "token (expired)")] {
+        let style = TextStyle { terminal: true, color: false, width: 80 };
+        let text = String::from_utf8(render_text(&run(&mut cluster, commands), style)).unwrap();
+        assert!(text.contains(row), "{text}");
+    }
 }
 
 #[test]

@@ -6,6 +6,7 @@ use kvsim::simulator::{Error, OpReport, OperationId, RequestOptions};
 use kvsim::{Cluster, Duration, Level, SyncPolicy, Time};
 use kvsim_core::storage::directory::LockedDir;
 use kvsim_core::storage::disk::{Disk, MemoryDisk};
+use kvsim_core::types::CacheMode;
 use kvsim_core::types::rng::Rng;
 use kvsim_sim::api::{DiskCorruption, FaultInjection, NodeState};
 use kvsim_sim::cluster::{Backing, ClusterConfig, ReplayPoint};
@@ -13,7 +14,7 @@ use kvsim_sim::cluster::{Backing, ClusterConfig, ReplayPoint};
 use super::workload::{TestClients, assert_sound};
 use super::{assert_filled, at, cluster_of, cluster_on, fill, small};
 
-const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None };
+const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None, cache: CacheMode::Fill };
 const NODES: [&str; 3] = ["node1", "node2", "node3"];
 const SEEDS: u64 = 40;
 

@@ -2,12 +2,13 @@
 
 use kvsim::simulator::{RequestOptions, RingChangeReport};
 use kvsim::{Cluster, Duration, Level};
+use kvsim_core::types::CacheMode;
 use kvsim_sim::cluster::ClusterConfig;
 
 use super::workload::assert_sound;
 use super::{assert_filled, at, cluster_of, fill, small};
 
-const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None };
+const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None, cache: CacheMode::Fill };
 
 #[track_caller]
 fn assert_minimal(report: &RingChangeReport) {

@@ -2,15 +2,15 @@
 
 use kvsim::simulator::{DiskFault, Error, HealScope, Invariant, RequestOptions};
 use kvsim::{Duration, Level};
-use kvsim_core::types::Limits;
 use kvsim_core::types::rng::Rng;
+use kvsim_core::types::{CacheMode, Limits};
 use kvsim_sim::api::HintOptions;
 use kvsim_sim::cluster::ClusterConfig;
 
 use super::workload::assert_sound;
 use super::{at, cluster_of, fill, small};
 
-const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None };
+const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None, cache: CacheMode::Fill };
 
 #[test]
 fn repair_converges_in_one_pass() {

@@ -20,7 +20,7 @@ use kvsim_core::storage::disk::{Disk, MemoryDisk};
 use kvsim_core::storage::log::LogOptions;
 use kvsim_core::storage::store::StoreOptions;
 use kvsim_core::types::rng::Rng;
-use kvsim_core::types::{Entry, Epoch, Key, Limits, NodeId, TokenRange, Version};
+use kvsim_core::types::{CacheMode, Entry, Epoch, Key, Limits, NodeId, TokenRange, Version};
 
 /// Replicas, the leader's topology, and a network that misbehaves by a seed.
 struct World {
@@ -518,7 +518,7 @@ fn recovering_node_refuses_reads_until_restored() {
     let topology = Arc::clone(&world.topology);
     world.open(node, Arc::clone(&topology));
     let owned = (0..300).map(key).find(|key| topology.replicas(key.token()).contains(node)).unwrap();
-    let read = Request::Get { epoch: topology.epoch(), key: owned };
+    let read = Request::Get { epoch: topology.epoch(), key: owned, cache: CacheMode::Fill };
     assert!(matches!(world.deliver(node, &read), Some(Err(Refusal::Recovering))));
     let ChangeOutcome::Complete(moved) = world.change(Change::Restore(node)) else { panic!("aborted") };
     assert!(!moved.possible_loss);
@@ -571,7 +571,7 @@ fn replies_wait_for_fence_sync() {
     let fenced = replica.stage(world.now, &fence).unwrap();
     assert_eq!(fenced.durability, Durability::Synced);
     // Until that sync is done, whatever else is answered waits for it too.
-    let read = Request::Get { epoch: world.topology.epoch(), key: key(1) };
+    let read = Request::Get { epoch: world.topology.epoch(), key: key(1), cache: CacheMode::Fill };
     assert_eq!(replica.stage(world.now, &read).unwrap().durability, Durability::Synced);
     replica.commit(Durability::Synced).unwrap();
     assert_eq!(replica.stage(world.now, &read).unwrap().durability, Durability::None);

@@ -363,6 +363,24 @@ fn stats_add_up() {
 }
 
 #[test]
+fn scans_and_writes_leave_the_cache() {
+    let store = KeyValueStore::builder().cache_entries(1).build().unwrap();
+    store.add_server("node1").unwrap();
+    store.set_many(["a", "b", "c", "d", "e", "f"].map(|key| (key, "1"))).unwrap();
+    store.get("a").unwrap();
+
+    assert_eq!(store.iter().count(), 6);
+    store.remove("b").unwrap();
+    store.remove_many(["c"]).unwrap();
+    store.update("d", |_| None).unwrap();
+    store.transaction(|txn| txn.increment("e", 1).and_then(|_| txn.set("f", "2"))).unwrap();
+
+    store.transaction(|txn| txn.get("a")).unwrap();
+    let server = &store.stats().servers[0];
+    assert_eq!((server.cache_hits, server.cache_misses), (1, 1));
+}
+
+#[test]
 fn cache_is_limited_by_bytes() {
     let hits = |builder: kvsim::Builder| {
         let store = builder.build().unwrap();

@@ -28,6 +28,20 @@ fn redis_keeps_ttls() {
     keeps_ttls("redis");
 }
 
+#[test]
+#[ignore = "slow"]
+fn dump_and_check_leave_the_caches() {
+    let flags = ["--engine", "kvsim", "--nodes", "1", "--timeout", PATIENT, "--format", "json"];
+    let directory = tempfile::tempdir().unwrap();
+    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_kvsim"));
+    command.args(flags).current_dir(directory.path());
+    let output = command.args(["-c", "put a 1; stats; dump out.tsv; check; stats"]).output().unwrap();
+    let objects = crate::cli::objects(&output.stdout);
+    let stats = objects.iter().filter(|object| object["command"] == "stats");
+    let misses = Vec::from_iter(stats.map(|stats| stats["nodes"][0]["cache_misses"].as_u64().unwrap()));
+    assert!(output.status.success() && misses[0] == misses[1], "{output:?}");
+}
+
 /// Takes keys from the simulated cluster to the engine, and back.
 fn keeps_ttls(engine: &str) {
     let folder = tempfile::tempdir().unwrap();

@@ -88,6 +88,17 @@ impl Talk {
 }
 
 #[test]
+fn dump_and_writes_leave_live_caches() {
+    let mut world = World::new();
+    let nodes = world.cluster(1);
+    let output = run(&nodes, "mput a 1 b 2 c 3; dump -; del b; put c 4 --if 3; get a", &[]);
+    assert!(output.status.success(), "{output:?}");
+    let stats = json(&nodes, "stats", &[]);
+    let node = &stats[0]["nodes"][0];
+    assert_eq!([&node["cache_hits"], &node["cache_misses"]], [0, 1], "{stats:?}");
+}
+
+#[test]
 fn failed_step_spoils_live_transaction() {
     let mut world = World::new();
     let nodes = world.cluster(1);

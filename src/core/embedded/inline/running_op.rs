@@ -6,7 +6,7 @@ use crate::protocol::message::{Refusal, Reply, Request};
 use crate::protocol::operation::{MissingReplicas, NodeList, Operation, Outcome, Step, Unavailable};
 use crate::ring::topology::{Need, NoPlan, Topology};
 use crate::types::sync::atomic::Ordering;
-use crate::types::{Duration, Entry, Key, Level, NodeId, Time, Version};
+use crate::types::{CacheMode, Duration, Entry, Key, Level, NodeId, Time, Version};
 
 /// The deadline of an operation, as in a cluster. Replicas in the same process answer at once or not at all.
 const TIMEOUT: Duration = Duration::SECOND;
@@ -96,12 +96,12 @@ impl InlineDriver {
 
     /// Plans a get.
     #[inline]
-    pub fn start_get(&self, key: Key, level: Level) -> Result<RunningOp, NoPlan> {
+    pub fn start_get(&self, key: Key, level: Level, cache: CacheMode) -> Result<RunningOp, NoPlan> {
         let (plan, repair) = self.topology.load().read_and_repair_plans(key.token(), level)?;
         let state = InlineOpState::new(&plan.current, level, None);
         // A get needs no clock: replicas judge no read by the time, and its own time passes only if nobody answers.
         Ok(RunningOp {
-            operation: Operation::get(plan, repair, key, NodeList::NONE, Time(0), Time::after_start(TIMEOUT)),
+            operation: Operation::get(plan, repair, key, cache, NodeList::NONE, Time(0), Time::after_start(TIMEOUT)),
             state,
         })
     }

@@ -12,7 +12,7 @@ use crate::storage::cache::CacheLimit;
 use crate::storage::disk::{FaultyDisk, MemoryDisk};
 use crate::storage::log::{LogOptions, SyncPolicy};
 use crate::storage::store::StoreOptions;
-use crate::types::{Duration, Entry, Key, Level, Time, Value, Version};
+use crate::types::{CacheMode, Duration, Entry, Key, Level, Time, Value, Version};
 
 /// Nodes 1, 2 and so on, each on a disk of its own.
 struct Cluster {
@@ -65,7 +65,7 @@ impl Cluster {
     }
 
     fn get(&self, name: &str, level: Level) -> Result<Outcome, Unavailable> {
-        let mut op = self.driver.start_get(key(name), level)?;
+        let mut op = self.driver.start_get(key(name), level, CacheMode::Fill)?;
         self.driver.run(std::slice::from_mut(&mut op));
         op.take_outcome()
     }
@@ -168,7 +168,7 @@ fn gc_of_equal_replicas_skips_comparison() {
 fn stale_plan_retries_on_new_owners() {
     let mut cluster = Cluster::of(1);
     let mut put = cluster.driver.start_put(key("key"), cluster.entry(), Level::All).unwrap();
-    let mut get = cluster.driver.start_get(key("other"), Level::All).unwrap();
+    let mut get = cluster.driver.start_get(key("other"), Level::All, CacheMode::Fill).unwrap();
     assert!(matches!(cluster.put("other", Level::All), Ok(Outcome::Stored { .. })));
     cluster.add();
     cluster.add();
@@ -190,7 +190,7 @@ fn stale_plan_retries_on_new_owners() {
 fn shrunken_ring_caps_running_operations() {
     let cluster = Cluster::of(3);
     let mut put = cluster.driver.start_put(key("key"), cluster.entry(), Level::Three).unwrap();
-    let mut get = cluster.driver.start_get(key("key"), Level::Three).unwrap();
+    let mut get = cluster.driver.start_get(key("key"), Level::Three, CacheMode::Fill).unwrap();
     cluster.change(Change::Remove(NodeId(1))).unwrap();
     cluster.driver.run(std::slice::from_mut(&mut put));
     let outcome = put.take_outcome();

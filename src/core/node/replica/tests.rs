@@ -4,7 +4,7 @@ use crate::ring::topology::Stage;
 use crate::storage::cache::CacheLimit;
 use crate::storage::disk::MemoryDisk;
 use crate::storage::log::LogOptions;
-use crate::types::{RangeFloor, TokenRange, Version};
+use crate::types::{CacheMode, RangeFloor, TokenRange, Version};
 
 fn replica() -> Replica {
     open(&MemoryDisk::new()).0
@@ -84,7 +84,7 @@ fn stale_epoch_requests_are_refused() {
     let (ranges, version) = (|| Arc::from([TokenRange::ALL]), entry.version);
     for request in [
         Request::Put { epoch, key: key.clone(), entry: entry.clone(), origin: Origin::Client },
-        Request::Get { epoch, key: key.clone() },
+        Request::Get { epoch, key: key.clone(), cache: CacheMode::Fill },
         Request::Version { epoch, key: key.clone() },
         Request::Page { epoch, ranges: ranges(), after: None, values: true },
         Request::Entries { epoch, keys: Vec::new() },
@@ -110,7 +110,10 @@ fn stale_epoch_requests_are_refused() {
 fn foreign_key_read_is_refused() {
     let (replica, key) = (replica(), Key::new("apple").unwrap());
     replica.adopt(&topology(1, 2, None)).unwrap();
-    for request in [Request::Get { epoch: Epoch(1), key: key.clone() }, Request::Version { epoch: Epoch(1), key }] {
+    for request in [
+        Request::Get { epoch: Epoch(1), key: key.clone(), cache: CacheMode::Fill },
+        Request::Version { epoch: Epoch(1), key },
+    ] {
         assert!(matches!(replica.stage(Time(1), &request), Err(Refusal::NotReplica)), "{request:?}");
     }
 }

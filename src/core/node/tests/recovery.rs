@@ -153,7 +153,7 @@ fn lost_acknowledgement_does_not_count_after_restore() {
         net.node(4).request(
             &now,
             put,
-            ClientRequest { key: Key::new(&key).unwrap(), op, level: Level::Quorum, deadline },
+            ClientRequest { key: Key::new(&key).unwrap(), op, level: Level::Quorum, cache: CacheMode::Fill, deadline },
         );
 
         let is_put_to = |envelope: &Envelope, nodes: &[u32]| {

@@ -28,7 +28,7 @@ use super::{Goal, MissingReplicas, NodeList, Operation, Outcome, RETRY_EVERY, St
 use crate::protocol::message::{Origin, Refusal, Reply};
 use crate::protocol::quorum::VoteResult;
 use crate::ring::topology::{ReadPlan, WritePlan};
-use crate::types::{Duration, Entry, Key, NodeId, Time, Version};
+use crate::types::{CacheMode, Duration, Entry, Key, NodeId, Time, Version};
 
 /// The state of [`Operation::Get`].
 #[derive(Debug)]
@@ -80,9 +80,17 @@ impl Operation {
     /// Starts a get that reads by `plan` and repairs stale replicas by `repair`. Replicas that are `absent` (believed
     /// dead) are asked last.
     #[inline]
-    pub fn get(plan: ReadPlan, repair: WritePlan, key: Key, absent: NodeList, now: Time, deadline: Time) -> Operation {
+    pub fn get(
+        plan: ReadPlan,
+        repair: WritePlan,
+        key: Key,
+        cache: CacheMode,
+        absent: NodeList,
+        now: Time,
+        deadline: Time,
+    ) -> Operation {
         Operation::Get(Get {
-            read: QuorumRead::new(plan, key, absent),
+            read: QuorumRead::new(plan, key, cache, absent),
             winner: None,
             repair_plan: repair,
             repair: None,

@@ -9,12 +9,13 @@ use super::{MissingReplicas, NodeList, Step};
 use crate::protocol::message::{Refusal, Request};
 use crate::protocol::quorum::VoteResult;
 use crate::ring::topology::{ReadPlan, WritePlan};
-use crate::types::{Entry, Key, NodeId, Version};
+use crate::types::{CacheMode, Entry, Key, NodeId, Version};
 
 /// The answers of the replicas to one read.
 #[derive(Debug)]
 pub struct QuorumRead {
     pub key: Key,
+    cache: CacheMode,
     pub progress: ProgressTracker<Vote>,
     /// The newest entry that has arrived with its value, and the replica that sent it.
     best: Option<(Entry, NodeId)>,
@@ -61,9 +62,14 @@ impl ReplicaProgress<Vote> {
 impl QuorumRead {
     /// Creates a read that asks nobody yet.
     #[inline]
-    pub fn new(ReadPlan { epoch, current, next, .. }: ReadPlan, key: Key, absent: NodeList) -> QuorumRead {
+    pub fn new(
+        ReadPlan { epoch, current, next, .. }: ReadPlan,
+        key: Key,
+        cache: CacheMode,
+        absent: NodeList,
+    ) -> QuorumRead {
         let progress = ProgressTracker::new(WritePlan { epoch, current, next }, absent, NO_VOTE);
-        QuorumRead { key, progress, best: None, floor: Version::ZERO, has_value_reply: false, request: None }
+        QuorumRead { key, cache, progress, best: None, floor: Version::ZERO, has_value_reply: false, request: None }
     }
 
     /// Returns the next message to send, or [`Step::Wait`].
@@ -72,8 +78,11 @@ impl QuorumRead {
         let Some(replica) = self.progress.next_send(true) else { return Step::Wait };
         let epoch = self.progress.plan.epoch;
         let key = self.key.clone();
-        let request =
-            if replica.vote.wants_value { Request::Get { epoch, key } } else { Request::Version { epoch, key } };
+        let request = if replica.vote.wants_value {
+            Request::Get { epoch, key, cache: self.cache }
+        } else {
+            Request::Version { epoch, key }
+        };
         replica.step(self.request.insert(request))
     }
 

@@ -1,6 +1,6 @@
 use super::*;
 use crate::protocol::message::Origin;
-use crate::types::{Entry, Epoch, Key, Version};
+use crate::types::{CacheMode, Entry, Epoch, Key, Version};
 
 const REPLICA: NodeId = NodeId(2);
 
@@ -9,7 +9,7 @@ fn ms(ms: u64) -> Time {
 }
 
 fn get() -> Request {
-    Request::Get { epoch: Epoch(1), key: Key::new("apple").unwrap() }
+    Request::Get { epoch: Epoch(1), key: Key::new("apple").unwrap(), cache: CacheMode::Fill }
 }
 
 /// Sends `count` first requests at the time 0, and returns their operations.

@@ -92,8 +92,8 @@ fn wire_encoding_is_pinned() {
         body: fetch,
     });
     let shown: Vec<String> = short.iter().map(|byte| format!("{byte:02x}")).collect();
-    insta::assert_snapshot!(shown.concat(), @"4b56570a010900000001010000ac02030202af8566c9b6fbcac3");
-    insta::assert_snapshot!(format!("{:016x}", xxh3_64(&frames().concat())), @"a1c5c51e90289d57");
+    insta::assert_snapshot!(shown.concat(), @"4b56570b010900000001010000ac020302021fd102a4a1ef280c");
+    insta::assert_snapshot!(format!("{:016x}", xxh3_64(&frames().concat())), @"15d106d57d908288");
 }
 
 #[test]

@@ -64,7 +64,7 @@ fn commit(store: &Store, applied: PutResult) {
 }
 
 fn get(store: &Store, number: u64) -> Option<Entry> {
-    store.get(store.epoch(), &key(number)).unwrap().found
+    store.get(store.epoch(), &key(number), CacheMode::Fill).unwrap().found
 }
 
 /// Everything held, by reading it.

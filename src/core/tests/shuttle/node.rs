@@ -14,7 +14,7 @@ use kvsim_core::storage::disk::{Disk, MemoryDisk};
 use kvsim_core::storage::log::{Log, LogIdentity, LogOptions};
 use kvsim_core::storage::record::{Record, RecordBody};
 use kvsim_core::storage::store::{PutResult, Store, StoreOptions, StoreRefusal};
-use kvsim_core::types::{Entry, Epoch, Key, NodeId, TokenRange, Version};
+use kvsim_core::types::{CacheMode, Entry, Epoch, Key, NodeId, TokenRange, Version};
 use kvsim_core::{Level, SyncPolicy, Time, Value};
 use shuttle::rand::{Rng, thread_rng};
 use shuttle::thread;
@@ -202,7 +202,7 @@ impl Node {
         let image = self.disk.after_power_loss();
         self.acknowledged.lock().unwrap().push((number, version, image));
         let found = loop {
-            match self.store.get(self.store.epoch(), &key(number)) {
+            match self.store.get(self.store.epoch(), &key(number), CacheMode::Fill) {
                 Ok(found) => break found.found.unwrap(),
                 Err(StoreRefusal::Epoch(_)) => continue,
                 Err(refusal) => panic!("{refusal:?}"),

@@ -66,7 +66,7 @@ impl NodeLoop {
         let operation = OperationId(self.operations.next);
         self.operations.next += 1;
         self.operations.waiting.insert(operation, reply);
-        self.node.request(&now, operation, ClientRequest { key, op, level, deadline });
+        self.node.request(&now, operation, ClientRequest { key, op, level, cache: options.cache, deadline });
     }
 
     pub fn on_answer(&mut self, answer: ClientAnswer) {

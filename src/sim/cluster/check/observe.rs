@@ -6,7 +6,7 @@ use kvsim_core::node::{ClientOp, NodeEvent};
 use kvsim_core::protocol::envelope::{Body, Envelope, OperationId};
 use kvsim_core::protocol::message::{Origin, Refusal, Request};
 use kvsim_core::protocol::ring_change::ChangeOutcome;
-use kvsim_core::types::{Invariant, Violation};
+use kvsim_core::types::{CacheMode, Invariant, Violation};
 
 use super::ack_history::WriteStart;
 use super::{Checkers, HasHeld};
@@ -91,7 +91,7 @@ impl Checkers {
                 self.last_puts.on_put(key, world.now)
             }
             Body::Request(Request::Prepare { key, .. }) => self.last_puts.on_put(&key.ballot(), world.now),
-            Body::Request(Request::Get { .. }) => self.reader = Some(envelope.to),
+            Body::Request(Request::Get { cache: CacheMode::Fill, .. }) => self.reader = Some(envelope.to),
             Body::Answer(_) => self.on_replica_answer(world, envelope),
             Body::Agent(_) if is_damaged => {
                 if let Some(notes) = self.processes.get_mut(&envelope.to) {

@@ -241,19 +241,22 @@ impl World {
         };
         self.queue_counts.served += 1;
 
-        // The table knows that a key is absent, so that read costs no more than a hit.
         let miss_cost = self.config.capacity.map_or(Duration::ZERO, |capacity| capacity.miss_cost);
-        let may_miss = miss_cost > Duration::ZERO
-            && matches!(envelope.body, Body::Request(Request::Get { .. } | Request::Prepare { .. }))
-            && envelope.key().is_some_and(|key| self.version_at(node, key).is_some());
-        let misses = |world: &World| if may_miss { world.store(node).map(|store| store.stats().misses) } else { None };
-
-        let before = misses(self);
+        let is_miss = miss_cost > Duration::ZERO && self.misses_cache(node, &envelope.body);
         self.receive(envelope, false, number, sink);
-        if misses(self) > before {
+        if is_miss {
             self.charge_reply(node, miss_cost.as_micros() as f64);
         }
         true
+    }
+
+    /// Returns true if `body` asks `node` for a value that it has not cached.
+    fn misses_cache(&self, node: NodeId, body: &Body) -> bool {
+        let (Body::Request(Request::Get { epoch, key, .. }), Some(store)) = (body, self.store(node)) else {
+            return false;
+        };
+        // The table knows that a key is absent, so that read costs no more than a hit.
+        store.version(*epoch, key).is_ok_and(|lookup| lookup.found.is_some()) && store.cached(key).is_none()
     }
 
     /// Ends the service of a request once its reply is paid, and begins the next.

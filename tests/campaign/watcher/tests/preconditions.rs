@@ -6,7 +6,7 @@ use kvsim_core::protocol::membership::MembershipEvent;
 use kvsim_core::protocol::message::{Refusal, Reply};
 use kvsim_core::protocol::ring_change::ChangeOutcome;
 use kvsim_core::protocol::witness::{LogClaim, LogMark};
-use kvsim_core::types::{RangeDigest, RangeFloor};
+use kvsim_core::types::{CacheMode, RangeDigest, RangeFloor};
 use kvsim_sim::api::{HealScope, MessageKind};
 use kvsim_sim::cluster::world::event::SimEvent;
 use kvsim_sim::cluster::world::observation::ChangeOrigin;
@@ -206,9 +206,14 @@ fn request_needs_a_committed_epoch_an_owner_and_true_floors() {
     let floors = vec![RangeFloor { range: ranges[0], floor: FUTURE, promised: FUTURE }];
     let entries = vec![(key.clone(), Entry::new(None, FUTURE, None))];
     for (to, request, invariant, words) in [
-        (owner, Request::Get { epoch: epoch.next(), key: key.clone() }, "RING-7", "uncommitted"),
+        (
+            owner,
+            Request::Get { epoch: epoch.next(), key: key.clone(), cache: CacheMode::Fill },
+            "RING-7",
+            "uncommitted",
+        ),
         (owner, Request::Fence { topology: scene.topology(epoch, &[A]) }, "RING-7", "uncommitted"),
-        (stranger, Request::Get { epoch, key: key.clone() }, "RING-6", "no replica"),
+        (stranger, Request::Get { epoch, key: key.clone(), cache: CacheMode::Fill }, "RING-6", "no replica"),
         (stranger, Request::Absorb { epoch, floors: Vec::new(), entries }, "RING-6", "no replica"),
         (owner, Request::Discard { epoch, ranges: ranges.clone() }, "MOVE-3", "a range that it owns"),
         (owner, Request::Sync { epoch, floors }, "KV-7", "found the floor"),
@@ -311,7 +316,7 @@ fn refusal_needs_a_cause() {
         Refusal::Restarted,
     ];
     for refusal in refusals {
-        scene.answer(scene.owner, Request::Get { epoch, key: scene.key.clone() }, Err(refusal));
+        scene.answer(scene.owner, Request::Get { epoch, key: scene.key.clone(), cache: CacheMode::Fill }, Err(refusal));
         scene.finds("AV-1", "found no cause");
     }
 }

@@ -10,7 +10,7 @@ use goldenscript::Context;
 
 use super::*;
 use crate::protocol::testing::{Scripted, millis, scripts};
-use crate::types::{Condition, KeyChange};
+use crate::types::{CacheMode, Condition, KeyChange};
 
 scripts!(
     Driver,
@@ -168,7 +168,8 @@ impl Driver {
             Command::Get { current, next, epoch, dead, write, write_next, blocking } => {
                 let plan = read_plan(epoch.unwrap_or(1), current.0, set(next), blocking.unwrap_or(true));
                 let repair = write_plan(plan.epoch.0, write.unwrap_or(current).0, set(write_next.or(next)));
-                self.operation = Some(Operation::get(plan, repair, key(), dead.list(), Time(0), DEADLINE));
+                self.operation =
+                    Some(Operation::get(plan, repair, key(), CacheMode::Fill, dead.list(), Time(0), DEADLINE));
             }
             Command::Update { goal, current, next } => {
                 let plan = *self.plan.insert(write_plan(1, current.0, set(next)));

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::*;
-use crate::types::Level;
+use crate::types::{CacheMode, Level};
 
 mod clients;
 mod leader;
@@ -274,7 +274,8 @@ impl World {
             self.fence(node, self.published);
         }
         let (plan, repair) = (self.read_plan(self.published), self.write_plan(self.published));
-        let machine = Operation::get(plan, repair, key(), NodeList::NONE, self.now, self.now.plus(TIMEOUT));
+        let machine =
+            Operation::get(plan, repair, key(), CacheMode::Fill, NodeList::NONE, self.now, self.now.plus(TIMEOUT));
         self.start(machine, false, repair, self.reported);
         self.deliver_all();
         let last = self.running.last().unwrap();

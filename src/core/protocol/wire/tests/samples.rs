@@ -12,8 +12,8 @@ use crate::protocol::witness::{LogClaim, LogMark};
 use crate::ring::Member;
 use crate::ring::topology::{MAX_VOTERS, Stage, Topology};
 use crate::types::{
-    Entry, Epoch, Intent, Key, Lineage, NodeId, RangeDigest, RangeFloor, RunId, Time, Token, TokenRange, TransactionId,
-    Version,
+    CacheMode, Entry, Epoch, Intent, Key, Lineage, NodeId, RangeDigest, RangeFloor, RunId, Time, Token, TokenRange,
+    TransactionId, Version,
 };
 
 pub(super) const EPOCH: Epoch = Epoch(300);
@@ -115,7 +115,7 @@ fn requests() -> Vec<Request> {
         put(0, Origin::Client),
         put(1, Origin::Hint),
         put(2, Origin::ReadRepair),
-        Request::Get { epoch, key: key.clone() },
+        Request::Get { epoch, key: key.clone(), cache: CacheMode::Fill },
         Request::Version { epoch, key: key.clone() },
         Request::Fence { topology: topology() },
         Request::Page { epoch, ranges: ranges(), after: None, values: true },

@@ -10,7 +10,7 @@ fn staged_put_is_visible_before_commit() {
     let PutResult::Applied { position, known: false } = put(&store, 1, &entry(10)) else { panic!("not applied") };
     let found = store.version(Epoch(0), &key(1)).unwrap();
     assert_eq!((found.found, found.staged), (Some(version(10)), Some(position)));
-    let found = store.get(Epoch(0), &key(1)).unwrap();
+    let found = store.get(Epoch(0), &key(1), CacheMode::Fill).unwrap();
     assert_eq!((found.found, found.staged), (Some(entry(10)), Some(position)));
     assert_eq!(store.version(Epoch(0), &key(1)).unwrap().staged, None, "what is read is written first");
     assert_eq!(put(&store, 1, &entry(10)), PutResult::Superseded { held: version(10), staged: None });
@@ -18,10 +18,10 @@ fn staged_put_is_visible_before_commit() {
     assert_eq!(put(&store, 2, &tombstone(10)), PutResult::Superseded { held: version(10), staged: Some(position) });
 
     store.commit(position).unwrap();
-    assert_eq!(store.get(Epoch(0), &key(1)).unwrap().staged, None);
+    assert_eq!(store.get(Epoch(0), &key(1), CacheMode::Fill).unwrap().staged, None);
     assert_eq!(put(&store, 1, &entry(9)), PutResult::Superseded { held: version(10), staged: None });
     assert!(matches!(put(&store, 1, &tombstone(11)), PutResult::Applied { known: true, .. }));
-    let deleted = store.get(Epoch(0), &key(1)).unwrap();
+    let deleted = store.get(Epoch(0), &key(1), CacheMode::Fill).unwrap();
     assert_eq!(deleted.found, Some(tombstone(11)));
     assert!(deleted.staged.is_some());
     assert!(matches!(put(&store, 1, &entry(12)), PutResult::Applied { known: true, .. }), "a tombstone is known too");
@@ -45,7 +45,7 @@ fn wrong_epoch_is_refused() {
     for epoch in [Epoch(4), Epoch(6)] {
         let refusals = [
             store.put(epoch, &key(1), &entry(11)).err(),
-            store.get(epoch, &key(1)).err(),
+            store.get(epoch, &key(1), CacheMode::Fill).err(),
             store.version(epoch, &key(1)).err(),
             store.discard(epoch, &[TokenRange::ALL]).err(),
         ];
@@ -203,7 +203,11 @@ fn read_of_missing_key_returns_floor() {
         let key = key(number);
         let lacks = store.lacks(Epoch(0), &key, version(10)).unwrap();
         assert!(!lacks.found);
-        [store.get(Epoch(0), &key).unwrap().floor, store.version(Epoch(0), &key).unwrap().floor, lacks.floor]
+        [
+            store.get(Epoch(0), &key, CacheMode::Fill).unwrap().floor,
+            store.version(Epoch(0), &key).unwrap().floor,
+            lacks.floor,
+        ]
     };
     assert_eq!((floors(1), floors(2)), ([Version::ZERO; 3], [version(20); 3]));
 }

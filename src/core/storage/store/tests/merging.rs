@@ -376,7 +376,7 @@ fn damage_found_by_a_read_or_a_merge_stops_the_log() {
 
         assert!(store.peek(&key(100)).is_err() && store.failure().is_none(), "looking changes nothing");
         if is_read {
-            store.get(store.epoch(), &key(100)).unwrap_err();
+            store.get(store.epoch(), &key(100), CacheMode::Fill).unwrap_err();
         } else {
             assert!((0..100).any(|_| store.maintain(Time(0)).is_err()));
         }

@@ -286,7 +286,7 @@ impl Machine {
     }
 
     fn get(&mut self, key: &Key) {
-        let found = self.store.get(self.state.epoch, key).unwrap().found;
+        let found = self.store.get(self.state.epoch, key, CacheMode::Fill).unwrap().found;
         assert_eq!(found.as_ref(), self.state.held(key));
         self.reads += 1;
         if let Some(value) = found.and_then(|entry| entry.value) {

@@ -79,7 +79,7 @@ fn log_matches_table_after_concurrent_operations() {
     run(&store, |thread, random, step| {
         write(&store, thread, random, step);
         let number = random.below(KEYS);
-        match store.get(store.epoch(), &key(number)) {
+        match store.get(store.epoch(), &key(number), CacheMode::Fill) {
             Ok(_) | Err(StoreRefusal::Epoch(_)) => {}
             Err(refusal) => panic!("{refusal:?}"),
         }

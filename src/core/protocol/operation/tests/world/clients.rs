@@ -1,6 +1,7 @@
 //! Clients and the driver of their operations.
 
 use super::*;
+use crate::types::CacheMode;
 
 impl World {
     pub(super) fn start_put(&mut self) {
@@ -22,7 +23,7 @@ impl World {
         let epoch = self.some_epoch();
         let (plan, repair) = (self.read_plan(epoch), self.write_plan(epoch));
         let absent = self.some_absent();
-        let machine = Operation::get(plan, repair, key(), absent, self.now, self.now.plus(TIMEOUT));
+        let machine = Operation::get(plan, repair, key(), CacheMode::Fill, absent, self.now, self.now.plus(TIMEOUT));
         self.start(machine, false, repair, self.reported);
     }
 
