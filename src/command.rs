@@ -16,38 +16,41 @@
 //! `tests/integration/cli/render.rs`, `tests/integration/cli/json.rs` and `tests/integration/cli/help.rs` pin text, JSON and help; `tests/integration/fuzzing/smoke.rs`
 //! tries arbitrary input.
 
-pub mod availability;
-pub mod bulk;
+pub(crate) mod availability;
+pub(crate) mod bulk;
 pub mod capacity_flags;
-pub mod cluster_flags;
-pub mod error;
+pub(crate) mod cluster_flags;
+pub(crate) mod error;
 pub mod execute;
-pub mod files;
-pub mod findings;
+pub(crate) mod files;
+pub(crate) mod findings;
 pub mod grammar;
 pub mod help;
 pub mod latency;
 pub mod numbers;
 pub mod parse;
-pub mod paths;
+pub(crate) mod paths;
 pub mod render;
 pub mod response;
-pub mod script_header;
-pub mod settings;
+pub(crate) mod script_header;
+pub(crate) mod settings;
 pub mod split;
-pub mod suggest;
-pub mod topics;
+pub(crate) mod suggest;
+pub(crate) mod topics;
 mod transaction;
 pub mod units;
 pub mod wrap;
 
-pub use availability::RealCluster;
+pub(crate) use availability::RealCluster;
 pub use error::{CommandError, UsageError};
-pub use execute::{execute, repeat, take_ended};
-pub use files::FileAccess;
-pub use grammar::{Command, Effect, Query};
+pub use execute::execute;
+pub(crate) use execute::{repeat, take_ended};
+pub(crate) use files::FileAccess;
+pub use grammar::Command;
+pub(crate) use grammar::{Effect, Query};
 pub use parse::{ParsedCommand, parse};
-pub use response::{Milestone, ProgressFn, Response};
+pub(crate) use response::ProgressFn;
+pub use response::{Milestone, Response};
 
 pub use kvsim_core::types::escape;
-pub use transaction::step_text;
+pub(crate) use transaction::step_text;

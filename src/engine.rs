@@ -27,7 +27,7 @@ mod adapter;
 mod cluster;
 mod etcd;
 mod kvsim;
-pub mod live;
+pub(crate) mod live;
 mod local;
 mod process;
 mod proxy;
@@ -40,8 +40,9 @@ mod valkey;
 mod workload;
 
 use self::adapter::Engine;
-pub use self::cluster::{EngineCluster, EngineSettings, PutMode};
-pub use self::room::Demand;
+pub(crate) use self::cluster::PutMode;
+pub use self::cluster::{EngineCluster, EngineSettings};
+pub(crate) use self::room::Demand;
 use self::room::Footprint;
 pub use self::url::EngineUrl;
 use kvsim_core::types::named_enum;
@@ -82,7 +83,7 @@ impl EngineKind {
 }
 
 /// Checks that a text is the prefix of a session's own keys, such as `kvsim:0123abcd:`. No other keys may be removed.
-pub fn parse_prefix(text: &str) -> Result<String, &'static str> {
+pub(crate) fn parse_prefix(text: &str) -> Result<String, &'static str> {
     let number = text.strip_prefix("kvsim:").and_then(|rest| rest.strip_suffix(':'));
     if number.is_some_and(|number| number.len() == 8 && number.bytes().all(|digit| digit.is_ascii_hexdigit())) {
         Ok(text.to_owned())

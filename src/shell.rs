@@ -43,15 +43,16 @@ mod verdict;
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 
-pub use self::check::check_history;
+pub(crate) use self::check::check_history;
 use self::interrupt::CtrlC;
 pub use self::output::{OutputFormat, Printer, stdout_style};
-pub use self::query::{run_curve, run_query};
-pub use self::real::{remove_prefix, run_connected, run_engines};
-pub use self::sandbox::{demo, lesson, save_seed};
+pub(crate) use self::query::{run_curve, run_query};
+pub(crate) use self::real::{remove_prefix, run_connected, run_engines};
+pub use self::sandbox::save_seed;
+pub(crate) use self::sandbox::{demo, lesson};
 use self::script::Script;
 use self::session::{Flow, LineContext, Session};
-pub use self::ui::run_ui;
+pub(crate) use self::ui::run_ui;
 use kvsim_core::types::{Diagnostic, ErrorCode, error_with_diagnostic};
 use kvsim_sim::api::Error;
 use kvsim_sim::cluster::ClusterConfig;
@@ -161,7 +162,7 @@ error_with_diagnostic!(
 
 impl ShellError {
     /// Describes the error for a user.
-    pub fn diagnostic(&self) -> Diagnostic {
+    pub(crate) fn diagnostic(&self) -> Diagnostic {
         match self {
             Self::Cluster(inner) => inner.diagnostic(),
             Self::Members(conflict) => Diagnostic::new(ErrorCode::SettingConflict, conflict.to_string()).hint(
@@ -184,7 +185,7 @@ impl ShellError {
 ///
 /// A reader that goes away (`kvsim .. | head -1`) ends the session without an error. In every case the cluster is
 /// closed and its logs are synced before this returns.
-pub fn run(options: &SessionOptions) -> Result<SessionStatus, ShellError> {
+pub(crate) fn run(options: &SessionOptions) -> Result<SessionStatus, ShellError> {
     run_to_the_end(open::session(options, options.printer())?, options)
 }
 

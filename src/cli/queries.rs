@@ -41,7 +41,7 @@ fn flag_arg(flag: &Flag) -> Arg {
 }
 
 /// Returns the query that was typed, if the subcommand is one.
-pub(super) fn read(matches: &ArgMatches) -> Option<Query> {
+pub fn read(matches: &ArgMatches) -> Option<Query> {
     let (name, matches) = matches.subcommand()?;
     let spec = find(name)?;
 

@@ -9,7 +9,7 @@ use super::grammar::{Need, Spec, USE_SIMULATOR};
 
 /// A kind of real cluster. The simulated one offers every command.
 #[derive(Clone, Copy, Debug)]
-pub enum RealCluster {
+pub(crate) enum RealCluster {
     /// kvsim's nodes, which the user has started.
     Nodes,
     /// The engine of this name.
@@ -21,7 +21,7 @@ impl RealCluster {
     ///
     /// Other errors stay. So does the refusal of a command that this kind of cluster has as a rule, since only the
     /// backend knows the reason.
-    pub fn refusal(self, spec: &Spec, error: CommandError) -> CommandError {
+    pub(crate) fn refusal(self, spec: &Spec, error: CommandError) -> CommandError {
         let on = match self {
             RealCluster::Nodes => "live nodes",
             RealCluster::Engine(name) => name,
@@ -35,7 +35,7 @@ impl RealCluster {
     }
 
     /// Returns what to do instead of a command. Live nodes have an alternative only to the commands that they lack.
-    pub fn alternative(self, spec: &Spec) -> Option<&'static str> {
+    pub(crate) fn alternative(self, spec: &Spec) -> Option<&'static str> {
         match self {
             RealCluster::Nodes => spec.on_nodes.or(match spec.need {
                 Need::Faults => Some("run kvsim in your shell to inject faults into a simulated network"),

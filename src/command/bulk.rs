@@ -267,7 +267,7 @@ fn open(path: &Path) -> io::Result<(Box<dyn BufRead>, u64)> {
 }
 
 /// Returns the length of the longest line: a quoted one with each byte written `\xHH`, a TTL, and the marks of Windows.
-pub const fn max_line(max_value: usize) -> usize {
+pub(crate) const fn max_line(max_value: usize) -> usize {
     BYTE_ORDER_MARK.len() + 4 * (Key::MAX_LEN + max_value) + "\t\"\"\t\"\"\r\n".len() + TTL_FIELD.len() + MAX_TTL_LEN
 }
 
@@ -293,7 +293,7 @@ fn parse_line(line: &[u8], max_value: usize) -> Result<Pair, &'static str> {
 }
 
 /// Returns the first field of a line in the quoted form, and the bytes after it. Returns `None` for any other line.
-pub fn quoted_field(line: &[u8]) -> Option<(Vec<u8>, &[u8])> {
+pub(crate) fn quoted_field(line: &[u8]) -> Option<(Vec<u8>, &[u8])> {
     escape::unquote(b'"', line.strip_prefix(b"\t\"")?)
 }
 

@@ -82,7 +82,7 @@ impl CapacityFlags {
     }
 
     /// Takes the flags that were not given from `other`.
-    pub fn or(self, other: CapacityFlags) -> CapacityFlags {
+    pub(crate) fn or(self, other: CapacityFlags) -> CapacityFlags {
         CapacityFlags {
             capacity: self.capacity.or(other.capacity),
             service: self.service.or(other.service),
@@ -98,7 +98,7 @@ impl CapacityFlags {
     }
 
     /// Returns an error for a flag that would have no effect.
-    pub fn validate(&self) -> Result<(), String> {
+    pub(crate) fn validate(&self) -> Result<(), String> {
         let of_queue = CapacityFlags { resends: ResendFlags::default(), ..*self };
         match of_queue.given().next() {
             Some((name, _)) if self.capacity.is_none() => {
@@ -128,7 +128,7 @@ impl CapacityFlags {
     }
 
     /// Returns the capacity of each node; `None` if nodes never get busy.
-    pub fn node_capacity(&self) -> Option<Capacity> {
+    pub(crate) fn node_capacity(&self) -> Option<Capacity> {
         let usual = Capacity::new(self.capacity?);
         Some(Capacity {
             service: self.service.unwrap_or(usual.service),
@@ -143,7 +143,7 @@ impl CapacityFlags {
 
 impl ResendFlags {
     /// Returns the settings of hedged reads and re-sends.
-    pub fn options(&self) -> ResendOptions {
+    pub(crate) fn options(&self) -> ResendOptions {
         let usual = ResendOptions::default();
         ResendOptions {
             hedge: self.hedge.map_or(usual.hedge, |hedge| hedge.0),

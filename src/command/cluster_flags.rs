@@ -13,7 +13,7 @@ use super::{CommandError, UsageError, latency, settings};
 /// The settings of a simulated cluster that were given.
 #[derive(Args, Clone, PartialEq, Debug, Default)]
 #[command(next_help_heading = SHARED)]
-pub struct ClusterFlags {
+pub(crate) struct ClusterFlags {
     #[command(flatten)]
     pub nodes: NodesFlag,
 
@@ -37,7 +37,7 @@ pub struct ClusterFlags {
 /// `--nodes`
 #[derive(Args, Clone, PartialEq, Debug, Default)]
 #[command(next_help_heading = SHARED)]
-pub struct NodesFlag {
+pub(crate) struct NodesFlag {
     /// Number of nodes in a new cluster; 0 for none [default: 3; 5 for benchmark]
     #[arg(id = "nodes", long, value_name = "N", value_parser = value_parser!(u16).range(0..=MAX_NODES as i64))]
     pub value: Option<u16>,
@@ -46,7 +46,7 @@ pub struct NodesFlag {
 /// `--replicas`
 #[derive(Args, Clone, PartialEq, Debug, Default)]
 #[command(next_help_heading = SHARED)]
-pub struct ReplicasFlag {
+pub(crate) struct ReplicasFlag {
     /// Replicas per key [default: 3]
     #[arg(id = "replicas", long, value_name = "N", value_parser = value_parser!(u8).range(1..=MAX_COPIES as i64))]
     pub value: Option<u8>,
@@ -55,7 +55,7 @@ pub struct ReplicasFlag {
 /// `--vnodes`
 #[derive(Args, Clone, PartialEq, Debug, Default)]
 #[command(next_help_heading = SHARED)]
-pub struct VnodesFlag {
+pub(crate) struct VnodesFlag {
     /// Virtual nodes (tokens) per node [default: 128]
     #[arg(id = "vnodes", long, value_name = "N", value_parser = settings::vnodes)]
     pub value: Option<u16>,
@@ -64,7 +64,7 @@ pub struct VnodesFlag {
 /// `--seed`
 #[derive(Args, Clone, PartialEq, Debug, Default)]
 #[command(next_help_heading = SHARED)]
-pub struct SeedFlag {
+pub(crate) struct SeedFlag {
     /// Random seed [default: 1]
     #[arg(id = "seed", long, value_name = "N")]
     pub value: Option<u64>,
@@ -72,7 +72,7 @@ pub struct SeedFlag {
 
 impl ClusterFlags {
     /// Takes the flags that were not given from `other`.
-    pub fn or(self, other: ClusterFlags) -> ClusterFlags {
+    pub(crate) fn or(self, other: ClusterFlags) -> ClusterFlags {
         ClusterFlags {
             nodes: NodesFlag { value: self.nodes.value.or(other.nodes.value) },
             replicas: ReplicasFlag { value: self.replicas.value.or(other.replicas.value) },
@@ -84,7 +84,7 @@ impl ClusterFlags {
     }
 
     /// Returns `usual` with the flags that were given.
-    pub fn config(&self, usual: ClusterConfig) -> ClusterConfig {
+    pub(crate) fn config(&self, usual: ClusterConfig) -> ClusterConfig {
         ClusterConfig {
             nodes: self.nodes.value.map_or(usual.nodes, usize::from),
             replicas: self.replicas.value.unwrap_or(usual.replicas),
@@ -111,6 +111,6 @@ pub(super) fn parse_latency(text: &str) -> Result<Latency, String> {
 }
 
 /// The number of nodes of a new cluster, unless a flag or a script chooses another.
-pub const DEFAULT_NODES: usize = 3;
+pub(crate) const DEFAULT_NODES: usize = 3;
 /// The heading in `--help` of the flags that several subcommands take.
-pub const SHARED: &str = "Shared options";
+pub(crate) const SHARED: &str = "Shared options";

@@ -78,7 +78,7 @@ impl UsageError {
     }
 
     /// Returns the name of the command, or what was typed if it is unknown. `None` if the line could not be split.
-    pub fn command(&self) -> Option<&str> {
+    pub(crate) fn command(&self) -> Option<&str> {
         match self {
             Self::UnknownCommand { typed, .. } | Self::ShellCommand { typed, .. } => Some(typed),
             Self::UnknownTopic { .. } => Some("help"),
@@ -107,7 +107,7 @@ impl UsageError {
 
     /// Describes the error for a user.
     #[expect(clippy::too_many_lines, reason = "one arm for each variant")]
-    pub fn diagnostic(&self) -> Diagnostic {
+    pub(crate) fn diagnostic(&self) -> Diagnostic {
         let error = |message: String| Diagnostic::new(ErrorCode::Usage, message);
         match self {
             Self::NotHere { command, place, instead } => {
@@ -226,7 +226,7 @@ error_with_diagnostic!(CommandError, Usage(UsageError), Cluster(Error), Output(i
 
 impl CommandError {
     /// Returns E402 for the file `path`, which must be escaped.
-    pub fn file(path: &str, problem: &str, changed: &str, remedy: &'static str) -> CommandError {
+    pub(crate) fn file(path: &str, problem: &str, changed: &str, remedy: &'static str) -> CommandError {
         CommandError::File { path: path.to_owned(), problem: problem.to_owned(), changed: changed.to_owned(), remedy }
     }
 

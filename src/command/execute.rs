@@ -62,7 +62,7 @@ fn dispatch(backend: &mut impl Backend, command: Command, progress: ProgressFn<'
 }
 
 /// Replays a command for its effect on the cluster alone: the response is dropped, and no file is written.
-pub fn repeat(backend: &mut impl Backend, command: Command, progress: ProgressFn<'_>) {
+pub(crate) fn repeat(backend: &mut impl Backend, command: Command, progress: ProgressFn<'_>) {
     let sender = match command {
         Command::Data(DataCommand::Get { quiet: true, .. }) => Some(RequestSender::QuietGet),
         Command::Data(DataCommand::Exists { .. }) => Some(RequestSender::Exists),
@@ -82,7 +82,7 @@ pub fn repeat(backend: &mut impl Backend, command: Command, progress: ProgressFn
 
 /// Takes a request that `goto` has left in flight, if it has ended since. Returns the name of its command, and the result
 /// that the command would have had. A command on many keys has none, so its request answers for itself.
-pub fn take_ended(backend: &mut impl Backend) -> Option<(&'static str, Result<Response, CommandError>)> {
+pub(crate) fn take_ended(backend: &mut impl Backend) -> Option<(&'static str, Result<Response, CommandError>)> {
     let (StoppedRequest { operation, key, action, ttl, sender }, reply) =
         backend.simulator().ok()?.take_ended_request()?;
     if let (KeyAction::Transaction(sent), Some(RequestSender::Commit(name))) = (&action, &sender) {

@@ -33,7 +33,7 @@ pub enum FileAccess {
 
 impl FileAccess {
     /// Returns the access of the script at `path`, or of one on standard input.
-    pub fn of_script(path: Option<&Path>, is_trusted: bool) -> FileAccess {
+    pub(crate) fn of_script(path: Option<&Path>, is_trusted: bool) -> FileAccess {
         if is_trusted {
             return FileAccess::Any;
         }
@@ -46,7 +46,7 @@ impl FileAccess {
     ///
     /// # Errors
     /// E402 for the first file that the command may not use.
-    pub fn check(&self, parsed: &ParsedCommand) -> Result<(), CommandError> {
+    pub(crate) fn check(&self, parsed: &ParsedCommand) -> Result<(), CommandError> {
         for path in &parsed.files {
             let is_written = parsed.command.written_file() == Some(path);
             let checked = match (is_stream(path), is_written) {
@@ -94,12 +94,12 @@ impl FileAccess {
 }
 
 /// Reads a whole file as text. Fails if it is larger than 16 MiB.
-pub fn read_text(path: &Path) -> io::Result<String> {
+pub(crate) fn read_text(path: &Path) -> io::Result<String> {
     read_text_within(path, MAX_TEXT_MIB)
 }
 
 /// Reads a whole file as text. Fails if it is larger than `max_mib` MiB.
-pub fn read_text_within(path: &Path, max_mib: u64) -> io::Result<String> {
+pub(crate) fn read_text_within(path: &Path, max_mib: u64) -> io::Result<String> {
     let max_bytes = max_mib << 20;
     let mut bytes = Vec::new();
     // One byte more than the limit tells a file that is too large from one that just fits.
@@ -112,24 +112,24 @@ pub fn read_text_within(path: &Path, max_mib: u64) -> io::Result<String> {
 
 /// Creates a hidden file beside `path`. It takes that name once it is whole and synced, so that a crash never leaves a
 /// part of it there. Dropping it removes it.
-pub fn temporary_beside(path: &Path) -> io::Result<NamedTempFile> {
+pub(crate) fn temporary_beside(path: &Path) -> io::Result<NamedTempFile> {
     // The library's own way of creating it would let only the owner read the file.
     tempfile::Builder::new().prefix(".kvsim-").suffix(".tmp").make_in(parent(path), |path| File::create_new(path))
 }
 
 /// Makes the name `path` durable. Without this a power loss could undo the rename that gave the file its name.
-pub fn sync_name(path: &Path) -> io::Result<()> {
+pub(crate) fn sync_name(path: &Path) -> io::Result<()> {
     // Windows cannot open a directory as a file.
     if cfg!(unix) { File::open(parent(path))?.sync_all() } else { Ok(()) }
 }
 
 /// Returns the directory that `path` lies in.
-pub fn parent(path: &Path) -> &Path {
+pub(crate) fn parent(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 /// Returns true if `dir` looks like a data directory.
-pub fn is_data_dir(dir: &Path) -> bool {
+pub(crate) fn is_data_dir(dir: &Path) -> bool {
     dir.join(FORMAT).is_file() && dir.join(LOCK).is_file()
 }
 

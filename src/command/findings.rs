@@ -49,27 +49,32 @@ pub struct Figure {
 
 impl Figure {
     /// Returns a cell with a value for programs and a text for people.
-    pub fn new(field: &'static str, heading: &'static str, value: impl Into<Value>, text: impl Into<String>) -> Figure {
+    pub(crate) fn new(
+        field: &'static str,
+        heading: &'static str,
+        value: impl Into<Value>,
+        text: impl Into<String>,
+    ) -> Figure {
         Figure { field, heading, value: value.into(), text: text.into() }
     }
 
     /// Returns a cell with a whole number.
-    pub fn count(field: &'static str, heading: &'static str, count: u64) -> Figure {
+    pub(crate) fn count(field: &'static str, heading: &'static str, count: u64) -> Figure {
         Figure::new(field, heading, count, numbers::grouped(count))
     }
 
     /// Returns a cell with a number, shown with three significant digits.
-    pub fn number(field: &'static str, heading: &'static str, number: f64) -> Figure {
+    pub(crate) fn number(field: &'static str, heading: &'static str, number: f64) -> Figure {
         Figure::new(field, heading, number, numbers::significant(number))
     }
 
     /// Returns a cell with a number from 0 to 1, shown as a percentage.
-    pub fn chance(field: &'static str, heading: &'static str, chance: f64) -> Figure {
+    pub(crate) fn chance(field: &'static str, heading: &'static str, chance: f64) -> Figure {
         Figure::new(field, heading, chance, numbers::chance(chance))
     }
 
     /// Returns a cell with words.
-    pub fn words(field: &'static str, heading: &'static str, words: &str) -> Figure {
+    pub(crate) fn words(field: &'static str, heading: &'static str, words: &str) -> Figure {
         Figure::new(field, heading, words, words)
     }
 }
@@ -97,7 +102,7 @@ pub enum Plot {
 
 impl Plot {
     /// Returns the title, which says what the plot shows.
-    pub fn title(&self) -> &str {
+    pub(crate) fn title(&self) -> &str {
         let (Plot::Lines { title, .. } | Plot::Bars { title, .. }) = self;
         title
     }

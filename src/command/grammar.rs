@@ -11,11 +11,11 @@ mod table;
 use std::path::PathBuf;
 
 pub(super) use args::Args;
-pub use command::{
-    BulkCommand, Command, DataCommand, FaultCommand, InspectCommand, OperatorCommand, SessionCommand, TimeCommand,
-    TransactionCommand,
+pub use command::{BulkCommand, Command};
+pub(crate) use command::{
+    DataCommand, FaultCommand, InspectCommand, OperatorCommand, SessionCommand, TimeCommand, TransactionCommand,
 };
-pub use query::Query;
+pub(crate) use query::Query;
 pub use table::SPECS;
 
 use kvsim_core::types::{Duration, Level, Version, named_enum};
@@ -274,7 +274,7 @@ named_enum! {
 
 impl HelpGroup {
     /// Returns the heading above the group's commands.
-    pub fn heading(self) -> &'static str {
+    pub(crate) fn heading(self) -> &'static str {
         match self {
             HelpGroup::Data => "Read and write",
             HelpGroup::Ring => "Change the cluster",
@@ -290,18 +290,18 @@ impl HelpGroup {
 
 impl Spec {
     /// Returns the name, then the aliases.
-    pub fn names(&self) -> impl Iterator<Item = &'static str> {
+    pub(crate) fn names(&self) -> impl Iterator<Item = &'static str> {
         std::iter::once(self.name).chain(self.aliases.iter().copied())
     }
 
     /// Returns the full syntax: `put KEY VALUE [--ttl D] [--consistency L] [--via NODE]`.
-    pub fn usage(&self) -> String {
+    pub(crate) fn usage(&self) -> String {
         let flags = self.flags.iter().map(|flag| format!(" [{}]", flag.usage()));
         self.short_usage() + &flags.collect::<String>()
     }
 
     /// Returns the syntax without flags.
-    pub fn short_usage(&self) -> String {
+    pub(crate) fn short_usage(&self) -> String {
         let mut usage = self.name.to_owned();
         for argument in self.arguments {
             let (open, close) = if argument.optional { ("[", "]") } else { ("", "") };
@@ -317,7 +317,7 @@ impl Spec {
     }
 
     /// Returns the index of the argument that follows `taken` others. It is out of range if no more are allowed.
-    pub fn place(&self, taken: usize) -> usize {
+    pub(crate) fn place(&self, taken: usize) -> usize {
         let once = self.arguments.len().saturating_sub(self.repeats);
         if self.repeats == 0 || taken < once {
             return taken;
@@ -341,7 +341,7 @@ impl Spec {
 
 impl Flag {
     /// Returns the flag with the name of its value: `--ttl D`.
-    pub fn usage(&self) -> String {
+    pub(crate) fn usage(&self) -> String {
         self.value.map_or(self.name.to_owned(), |value| format!("{} {}", self.name, value.name))
     }
 }
@@ -375,7 +375,7 @@ impl HelpSubject {
     }
 
     /// Returns the name of the command or topic that is nearest to `typed`.
-    pub fn nearest(typed: &str) -> Option<&'static str> {
+    pub(crate) fn nearest(typed: &str) -> Option<&'static str> {
         let names = TOPICS.iter().flat_map(|topic| &topic.names).copied();
         suggest::nearest(typed, SPECS.iter().flat_map(Spec::names).chain(names))
     }
@@ -387,12 +387,12 @@ pub fn find(name: &str) -> Option<&'static Spec> {
 }
 
 /// Returns the name or alias nearest to `typed`, if one is near.
-pub fn nearest(typed: &str) -> Option<&'static str> {
+pub(crate) fn nearest(typed: &str) -> Option<&'static str> {
     suggest::nearest(typed, SPECS.iter().flat_map(Spec::names))
 }
 
 /// Parses a consistency level, in any case: its name, a number of replicas, `strong` or `eventual`.
-pub fn level(name: &str) -> Option<Level> {
+pub(crate) fn level(name: &str) -> Option<Level> {
     let is_named = |level: &Level| {
         level_aliases(*level).into_iter().chain([level.name()]).any(|known| known.eq_ignore_ascii_case(name))
     };
@@ -400,7 +400,7 @@ pub fn level(name: &str) -> Option<Level> {
 }
 
 /// Returns the other names of a consistency level.
-pub fn level_aliases(level: Level) -> Vec<&'static str> {
+pub(crate) fn level_aliases(level: Level) -> Vec<&'static str> {
     match level {
         Level::One => vec!["1", "eventual"],
         Level::Two => vec!["2"],

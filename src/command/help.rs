@@ -76,7 +76,7 @@ pub fn text(subject: HelpSubject, width: usize) -> Vec<String> {
 }
 
 /// Returns the lines that `help` adds on live nodes: they say which commands need a simulated cluster.
-pub fn simulated_only(subject: HelpSubject, width: usize) -> Vec<String> {
+pub(crate) fn simulated_only(subject: HelpSubject, width: usize) -> Vec<String> {
     let prefix = "Simulated only: ";
     let width = width.min(WIDTH);
     let among = |specs: Vec<&Spec>| {

@@ -20,17 +20,17 @@ pub fn counted(number: u64, noun: &str) -> String {
 }
 
 /// Returns `1 node` or `1024 nodes`. Unlike [`counted`], it does not group the digits.
-pub fn plural(number: usize, noun: &str) -> String {
+pub(crate) fn plural(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
 /// Formats a ratio as `23.9 %`. A ratio that is not finite gives `0.0 %`.
-pub fn percent(ratio: f64) -> String {
+pub(crate) fn percent(ratio: f64) -> String {
     format!("{:.1} %", if ratio.is_finite() { ratio * 100.0 } else { 0.0 })
 }
 
 /// Formats a number with three significant digits: `0.657`, `45.5`, `1,364`, `7.35e-12`.
-pub fn significant(number: f64) -> String {
+pub(crate) fn significant(number: f64) -> String {
     match number {
         0.0 => "0".to_owned(),
         ..0.0 => format!("-{}", significant(-number)),
@@ -45,7 +45,7 @@ pub fn significant(number: f64) -> String {
 }
 
 /// Formats a probability: `43.9 %`, `99.97 %`, `0.150 %`, `7.35e-12`. Only certainty is `100 %`.
-pub fn chance(chance: f64) -> String {
+pub(crate) fn chance(chance: f64) -> String {
     match chance {
         0.0 | 1.0 => format!("{} %", chance.abs() * 100.0),
         ..0.000_01 => format!("{chance:.2e}"),
@@ -65,7 +65,7 @@ pub(super) fn share(part: u64, whole: u64) -> String {
 }
 
 /// Formats a size in powers of 1,000: `718 bytes`, `20 KB`, `1.2 MB`. A unit ends where rounding would reach the next.
-pub fn bytes(number: u64) -> String {
+pub(crate) fn bytes(number: u64) -> String {
     match number {
         0..1_000 => counted(number, "byte"),
         1_000..10_000 => tenths(number, 1_000, "KB"),
@@ -86,23 +86,23 @@ pub fn timespan(time: Duration) -> String {
 }
 
 /// Formats a point in virtual time: `0.412 s`.
-pub fn clock(time: Time) -> String {
+pub(crate) fn clock(time: Time) -> String {
     seconds(time.since_start())
 }
 
 /// Formats a duration in seconds, however short it is: `0.412 s`.
-pub fn seconds(duration: Duration) -> String {
+pub(crate) fn seconds(duration: Duration) -> String {
     let us = duration.as_micros();
     format!("{}.{:03} s", grouped(us / 1_000_000), us % 1_000_000 / 1_000)
 }
 
 /// Formats a point in virtual time as seconds with all their digits: `0.412999`.
-pub fn precise_clock(time: Time) -> String {
+pub(crate) fn precise_clock(time: Time) -> String {
     format!("{}.{:06}", time.0 / 1_000_000, time.0 % 1_000_000)
 }
 
 /// Formats a duration so that it can be typed again: `90s`, `1500ms`.
-pub fn duration_literal(time: Duration) -> String {
+pub(crate) fn duration_literal(time: Duration) -> String {
     match time.as_micros() {
         us if us.is_multiple_of(1_000_000) => format!("{}s", us / 1_000_000),
         us if us.is_multiple_of(1_000) => format!("{}ms", us / 1_000),

@@ -20,7 +20,7 @@ pub struct ParsedCommand {
 
 impl ParsedCommand {
     /// Returns true if the command opens a file that it names. Only a local user may run such a command.
-    pub fn opens_file(&self) -> bool {
+    pub(crate) fn opens_file(&self) -> bool {
         !self.files.is_empty()
     }
 }

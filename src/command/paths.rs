@@ -3,12 +3,12 @@
 use std::path::{self, Path, PathBuf};
 
 /// Returns true for `-`: standard input for `load`, and standard output for `dump`. Other commands refuse it.
-pub fn is_stream(path: &Path) -> bool {
+pub(crate) fn is_stream(path: &Path) -> bool {
     path.as_os_str() == "-"
 }
 
 /// Replaces the `~` of `~/NAME` by the home directory. Other names stay as they are, and so does this one without a home.
-pub fn expand_home(name: &str) -> String {
+pub(crate) fn expand_home(name: &str) -> String {
     let rest = name.strip_prefix('~').filter(|rest| rest.is_empty() || rest.starts_with(path::is_separator));
     let Some(rest) = rest else { return name.to_owned() };
     let home = std::env::home_dir().filter(|home| home.is_absolute());
@@ -16,7 +16,7 @@ pub fn expand_home(name: &str) -> String {
 }
 
 /// Returns the file that a value such as `file:~/times.txt` names, if it names one.
-pub fn named_by(value: &str) -> Option<PathBuf> {
+pub(crate) fn named_by(value: &str) -> Option<PathBuf> {
     value.strip_prefix(FILE_PREFIX).map(|name| expand_home(name).into())
 }
 

@@ -23,13 +23,15 @@ mod transaction;
 mod verdict;
 mod writer;
 
-pub use axis::{PlotLayout, bar_scale};
-pub use clients::{clients_with_plots, frequent_error};
-pub use explain::{diagram, is_same_loss, participants};
-pub use findings::Column;
-pub use tips::tip;
-pub use verdict::{ProofDiagram, operation_label};
-pub use writer::{TextStyle, TextWriter, with_prefix};
+pub(crate) use axis::{PlotLayout, bar_scale};
+pub(crate) use clients::{clients_with_plots, frequent_error};
+pub use explain::diagram;
+pub(crate) use explain::{is_same_loss, participants};
+pub(crate) use findings::Column;
+pub(crate) use tips::tip;
+pub(crate) use verdict::{ProofDiagram, operation_label};
+pub(crate) use writer::with_prefix;
+pub use writer::{TextStyle, TextWriter};
 
 use kvsim_core::types::Duration;
 

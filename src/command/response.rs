@@ -292,7 +292,7 @@ impl Response {
     }
 
     /// Returns the lines of `dump -`. They take the place of the response on standard output.
-    pub fn dumped_lines(&self) -> Option<&[u8]> {
+    pub(crate) fn dumped_lines(&self) -> Option<&[u8]> {
         match self {
             Response::Dumped { lines, .. } => lines.as_deref(),
             Response::Live(answer) => answer.dumped_lines(),
@@ -301,7 +301,7 @@ impl Response {
     }
 
     /// Returns the notes that go with the response, as complete sentences.
-    pub fn notes(&self) -> &[String] {
+    pub(crate) fn notes(&self) -> &[String] {
         match self {
             Response::Admin(AdminResult::Added(report) | AdminResult::Removed(report)) => &report.notes,
             Response::Planned(plan) => &plan.change.notes,
@@ -322,7 +322,7 @@ impl Response {
 }
 
 /// A callback that a long command calls now and then. An error from it stops a `load`.
-pub type ProgressFn<'a> = &'a mut dyn FnMut(Milestone) -> std::io::Result<()>;
+pub(crate) type ProgressFn<'a> = &'a mut dyn FnMut(Milestone) -> std::io::Result<()>;
 
 /// The progress of a long command.
 #[derive(Clone, Copy, Debug)]

@@ -16,7 +16,7 @@ use super::{FileAccess, escape, paths};
 /// Reads the header of the script at `path`.
 ///
 /// Returns no flags for a pipe, which can be read only once, and for an unreadable file, which fails when it runs.
-pub fn from_file(path: &Path, access: &FileAccess) -> Result<ClusterFlags, String> {
+pub(crate) fn from_file(path: &Path, access: &FileAccess) -> Result<ClusterFlags, String> {
     if !path.is_file() {
         return Ok(ClusterFlags::default());
     }

@@ -9,7 +9,7 @@ use super::numbers::duration_literal;
 use super::units;
 
 /// Parses the value of a setting. An error says what was expected.
-pub fn parse(name: SettingName, text: &str) -> Result<Setting, String> {
+pub(crate) fn parse(name: SettingName, text: &str) -> Result<Setting, String> {
     let delay = || capacity_flags::delay(text).map(|OrOff(delay)| delay);
     Ok(match name {
         SettingName::CacheEntries => Setting::CacheEntries(cache_entries(text)?),
@@ -34,7 +34,7 @@ pub fn parse(name: SettingName, text: &str) -> Result<Setting, String> {
 }
 
 /// Returns the value of a setting, as [`parse`] takes it.
-pub fn literal(setting: Setting) -> String {
+pub(crate) fn literal(setting: Setting) -> String {
     match setting {
         Setting::CacheEntries(count) | Setting::Queue(count) => count.to_string(),
         Setting::Sync(policy) => policy.name().to_owned(),
@@ -46,19 +46,19 @@ pub fn literal(setting: Setting) -> String {
 }
 
 /// Parses the size of a cache.
-pub fn cache_entries(text: &str) -> Result<usize, &'static str> {
+pub(crate) fn cache_entries(text: &str) -> Result<usize, &'static str> {
     let entries = units::count(text).or(units::whole_number(text)).filter(|entries| *entries <= MAX_CACHE_ENTRIES);
     entries.map(|entries| entries as usize).ok_or("expected a number of values, from 0 to 10M")
 }
 
 /// Parses the timeout of a request.
-pub fn timeout(text: &str) -> Result<Duration, String> {
+pub(crate) fn timeout(text: &str) -> Result<Duration, String> {
     let timeout = units::duration(text).filter(|time| (Duration::from_micros(1)..=MAX_TIMEOUT).contains(time));
     timeout.ok_or_else(|| "expected a duration from 1us to 1h (10ms, 1s)".to_owned())
 }
 
 /// Parses a number of virtual nodes.
-pub fn vnodes(text: &str) -> Result<u16, String> {
+pub(crate) fn vnodes(text: &str) -> Result<u16, String> {
     let vnodes = text.parse().ok().filter(|vnodes| (1..=MAX_VNODES).contains(vnodes));
     vnodes.ok_or_else(|| format!("expected a number of virtual nodes, from 1 to {MAX_VNODES}"))
 }

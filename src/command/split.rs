@@ -26,7 +26,7 @@ pub struct Word {
 
 impl Word {
     /// Returns the word in a form that reads back the same. A flag stays a flag.
-    pub fn as_typed(&self) -> Cow<'_, str> {
+    pub(crate) fn as_typed(&self) -> Cow<'_, str> {
         match escape::printable(&self.bytes) {
             Cow::Borrowed(plain) if !self.quoted => plain.into(),
             _ => escape::word(&self.bytes).into(),
@@ -35,7 +35,7 @@ impl Word {
 }
 
 /// Returns the words [as typed](Word::as_typed), with spaces between them.
-pub fn joined(words: &[Word]) -> String {
+pub(crate) fn joined(words: &[Word]) -> String {
     let mut text = String::with_capacity(words.iter().map(|word| word.bytes.len() + 1).sum());
     for word in words {
         text.push_str(&word.as_typed());
@@ -55,10 +55,10 @@ pub struct Statement {
 }
 
 /// The most words in a statement. This bounds memory: a one-byte word costs some fifty bytes.
-pub const MAX_WORDS: usize = 65_536;
+pub(crate) const MAX_WORDS: usize = 65_536;
 
 /// The longest line, in bytes: the largest value with each byte written `\xHH`, and room for its command.
-pub const MAX_LINE: usize = 4 * kvsim_core::types::MAX_VALUE_CAP + (64 << 10);
+pub(crate) const MAX_LINE: usize = 4 * kvsim_core::types::MAX_VALUE_CAP + (64 << 10);
 
 /// Returns the statements of `line`.
 ///

@@ -7,7 +7,7 @@
 const MAX_COMPARED: usize = 32;
 
 /// Returns the command that other programs call `typed`.
-pub fn synonym(typed: &str) -> Option<&'static str> {
+pub(crate) fn synonym(typed: &str) -> Option<&'static str> {
     let typed = typed.to_ascii_lowercase();
     SYNONYMS.iter().find(|(_, words)| words.contains(&typed.as_str())).map(|(command, _)| *command)
 }
@@ -41,7 +41,7 @@ const SYNONYMS: &[(&str, &[&str])] = &[
 ];
 
 /// Returns the candidate nearest to `typed`, ignoring case, if one is near. The first wins a tie.
-pub fn nearest<'a>(typed: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+pub(crate) fn nearest<'a>(typed: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let length = typed.chars().count();
     if length > MAX_COMPARED {
         return None;

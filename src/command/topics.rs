@@ -18,12 +18,12 @@ pub struct Topic {
 }
 
 /// Returns the topic with this name, ignoring case.
-pub fn find(name: &str) -> Option<&'static Topic> {
+pub(crate) fn find(name: &str) -> Option<&'static Topic> {
     TOPICS.iter().find(|topic| topic.names.iter().any(|known| known.eq_ignore_ascii_case(name)))
 }
 
 /// All topics, in the best order for reading. If a command has the same name as a topic, `help` shows both.
-pub static TOPICS: LazyLock<Vec<Topic>> =
+pub(crate) static TOPICS: LazyLock<Vec<Topic>> =
     LazyLock::new(|| guide::page("glossary").unwrap_or_default().split("\n## ").filter_map(read).collect());
 
 /// Reads a section of the glossary: names, text, example and page, a paragraph each.

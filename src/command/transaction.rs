@@ -262,7 +262,7 @@ pub(super) fn current(backend: &mut impl Backend) -> Option<String> {
 }
 
 /// Returns a command without its flags, if it reads or writes keys as a client. In a transaction, that makes it a step.
-pub fn step_text(command: &Command) -> Option<String> {
+pub(crate) fn step_text(command: &Command) -> Option<String> {
     match command {
         Command::Data(command) => Some(without_flags(command)),
         command => refused_name(command).map(str::to_owned),

@@ -12,10 +12,10 @@ pub const MAX_DURATION: Duration = Duration::from_secs(100 * 365 * 86_400);
 pub const MAX_OFFSET: Duration = Duration::from_secs(1_000 * 86_400);
 
 /// Describes the input of [`duration`] in error messages.
-pub const DURATION_FORM: &str = "a duration with a unit, up to 100 years (10ms, 5s, 2m, 500us, 1.5h)";
+pub(crate) const DURATION_FORM: &str = "a duration with a unit, up to 100 years (10ms, 5s, 2m, 500us, 1.5h)";
 
 /// Describes the input of [`size`] in error messages.
-pub const SIZE_FORM: &str = "a size (100, 64KiB, 1MiB)";
+pub(crate) const SIZE_FORM: &str = "a size (100, 64KiB, 1MiB)";
 
 /// Parses `10ms` or `1.5s`. The units are us, ms, s, m, h and d. The result must be whole microseconds, up to
 /// [`MAX_DURATION`].
@@ -35,12 +35,12 @@ pub fn duration(text: &str) -> Option<Duration> {
 }
 
 /// Parses a point in virtual time, which is typed as the [`duration`] since the start.
-pub fn time(text: &str) -> Option<Time> {
+pub(crate) fn time(text: &str) -> Option<Time> {
     duration(text).map(Time::after_start)
 }
 
 /// Parses `5000`, `5k` or `1.5M`. The result must be whole.
-pub fn count(text: &str) -> Option<u64> {
+pub(crate) fn count(text: &str) -> Option<u64> {
     let (number, unit) = number_and_unit(text);
     let factor = match unit {
         "" => 1,
@@ -62,7 +62,7 @@ pub fn size(text: &str) -> Option<u64> {
 }
 
 /// Parses `100MB/s` or `1Gbit/s` as bytes per second. `1Gb/s` is refused, because it usually means bits.
-pub fn bandwidth(text: &str) -> Option<u64> {
+pub(crate) fn bandwidth(text: &str) -> Option<u64> {
     match ["bit/s", "bit", "bps"].iter().find_map(|unit| text.strip_suffix(unit)) {
         Some(bits) => size(&format!("{bits}B")).map(|bits| bits / 8),
         None => size(&format!("{}B", text.strip_suffix("B/s")?)),
@@ -79,7 +79,7 @@ pub fn mix(text: &str) -> Option<f64> {
 }
 
 /// Parses digits without a sign or a unit. `1,000` is accepted too, because kvsim prints numbers that way.
-pub fn whole_number(text: &str) -> Option<u64> {
+pub(crate) fn whole_number(text: &str) -> Option<u64> {
     let mut groups = text.split(',');
     let first = groups.next()?;
     // `parse` would accept a plus sign.
@@ -90,7 +90,7 @@ pub fn whole_number(text: &str) -> Option<u64> {
 }
 
 /// Parses the weight of a node: above 0, and at most 4,096.
-pub fn weight(text: &str) -> Option<f64> {
+pub(crate) fn weight(text: &str) -> Option<f64> {
     text.parse().ok().filter(|weight| *weight > 0.0 && *weight <= 4096.0)
 }
 
@@ -100,7 +100,7 @@ pub fn percent(text: &str) -> Option<f64> {
 }
 
 /// Parses the exponent of a Zipf distribution: from 0 to 5.
-pub fn exponent(text: &str) -> Option<f64> {
+pub(crate) fn exponent(text: &str) -> Option<f64> {
     decimal(text).filter(|exponent| *exponent <= 5.0)
 }
 
@@ -130,7 +130,7 @@ pub fn sides(text: &str) -> Option<(Vec<Vec<String>>, bool)> {
 }
 
 /// Parses a number without a sign or an exponent.
-pub fn decimal(text: &str) -> Option<f64> {
+pub(crate) fn decimal(text: &str) -> Option<f64> {
     // `parse` would also accept a sign, an exponent, `inf` and `NaN`.
     if !text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') {
         return None;

@@ -37,7 +37,12 @@ fn first_beyond(text: &str, width: usize) -> Option<usize> {
 /// Joins `items` with `separator` after `prefix`, on lines of at most `width` bytes where the items allow it.
 ///
 /// The lines after the first are indented by the length of the prefix.
-pub fn flow(prefix: &str, items: impl IntoIterator<Item: AsRef<str>>, separator: &str, width: usize) -> Vec<String> {
+pub(crate) fn flow(
+    prefix: &str,
+    items: impl IntoIterator<Item: AsRef<str>>,
+    separator: &str,
+    width: usize,
+) -> Vec<String> {
     // A line that breaks ends with the separator, so each item must leave room for it.
     let end = separator.trim_end();
     let mut lines = Vec::new();
@@ -56,7 +61,7 @@ pub fn flow(prefix: &str, items: impl IntoIterator<Item: AsRef<str>>, separator:
 }
 
 /// Escapes a label, and cuts it to `width` columns.
-pub fn clipped(label: &str, width: usize) -> String {
+pub(crate) fn clipped(label: &str, width: usize) -> String {
     let label = escape::escaped(label.as_bytes());
     if measure_text_width(&label) <= width {
         return label;
@@ -68,7 +73,7 @@ pub fn clipped(label: &str, width: usize) -> String {
 }
 
 /// Returns the number of columns of the widest text.
-pub fn widest<T: AsRef<str>>(texts: impl IntoIterator<Item = T>) -> usize {
+pub(crate) fn widest<T: AsRef<str>>(texts: impl IntoIterator<Item = T>) -> usize {
     texts.into_iter().map(|text| measure_text_width(text.as_ref())).max().unwrap_or(0)
 }
 

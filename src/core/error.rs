@@ -38,7 +38,6 @@ use crate::types::{Diagnostic, ErrorCode, Key, LimitError, Unchanged, Value, Ver
 /// assert!(!error.is_indeterminate());
 /// ```
 #[derive(Debug)]
-#[allow(missing_docs, reason = "the docs of the enum and of each variant explain the fields")]
 pub enum Error {
     /// E130, E131, E132: the input is outside the limits.
     Limit(LimitError),

@@ -40,11 +40,13 @@ mod wall_clock;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+pub(crate) use admin::admission;
 pub use admin::{
-    AdminCommand, MemberHealth, Rejection, admission, appointment, joiner, missing_voters, removal, vnodes_of_weight,
+    AdminCommand, MemberHealth, Rejection, appointment, joiner, missing_voters, removal, vnodes_of_weight,
 };
 pub use commit::CommitResult;
-pub use coordinator::{ClientAnswer, ClientOp, ClientRequest, Task};
+pub(crate) use coordinator::Task;
+pub use coordinator::{ClientAnswer, ClientOp, ClientRequest};
 pub use merged_scan::{MergedScan, hide_cleared, list_page};
 pub use outage::{NodeOutage, RestoreWait};
 pub use removed::MAX_LINGER;

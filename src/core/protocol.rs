@@ -25,7 +25,7 @@
 //! and `agent/tests/` run several agents against each other. Campaigns run all machines together.
 
 pub mod agent;
-pub mod detector;
+pub(crate) mod detector;
 pub mod election;
 pub mod envelope;
 pub mod hints;
@@ -34,7 +34,7 @@ pub mod membership;
 pub mod message;
 pub mod operation;
 pub mod pacing;
-pub mod quorum;
+pub(crate) mod quorum;
 pub mod resends;
 pub mod ring_change;
 #[cfg(test)]

@@ -16,7 +16,7 @@ mod named_enum;
 pub mod rng;
 pub mod sync;
 #[cfg(test)]
-pub mod testing;
+pub(crate) mod testing;
 mod transaction;
 mod update;
 mod violation;
@@ -31,15 +31,19 @@ use tinyvec::ArrayVec;
 
 pub use diagnostic::{Diagnostic, ErrorCode, error_with_diagnostic};
 pub use duration::Duration;
-pub use intent::{Intent, TransactionId};
+pub use intent::Intent;
+pub(crate) use intent::TransactionId;
 pub use key::{ByToken, Key, scatter};
+pub(crate) use limits::MAX_TRANSACTION_READ_BYTES;
 pub use limits::{
-    DEFAULT_COPIES, DEFAULT_MAX_VALUE, DEFAULT_VNODES, LimitError, Limits, MAX_COPIES, MAX_NODES,
-    MAX_TRANSACTION_READ_BYTES, MAX_VALUE_CAP, MAX_VNODES, check_label,
+    DEFAULT_COPIES, DEFAULT_MAX_VALUE, DEFAULT_VNODES, LimitError, Limits, MAX_COPIES, MAX_NODES, MAX_VALUE_CAP,
+    MAX_VNODES, check_label,
 };
 pub use named_enum::{named_enum, serde_by_name};
-pub use transaction::{Expiry, Found, IntentChange, KeyWrite, Transaction, TransactionDraft};
-pub use update::{Condition, KeyChange, Lineage, Unchanged};
+pub(crate) use transaction::IntentChange;
+pub use transaction::{Expiry, Found, KeyWrite, Transaction, TransactionDraft};
+pub(crate) use update::Lineage;
+pub use update::{Condition, KeyChange, Unchanged};
 pub use violation::{Invariant, Violation};
 
 /// The number of a node. The topology assigns it once and never reuses it. Users see the node's label instead.
@@ -107,12 +111,12 @@ pub struct RangeDigest {
 
 impl RangeDigest {
     /// Returns `true` if both replicas have the same keys at the same versions, barring a hash collision.
-    pub fn holds_same(&self, other: &RangeDigest) -> bool {
+    pub(crate) fn holds_same(&self, other: &RangeDigest) -> bool {
         (self.versions, self.sum) == (other.versions, other.sum)
     }
 
     /// Adds the digest of other ranges.
-    pub fn add(&mut self, other: RangeDigest) {
+    pub(crate) fn add(&mut self, other: RangeDigest) {
         self.versions += other.versions;
         self.tombstones += other.tombstones;
         self.sum = self.sum.wrapping_add(other.sum);
@@ -291,7 +295,7 @@ impl Entry {
 
     /// Returns what a clear up to `cleared_before` leaves of an entry that an update has stored again above it, or `None`
     /// if the clear does not concern it.
-    pub fn after_clear(&self, cleared_before: Version) -> Option<Entry> {
+    pub(crate) fn after_clear(&self, cleared_before: Version) -> Option<Entry> {
         let lineage = self.lineage.as_ref()?;
         if self.id() > cleared_before {
             return None;
@@ -302,7 +306,7 @@ impl Entry {
 
     /// Returns a tombstone of the same version and lineage.
     #[must_use]
-    pub fn without_value(&self) -> Entry {
+    pub(crate) fn without_value(&self) -> Entry {
         Entry { value: None, version: self.version, expires: None, lineage: self.lineage.clone() }
     }
 
@@ -310,7 +314,7 @@ impl Entry {
     ///
     /// The newer version wins. At equal versions an entry without an intent wins, then a tombstone, then the larger
     /// bytes, then the later expiry. The order is total, so merging entries in any order gives the same result.
-    pub fn supersedes(&self, other: &Entry) -> bool {
+    pub(crate) fn supersedes(&self, other: &Entry) -> bool {
         self.version.cmp(&other.version).then_with(|| self.rank().cmp(&other.rank())).is_gt()
     }
 
@@ -407,7 +411,7 @@ impl<const N: usize> NodeSet<N> {
     }
 
     /// Returns `true` if both hold the same nodes, in any order.
-    pub fn same_set(&self, other: &Self) -> bool {
+    pub(crate) fn same_set(&self, other: &Self) -> bool {
         self.len() == other.len() && self.without(other).is_empty()
     }
 }

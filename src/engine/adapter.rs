@@ -124,7 +124,7 @@ pub trait Client: Send {
 pub type BatchResults = Vec<Option<Result<Answer, Error>>>;
 
 /// A request for one key.
-pub struct Request<'a> {
+pub(crate) struct Request<'a> {
     pub key: &'a Key,
     pub action: &'a KeyAction,
     pub level: Level,
@@ -143,7 +143,7 @@ pub struct Request<'a> {
 
 impl<'a> Request<'a> {
     /// Returns a request without options.
-    pub fn new(key: &'a Key, action: &'a KeyAction, level: Level) -> Request<'a> {
+    pub(crate) fn new(key: &'a Key, action: &'a KeyAction, level: Level) -> Request<'a> {
         Request {
             key,
             action,
@@ -158,11 +158,11 @@ impl<'a> Request<'a> {
     }
 
     /// Notes that the request goes to `node` now. A client calls it for each node that it tries.
-    pub fn note_node(&self, node: &Endpoint) {
+    pub(crate) fn note_node(&self, node: &Endpoint) {
         self.sent_to.set(Some(node.name.clone()));
     }
 
-    pub fn is_write(&self) -> bool {
+    pub(crate) fn is_write(&self) -> bool {
         !matches!(self.action, KeyAction::Get)
     }
 }
@@ -228,7 +228,7 @@ pub type Placement = Box<dyn Fn(&Key) -> Vec<String> + Send>;
 
 /// A node as clients know it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Endpoint {
+pub(crate) struct Endpoint {
     pub name: String,
     /// `HOST:PORT`
     pub address: String,
@@ -240,7 +240,7 @@ pub struct Endpoint {
 
 impl Endpoint {
     /// Returns a node at an address that needs no proof.
-    pub fn named(name: &str, address: &str) -> Endpoint {
+    pub(crate) fn named(name: &str, address: &str) -> Endpoint {
         Endpoint { name: name.to_owned(), address: address.to_owned(), id: None, is_named: true }
     }
 }

@@ -148,7 +148,7 @@ impl EngineCluster {
     }
 
     /// Ends the clients, and removes the keys with the session's prefix. Returns their number.
-    pub fn close(mut self) -> Result<u64, Error> {
+    pub(crate) fn close(mut self) -> Result<u64, Error> {
         self.clients = None;
         if !self.is_prefix_used {
             return Ok(0);
@@ -163,7 +163,7 @@ impl EngineCluster {
     }
 
     /// Removes the keys with the prefix of a session, on a cluster that somebody else runs. Returns their number.
-    pub fn remove_prefix(&mut self, prefix: &str) -> Result<u64, Error> {
+    pub(crate) fn remove_prefix(&mut self, prefix: &str) -> Result<u64, Error> {
         self.delete_all(prefix).map_err(|failure| {
             let url = self.url.as_ref().map_or_else(String::new, EngineUrl::to_string);
             let hint = format!(
@@ -174,7 +174,7 @@ impl EngineCluster {
     }
 
     /// Sets the flag that stops the running command.
-    pub fn set_interrupt(&mut self, interrupt: Arc<AtomicBool>) {
+    pub(crate) fn set_interrupt(&mut self, interrupt: Arc<AtomicBool>) {
         if let Some(own) = self.client.own_nodes() {
             own.set_interrupt(Arc::clone(&interrupt));
         }
@@ -182,27 +182,27 @@ impl EngineCluster {
     }
 
     /// Returns the name and the version of the store.
-    pub fn title(&self) -> String {
+    pub(crate) fn title(&self) -> String {
         format!("{} {}", self.kind.name(), self.version)
     }
 
     /// Returns the name and the address of each node.
-    pub fn addresses(&self) -> Vec<(String, String)> {
+    pub(crate) fn addresses(&self) -> Vec<(String, String)> {
         self.access.endpoints().into_iter().map(|node| (node.name, node.address)).collect()
     }
 
     /// Returns the directory of the nodes, if kvsim has started them.
-    pub fn directory(&self) -> Option<&Path> {
+    pub(crate) fn directory(&self) -> Option<&Path> {
         self.local.as_ref().map(LocalCluster::directory)
     }
 
     /// Returns true on another store than kvsim that somebody else runs.
-    pub fn is_guest(&self) -> bool {
+    pub(crate) fn is_guest(&self) -> bool {
         self.url.is_some()
     }
 
     /// Returns true on kvsim's own nodes, if somebody else has started them.
-    pub fn is_operator(&self) -> bool {
+    pub(crate) fn is_operator(&self) -> bool {
         self.local.is_none() && !self.is_guest()
     }
 
@@ -218,7 +218,7 @@ impl EngineCluster {
     }
 
     /// Refuses a command that would harm a cluster on which kvsim is a guest.
-    pub fn check_not_guest(&mut self) -> Result<(), Error> {
+    pub(crate) fn check_not_guest(&mut self) -> Result<(), Error> {
         if self.is_guest() { self.local().map(drop) } else { Ok(()) }
     }
 
@@ -542,7 +542,7 @@ impl EngineCluster {
     }
 
     /// Tells the history and running clients which faults are on, and whether the ring `is_changing`.
-    pub fn note_faults(&mut self, is_changing: bool) {
+    pub(crate) fn note_faults(&mut self, is_changing: bool) {
         let Some(local) = &mut self.local else { return };
         let mut faults: Vec<String> = local.faults.iter().map(ToString::to_string).collect();
         let down = local.sites().into_iter().filter(|site| local.state(&site.name) == NodeState::Down);
@@ -555,12 +555,12 @@ impl EngineCluster {
     }
 
     /// Returns the report of the clients, if they have ended since the previous call.
-    pub fn take_clients(&mut self) -> Option<ClientsReport> {
+    pub(crate) fn take_clients(&mut self) -> Option<ClientsReport> {
         self.clients.take_if(|clients| clients.has_ended()).map(BackgroundClients::finish)
     }
 
     /// Waits until the clients have ended, and returns their report. Ctrl-C ends them early.
-    pub fn finish_clients(&mut self) -> Option<ClientsReport> {
+    pub(crate) fn finish_clients(&mut self) -> Option<ClientsReport> {
         let clients = self.clients.take()?;
         while !clients.has_ended() && !self.retry.is_interrupted() {
             self.retry.pause();
@@ -569,7 +569,11 @@ impl EngineCluster {
     }
 
     /// Runs each workload on keys of its own, outside the history, and removes these keys.
-    pub fn benchmark(&mut self, workloads: &[ClientsOptions], max_requests: u64) -> Result<Vec<ClientsReport>, Error> {
+    pub(crate) fn benchmark(
+        &mut self,
+        workloads: &[ClientsOptions],
+        max_requests: u64,
+    ) -> Result<Vec<ClientsReport>, Error> {
         let mut reports = Vec::new();
         let ran = workloads.iter().try_for_each(|options| {
             let plan = self.plan(*options, SharedHistory::new(HistoryRecorder::default()), BENCHMARK, max_requests)?;
@@ -605,7 +609,7 @@ impl EngineCluster {
     }
 
     /// Returns true if kvsim has started the cluster, no node is down, and no fault other than a latency is on.
-    pub fn is_healed(&mut self) -> bool {
+    pub(crate) fn is_healed(&mut self) -> bool {
         let sites = self.local.as_ref().map(LocalCluster::sites);
         sites.is_some_and(|sites| self.prepare_change(&sites).is_ok())
     }
@@ -613,7 +617,7 @@ impl EngineCluster {
     /// Reads every key of the history once more, as reliably as the engine can. Returns the number that it could not read.
     ///
     /// Meanwhile `progress` gets the number of keys so far, and of all.
-    pub fn read_back(&mut self, progress: &mut dyn FnMut(u64, u64)) -> usize {
+    pub(crate) fn read_back(&mut self, progress: &mut dyn FnMut(u64, u64)) -> usize {
         // On kvsim's nodes, a write at level one may be on a single replica.
         let level = if self.kind == EngineKind::Kvsim { Level::All } else { self.engine.default_levels().read };
         let first_up = self.first_up();
@@ -624,7 +628,7 @@ impl EngineCluster {
     }
 
     /// Returns the requests so far.
-    pub fn history(&self) -> RecordedHistory {
+    pub(crate) fn history(&self) -> RecordedHistory {
         self.history.recorder().history()
     }
 

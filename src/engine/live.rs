@@ -23,14 +23,14 @@ mod admin;
 mod backend;
 mod flags;
 mod http;
-pub mod identity;
+pub(crate) mod identity;
 mod key_scan;
 mod keys;
-pub mod messages;
+pub(crate) mod messages;
 mod routing_table;
 #[cfg(test)]
 mod tests;
-pub mod transaction;
+pub(crate) mod transaction;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -39,18 +39,18 @@ use std::sync::atomic::AtomicBool;
 
 use serde::de::DeserializeOwned;
 
-pub use self::flags::{ClientFlags, parse_peer};
+pub(crate) use self::flags::{ClientFlags, parse_peer};
 use self::http::{HttpClient, NoResponse};
-pub use self::http::{NodeRequest, NodeResponse, peer_agent, peer_config, sender_agent, sender_name};
-pub use self::identity::{Identity, is_node_address};
+pub(crate) use self::http::{NodeRequest, NodeResponse, peer_agent, peer_config, sender_agent, sender_name};
+pub(crate) use self::identity::{Identity, is_node_address};
 use self::messages::{RingPage, StatusPage};
-pub use self::routing_table::RoutingTable;
+pub(crate) use self::routing_table::RoutingTable;
 use kvsim_core::types::{Duration, Time};
 use kvsim_sim::api::Error;
 
 /// A node that can be asked.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct NodeAddr {
+pub(crate) struct NodeAddr {
     /// The name of the node.
     pub label: String,
     /// The address as `host:port`.
@@ -67,7 +67,7 @@ impl fmt::Display for NodeAddr {
 
 /// The settings of a [`LiveClient`].
 #[derive(Clone, Debug)]
-pub struct ClientSettings {
+pub(crate) struct ClientSettings {
     /// The nodes to ask for the ring.
     pub peers: Vec<NodeAddr>,
     /// True if the peers are the whole ring, and do not know each other.
@@ -82,7 +82,7 @@ pub struct ClientSettings {
 
 /// A client of live nodes.
 #[derive(Debug)]
-pub struct LiveClient {
+pub(crate) struct LiveClient {
     config: ClientSettings,
     http: HttpClient,
     routing: Arc<RoutingTable>,
@@ -101,13 +101,13 @@ pub struct LiveClient {
 
 impl LiveClient {
     /// Returns a client that has asked no node yet. Until it has a ring, it takes the peers for one.
-    pub fn new(config: ClientSettings) -> LiveClient {
+    pub(crate) fn new(config: ClientSettings) -> LiveClient {
         let routing = Arc::new(RoutingTable::of_peers(&config.peers, config.vnodes));
         LiveClient::with_routing(config, routing)
     }
 
     /// Returns another client of the same cluster, with connections of its own. Only a timeout ends its requests.
-    pub fn fork(&self) -> LiveClient {
+    pub(crate) fn fork(&self) -> LiveClient {
         let mut fork = LiveClient::with_routing(self.config.clone(), Arc::clone(&self.routing));
         fork.http.blocks = true;
         fork
@@ -128,22 +128,22 @@ impl LiveClient {
     }
 
     /// Sets the flag that stops the running command.
-    pub fn set_interrupt(&mut self, interrupt: Arc<AtomicBool>) {
+    pub(crate) fn set_interrupt(&mut self, interrupt: Arc<AtomicBool>) {
         self.http.interrupt = interrupt;
     }
 
     /// Returns the members that have an address.
-    pub fn members(&self) -> Vec<NodeAddr> {
+    pub(crate) fn members(&self) -> Vec<NodeAddr> {
         self.routing.nodes()
     }
 
     /// Returns the node that the last request for a key has tried last.
-    pub fn take_last_asked(&mut self) -> Option<String> {
+    pub(crate) fn take_last_asked(&mut self) -> Option<String> {
         self.last_asked.take()
     }
 
     /// Sends a request to the node at `address`. If the ring has a member there, only that member may answer.
-    pub fn ask(&self, label: &str, address: &str, request: NodeRequest) -> Result<NodeResponse, Error> {
+    pub(crate) fn ask(&self, label: &str, address: &str, request: NodeRequest) -> Result<NodeResponse, Error> {
         let member = self.routing.nodes().into_iter().find(|member| member.address == address);
         let node = member.unwrap_or(NodeAddr { label: label.to_owned(), address: address.to_owned(), identity: None });
         let response = self.http.send(&node, request, self.timeout_for(&node));
@@ -151,25 +151,25 @@ impl LiveClient {
     }
 
     /// Takes the ring of a cluster that has settled, and forgets which nodes have failed.
-    pub fn start_over(&mut self, routing: RoutingTable) {
+    pub(crate) fn start_over(&mut self, routing: RoutingTable) {
         self.routing = Arc::new(routing);
         self.silent.clear();
         self.failing.clear();
     }
 
     /// Returns the names of the nodes.
-    pub fn nodes(&self) -> Vec<String> {
+    pub(crate) fn nodes(&self) -> Vec<String> {
         self.routing.labels()
     }
 
     /// Returns commands for a new user to try.
-    pub fn suggestions(&self) -> String {
+    pub(crate) fn suggestions(&self) -> String {
         let overview = if self.config.is_static { "nodes" } else { "members" };
         format!("Try put apple red, get apple or {overview}. help lists the commands.")
     }
 
     /// Returns the sentences for the user that have collected since the last call.
-    pub fn take_notes(&mut self) -> Vec<String> {
+    pub(crate) fn take_notes(&mut self) -> Vec<String> {
         std::mem::take(&mut self.notes)
     }
 
@@ -177,7 +177,7 @@ impl LiveClient {
     ///
     /// # Errors
     /// E145 if no peer answers, or none knows a ring.
-    pub fn connect(&mut self) -> Result<(), Error> {
+    pub(crate) fn connect(&mut self) -> Result<(), Error> {
         let peers = self.config.peers.clone();
         let pages = self.pages::<RingPage>(&peers, "/ring")?;
         if pages.iter().all(|(_, page)| page.is_none()) {
@@ -244,7 +244,7 @@ impl LiveClient {
     }
 
     /// Returns a line such as `2 of 3 nodes (a, b), 3 replicas, wall clock; leader a`.
-    pub fn opening(&mut self) -> Result<String, Error> {
+    pub(crate) fn opening(&mut self) -> Result<String, Error> {
         let pages = self.pages::<StatusPage>(&self.routing.nodes(), "/status")?;
         let all = self.routing.members.len();
         let answered = pages.iter().filter(|(_, page)| page.is_some());
@@ -268,7 +268,7 @@ impl LiveClient {
     }
 
     /// Fetches the ring if that is due. It waits only briefly, since the old ring still leads to nodes.
-    pub fn refresh(&mut self) {
+    pub(crate) fn refresh(&mut self) {
         if self.config.is_static || self.http.now() < self.refresh_at {
             return;
         }
@@ -332,7 +332,7 @@ impl LiveClient {
     }
 
     /// Refuses `what` if the peers are those of `--static`, which have no leader and no gossip.
-    pub fn check_is_cluster(&self, what: &'static str) -> Result<(), Error> {
+    pub(crate) fn check_is_cluster(&self, what: &'static str) -> Result<(), Error> {
         if self.config.is_static {
             let instead = "start the nodes with --join, and the client without --static";
             return Err(Error::Unsupported { what, on: "peers that do not know each other", instead });

@@ -53,7 +53,7 @@ pub struct Space {
 
 /// The least that a load will write, as far as that is known before it begins.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Demand {
+pub(crate) struct Demand {
     keys: u64,
     /// The bytes of all these keys and their values.
     bytes: u64,
@@ -64,7 +64,7 @@ pub struct Demand {
 
 impl Demand {
     /// Returns the demand of puts from the prompt: so many `keys`, which have so many `bytes` with their values.
-    pub fn of_puts(keys: u64, bytes: u64) -> Demand {
+    pub(crate) fn of_puts(keys: u64, bytes: u64) -> Demand {
         Demand { keys, bytes, ..Demand::default() }
     }
 
@@ -147,7 +147,7 @@ pub struct Permit {
 
 impl Permit {
     /// Call it before a request is sent. After E124 the request must not be sent, and the load must end.
-    pub fn charge(&self, request: &Request) -> Result<(), Error> {
+    pub(crate) fn charge(&self, request: &Request) -> Result<(), Error> {
         if self.is_free {
             return Ok(());
         }

@@ -17,14 +17,14 @@ static AUTHORITIES: LazyLock<Vec<CertificateDer<'static>>> =
     LazyLock::new(|| rustls_native_certs::load_native_certs().certs);
 
 /// Returns the settings for an HTTP client.
-pub fn http_config() -> TlsConfig {
+pub(crate) fn http_config() -> TlsConfig {
     let authorities = AUTHORITIES.iter().map(|authority| Certificate::from_der(authority));
     TlsConfig::builder().root_certs(RootCerts::from(authorities)).build()
 }
 
 /// Completes the handshake with the server at `address`, so that a wrong certificate fails before any request is sent.
 #[expect(deprecated, reason = "ring has no post-quantum key exchange, but ureq uses it too, and it builds everywhere")]
-pub fn secure(mut stream: TcpStream, address: &str) -> io::Result<Box<dyn Socket>> {
+pub(crate) fn secure(mut stream: TcpStream, address: &str) -> io::Result<Box<dyn Socket>> {
     let mut authorities = RootCertStore::empty();
     authorities.add_parsable_certificates(AUTHORITIES.iter().cloned());
     let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));

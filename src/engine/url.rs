@@ -63,7 +63,7 @@ impl EngineUrl {
     }
 
     /// Returns the URL of kvsim's own nodes.
-    pub fn of_peers(peers: &[NodeAddr]) -> EngineUrl {
+    pub(crate) fn of_peers(peers: &[NodeAddr]) -> EngineUrl {
         let addresses = peers.iter().map(|peer| peer.address.clone()).collect();
         EngineUrl { kind: EngineKind::Kvsim, addresses, uses_tls: false, database: 0, user: None, password: None }
     }
@@ -74,7 +74,7 @@ impl EngineUrl {
     }
 
     /// Returns true if kvsim is a guest there. On its own nodes it is the operator.
-    pub fn is_foreign(&self) -> bool {
+    pub(crate) fn is_foreign(&self) -> bool {
         self.kind != EngineKind::Kvsim
     }
 }

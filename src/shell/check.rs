@@ -16,7 +16,11 @@ use crate::command::{CommandError, Milestone, Response, escape, files};
 /// Prints the verdict on the history in a file.
 ///
 /// A file that holds no history counts as a wrong argument, so that a script can tell it from a violation.
-pub fn check_history(path: &Path, format: OutputFormat, save: Option<&Path>) -> Result<SessionStatus, ShellError> {
+pub(crate) fn check_history(
+    path: &Path,
+    format: OutputFormat,
+    save: Option<&Path>,
+) -> Result<SessionStatus, ShellError> {
     let target = save.map(SaveTarget::of_page).transpose()?;
     let mut output = Printer::standard(format, false);
     let (history, verdict) = match read_and_judge(path, &mut output) {

@@ -12,10 +12,9 @@ mod goal;
 
 use std::path::Path;
 
-pub use self::chapters::{
-    Chapter, ChapterStep, Exercise, first_on_cluster, hides_answers, is_lesson, lessons, read, tour, verdict,
-};
-pub use self::goal::{Baseline, ExerciseGoal};
+pub use self::chapters::{Chapter, ChapterStep, Exercise, lessons, read};
+pub(crate) use self::chapters::{first_on_cluster, hides_answers, is_lesson, tour, verdict};
+pub(crate) use self::goal::{Baseline, ExerciseGoal};
 use kvsim_sim::api::Error;
 
 use super::check_range;
@@ -24,7 +23,7 @@ use crate::command::{CommandError, FileAccess, Response, files};
 
 /// The user's choice after a chapter of the demo.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum NextChapter {
+pub(crate) enum NextChapter {
     /// Show the next chapter.
     Forward,
     /// Show the previous chapter.
@@ -38,7 +37,7 @@ pub enum NextChapter {
 }
 
 /// Returns the chapters that `lesson N` or `lesson FILE` names, and the index of the built-in lesson.
-pub fn find_lesson(name: &str, is_trusted: bool) -> Result<(Vec<Chapter>, Option<usize>), CommandError> {
+pub(crate) fn find_lesson(name: &str, is_trusted: bool) -> Result<(Vec<Chapter>, Option<usize>), CommandError> {
     if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_digit()) {
         return Ok((read_chapters(Path::new(name), is_trusted)?, None));
     }
@@ -51,7 +50,7 @@ pub fn find_lesson(name: &str, is_trusted: bool) -> Result<(Vec<Chapter>, Option
 }
 
 /// Reads the chapters of a file.
-pub fn read_chapters(path: &Path, is_trusted: bool) -> Result<Vec<Chapter>, CommandError> {
+pub(crate) fn read_chapters(path: &Path, is_trusted: bool) -> Result<Vec<Chapter>, CommandError> {
     let name = file_name(path);
     let text = files::read_text(path).map_err(|error| unreadable(&name, &error, 0))?;
     let remedy = "kvsim guide demo and kvsim guide lessons describe the format";
@@ -60,28 +59,28 @@ pub fn read_chapters(path: &Path, is_trusted: bool) -> Result<Vec<Chapter>, Comm
 }
 
 /// Returns the list of the built-in lessons.
-pub fn list_lessons() -> Response {
+pub(crate) fn list_lessons() -> Response {
     let mut lines: Vec<String> = titles(&lessons()).collect();
     lines.push("type lesson 1 to start the first".to_owned());
     Response::Demonstrated(lines)
 }
 
 /// Checks the number of the one chapter that is to be shown, if there is one.
-pub fn check_chapter(only: Option<usize>, chapters: &[Chapter]) -> Result<(), Error> {
+pub(crate) fn check_chapter(only: Option<usize>, chapters: &[Chapter]) -> Result<(), Error> {
     check_range("the number of a chapter", only.unwrap_or(1), chapters.len())
 }
 
 /// Returns the numbered titles of the chapters, one a line.
-pub fn titles(chapters: &[Chapter]) -> impl Iterator<Item = String> {
+pub(crate) fn titles(chapters: &[Chapter]) -> impl Iterator<Item = String> {
     (1..).zip(chapters).map(|(number, chapter)| format!("{number:>3}  {}", chapter.title))
 }
 
 /// Returns the error for Ctrl-C during a command that runs on clusters of its own.
-pub fn stopped(command: &'static str) -> CommandError {
+pub(crate) fn stopped(command: &'static str) -> CommandError {
     CommandError::Stopped { command, holds: ": your cluster is unchanged".to_owned() }
 }
 
 /// The most columns that a chapter uses.
-pub const MAX_WIDTH: usize = 80;
+pub(crate) const MAX_WIDTH: usize = 80;
 /// The seed of a lesson that names none. It is not the session's: an exercise is the same for every student.
-pub const LESSON_SEED: u64 = 1;
+pub(crate) const LESSON_SEED: u64 = 1;

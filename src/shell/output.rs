@@ -45,7 +45,7 @@ pub struct Printer {
 
 impl Printer {
     /// Returns a printer to standard output and standard error. An `interactive` prompt in text uses only the first.
-    pub fn standard(format: OutputFormat, interactive: bool) -> Printer {
+    pub(crate) fn standard(format: OutputFormat, interactive: bool) -> Printer {
         let (notes, note_style): (Box<dyn Write>, _) = if interactive && format == OutputFormat::Text {
             (Box::new(io::stdout()), stdout_style())
         } else {

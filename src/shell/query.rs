@@ -14,7 +14,7 @@ use crate::command::findings::Findings;
 use crate::command::{CommandError, Query, Response};
 
 /// Answers a query from the command line, without a session.
-pub fn run_query(query: &Query, format: OutputFormat) -> Result<SessionStatus, ShellError> {
+pub(crate) fn run_query(query: &Query, format: OutputFormat) -> Result<SessionStatus, ShellError> {
     let target = SaveTarget::of_query(query, "kvsim", None, editor::confirm)?;
     let interrupt = CtrlC::listen(None);
     let findings = calculators::answer(query, None, interrupt.flag());
@@ -22,7 +22,7 @@ pub fn run_query(query: &Query, format: OutputFormat) -> Result<SessionStatus, S
 }
 
 /// Runs `kvsim benchmark --curve`, and perhaps saves it.
-pub fn run_curve(
+pub(crate) fn run_curve(
     curve: Curve,
     config: &ClusterConfig,
     settings: &Settings,

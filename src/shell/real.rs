@@ -13,7 +13,7 @@ use crate::engine::{EngineCluster, EngineKind, EngineSettings, EngineUrl};
 use crate::server::limits::descriptors_for_connections;
 
 /// Runs a session on a cluster that somebody else runs.
-pub fn run_connected(
+pub(crate) fn run_connected(
     url: &EngineUrl,
     settings: &EngineSettings,
     options: &SessionOptions,
@@ -22,7 +22,7 @@ pub fn run_connected(
 }
 
 /// Removes the keys that an earlier session has left on a cluster that somebody else runs.
-pub fn remove_prefix(
+pub(crate) fn remove_prefix(
     url: &EngineUrl,
     prefix: &str,
     settings: &EngineSettings,
@@ -42,7 +42,7 @@ fn connect(url: &EngineUrl, settings: &EngineSettings) -> Result<EngineCluster, 
 ///
 /// With several engines, the script runs on each in turn, and a table of their verdicts follows. An engine that cannot
 /// be started is left out.
-pub fn run_engines(
+pub(crate) fn run_engines(
     engines: &[Option<EngineKind>],
     settings: &EngineSettings,
     options: &SessionOptions,

@@ -19,7 +19,7 @@ use crate::page::svg;
 /// Runs `kvsim demo`: shows or saves the tour, or the script of `options`.
 ///
 /// `only` selects one chapter, counted from 1. If it `pauses` on a terminal, it asks after each chapter for the next.
-pub fn demo(only: Option<usize>, pauses: bool, options: &SessionOptions) -> Result<SessionStatus, ShellError> {
+pub(crate) fn demo(only: Option<usize>, pauses: bool, options: &SessionOptions) -> Result<SessionStatus, ShellError> {
     let chapters = if let LineSource::File(path) = &options.input {
         read_chapters(path, options.trusts_scripts)?
     } else {
@@ -44,7 +44,7 @@ pub fn demo(only: Option<usize>, pauses: bool, options: &SessionOptions) -> Resu
 }
 
 /// Runs `kvsim lesson`: lists the lessons, or plays or saves the one called `name`, or marks an `answer` to it.
-pub fn lesson(
+pub(crate) fn lesson(
     name: Option<&str>,
     answer: Option<&Path>,
     options: &SessionOptions,

@@ -20,7 +20,7 @@ use crate::server::http::ui::{Completion, OtherRing, PageInput, PastMoment, UiSe
 ///
 /// If the input of `options` is a file, that is played first. Without a file or a data directory, the session begins with
 /// a few keys on a ring of few arcs.
-pub fn run_ui(options: &SessionOptions, port: u16, opens_browser: bool) -> Result<SessionStatus, ShellError> {
+pub(crate) fn run_ui(options: &SessionOptions, port: u16, opens_browser: bool) -> Result<SessionStatus, ShellError> {
     let mut options = options.clone();
     if options.directory.is_none() && !matches!(options.input, LineSource::File(_)) {
         options.config.vnodes = options.vnodes.unwrap_or(OPENING_VNODES);

@@ -93,7 +93,7 @@ pub enum Action {
 
 impl Action {
     /// Returns true for a request that changes its key, or tries to.
-    pub fn is_write(&self) -> bool {
+    pub(crate) fn is_write(&self) -> bool {
         !matches!(self, Action::Read(_) | Action::Initial(_))
     }
 

@@ -167,7 +167,7 @@ pub(super) fn number_of(value: &[u8]) -> u64 {
 }
 
 /// Returns the value that stands for a number: its digits and up to 22 dots, so that short values overwrite long ones.
-pub fn value_of(number: u64) -> String {
+pub(crate) fn value_of(number: u64) -> String {
     format!("{number}{}", ".".repeat((number * 7 % 23) as usize))
 }
 

@@ -13,7 +13,7 @@ use super::story::Story;
 
 /// The work after which the search ends: that of about a hundred seeds. A limit by the clock would give each machine
 /// another report.
-pub const MAX_MESSAGES: u64 = 1_000_000;
+pub(crate) const MAX_MESSAGES: u64 = 1_000_000;
 
 /// Returns a part of the first `steps` of `plan` in which `play` finds a violation of `invariant` too. No single action
 /// of it can be left out, unless `stop` or the limit of [`MAX_MESSAGES`] has ended the search early.

@@ -29,7 +29,7 @@ pub struct Story {
 
 impl Story {
     /// Returns the story that is all of `plan`.
-    pub fn of(plan: &SeedPlan) -> Story {
+    pub(crate) fn of(plan: &SeedPlan) -> Story {
         Story {
             nodes: plan.config.nodes,
             plan: Some(checksum(plan)),
@@ -57,13 +57,13 @@ impl Story {
     }
 
     /// Returns the numbers of the steps of `plan` that are played.
-    pub fn steps(&self, plan: &SeedPlan) -> impl Iterator<Item = usize> {
+    pub(crate) fn steps(&self, plan: &SeedPlan) -> impl Iterator<Item = usize> {
         let is_played = |number: &usize| !is_action(&plan.steps[*number]) || self.actions.binary_search(number).is_ok();
         (0..self.end.min(plan.steps.len())).filter(is_played)
     }
 
     /// Ends the story before the step `end`.
-    pub fn cut(&mut self, end: usize) {
+    pub(crate) fn cut(&mut self, end: usize) {
         self.end = end;
         self.actions.retain(|number| *number < end);
     }

@@ -23,7 +23,7 @@
 mod availability;
 mod changes;
 mod control_plane;
-pub mod convergence;
+pub(crate) mod convergence;
 mod disks;
 mod durability;
 mod hints;

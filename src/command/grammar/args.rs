@@ -27,7 +27,7 @@ pub(in crate::command) struct Args {
 
 impl Args {
     /// Reads the words that follow the command's name. `commented` says that a comment ended the statement.
-    pub(in crate::command) fn read(spec: &'static Spec, words: Vec<Word>, commented: bool) -> Result<Args, UsageError> {
+    pub fn read(spec: &'static Spec, words: Vec<Word>, commented: bool) -> Result<Args, UsageError> {
         let mut args =
             Args { spec, effect: spec.effect, files: Vec::new(), arguments: VecDeque::new(), flags: Vec::new() };
         let mut words = words.into_iter();

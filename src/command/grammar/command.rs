@@ -218,7 +218,7 @@ pub enum SessionCommand {
 
 impl Command {
     /// Returns the keys that the command names.
-    pub fn keys(&self) -> Vec<&[u8]> {
+    pub(crate) fn keys(&self) -> Vec<&[u8]> {
         match self {
             Command::Data(command) => command.keys(),
             Command::Time(TimeCommand::Explain { key, .. })
@@ -233,7 +233,7 @@ impl Command {
     ///
     /// No group that names nodes has a wildcard: a role such as `@leader` works only in the names that are listed here.
     #[rustfmt::skip]
-    pub fn nodes_mut(&mut self) -> Vec<&mut String> {
+    pub(crate) fn nodes_mut(&mut self) -> Vec<&mut String> {
         use {BulkCommand as B, DataCommand as D, FaultCommand as F, InspectCommand as I, OperatorCommand as O};
         use {TimeCommand as T, TransactionCommand as X};
         match self {
@@ -271,7 +271,7 @@ impl Command {
     }
 
     /// Returns the file that the command writes.
-    pub fn written_file(&self) -> Option<&Path> {
+    pub(crate) fn written_file(&self) -> Option<&Path> {
         match self {
             Command::Bulk(BulkCommand::Dump { path, .. }) | Command::Session(SessionCommand::Save { path, .. }) => {
                 Some(path)
@@ -282,7 +282,7 @@ impl Command {
     }
 
     /// Returns true for a command that makes sense only for a person at a terminal.
-    pub fn needs_terminal(&self) -> bool {
+    pub(crate) fn needs_terminal(&self) -> bool {
         use SessionCommand as S;
         let Command::Session(command) = self else { return false };
         match command {

@@ -20,17 +20,17 @@ pub struct Query {
 
 impl Query {
     /// Returns the value of a flag.
-    pub fn text(&self, flag: &str) -> Option<&str> {
+    pub(crate) fn text(&self, flag: &str) -> Option<&str> {
         self.flags.iter().find(|(name, _)| *name == flag).map(|(_, value)| value.as_str())
     }
 
     /// Returns true if the flag was given.
-    pub fn has(&self, flag: &str) -> bool {
+    pub(crate) fn has(&self, flag: &str) -> bool {
         self.text(flag).is_some()
     }
 
     /// Reads a flag with `parse`. `expected` completes the sentence "'x' is not ..".
-    pub fn value<T>(
+    pub(crate) fn value<T>(
         &self,
         flag: &str,
         expected: &str,
@@ -45,13 +45,13 @@ impl Query {
     }
 
     /// Reads a whole number: `5000`, `5k`, `10M`.
-    pub fn count(&self, flag: &str, range: RangeInclusive<u64>) -> Result<Option<u64>, UsageError> {
+    pub(crate) fn count(&self, flag: &str, range: RangeInclusive<u64>) -> Result<Option<u64>, UsageError> {
         let expected = format!("a whole number {}", from_to(&range));
         self.value(flag, &expected, |text| units::count(text).filter(|count| range.contains(count)))
     }
 
     /// Reads up to eight whole numbers, `16,64,256`, and returns them sorted, each once.
-    pub fn counts(&self, flag: &str, range: RangeInclusive<u64>) -> Result<Option<Vec<u64>>, UsageError> {
+    pub(crate) fn counts(&self, flag: &str, range: RangeInclusive<u64>) -> Result<Option<Vec<u64>>, UsageError> {
         let expected = format!("a whole number {}, or up to {MAX_LIST} of them separated by commas", from_to(&range));
         self.value(flag, &expected, |text| {
             // Without the rule against a leading zero, `1,024` would be read as the list of 1 and 24.
@@ -64,7 +64,7 @@ impl Query {
     }
 
     /// Reads a percentage as a number from 0 to 1.
-    pub fn share(&self, flag: &str) -> Result<Option<f64>, UsageError> {
+    pub(crate) fn share(&self, flag: &str) -> Result<Option<f64>, UsageError> {
         self.value(flag, "a percentage (5%, 0.1%)", |text| {
             // Zero is the only number that means the same with and without the percent sign.
             let percent = if text == "0" { 0.0 } else { units::percent(text)? };
@@ -73,7 +73,7 @@ impl Query {
     }
 
     /// Reads a duration in milliseconds, which is the unit where none is given.
-    pub fn milliseconds(&self, flag: &str) -> Result<Option<f64>, UsageError> {
+    pub(crate) fn milliseconds(&self, flag: &str) -> Result<Option<f64>, UsageError> {
         self.value(flag, units::DURATION_FORM, |text| {
             let time = units::duration(text).or_else(|| units::duration(&format!("{text}ms")))?;
             Some(time.as_micros() as f64 / 1_000.0)
@@ -81,12 +81,12 @@ impl Query {
     }
 
     /// Returns E401 for this command. `problem` says what is wrong, and `hint` what to do.
-    pub fn error(&self, problem: impl Into<String>, hint: impl Into<String>) -> UsageError {
+    pub(crate) fn error(&self, problem: impl Into<String>, hint: impl Into<String>) -> UsageError {
         UsageError::BadQuery { command: self.spec.name, problem: problem.into(), hint: hint.into() }
     }
 
     /// Returns the hint for an error that has no better one: it points to the command's help.
-    pub fn usual_hint(&self) -> String {
+    pub(crate) fn usual_hint(&self) -> String {
         let name = self.spec.name;
         match self.spec.group {
             HelpGroup::Choose => format!("kvsim {name} --help explains the flags"),

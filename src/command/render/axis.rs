@@ -5,7 +5,7 @@ use crate::command::numbers::grouped;
 
 /// The parts of a plot with curves, each at its place.
 #[derive(Debug)]
-pub struct PlotLayout {
+pub(crate) struct PlotLayout {
     /// The labelled places of the horizontal axis, from the left.
     pub x_ticks: Vec<(f64, String)>,
     /// The labelled places of the vertical axis, from the bottom. There is one at each end.
@@ -21,7 +21,7 @@ type Stroke = Vec<(f64, f64)>;
 
 impl PlotLayout {
     /// Chooses round ticks that cut the horizontal axis into at most `x_steps` parts. A linear vertical axis has zero.
-    pub fn new(
+    pub(crate) fn new(
         (x_scale, y_scale): (Scale, Scale),
         curves: &[(String, Vec<(f64, f64)>)],
         bands: &[(f64, f64, String)],
@@ -59,7 +59,7 @@ impl PlotLayout {
 }
 
 /// Returns a function from the length of a bar to the place of its end. An infinite bar fills the axis.
-pub fn bar_scale(bars: &[(String, f64, String)], limit: Option<&(f64, String)>) -> impl Fn(f64) -> f64 + use<> {
+pub(crate) fn bar_scale(bars: &[(String, f64, String)], limit: Option<&(f64, String)>) -> impl Fn(f64) -> f64 + use<> {
     let lengths = bars.iter().map(|bar| bar.1).chain(limit.map(|limit| limit.0));
     let longest = lengths.filter(|length| length.is_finite()).fold(0.0, f64::max);
     move |length| if length > 0.0 { (length / longest).min(1.0) } else { 0.0 }

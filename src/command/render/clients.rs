@@ -38,7 +38,7 @@ pub(super) fn ended(out: &mut TextWriter, report: &ClientsReport) {
 }
 
 /// Returns the report as text without its plots, and the plots.
-pub fn clients_with_plots(report: &ClientsReport, style: TextStyle) -> (Vec<u8>, Vec<Plot>) {
+pub(crate) fn clients_with_plots(report: &ClientsReport, style: TextStyle) -> (Vec<u8>, Vec<Plot>) {
     let mut out = TextWriter::new(style);
     figures(&mut out, report);
     (out.into_bytes(), plots(report))
@@ -97,7 +97,7 @@ fn errors(out: &mut TextWriter, report: &ClientsReport) {
 }
 
 /// Returns the sentence on the most frequent error of a run.
-pub fn frequent_error(FrequentError { error, count }: &FrequentError) -> String {
+pub(crate) fn frequent_error(FrequentError { error, count }: &FrequentError) -> String {
     format!("most frequent error ({}): {}", counted(*count, "request"), error.summary())
 }
 

@@ -135,13 +135,13 @@ pub fn diagram(out: &mut TextWriter, nodes: &[&str], messages: &[TracedMessage],
 }
 
 /// Returns true if both messages were lost, and one is a retry of the other.
-pub fn is_same_loss(one: &TracedMessage, other: &TracedMessage) -> bool {
+pub(crate) fn is_same_loss(one: &TracedMessage, other: &TracedMessage) -> bool {
     matches!((one.end, other.end), (MessageEnd::Lost(_), MessageEnd::Lost(_)))
         && (&one.from, &one.to, one.kind) == (&other.from, &other.to, other.kind)
 }
 
 /// Returns the nodes of a diagram: the coordinator if it is no replica, the replicas in preference order, then others.
-pub fn participants(trace: &Explanation) -> Vec<&str> {
+pub(crate) fn participants(trace: &Explanation) -> Vec<&str> {
     let mut nodes: Vec<&str> = trace.placement.replicas.iter().map(String::as_str).collect();
     if !nodes.contains(&&*trace.coordinator) {
         nodes.insert(0, &trace.coordinator);

@@ -59,7 +59,7 @@ pub(super) fn json(findings: &Findings) -> Value {
 
 /// A column of a table as it is displayed. Its cells are escaped.
 #[derive(Debug, Serialize)]
-pub struct Column {
+pub(crate) struct Column {
     heading: &'static str,
     /// True for text, which is aligned left and may wrap. Numbers are aligned right.
     has_words: bool,
@@ -68,7 +68,7 @@ pub struct Column {
 
 impl Column {
     /// Returns the columns that have a heading.
-    pub fn all(table: &FigureTable) -> Vec<Column> {
+    pub(crate) fn all(table: &FigureTable) -> Vec<Column> {
         // All rows have the same columns, so the first row supplies the headings.
         let Some(first_row) = table.rows.first() else { return Vec::new() };
         let shown = first_row.iter().enumerate().filter(|(_, cell)| !cell.heading.is_empty());

@@ -35,14 +35,14 @@ pub fn render(command: &str, response: &Response) -> Vec<u8> {
 }
 
 /// Returns the line for a command's error. See [`failure`] for the arguments.
-pub fn error(command: Option<&str>, error: &CommandError, line: Option<u64>) -> Vec<u8> {
+pub(crate) fn error(command: Option<&str>, error: &CommandError, line: Option<u64>) -> Vec<u8> {
     failure(command, &error.diagnostic(), line)
 }
 
 /// Returns the line for any error.
 ///
 /// `command` is `None` if there was no command, or its line could not be split into words. Scripts give `line_number`.
-pub fn failure(command: Option<&str>, error: &Diagnostic, line_number: Option<u64>) -> Vec<u8> {
+pub(crate) fn failure(command: Option<&str>, error: &Diagnostic, line_number: Option<u64>) -> Vec<u8> {
     line(&merge([json!({ "command": command, "ok": false }), json!(error), optional("line", line_number)]))
 }
 
@@ -53,13 +53,13 @@ pub fn line(value: &impl Serialize) -> Vec<u8> {
 }
 
 /// Returns one object with the fields of all `objects`, in order. A null adds nothing.
-pub fn merge(objects: impl IntoIterator<Item = Value>) -> Value {
+pub(crate) fn merge(objects: impl IntoIterator<Item = Value>) -> Value {
     let fields = objects.into_iter().flat_map(|part| if let Value::Object(map) = part { map } else { Map::new() });
     fields.collect()
 }
 
 /// Returns an object with the field `name`, or with `name_base64` if `bytes` are not UTF-8.
-pub fn bytes(name: &str, bytes: &[u8]) -> Value {
+pub(crate) fn bytes(name: &str, bytes: &[u8]) -> Value {
     json!(NamedBytes(name, Some(bytes)))
 }
 

@@ -30,7 +30,7 @@ pub fn render(response: &Response, style: TextStyle) -> Vec<u8> {
 }
 
 /// Returns the text of an error: the code and what happened, then a hint on a line of its own.
-pub fn error(error: &CommandError, line: Option<u64>, style: TextStyle) -> Vec<u8> {
+pub(crate) fn error(error: &CommandError, line: Option<u64>, style: TextStyle) -> Vec<u8> {
     let mut out = TextWriter::new(style);
     let mut diagnostic = error.diagnostic();
     if let Some(line) = line {

@@ -9,7 +9,7 @@ use crate::command::response::{PutResponse, Response};
 
 /// A suggestion, which a session shows once.
 #[derive(Debug)]
-pub struct Tip {
+pub(crate) struct Tip {
     /// Tips with the same subject count as one.
     pub subject: &'static str,
     /// The suggestion. Each command in it works on the cluster as it is.
@@ -17,7 +17,7 @@ pub struct Tip {
 }
 
 /// Returns the tip that goes with the response of a simulated cluster, if there is one.
-pub fn tip(response: &Response) -> Option<Tip> {
+pub(crate) fn tip(response: &Response) -> Option<Tip> {
     let (subject, text) = match response {
         Response::Put(PutResponse { ttl: Some(ttl), .. }) => (
             "ttl",

@@ -115,7 +115,7 @@ fn anomalies(out: &mut TextWriter, anomalies: &Anomalies, acknowledged: u64) {
 }
 
 /// The content of the diagram of a proof, in the terminal and on the page.
-pub struct ProofDiagram<'a> {
+pub(crate) struct ProofDiagram<'a> {
     /// The sentence that the diagram proves.
     pub claim: String,
     /// The operations to draw, in the order of their starts.
@@ -125,7 +125,7 @@ pub struct ProofDiagram<'a> {
 }
 
 impl ProofDiagram<'_> {
-    pub fn of(Proof { key, operations }: &Proof) -> ProofDiagram<'_> {
+    pub(crate) fn of(Proof { key, operations }: &Proof) -> ProofDiagram<'_> {
         let key = if key.is_some() { format!("key {}: ", shown(key)) } else { String::new() };
         let claim = match operations.len() as u64 {
             1 => format!("{key}an operation found a value that nobody wrote"),
@@ -147,7 +147,7 @@ impl ProofDiagram<'_> {
     }
 
     /// Returns the place of a moment among all, from 0.
-    pub fn column(&self, tick: u64) -> usize {
+    pub(crate) fn column(&self, tick: u64) -> usize {
         self.ticks.partition_point(|other| *other < tick)
     }
 }
@@ -213,7 +213,7 @@ fn diagram(out: &mut TextWriter, proof: &ProofDiagram) {
 }
 
 /// Returns a label such as `write red (failed)`.
-pub fn operation_label(operation: &RecordedOp) -> String {
+pub(crate) fn operation_label(operation: &RecordedOp) -> String {
     let action = match &operation.action {
         Action::Read(value) => format!("read {}", shown(value)),
         Action::Write(None) => "delete".to_owned(),

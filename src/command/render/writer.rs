@@ -62,7 +62,7 @@ impl TextWriter {
     }
 
     /// Adds a dim line, for details.
-    pub fn dim(&mut self, text: &str) {
+    pub(crate) fn dim(&mut self, text: &str) {
         self.sentence(Style::new().dimmed(), text);
     }
 
@@ -77,7 +77,7 @@ impl TextWriter {
     }
 
     /// Adds an error message, with its hint on a line of its own.
-    pub fn failure(&mut self, error: &Diagnostic) {
+    pub(crate) fn failure(&mut self, error: &Diagnostic) {
         self.error(&error.summary());
         self.hint(error);
     }
@@ -100,13 +100,13 @@ impl TextWriter {
     }
 
     /// Adds a value and a line end without escaping. Never use this for a terminal.
-    pub fn raw(&mut self, value: &[u8]) {
+    pub(crate) fn raw(&mut self, value: &[u8]) {
         self.bytes.extend_from_slice(value);
         self.bytes.push(b'\n');
     }
 
     /// Clears a terminal's screen and its scrollback.
-    pub fn clear_screen(&mut self) {
+    pub(crate) fn clear_screen(&mut self) {
         self.bytes.extend_from_slice(b"\x1b[H\x1b[2J\x1b[3J");
     }
 
@@ -184,7 +184,7 @@ impl TextWriter {
 }
 
 /// Returns `text` with `prefix` in front, unless it is there already.
-pub fn with_prefix(prefix: &str, text: &str) -> String {
+pub(crate) fn with_prefix(prefix: &str, text: &str) -> String {
     if text.starts_with(prefix) { text.to_owned() } else { format!("{prefix}{text}") }
 }
 

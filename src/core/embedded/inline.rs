@@ -21,11 +21,11 @@ use crate::types::sync::atomic::{AtomicU64, Ordering};
 use crate::types::sync::{Arc, ArcSwap, Guard};
 
 use commit_round::CommitRound;
-pub use nodes::NodeTable;
-pub use running_op::RunningOp;
+pub(crate) use nodes::NodeTable;
+pub(crate) use running_op::RunningOp;
 
 /// An operation that has been run, or the reason why it had no plan.
-pub type FinishedOp<'a> = Result<&'a mut RunningOp, NoPlan>;
+pub(crate) type FinishedOp<'a> = Result<&'a mut RunningOp, NoPlan>;
 
 /// The nodes of one process under one topology. Thread-safe.
 #[derive(Debug)]
@@ -56,7 +56,7 @@ impl InlineDriver {
     }
 
     /// Returns the table of nodes.
-    pub fn nodes(&self) -> Guard<Arc<NodeTable>> {
+    pub(crate) fn nodes(&self) -> Guard<Arc<NodeTable>> {
         self.nodes.load()
     }
 
@@ -66,12 +66,12 @@ impl InlineDriver {
     }
 
     /// Returns how often a write has missed one of its replicas. A write is counted before it ends.
-    pub fn missed(&self) -> u64 {
+    pub(crate) fn missed(&self) -> u64 {
         self.missed.load(Ordering::Relaxed)
     }
 
     /// Plans with `topology` from now on, unless a newer one is in use.
-    pub fn adopt(&self, topology: Arc<Topology>) {
+    pub(crate) fn adopt(&self, topology: Arc<Topology>) {
         self.topology.rcu(|current| Arc::clone(if topology.epoch() > current.epoch() { &topology } else { current }));
     }
 
@@ -81,7 +81,7 @@ impl InlineDriver {
     }
 
     /// Makes a replica unreachable, and returns it. Call it after a topology without the replica is published.
-    pub fn withdraw(&self, node: NodeId) -> Option<Arc<Replica>> {
+    pub(crate) fn withdraw(&self, node: NodeId) -> Option<Arc<Replica>> {
         let before = self.nodes.rcu(|nodes| nodes.with_replica(node, None));
         before.get(node).cloned()
     }
@@ -104,7 +104,7 @@ impl InlineDriver {
     /// Starts and runs operations with shared commits, and returns what `finish` makes of each.
     ///
     /// From the first operation without a plan on, none is run.
-    pub fn start_and_run<T>(
+    pub(crate) fn start_and_run<T>(
         &self,
         mut starts: impl Iterator<Item = Result<RunningOp, NoPlan>>,
         finish: impl Fn(FinishedOp) -> T,

@@ -111,7 +111,7 @@ pub struct MemberHealth {
 
 impl MemberHealth {
     /// A member that answers and can vote.
-    pub const UP: MemberHealth = MemberHealth { is_up: true, is_suspect: false, has_lost_vote: false };
+    pub(crate) const UP: MemberHealth = MemberHealth { is_up: true, is_suspect: false, has_lost_vote: false };
 }
 
 /// Like [`admission`], for a name and a weight that have not been checked.
@@ -132,7 +132,7 @@ pub fn vnodes_of_weight(topology: &Topology, weight: f64) -> Result<u16, Rejecti
 ///
 /// # Errors
 /// [`Rejection::NameTaken`] or [`Rejection::RingFull`].
-pub fn admission(topology: &Topology, label: &str, vnodes: u16) -> Result<Member, Rejection> {
+pub(crate) fn admission(topology: &Topology, label: &str, vnodes: u16) -> Result<Member, Rejection> {
     let record = topology.record();
     // Labels are directory names, and some file systems ignore case.
     if let Some(namesake) = record.members.iter().find(|member| member.label.eq_ignore_ascii_case(label)) {

@@ -51,12 +51,12 @@ impl MergedScan {
     }
 
     /// Returns a replica whose next page is needed. That page begins after the last key that the scan has given.
-    pub fn needs_page_of(&self) -> Option<usize> {
+    pub(crate) fn needs_page_of(&self) -> Option<usize> {
         self.needed.last().copied()
     }
 
     /// Adds the page of the replica that [`MergedScan::needs_page_of`] names.
-    pub fn add_page(&mut self, page: Vec<KeyListing>, has_more: bool) {
+    pub(crate) fn add_page(&mut self, page: Vec<KeyListing>, has_more: bool) {
         let Some(replica) = self.needed.pop() else { unreachable!("a page is added only if one is needed") };
         let mut rest = page.into_iter();
         match rest.next() {

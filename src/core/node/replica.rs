@@ -86,7 +86,7 @@ impl Replica {
     }
 
     /// Like [`Replica::open`]. Replicas that share `cache` share equal topologies.
-    pub fn open_with(
+    pub(crate) fn open_with(
         disk: Arc<dyn Disk>,
         id: NodeId,
         label: &str,
@@ -134,7 +134,7 @@ impl Replica {
 
     /// Lets a node that has lost its vote take part in elections again, after `term`. Safe only if none of its votes
     /// can be in flight, and it has voted in no later term.
-    pub fn replace_lost_vote(&self, recovered: &mut RecoveredState, term: u64) -> Result<(), StorageError> {
+    pub(crate) fn replace_lost_vote(&self, recovered: &mut RecoveredState, term: u64) -> Result<(), StorageError> {
         if recovered.ballot.as_deref() == Some(LOST_VOTE) {
             let hard_state = HardState { term, vote: Some(self.id), accepted: None }.encode();
             self.store.log_ballot(&hard_state).map_err(storage_error)?;
@@ -197,7 +197,7 @@ impl Replica {
 
     /// Compares a log that was just opened with the mark that `witness` has of it. If the log ends earlier, it records
     /// that durably, and in `recovered`.
-    pub fn check_mark(&self, witness: &Witness, recovered: &mut RecoveredState) -> Result<(), StorageError> {
+    pub(crate) fn check_mark(&self, witness: &Witness, recovered: &mut RecoveredState) -> Result<(), StorageError> {
         let Some(own) = self.mark() else { return Ok(()) };
         if witness.mark(self.id).is_none_or(|seen| own >= seen) {
             return Ok(());
@@ -222,7 +222,7 @@ impl Replica {
     /// Records the machine's `boot` id durably if this run acknowledges `unsynced` writes. A clean stop erases it.
     ///
     /// If the log has another boot id, the machine went down with unsynced writes: the replica is recovering.
-    pub fn begin_boot(&self, boot: u128, unsynced: bool) -> Result<(), StorageError> {
+    pub(crate) fn begin_boot(&self, boot: u128, unsynced: bool) -> Result<(), StorageError> {
         let logged = self.store.boot();
         // This comes first: once the old boot id is replaced, nothing else shows that writes may be lost.
         if logged.is_some_and(|logged| logged != boot) {
@@ -304,7 +304,7 @@ impl Replica {
     }
 
     /// Like [`Replica::commit`], but returns `None` instead of waiting for another writer of the log.
-    pub fn try_commit(&self, durability: Durability) -> Option<Result<(), Refusal>> {
+    pub(crate) fn try_commit(&self, durability: Durability) -> Option<Result<(), Refusal>> {
         let Durability::Policy(position) = durability else { return Some(self.commit(durability)) };
         Some(self.store.try_commit(position)?.map_err(Refusal::from))
     }

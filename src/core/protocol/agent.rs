@@ -22,7 +22,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-pub use leader::{ChangeId, ChangeRequest, LeaderTask, awaited_by};
+pub(crate) use leader::ChangeRequest;
+pub use leader::{ChangeId, LeaderTask, awaited_by};
 
 use super::election::{Election, ElectionEvent, ElectionMessage, ElectionOptions, ElectionOutbox, HardState};
 use super::membership::{DataHealth, MemberView, Membership, MembershipEvent, MembershipOptions, MembershipOutbox};
@@ -50,7 +51,7 @@ pub enum AgentMessage {
 
 /// A record that the node must sync, under every policy, and then confirm by [`Agent::on_durable`].
 #[derive(Clone, Debug)]
-pub enum DurableWrite {
+pub(crate) enum DurableWrite {
     /// The node's term, vote and accepted topology. `serial` numbers these writes.
     Ballot { serial: u64, ballot: HardState },
     /// The node's incarnation number in the gossip.
@@ -81,7 +82,7 @@ pub enum AgentEvent {
 
 /// The effects of a call. The driver empties it.
 #[derive(Debug, Default)]
-pub struct AgentOutbox {
+pub(crate) struct AgentOutbox {
     /// Messages to send.
     pub messages: Vec<(NodeId, AgentMessage)>,
     /// Records to sync, in order.
@@ -199,7 +200,7 @@ impl Agent {
     }
 
     /// Does what is due: a round of gossip, a heartbeat, a campaign, a resend, a task of the leader.
-    pub fn on_time(&mut self, now: Time, rng: RandomBits, out: &mut AgentOutbox) {
+    pub(crate) fn on_time(&mut self, now: Time, rng: RandomBits, out: &mut AgentOutbox) {
         self.gossip(out, |membership, gossip| membership.on_time(now, rng, gossip));
         self.elect(now, out, |election, votes| election.on_time(now, rng, votes));
         self.on_change_time(now, out);
@@ -208,7 +209,14 @@ impl Agent {
     }
 
     /// Handles a message from another agent.
-    pub fn on_message(&mut self, now: Time, from: NodeId, msg: AgentMessage, rng: RandomBits, out: &mut AgentOutbox) {
+    pub(crate) fn on_message(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        msg: AgentMessage,
+        rng: RandomBits,
+        out: &mut AgentOutbox,
+    ) {
         match msg {
             AgentMessage::Gossip { bytes, leader } => {
                 let dropped = self.membership.dropped();
@@ -234,7 +242,7 @@ impl Agent {
     }
 
     /// Handles a message from a removed node without trusting it. The replies tell that node of its removal.
-    pub fn turn_away(&mut self, now: Time, from: NodeId, msg: AgentMessage, out: &mut AgentOutbox) {
+    pub(crate) fn turn_away(&mut self, now: Time, from: NodeId, msg: AgentMessage, out: &mut AgentOutbox) {
         match msg {
             AgentMessage::Gossip { bytes, .. } => self.gossip(out, |membership, gossip| {
                 // After a restart only the topology knows of the removal.
@@ -247,7 +255,7 @@ impl Agent {
     }
 
     /// Reports that `write`, and all writes before it, are synced.
-    pub fn on_durable(&mut self, now: Time, write: &DurableWrite, out: &mut AgentOutbox) {
+    pub(crate) fn on_durable(&mut self, now: Time, write: &DurableWrite, out: &mut AgentOutbox) {
         match *write {
             DurableWrite::Ballot { serial, .. } => {
                 self.elect(now, out, |election, votes| election.on_durable(now, serial, votes));
@@ -257,7 +265,7 @@ impl Agent {
     }
 
     /// Reports that the node's replica has adopted the committed `topology`. Nodes that have left it are out for good.
-    pub fn on_adopted(&mut self, now: Time, topology: &Arc<Topology>, rng: RandomBits, out: &mut AgentOutbox) {
+    pub(crate) fn on_adopted(&mut self, now: Time, topology: &Arc<Topology>, rng: RandomBits, out: &mut AgentOutbox) {
         if topology.epoch() <= self.adopted.epoch() {
             return;
         }
@@ -275,32 +283,32 @@ impl Agent {
     }
 
     /// Sets what the node gossips about its own data.
-    pub fn set_condition(&mut self, condition: DataHealth) {
+    pub(crate) fn set_condition(&mut self, condition: DataHealth) {
         self.membership.set_condition(condition);
     }
 
     /// Reports that the node has lost synced records. See [`Election::lose_vote`].
-    pub fn on_rolled_back(&mut self, now: Time, out: &mut AgentOutbox) {
+    pub(crate) fn on_rolled_back(&mut self, now: Time, out: &mut AgentOutbox) {
         self.elect(now, out, Election::lose_vote);
     }
 
     /// Reports that the leader of `term` has restored the node. See [`Election::regain_vote`].
-    pub fn on_restored(&mut self, now: Time, term: u64, rng: RandomBits, out: &mut AgentOutbox) {
+    pub(crate) fn on_restored(&mut self, now: Time, term: u64, rng: RandomBits, out: &mut AgentOutbox) {
         self.elect(now, out, |election, votes| election.regain_vote(now, term, rng, votes));
     }
 
     /// Announces an orderly shutdown. See [`Membership::leave`].
-    pub fn leave(&mut self, now: Time, rng: RandomBits, out: &mut AgentOutbox) {
+    pub(crate) fn leave(&mut self, now: Time, rng: RandomBits, out: &mut AgentOutbox) {
         self.gossip(out, |membership, gossip| membership.leave(now, rng, gossip));
     }
 
     /// Appoints other voters. See [`Election::appoint`].
-    pub fn appoint(&mut self, now: Time, voters: Vec<NodeId>, rng: RandomBits, out: &mut AgentOutbox) {
+    pub(crate) fn appoint(&mut self, now: Time, voters: Vec<NodeId>, rng: RandomBits, out: &mut AgentOutbox) {
         self.elect(now, out, |election, votes| election.appoint(now, voters, rng, votes));
     }
 
     /// Makes the node campaign at the next chance, without waiting for the election timeout.
-    pub fn campaign_soon(&mut self, now: Time) {
+    pub(crate) fn campaign_soon(&mut self, now: Time) {
         self.election.hurry(now);
     }
 

@@ -16,7 +16,7 @@ use crate::types::{Duration, Time};
 mod tests;
 
 /// The number of intervals that are remembered. At ten heartbeats per second, a new rate is learned in six seconds.
-pub const WINDOW: usize = 64;
+pub(crate) const WINDOW: usize = 64;
 
 /// The settings of the failure detector.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -50,7 +50,7 @@ impl Default for DetectorOptions {
 
 impl DetectorOptions {
     /// Returns the silence after which a peer with the interval `mean` is convicted.
-    pub fn conviction_after(&self, mean: Duration) -> Duration {
+    pub(crate) fn conviction_after(&self, mean: Duration) -> Duration {
         Duration::from_micros((self.convict_at * LN_10 * self.bounded(mean.as_micros() as f64)) as u64)
     }
 
@@ -62,7 +62,7 @@ impl DetectorOptions {
 
 /// The recent intervals between one peer's heartbeats, in whole microseconds, so that their sum is exact.
 #[derive(Clone, Debug)]
-pub struct ArrivalWindow {
+pub(crate) struct ArrivalWindow {
     last: Time,
     sum: u64,
     /// A ring buffer.
@@ -89,7 +89,7 @@ impl ArrivalWindow {
     }
 
     /// Returns phi for the silence until `now`. The higher it is, the more likely the peer has failed.
-    pub fn phi(&self, now: Time, options: &DetectorOptions) -> f64 {
+    pub(crate) fn phi(&self, now: Time, options: &DetectorOptions) -> f64 {
         let mean = match self.count.min(WINDOW) {
             0 => options.first_interval.as_micros() as f64,
             count => options.bounded(self.sum as f64 / count as f64),
@@ -98,7 +98,7 @@ impl ArrivalWindow {
     }
 
     /// Shortens the current silence by `pause`, a time in which the observer itself could not listen.
-    pub fn forgive(&mut self, pause: Duration, now: Time) {
+    pub(crate) fn forgive(&mut self, pause: Duration, now: Time) {
         self.last = self.last.plus(pause).min(now).max(self.last);
     }
 }

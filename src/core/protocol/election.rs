@@ -68,7 +68,8 @@ use hard_state::JointVoters;
 use pending_sync::PendingSync;
 
 pub use hard_state::{AcceptedTopology, HardState, LOST_VOTE, TopologyOrder};
-pub use message::{ElectionEvent, ElectionMessage, ElectionOutbox};
+pub use message::ElectionMessage;
+pub(crate) use message::{ElectionEvent, ElectionOutbox};
 
 /// The timing of elections.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -107,7 +108,7 @@ pub const APPOINTMENT_GAP: u64 = 10_000;
 
 /// The reason why a proposal was rejected. Nothing was changed or sent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum NotReady {
+pub(crate) enum NotReady {
     /// Ask the leader, or wait for an election.
     #[error("this node is not the leader")]
     NotLeader,
@@ -193,7 +194,7 @@ impl Election {
     }
 
     /// Handles a message. Late, repeated and reordered messages are harmless.
-    pub fn on_message(
+    pub(crate) fn on_message(
         &mut self,
         now: Time,
         from: NodeId,
@@ -244,7 +245,7 @@ impl Election {
     }
 
     /// Sends heartbeats or starts a campaign, if one is due.
-    pub fn on_time(&mut self, now: Time, rng: &mut dyn FnMut() -> u64, out: &mut ElectionOutbox) {
+    pub(crate) fn on_time(&mut self, now: Time, rng: &mut dyn FnMut() -> u64, out: &mut ElectionOutbox) {
         if now < self.wake_at() {
             return;
         }
@@ -260,7 +261,7 @@ impl Election {
     }
 
     /// Returns the time at which [`Election::on_time`] is due; never, for a node that neither leads nor votes.
-    pub fn wake_at(&self) -> Time {
+    pub(crate) fn wake_at(&self) -> Time {
         match &self.role {
             Role::Leader(leadership) => leadership.next_heartbeat,
             _ if self.voters().contains(self.me) && !self.has_lost_vote => self.deadline,
@@ -269,7 +270,7 @@ impl Election {
     }
 
     /// Reports that the hard state with number `serial` is synced, and with it all earlier ones.
-    pub fn on_durable(&mut self, now: Time, serial: u64, out: &mut ElectionOutbox) {
+    pub(crate) fn on_durable(&mut self, now: Time, serial: u64, out: &mut ElectionOutbox) {
         self.sync.on_durable(serial, self.newest(), out);
         // The node's own vote and acceptance count only now: a crash would have undone them before.
         match self.role {
@@ -284,7 +285,12 @@ impl Election {
     ///
     /// # Errors
     /// See [`NotReady`].
-    pub fn propose(&mut self, now: Time, topology: Arc<Topology>, out: &mut ElectionOutbox) -> Result<(), NotReady> {
+    pub(crate) fn propose(
+        &mut self,
+        now: Time,
+        topology: Arc<Topology>,
+        out: &mut ElectionOutbox,
+    ) -> Result<(), NotReady> {
         let old = &self.committed.record().voters;
         let new = &topology.record().voters;
         if !self.is_leader() {
@@ -308,7 +314,13 @@ impl Election {
     ///
     /// A ring change under way is aborted if it can be. Otherwise it goes on, unless the voters are outside its next ring:
     /// they are only if no node of that ring is left.
-    pub fn appoint(&mut self, now: Time, voters: Vec<NodeId>, rng: &mut dyn FnMut() -> u64, out: &mut ElectionOutbox) {
+    pub(crate) fn appoint(
+        &mut self,
+        now: Time,
+        voters: Vec<NodeId>,
+        rng: &mut dyn FnMut() -> u64,
+        out: &mut ElectionOutbox,
+    ) {
         if self.has_lost_vote || self.appointment().is_some_and(|open| open.record().voters == voters) {
             return;
         }
@@ -336,7 +348,13 @@ impl Election {
     }
 
     /// Records a committed topology that was learned outside elections. Ignores older ones.
-    pub fn learn(&mut self, now: Time, known: Arc<Topology>, rng: &mut dyn FnMut() -> u64, out: &mut ElectionOutbox) {
+    pub(crate) fn learn(
+        &mut self,
+        now: Time,
+        known: Arc<Topology>,
+        rng: &mut dyn FnMut() -> u64,
+        out: &mut ElectionOutbox,
+    ) {
         if known.epoch() > self.committed.epoch() {
             self.committed = known;
             // A leader knows its own commits first, so this one is from another leader.
@@ -350,7 +368,7 @@ impl Election {
     /// A non-voter enters its term durably: if it later becomes a voter, it must not campaign in a term that had a
     /// leader. For a voter only [`Election::leader`] and [`Election::term`] change. It learns terms from the
     /// other voters, and forgets the gossip when its own election timer fires.
-    pub fn learn_leader(&mut self, term: u64, leader: NodeId, out: &mut ElectionOutbox) {
+    pub(crate) fn learn_leader(&mut self, term: u64, leader: NodeId, out: &mut ElectionOutbox) {
         self.gossiped_leader = self.gossiped_leader.max(Some((term, leader)));
         if term > self.state.term && !self.has_lost_vote && !self.voters().contains(self.me) {
             self.enter_term(term, None, out);
@@ -361,14 +379,14 @@ impl Election {
     ///
     /// A voter does so when it answers a heartbeat, but a non-voter gets none. A sole voter whose disk has gone back
     /// in time does not know its last terms, and the nodes that do would never follow it.
-    pub fn correct_leader(&self, term: u64, leader: NodeId, out: &mut ElectionOutbox) {
+    pub(crate) fn correct_leader(&self, term: u64, leader: NodeId, out: &mut ElectionOutbox) {
         if term < self.state.term && !self.has_lost_vote && !self.voters().contains(self.me) {
             self.report_progress(leader, out);
         }
     }
 
     /// Stops voting, because the node has found that it [lost its vote](self#a-lost-vote).
-    pub fn lose_vote(&mut self, out: &mut ElectionOutbox) {
+    pub(crate) fn lose_vote(&mut self, out: &mut ElectionOutbox) {
         self.step_down(out);
         self.has_lost_vote = true;
         self.leader = None;
@@ -379,7 +397,7 @@ impl Election {
 
     /// Lets a node that has lost its vote vote again, in the terms after `term`. The leader of `term` must have proposed
     /// [`Election::committed`] after the loss.
-    pub fn regain_vote(&mut self, now: Time, term: u64, rng: &mut dyn FnMut() -> u64, out: &mut ElectionOutbox) {
+    pub(crate) fn regain_vote(&mut self, now: Time, term: u64, rng: &mut dyn FnMut() -> u64, out: &mut ElectionOutbox) {
         if !self.has_lost_vote {
             return;
         }
@@ -393,7 +411,7 @@ impl Election {
     }
 
     /// Makes the election timer fire at once. A cluster that is starting has no leader to wait for.
-    pub fn hurry(&mut self, now: Time) {
+    pub(crate) fn hurry(&mut self, now: Time) {
         self.deadline = now;
     }
 

@@ -96,7 +96,7 @@ impl HintCounts {
 
 /// An entry that is kept for the replica `target`.
 #[derive(Clone, PartialEq, Debug)]
-pub struct Hint {
+pub(crate) struct Hint {
     pub target: NodeId,
     pub key: Key,
     pub entry: Entry,
@@ -106,7 +106,7 @@ pub struct Hint {
 }
 
 /// A coordinator's task, and the attempt in which it has sent the hint's entry.
-pub type PutAttempt = (TaskId, u8);
+pub(crate) type PutAttempt = (TaskId, u8);
 
 impl Hint {
     /// Returns the size of its key and value.
@@ -200,13 +200,13 @@ impl Hints {
     }
 
     /// Returns the ids of the hints whose time is over. The caller ends them. O(hints).
-    pub fn expired(&self, now: Time) -> Vec<u64> {
+    pub(crate) fn expired(&self, now: Time) -> Vec<u64> {
         self.by_id.iter().filter(|(_, hint)| hint.expires <= now).map(|(id, _)| *id).collect()
     }
 
     /// Returns the hints to send now, with their ids: for each replica that is up the oldest ones, as many as its
     /// pace allows. A hint without an answer for [`Hints::CHECK_EVERY`] is sent again. O(replicas + hints in flight).
-    pub fn due(&mut self, now: Time, is_up: impl Fn(NodeId) -> bool) -> Vec<(u64, Hint)> {
+    pub(crate) fn due(&mut self, now: Time, is_up: impl Fn(NodeId) -> bool) -> Vec<(u64, Hint)> {
         let mut due = Vec::new();
         for (_, queue) in self.queues.iter_mut().filter(|(target, _)| is_up(**target)) {
             let lost = queue.in_flight.extract_if(.., |_, sent| now.since(*sent) >= Hints::CHECK_EVERY);
@@ -231,13 +231,13 @@ impl Hints {
     }
 
     /// Returns the time at which hints may be due without an answer or a return. O(replicas).
-    pub fn next_check(&self, now: Time) -> Time {
+    pub(crate) fn next_check(&self, now: Time) -> Time {
         let ends_of_pauses = self.queues.values().map(|queue| queue.pace.resume_at()).filter(|at| *at > now);
         ends_of_pauses.fold(now.plus(Hints::CHECK_EVERY), Time::min)
     }
 
     /// Notes an answer to a hint that was `sent` at that time. The hint may have ended.
-    pub fn on_answer(&mut self, now: Time, from: NodeId, sent: Time) {
+    pub(crate) fn on_answer(&mut self, now: Time, from: NodeId, sent: Time) {
         if let Some(queue) = self.queues.get_mut(&from) {
             queue.pace.on_answer(now, now.since(sent), self.window);
         }
@@ -254,7 +254,7 @@ impl Hints {
     }
 
     /// Makes a hint that is in flight due again at once.
-    pub fn retry(&mut self, id: u64) {
+    pub(crate) fn retry(&mut self, id: u64) {
         let Some(queue) = self.by_id.get(&id).and_then(|hint| self.queues.get_mut(&hint.target)) else { return };
         if queue.in_flight.remove(&id).is_some() {
             queue.waiting.insert(id);
@@ -262,7 +262,7 @@ impl Hints {
     }
 
     /// Removes a hint and counts its outcome. Returns `None` if it has already ended.
-    pub fn end(&mut self, id: u64, outcome: HintOutcome) -> Option<Hint> {
+    pub(crate) fn end(&mut self, id: u64, outcome: HintOutcome) -> Option<Hint> {
         let hint = self.by_id.remove(&id)?;
         self.count(outcome);
         self.by_key.remove(&(hint.target, hint.key.clone()));
@@ -281,7 +281,7 @@ impl Hints {
     }
 
     /// Replaces each hint whose target is no longer a replica of its key by hints for the current replicas. O(hints).
-    pub fn redirect(&mut self, topology: &Topology) {
+    pub(crate) fn redirect(&mut self, topology: &Topology) {
         // If a key has no replicas at all, its hint stays: there is nobody to redirect it to.
         let is_misdirected = |(_, hint): &(&u64, &Hint)| {
             !topology.replicas(hint.key.token()).is_empty() && !topology.is_replica(hint.target, hint.key.token())
@@ -298,7 +298,7 @@ impl Hints {
     }
 
     /// Ends all hints as lost, because their node stops.
-    pub fn lose_all(&mut self) {
+    pub(crate) fn lose_all(&mut self) {
         while let Some((&id, _)) = self.by_id.first_key_value() {
             self.end(id, HintOutcome::Lost);
         }

@@ -28,7 +28,7 @@ const ABOVE_FUTURE: u32 = 1 << 31;
 
 /// One coordinator's clock.
 #[derive(Clone, Debug)]
-pub struct HybridClock {
+pub(crate) struct HybridClock {
     coordinator: NodeId,
     /// The counter of the first version in each microsecond.
     first_counter: u32,
@@ -96,7 +96,7 @@ impl HybridClock {
     }
 
     /// Issues a version above `version`, even if that is from the future. Later versions do not follow it there.
-    pub fn next_above(&mut self, now: Time, version: Version) -> Version {
+    pub(crate) fn next_above(&mut self, now: Time, version: Version) -> Version {
         self.observe(now, version);
         if !is_from_future(version, now) {
             return self.next(now);
@@ -123,7 +123,7 @@ impl HybridClock {
     }
 
     /// Records that there may be versions of this `time`, if it is in the future.
-    pub fn observe_time(&mut self, now: Time, time: Time) {
+    pub(crate) fn observe_time(&mut self, now: Time, time: Time) {
         self.future.take_if(|future| *future <= now);
         if time.since(now) > MAX_AHEAD {
             self.future = self.future.max(Some(time));
@@ -131,12 +131,12 @@ impl HybridClock {
     }
 
     /// Returns the latest time that was met in the future, until physical time has reached it.
-    pub fn future(&self) -> Option<Time> {
+    pub(crate) fn future(&self) -> Option<Time> {
         self.future
     }
 
     /// Returns the newest version that the clock has issued or seen, also if it is from the future.
-    pub fn newest(&self) -> Version {
+    pub(crate) fn newest(&self) -> Version {
         self.newest
     }
 
@@ -144,7 +144,7 @@ impl HybridClock {
     ///
     /// Clocks may differ by [`MAX_AHEAD`]. That allowance is off while a version from the future is known, or this one
     /// would hide writes during its last 500 ms.
-    pub fn horizon(&self, now: Time) -> Time {
+    pub(crate) fn horizon(&self, now: Time) -> Time {
         if Some(now) < self.future { now } else { now.plus(MAX_AHEAD) }
     }
 
@@ -181,6 +181,6 @@ pub fn is_from_future(version: Version, now: Time) -> bool {
 
 /// Returns `true` if `version` has the time of another version and not that of its coordinator's clock: see
 /// [`HybridClock::next_above`].
-pub fn is_above_future(version: Version) -> bool {
+pub(crate) fn is_above_future(version: Version) -> bool {
     version.counter >= ABOVE_FUTURE
 }

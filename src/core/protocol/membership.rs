@@ -178,14 +178,14 @@ impl Membership {
     }
 
     /// Adds a member that is not known from gossip: the contact for joining, or a member of the topology.
-    pub fn meet(&mut self, node: NodeId, label: Option<Arc<str>>, now: Time) {
+    pub(crate) fn meet(&mut self, node: NodeId, label: Option<Arc<str>>, now: Time) {
         if let Some(member) = self.member_or_insert(node, now) {
             member.label = label.or(member.label.take());
         }
     }
 
     /// Returns the time at which [`Membership::on_time`] is due; never, once the node is removed.
-    pub fn wake_at(&self) -> Time {
+    pub(crate) fn wake_at(&self) -> Time {
         if self.own.removed { Time::NEVER } else { self.wake_at }
     }
 
@@ -220,7 +220,7 @@ impl Membership {
 
     /// Announces that the node leaves: to some members at once, and in every round until it is stopped. All know it
     /// after [`MembershipOptions::dissemination`].
-    pub fn leave(&mut self, now: Time, rng: &mut dyn FnMut() -> u64, out: &mut MembershipOutbox) {
+    pub(crate) fn leave(&mut self, now: Time, rng: &mut dyn FnMut() -> u64, out: &mut MembershipOutbox) {
         self.own.state = MemberState::Left;
         self.urgent_rounds = URGENT_ROUNDS;
         self.own.heartbeat += 1;
@@ -245,7 +245,7 @@ impl Membership {
     }
 
     /// Gossips the epoch of the node's topology, so that members that lag can fetch it.
-    pub fn set_epoch(&mut self, epoch: Epoch) {
+    pub(crate) fn set_epoch(&mut self, epoch: Epoch) {
         if epoch != self.own.epoch {
             self.own.epoch = epoch;
             // Other nodes take the epoch only from a record with a later heartbeat.
@@ -254,7 +254,7 @@ impl Membership {
     }
 
     /// Gossips the health of the node's data, so that the leader can act on it.
-    pub fn set_condition(&mut self, condition: DataHealth) {
+    pub(crate) fn set_condition(&mut self, condition: DataHealth) {
         if condition != self.own.condition {
             self.own.condition = condition;
             // Other nodes take the condition only from a record with a later heartbeat.
@@ -291,7 +291,7 @@ impl Membership {
     }
 
     /// Returns the newest epoch among the other members that are up, and a member that has it. O(members).
-    pub fn newest_epoch(&self) -> Option<(Epoch, NodeId)> {
+    pub(crate) fn newest_epoch(&self) -> Option<(Epoch, NodeId)> {
         let up = self.members.iter().filter(|member| member.believed().is_up());
         up.map(|member| (member.record.epoch, member.node)).max_by_key(|(epoch, _)| *epoch)
     }
@@ -308,7 +308,7 @@ impl Membership {
     }
 
     /// Returns how often a new incarnation of a member was heard of.
-    pub fn reborn(&self) -> u64 {
+    pub(crate) fn reborn(&self) -> u64 {
         self.reborn
     }
 
@@ -318,7 +318,7 @@ impl Membership {
     }
 
     /// Returns `true` if the node has heard nobody for so long that the fault is probably its own.
-    pub fn is_isolated(&self, now: Time) -> bool {
+    pub(crate) fn is_isolated(&self, now: Time) -> bool {
         now.since(self.last_contact) >= self.options.isolation
     }
 

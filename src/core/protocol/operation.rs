@@ -46,7 +46,8 @@ mod write;
 use std::sync::Arc;
 
 pub use put::MAX_NEW_VERSIONS;
-pub use update::{Effect, Goal};
+pub use update::Effect;
+pub(crate) use update::Goal;
 
 use super::message::{Refusal, Reply, Request};
 use crate::ring::topology::{Need, NoPlan, Topology};
@@ -76,7 +77,7 @@ pub enum Operation {
 
 impl Operation {
     /// Returns the key that is written or read.
-    pub fn key(&self) -> &Key {
+    pub(crate) fn key(&self) -> &Key {
         match self {
             Operation::Put(put) => put.write.key(),
             Operation::Get(get) => &get.read.key,
@@ -86,7 +87,7 @@ impl Operation {
 
     /// Makes a put or a get at a majority count only replies that are votes, and end with [`Step::Outvoted`] if it lacks
     /// them. Every driver must call it that can run beside an update.
-    pub fn heed_ballots(&mut self) {
+    pub(crate) fn heed_ballots(&mut self) {
         match self {
             Operation::Put(put) => put.write.heeds_ballots = true,
             Operation::Get(get) => get.heeds_ballots = true,
@@ -118,7 +119,7 @@ impl Operation {
     }
 
     /// Returns the replicas for which a get or an update is waiting, unless it is held up by a rival.
-    pub fn missing(&self) -> Option<MissingReplicas> {
+    pub(crate) fn missing(&self) -> Option<MissingReplicas> {
         match self {
             Operation::Put(_) => None,
             Operation::Get(get) => get.is_open().then(|| get.missing()),
@@ -127,7 +128,7 @@ impl Operation {
     }
 
     /// Returns the time at which [`Operation::on_time`] is due.
-    pub fn wake_at(&self) -> Time {
+    pub(crate) fn wake_at(&self) -> Time {
         match self {
             Operation::Put(put) => put.wake_at(),
             Operation::Get(get) => get.wake_at(),
@@ -136,7 +137,7 @@ impl Operation {
     }
 
     /// Handles the passing of time: asks further replicas, repeats unanswered requests, and stops at the deadline.
-    pub fn on_time(&mut self, now: Time) {
+    pub(crate) fn on_time(&mut self, now: Time) {
         match self {
             Operation::Put(put) => put.on_time(now),
             Operation::Get(get) => get.on_time(now),
@@ -238,7 +239,7 @@ impl From<NoPlan> for Unavailable {
 }
 
 /// Returns the replicas of `current`, followed by those that only `next` has.
-pub fn all_replicas(current: &Need, next: Option<&Need>) -> NodeList {
+pub(crate) fn all_replicas(current: &Need, next: Option<&Need>) -> NodeList {
     let mut nodes = NodeList::from_iter(current.replicas.as_slice().iter().copied());
     if let Some(next) = next {
         nodes.extend(next.replicas.as_slice().iter().copied());
@@ -250,7 +251,7 @@ pub fn all_replicas(current: &Need, next: Option<&Need>) -> NodeList {
 ///
 /// # Errors
 /// [`Unavailable::TooFewAlive`] with the first set that has no quorum without them.
-pub fn believed_dead(
+pub(crate) fn believed_dead(
     current: &Need,
     next: Option<&Need>,
     is_alive: impl Fn(NodeId) -> bool,

@@ -24,7 +24,7 @@ fn pause_after(took: Duration) -> Duration {
 /// Every node may have hints for that replica, and none knows of the others. So each begins with one hint, and gets room
 /// for one more with every answer that shows no queue.
 #[derive(Debug)]
-pub struct HintPace {
+pub(crate) struct HintPace {
     /// The most hints in flight.
     window: usize,
     resume_at: Time,
@@ -40,17 +40,17 @@ impl Default for HintPace {
 
 impl HintPace {
     /// Returns the number of hints that may be in flight `now`.
-    pub fn window(&self, now: Time) -> usize {
+    pub(crate) fn window(&self, now: Time) -> usize {
         if now < self.resume_at { 0 } else { self.window }
     }
 
     /// Returns the end of the last pause.
-    pub fn resume_at(&self) -> Time {
+    pub(crate) fn resume_at(&self) -> Time {
         self.resume_at
     }
 
     /// Notes the answer to a hint, which `took` so long. The window grows to at most `max_window`.
-    pub fn on_answer(&mut self, now: Time, took: Duration, max_window: usize) {
+    pub(crate) fn on_answer(&mut self, now: Time, took: Duration, max_window: usize) {
         self.fastest = self.fastest.min(took);
         // A slow network also varies more.
         let has_queued = took.minus(self.fastest) > QUICK_ANSWER.max(self.fastest.divided_by(JITTER_DIVISOR));
@@ -61,7 +61,7 @@ impl HintPace {
     }
 
     /// Notes that a hint has got no answer.
-    pub fn on_silence(&mut self) {
+    pub(crate) fn on_silence(&mut self) {
         self.window = 1;
     }
 }
@@ -71,7 +71,7 @@ impl HintPace {
 /// A large page is slow on an idle node too, so here the sign of a queue is a slow answer to a client's request. Without
 /// clients, streams run at full speed. The leader sees only the requests that it coordinates itself.
 #[derive(Debug, Default)]
-pub struct StreamPace {
+pub(crate) struct StreamPace {
     nodes: BTreeMap<NodeId, NodePace>,
 }
 
@@ -87,7 +87,7 @@ struct NodePace {
 
 impl StreamPace {
     /// Returns true if a stream may send a new request to `node`, and notes it as sent.
-    pub fn admit(&mut self, now: Time, node: NodeId) -> bool {
+    pub(crate) fn admit(&mut self, now: Time, node: NodeId) -> bool {
         let Some(pace) = self.nodes.get_mut(&node) else { return true };
         if now < pace.busy_until && now < pace.resume_at {
             return false;
@@ -98,12 +98,12 @@ impl StreamPace {
     }
 
     /// Notes the answer to a request of the change, which `took` so long.
-    pub fn on_answer(&mut self, now: Time, node: NodeId, took: Duration) {
+    pub(crate) fn on_answer(&mut self, now: Time, node: NodeId, took: Duration) {
         self.measure(node, took).resume_at = now.plus(pause_after(took));
     }
 
     /// Notes the answer to a client's request, which `took` so long.
-    pub fn on_client_answer(&mut self, now: Time, node: NodeId, took: Duration) {
+    pub(crate) fn on_client_answer(&mut self, now: Time, node: NodeId, took: Duration) {
         let pace = self.measure(node, took);
         // A slow network also varies more.
         if took.minus(pace.fastest) > MAX_CLIENT_DELAY.max(pace.fastest) {

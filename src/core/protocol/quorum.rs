@@ -16,7 +16,7 @@ mod tests;
 
 /// The result of the votes so far.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum VoteResult {
+pub(crate) enum VoteResult {
     /// Not decided.
     Pending,
     /// Every set has the acknowledgements it needs.
@@ -27,7 +27,7 @@ pub enum VoteResult {
 
 /// Votes on one operation, over one replica set or over an old and a new one jointly.
 #[derive(Clone, Debug)]
-pub struct Tally {
+pub(crate) struct Tally {
     current: Votes,
     next: Option<Votes>,
 }
@@ -35,13 +35,13 @@ pub struct Tally {
 impl Tally {
     /// Creates a tally without votes. With `next`, both sets must be won.
     #[inline]
-    pub fn joint(current: &Need, next: Option<&Need>) -> Tally {
+    pub(crate) fn joint(current: &Need, next: Option<&Need>) -> Tally {
         Tally { current: Votes::new(current), next: next.map(Votes::new) }
     }
 
     /// Counts the acknowledgement of `node`, once in each set that it belongs to. Replaces an earlier failure.
     #[inline]
-    pub fn ack(&mut self, node: NodeId) {
+    pub(crate) fn ack(&mut self, node: NodeId) {
         for votes in self.sets_mut() {
             let bit = votes.bit(node);
             votes.acked |= bit;
@@ -50,7 +50,7 @@ impl Tally {
     }
 
     /// Records that `node` will not acknowledge. Does nothing if it already has.
-    pub fn fail(&mut self, node: NodeId) {
+    pub(crate) fn fail(&mut self, node: NodeId) {
         for votes in self.sets_mut() {
             votes.failed |= votes.bit(node) & !votes.acked;
         }
@@ -58,7 +58,7 @@ impl Tally {
 
     /// Returns the result so far. If one set is lost, the whole is lost.
     #[inline]
-    pub fn verdict(&self) -> VoteResult {
+    pub(crate) fn verdict(&self) -> VoteResult {
         // Without a second set, the first one decides alone.
         let next = self.next.as_ref().map_or(VoteResult::Won, Votes::verdict);
         match (self.current.verdict(), next) {
@@ -69,7 +69,7 @@ impl Tally {
     }
 
     /// Returns the quorum size of the first set that is not won, or `None` if all are.
-    pub fn lacking(&self) -> Option<u8> {
+    pub(crate) fn lacking(&self) -> Option<u8> {
         let sets = [Some(&self.current), self.next.as_ref()];
         sets.into_iter().flatten().find(|votes| votes.verdict() != VoteResult::Won).map(|votes| votes.set.need)
     }

@@ -54,7 +54,7 @@ impl Default for ResendOptions {
 
 /// The budget of one coordinator. All times are monotonic.
 #[derive(Debug)]
-pub struct ResendBudget {
+pub(crate) struct ResendBudget {
     share: Option<f64>,
     replicas: BTreeMap<NodeId, ReplicaLoad>,
 }
@@ -72,7 +72,7 @@ struct ReplicaLoad {
 
 /// The requests that one operation has sent.
 #[derive(Debug)]
-pub struct SentRequests {
+pub(crate) struct SentRequests {
     /// The replicas that have got a request in this attempt.
     asked: NodeList,
     /// The time of the last request that no timer has caused.
@@ -92,7 +92,14 @@ impl ResendBudget {
     /// Returns true if an operation may send `request`, and notes it as sent. `is_retry` says that the operation's timer
     /// has caused it.
     #[inline]
-    pub fn admit(&mut self, now: Time, sent: &mut SentRequests, to: NodeId, request: &Request, is_retry: bool) -> bool {
+    pub(crate) fn admit(
+        &mut self,
+        now: Time,
+        sent: &mut SentRequests,
+        to: NodeId,
+        request: &Request,
+        is_retry: bool,
+    ) -> bool {
         let Some(share) = self.share else { return true };
         let unknown = ReplicaLoad { tokens: MAX_TOKENS, last_sent: Time(0), answered: None, fastest: Duration::MAX };
         let replaces_silent = is_retry && !sent.asked.contains(to) && self.has_silent(now, sent.asked);
@@ -132,7 +139,7 @@ impl ResendBudget {
 
     /// Notes the answer to a request that was `sent` at that time. Its operation may have ended.
     #[inline]
-    pub fn on_answer(&mut self, now: Time, from: NodeId, sent: Time) {
+    pub(crate) fn on_answer(&mut self, now: Time, from: NodeId, sent: Time) {
         // An answer that others have overtaken says nothing about the replica's present queue.
         if let Some(replica) = self.replicas.get_mut(&from)
             && replica.answered.is_none_or(|(newest, _)| newest < sent)
@@ -181,13 +188,13 @@ impl SentRequests {
     }
 
     /// Begins an attempt, in which the requests so far do not count.
-    pub fn next_attempt(&mut self) {
+    pub(crate) fn next_attempt(&mut self) {
         self.asked = NodeList::NONE;
     }
 
     /// Returns the time at which to try again with a hedge that was not admitted `now`. The gaps grow with the wait, so
     /// an operation needs few timers.
-    pub fn next_try(&self, now: Time) -> Time {
+    pub(crate) fn next_try(&self, now: Time) -> Time {
         now.plus(now.since(self.asked_at).divided_by(NEXT_TRY_DIVISOR).max(Duration::MILLISECOND))
     }
 
@@ -199,13 +206,13 @@ impl SentRequests {
 /// Enough for the retries of a few operations, and too few to keep a replica busy.
 const MAX_TOKENS: f64 = 10.0;
 /// Waits in a queue vary widely. With a smaller factor, hedges make the queues of a nearly full cluster longer.
-pub const IDLE_FACTOR: u64 = 4;
+pub(crate) const IDLE_FACTOR: u64 = 4;
 /// The last answer understates a queue that grows. With a factor of 1, extra requests would keep it growing.
-pub const TOKEN_FACTOR: u64 = 2;
+pub(crate) const TOKEN_FACTOR: u64 = 2;
 /// A hedge leaves at most a quarter of its operation's wait later than the budget allows.
 const NEXT_TRY_DIVISOR: u64 = 4;
 /// The time for which an answer tells how busy its replica is: a quarter of the default timeout.
-pub const RECENT: Duration = Duration::from_millis(250);
+pub(crate) const RECENT: Duration = Duration::from_millis(250);
 
 #[cfg(test)]
 mod tests;

@@ -187,7 +187,7 @@ impl RingChange {
     }
 
     /// Starts a change that keeps the ring and only gives it the voters that it should have.
-    pub fn replace_voters(topology: Arc<Topology>, now: Time) -> RingChange {
+    pub(crate) fn replace_voters(topology: Arc<Topology>, now: Time) -> RingChange {
         Rebalance::default().start_at_fence(topology, now)
     }
 
@@ -195,12 +195,12 @@ impl RingChange {
     ///
     /// The change aborts if too few replicas are sound while one that may still have data is silent. `node` then stays
     /// recovering, and the driver tries again later.
-    pub fn restore_online(topology: Arc<Topology>, node: NodeId, now: Time) -> RingChange {
+    pub(crate) fn restore_online(topology: Arc<Topology>, node: NodeId, now: Time) -> RingChange {
         Rejoin::new(node, RejoinKind::OnlineRestore).start(topology, now)
     }
 
     /// Starts a [`Change::Repair`] that raises no floor above `quiet`. No write before that time may be under way.
-    pub fn repair_before(topology: Arc<Topology>, quiet: Time, now: Time) -> RingChange {
+    pub(crate) fn repair_before(topology: Arc<Topology>, quiet: Time, now: Time) -> RingChange {
         Repair::new(quiet, false).start(topology, now)
     }
 
@@ -216,7 +216,7 @@ impl RingChange {
     }
 
     /// Sets the time at which the requests of the next polls are sent. Their timeouts count from it.
-    pub fn set_time(&mut self, now: Time) {
+    pub(crate) fn set_time(&mut self, now: Time) {
         self.run.now = self.run.now.max(now);
     }
 
@@ -255,14 +255,14 @@ impl RingChange {
     }
 
     /// Returns true if request `id` went to `node` and has no answer yet.
-    pub fn awaits(&self, node: NodeId, id: u64) -> bool {
+    pub(crate) fn awaits(&self, node: NodeId, id: u64) -> bool {
         self.run.inflight.get(&id).is_some_and(|sent| sent.to == node)
     }
 
     /// Reports that an [awaited](RingChange::awaits) answer came from a new run of `node`.
     ///
     /// Nothing that the earlier run has received or confirmed counts any more, so the stage begins again at its fence.
-    pub fn on_restart(&mut self, node: NodeId) {
+    pub(crate) fn on_restart(&mut self, node: NodeId) {
         match &mut self.machine {
             ChangeMachine::Rebalance(_) => {}
             ChangeMachine::Rejoin(rejoin) => rejoin.on_restart(node),
@@ -314,7 +314,7 @@ impl RingChange {
 
     /// Reports that `node` has answered a client's request, which `took` so long. Streams [yield](super::pacing) to clients
     /// that wait.
-    pub fn on_client_answer(&mut self, now: Time, node: NodeId, took: Duration) {
+    pub(crate) fn on_client_answer(&mut self, now: Time, node: NodeId, took: Duration) {
         self.run.pace.on_client_answer(now, node, took);
     }
 
@@ -348,7 +348,7 @@ impl RingChange {
 
     /// Stops waiting for `nodes`, which the operator has stopped for good. Does nothing unless the change can no longer
     /// abort and [waits](RingChange::waits_for) for one of them.
-    pub fn give_up_on(&mut self, nodes: &BTreeSet<NodeId>) {
+    pub(crate) fn give_up_on(&mut self, nodes: &BTreeSet<NodeId>) {
         if !self.run.topology.record().can_abort() && !self.waits_for().is_disjoint(nodes) {
             self.run.given_up.extend(nodes);
             self.run.silent.extend(nodes);
@@ -396,12 +396,12 @@ impl RingChange {
     }
 
     /// Returns true if the ring is final: once its topology is committed, the change only has to announce it.
-    pub fn only_announces(&self) -> bool {
+    pub(crate) fn only_announces(&self) -> bool {
         self.stage().is_none() && matches!(&self.machine, ChangeMachine::Rebalance(machine) if !machine.has_to_clear())
     }
 
     /// Returns true if this is a [`Change::Repair`].
-    pub fn is_repair(&self) -> bool {
+    pub(crate) fn is_repair(&self) -> bool {
         matches!(self.machine, ChangeMachine::Repair(_))
     }
 

@@ -39,7 +39,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use xxhash_rust::xxh3::xxh3_64;
 
 use self::coroutine::Context;
-pub use self::coroutine::{Blocker, Clocks, Demand, KeyStep, Phase, Procedure, StepFailure, StepResult, StepSuccess};
+pub use self::coroutine::Phase;
+pub(crate) use self::coroutine::{Blocker, Clocks, Demand, KeyStep, Procedure, StepFailure, StepResult, StepSuccess};
 use self::record::Record;
 pub use self::record::is_committed;
 use crate::types::sync::Arc;
@@ -80,13 +81,13 @@ impl Procedure<Conclusion> {
     }
 
     /// Waits until a blocker is out of the way, so that a request can go on.
-    pub fn wait_for(blocker: Blocker) -> Self {
+    pub(crate) fn wait_for(blocker: Blocker) -> Self {
         Procedure::new(|context| async move { conclusion(context.unblock(blocker).await) })
     }
 
     /// Decides a blocker, and resolves its intents. The keys must be read again: if the record is missing, the transaction
     /// may also have committed and cleaned up meanwhile.
-    pub fn unblock(Blocker { transaction, keys, max_wait }: Blocker) -> Self {
+    pub(crate) fn unblock(Blocker { transaction, keys, max_wait }: Blocker) -> Self {
         Procedure::new(|context| async move {
             let coordinator = Coordinator::new(context, max_wait);
             let record = coordinator.decide(transaction, max_wait).await?;
@@ -95,7 +96,7 @@ impl Procedure<Conclusion> {
     }
 
     /// Ends transactions that their coordinators have left. Each comes with keys that are known to have its intent.
-    pub fn finish(transactions: BTreeMap<TransactionId, Vec<Key>>) -> Self {
+    pub(crate) fn finish(transactions: BTreeMap<TransactionId, Vec<Key>>) -> Self {
         Procedure::new(
             |context| async move { Coordinator::new(context, Duration::ZERO).finish_all(transactions).await },
         )
@@ -103,7 +104,7 @@ impl Procedure<Conclusion> {
 
     /// Like [`Procedure::finish`], beside clients. It takes a few keys at a time, and a transaction that is only slow gets
     /// its time.
-    pub fn sweep(transactions: BTreeMap<TransactionId, Vec<Key>>, window: usize) -> Self {
+    pub(crate) fn sweep(transactions: BTreeMap<TransactionId, Vec<Key>>, window: usize) -> Self {
         Procedure::new(|context| async move {
             Coordinator::in_background(context, max_wait(Duration::MAX), window).finish_all(transactions).await
         })
@@ -133,7 +134,7 @@ fn conclusion(result: Result<(), Box<StepFailure>>) -> Conclusion {
 
 impl Procedure<Result<bool, Box<StepFailure>>> {
     /// Returns whether a transaction has committed. One that is pending is aborted.
-    pub fn decide(transaction: TransactionId) -> Self {
+    pub(crate) fn decide(transaction: TransactionId) -> Self {
         Procedure::new(|context| async move {
             let record = Coordinator::new(context, Duration::ZERO).decide(transaction, Duration::ZERO).await?;
             Ok(record.is_committed)
@@ -489,12 +490,12 @@ fn patience(max_wait: Duration, round_trip: Duration, record: &Record) -> Durati
 }
 
 /// Returns the [`Blocker::max_wait`] of a request with this `timeout`: a quarter, at most 250 ms.
-pub fn max_wait(timeout: Duration) -> Duration {
+pub(crate) fn max_wait(timeout: Duration) -> Duration {
     timeout.min(Duration::SECOND).divided_by(4)
 }
 
 /// The most keys whose steps run at once, outside a campaign.
-pub const WINDOW: usize = Limits::DEFAULT.transaction_window;
+pub(crate) const WINDOW: usize = Limits::DEFAULT.transaction_window;
 /// The same for clean-up in the background. Clients' requests queue behind it, and each replica may be sweeping.
 const BACKGROUND_WINDOW: usize = 8;
 /// A commit is decided after seven round trips. Some may have to be repeated.

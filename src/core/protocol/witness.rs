@@ -41,7 +41,7 @@ pub struct Witness(BTreeMap<NodeId, (RunId, LogMark)>);
 
 impl Witness {
     /// Returns `true` if an earlier run of `node` had got further than where `run` began.
-    pub fn disproves(&self, node: NodeId, run: RunId, claim: &LogClaim) -> bool {
+    pub(crate) fn disproves(&self, node: NodeId, run: RunId, claim: &LogClaim) -> bool {
         self.0.get(&node).is_some_and(|(seen_in, seen)| *seen_in != run && claim.first < *seen)
     }
 
@@ -56,7 +56,7 @@ impl Witness {
     }
 
     /// Returns the highest mark of `node`.
-    pub fn mark(&self, node: NodeId) -> Option<LogMark> {
+    pub(crate) fn mark(&self, node: NodeId) -> Option<LogMark> {
         self.0.get(&node).map(|(_, mark)| *mark)
     }
 

@@ -78,7 +78,7 @@ pub struct WritePlan {
 
 impl WritePlan {
     /// Returns `true` if it needs more than half of each set.
-    pub fn is_majority(&self) -> bool {
+    pub(crate) fn is_majority(&self) -> bool {
         self.current.is_majority() && self.next.as_ref().is_none_or(Need::is_majority)
     }
 }
@@ -279,7 +279,7 @@ impl Topology {
     }
 
     /// Returns the ranges of the ring in force that `node` does not own, ascending.
-    pub fn foreign_ranges(&self, node: NodeId) -> impl Iterator<Item = TokenRange> {
+    pub(crate) fn foreign_ranges(&self, node: NodeId) -> impl Iterator<Item = TokenRange> {
         self.ring().ranges().filter(move |(_, owners)| !owners.contains(node)).map(|(range, _)| range)
     }
 
@@ -345,13 +345,13 @@ impl Topology {
     ///
     /// A shrinking ring does not fail an operation: if the level has become too high, all replicas must answer. If no
     /// member is left, the plan cannot be won; the operation knows whether it has stored anything before.
-    pub fn next_write_plan(&self, token: Token, level: Level) -> WritePlan {
+    pub(crate) fn next_write_plan(&self, token: Token, level: Level) -> WritePlan {
         let plan = self.write_plan(token, level).or_else(|_| self.write_plan(token, Level::All));
         plan.unwrap_or(WritePlan { epoch: self.epoch(), current: Need::UNMEETABLE, next: None })
     }
 
     /// Like [`Topology::next_write_plan`], for a read.
-    pub fn next_read_and_repair_plans(&self, token: Token, level: Level) -> (ReadPlan, WritePlan) {
+    pub(crate) fn next_read_and_repair_plans(&self, token: Token, level: Level) -> (ReadPlan, WritePlan) {
         let plans = self.read_and_repair_plans(token, level).or_else(|_| self.read_and_repair_plans(token, Level::All));
         let read = ReadPlan { epoch: self.epoch(), current: Need::UNMEETABLE, next: None, blocking_repair: false };
         plans.unwrap_or_else(|_| (read, self.next_write_plan(token, level)))

@@ -63,7 +63,7 @@ impl Cache {
     }
 
     /// Replaces the value of `key` if it is cached, and keeps its position. A larger value may cause evictions.
-    pub fn replace(&mut self, key: &Key, value: &Value) {
+    pub(crate) fn replace(&mut self, key: &Key, value: &Value) {
         let weight = self.limit.weight(value);
         if weight > self.limit.capacity() {
             self.remove(key);
@@ -82,7 +82,7 @@ impl Cache {
     }
 
     /// Changes the limit, and evicts the values that no longer fit. Returns their number.
-    pub fn resize(&mut self, limit: CacheLimit) -> usize {
+    pub(crate) fn resize(&mut self, limit: CacheLimit) -> usize {
         let before = self.values.len();
         self.limit = limit;
         self.weight = self.iter().map(|(_, value)| limit.weight(value)).sum();
@@ -91,7 +91,7 @@ impl Cache {
     }
 
     /// Counts a miss for a read of a key that has no value to cache.
-    pub fn count_miss(&mut self) {
+    pub(crate) fn count_miss(&mut self) {
         self.misses += 1;
     }
 
@@ -101,7 +101,7 @@ impl Cache {
     }
 
     /// Returns the counters and the current size.
-    pub fn stats(&self) -> CacheStats {
+    pub(crate) fn stats(&self) -> CacheStats {
         let Cache { limit, weight, hits, misses, evictions, .. } = *self;
         CacheStats { hits, misses, evictions, entries: self.values.len(), weight, limit }
     }
@@ -134,7 +134,7 @@ impl CacheLimit {
     }
 
     /// Returns the part of the capacity that `value` takes.
-    pub fn weight(self, value: &[u8]) -> usize {
+    pub(crate) fn weight(self, value: &[u8]) -> usize {
         match self {
             CacheLimit::Entries(_) => 1,
             CacheLimit::Bytes(_) => ENTRY_BYTES + value.len(),

@@ -247,7 +247,7 @@ impl Directory {
     }
 
     /// Fails with E106 if the directory is that of a live node. A store would take the other members' logs for lost.
-    pub fn refuse_live_node(&self) -> Result<(), StorageError> {
+    pub(crate) fn refuse_live_node(&self) -> Result<(), StorageError> {
         let has_peers = !self.read_note(Note::Peers)?.is_empty();
         if has_peers { Err(StorageError::OfLiveNode { directory: shown(&self.path) }) } else { Ok(()) }
     }

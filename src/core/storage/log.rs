@@ -29,7 +29,7 @@ use super::{StorageError, lock};
 use crate::types::sync::atomic::{AtomicU64, Ordering};
 use crate::types::sync::{Arc, InterruptFlag, Mutex, OnceLock};
 use crate::types::{Duration, named_enum};
-pub use merge::MergeWriter;
+pub(crate) use merge::MergeWriter;
 pub use rescan::{LogFollower, LogSize, NewRecords};
 use segments::{Segment, SegmentMap};
 use writer::{LogWriter, StagedBatch, Staging};
@@ -257,12 +257,16 @@ impl Log {
     }
 
     /// Like [`Log::read`], for `locations` in ascending order. One call to the disk reads records that lie close together.
-    pub fn read_each(&self, locations: &[Location], visit: &mut dyn FnMut(Record)) -> Result<(), StorageError> {
+    pub(crate) fn read_each(&self, locations: &[Location], visit: &mut dyn FnMut(Record)) -> Result<(), StorageError> {
         self.read_chunks(locations, |nth, segment, bytes| decode_whole(bytes, segment, locations[nth]).map(&mut *visit))
     }
 
     /// Like [`Log::read_each`], but `visit` gets the index of each location, and the verified bytes of its record.
-    pub fn copy_each(&self, locations: &[Location], visit: &mut dyn FnMut(usize, &[u8])) -> Result<(), StorageError> {
+    pub(crate) fn copy_each(
+        &self,
+        locations: &[Location],
+        visit: &mut dyn FnMut(usize, &[u8]),
+    ) -> Result<(), StorageError> {
         self.read_chunks(locations, |nth, segment, bytes| {
             let damaged = |error| StorageError::damaged(&segment.name, locations[nth].offset, error);
             record::verify(bytes, segment.seed).map(|()| visit(nth, bytes)).map_err(damaged)
@@ -309,17 +313,17 @@ impl Log {
     }
 
     /// Returns the name of the file that holds the record at `at`, or `None` if a merge has moved the record.
-    pub fn file_of(&self, at: Location) -> Option<Arc<str>> {
+    pub(crate) fn file_of(&self, at: Location) -> Option<Arc<str>> {
         Some(self.segment(at.segment).ok()?.name)
     }
 
     /// Stops the log because the file `name` cannot be written. Returns the log's error from now on.
-    pub fn stop(&self, name: &str, error: &io::Error) -> StorageError {
+    pub(crate) fn stop(&self, name: &str, error: &io::Error) -> StorageError {
         self.fail(StorageError::writing(name, error))
     }
 
     /// Like [`Log::stop`], after a sync has failed. The next start then takes a torn end for lost writes.
-    pub fn stop_unsynced(&self, name: &str, error: &io::Error) -> StorageError {
+    pub(crate) fn stop_unsynced(&self, name: &str, error: &io::Error) -> StorageError {
         // The marker comes first, because the process may end as soon as another thread sees the failure.
         files::mark_unsynced(&*self.disk, &self.identity.directory);
         self.stop(name, error)
@@ -334,17 +338,17 @@ impl Log {
     }
 
     /// Returns the error that stopped the log.
-    pub fn failure(&self) -> Option<StorageError> {
+    pub(crate) fn failure(&self) -> Option<StorageError> {
         self.failure.get().cloned()
     }
 
     /// Returns the last sequence number that is certain to survive a power loss.
-    pub fn synced_sequence(&self) -> u64 {
+    pub(crate) fn synced_sequence(&self) -> u64 {
         self.synced_sequence.load(Ordering::Acquire)
     }
 
     /// Returns how far the log is appended, written and synced.
-    pub fn progress(&self) -> LogProgress {
+    pub(crate) fn progress(&self) -> LogProgress {
         let writer = lock(&self.writer);
         let appended = lock(&self.staging).last_sequence;
         LogProgress { appended, written: writer.end.last_sequence, synced: self.synced_sequence() }

@@ -27,15 +27,15 @@ use crate::types::{
 /// The format version of a merged segment, and the highest that this code writes.
 ///
 /// A segment that takes appends has no [`trailer`], and has version 4. Every other version is refused.
-pub const FORMAT_VERSION: u32 = 5;
+pub(crate) const FORMAT_VERSION: u32 = 5;
 /// The size of a segment's header, in bytes.
 pub const HEADER_BYTES: usize = 64;
 /// The size of a merged segment's [`trailer`], in bytes.
-pub const TRAILER_BYTES: usize = 8;
+pub(crate) const TRAILER_BYTES: usize = 8;
 /// The size of a record without its body, in bytes.
 pub const FRAME_BYTES: usize = 37;
 /// The longest record, in bytes. An entry with an intent has two values, and the rest needs far less than 1 MiB.
-pub const MAX_RECORD_BYTES: usize = 2 * MAX_VALUE_CAP + (1 << 20);
+pub(crate) const MAX_RECORD_BYTES: usize = 2 * MAX_VALUE_CAP + (1 << 20);
 
 /// A decoded record.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -91,7 +91,7 @@ pub enum LostData {
 
 impl LostData {
     /// All values, by their numbers.
-    pub const ALL: [LostData; 3] = [LostData::Nothing, LostData::Unsynced, LostData::Synced];
+    pub(crate) const ALL: [LostData; 3] = [LostData::Nothing, LostData::Unsynced, LostData::Synced];
 }
 
 /// The reason why bytes are not a valid record.
@@ -130,7 +130,7 @@ pub(super) fn trailer(seed: u64, end: u32) -> [u8; TRAILER_BYTES] {
 
 /// Returns the size of a record with this body, in bytes. O(1).
 #[inline]
-pub fn encoded_len(body: &RecordBody) -> usize {
+pub(crate) fn encoded_len(body: &RecordBody) -> usize {
     let body_bytes = match body {
         RecordBody::Version { key, entry } => {
             let expiry_bytes = if entry.expires.is_some() { 8 } else { 0 };

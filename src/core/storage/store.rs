@@ -190,7 +190,7 @@ impl Store {
     }
 
     /// Fails if `version` is at or below the floor or the promise for `key`, whatever entry the store has.
-    pub fn check_promise(&self, epoch: Epoch, key: &Key, version: Version) -> StoreResult<()> {
+    pub(crate) fn check_promise(&self, epoch: Epoch, key: &Key, version: Version) -> StoreResult<()> {
         let shard = self.shard_in(epoch, key)?;
         let promised = shard.bound(key.token());
         if version > promised {
@@ -272,7 +272,7 @@ impl Store {
     }
 
     /// Returns `true` if [`Store::absorb`] would take this version of `key`.
-    pub fn lacks(&self, epoch: Epoch, key: &Key, version: Version) -> StoreResult<Lookup<bool>> {
+    pub(crate) fn lacks(&self, epoch: Epoch, key: &Key, version: Version) -> StoreResult<Lookup<bool>> {
         let lost = self.control().latest.lost;
         let shard = self.shard_in(epoch, key)?;
         let is_above_floor = deleted_upto(&shard, key, lost) < version;
@@ -303,7 +303,7 @@ impl Store {
     }
 
     /// Like [`Store::commit`], but returns `None` instead of waiting for another writer.
-    pub fn try_commit(&self, position: LogPosition) -> Option<Result<(), StorageError>> {
+    pub(crate) fn try_commit(&self, position: LogPosition) -> Option<Result<(), StorageError>> {
         self.log.try_commit(position)
     }
 
@@ -313,12 +313,12 @@ impl Store {
     }
 
     /// See [`Log::set_sync`].
-    pub fn set_sync(&mut self, policy: SyncPolicy) {
+    pub(crate) fn set_sync(&mut self, policy: SyncPolicy) {
         self.log.set_sync(policy);
     }
 
     /// See [`Cache::resize`].
-    pub fn resize_cache(&mut self, limit: CacheLimit) -> usize {
+    pub(crate) fn resize_cache(&mut self, limit: CacheLimit) -> usize {
         self.cache().resize(limit)
     }
 
@@ -338,7 +338,7 @@ impl Store {
     }
 
     /// Like [`Store::maintain`], for a caller that knows when the periodic sync `is_due`.
-    pub fn maintain_by_timer(&self, is_due: bool) -> Result<(), StorageError> {
+    pub(crate) fn maintain_by_timer(&self, is_due: bool) -> Result<(), StorageError> {
         if is_due {
             self.log.end_interval()?;
         } else {
@@ -385,7 +385,7 @@ impl Store {
     }
 
     /// Returns the number of all entries, and of those that a higher floor can free: tombstones and values that expire.
-    pub fn gc_counts(&self) -> (u64, u64) {
+    pub(crate) fn gc_counts(&self) -> (u64, u64) {
         self.table.len_and(Shard::gc_candidates)
     }
 

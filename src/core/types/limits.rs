@@ -13,7 +13,7 @@ pub(super) const MAX_TRANSACTION_KEYS: usize = 100_000;
 /// The most bytes of the keys that a transaction writes. Its record lists them, and is stored as one value.
 pub(super) const MAX_TRANSACTION_KEY_BYTES: usize = 8 << 20;
 /// The most bytes of the values that a transaction returns.
-pub const MAX_TRANSACTION_READ_BYTES: usize = 32 << 20;
+pub(crate) const MAX_TRANSACTION_READ_BYTES: usize = 32 << 20;
 /// The default replication factor.
 pub const DEFAULT_COPIES: u8 = 3;
 /// The default number of virtual nodes of a node of weight 1.

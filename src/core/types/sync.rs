@@ -16,7 +16,7 @@ pub(crate) use std::sync::{Arc, OnceLock, PoisonError, TryLockError, Weak};
 pub(crate) use arc_swap::Guard;
 
 /// The flag that Ctrl-C sets. It guards no data, so it need not be a point at which shuttle switches threads.
-pub type InterruptFlag = Arc<std::sync::atomic::AtomicBool>;
+pub(crate) type InterruptFlag = Arc<std::sync::atomic::AtomicBool>;
 
 #[cfg(not(shuttle))]
 pub(crate) use {

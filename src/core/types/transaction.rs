@@ -186,7 +186,7 @@ pub enum IntentChange {
 
 impl IntentChange {
     /// Returns the entry that follows `old` at `version`, or `None` if nothing changes. Only a new value gets a new id.
-    pub fn apply(&self, old: &Entry, version: Version) -> Option<Entry> {
+    pub(crate) fn apply(&self, old: &Entry, version: Version) -> Option<Entry> {
         let lineage = old.lineage.clone().unwrap_or_else(|| Lineage::of(old.version));
         let with_intent = |intent| Entry { version, lineage: Some(lineage.with_intent(intent)), ..old.clone() };
         match (self, old.intent()) {

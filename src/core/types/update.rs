@@ -108,28 +108,28 @@ type LineageParts = (Vec<Version>, Option<Intent>);
 
 impl Lineage {
     /// The most ids. With fewer, more retries cannot tell whether they have taken effect.
-    pub const MAX_LEN: usize = 8;
+    pub(crate) const MAX_LEN: usize = 8;
 
     /// Returns the lineage of an entry that a plain put has written, or of a missing key with this floor.
-    pub fn of(id: Version) -> Lineage {
+    pub(crate) fn of(id: Version) -> Lineage {
         Lineage(Arc::new((vec![id], None)))
     }
 
     /// Returns the lineage after one more write, which replaces any intent.
     #[must_use]
-    pub fn followed_by(&self, id: Version) -> Lineage {
+    pub(crate) fn followed_by(&self, id: Version) -> Lineage {
         let ids = std::iter::once(&id).chain(self.ids()).take(Lineage::MAX_LEN).copied().collect();
         Lineage(Arc::new((ids, None)))
     }
 
     /// Returns the same ids with another intent, or with none.
     #[must_use]
-    pub fn with_intent(&self, intent: Option<Intent>) -> Lineage {
+    pub(crate) fn with_intent(&self, intent: Option<Intent>) -> Lineage {
         Lineage(Arc::new((self.ids().to_vec(), intent)))
     }
 
     /// Returns the intent.
-    pub fn intent(&self) -> Option<&Intent> {
+    pub(crate) fn intent(&self) -> Option<&Intent> {
         self.0.1.as_ref()
     }
 
@@ -139,7 +139,7 @@ impl Lineage {
     }
 
     /// Returns `true` if it lists every write from `id` on that has led to the entry.
-    pub fn reaches(&self, id: Version) -> bool {
+    pub(crate) fn reaches(&self, id: Version) -> bool {
         self.ids().last().is_some_and(|oldest| *oldest <= id)
     }
 }

@@ -75,7 +75,7 @@ impl EngineCluster {
     }
 
     /// Returns a sentence that says where requests go, once, when the URL has turned out to name a replica.
-    pub fn take_detour(&mut self) -> Option<String> {
+    pub(crate) fn take_detour(&mut self) -> Option<String> {
         let detour = locked(&self.access.detour).clone();
         if self.url.is_none() || detour == self.announced_detour {
             return None;
@@ -85,7 +85,7 @@ impl EngineCluster {
     }
 
     /// Returns the permit for a load, or E124 if it does not fit. A cluster that kvsim has started needs none.
-    pub fn admit(&self, demand: Demand) -> Result<Option<Permit>, Error> {
+    pub(crate) fn admit(&self, demand: Demand) -> Result<Option<Permit>, Error> {
         self.room.as_ref().map(|room| room.admit(demand)).transpose()
     }
 

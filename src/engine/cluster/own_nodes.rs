@@ -32,12 +32,12 @@ impl EngineCluster {
     }
 
     /// Returns the client of the nodes, if they are kvsim's own.
-    pub fn own_nodes(&mut self) -> Option<&mut LiveClient> {
+    pub(crate) fn own_nodes(&mut self) -> Option<&mut LiveClient> {
         self.client.own_nodes()
     }
 
     /// Learns of the nodes that have joined or left. Call it before each command.
-    pub fn refresh(&mut self) {
+    pub(crate) fn refresh(&mut self) {
         let is_operator = self.is_operator();
         let Some(own) = self.client.own_nodes() else { return };
         own.refresh();

@@ -16,7 +16,7 @@ use super::{LiveClient, NodeAddr, undelivered};
 
 impl LiveClient {
     /// Removes nodes from the ring in one change. Several can be removed only if all of them are down.
-    pub fn remove(&mut self, labels: Vec<String>, force: bool) -> Result<AdminResult, Error> {
+    pub(crate) fn remove(&mut self, labels: Vec<String>, force: bool) -> Result<AdminResult, Error> {
         let started = self.http.now();
         // An unknown name fails here, before anything is sent. But the client's ring lacks a joiner, which may have died.
         let follows_change = force && self.is_ring_changing()?;
@@ -76,7 +76,7 @@ impl LiveClient {
     }
 
     /// Runs anti-entropy: the replicas of every range are compared and made equal.
-    pub fn repair(&mut self) -> Result<AdminResult, Error> {
+    pub(crate) fn repair(&mut self) -> Result<AdminResult, Error> {
         let started = self.http.now();
         let response = self.post_to_any("/repair", None)?;
         // A repair that left nodes out has a report beside its error. Every prompt shows that, and names the nodes.
@@ -91,7 +91,7 @@ impl LiveClient {
     }
 
     /// Deletes every key. The peers of a static ring are cleared one by one.
-    pub fn clear(&mut self) -> Result<AdminResult, Error> {
+    pub(crate) fn clear(&mut self) -> Result<AdminResult, Error> {
         let cleared = AdminResult::Cleared(self.scan()?.found.len() as u64);
         if !self.config.is_static {
             self.post_to_any("/clear", None).and_then(confirm_cleared)?;

@@ -17,7 +17,7 @@ use super::{LiveClient, NodeAddr};
 
 impl LiveClient {
     /// Returns all keys that have a value, in byte order.
-    pub fn scan(&mut self) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
+    pub(crate) fn scan(&mut self) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
         let mut merged = self.list(None)?;
         let with_intents = std::mem::take(&mut merged.with_intents);
         merged.keys.retain(|key| !with_intents.contains(key));

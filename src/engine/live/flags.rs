@@ -6,7 +6,7 @@ use super::NodeAddr;
 
 /// The flags of `kvsim client` itself.
 #[derive(clap::Args, Clone, Debug)]
-pub struct ClientFlags {
+pub(crate) struct ClientFlags {
     /// Nodes to contact first; the others are discovered from them
     #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',', value_parser = parse_peer, default_value = DEFAULT_PEERS)]
     pub peers: Vec<NodeAddr>,
@@ -22,14 +22,14 @@ pub struct ClientFlags {
 
 impl ClientFlags {
     /// Returns the address of the first peer that is named twice.
-    pub fn duplicate_peer(&self) -> Option<&str> {
+    pub(crate) fn duplicate_peer(&self) -> Option<&str> {
         let (_, duplicate) = self.peers.iter().enumerate().find(|(at, peer)| self.peers[..*at].contains(peer))?;
         Some(duplicate.address.as_str())
     }
 }
 
 /// Parses a host and a port. A node on this machine is named after its port, as it names itself by default.
-pub fn parse_peer(text: &str) -> Result<NodeAddr, &'static str> {
+pub(crate) fn parse_peer(text: &str) -> Result<NodeAddr, &'static str> {
     // The port is behind the last colon: an IPv6 address has colons of its own.
     let parts = text.rsplit_once(':').filter(|(host, _)| is_host(host)).map(|(host, port)| (host, port.parse::<u16>()));
     let Some((host, Ok(port @ 1..))) = parts else { return Err("expected HOST:PORT, such as 127.0.0.1:8081") };

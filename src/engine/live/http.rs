@@ -28,7 +28,7 @@ use crate::engine::live::Identity;
 
 /// An HTTP request to a node.
 #[derive(Clone)]
-pub struct NodeRequest {
+pub(crate) struct NodeRequest {
     pub method: &'static str,
     pub path: String,
     pub body: Vec<u8>,
@@ -42,7 +42,7 @@ pub struct NodeRequest {
 
 impl NodeRequest {
     /// Returns a request without a body.
-    pub fn new(method: &'static str, path: &str) -> NodeRequest {
+    pub(crate) fn new(method: &'static str, path: &str) -> NodeRequest {
         let is_repeatable = method == "GET";
         NodeRequest {
             method,
@@ -55,7 +55,12 @@ impl NodeRequest {
     }
 
     /// Sends the request for `node` to `address`, and blocks until the response is there.
-    pub fn send(&self, agent: &Agent, address: &str, node: Option<Identity>) -> Result<NodeResponse, ureq::Error> {
+    pub(crate) fn send(
+        &self,
+        agent: &Agent,
+        address: &str,
+        node: Option<Identity>,
+    ) -> Result<NodeResponse, ureq::Error> {
         let mut request = Request::builder().method(self.method).uri(format!("http://{address}{}", self.path));
         if let Some((name, value)) = &self.condition {
             request = request.header(*name, value);
@@ -87,7 +92,7 @@ impl NodeRequest {
     }
 }
 
-pub struct NodeResponse {
+pub(crate) struct NodeResponse {
     /// The node, as errors name it.
     pub sender: String,
     /// True if the request may have changed something.
@@ -99,31 +104,31 @@ pub struct NodeResponse {
 
 impl NodeResponse {
     /// Returns true if `node` has sent it, or if no node was expected.
-    pub fn is_from(&self, node: Option<Identity>) -> bool {
+    pub(crate) fn is_from(&self, node: Option<Identity>) -> bool {
         node.is_none_or(|node| Identity::from_headers(&self.headers).is_some_and(|sender| sender.matches(node)))
     }
 
-    pub fn is_success(&self) -> bool {
+    pub(crate) fn is_success(&self) -> bool {
         (200..300).contains(&self.status)
     }
 
     /// Returns the response if it is successful, or else its error.
-    pub fn into_success(self) -> Result<NodeResponse, Error> {
+    pub(crate) fn into_success(self) -> Result<NodeResponse, Error> {
         if self.is_success() { Ok(self) } else { Err(self.error()) }
     }
 
     /// Parses the body as one of the [`messages`](super::messages).
-    pub fn parse<T: DeserializeOwned>(&self) -> Result<T, Error> {
+    pub(crate) fn parse<T: DeserializeOwned>(&self) -> Result<T, Error> {
         decode(&self.body).map_err(|problem| self.malformed(problem))
     }
 
     /// Returns the error that the response reports, in the node's words.
-    pub fn error(&self) -> Error {
+    pub(crate) fn error(&self) -> Error {
         self.parse().map_or_else(|malformed| malformed, |reply: ErrorReply| Error::Relayed(reply.diagnostic()))
     }
 
     /// Returns E199 for a response that cannot be read. It does not rule out that a write has taken effect.
-    pub fn malformed(&self, problem: BadField) -> Error {
+    pub(crate) fn malformed(&self, problem: BadField) -> Error {
         let NodeResponse { sender, status, .. } = self;
         let effect = if self.is_to_write { "the request may have taken effect, but " } else { "" };
         let message = format!("{effect}{sender} sent an invalid response (HTTP status {status}): {problem}");
@@ -281,22 +286,22 @@ fn send_once(agent: &Agent, node: &NodeAddr, request: &NodeRequest) -> Result<No
 /// and sending or receiving a head or a body.
 ///
 /// With one timeout for the whole request, ureq would start a thread each time to look up a numeric address.
-pub fn peer_agent(timeout: std::time::Duration) -> Agent {
+pub(crate) fn peer_agent(timeout: std::time::Duration) -> Agent {
     peer_config(timeout).build().into()
 }
 
 /// Like [`peer_agent`], for the node at `address`. Its requests name it, so that a proxy can tell whose they are.
-pub fn sender_agent(timeout: std::time::Duration, address: &str) -> Agent {
+pub(crate) fn sender_agent(timeout: std::time::Duration, address: &str) -> Agent {
     peer_config(timeout).user_agent(sender_name(address)).build().into()
 }
 
 /// Returns the `User-Agent` of the node at `address`.
-pub fn sender_name(address: &str) -> String {
+pub(crate) fn sender_name(address: &str) -> String {
     format!("kvsim-node ({address})")
 }
 
 /// Returns the settings of [`peer_agent`].
-pub fn peer_config(timeout: std::time::Duration) -> ConfigBuilder<AgentScope> {
+pub(crate) fn peer_config(timeout: std::time::Duration) -> ConfigBuilder<AgentScope> {
     agent_config()
         .timeout_connect(Some(timeout))
         .timeout_send_request(Some(timeout))

@@ -9,7 +9,7 @@ use kvsim_core::types::NodeId;
 
 /// A node of a cluster, wherever it listens.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Identity {
+pub(crate) struct Identity {
     /// The cluster's number.
     pub cluster: u64,
     /// The node's number; `None` stands for any node of the cluster.
@@ -18,7 +18,7 @@ pub struct Identity {
 
 impl Identity {
     /// Returns the identity that the headers name, if they name a valid one.
-    pub fn from_headers(headers: &HeaderMap) -> Option<Identity> {
+    pub(crate) fn from_headers(headers: &HeaderMap) -> Option<Identity> {
         let text = |name| headers.get(name)?.to_str().ok();
         // A missing header stands for any node. A malformed one must not, so it makes the identity invalid.
         let node = text(NODE).map(str::parse).transpose().ok()?;
@@ -26,7 +26,7 @@ impl Identity {
     }
 
     /// Returns the headers that name this identity.
-    pub fn headers(self) -> Vec<(HeaderName, HeaderValue)> {
+    pub(crate) fn headers(self) -> Vec<(HeaderName, HeaderValue)> {
         let mut headers = Vec::new();
         // Hexadecimal digits are always a valid value.
         if let Ok(digits) = HeaderValue::try_from(format!("{:016x}", self.cluster)) {
@@ -39,7 +39,7 @@ impl Identity {
     }
 
     /// Returns true if a request for `wanted` is for this node.
-    pub fn matches(self, wanted: Identity) -> bool {
+    pub(crate) fn matches(self, wanted: Identity) -> bool {
         self.cluster == wanted.cluster && (wanted.node.is_none() || wanted.node == self.node)
     }
 }
@@ -54,7 +54,7 @@ impl fmt::Display for Identity {
 }
 
 /// Returns true if a node can listen at `address`: `127.0.0.1:PORT`. No other address that kvsim receives is used.
-pub fn is_node_address(address: &str) -> bool {
+pub(crate) fn is_node_address(address: &str) -> bool {
     address.parse::<SocketAddrV4>().is_ok_and(|parsed| *parsed.ip() == Ipv4Addr::LOCALHOST && parsed.port() != 0)
 }
 
@@ -68,6 +68,6 @@ pub(super) fn cluster_number(text: &str) -> Option<u64> {
 }
 
 /// Names the cluster, by 16 hexadecimal digits.
-pub const CLUSTER: HeaderName = HeaderName::from_static("kvsim-cluster");
+pub(crate) const CLUSTER: HeaderName = HeaderName::from_static("kvsim-cluster");
 /// Names the node, by its number.
-pub const NODE: HeaderName = HeaderName::from_static("kvsim-node");
+pub(crate) const NODE: HeaderName = HeaderName::from_static("kvsim-node");

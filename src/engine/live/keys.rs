@@ -91,23 +91,23 @@ const MAX_COMPARISONS: usize = 16;
 
 impl NodeResponse {
     /// Returns the replicas that took part in a request for a key.
-    pub fn quorum(&self) -> Result<Quorum, Error> {
+    pub(crate) fn quorum(&self) -> Result<Quorum, Error> {
         Quorum::from_headers(&self.headers).map_err(|problem| self.malformed(problem))
     }
 
     /// Returns the version that was read or written.
-    pub fn version(&self) -> Result<Version, Error> {
+    pub(crate) fn version(&self) -> Result<Version, Error> {
         header(&self.headers, &ETAG, |etag| etag.trim_matches('"').parse().ok())
             .map_err(|problem| self.malformed(problem))
     }
 
     /// Returns true if the response is to a delete that has found a value.
-    pub fn existed(&self) -> Result<bool, Error> {
+    pub(crate) fn existed(&self) -> Result<bool, Error> {
         self.parse::<WriteReply>()?.existed.ok_or_else(|| self.malformed(BadField::missing("existed")))
     }
 
     /// Returns the time at which the value in the response to a get expires, and the time that it has left.
-    pub fn expiry(&self) -> Result<Option<(Time, Duration)>, Error> {
+    pub(crate) fn expiry(&self) -> Result<Option<(Time, Duration)>, Error> {
         if !self.headers.contains_key(EXPIRES) && !self.headers.contains_key(TTL) {
             return Ok(None);
         }
@@ -118,7 +118,7 @@ impl NodeResponse {
     }
 
     /// Returns the value and the version in the response to a get.
-    pub fn found(&self) -> Result<Found, Error> {
+    pub(crate) fn found(&self) -> Result<Found, Error> {
         // A 404 with an error code is a failure. Without one it means that the key has no value.
         if self.status == 404 && self.parse::<ErrorReply>()?.code.is_none() {
             return Ok(None);
@@ -132,7 +132,12 @@ impl NodeResponse {
 
 impl LiveClient {
     /// Carries out a request for a key, or a transaction.
-    pub fn request(&mut self, key: &Key, action: &KeyAction, options: &RequestOptions) -> Result<OpReport, Error> {
+    pub(crate) fn request(
+        &mut self,
+        key: &Key,
+        action: &KeyAction,
+        options: &RequestOptions,
+    ) -> Result<OpReport, Error> {
         // A client that runs no commands, or a long one, learns of a new ring only here.
         if self.refresh_at == Time(0) {
             self.refresh();

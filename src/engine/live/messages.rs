@@ -19,7 +19,7 @@ use super::identity::cluster_number;
 
 /// `GET /status`: a node's report on itself.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct StatusPage {
+pub(crate) struct StatusPage {
     pub node: String,
     pub number: NodeId,
     #[serde(deserialize_with = "Option::deserialize")]
@@ -51,7 +51,7 @@ pub struct StatusPage {
 
 impl StatusPage {
     /// Returns the counts of the operations that the node has coordinated.
-    pub fn operation_counts(&self) -> OperationCounts {
+    pub(crate) fn operation_counts(&self) -> OperationCounts {
         let EndedOperations { ok, failed, indeterminate } = self.operations;
         let in_flight = self.in_flight;
         let issued = [ok, failed, indeterminate, in_flight].into_iter().fold(0, u64::saturating_add);
@@ -61,7 +61,7 @@ impl StatusPage {
 
 /// The operations that a node has answered, by outcome.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct EndedOperations {
+pub(crate) struct EndedOperations {
     pub ok: u64,
     pub failed: u64,
     pub indeterminate: u64,
@@ -69,7 +69,7 @@ pub struct EndedOperations {
 
 /// `GET /ring`: all that a client needs to compute the ring.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct RingPage {
+pub(crate) struct RingPage {
     pub cluster: ClusterId,
     pub epoch: Epoch,
     pub copies: u8,
@@ -80,7 +80,7 @@ pub struct RingPage {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub struct RingMember {
+pub(crate) struct RingMember {
     pub node: String,
     pub number: NodeId,
     #[serde(deserialize_with = "Option::deserialize")]
@@ -92,13 +92,13 @@ pub struct RingMember {
 
 /// `GET /members`: the members as a node knows them from gossip.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct MembersPage {
+pub(crate) struct MembersPage {
     pub epoch: Epoch,
     pub members: Vec<GossipMember>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub struct GossipMember {
+pub(crate) struct GossipMember {
     pub node: String,
     pub number: NodeId,
     #[serde(deserialize_with = "Option::deserialize")]
@@ -115,7 +115,7 @@ pub struct GossipMember {
 
 /// `GET /keys`: a part of a node's own table. Bytes that are not UTF-8 go into a field that ends in `_base64`.
 #[derive(Serialize, Deserialize)]
-pub struct KeysPage {
+pub(crate) struct KeysPage {
     keys: Vec<ListedKey>,
     /// The key after which the next page begins; null on the last page. Only `next_base64` may take its place.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
@@ -137,7 +137,7 @@ struct ListedKey {
 }
 
 impl KeysPage {
-    pub fn new(listing: &[KeyListing], has_more: bool) -> KeysPage {
+    pub(crate) fn new(listing: &[KeyListing], has_more: bool) -> KeysPage {
         let listed = |listed: &KeyListing| {
             let (key, key_base64) = text_or_base64(listed.key.bytes());
             let version = listed.version.to_string();
@@ -150,7 +150,7 @@ impl KeysPage {
     }
 
     /// Returns the keys, and the one after which the next page begins.
-    pub fn into_listing(self) -> Result<(Vec<KeyListing>, Option<Value>), BadField> {
+    pub(crate) fn into_listing(self) -> Result<(Vec<KeyListing>, Option<Value>), BadField> {
         let listed = |listed: ListedKey| {
             let bytes = bytes_of(listed.key, listed.key_base64).map_err(|_| BadField::invalid("key"))?;
             let key = Key::new(bytes.ok_or_else(|| BadField::missing("key"))?).map_err(|_| BadField::invalid("key"))?;
@@ -168,7 +168,7 @@ impl KeysPage {
 
 /// The body of the response to a write of one key.
 #[derive(Serialize, Deserialize)]
-pub struct WriteReply {
+pub(crate) struct WriteReply {
     /// The sum of an increment.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub value: Option<String>,
@@ -179,7 +179,7 @@ pub struct WriteReply {
 }
 
 /// The replicas that took part in a request for one key. They are in headers, since the body may be the value.
-pub struct Quorum {
+pub(crate) struct Quorum {
     /// The replicas of the key, in preference order.
     pub replicas: Vec<String>,
     /// The replicas that answered before the client got its response, in order of arrival.
@@ -189,7 +189,7 @@ pub struct Quorum {
 }
 
 impl Quorum {
-    pub fn headers(&self) -> HeaderMap {
+    pub(crate) fn headers(&self) -> HeaderMap {
         let Quorum { replicas, acks, needed } = self;
         let fields = [(REPLICAS, replicas.join(",")), (ACKS, acks.join(",")), (NEEDED, needed.to_string())];
         // Node names consist of letters, digits, '.', '_' and '-'.
@@ -197,7 +197,7 @@ impl Quorum {
         fields.into_iter().filter_map(field).collect()
     }
 
-    pub fn from_headers(headers: &HeaderMap) -> Result<Quorum, BadField> {
+    pub(crate) fn from_headers(headers: &HeaderMap) -> Result<Quorum, BadField> {
         let labels = |list: &str| Some(list.split_terminator(',').map(str::to_owned).collect());
         Ok(Quorum {
             replicas: header(headers, &REPLICAS, labels)?,
@@ -209,7 +209,7 @@ impl Quorum {
 
 /// The body of a response that reports an error: the JSON that the prompt prints for errors, and its parts.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct ErrorReply {
+pub(crate) struct ErrorReply {
     /// Null, since there is no command of the prompt. It is left out beside the report of a repair.
     #[serde(skip_serializing_if = "Option::is_none", skip_deserializing)]
     pub command: Option<()>,
@@ -230,7 +230,7 @@ pub struct ErrorReply {
 }
 
 impl ErrorReply {
-    pub fn new(error: &Diagnostic) -> ErrorReply {
+    pub(crate) fn new(error: &Diagnostic) -> ErrorReply {
         ErrorReply {
             command: Some(()),
             ok: false,
@@ -244,7 +244,7 @@ impl ErrorReply {
     }
 
     /// A newer node may send a code that is unknown here. That becomes E199, and the message names the node's code.
-    pub fn diagnostic(&self) -> Diagnostic {
+    pub(crate) fn diagnostic(&self) -> Diagnostic {
         let known = self.code.as_deref().and_then(ErrorCode::from_name);
         let message = match &self.code {
             Some(unknown) if known.is_none() => format!("the node reports {unknown}: {}", self.problem),
@@ -262,7 +262,7 @@ impl ErrorReply {
 
 /// `POST /peer/join`: a request of a node, or of a process that wants to become one.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Rpc {
+pub(crate) struct Rpc {
     /// The number of times it was forwarded to the leader: at most once.
     #[serde(rename = "passed_on")]
     pub forwards: u8,
@@ -272,7 +272,7 @@ pub struct Rpc {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum RpcRequest {
+pub(crate) enum RpcRequest {
     /// Adds the sender to the ring. A [`JoinResponse`] comes once a majority knows of it, so it must soon listen.
     Join { label: String, address: String },
     /// Asks for the [`JoinResponse`] of a member that has lost its directory. It is `null` if no member has that name.
@@ -286,7 +286,7 @@ pub enum RpcRequest {
 /// The answer to an [`RpcRequest`]. It has no tag on the wire: the sender knows what it has asked.
 #[derive(Serialize)]
 #[serde(untagged)]
-pub enum RpcResponse {
+pub(crate) enum RpcResponse {
     Joined(Option<JoinResponse>),
     Peers(Vec<PeerAddr>),
     Removed(RemovalReply),
@@ -296,7 +296,7 @@ pub enum RpcResponse {
 
 /// The facts that a joining node needs.
 #[derive(Serialize, Deserialize)]
-pub struct JoinResponse {
+pub(crate) struct JoinResponse {
     pub cluster: ClusterId,
     pub copies: u8,
     pub vnodes: u16,
@@ -310,7 +310,7 @@ pub struct JoinResponse {
 
 /// The result of [`AdminCommand::RemoveNodes`].
 #[derive(Serialize, Deserialize)]
-pub struct RemovalReply {
+pub(crate) struct RemovalReply {
     /// The names, separated by commas.
     pub removed: String,
     pub pairs: Vec<PairReport>,
@@ -321,7 +321,7 @@ pub struct RemovalReply {
 
 /// The result of [`AdminCommand::Repair`].
 #[derive(Serialize, Deserialize)]
-pub struct RepairReply {
+pub(crate) struct RepairReply {
     pub pairs: Vec<PairReport>,
     pub left_out: Vec<String>,
     pub digests: u64,
@@ -334,13 +334,13 @@ pub struct RepairReply {
 
 /// The result of [`AdminCommand::ClearData`].
 #[derive(Serialize, Deserialize)]
-pub struct ClearReply {
+pub(crate) struct ClearReply {
     pub cleared: bool,
 }
 
 /// The number of a cluster. It is written in hexadecimal, since readers of JSON round large numbers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct ClusterId(pub u64);
+pub(crate) struct ClusterId(pub u64);
 
 impl Serialize for ClusterId {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -381,14 +381,14 @@ fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Option<S
 /// The reason why a message cannot be read. It names the field.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub struct BadField(String);
+pub(crate) struct BadField(String);
 
 impl BadField {
-    pub fn missing(name: &str) -> BadField {
+    pub(crate) fn missing(name: &str) -> BadField {
         BadField(format!("missing field `{name}`"))
     }
 
-    pub fn invalid(name: &str) -> BadField {
+    pub(crate) fn invalid(name: &str) -> BadField {
         BadField(format!("invalid field `{name}`"))
     }
 
@@ -410,18 +410,22 @@ impl BadField {
 }
 
 /// Parses a body.
-pub fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, BadField> {
+pub(crate) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, BadField> {
     serde_json::from_slice(body).map_err(|error| BadField::in_json(body, &error))
 }
 
 /// Returns a body as a tree, which can be sorted and printed.
-pub fn encode(message: &impl Serialize) -> serde_json::Value {
+pub(crate) fn encode(message: &impl Serialize) -> serde_json::Value {
     // Only a map whose keys are not text could fail, and no message has one.
     serde_json::to_value(message).unwrap_or_default()
 }
 
 /// Parses a header that must be there.
-pub fn header<T>(headers: &HeaderMap, name: &HeaderName, parse: impl Fn(&str) -> Option<T>) -> Result<T, BadField> {
+pub(crate) fn header<T>(
+    headers: &HeaderMap,
+    name: &HeaderName,
+    parse: impl Fn(&str) -> Option<T>,
+) -> Result<T, BadField> {
     let value = headers.get(name).ok_or_else(|| BadField::missing(name.as_str()))?;
     value.to_str().ok().and_then(parse).ok_or_else(|| BadField::invalid(name.as_str()))
 }
@@ -449,9 +453,9 @@ const REPLICAS: HeaderName = HeaderName::from_static("kvsim-replicas");
 const ACKS: HeaderName = HeaderName::from_static("kvsim-acks");
 const NEEDED: HeaderName = HeaderName::from_static("kvsim-needed");
 /// The time at which a value with a TTL expires, in microseconds by the clock of the nodes.
-pub const EXPIRES: HeaderName = HeaderName::from_static("kvsim-expires-us");
+pub(crate) const EXPIRES: HeaderName = HeaderName::from_static("kvsim-expires-us");
 /// The time that a value with a TTL has left, in microseconds.
-pub const TTL: HeaderName = HeaderName::from_static("kvsim-ttl-us");
+pub(crate) const TTL: HeaderName = HeaderName::from_static("kvsim-ttl-us");
 
 #[cfg(test)]
-pub mod tests;
+pub(crate) mod tests;

@@ -15,7 +15,7 @@ use super::messages::RingPage;
 use crate::engine::live::{Identity, is_node_address};
 
 #[derive(Debug)]
-pub struct RoutingTable {
+pub(crate) struct RoutingTable {
     /// The number of the cluster; `None` for a static ring.
     pub cluster: Option<u64>,
     pub epoch: Epoch,
@@ -54,7 +54,7 @@ impl RoutingTable {
     }
 
     /// Returns the static ring of peers that do not know each other.
-    pub fn of_peers(peers: &[NodeAddr], vnodes: u16) -> RoutingTable {
+    pub(crate) fn of_peers(peers: &[NodeAddr], vnodes: u16) -> RoutingTable {
         let numbered = || (1..).map(NodeId).zip(peers);
         let members: Vec<_> = numbered().map(|(id, peer)| Member { id, label: (*peer.label).into(), vnodes }).collect();
         let addresses = numbered().map(|(id, peer)| (id, peer.address.clone())).collect();
@@ -63,36 +63,36 @@ impl RoutingTable {
     }
 
     /// Returns the members whose address is known, sorted by label.
-    pub fn nodes(&self) -> Vec<NodeAddr> {
+    pub(crate) fn nodes(&self) -> Vec<NodeAddr> {
         let mut nodes: Vec<NodeAddr> = self.members.iter().filter_map(|member| self.node(member)).collect();
         nodes.sort_by(|one, other| one.label.cmp(&other.label));
         nodes
     }
 
-    pub fn node(&self, member: &Member) -> Option<NodeAddr> {
+    pub(crate) fn node(&self, member: &Member) -> Option<NodeAddr> {
         let identity = self.cluster.map(|cluster| Identity { cluster, node: Some(member.id) });
         Some(NodeAddr { label: member.label.to_string(), address: self.addresses.get(&member.id)?.clone(), identity })
     }
 
-    pub fn member(&self, label: &str) -> Option<&Member> {
+    pub(crate) fn member(&self, label: &str) -> Option<&Member> {
         self.members.iter().find(|member| *member.label == *label)
     }
 
     /// Returns the names of the members, sorted.
-    pub fn labels(&self) -> Vec<String> {
+    pub(crate) fn labels(&self) -> Vec<String> {
         let mut labels: Vec<String> = self.members.iter().map(|member| member.label.to_string()).collect();
         labels.sort();
         labels
     }
 
     /// Returns the preference list of a key.
-    pub fn owners(&self, key: &Key) -> impl Iterator<Item = &Member> {
+    pub(crate) fn owners(&self, key: &Key) -> impl Iterator<Item = &Member> {
         let owners = self.ring.owners(key.token()).as_slice().iter();
         owners.filter_map(|owner| self.members.iter().find(|member| member.id == *owner))
     }
 
     /// Returns the hash, the token and the preference list of a key.
-    pub fn locate(&self, key: &Key) -> Placement {
+    pub(crate) fn locate(&self, key: &Key) -> Placement {
         let hash = key.token();
         let tokens = || self.ring.tokens().map(|(token, _)| token);
         // Behind the last token, the ring wraps around to the first.

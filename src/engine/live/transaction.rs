@@ -31,7 +31,7 @@ struct RequestBody {
 }
 
 #[derive(Serialize, Deserialize)]
-pub struct ResponseBody {
+pub(crate) struct ResponseBody {
     values: Vec<Item>,
 }
 
@@ -111,7 +111,7 @@ impl Item {
 ///
 /// # Errors
 /// E131 if a node would refuse it for its length.
-pub fn encode_request(transaction: &Transaction) -> Result<Vec<u8>, LimitError> {
+pub(crate) fn encode_request(transaction: &Transaction) -> Result<Vec<u8>, LimitError> {
     let mut body = RequestBody::default();
     for (key, condition) in &transaction.conditions {
         body.conditions.push(match condition {
@@ -142,7 +142,7 @@ pub fn encode_request(transaction: &Transaction) -> Result<Vec<u8>, LimitError> 
 }
 
 /// Returns E131 for a request whose body has `size` bytes.
-pub fn body_too_large(size: usize) -> LimitError {
+pub(crate) fn body_too_large(size: usize) -> LimitError {
     LimitError::Transaction { size, max: MAX_TRANSACTION_BODY, unit: "bytes of JSON" }
 }
 
@@ -150,7 +150,7 @@ pub fn body_too_large(size: usize) -> LimitError {
 ///
 /// # Errors
 /// E401 if it is malformed, or has two conditions or two writes for one key. E130 for an invalid key.
-pub fn decode_request(body: &[u8]) -> Result<Transaction, Error> {
+pub(crate) fn decode_request(body: &[u8]) -> Result<Transaction, Error> {
     let body: RequestBody = serde_json::from_slice(body).map_err(|error| invalid(&error.to_string()))?;
     let twice = |what: &str, key: &Key| invalid(&format!("'{}' has two {what}", escape::abbreviated(key.bytes())));
     let mut transaction = Transaction::default();
@@ -183,7 +183,7 @@ pub fn decode_request(body: &[u8]) -> Result<Transaction, Error> {
 }
 
 /// Returns the response to a transaction that has found `values` for its `reads`.
-pub fn encode_response(reads: &[Key], values: &[Found]) -> ResponseBody {
+pub(crate) fn encode_response(reads: &[Key], values: &[Found]) -> ResponseBody {
     let item = |(key, found): (&Key, &Found)| match found {
         Some((value, version)) => Item { version: Some(version.to_string()), ..Item::new(key, Some(value)) },
         None => Item { exists: Some(false), ..Item::new(key, None) },
@@ -192,7 +192,7 @@ pub fn encode_response(reads: &[Key], values: &[Found]) -> ResponseBody {
 }
 
 /// Parses the body of a successful response.
-pub fn decode_response(body: &[u8]) -> Result<Vec<Found>, BadField> {
+pub(crate) fn decode_response(body: &[u8]) -> Result<Vec<Found>, BadField> {
     let ResponseBody { values } = decode(body)?;
     let found = |mut item: Item| match item.take_value().map_err(|_| BadField::invalid("value"))? {
         Some(value) => {
@@ -222,7 +222,7 @@ fn invalid(problem: &str) -> Error {
 }
 
 /// The longest body of a request, in bytes. Parsing it may take a few times as much memory.
-pub const MAX_TRANSACTION_BODY: usize = 8 << 20;
+pub(crate) const MAX_TRANSACTION_BODY: usize = 8 << 20;
 
 #[cfg(test)]
 mod tests;

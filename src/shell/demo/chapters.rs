@@ -97,17 +97,17 @@ impl AllowedCommand {
 
 impl Exercise {
     /// Returns true if the command `name` may change the cluster with these arguments.
-    pub fn allows(&self, name: &str, arguments: &[&str]) -> bool {
+    pub(crate) fn allows(&self, name: &str, arguments: &[&str]) -> bool {
         self.allowed.is_empty() || self.allowed.iter().any(|allowed| allowed.accepts(name, arguments))
     }
 
     /// Returns the allowed commands, separated by commas.
-    pub fn allowed_commands(&self) -> String {
+    pub(crate) fn allowed_commands(&self) -> String {
         self.allowed.iter().map(AllowedCommand::text).collect::<Vec<_>>().join(", ")
     }
 
     /// Returns the task with the commands that it allows.
-    pub fn task(&self) -> String {
+    pub(crate) fn task(&self) -> String {
         if self.allowed.is_empty() {
             return self.text.clone();
         }
@@ -117,7 +117,7 @@ impl Exercise {
 
 impl ChapterStep {
     /// Returns the lines that bring the cluster past the step.
-    pub fn commands(&self) -> &[String] {
+    pub(crate) fn commands(&self) -> &[String] {
         match self {
             ChapterStep::Type(line, _) => std::slice::from_ref(line),
             ChapterStep::Exercise(exercise) => &exercise.solution,
@@ -141,7 +141,7 @@ impl ChapterStep {
 }
 
 /// Returns the reply to a choice; without a choice, the right answer.
-pub fn verdict(question: &QuizQuestion, choice: Option<usize>) -> ChapterStep {
+pub(crate) fn verdict(question: &QuizQuestion, choice: Option<usize>) -> ChapterStep {
     let letter = ('a'..).nth(question.correct).unwrap_or_default();
     let with_why = |start: &str| format!("{start} {}", question.why).trim_end().to_owned();
     match choice {
@@ -153,7 +153,7 @@ pub fn verdict(question: &QuizQuestion, choice: Option<usize>) -> ChapterStep {
 
 impl Chapter {
     /// Returns the configuration of its cluster. `seed` applies unless the chapter names one.
-    pub fn config(&self, seed: u64) -> ClusterConfig {
+    pub(crate) fn config(&self, seed: u64) -> ClusterConfig {
         self.header.config(ClusterConfig { nodes: DEFAULT_NODES, seed, ..ClusterConfig::default() })
     }
 
@@ -198,7 +198,7 @@ impl Chapter {
 }
 
 /// Returns the chapters of `kvsim demo`.
-pub fn tour() -> Vec<Chapter> {
+pub(crate) fn tour() -> Vec<Chapter> {
     // Tests check that this file and that of the lessons have no error.
     read(include_str!("tour.kvsim"), "", &FileAccess::Any).unwrap_or_default()
 }
@@ -209,19 +209,19 @@ pub fn lessons() -> Vec<Chapter> {
 }
 
 /// Returns the index of the chapter that opens the cluster of the chapter at `index`.
-pub fn first_on_cluster(chapters: &[Chapter], index: usize) -> usize {
+pub(crate) fn first_on_cluster(chapters: &[Chapter], index: usize) -> usize {
     chapters[..=index].iter().rposition(|chapter| !chapter.continues).unwrap_or(0)
 }
 
 /// Returns true if a script has a question, an exercise or several chapters.
-pub fn is_lesson(script: &str) -> bool {
+pub(crate) fn is_lesson(script: &str) -> bool {
     let count =
         |mark| script.lines().filter(|line| line.trim_start_matches(['\u{feff}', ' ', '\t']).starts_with(mark)).count();
     count("# question:") + count("# exercise:") > 0 || count("# chapter:") > 1
 }
 
 /// Returns true if a line of commands asks that its answers are hidden.
-pub fn hides_answers(line: &str) -> bool {
+pub(crate) fn hides_answers(line: &str) -> bool {
     line.ends_with("# answers not shown")
 }
 

@@ -60,7 +60,7 @@ const COUNTERS: [NamedCounter; 11] = [
 
 /// The state of the cluster when an exercise began.
 #[derive(Debug)]
-pub struct Baseline {
+pub(crate) struct Baseline {
     counters: [u64; COUNTERS.len()],
     copies: BTreeSet<(Vec<u8>, String)>,
     client_runs: u64,
@@ -69,7 +69,7 @@ pub struct Baseline {
 
 impl Baseline {
     /// Measures the present state. The cluster must be recording.
-    pub fn of(cluster: &Cluster) -> Baseline {
+    pub(crate) fn of(cluster: &Cluster) -> Baseline {
         Baseline {
             counters: COUNTERS.map(|(.., count)| count(cluster)),
             copies: copies(cluster),
@@ -149,7 +149,7 @@ impl ExerciseGoal {
     }
 
     /// Returns `None` if the goal is reached. Otherwise returns the goal, and the value that the cluster has.
-    pub fn unmet(&self, cluster: &Cluster, baseline: &Baseline) -> Option<String> {
+    pub(crate) fn unmet(&self, cluster: &Cluster, baseline: &Baseline) -> Option<String> {
         let value = self.measure.value(cluster, baseline);
         let ordering = value.as_ref().and_then(|value| {
             if self.measure.is_number() {

@@ -26,7 +26,6 @@ use kvsim_core::types::rng::Rng;
 
 /// A distribution of times.
 #[derive(Clone, PartialEq, Debug)]
-#[allow(missing_docs, reason = "the docs of each variant explain its fields")]
 pub enum Latency {
     /// `least` plus an exponentially distributed rest, whose mean is `tail_us` microseconds.
     Tailed { least: Duration, tail_us: f64 },
@@ -57,9 +56,9 @@ impl Latency {
     /// One way through the network: 0.5 ms on average.
     pub const NETWORK: Latency = Latency::Tailed { least: Duration::from_micros(300), tail_us: 200.0 };
     /// Handing a batch to the operating system: 75 us on average.
-    pub const WRITE: Latency = Latency::Tailed { least: Duration::from_micros(50), tail_us: 25.0 };
+    pub(crate) const WRITE: Latency = Latency::Tailed { least: Duration::from_micros(50), tail_us: 25.0 };
     /// Writing and syncing a batch: 1 ms on average.
-    pub const SYNC: Latency = Latency::Tailed { least: Duration::from_micros(700), tail_us: 300.0 };
+    pub(crate) const SYNC: Latency = Latency::Tailed { least: Duration::from_micros(700), tail_us: 300.0 };
 
     /// Parses any description but `file:`.
     pub fn parse(text: &str) -> Result<Latency, LatencyParseError> {

@@ -127,7 +127,7 @@ impl MoveTracker {
     }
 
     /// Observes a request that the change sends to the node `to`.
-    pub fn on_request(&mut self, to: NodeId, request: &Request, now: Time) {
+    pub(crate) fn on_request(&mut self, to: NodeId, request: &Request, now: Time) {
         let Request::Absorb { entries, .. } = request else { return };
         // The entries come in the order of their tokens, so most have the same owners as the one before.
         let mut necessary = None;
@@ -157,12 +157,12 @@ impl MoveTracker {
     }
 
     /// Returns true if a cluster with so many `copies` has gained keys during the change.
-    pub fn has_grown(&self, copies: u64) -> bool {
+    pub(crate) fn has_grown(&self, copies: u64) -> bool {
         copies > self.expected.copies
     }
 
     /// Counts the keys that are `stored` after the change, if clients have added some during it.
-    pub fn recount(&mut self, stored: &StoredKeys) {
+    pub(crate) fn recount(&mut self, stored: &StoredKeys) {
         let copies = stored.copies.values().sum();
         if self.has_grown(copies) {
             // The figures stand side by side, so all of them must count the same keys.
@@ -225,12 +225,12 @@ impl MoveTracker {
     }
 
     /// Returns the old and the new primary of a key: first on the ring, then with `hash mod N` placement.
-    pub fn primaries_of(&self, key: &Key) -> Option<[(NodeId, NodeId); 2]> {
+    pub(crate) fn primaries_of(&self, key: &Key) -> Option<[(NodeId, NodeId); 2]> {
         self.before.primaries(&self.after, key)
     }
 
     /// Returns the members before and after the change.
-    pub fn rings(&self) -> [&[Member]; 2] {
+    pub(crate) fn rings(&self) -> [&[Member]; 2] {
         [&self.before.members, &self.after.members]
     }
 

@@ -10,7 +10,8 @@ use std::{fmt, ops::AddAssign, sync::Arc};
 
 use serde::{Serialize, Serializer};
 
-pub use self::placement::{KeySample, MAX_NAMED_KEYS, Movement, RingMember, SampleChange, content_id};
+pub use self::placement::{KeySample, MAX_NAMED_KEYS, Movement, RingMember};
+pub(crate) use self::placement::{SampleChange, content_id};
 use kvsim_core::node::Node;
 use kvsim_core::protocol::membership::MemberState;
 use kvsim_core::ring::Member;
@@ -445,7 +446,7 @@ pub struct ShortValue(Value);
 
 impl ShortValue {
     /// Keeps the beginning of `value`.
-    pub fn text(value: &Value) -> AsText<ShortValue> {
+    pub(crate) fn text(value: &Value) -> AsText<ShortValue> {
         // One byte more than is shown lets `write_short` see that the value goes on.
         AsText(ShortValue(value.get(..=MAX_TEXT).map_or_else(|| value.clone(), Value::from)))
     }
@@ -472,7 +473,7 @@ fn write_short(f: &mut fmt::Formatter<'_>, bytes: &[u8]) -> fmt::Result {
 const MAX_TEXT: usize = 64;
 
 /// Returns the event for the network's part of `faults`.
-pub fn network_event(faults: &[Fault]) -> RecordedEvent {
+pub(crate) fn network_event(faults: &[Fault]) -> RecordedEvent {
     let partitions = faults.iter().filter_map(|fault| match fault {
         Fault::Partition { sides, is_one_way } => Some(Sides { sides: sides.clone(), one_way: *is_one_way }),
         _ => None,

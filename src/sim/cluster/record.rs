@@ -1,7 +1,7 @@
 //! Records of a run: the trace with its hash, the metrics, and the recording for the page.
 
 mod digest;
-pub mod explain;
+pub(crate) mod explain;
 pub(super) mod metrics;
 pub(super) mod recorder;
 pub(super) mod storage;

@@ -1,4 +1,4 @@
-//! The one way in which code outside this crate reads the simulated world. Only `internals` exports it.
+//! The one way in which code outside this crate reads the simulated world.
 //!
 //! Caveat: a store and a replica lock themselves, so their methods that write take `&self` too. An observer must not
 //! call those. Its tests do, to plant faults.

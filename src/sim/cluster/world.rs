@@ -155,7 +155,7 @@ impl World {
     }
 
     /// Returns the labels of all nodes, sorted.
-    pub fn members(&self) -> Vec<String> {
+    pub(crate) fn members(&self) -> Vec<String> {
         let mut labels = self.labels_of(self.nodes.keys());
         labels.sort_unstable();
         labels

@@ -287,7 +287,7 @@ impl HistoryRecorder {
     }
 
     /// Returns true if nothing more is recorded.
-    pub fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.bytes >= self.max_bytes
     }
 

@@ -11,14 +11,14 @@ use kvsim_sim::cluster::view::WorldView;
 
 /// Describes the first thing that background work has yet to do: elect a leader, end a ring change, restore a node,
 /// deliver hints, make replicas equal, merge logs. It ignores the `absent` nodes, and work that needs them.
-pub fn unfinished_work(cluster: &Cluster, absent: &[String]) -> Option<Violation> {
+pub(crate) fn unfinished_work(cluster: &Cluster, absent: &[String]) -> Option<Violation> {
     let world = &cluster.world_view();
     let present = present(world, absent);
     unfinished_tasks(cluster, absent).or_else(|| present.iter().find_map(|node| difference(world, *node, &present)))
 }
 
 /// Like [`unfinished_work`], but the replicas may differ.
-pub fn unfinished_tasks(cluster: &Cluster, absent: &[String]) -> Option<Violation> {
+pub(crate) fn unfinished_tasks(cluster: &Cluster, absent: &[String]) -> Option<Violation> {
     let world = &cluster.world_view();
     let present = present(world, absent);
     if world.ring_members().is_empty() {
@@ -45,7 +45,7 @@ fn present(world: &WorldView, absent: &[String]) -> Vec<NodeId> {
 }
 
 /// Describes a running replica that lacks the newest version of a key, if that version `is_due`. O(keys).
-pub fn stale_replica(world: &WorldView, is_due: impl Fn(Version) -> bool) -> Option<Violation> {
+pub(crate) fn stale_replica(world: &WorldView, is_due: impl Fn(Version) -> bool) -> Option<Violation> {
     world.newest_versions(&[]).into_iter().filter(|(_, newest)| is_due(*newest)).find_map(|(key, newest)| {
         let is_stale = |node: &&NodeId| {
             let Some(replica) = world.sound_replica(**node) else { return false };
@@ -61,7 +61,7 @@ pub fn stale_replica(world: &WorldView, is_due: impl Fn(Version) -> bool) -> Opt
 }
 
 /// Returns true if no change or slow commit is in progress, and every node is up, settled and believed alive.
-pub fn is_at_rest(cluster: &Cluster) -> bool {
+pub(crate) fn is_at_rest(cluster: &Cluster) -> bool {
     let world = cluster.world_view();
     let all = || world.nodes().copied();
     let is_believed = |node| all().all(|observer| observer == node || world.is_believed_alive(observer, node));
@@ -70,14 +70,14 @@ pub fn is_at_rest(cluster: &Cluster) -> bool {
 }
 
 /// Returns true if all nodes that are up have the same view of the membership.
-pub fn is_agreed(world: &WorldView) -> bool {
+pub(crate) fn is_agreed(world: &WorldView) -> bool {
     let mut views = world.agents().map(|(_, agent)| believed(agent, world.monotonic()));
     views.next().is_none_or(|first| views.all(|view| view == first))
 }
 
 /// Returns true if the nodes other than `absent` are a majority of the voters and of every key's replicas, in every
 /// topology that one of them may still use.
-pub fn has_quorum_without(world: &WorldView, absent: &[String]) -> bool {
+pub(crate) fn has_quorum_without(world: &WorldView, absent: &[String]) -> bool {
     let is_present = |node: &&NodeId| !absent.contains(&world.label(**node)) && !world.is_down(**node);
     let can_elect =
         |voters: &[NodeId]| voters.is_empty() || 2 * voters.iter().filter(is_present).count() > voters.len();
@@ -100,7 +100,7 @@ pub fn has_quorum_without(world: &WorldView, absent: &[String]) -> bool {
 }
 
 /// Describes a running node that has an intent or a record of a transaction.
-pub fn unfinished_transaction(world: &WorldView) -> Option<Violation> {
+pub(crate) fn unfinished_transaction(world: &WorldView) -> Option<Violation> {
     world.processes().find_map(|(node, process)| {
         let (key, _) = process.replica().store().unfinished().pop_first()?;
         let found = format!("an intent or a record under {}", key.bytes().escape_ascii());

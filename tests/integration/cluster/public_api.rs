@@ -1,4 +1,4 @@
-//! The library as its users see it: nothing here comes from `internals`.
+//! The library as its users see it: nothing here is hidden from its documentation.
 
 use kvsim::simulator::{ErrorCode, RequestOptions};
 use kvsim::{Cluster, KeyValueStore, Level, Ring, SyncPolicy};

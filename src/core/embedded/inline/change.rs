@@ -25,7 +25,7 @@ impl InlineDriver {
     /// # Errors
     /// Returns a node whose log has failed, and without which the change can neither end nor abort. The change
     /// then stays under way, and must be resumed before the next one.
-    pub fn change(
+    pub(crate) fn change(
         &self,
         mut change: RingChange,
         mut on_progress: impl FnMut(&RingChange),

@@ -6,7 +6,7 @@ use crate::types::sync::Arc;
 
 /// The replicas, indexed by node number. Numbers are never reused, so the slots of nodes that left stay empty.
 #[derive(Debug, Default)]
-pub struct NodeTable {
+pub(crate) struct NodeTable {
     replicas: Vec<Option<Arc<Replica>>>,
 }
 

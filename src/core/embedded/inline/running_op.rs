@@ -51,17 +51,17 @@ impl InlineOpState {
 
 impl RunningOp {
     /// Returns the key's first replica, which counts as the coordinator.
-    pub fn coordinator(&self) -> NodeId {
+    pub(crate) fn coordinator(&self) -> NodeId {
         self.state.coordinator
     }
 
     /// Returns the key that it reads or writes.
-    pub fn key(&self) -> &Key {
+    pub(crate) fn key(&self) -> &Key {
         self.operation.key()
     }
 
     /// See [`Operation::floor`].
-    pub fn floor(&self) -> Version {
+    pub(crate) fn floor(&self) -> Version {
         self.operation.floor()
     }
 
@@ -96,7 +96,7 @@ impl InlineDriver {
 
     /// Plans a get.
     #[inline]
-    pub fn start_get(&self, key: Key, level: Level, cache: CacheMode) -> Result<RunningOp, NoPlan> {
+    pub(crate) fn start_get(&self, key: Key, level: Level, cache: CacheMode) -> Result<RunningOp, NoPlan> {
         let (plan, repair) = self.topology.load().read_and_repair_plans(key.token(), level)?;
         let state = InlineOpState::new(&plan.current, level, None);
         // A get needs no clock: replicas judge no read by the time, and its own time passes only if nobody answers.

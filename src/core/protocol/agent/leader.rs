@@ -37,7 +37,7 @@ pub struct ChangeId {
 
 /// A request of a change to a replica, possibly the leader's own. Pass the answer to [`Agent::on_answer`].
 #[derive(Clone, Debug)]
-pub struct ChangeRequest {
+pub(crate) struct ChangeRequest {
     /// The receiver.
     pub to: NodeId,
     /// The only run of the receiver that may serve it; `None` until one has answered the change.
@@ -85,12 +85,12 @@ pub struct ActiveChange {
 
 impl Agent {
     /// Sets the limits of the changes that this node starts from now on.
-    pub fn set_limits(&mut self, limits: Limits) {
+    pub(crate) fn set_limits(&mut self, limits: Limits) {
         self.limits = limits;
     }
 
     /// Returns the id that the next change will get.
-    pub fn next_change(&self) -> ChangeId {
+    pub(crate) fn next_change(&self) -> ChangeId {
         ChangeId { term: self.election.hard_state().term, number: self.changes_led }
     }
 
@@ -101,12 +101,12 @@ impl Agent {
 
     /// Runs `machine` until [`AgentEvent::ChangeEnded`] or [`AgentEvent::ChangeAbandoned`]. The node must be a leader that
     /// is ready to propose, and run no other change.
-    pub fn lead(&mut self, now: Time, machine: RingChange, out: &mut AgentOutbox) {
+    pub(crate) fn lead(&mut self, now: Time, machine: RingChange, out: &mut AgentOutbox) {
         self.begin(now, machine, None, out);
     }
 
     /// Handles the answer of a replica's `run` to request `id` of `change`. Late and repeated answers are harmless.
-    pub fn on_answer(
+    pub(crate) fn on_answer(
         &mut self,
         now: Time,
         (from, run): (NodeId, RunId),
@@ -131,7 +131,7 @@ impl Agent {
     }
 
     /// Lets the change that this node runs go on without `nodes`. See [`RingChange::give_up_on`].
-    pub fn give_up_on(&mut self, now: Time, nodes: &BTreeSet<NodeId>, out: &mut AgentOutbox) {
+    pub(crate) fn give_up_on(&mut self, now: Time, nodes: &BTreeSet<NodeId>, out: &mut AgentOutbox) {
         if let Some(active) = &mut self.active {
             active.machine.give_up_on(nodes);
             self.drive(now, out);
@@ -140,7 +140,7 @@ impl Agent {
 
     /// Notes the answer to a client's request that this node has `sent` at that time.
     #[inline]
-    pub fn on_client_answer(&mut self, now: Time, from: NodeId, sent: Time) {
+    pub(crate) fn on_client_answer(&mut self, now: Time, from: NodeId, sent: Time) {
         if let Some(active) = &mut self.active {
             active.machine.on_client_answer(now, from, now.since(sent));
         }
@@ -180,7 +180,7 @@ impl Agent {
     }
 
     /// Returns true if, by the gossip, `node` has lost its vote.
-    pub fn has_lost_vote(&self, node: NodeId) -> bool {
+    pub(crate) fn has_lost_vote(&self, node: NodeId) -> bool {
         self.membership.self_report(node).condition.lost_vote
     }
 

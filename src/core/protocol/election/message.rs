@@ -49,7 +49,7 @@ impl ElectionMessage {
 
 /// The effects of one or more steps. The driver empties it.
 #[derive(Debug, Default)]
-pub struct ElectionOutbox {
+pub(crate) struct ElectionOutbox {
     /// The messages to send, in any order.
     pub messages: Vec<(NodeId, ElectionMessage)>,
     /// A serial number and a hard state. Sync it under every policy, then call
@@ -62,7 +62,7 @@ pub struct ElectionOutbox {
 
 /// A change of leadership, or a commit.
 #[derive(Clone, Debug)]
-pub enum ElectionEvent {
+pub(crate) enum ElectionEvent {
     /// This node now leads `term`. It may propose once its first topology is committed.
     Elected { term: u64 },
     /// This node no longer leads `term`. The next leader may still commit its open proposal.

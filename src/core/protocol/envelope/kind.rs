@@ -9,7 +9,6 @@ use crate::types::{Key, named_enum};
 named_enum! {
     /// The type of a message. The event hash covers its position in this list, so a new order changes the hash of every seed.
     #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-    #[allow(missing_docs, reason = "the messages themselves are described in `protocol`")]
     pub enum MessageKind {
         Gossip = "gossip",
         FetchTopology = "fetch topology",

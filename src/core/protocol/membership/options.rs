@@ -40,7 +40,7 @@ impl MembershipOptions {
     }
 
     /// Returns the time from suspicion to death if no other observer agrees.
-    pub fn lone_suspicion(&self) -> Duration {
+    pub(crate) fn lone_suspicion(&self) -> Duration {
         self.suspicion.plus(self.suspicion)
     }
 

@@ -41,7 +41,7 @@ pub struct DataHealth {
 /// The gossiped record of one member. Other nodes can only make `state` worse, or set `removed`. The default is the
 /// record of a member that has never been heard of.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct MemberRecord {
+pub(crate) struct MemberRecord {
     /// It is 0 for a member that is known only by its id. Such a record is not gossiped.
     pub incarnation: u64,
     pub heartbeat: u64,
@@ -55,24 +55,24 @@ pub struct MemberRecord {
 
 impl MemberRecord {
     /// Returns `true` if the member is up or a suspect, and not removed.
-    pub fn is_up(&self) -> bool {
+    pub(crate) fn is_up(&self) -> bool {
         !self.removed && self.state <= MemberState::Suspect
     }
 
     /// Returns `true` if the member has left or was removed.
-    pub fn has_ended(&self) -> bool {
+    pub(crate) fn has_ended(&self) -> bool {
         self.removed || self.state == MemberState::Left
     }
 
     /// Returns `true` if this record says anything that `other` does not.
-    pub fn has_news_for(&self, other: &MemberRecord) -> bool {
+    pub(crate) fn has_news_for(&self, other: &MemberRecord) -> bool {
         let is_later = self.state > other.state || self.heartbeat > other.heartbeat;
         let is_newer = self.incarnation > other.incarnation || (self.incarnation == other.incarnation && is_later);
         !other.removed && (self.removed || is_newer)
     }
 
     /// Takes over what `other` knows better. Commutative, associative and idempotent.
-    pub fn merge(&mut self, other: &MemberRecord) {
+    pub(crate) fn merge(&mut self, other: &MemberRecord) {
         if other.incarnation > self.incarnation {
             *self = MemberRecord { removed: self.removed, ..*other };
         } else if other.incarnation == self.incarnation {
@@ -90,7 +90,7 @@ impl MemberRecord {
 /// A member's record in a message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(into = "EncodedUpdate", try_from = "EncodedUpdate")]
-pub struct MemberUpdate {
+pub(crate) struct MemberUpdate {
     pub node: NodeId,
     pub record: MemberRecord,
     /// Set if the sender's own detector convicts the suspect, so that it does not only repeat an accusation.

@@ -113,7 +113,7 @@ impl Operation {
     }
 
     /// Sets the time after which a get that starts `now` asks further replicas. With `None` it waits for the first ones.
-    pub fn hedge_after(&mut self, now: Time, hedge: Option<Duration>) {
+    pub(crate) fn hedge_after(&mut self, now: Time, hedge: Option<Duration>) {
         let get = self.as_get();
         get.hedge = hedge.unwrap_or(Duration::MAX);
         get.hedge_at = now.plus(get.hedge);
@@ -122,7 +122,7 @@ impl Operation {
 
     /// Reports that the driver has not sent the last request to `node`. If that was a hedge, the get tries again at the
     /// time `until`. As a lost message it would wait for [`RETRY_EVERY`], and an early hedge would be slower than a late one.
-    pub fn withhold(&mut self, node: NodeId, until: Time) {
+    pub(crate) fn withhold(&mut self, node: NodeId, until: Time) {
         if let Operation::Get(get) = self
             && get.hedged.contains(node)
         {
@@ -132,14 +132,14 @@ impl Operation {
     }
 
     /// Makes a get ask all replicas for their values at once, and repair only after its answer.
-    pub fn ask_all(&mut self) {
+    pub(crate) fn ask_all(&mut self) {
         let get = self.as_get();
         get.is_blocking = false;
         get.read.ask_all();
     }
 
     /// Like [`Operation::replan_put`], for a get. If it is already writing back, the winner stays.
-    pub fn replan_get(&mut self, plan: ReadPlan, repair_plan: WritePlan, may_keep_answers: bool) -> bool {
+    pub(crate) fn replan_get(&mut self, plan: ReadPlan, repair_plan: WritePlan, may_keep_answers: bool) -> bool {
         let get = self.as_get();
         if plan.epoch <= get.repair_plan.epoch || get.state != GetState::Open {
             return true;
@@ -156,14 +156,14 @@ impl Operation {
     }
 
     /// Returns the number of distinct versions that a get has seen; 0 for a put.
-    pub fn versions_seen(&self) -> usize {
+    pub(crate) fn versions_seen(&self) -> usize {
         let Operation::Get(get) = self else { return 0 };
         let versions: BTreeSet<Version> = get.read.versions().filter_map(|(_, version)| version).collect();
         versions.len()
     }
 
     /// Returns the highest floor of the replicas at which a get has found nothing; zero for another operation.
-    pub fn floor(&self) -> Version {
+    pub(crate) fn floor(&self) -> Version {
         if let Operation::Get(get) = self { get.read.floor } else { Version::ZERO }
     }
 

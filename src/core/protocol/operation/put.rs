@@ -73,7 +73,7 @@ impl Operation {
     }
 
     /// Tells a put that versions after `horizon` must not hide it. A driver with a single clock need not call this.
-    pub fn set_horizon(&mut self, horizon: Time) {
+    pub(crate) fn set_horizon(&mut self, horizon: Time) {
         self.as_put().horizon = horizon;
     }
 
@@ -81,7 +81,7 @@ impl Operation {
     ///
     /// If its network duplicates requests, the driver must from now on drop the answers to earlier sends. They would
     /// count for the new version.
-    pub fn set_version(&mut self, version: Version) {
+    pub(crate) fn set_version(&mut self, version: Version) {
         let put = self.as_put();
         if put.state == PutState::AwaitingVersion {
             put.write.restart(put.write.progress.plan, version);
@@ -96,7 +96,7 @@ impl Operation {
     /// The acknowledgements so far stay if the plan has the next epoch and the driver says that it `may_keep_answers`:
     /// no replica has been restored since. When new owners take over, an old owner must have acknowledged too. Otherwise
     /// it returns `false`, and the driver must drop the answers to earlier sends.
-    pub fn replan_put(&mut self, plan: WritePlan, may_keep_answers: bool) -> bool {
+    pub(crate) fn replan_put(&mut self, plan: WritePlan, may_keep_answers: bool) -> bool {
         let put = self.as_put();
         if plan.epoch <= put.write.progress.plan.epoch {
             return true;
@@ -107,7 +107,7 @@ impl Operation {
 
     /// Like [`Operation::replan_put`], for a topology that clears the put's version: the put starts over with
     /// `version`. As after [`Operation::set_version`], the driver must drop the answers to earlier sends.
-    pub fn replan_put_above(&mut self, plan: WritePlan, version: Version) {
+    pub(crate) fn replan_put_above(&mut self, plan: WritePlan, version: Version) {
         let put = self.as_put();
         if put.state == PutState::Open && plan.epoch > put.write.progress.plan.epoch {
             put.replan.adopt(plan.epoch);

@@ -113,7 +113,7 @@ enum Round {
 impl Operation {
     /// Creates an update, which waits for [`Operation::begin`]. Each set of `plan` must need a majority. Replicas that
     /// are `absent` (believed dead) are asked only if the others are silent.
-    pub fn update(plan: WritePlan, key: Key, goal: Goal, absent: NodeList, deadline: Time) -> Operation {
+    pub(crate) fn update(plan: WritePlan, key: Key, goal: Goal, absent: NodeList, deadline: Time) -> Operation {
         let sent = if let Goal::Put(entry) = &goal { vec![(entry.version, entry.value.clone())] } else { Vec::new() };
         let highest = match &goal {
             Goal::Put(entry) => entry.version,
@@ -144,7 +144,7 @@ impl Operation {
     }
 
     /// Lets an update make its first attempt.
-    pub fn begin(&mut self) {
+    pub(crate) fn begin(&mut self) {
         if let Operation::Update(update) = self
             && matches!(update.round, Round::Queued)
         {
@@ -154,7 +154,7 @@ impl Operation {
 
     /// Makes an update end as [`Outcome::Contended`] when it has met a rival. This is for clean-up: the rival is a client,
     /// or does the same work.
-    pub fn give_way(&mut self) {
+    pub(crate) fn give_way(&mut self) {
         if let Operation::Update(update) = self {
             update.gives_way = true;
         }
@@ -162,7 +162,7 @@ impl Operation {
 
     /// Tells an update the monotonic time, and the time by which values expire. Call it before each poll.
     #[inline]
-    pub fn set_clocks(&mut self, monotonic: Time, expiry_clock: Time) {
+    pub(crate) fn set_clocks(&mut self, monotonic: Time, expiry_clock: Time) {
         if let Operation::Update(update) = self {
             update.now = monotonic;
             update.expiry_clock = expiry_clock;
@@ -172,7 +172,7 @@ impl Operation {
     /// Begins an attempt with the ballot that [`Step::NewBallot`] has asked for, under the driver's present `plan`.
     ///
     /// The driver must drop the answers to earlier sends from now on.
-    pub fn prepare(&mut self, plan: WritePlan, ballot: Version) {
+    pub(crate) fn prepare(&mut self, plan: WritePlan, ballot: Version) {
         let Operation::Update(update) = self else { unreachable!("only an update asks for a ballot") };
         update.ballot = ballot;
         update.prepared_at = update.now;
@@ -183,7 +183,7 @@ impl Operation {
     }
 
     /// Makes an update start over, because the epoch has changed. No vote counts in another epoch.
-    pub fn replan_update(&mut self) {
+    pub(crate) fn replan_update(&mut self) {
         if let Operation::Update(update) = self
             && matches!(update.round, Round::Prepare { .. } | Round::Accept { .. })
         {
@@ -192,7 +192,7 @@ impl Operation {
     }
 
     /// Returns the effect of an update that has answered with [`Outcome::Stored`].
-    pub fn effect(&self) -> Option<&Effect> {
+    pub(crate) fn effect(&self) -> Option<&Effect> {
         let Operation::Update(update) = self else { return None };
         if let Round::Answered(effect) = &update.round { Some(effect) } else { None }
     }

@@ -14,14 +14,14 @@ use crate::types::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use crate::types::{Duration, Entry, IntentChange, Key, KeyChange, Time, TransactionId, Value, Version, named_enum};
 
 /// A procedure that ends with a `T`. Equal inputs give equal demands.
-pub struct Procedure<T> {
+pub(crate) struct Procedure<T> {
     future: Pin<Box<dyn Future<Output = T> + Send>>,
     context: Context,
 }
 
 /// The next thing that the driver of a [`Procedure`] must do.
 #[derive(Debug)]
-pub enum Demand<T> {
+pub(crate) enum Demand<T> {
     /// Run these steps at a majority, all at once, and resume with their results in the same order.
     Run(Phase, Vec<(Key, KeyStep)>),
     /// Resume after this time, without results.
@@ -37,7 +37,7 @@ pub enum Demand<T> {
 
 /// A transaction whose intents are in the way of a request.
 #[derive(Clone, Debug)]
-pub struct Blocker {
+pub(crate) struct Blocker {
     pub transaction: TransactionId,
     /// The keys on which the request has met them.
     pub keys: Vec<Key>,
@@ -47,14 +47,14 @@ pub struct Blocker {
 
 impl Blocker {
     /// Returns the answer to a [`Demand::Unblock`] whose procedure has ended so: nothing, or the step that has failed.
-    pub fn results(conclusion: &Conclusion) -> Vec<StepResult> {
+    pub(crate) fn results(conclusion: &Conclusion) -> Vec<StepResult> {
         if let Err(TransactionError::Failed(failure)) = conclusion { vec![Err(failure.clone())] } else { Vec::new() }
     }
 }
 
 /// An operation on one key.
 #[derive(Clone, Debug)]
-pub enum KeyStep {
+pub(crate) enum KeyStep {
     /// A get that returns the entry with its intent.
     Get,
     /// A plain put or delete.
@@ -67,7 +67,7 @@ pub enum KeyStep {
 
 impl KeyStep {
     /// Returns the number of round trips that it takes in a cluster, unless it is repeated or has to repair.
-    pub fn round_trips(&self) -> u8 {
+    pub(crate) fn round_trips(&self) -> u8 {
         match self {
             KeyStep::Get | KeyStep::Put { .. } => 1,
             KeyStep::Change { .. } | KeyStep::Intent(_) => 2,
@@ -93,11 +93,11 @@ named_enum! {
 }
 
 /// The result of a [`KeyStep`].
-pub type StepResult = Result<StepSuccess, Box<StepFailure>>;
+pub(crate) type StepResult = Result<StepSuccess, Box<StepFailure>>;
 
 /// The state of a key after a step.
 #[derive(Clone, Debug)]
-pub struct StepSuccess {
+pub(crate) struct StepSuccess {
     /// The key's entry. For a missing key it is a tombstone at the floor.
     pub entry: Entry,
     /// `true` for a put, and for a change that has taken effect.
@@ -113,24 +113,24 @@ pub struct StepFailure {
 
 impl StepFailure {
     /// Returns the failure of a step for which no time was left.
-    pub fn too_late(key: Key) -> Box<StepFailure> {
+    pub(crate) fn too_late(key: Key) -> Box<StepFailure> {
         Box::new(StepFailure { key, outcome: Ok(Outcome::Contended { may_have_written: false }) })
     }
 
     /// Returns `true` if a step that writes may still take effect.
-    pub fn may_have_written(&self) -> bool {
+    pub(crate) fn may_have_written(&self) -> bool {
         matches!(self.outcome, Ok(Outcome::Indeterminate(_) | Outcome::Contended { may_have_written: true }))
     }
 
     /// Returns `true` if other writes of the key, or the deadline, have kept the step from its end.
-    pub fn is_contended(&self) -> bool {
+    pub(crate) fn is_contended(&self) -> bool {
         matches!(self.outcome, Ok(Outcome::Contended { .. }))
     }
 }
 
 /// The driver's clocks at the moment of a resumption.
 #[derive(Clone, Copy, Debug)]
-pub struct Clocks {
+pub(crate) struct Clocks {
     /// The time by which values expire.
     pub now: Time,
     /// A new version, which nothing else uses.
@@ -145,7 +145,7 @@ impl<T> Procedure<T> {
     }
 
     /// Runs the procedure up to its next demand. `results` answer the last one.
-    pub fn resume(&mut self, clocks: Clocks, results: Vec<StepResult>) -> Demand<T> {
+    pub(crate) fn resume(&mut self, clocks: Clocks, results: Vec<StepResult>) -> Demand<T> {
         *self.context.mailbox() = Mailbox { clocks, demand: None, results };
         if let Poll::Ready(output) = self.future.as_mut().poll(&mut task::Context::from_waker(Waker::noop())) {
             return Demand::Done(output);

@@ -48,7 +48,7 @@ impl TopologyRecord {
     ///
     /// Voters that leave the ring or have lost their vote are dropped. Live members of both rings fill up, lowest number
     /// first, to an odd count. Also returns `None` if there are no voters, because nobody could agree to the change.
-    pub fn next_voters(&self, is_alive: NodeTest, has_lost_vote: NodeTest) -> Option<Vec<NodeId>> {
+    pub(crate) fn next_voters(&self, is_alive: NodeTest, has_lost_vote: NodeTest) -> Option<Vec<NodeId>> {
         let staying = self.next_members().iter().map(|member| member.id);
         let eligible: Vec<NodeId> = staying.filter(|node| !has_lost_vote(*node)).collect();
         let wanted = wanted(eligible.len());

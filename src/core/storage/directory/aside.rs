@@ -53,7 +53,7 @@ impl Directory {
     }
 
     /// Returns a note for each directory that was moved aside since the notes were last taken.
-    pub fn notes(&self) -> Vec<String> {
+    pub(crate) fn notes(&self) -> Vec<String> {
         lock(&self.aside).notes.clone()
     }
 

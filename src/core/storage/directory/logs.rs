@@ -83,7 +83,7 @@ impl IncompleteLogs {
     }
 
     /// Returns the labels of the logs.
-    pub fn into_labels(self) -> impl Iterator<Item = String> {
+    pub(crate) fn into_labels(self) -> impl Iterator<Item = String> {
         self.0.into_iter().map(|(label, _)| label)
     }
 }

@@ -30,7 +30,7 @@ pub enum FileName {
 named_enum! {
     /// The kind of data that a node has lost.
     #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-    pub enum LossMarker {
+    pub(crate) enum LossMarker {
         /// Unsynced writes, in a power loss.
         Writes = "RECOVERING",
         /// The end of its log, with `--recover prefix`. That includes synced records, and so its votes.
@@ -181,7 +181,7 @@ impl Log {
     }
 
     /// Returns `true` if `directory` holds the remains of an interrupted removal.
-    pub fn is_removed(disk: &dyn Disk, directory: &str) -> Result<bool, StorageError> {
+    pub(crate) fn is_removed(disk: &dyn Disk, directory: &str) -> Result<bool, StorageError> {
         Ok(LogFiles::list(disk, directory)?.unexpected.contains(&removal_name(directory)))
     }
 

@@ -139,7 +139,7 @@ impl MergeWriter {
     }
 
     /// Writes the buffered records to the output.
-    pub fn flush(&mut self) -> Result<(), StorageError> {
+    pub(crate) fn flush(&mut self) -> Result<(), StorageError> {
         self.file.append(&self.buffer).map_err(|error| StorageError::writing(&self.output.name, &error))?;
         self.buffer.clear();
         Ok(())

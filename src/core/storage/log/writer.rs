@@ -75,7 +75,7 @@ impl Log {
     }
 
     /// Makes the next record begin a new segment, however small the current one is.
-    pub fn close_segment(&self) {
+    pub(crate) fn close_segment(&self) {
         lock(&self.staging).is_full = true;
     }
 
@@ -94,7 +94,7 @@ impl Log {
     }
 
     /// Like [`Log::commit`], but returns `None` instead of waiting for another writer.
-    pub fn try_commit(&self, position: LogPosition) -> Option<Result<(), StorageError>> {
+    pub(crate) fn try_commit(&self, position: LogPosition) -> Option<Result<(), StorageError>> {
         if self.committed() < position {
             let mut writer = try_lock(&self.writer)?;
             if let Err(error) = self.commit_as(&mut writer, position) {
@@ -119,7 +119,7 @@ impl Log {
     }
 
     /// Returns the last file and its length; `None` while records are staged, and after a failure.
-    pub fn written_end(&self) -> Option<(Arc<str>, u64)> {
+    pub(crate) fn written_end(&self) -> Option<(Arc<str>, u64)> {
         self.with_staged(|parts| match parts {
             [(segment, [])] => Some((Arc::clone(&segment.name), segment.bytes.into())),
             _ => None,
@@ -127,7 +127,7 @@ impl Log {
     }
 
     /// Writes all staged records, without a sync.
-    pub fn write(&self) -> Result<(), StorageError> {
+    pub(crate) fn write(&self) -> Result<(), StorageError> {
         self.write_staged(&mut lock(&self.writer))
     }
 
@@ -139,7 +139,7 @@ impl Log {
     }
 
     /// Changes the policy of later commits. Sync first, or earlier commits keep only what the old policy has promised.
-    pub fn set_sync(&mut self, policy: SyncPolicy) {
+    pub(crate) fn set_sync(&mut self, policy: SyncPolicy) {
         self.options.sync = policy;
     }
 
@@ -154,7 +154,7 @@ impl Log {
     }
 
     /// Syncs the written records if the policy is `interval`. Appends and commits go on meanwhile.
-    pub fn end_interval(&self) -> Result<(), StorageError> {
+    pub(crate) fn end_interval(&self) -> Result<(), StorageError> {
         if self.options.sync != SyncPolicy::Interval {
             return self.check();
         }
@@ -174,7 +174,7 @@ impl Log {
     }
 
     /// Like [`Log::read_each`], but staged records stay staged.
-    pub fn peek_each(&self, locations: &[Location], visit: &mut dyn FnMut(Record)) -> Result<(), StorageError> {
+    pub(crate) fn peek_each(&self, locations: &[Location], visit: &mut dyn FnMut(Record)) -> Result<(), StorageError> {
         let written = LogPosition(self.written.load(Ordering::Acquire));
         let (written, staged) = locations.split_at(locations.partition_point(|at| LogPosition::from(*at) <= written));
         self.read_each(written, visit)?;
@@ -185,7 +185,7 @@ impl Log {
     ///
     /// # Errors
     /// The log has failed, so that some of them may be gone.
-    pub fn scan_staged(&self, visit: &mut dyn FnMut(Location, Record)) -> Result<(), StorageError> {
+    pub(crate) fn scan_staged(&self, visit: &mut dyn FnMut(Location, Record)) -> Result<(), StorageError> {
         self.check()?;
         self.with_staged(|parts| {
             for (mut segment, mut bytes) in parts.iter().cloned() {

@@ -12,7 +12,7 @@ impl Store {
     ///
     /// # Errors
     /// As [`Store::put`] for a tombstone of that version.
-    pub fn prepare(&self, epoch: Epoch, key: &Key, ballot: Version) -> StoreResult<Lookup<Option<Entry>>> {
+    pub(crate) fn prepare(&self, epoch: Epoch, key: &Key, ballot: Version) -> StoreResult<Lookup<Option<Entry>>> {
         // The ballot comes first: a put that this read misses must find it.
         self.put(epoch, &key.ballot(), &Entry::new(None, ballot, None))?;
         let floor = self.version(epoch, key)?.floor;
@@ -50,7 +50,7 @@ impl Store {
     ///
     /// # Errors
     /// Any error stops the log. The caller is halfway to a new topology, and only a restart goes back to the old one.
-    pub fn clear_rewritten(&self, cleared_before: Version) -> StoreResult<()> {
+    pub(crate) fn clear_rewritten(&self, cleared_before: Version) -> StoreResult<()> {
         if !self.has_updates() {
             return Ok(());
         }

@@ -192,13 +192,13 @@ impl Store {
     }
 
     /// Logs that the node is recovering because it has lost synced records. Sync before answering.
-    pub fn set_rolled_back(&self) -> StoreResult<LogPosition> {
+    pub(crate) fn set_rolled_back(&self) -> StoreResult<LogPosition> {
         let lost = LostData::Synced;
         Ok(self.log_if(RecordBody::Recovering { lost }, |latest| latest.lost != lost)?)
     }
 
     /// Returns `true` if the node is recovering from a power loss, and from nothing worse.
-    pub fn has_lost_only_unsynced(&self) -> bool {
+    pub(crate) fn has_lost_only_unsynced(&self) -> bool {
         // A failed log could not record anything worse.
         self.failure().is_none() && self.control().latest.lost == LostData::Unsynced
     }
@@ -216,7 +216,7 @@ impl Store {
     }
 
     /// Reads the last ballot from the log. Returns `None` before the first.
-    pub fn ballot(&self) -> Result<Option<Vec<u8>>, StorageError> {
+    pub(crate) fn ballot(&self) -> Result<Option<Vec<u8>>, StorageError> {
         // The lock keeps a merge from moving the record.
         let control = self.control();
         let Some(&at) = control.latest.locations.get(&KIND_BALLOT) else { return Ok(None) };
@@ -256,7 +256,7 @@ impl Store {
     }
 
     /// Returns `true` if the last ballot is empty: the node has lost its votes.
-    pub fn is_ballot_lost(&self) -> bool {
+    pub(crate) fn is_ballot_lost(&self) -> bool {
         self.control().latest.is_ballot_lost
     }
 

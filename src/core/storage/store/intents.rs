@@ -10,7 +10,7 @@ use crate::types::TransactionId;
 
 impl Store {
     /// Returns `true` if the store has an intent or a record. O(shards).
-    pub fn has_unfinished(&self) -> bool {
+    pub(crate) fn has_unfinished(&self) -> bool {
         self.has_updates() && self.table.lock_each().any(|shard| shard.unfinished > 0)
     }
 
@@ -28,7 +28,7 @@ impl Store {
     ///
     /// # Errors
     /// An intent cannot be read from the log.
-    pub fn transactions_of<'a>(
+    pub(crate) fn transactions_of<'a>(
         &self,
         keys: impl Iterator<Item = &'a Key>,
     ) -> Result<BTreeMap<TransactionId, Vec<Key>>, StorageError> {

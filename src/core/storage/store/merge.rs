@@ -87,22 +87,22 @@ enum MovedRecord {
 
 impl Store {
     /// Sets how many records one step of a merge copies.
-    pub fn set_merge_step(&mut self, records: usize) {
+    pub(crate) fn set_merge_step(&mut self, records: usize) {
         self.merge_records = records;
     }
 
     /// Makes the next record begin a new segment, however small the open one is.
-    pub fn close_segment(&self) {
+    pub(crate) fn close_segment(&self) {
         self.log.close_segment();
     }
 
     /// Lets the next maintenance look for a run, even if the log has not changed since a merge failed.
-    pub fn retry_merge(&self) {
+    pub(crate) fn retry_merge(&self) {
         lock(&self.merging).last_search = None;
     }
 
     /// Returns `true` if a merge is running, which more calls of [`Store::maintain`] will finish.
-    pub fn is_merging(&self) -> bool {
+    pub(crate) fn is_merging(&self) -> bool {
         self.merging.try_lock().is_ok_and(|merging| merging.running.is_some())
     }
 

@@ -66,7 +66,7 @@ impl Store {
     ///
     /// # Errors
     /// A record cannot be read.
-    pub fn entries_of(&self, keys: &[Key], bytes: usize) -> Result<(Vec<(Key, Entry)>, bool), StorageError> {
+    pub(crate) fn entries_of(&self, keys: &[Key], bytes: usize) -> Result<(Vec<(Key, Entry)>, bool), StorageError> {
         let with_slot = |key: &Key| Some((key.clone(), self.table.lock(key.token()).current(key)?));
         self.read_page(keys.iter().filter_map(with_slot).collect(), bytes, |_, _| None)
     }
@@ -137,7 +137,7 @@ impl Store {
     /// Calls `visit` with each key in `range`, its version, and whether it has a value at `now`.
     ///
     /// The keys come in no order, which is faster than pages. `visit` runs under the lock of a shard.
-    pub fn visit(&self, range: TokenRange, now: Time, mut visit: impl FnMut(&Key, Version, bool)) {
+    pub(crate) fn visit(&self, range: TokenRange, now: Time, mut visit: impl FnMut(&Key, Version, bool)) {
         for (shard, part) in self.table.lock_parts(range) {
             for (key, slot) in shard.current_within(part).filter(|(key, _)| !key.is_hidden()) {
                 visit(key, slot.version, !slot.is_dead(now));
@@ -198,7 +198,7 @@ impl Store {
     /// Drops the value of `key` if it is at or below `floor`: a replica with that floor lacks it, so it was deleted.
     ///
     /// The floor stays at the key's token for good. Returns `None` if there was no such value.
-    pub fn drop_deleted(&self, epoch: Epoch, key: &Key, floor: Version) -> StoreResult<Option<LogPosition>> {
+    pub(crate) fn drop_deleted(&self, epoch: Epoch, key: &Key, floor: Version) -> StoreResult<Option<LogPosition>> {
         let slot = self.table.lock(key.token()).current(key);
         let is_deleted = slot.is_some_and(|slot| (!slot.tombstone || slot.has_intent) && slot.version <= floor);
         if !is_deleted {
@@ -210,7 +210,7 @@ impl Store {
 
     /// Replaces each value that has expired `by` this time with a tombstone of its version, so that a merge frees its
     /// bytes. Digests do not change. O(keys).
-    pub fn expire(&self, epoch: Epoch, by: Time) -> StoreResult<()> {
+    pub(crate) fn expire(&self, epoch: Epoch, by: Time) -> StoreResult<()> {
         // The keys are collected first, because `absorb` locks their shards itself.
         let mut expired = Vec::new();
         let mut freed = 0;
@@ -239,7 +239,7 @@ impl Store {
     }
 
     /// Returns the key, the version and the time of expiry of each value that has a TTL, in no order. O(keys).
-    pub fn expiring(&self) -> Vec<(Key, Version, Time)> {
+    pub(crate) fn expiring(&self) -> Vec<(Key, Version, Time)> {
         let mut values = Vec::new();
         for shard in self.table.lock_each() {
             for (key, slot) in shard.current_within(TokenRange::ALL) {
@@ -351,7 +351,7 @@ impl Store {
     }
 
     /// Returns `true` if the store has an entry, a floor or a promise in `ranges`.
-    pub fn holds_any(&self, ranges: &[TokenRange]) -> bool {
+    pub(crate) fn holds_any(&self, ranges: &[TokenRange]) -> bool {
         let mut parts = ranges.iter().flat_map(|range| self.table.lock_parts(*range));
         parts.any(|(shard, part)| shard.would_discard(part, Version::MAX))
     }

@@ -81,7 +81,7 @@ impl Store {
     ///
     /// # Errors
     /// A record of this page cannot be read.
-    pub fn stream_page(
+    pub(crate) fn stream_page(
         &self,
         ranges: &[TokenRange],
         after: Option<&Key>,

@@ -60,7 +60,7 @@ impl KeySample {
     }
 
     /// Adds a key if it belongs to the sample. Returns true if the sample has changed.
-    pub fn offer(&mut self, key: &Key) -> bool {
+    pub(crate) fn offer(&mut self, key: &Key) -> bool {
         let belongs = |key: &Key, zeros| key.token().0.trailing_zeros() >= zeros;
         let is_new = belongs(key, self.zeros) && !self.keys.contains(key) && self.keys.insert(key.clone());
         while self.keys.len() > MAX_DOTS {
@@ -118,7 +118,12 @@ pub struct Movement {
 
 impl Movement {
     /// Describes a completed change, with a `sample` of the keys after it. Returns `None` for a few keys.
-    pub fn of(tracker: &MoveTracker, report: &RingChangeReport, sample: &KeySample, replicas: u8) -> Option<Movement> {
+    pub(crate) fn of(
+        tracker: &MoveTracker,
+        report: &RingChangeReport,
+        sample: &KeySample,
+        replicas: u8,
+    ) -> Option<Movement> {
         let primaries = tracker.primaries.clone();
         if primaries.on_ring.values().sum::<u64>() <= MAX_NAMED_KEYS as u64 {
             return None;
@@ -140,7 +145,7 @@ impl Movement {
 }
 
 /// Returns a name for a thing that only equal things have. The page keeps its drawings under such names.
-pub fn content_id(content: &impl Debug) -> String {
+pub(crate) fn content_id(content: &impl Debug) -> String {
     format!("{:012x}", xxh3_64(format!("{content:?}").as_bytes()) >> 16)
 }
 

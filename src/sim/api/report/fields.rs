@@ -42,19 +42,22 @@ pub fn value<S: Serializer>(value: &Option<impl AsRef<[u8]>>, serializer: S) -> 
 }
 
 /// Writes the value that an intent would store, as an object.
-pub fn intent<S: Serializer>(intent: &Option<Option<impl AsRef<[u8]>>>, serializer: S) -> Result<S::Ok, S::Error> {
+pub(crate) fn intent<S: Serializer>(
+    intent: &Option<Option<impl AsRef<[u8]>>>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
     value(intent.as_ref().unwrap_or(&None), serializer)
 }
 
-pub fn hex<S: Serializer>(hash: &u64, serializer: S) -> Result<S::Ok, S::Error> {
+pub(crate) fn hex<S: Serializer>(hash: &u64, serializer: S) -> Result<S::Ok, S::Error> {
     Hex(*hash).serialize(serializer)
 }
 
-pub fn text<S: Serializer>(shown: &impl Display, serializer: S) -> Result<S::Ok, S::Error> {
+pub(crate) fn text<S: Serializer>(shown: &impl Display, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_str(shown)
 }
 
-pub fn text_or_null<S: Serializer>(shown: &Option<impl Display>, serializer: S) -> Result<S::Ok, S::Error> {
+pub(crate) fn text_or_null<S: Serializer>(shown: &Option<impl Display>, serializer: S) -> Result<S::Ok, S::Error> {
     shown.as_ref().map(ToString::to_string).serialize(serializer)
 }
 
@@ -63,6 +66,6 @@ pub fn stage<S: Serializer>(stage: &Option<Stage>, serializer: S) -> Result<S::O
 }
 
 /// Rounds as the text does: more digits would only be noise.
-pub fn one_decimal<S: Serializer>(number: &f64, serializer: S) -> Result<S::Ok, S::Error> {
+pub(crate) fn one_decimal<S: Serializer>(number: &f64, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_f64((number * 10.0).round() / 10.0)
 }

@@ -21,7 +21,7 @@ use crate::cluster::world::observation::FaultUnit;
 
 /// The trace of one run.
 #[derive(Debug, Default)]
-pub struct Trace {
+pub(crate) struct Trace {
     latest: VecDeque<TraceEvent>,
     /// The latest events that are not routine. They are kept apart, since any load would push them out of `latest`.
     landmarks: VecDeque<TraceEvent>,
@@ -32,7 +32,7 @@ pub struct Trace {
 
 /// One event. The meaning of a field depends on `kind`; unused fields are `None`, empty or zero.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct TraceEvent {
+pub(crate) struct TraceEvent {
     /// The virtual time.
     pub at: Time,
     /// The node at which it happens.
@@ -57,7 +57,7 @@ pub struct TraceEvent {
 
 /// The thing that an event is about. Each one that a reader of the trace has to recognize has a variant.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum EventTopic {
+pub(crate) enum EventTopic {
     Message(MessageKind),
     /// A phase of a transaction.
     Phase(Phase),
@@ -129,7 +129,7 @@ impl Trace {
     }
 
     /// Drops the events kept so far, and keeps no more.
-    pub fn keep_only_hash(&mut self) {
+    pub(crate) fn keep_only_hash(&mut self) {
         self.latest = VecDeque::new();
         self.landmarks = VecDeque::new();
         self.is_hash_only = true;
@@ -137,7 +137,7 @@ impl Trace {
 
     /// Hashes an event without building it. `numbers` are its time, node, peer, number and digest.
     #[inline]
-    pub fn hash_fields(&mut self, numbers: [u64; 5], kind: EventKind, what: EventTopic, key: Option<&Key>) {
+    pub(crate) fn hash_fields(&mut self, numbers: [u64; 5], kind: EventKind, what: EventTopic, key: Option<&Key>) {
         let [at, node, peer, number, digest] = numbers;
         // Messages are most of the events, and their names are not worth reading.
         let what = if let EventTopic::Message(kind) = what { kind as u64 } else { xxh3_64(what.name().as_bytes()) };
@@ -151,12 +151,12 @@ impl Trace {
     }
 
     /// Returns the hash of all events so far.
-    pub fn hash(&self) -> u64 {
+    pub(crate) fn hash(&self) -> u64 {
         self.hash
     }
 
     /// Returns the number of events given to [`Trace::record`].
-    pub fn total(&self) -> u64 {
+    pub(crate) fn total(&self) -> u64 {
         self.total
     }
 
@@ -164,7 +164,7 @@ impl Trace {
     ///
     /// It searches the latest [`KEPT_EVENTS`]; for a kind that is not routine, such as `elect`, the latest
     /// [`KEPT_LANDMARKS`].
-    pub fn latest(&self, limit: usize, node: Option<NodeId>, kind: Option<EventKind>) -> Vec<&TraceEvent> {
+    pub(crate) fn latest(&self, limit: usize, node: Option<NodeId>, kind: Option<EventKind>) -> Vec<&TraceEvent> {
         let matches =
             |event: &&TraceEvent| (node.is_none() || event.node == node) && kind.is_none_or(|kind| kind == event.kind);
         let is_landmark = kind.is_some_and(|kind| !kind.is_routine());
@@ -178,9 +178,9 @@ impl Trace {
 }
 
 /// The number of other events kept: enough for a hundred nodes that see ten nodes die, return and die again.
-pub const KEPT_LANDMARKS: usize = 8_192;
+pub(crate) const KEPT_LANDMARKS: usize = 8_192;
 /// The number of events kept: about 1 MB, a fraction of a second of a busy run.
-pub const KEPT_EVENTS: usize = 8_192;
+pub(crate) const KEPT_EVENTS: usize = 8_192;
 
 #[cfg(test)]
 mod tests;

@@ -12,7 +12,7 @@ use super::{Datum, Event, MalformedHistory};
 /// Passes each event to `on_event`.
 ///
 /// The maps are parsed one by one, so that each has its line, and a long history needs no tree in memory.
-pub(super) fn read(
+pub fn read(
     text: &str,
     on_event: &mut dyn FnMut(Event) -> Result<(), MalformedHistory>,
 ) -> Result<(), MalformedHistory> {

@@ -9,7 +9,7 @@ use super::cursor::{Cursor, NOT_CLOSED, TEXT_FOLLOWS};
 use super::{Datum, Event, MalformedHistory};
 
 /// Passes each event to `on_event`. Empty lines are skipped.
-pub(super) fn read(
+pub fn read(
     text: &str,
     on_event: &mut dyn FnMut(Event) -> Result<(), MalformedHistory>,
 ) -> Result<(), MalformedHistory> {

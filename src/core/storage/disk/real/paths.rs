@@ -12,7 +12,7 @@ use crate::types::sync::Arc;
 /// The files below one directory of the operating system. Its path is made absolute once: the
 /// process may change its working directory.
 #[derive(Debug)]
-pub struct PathDisk {
+pub(crate) struct PathDisk {
     root: PathBuf,
 }
 

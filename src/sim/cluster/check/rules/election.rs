@@ -29,7 +29,11 @@ impl fmt::Display for VoterPromises {
 }
 
 /// ELECT-1: checks the present `leaders`, each with its term, against the readable `disks` of the voters.
-pub fn check_leaders(leaders: &[(NodeId, u64)], voters: usize, disks: &[(NodeId, VoterPromises)]) -> Vec<Violation> {
+pub(crate) fn check_leaders(
+    leaders: &[(NodeId, u64)],
+    voters: usize,
+    disks: &[(NodeId, VoterPromises)],
+) -> Vec<Violation> {
     let mut first_of_term = BTreeMap::new();
     let mut findings = Vec::new();
     for &(leader, term) in leaders {
@@ -60,7 +64,7 @@ pub fn check_leaders(leaders: &[(NodeId, u64)], voters: usize, disks: &[(NodeId,
 }
 
 /// ELECT-2: checks that the memory of a node is not behind its disk. It would break its promises.
-pub fn check_memory(node: NodeId, memory: VoterPromises, disk: VoterPromises) -> Option<Violation> {
+pub(crate) fn check_memory(node: NodeId, memory: VoterPromises, disk: VoterPromises) -> Option<Violation> {
     let is_behind = memory.term < disk.term || memory.accepted < disk.accepted;
     is_behind.then(|| {
         Violation::new(Invariant::Elect2, "keeps its promises in memory", memory, format!("{disk}, as on its disk"))

@@ -11,7 +11,7 @@ use super::{is_majority, shown, shown_version};
 
 /// Checks the answers to clients.
 #[derive(Debug, Default)]
-pub struct ValueChecker {
+pub(crate) struct ValueChecker {
     /// The newest version of each key that was acknowledged at a majority.
     settled: KeyMap<Version>,
     /// For each read under way, the oldest version that is not stale, and true if its level promises that version.
@@ -30,19 +30,19 @@ pub struct ValueChecker {
 
 impl ValueChecker {
     /// Forgets the acknowledged versions that `is_kept` rejects, also for the reads under way.
-    pub fn forget_lost(&mut self, is_kept: impl Fn(&Key, Version) -> bool) {
+    pub(crate) fn forget_lost(&mut self, is_kept: impl Fn(&Key, Version) -> bool) {
         let lost = self.settled.extract_if(|key, version| !is_kept(key, *version));
         let lost: BTreeSet<Version> = lost.into_iter().map(|(_, version)| version).collect();
         self.bounds.retain(|_, (bound, _)| !lost.contains(bound));
     }
 
     /// Returns the newest version that was acknowledged at a majority before an operation at a majority began.
-    pub fn settled_before(&self, operation: u64) -> Option<Version> {
+    pub(crate) fn settled_before(&self, operation: u64) -> Option<Version> {
         self.bounds.get(&operation).and_then(|(bound, is_promised)| is_promised.then_some(*bound))
     }
 
     /// Notes that a write of `key` is acknowledged at `level`.
-    pub fn on_stored(&mut self, key: &Key, version: Version, level: Level) {
+    pub(crate) fn on_stored(&mut self, key: &Key, version: Version, level: Level) {
         if is_majority(level) {
             let settled = self.settled.get_or_insert_with(key, || version);
             *settled = version.max(*settled);
@@ -50,7 +50,7 @@ impl ValueChecker {
     }
 
     /// Notes the start of an operation. `acked` is the newest version of its key that was acknowledged at any level.
-    pub fn on_request(&mut self, operation: u64, key: &Key, level: Level, acked: Option<Version>) {
+    pub(crate) fn on_request(&mut self, operation: u64, key: &Key, level: Level, acked: Option<Version>) {
         // A majority is sure to meet only the writes that a majority has confirmed.
         let is_promised = is_majority(level);
         let bound = if is_promised { self.settled.get(key).copied() } else { acked };
@@ -61,7 +61,7 @@ impl ValueChecker {
 
     /// KV-3: checks that a read at a majority has found every write acknowledged at a majority before it began.
     /// `is_excused` tells whether a version may be gone.
-    pub fn on_found(
+    pub(crate) fn on_found(
         &mut self,
         operation: u64,
         key: &Key,
@@ -85,7 +85,7 @@ impl ValueChecker {
     }
 
     /// Notes that the put of `version` has definitely failed.
-    pub fn on_failed(&mut self, version: Version) {
+    pub(crate) fn on_failed(&mut self, version: Version) {
         // If the network has duplicated this put, it may take effect after all: see `protocol::operation`.
         if !self.duplicated.contains(&version) {
             self.failed.insert(version);
@@ -93,7 +93,7 @@ impl ValueChecker {
     }
 
     /// KV-11: checks that a client has its answer within the timeout.
-    pub fn on_answered(
+    pub(crate) fn on_answered(
         &mut self,
         operation: u64,
         coordinator: NodeId,

@@ -5,7 +5,6 @@ use kvsim_core::types::named_enum;
 named_enum! {
     /// The kind of an event, those of the control plane first. The event hash covers its position in this list.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-    #[allow(missing_docs, reason = "`meaning` explains each")]
     pub enum EventKind {
         Meet = "meet",
         Suspect = "suspect",
