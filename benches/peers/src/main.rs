@@ -2,14 +2,13 @@
 //!
 //! `cargo run --release --manifest-path benches/peers/Cargo.toml [TABLE [KEYS [ROUNDS]]]`
 //!
-//! The tables `sqlite3` and `etcd` need those programs. The program `kvsim` is built, unless `KVSIM` names one.
+//! The table `etcd` needs that program. The program `kvsim` is built, unless `KVSIM` names one.
 
 #![expect(clippy::disallowed_methods, reason = "a benchmark needs the clock")]
 
 mod data;
 mod library;
 mod parts;
-mod pipe;
 mod programs;
 mod prompt;
 mod servers;
@@ -24,8 +23,7 @@ use anyhow::{Context, Result, ensure};
 use table::Plan;
 
 /// The name of each table, and its default number of keys. The clients of `etcd` choose their own keys.
-const TABLES: [(&str, u64); 5] =
-    [("sqlite3", 20_000), ("prompt", 300_000), ("library", 500_000), ("parts", 1_000_000), ("etcd", 0)];
+const TABLES: [(&str, u64); 4] = [("prompt", 300_000), ("library", 500_000), ("parts", 1_000_000), ("etcd", 0)];
 /// With fewer keys the start of a program or of a thread would take most of the time.
 const MIN_KEYS: u64 = 10_000;
 
@@ -44,7 +42,6 @@ fn main() -> Result<()> {
     for (table, default_keys) in TABLES.into_iter().filter(|(table, _)| wanted == "all" || wanted == *table) {
         let plan = Plan { keys: keys.unwrap_or(default_keys), rounds };
         match table {
-            "sqlite3" => pipe::compare(&plan, &program()?),
             "prompt" => prompt::compare(&plan, &program()?),
             "library" => library::compare(&plan),
             "parts" => parts::compare(&plan),

@@ -10,6 +10,6 @@ pub fn output_of(command: &mut Command) -> Result<String> {
     Ok(String::from_utf8(output.stdout)?)
 }
 
-pub fn not_started(command: &Command) -> String {
+fn not_started(command: &Command) -> String {
     format!("cannot start {}; is it installed?", command.get_program().display())
 }
