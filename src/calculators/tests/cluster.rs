@@ -157,7 +157,7 @@ impl Experiment<'_> {
 
         // The labels are N coordinators and then N replicas, so each data centre gets one of each.
         let centres: Vec<_> = labels.iter().map(String::as_str).zip((0..n).cycle()).collect();
-        cluster.set_delays(self.model.delays.clone(), &centres);
+        cluster.set_delays(self.model.delays.clone(), &centres).unwrap();
         cluster
     }
 

@@ -23,6 +23,7 @@ impl<V> Default for KeyMap<V> {
     }
 }
 
+#[expect(clippy::len_without_is_empty, reason = "no caller needs it")]
 impl<V> KeyMap<V> {
     pub fn len(&self) -> usize {
         self.entries.len()

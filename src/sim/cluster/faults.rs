@@ -137,8 +137,8 @@ impl Cluster {
     ///
     /// `data_centres` assigns each node to a data centre.
     #[doc(hidden)]
-    pub fn set_delays(&mut self, delays: super::delays::Delays, data_centres: &[(&str, usize)]) {
-        self.world.set_delays(delays, data_centres);
+    pub fn set_delays(&mut self, delays: super::delays::Delays, data_centres: &[(&str, usize)]) -> Result<(), Error> {
+        self.world.set_delays(delays, data_centres)
     }
 }
 

@@ -9,6 +9,7 @@ use kvsim_core::types::{Duration, NodeId};
 
 use super::World;
 use super::delays::Delays;
+use crate::api::Error;
 
 /// The delays that [`World::set_delays`] has set.
 #[derive(Debug)]
@@ -37,8 +38,10 @@ impl RequestDelays {
 
 impl World {
     /// Implements [`Cluster::set_delays`](crate::cluster::Cluster::set_delays).
-    pub(crate) fn set_delays(&mut self, delays: Delays, data_centres: &[(&str, usize)]) {
-        let data_centres = data_centres.iter().map(|(label, number)| (self.find(label).unwrap(), *number)).collect();
+    pub(crate) fn set_delays(&mut self, delays: Delays, data_centres: &[(&str, usize)]) -> Result<(), Error> {
+        let nodes = data_centres.iter().map(|(label, number)| Ok((self.find(label)?, *number)));
+        let data_centres = nodes.collect::<Result<_, Error>>()?;
         self.delays = Some(RequestDelays { delays, data_centres, rng: self.streams.stream("delays") });
+        Ok(())
     }
 }
