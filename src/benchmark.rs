@@ -19,8 +19,8 @@
 //! Caveats: all nodes share one process, its cores and its disk. Cold reads miss kvsim's cache, but not the operating
 //! system's. A killed process leaves its scratch directory behind; the name has the number of the process.
 //!
-//! Tests: `benchmark/tests.rs`; `tests/integration/cli/benchmark.rs` checks the formats, `tests/integration/embedded/durability.rs` that counted writes
-//! reach the files.
+//! Tests: `benchmark/tests.rs`; `tests/integration/cli/benchmark.rs` checks the formats,
+//! `tests/integration/embedded/durability.rs` that counted writes reach the files.
 
 mod curves;
 mod dataset;

@@ -6,8 +6,8 @@
 //!
 //! `kvsim guide answers` explains the models.
 //!
-//! Tests: `tests.rs` of each command; `tests/integration/cli/calculators.rs` runs the examples of their help; `calculators/tests` compares
-//! their figures with the simulated cluster and with published ones.
+//! Tests: `tests.rs` of each command; `tests/integration/cli/calculators.rs` runs the examples of their help;
+//! `calculators/tests` compares their figures with the simulated cluster and with published ones.
 
 mod balance;
 mod compare;

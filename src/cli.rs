@@ -3,7 +3,8 @@
 //! The parser, `--help`, the shell completions and the man pages all come from the definitions here. Each subcommand
 //! declares the groups of flags that it takes. Such a flag may also stand before the subcommand.
 //!
-//! Tests: `tests/integration/cli/exit.rs` (arguments, streams, exit codes) and `tests/integration/cli/help.rs` (help, completions, man pages).
+//! Tests: `tests/integration/cli/exit.rs` (arguments, streams, exit codes) and `tests/integration/cli/help.rs` (help,
+//! completions, man pages).
 
 mod help;
 mod queries;

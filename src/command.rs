@@ -12,9 +12,9 @@
 //! A new command, its help and its output belong here. Terminals and sessions belong in `shell`: nothing here reads a
 //! clock, a terminal or the environment. A line may hold any bytes, and no input causes a panic.
 //!
-//! Tests: the `tests.rs` beside each file; `tests/integration/cli/scripts.rs` runs the golden scripts in `tests/integration/cli/scripts`;
-//! `tests/integration/cli/render.rs`, `tests/integration/cli/json.rs` and `tests/integration/cli/help.rs` pin text, JSON and help; `tests/integration/fuzzing/smoke.rs`
-//! tries arbitrary input.
+//! Tests: the `tests.rs` beside each file; `tests/integration/cli/scripts.rs` runs the golden scripts in
+//! `tests/integration/cli/scripts`; `tests/integration/cli/render.rs`, `tests/integration/cli/json.rs` and
+//! `tests/integration/cli/help.rs` pin text, JSON and help; `tests/integration/fuzzing/smoke.rs` tries arbitrary input.
 
 pub(crate) mod availability;
 pub(crate) mod bulk;

@@ -5,8 +5,8 @@
 //!
 //! The page places no key. It shows the ring in [`layers`] of SVG, which `save FILE.svg` puts into a file too.
 //!
-//! Tests: `svg/ring/tests.rs` covers the ring, `svg/plots/tests.rs` covers the plots, `tests/integration/cli/save.rs` the saved files, and `tests/integration/cli/ui.rs` the live
-//! page.
+//! Tests: `svg/ring/tests.rs` covers the ring, `svg/plots/tests.rs` covers the plots, `tests/integration/cli/save.rs`
+//! the saved files, and `tests/integration/cli/ui.rs` the live page.
 
 pub mod layers;
 pub mod svg;

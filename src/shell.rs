@@ -13,8 +13,8 @@
 //! them on a `simulated` cluster, or on an `engine`. It reads through `script` and `editor`, and writes through `output` and
 //! `save`; none of these knows the session.
 //!
-//! Tests: `tests/integration/cli/scripts.rs` (the golden scripts in `tests/integration/cli/scripts`), the other `tests/integration/cli`,
-//! `tests/integration/fuzzing/scripts.rs`, and the `tests.rs` beside the files.
+//! Tests: `tests/integration/cli/scripts.rs` (the golden scripts in `tests/integration/cli/scripts`), the other
+//! `tests/integration/cli`, `tests/integration/fuzzing/scripts.rs`, and the `tests.rs` beside the files.
 
 mod benchmark;
 mod check;

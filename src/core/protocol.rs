@@ -20,9 +20,10 @@
 //! | the messages themselves | [`message`], [`envelope`] |
 //!
 //! Tests: `operation`, `hints`, `membership`, `election` and `ring_change` have golden scripts in their folders
-//! `scripts/` (see `src/core/protocol/testing.rs`). The first four, `quorum`, `hlc` and `detector` have property tests, in or
-//! below their folders. `tests/integration/cluster/ring_change.rs` runs ring changes on real replicas. `agent` has no scripts: `agent/tests.rs`
-//! and `agent/tests/` run several agents against each other. Campaigns run all machines together.
+//! `scripts/` (see `src/core/protocol/testing.rs`). The first four, `quorum`, `hlc` and `detector` have property tests,
+//! in or below their folders. `tests/integration/cluster/ring_change.rs` runs ring changes on real replicas. `agent`
+//! has no scripts: `agent/tests.rs` and `agent/tests/` run several agents against each other. Campaigns run all
+//! machines together.
 
 pub mod agent;
 pub(crate) mod detector;

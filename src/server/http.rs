@@ -42,7 +42,8 @@
 //! complete: for each connection at most [`HttpLimits::max_value`] bytes, or [`MAX_PEER_BODY`] from a node. The connection is
 //! closed after a chunked body.
 //!
-//! Tests: `tests.rs` and `tests/hostile.rs` in this folder; `tests/integration/processes/http.rs`, `tests/integration/cli/ui.rs`.
+//! Tests: `tests.rs` and `tests/hostile.rs` in this folder; `tests/integration/processes/http.rs`,
+//! `tests/integration/cli/ui.rs`.
 
 mod connection;
 mod counters;

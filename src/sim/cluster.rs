@@ -25,9 +25,9 @@
 //! is silent. All nodes share the real machine, so simulated copies do not protect against the loss of its disk.
 //!
 //! Tests: `tests/integration/cluster/` drives it from outside, one file per topic. The golden scripts of
-//! `tests/integration/cli/scripts.rs` pin the output. `tests.rs` in the subfolders covers recovery, data movement, forks and the
-//! checkers. Campaigns (`tests/campaign`) run all of it under random faults, while the watcher (`tests/campaign/watcher`) checks
-//! every event.
+//! `tests/integration/cli/scripts.rs` pin the output. `tests.rs` in the subfolders covers recovery, data movement,
+//! forks and the checkers. Campaigns (`tests/campaign`) run all of it under random faults, while the watcher
+//! (`tests/campaign/watcher`) checks every event.
 
 mod admin;
 mod backend;

@@ -18,8 +18,8 @@
 //!
 //! Caveat: a verdict is about the history alone. A store that passes may still break its promise in another run.
 //!
-//! Tests: the `tests.rs` beside the files compare with a search of all orders. `tests/integration/cli/check.rs` runs `kvsim check`,
-//! also on histories that Jepsen recorded.
+//! Tests: the `tests.rs` beside the files compare with a search of all orders. `tests/integration/cli/check.rs` runs
+//! `kvsim check`, also on histories that Jepsen recorded.
 
 mod anomalies;
 mod file;

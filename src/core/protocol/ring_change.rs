@@ -17,8 +17,8 @@
 //! only for [`SILENCE_TIMEOUT`], unless no majority remains without it.
 //!
 //! Tests: the golden scripts in `scripts/` show each machine step by step, on fake replicas; start with `scripts/join`.
-//! `tests/integration/cluster/ring_change.rs` in the crate's root runs all machines on real replicas, with reordered messages and in some
-//! tests with lost and repeated ones. `repair/tests.rs` covers the cutting of ranges.
+//! `tests/integration/cluster/ring_change.rs` in the crate's root runs all machines on real replicas, with reordered
+//! messages and in some tests with lost and repeated ones. `repair/tests.rs` covers the cutting of ranges.
 
 mod rebalance;
 mod rejoin;

@@ -9,8 +9,8 @@
 //!
 //! The [`rules`] are the invariants themselves, apart from any cluster. [`truth`] and [`disks`] give them the facts.
 //!
-//! The checks of every message and event are too slow for the prompt. They belong to the watcher in `tests/campaign/watcher.rs`,
-//! which is an outside [`Observer`](super::observers::Observer).
+//! The checks of every message and event are too slow for the prompt. They belong to the watcher in
+//! `tests/campaign/watcher.rs`, which is an outside [`Observer`](super::observers::Observer).
 
 pub mod ack_history;
 mod answers;

@@ -1,5 +1,5 @@
-//! Checks that each bug of `tests/campaign/planted/bugs.rs` is caught by its named check, and that the same seeds pass without
-//! the bug. `.ci/test-planted-bugs` builds the program with the bugs and runs this test.
+//! Checks that each bug of `tests/campaign/planted/bugs.rs` is caught by its named check, and that the same seeds pass
+//! without the bug. `.ci/test-planted-bugs` builds the program with the bugs and runs this test.
 //!
 //! A bug of the cluster is looked for by the campaign, seed by seed from several starts, until its check speaks; where too
 //! much would have to come together for it, in a [scene](scenarios). One that no cluster can meet (its segments never roll,

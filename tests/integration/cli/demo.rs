@@ -1,7 +1,7 @@
 //! The demo: its output is deterministic, fits the screen, and unsupported flags are rejected.
 //!
-//! `tests/integration/cli/scripts/demo.txt` is what it prints; after a change that is meant, `KVSIM_BLESS=1 cargo test --test integration cli::demo`
-//! writes it anew, to be reviewed as a difference.
+//! `tests/integration/cli/scripts/demo.txt` is what it prints; after a change that is meant,
+//! `KVSIM_BLESS=1 cargo test --test integration cli::demo` writes it anew, to be reviewed as a difference.
 
 #![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
 

@@ -1,5 +1,5 @@
-//! Golden scripts: each `tests/integration/cli/scripts/NAME.kvsim` is run by the program itself, and what it prints, results and
-//! errors in the order a terminal would show them, is compared byte for byte with `NAME.out` beside it.
+//! Golden scripts: each `tests/integration/cli/scripts/NAME.kvsim` is run by the program itself, and what it prints,
+//! results and errors in the order a terminal would show them, is compared byte for byte with `NAME.out` beside it.
 //!
 //! A script's first comment says what to look at and why. What the program itself does not take from a script's `# with:`
 //! stands behind `# flags:`. After a change that is meant, `KVSIM_BLESS=1 cargo test golden -- --include-ignored` writes the

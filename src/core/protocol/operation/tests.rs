@@ -1,4 +1,5 @@
-//! Golden scripts for each branch (`tests/integration/cli/scripts.rs`), and random worlds for the guarantees (`tests/random.rs`).
+//! Golden scripts for each branch (`tests/integration/cli/scripts.rs`), and random worlds for the guarantees
+//! (`tests/random.rs`).
 
 mod random;
 mod scripts;
