@@ -54,11 +54,11 @@ impl<'a> QueryContext<'a> {
     /// Returns the token of each key of the session, and its size in bytes with the value. They are sorted by token.
     fn key_sizes(&self) -> Result<Vec<(Token, u64)>, CommandError> {
         let Some(cluster) = self.cluster else { return Ok(Vec::new()) };
-        let stored = cluster.world().scan_keys();
+        let stored = cluster.world_view().scan_keys();
         self.pool.check()?;
         let keys = stored?.keys;
 
-        let size_of = cluster.world().size_reader();
+        let size_of = cluster.world_view().size_reader();
         let parts = Vec::from_iter(keys.chunks(KEYS_PER_PART));
         let read = |part: usize| {
             let with_size = |key: &Key| Some(size_of(key).transpose()?.map(|size| (key.token(), size)));

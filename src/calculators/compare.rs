@@ -97,9 +97,9 @@ fn ignored_settings(cluster: &Cluster, rows: &[QuorumTimes<'_>]) -> Vec<String> 
     }
 
     // The model has the session's latency.
-    let faults = cluster.world().faults().into_iter().filter(|fault| !matches!(fault, Fault::Latency(_)));
+    let faults = cluster.faults().into_iter().filter(|fault| !matches!(fault, Fault::Latency(_)));
     ignored.extend(faults.map(|fault| fault.to_string()));
-    ignored.extend(cluster.world().down_nodes().into_iter().map(|node| format!("dead node {node}")));
+    ignored.extend(cluster.world_view().down_nodes().into_iter().map(|node| format!("dead node {node}")));
     ignored
 }
 

@@ -29,7 +29,7 @@ impl NodeLayout {
         // A member has no weight, but its virtual nodes are in proportion to it.
         let node =
             |member: &Member| (member.label.clone(), f64::from(member.vnodes) / f64::from(cluster.config().vnodes));
-        let (labels, weights) = cluster.world().ring_members().iter().map(node).unzip();
+        let (labels, weights) = cluster.world_view().ring_members().iter().map(node).unzip();
         NodeLayout { labels, weights }
     }
 

@@ -199,7 +199,7 @@ impl PlannedChange {
         }
 
         let copies = query.count("--replicas", 1..=MAX_COPIES as u64)?.unwrap_or(default_copies(context));
-        Ok(PlannedChange { layout, changed, joins, copies, down: cluster.world().down_nodes() })
+        Ok(PlannedChange { layout, changed, joins, copies, down: cluster.world_view().down_nodes() })
     }
 
     fn random_costs(

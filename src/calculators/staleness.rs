@@ -146,7 +146,7 @@ impl StalenessModel {
         } else if let Some(spec) = query.text("--latency") {
             (Delays::equal(&read_latency(query, spec)?), spec.to_owned())
         } else {
-            let latency = context.cluster.map_or(Latency::NETWORK, |cluster| cluster.world().latency().clone());
+            let latency = context.cluster.map_or(Latency::NETWORK, |cluster| cluster.world_view().latency().clone());
             (Delays::equal(&latency), format!("the simulated network ({latency})"))
         };
 

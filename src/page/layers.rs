@@ -226,7 +226,7 @@ impl RingSettings {
     /// Returns the settings that `cluster` would have with these.
     pub fn of(cluster: &Cluster, vnodes: u16, replicas: u8) -> RingSettings {
         let levels = cluster.config().levels;
-        let holders = cluster.world().ring_members().len().min(replicas.into());
+        let holders = cluster.world_view().ring_members().len().min(replicas.into());
         RingSettings { vnodes, replicas, read: levels.read.need(holders), write: levels.write.need(holders) }
     }
 }
@@ -249,10 +249,10 @@ pub fn preview(cluster: &Cluster, vnodes: u16, replicas: u8, key: Option<&str>) 
         let vnodes = (f64::from(member.vnodes) * scale).round() as u16;
         Member { vnodes: vnodes.clamp(1, MAX_VNODES), ..member.clone() }
     };
-    let members: Vec<Member> = cluster.world().ring_members().iter().map(scaled).collect();
+    let members: Vec<Member> = cluster.world_view().ring_members().iter().map(scaled).collect();
     let dial = Dial::new(&RingMember::all(&members, &members), replicas);
 
-    let keys = cluster.world().stored_keys().keys;
+    let keys = cluster.world_view().stored_keys().keys;
     let copies = copies_by_node(&keys, &dial.ring, usize::MAX);
     let copies_of = |member: &Member| (member.label.clone(), copies.get(&member.id).copied().unwrap_or(0));
     Preview {

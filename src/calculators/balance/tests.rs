@@ -91,7 +91,7 @@ fn large_ring_has_no_interval() {
 fn balance_agrees_with_show() {
     let mut cluster = session();
     let (stats, findings) = (cluster.stats(), ask_about(&cluster, "balance --vnodes 8 --keys session"));
-    for (member, share) in cluster.world().ring_members().iter().zip(&shares(&findings)[0]) {
+    for (member, share) in cluster.world_view().ring_members().iter().zip(&shares(&findings)[0]) {
         let node = stats.nodes.iter().find(|node| *node.id == *member.label).unwrap();
         assert_eq!(*share, node.keys as f64 / stats.copies as f64);
     }
@@ -126,7 +126,8 @@ fn file_and_session_keys_match_primaries() {
     std::fs::write(&file, lines.collect::<String>().trim_end()).unwrap();
     let nodes = cluster.nodes();
     let primaries = |label: &str| nodes.iter().find(|node| node.id == label).unwrap().primaries as f64 / 200.0;
-    let expected: Vec<f64> = cluster.world().ring_members().iter().map(|member| primaries(&member.label)).collect();
+    let expected: Vec<f64> =
+        cluster.world_view().ring_members().iter().map(|member| primaries(&member.label)).collect();
     assert_eq!(shares(&ask_about(&cluster, &line))[0], expected);
     assert_eq!(shares(&ask_about(&cluster, "balance --replicas 1 --vnodes 8 --keys session"))[0], expected);
 }

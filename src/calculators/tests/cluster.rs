@@ -178,7 +178,7 @@ impl Experiment<'_> {
         // The trials whose write is done, each with the time of its read, the earliest first.
         let mut waiting: VecDeque<(Time, usize)> = VecDeque::new();
         while !open.is_empty() || !waiting.is_empty() {
-            let next_event = cluster.world().next_event_at().unwrap_or(Time::NEVER);
+            let next_event = cluster.world_view().next_event_at().unwrap_or(Time::NEVER);
             if let Some((at, trial)) = waiting.pop_front_if(|(at, _)| *at < next_event) {
                 cluster.advance_part(at);
                 open.insert(cluster.start_get(keys[trial].bytes(), &via()).unwrap(), trial);

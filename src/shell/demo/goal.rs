@@ -108,7 +108,7 @@ impl ExerciseGoal {
                 (Measure::Counter(at), format!("number of {}", COUNTERS[at].1))
             }
             ["nodes"] => gauge("nodes", |cluster| cluster.ring().owners.len()),
-            ["nodes_down"] => gauge("nodes that are down", |cluster| cluster.world().down_nodes().len()),
+            ["nodes_down"] => gauge("nodes that are down", |cluster| cluster.world_view().down_nodes().len()),
             ["faults"] => gauge("active faults", |cluster| cluster.faults().len()),
             ["orphaned_commits"] => gauge("commits that have an intent and a dead coordinator", orphaned_commits),
             ["seconds"] => (Measure::Seconds, "number of virtual seconds that have passed".to_owned()),
@@ -233,7 +233,7 @@ fn copies(cluster: &Cluster) -> BTreeSet<(Vec<u8>, String)> {
         replicas.into_iter().map(move |node| (key.clone(), node))
     };
     // An interrupt would end `Cluster::keys`, and a goal must not be judged without the keys.
-    let keys = cluster.world().stored_keys().keys;
+    let keys = cluster.world_view().stored_keys().keys;
     keys.iter().map(|key| key.bytes().to_vec()).flat_map(with_replicas).collect()
 }
 

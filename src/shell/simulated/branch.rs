@@ -291,7 +291,7 @@ fn for_another_ring(error: CommandError) -> CommandError {
 }
 
 fn has_unsuccessful_request(cluster: &Cluster) -> bool {
-    let counts = cluster.world().clients.counts();
+    let counts = cluster.world_view().operation_counts();
     counts.failed + counts.indeterminate > 0
 }
 
@@ -302,7 +302,7 @@ fn differing_key(old: &Cluster, new: &Cluster) -> Option<Key> {
         let is_known = copies.iter().all(|copy| copy.state != CopyState::Unknown);
         is_known.then(|| copies.into_iter().max_by_key(|copy| copy.version).and_then(|copy| copy.value))
     };
-    let mut keys = [old, new].into_iter().flat_map(|cluster| cluster.world().stored_keys().keys);
+    let mut keys = [old, new].into_iter().flat_map(|cluster| cluster.world_view().stored_keys().keys);
     keys.find(|key| newest(old, key).is_none_or(|value| newest(new, key) != Some(value)))
 }
 

@@ -2,7 +2,7 @@
 
 use kvsim_core::types::{Key, NodeId, Time, Value, Version};
 
-use super::world::World;
+use super::view::WorldView;
 use super::{Cluster, ClusterConfig};
 use crate::api::{
     CopyState, Error, Fault, NodeReport, OpenTransactions, Placement, ReplicaCopy, RingReport, StatsReport, StoredKeys,
@@ -20,10 +20,10 @@ impl Cluster {
         self.world.now
     }
 
-    /// Returns the hosts, the network and the disks.
+    /// Returns a read-only view of the hosts, the network and the disks.
     #[doc(hidden)]
-    pub fn world(&self) -> &World {
-        &self.world
+    pub fn world_view(&self) -> WorldView<'_> {
+        WorldView::new(&self.world, &self.observers.checkers, &self.observers.metrics)
     }
 
     /// Returns the transactions of the prompt.

@@ -1,18 +1,12 @@
 //! The commands that only campaigns and tests use.
 
 use super::observers::Observer;
-use super::view::WorldView;
 use super::world::disk_faults::DiskFailure;
 use super::{Capacity, Cluster};
 use crate::api::Error;
 
 #[doc(hidden)]
 impl Cluster {
-    /// Returns a read-only view of the hosts, the network and the disks.
-    pub fn world_view(&self) -> WorldView<'_> {
-        WorldView::new(&self.world, &self.observers.checkers, &self.observers.metrics)
-    }
-
     /// Returns the outside observer.
     pub fn observer(&self) -> Option<&dyn Observer> {
         self.observers.outside.as_deref()

@@ -10,6 +10,7 @@ use kvsim_core::node::Replica;
 use kvsim_core::protocol::agent::Agent;
 use kvsim_core::protocol::envelope::OperationId;
 use kvsim_core::protocol::hints::HintCounts;
+use kvsim_core::ring::Member;
 use kvsim_core::ring::topology::Topology;
 use kvsim_core::storage::StorageError;
 use kvsim_core::storage::store::{KeyListing, Store};
@@ -26,7 +27,7 @@ use super::world::clients::PendingClient;
 use super::world::disk_faults::DiskFailure;
 use super::world::host::HostProcess;
 use crate::api::latency::Latency;
-use crate::api::{Fault, QueueCounts};
+use crate::api::{Error, Fault, OperationCounts, QueueCounts, StoredKeys};
 
 /// A read-only view of the world, and of what the cluster's own checkers know. It shows more than any node sees.
 ///
@@ -163,7 +164,7 @@ impl<'a> WorldView<'a> {
     }
 
     /// Returns the labels of the ring's members.
-    pub fn ring_members(&self) -> Vec<&'a str> {
+    pub fn ring_labels(&self) -> Vec<&'a str> {
         self.world.ring_members().iter().map(|member| &*member.label).collect()
     }
 
@@ -453,5 +454,43 @@ impl<'a> WorldView<'a> {
     /// Returns the number of acknowledged writes that were lost to clock skew.
     pub fn lost_to_skew(&self) -> u64 {
         self.acks.lost_to_skew.count
+    }
+}
+
+/// The cluster as a whole.
+impl<'a> WorldView<'a> {
+    /// Returns the members of the current ring, in the order in which they joined.
+    pub fn ring_members(&self) -> &'a [Member] {
+        self.world.ring_members()
+    }
+
+    /// Returns the labels of the nodes that are down.
+    pub fn down_nodes(&self) -> Vec<String> {
+        self.world.down_nodes()
+    }
+
+    /// Returns the time of the next event.
+    pub fn next_event_at(&self) -> Option<Time> {
+        self.world.next_event_at()
+    }
+
+    /// Returns the keys whose newest version has a visible value, and the number of copies on each node.
+    pub fn stored_keys(&self) -> StoredKeys {
+        self.world.stored_keys()
+    }
+
+    /// Like [`WorldView::stored_keys`], but an interrupt ends it.
+    pub fn scan_keys(&self) -> Result<StoredKeys, Error> {
+        self.world.scan_keys()
+    }
+
+    /// Returns a function that reads the size of a key with its value, in bytes. Several threads can call it.
+    pub fn size_reader(&self) -> impl Fn(&Key) -> Result<Option<u64>, Error> + Sync + use<'a> {
+        self.world.size_reader()
+    }
+
+    /// Returns how many client operations have ended, by outcome.
+    pub fn operation_counts(&self) -> OperationCounts {
+        self.world.clients.counts()
     }
 }

@@ -60,7 +60,7 @@ pub(crate) const BOOTED_BEFORE: Duration = Duration::from_secs(1_000);
 /// - A client gets at most one answer: the answer takes it out of `clients`, and a later one is dropped.
 /// - All randomness comes from `streams`, one stream for each purpose, so a draw for one purpose shifts no other.
 #[derive(Debug)]
-pub struct World {
+pub(crate) struct World {
     pub(crate) config: ClusterConfig,
     pub(crate) dir: ClusterDir,
     pub(crate) now: Time,
@@ -77,7 +77,7 @@ pub struct World {
     pub(crate) ready_term: u64,
     /// The number of terms in which a leader was elected.
     pub(crate) terms_led: u64,
-    pub clients: PendingClients,
+    pub(crate) clients: PendingClients,
     pub(crate) queue: EventQueue<SimEvent>,
     pub(crate) streams: RngStreams,
     /// The number of the last message that a node has sent.
@@ -265,7 +265,7 @@ impl World {
     }
 
     /// Returns the labels of the nodes that are down.
-    pub fn down_nodes(&self) -> Vec<String> {
+    pub(crate) fn down_nodes(&self) -> Vec<String> {
         self.labels_of(self.nodes.keys().filter(|id| self.is_down(**id)))
     }
 
@@ -311,7 +311,7 @@ impl World {
     }
 
     /// Returns the time of the next event.
-    pub fn next_event_at(&self) -> Option<Time> {
+    pub(crate) fn next_event_at(&self) -> Option<Time> {
         self.queue.next_at()
     }
 }

@@ -70,7 +70,7 @@ impl SeedRun<'_> {
         }
         self.await_background_work(&[])?;
         self.check_history()?;
-        if self.cluster.world_view().ring_members().is_empty() {
+        if self.cluster.world_view().ring_labels().is_empty() {
             // The removal of the last node was still running when the faults ended.
             return self.check();
         }
@@ -80,7 +80,7 @@ impl SeedRun<'_> {
         if let Err(error) = self.cluster.add_node("last", 1.0) {
             return Err(Violation::new(Invariant::Move4, "a join after healing", an_error(error), "success"));
         }
-        if !self.cluster.world_view().ring_members().contains(&"last") {
+        if !self.cluster.world_view().ring_labels().contains(&"last") {
             return Err(Violation::new(
                 Invariant::Move4,
                 "a join that has succeeded",

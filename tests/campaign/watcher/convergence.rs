@@ -21,7 +21,7 @@ pub(crate) fn unfinished_work(cluster: &Cluster, absent: &[String]) -> Option<Vi
 pub(crate) fn unfinished_tasks(cluster: &Cluster, absent: &[String]) -> Option<Violation> {
     let world = &cluster.world_view();
     let present = present(world, absent);
-    if world.ring_members().is_empty() {
+    if world.ring_labels().is_empty() {
         // The last node has left, so there is nobody to elect.
         return None;
     }

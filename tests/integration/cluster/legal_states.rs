@@ -237,7 +237,7 @@ fn read_may_miss_write_whose_quorum_is_being_removed() {
     let mut missed = [0, 0];
     while cluster.poll_admin(&mut removal).map(Result::unwrap).is_none() {
         assert!(cluster.now() < deadline);
-        let is_committed = cluster.world_view().ring_members().len() == 3;
+        let is_committed = cluster.world_view().ring_labels().len() == 3;
         let is_miss = |answer: &Result<_, Error>| matches!(answer, Ok(OpReport::Read(read)) if read.value.is_none());
         missed[usize::from(is_committed)] += cluster.take_answers().into_values().filter(is_miss).count();
         // It is refused while the dead are a majority of the replicas.
@@ -274,7 +274,7 @@ fn removed_node_is_not_started_again() {
     cluster.kill("node3").unwrap();
     cluster.advance(cluster.world_view().belief_bound());
     cluster.start_remove_node("node3", true).unwrap();
-    play_until(&mut cluster, |world| world.ring_members().len() == 2);
+    play_until(&mut cluster, |world| world.ring_labels().len() == 2);
     cluster.advance(Duration::from_secs(10));
 
     let error = cluster.restart("node3").unwrap_err();

@@ -14,7 +14,7 @@ use crate::page::svg::{Point, short, xml};
 
 /// Draws the ring, and a card for each node. With a key, it also shows the walk, and the value on each replica.
 pub fn ring(cluster: &Cluster, key: Option<&[u8]>) -> String {
-    let world = cluster.world();
+    let world = cluster.world_view();
     let members = RingMember::all(world.ring_members(), world.ring_members());
     let dial = Dial::new(&members, cluster.config().replicas);
     let key = key.and_then(|key| Key::new(key).ok()).filter(|_| !members.is_empty());

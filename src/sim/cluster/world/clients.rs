@@ -12,7 +12,7 @@ use crate::api::OperationCounts;
 
 /// The operations in flight, and the counts of all operations.
 #[derive(Debug, Default)]
-pub struct PendingClients {
+pub(crate) struct PendingClients {
     pub(crate) open: BTreeMap<OperationId, Box<PendingClient>>,
     pub(crate) counts: OperationCounts,
     pub(crate) next_operation: u64,
@@ -38,7 +38,7 @@ impl PendingClient {
 }
 
 impl PendingClients {
-    pub fn counts(&self) -> OperationCounts {
+    pub(crate) fn counts(&self) -> OperationCounts {
         OperationCounts { in_flight: self.open.len() as u64, ..self.counts }
     }
 

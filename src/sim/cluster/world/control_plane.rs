@@ -132,7 +132,7 @@ impl World {
     }
 
     /// Returns the members of the current ring, in the order in which they joined.
-    pub fn ring_members(&self) -> &[Member] {
+    pub(crate) fn ring_members(&self) -> &[Member] {
         &self.topology.record().members
     }
 

@@ -49,7 +49,7 @@ impl World {
     }
 
     /// Returns a function that reads the size of a key with its value, in bytes. Several threads can call it.
-    pub fn size_reader(&self) -> impl Fn(&Key) -> Result<Option<u64>, Error> + Sync {
+    pub(crate) fn size_reader(&self) -> impl Fn(&Key) -> Result<Option<u64>, Error> + Sync {
         let stores = BTreeMap::from_iter(self.processes().map(|(id, process)| (id, process.replica().store())));
         let topology = &self.topology;
         move |key| {
@@ -86,12 +86,12 @@ impl World {
     }
 
     /// Returns the keys whose newest version has a visible value, and the number of copies on each node.
-    pub fn stored_keys(&self) -> StoredKeys {
+    pub(crate) fn stored_keys(&self) -> StoredKeys {
         self.stored_keys_where(|_| true)
     }
 
     /// Like [`World::stored_keys`], but an interrupt ends it.
-    pub fn scan_keys(&self) -> Result<StoredKeys, Error> {
+    pub(crate) fn scan_keys(&self) -> Result<StoredKeys, Error> {
         let mut stored = self.no_keys();
         for shard in self.shard_ranges() {
             self.check_interrupt()?;
