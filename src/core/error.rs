@@ -18,7 +18,7 @@ use crate::node::NodeOutage;
 use crate::storage::StorageError;
 use crate::types::{Diagnostic, ErrorCode, Key, LimitError, Unchanged, Value, Version, error_with_diagnostic, escape};
 
-/// Any failure of a [`Cluster`](crate::Cluster). [`KeyValueStore`](crate::KeyValueStore) has
+/// Any failure of a `Cluster`. [`KeyValueStore`](crate::KeyValueStore) has
 /// [an error type of its own](crate::Error).
 ///
 /// A failed call has changed nothing, unless its variant says otherwise. A field `label` is the name of a node,

@@ -19,7 +19,6 @@
 // Tests may be long.
 #![cfg_attr(not(test), warn(clippy::too_many_lines))]
 #![allow(missing_docs, reason = "most fields are explained by their type or variant")]
-#![allow(rustdoc::private_intra_doc_links, reason = "these docs are for readers of the source")]
 
 #[warn(missing_docs)]
 pub mod embedded;

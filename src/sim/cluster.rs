@@ -290,7 +290,7 @@ impl InterruptState {
 /// | look inside | [`members`](Self::members), [`locate`](Self::locate), [`peek`](Self::peek), [`check`](Self::check) |
 ///
 /// Virtual time moves in `advance` and `step`, and while a call waits for its result. A request times out after one
-/// virtual second. The types of these methods are in [`simulator`](crate::simulator).
+/// virtual second. The types of these methods are in `kvsim::simulator`.
 #[derive(Debug)]
 pub struct Cluster {
     world: World,

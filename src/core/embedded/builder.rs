@@ -61,7 +61,7 @@ impl Builder {
     /// afterwards. On Unix the directory may also be renamed while the store is open.
     ///
     /// After a `fork` only the parent can use the store. In the child every call is refused (E111, see
-    /// the guide's page [`library`](crate::guide::library)), and dropping the store writes and unlocks nothing.
+    /// `kvsim guide library`), and dropping the store writes and unlocks nothing.
     ///
     /// ```
     /// # use kvsim_core as kvsim;

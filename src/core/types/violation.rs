@@ -80,7 +80,7 @@ impl Serialize for Violation {
 }
 
 named_enum! {
-    /// A rule that every run must obey. The [guide](mod@crate::guide::testing) explains each under its name.
+    /// A rule that every run must obey. `kvsim guide testing` explains each under its name.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     #[non_exhaustive]
     pub enum Invariant {

@@ -1,7 +1,7 @@
 //! The format of a recording: the events from which the page draws a session.
 //!
 //! The page in the browser reads them as JSON, by the types in `src/page/web/src/recording.ts`. The
-//! [guide](mod@crate::guide::page) describes each event.
+//! guide (`kvsim guide page`) describes each event.
 
 mod placement;
 

@@ -1,7 +1,7 @@
 //! Reads a history from a file in Jepsen's format: a list of events, in EDN or in JSON.
 //!
 //! An operation is two events of one `process`: an `invoke`, and later an `ok`, a `fail` or an `info`. The
-//! [guide](mod@crate::guide::histories) describes the fields. `edn` and `json` turn the text into [`Event`]s, and this
+//! guide (`kvsim guide histories`) describes the fields. `edn` and `json` turn the text into [`Event`]s, and this
 //! file pairs them. `nemesis` finds the faults in the events that no client has made.
 
 mod cursor;
