@@ -138,6 +138,10 @@ const ALLOWED: &[(&str, Call)] = &[
     ("new", |_| without_error(KeyValueStore::new())),
     ("builder", |_| without_error(KeyValueStore::builder())),
     ("sync", |store| store.sync().err()),
+    ("skip_final_sync", |store| {
+        store.skip_final_sync();
+        None
+    }),
     ("stats", |store| without_error(store.stats())),
     ("servers", |store| without_error(store.servers())),
     ("server_count", |store| without_error(store.server_count())),
