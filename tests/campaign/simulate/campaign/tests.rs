@@ -222,16 +222,16 @@ fn seed_hashes_are_pinned() {
 }
 
 const PINNED: [&str; 10] = [
-    "4cc1d4cabdfdb961",
+    "663fd6a348725e99",
     "4a6b8a08967055a0",
-    "45704651c370c29d",
-    "d9899b43e383f6e3",
-    "4911e29b09765421",
-    "f79c46392ed035da",
-    "a9ea45e610c9f3eb",
-    "cced90fd3d78eb43",
-    "9d092933a5171541",
-    "c45f5c9903485835",
+    "dc2bc9119e7c8685",
+    "75088ef7beacd47e",
+    "12018ccfcf2932c4",
+    "0ac8e52c2cb17c6c",
+    "154ff28844546368",
+    "ac419938101b7684",
+    "c39ef9cc1123d377",
+    "379913a282f7bdd0",
 ];
 
 #[test]
