@@ -90,6 +90,7 @@
 //!
 //! - `cli` (default): the program `kvsim`, the simulated cluster, nodes and real engines.
 //! - `mimalloc` (default): the program's allocator, which needs a C compiler.
+//! - `tls`: `--connect` to etcd, Valkey and Redis over TLS.
 //!
 //! With `default-features = false` there are only the store and the ring, with few dependencies.
 

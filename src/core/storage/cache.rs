@@ -7,6 +7,7 @@
 //! that are asked for a value cache it.
 //!
 //! The cache knows nothing of versions and TTLs. The store keeps it up to date under the lock of the key's table shard.
+//! The value of an update is not cached, because a read also needs its lineage, which only the WAL has.
 
 use lru::LruCache;
 

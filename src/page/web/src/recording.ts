@@ -1,4 +1,4 @@
-// The data of the page. src/api/recording.rs writes it; `kvsim guide page` describes it.
+// The data of the page. src/sim/api/recording.rs writes it; `kvsim guide page` describes it.
 
 /** The JSON in `<script id="data">`. */
 export type PageData =
