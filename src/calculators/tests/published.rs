@@ -21,32 +21,36 @@ fn small_samples_match_published_figures() {
 
 #[test]
 #[ignore = "slow"]
-fn compare_reproduces_pbs() {
-    for preset in Delays::PRESETS {
-        let figures = pbs_figures(preset, MANY_TRIALS);
-        assert_reproduced(&figures);
-        assert!(figures.iter().any(PublishedFigure::notices_five_percent), "{preset}: the tolerances are too wide");
-    }
-}
-
-#[test]
-#[ignore = "slow"]
 fn balance_reproduces_jump_hash() {
     let figures = jump_hash_figures(500);
     assert_reproduced(&figures);
     assert!(figures.iter().any(PublishedFigure::notices_five_percent), "the tolerances are too wide");
 }
 
-/// Table 4 of Bailis et al. also prints the time until 99.9 % of reads are fresh. `compare` gives more, and the guide
-/// says why: the authors raised t in steps, and stopped at the first step where a new sample was 99.9 % fresh.
-#[test]
-#[ignore = "slow"]
-fn early_stop_explains_the_published_times() {
-    let prediction = predict("lnkd-disk", MANY_TRIALS);
-    for (r, w, printed) in [(1, 1, "45.5"), (1, 2, "43.3"), (2, 1, "13.6")] {
-        let fresh_after = prediction.of(r, w).fresh_after;
-        let figure = PublishedFigure::new(format!("R={r} W={w}"), printed, stepwise_search(fresh_after, 0.1));
-        assert!(figure.agrees_with(figure.ours) && figure.ours < fresh_after.quantile(0.999), "{figure:?}");
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "long: .ci/run-long has it"]
+    fn compare_reproduces_pbs() {
+        for preset in Delays::PRESETS {
+            let figures = pbs_figures(preset, MANY_TRIALS);
+            assert_reproduced(&figures);
+            assert!(figures.iter().any(PublishedFigure::notices_five_percent), "{preset}: the tolerances are too wide");
+        }
+    }
+
+    /// Table 4 of Bailis et al. also prints the time until 99.9 % of reads are fresh. `compare` gives more, and the guide
+    /// says why: the authors raised t in steps, and stopped at the first step where a new sample was 99.9 % fresh.
+    #[test]
+    #[ignore = "long: .ci/run-long has it"]
+    fn early_stop_explains_the_published_times() {
+        let prediction = predict("lnkd-disk", MANY_TRIALS);
+        for (r, w, printed) in [(1, 1, "45.5"), (1, 2, "43.3"), (2, 1, "13.6")] {
+            let fresh_after = prediction.of(r, w).fresh_after;
+            let figure = PublishedFigure::new(format!("R={r} W={w}"), printed, stepwise_search(fresh_after, 0.1));
+            assert!(figure.agrees_with(figure.ours) && figure.ours < fresh_after.quantile(0.999), "{figure:?}");
+        }
     }
 }
 
