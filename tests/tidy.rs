@@ -11,7 +11,7 @@ use std::process::Command;
 
 /// The modules from top to bottom. Each may import only from the rows below its own. Between crates, Cargo enforces that.
 const LAYERS: &[&[&str]] = &[
-    &["lib", "main", "tests"],
+    &["lib", "main"],
     // kvsim
     &["cli"],
     &["shell"],

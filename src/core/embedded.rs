@@ -3,7 +3,7 @@
 //! This module holds the API, the opening and recovery of a store, and the driver (`inline`) that runs the machines of
 //! `protocol` on the caller's thread. Votes, retries and the order of a ring change belong to `protocol`.
 //!
-//! Tests: `tests/integration/embedded` use the public API; `src/core/tests/shuttle/main.rs` explores thread schedules;
+//! Tests: `tests/integration/embedded` use the public API; `tests/shuttle/main.rs` explores thread schedules;
 //! `open/tests.rs` crashes at every step; `tests.rs` plays random programs against a model; `tests/bank.rs` ignores
 //! errors while disks fail; `inline/tests.rs` covers the driver.
 

@@ -17,7 +17,7 @@
 //! - Only [`Node::open`], [`Node::commit`] and maintenance wait for the disk.
 //!
 //! Tests: `src/core/node/tests.rs` runs a few nodes by hand, and `src/core/node/replica/tests.rs` one replica.
-//! `tests/integration/cluster/` and the campaigns run nodes in the simulator, `src/core/tests/shuttle/` a replica under
+//! `tests/integration/cluster/` and the campaigns run nodes in the simulator, `tests/shuttle/` a replica under
 //! threads.
 
 mod admin;

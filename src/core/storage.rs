@@ -8,7 +8,7 @@
 //!
 //! Tests: each part has a `tests.rs` in its folder. `log/tests/crash.rs`, `log/recovery/tests/` and
 //! `store/tests/crash.rs` crash at every step; `store/tests/model.rs` and `table/tests.rs` compare with naive models;
-//! `tests/stress/` and `src/core/tests/shuttle/main.rs` run more damage and thread schedules.
+//! `tests/stress/` and `tests/shuttle/main.rs` run more damage and thread schedules.
 
 pub mod cache;
 pub mod directory;

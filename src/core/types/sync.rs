@@ -7,7 +7,7 @@
 //! count of an [`Arc`] and a [`OnceLock`] are no scheduling points. Shuttle knows no time: a parked thread has timed out as
 //! soon as it runs again, and a wait on a [`Condvar`] never times out.
 //!
-//! Tests: `src/core/tests/shuttle/main.rs` runs the store schedule by schedule;
+//! Tests: `tests/shuttle/main.rs` runs the store schedule by schedule;
 //! `tests/integration/embedded/process/main.rs` covers forks.
 
 pub mod process;
