@@ -7,9 +7,10 @@ use std::sync::{Arc, Mutex};
 
 use serde_json::json;
 
-use super::connect::{Server, eventually, free_port};
+use super::connect::{Server, eventually};
 use super::{PATIENT, Run};
 use crate::cli::{kvsim, parsed, text};
+use crate::processes::world::free_port;
 
 #[test]
 #[ignore = "needs etcd: .ci/test-engines runs it"]

@@ -1,8 +1,9 @@
 //! Processes, their directories, and the questions put to them.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpListener;
+use std::net::{TcpListener, UdpSocket};
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -388,12 +389,23 @@ pub(crate) fn with_dead_proxy(command: &mut Command) {
     command.envs(["http_proxy", "HTTP_PROXY", "ALL_PROXY"].map(|name| (name, "http://127.0.0.1:1")));
 }
 
-/// A port that nobody has or will take: `--engine` takes those from 10,000 on, and the system those from 32,768 on.
+/// Reserves a TCP port until this thread ends. `--engine` takes ports from 10,000 on, and the system from 32,768 on.
+///
+/// A server holds its port only while it runs, so the UDP port of the same number keeps other test programs away.
 pub(crate) fn free_port() -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
+    thread_local!(static RESERVATIONS: RefCell<Vec<UdpSocket>> = RefCell::default());
     let first = 2_000 + (std::process::id() % 700) as u16 * 10;
-    let mut ports = std::iter::repeat_with(|| first + NEXT.fetch_add(1, Ordering::Relaxed));
-    ports.find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok()).unwrap()
+    loop {
+        let address = ("127.0.0.1", first + NEXT.fetch_add(1, Ordering::Relaxed));
+        assert!(address.1 < 10_000, "no port is free");
+        if let Ok(reservation) = UdpSocket::bind(address)
+            && TcpListener::bind(address).is_ok()
+        {
+            RESERVATIONS.with_borrow_mut(|reservations| reservations.push(reservation));
+            return address.1;
+        }
+    }
 }
 
 /// A client that keeps its connections from one request to the next.
