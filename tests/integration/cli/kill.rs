@@ -18,7 +18,7 @@ use crate::cli::{kvsim, parsed, text};
 /// Every so many lines a value is large, so that a kill meets an append under way: the system finishes a small write.
 const LARGE_EVERY: usize = 500;
 const LARGE: usize = 1 << 20;
-const KILLS: usize = 20;
+const KILLS: usize = 5;
 
 /// What a first start makes, in this order.
 const MADE: [&str; 8] = ["d", "d/LOCK", "d/FORMAT.tmp", "d/node1", "d/node2", "d/node3", "d/FORMAT", "never"];

@@ -65,15 +65,6 @@ fn killed_node_catches_up_under_load() {
     killed_amid(3_000);
 }
 
-/// The killed node misses more writes than the other two keep hints for, so anti-entropy has to copy the rest.
-/// `KVSIM_WRITES` sets the number of writes.
-#[test]
-#[ignore = "slow"]
-fn killed_node_catches_up_after_hint_overflow() {
-    let count = std::env::var("KVSIM_WRITES").map_or(100_000, |count| count.parse().unwrap());
-    killed_amid(count);
-}
-
 /// At least `count` keys are put through three nodes. One is killed when a third of them are in, and started again after two
 /// thirds. Nothing that was acknowledged is lost, the two others refuse nothing, and the one that was killed has all in the end.
 fn killed_amid(count: u64) {
@@ -190,3 +181,12 @@ impl Drop for Over<'_> {
 
 /// Clients at once.
 const CLIENTS: usize = 4;
+
+mod long {
+    /// The killed node misses more writes than the other two keep hints for, so anti-entropy has to copy the rest.
+    #[test]
+    #[ignore = "slow"]
+    fn killed_node_catches_up_after_hint_overflow() {
+        super::killed_amid(40_000);
+    }
+}

@@ -235,24 +235,6 @@ const PINNED: [&str; 10] = [
 ];
 
 #[test]
-#[ignore = "slow"]
-fn campaign_below_floor_fails() {
-    let flags = CampaignFlags {
-        seeds: None,
-        gate: Some(CoverageGate::Ci),
-        ops: 1,
-        duration: None,
-        minutes: None,
-        profile: Profile::Network,
-        story: None,
-        threads: None,
-    };
-    let (ending, summary, _) = summary(&CampaignConfig::new(&flags, None, Some(1), true));
-    assert_eq!((ending, &summary["ok"], &summary["seeds"]), (CampaignStatus::BelowFloor, &false.into(), &2_000.into()));
-    assert_eq!(summary["below_floor"].as_array().unwrap().len(), 4, "{summary}");
-}
-
-#[test]
 fn stopped_campaign_reports_progress() {
     let (mut results, mut asides) = (Vec::new(), Vec::new());
     let settings = settings((1, 1_000_000), Profile::Default, 60, 2);
@@ -417,4 +399,29 @@ fn restart_without_waiting_replays_a_long_log() {
     cluster.kill("node1").unwrap();
     drop(cluster.without_waiting(|cluster| cluster.restart("node1")));
     assert_eq!(cluster.count(), 10_100);
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "slow"]
+    fn campaign_below_floor_fails() {
+        let flags = CampaignFlags {
+            seeds: None,
+            gate: Some(CoverageGate::Ci),
+            ops: 1,
+            duration: None,
+            minutes: None,
+            profile: Profile::Network,
+            story: None,
+            threads: None,
+        };
+        let (ending, summary, _) = summary(&CampaignConfig::new(&flags, None, Some(1), true));
+        assert_eq!(
+            (ending, &summary["ok"], &summary["seeds"]),
+            (CampaignStatus::BelowFloor, &false.into(), &2_000.into())
+        );
+        assert_eq!(summary["below_floor"].as_array().unwrap().len(), 4, "{summary}");
+    }
 }
