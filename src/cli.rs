@@ -32,8 +32,8 @@ use crate::command::{FileAccess, escape, grammar, script_header, topics};
 use crate::engine::live;
 use crate::engine::{EngineUrl, parse_prefix};
 use crate::guide;
+use crate::repl::{self, OutputFormat, SessionStatus};
 use crate::server::node;
-use crate::shell::{self, OutputFormat, SessionStatus};
 
 /// Runs the program with the arguments of this process, and returns its exit code.
 pub fn main() -> ExitCode {
@@ -63,7 +63,7 @@ fn command() -> Command {
 fn check_and_run(matches: &ArgMatches, format: OutputFormat) -> anyhow::Result<SessionStatus> {
     check_subcommand(matches).map_err(invalid)?;
     if let Some(query) = queries::read(matches) {
-        return Ok(shell::run_query(&query, format)?);
+        return Ok(repl::run_query(&query, format)?);
     }
 
     let mut cli = Cli::from_arg_matches(matches)?;

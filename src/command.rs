@@ -9,7 +9,7 @@
 //! No step imports from a later one. Below them all are [`error`], [`units`] (reads numbers), [`numbers`] (writes
 //! them) and [`wrap`] (breaks lines).
 //!
-//! A new command, its help and its output belong here. Terminals and sessions belong in `shell`: nothing here reads a
+//! A new command, its help and its output belong here. Terminals and sessions belong in `repl`: nothing here reads a
 //! clock, a terminal or the environment. A line may hold any bytes, and no input causes a panic.
 //!
 //! Tests: the `tests.rs` beside each file; `tests/integration/cli/scripts.rs` runs the golden scripts in

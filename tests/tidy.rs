@@ -14,7 +14,7 @@ const LAYERS: &[&[&str]] = &[
     &["lib", "main"],
     // kvsim
     &["cli"],
-    &["shell"],
+    &["repl"],
     &["benchmark", "calculators"],
     &["server"],
     &["page"],
@@ -61,7 +61,7 @@ fn imports_point_down() {
 #[test]
 fn wrong_imports_are_found() {
     let count = |path, text| wrong_imports(path, text).len();
-    assert_eq!(count("src/core/node/commit.rs", "use crate::storage::Log;\n// See crate::shell."), 0);
+    assert_eq!(count("src/core/node/commit.rs", "use crate::storage::Log;\n// See crate::repl."), 0);
     assert_eq!(count("src/core/node/commit.rs", "let store = crate::embedded::open();"), 1);
     assert_eq!(count("src/engine.rs", "use kvsim_sim::cluster::Cluster;"), 1);
     assert_eq!(count("src/engine.rs", "use crate::{command, page};"), 1);

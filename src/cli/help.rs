@@ -7,14 +7,14 @@ use crate::command::grammar::HelpSubject;
 use crate::command::help;
 use crate::command::wrap::fold;
 use crate::command::{UsageError, escape};
-use crate::shell;
+use crate::repl;
 
 /// Returns the text of `kvsim --help`: what a beginner needs, on one screen of 80 by 24.
 pub(super) fn first_screen() -> String {
     let calculators = queries::specs().map(|spec| format!("  kvsim {:<13}{}\n", spec.name, spec.brief));
     let text = format!("{BASICS}\nCalculators:\n{}\n{MORE}", String::from_iter(calculators));
 
-    let width = shell::stdout_style().width;
+    let width = repl::stdout_style().width;
     let lines = text.lines().flat_map(|line| fold(line, width, if line.starts_with(' ') { 6 } else { 0 }));
     lines.map(|line| line + "\n").collect()
 }
@@ -37,7 +37,7 @@ pub(super) fn text(word: &str) -> Result<String, clap::Error> {
         return Ok(subcommand.render_help().to_string());
     }
     if let Some(subject) = subject {
-        return Ok(help::text(subject, shell::stdout_style().width).join("\n") + "\n");
+        return Ok(help::text(subject, repl::stdout_style().width).join("\n") + "\n");
     }
 
     let typed = escape::abbreviated(word.as_bytes());

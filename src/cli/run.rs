@@ -13,8 +13,8 @@ use crate::command::render::json;
 use crate::command::{CommandError, escape};
 use crate::engine::{EngineSettings, EngineUrl};
 use crate::guide;
+use crate::repl::{self, LineSource, OutputFormat, ReplError, SessionOptions, SessionStatus};
 use crate::server::node;
-use crate::shell::{self, LineSource, OutputFormat, SessionOptions, SessionStatus, ShellError};
 
 /// Runs the subcommand of arguments that have been checked.
 pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatus> {
@@ -26,46 +26,46 @@ pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatu
         let engines: Vec<_> = shared.started.engine.iter().map(|choice| choice.0).collect();
         match shared.connected.connect.as_deref().and_then(|url| EngineUrl::parse(url).ok()) {
             Some(url) if let Some(prefix) = &remove_prefix => {
-                shell::remove_prefix(&url, prefix, &shared.engine_settings(), options)
+                repl::remove_prefix(&url, prefix, &shared.engine_settings(), options)
             }
-            Some(url) => shell::run_connected(&url, &shared.engine_settings(), options),
-            None if engines.is_empty() => shell::run(options),
-            None => shell::run_engines(&engines, &shared.engine_settings(), options),
+            Some(url) => repl::run_connected(&url, &shared.engine_settings(), options),
+            None if engines.is_empty() => repl::run(options),
+            None => repl::run_engines(&engines, &shared.engine_settings(), options),
         }
     };
 
     let Some(action) = action else {
         let options = if interactive { session(LineSource::Prompt) } else { typed(commands) };
-        let status = if demo { shell::demo(None, !no_pause, &options)? } else { run_session(&options)? };
+        let status = if demo { repl::demo(None, !no_pause, &options)? } else { run_session(&options)? };
         return Ok(status);
     };
 
     Ok(match action {
         CliCommand::Run { file, demo: true, no_pause, .. } => {
-            shell::demo(None, !no_pause, &session(LineSource::File(file)))?
+            repl::demo(None, !no_pause, &session(LineSource::File(file)))?
         }
         CliCommand::Run { file, .. } if file.as_os_str() == "-" => run_session(&session(LineSource::Piped))?,
         CliCommand::Run { file, .. } => run_session(&session(LineSource::File(file)))?,
-        CliCommand::Demo { chapter, no_pause, .. } => shell::demo(chapter, !no_pause, &typed(None))?,
-        CliCommand::Lesson { name, answer, .. } => shell::lesson(name.as_deref(), answer.as_deref(), &typed(None))?,
+        CliCommand::Demo { chapter, no_pause, .. } => repl::demo(chapter, !no_pause, &typed(None))?,
+        CliCommand::Lesson { name, answer, .. } => repl::lesson(name.as_deref(), answer.as_deref(), &typed(None))?,
         CliCommand::Ui { script, port, no_open, .. } => {
             let input = script.map_or(LineSource::Text(String::new()), LineSource::File);
-            shell::run_ui(&session(input), port.unwrap_or(0), !no_open)?
+            repl::run_ui(&session(input), port.unwrap_or(0), !no_open)?
         }
         CliCommand::Benchmark { flags, .. } if shared.is_real() => {
             let ops = flags.ops.map_or_else(String::new, |ops| ops.to_string());
             run_session(&session(LineSource::Text(format!("benchmark {ops}"))))?
         }
         CliCommand::Benchmark { flags: flags @ benchmark::Flags { curve: Some(curve), .. }, .. } => {
-            shell::run_curve(curve, &shared.config(), &shared.benchmark(flags), shared.save.value.as_deref(), format)?
+            repl::run_curve(curve, &shared.config(), &shared.benchmark(flags), shared.save.value.as_deref(), format)?
         }
         CliCommand::Benchmark { flags, .. } => benchmark(&shared.benchmark(flags)),
-        CliCommand::Check { file, .. } => shell::check_history(&file, format, shared.save.value.as_deref())?,
+        CliCommand::Check { file, .. } => repl::check_history(&file, format, shared.save.value.as_deref())?,
         CliCommand::Node { flags, .. } => node::run(&shared.node(flags, print_line)).map(done)?,
         CliCommand::Client { flags, .. } => {
             let static_vnodes = flags.is_static.then_some(shared.config().vnodes);
             let settings = EngineSettings { static_vnodes, ..shared.engine_settings() };
-            shell::run_connected(&EngineUrl::of_peers(&flags.peers), &settings, &typed(flags.commands))?
+            repl::run_connected(&EngineUrl::of_peers(&flags.peers), &settings, &typed(flags.commands))?
         }
         CliCommand::Completions { shell } => {
             let mut script = Vec::new();
@@ -98,7 +98,7 @@ fn benchmark(settings: &benchmark::Settings) -> SessionStatus {
     let stop = Arc::new(AtomicBool::new(false));
     let flag = Arc::clone(&stop);
     let _ = ctrlc::set_handler(move || flag.store(true, Ordering::Relaxed));
-    match benchmark::run(settings, shell::stdout_style(), &stop, &mut io::stdout(), &mut io::stderr()) {
+    match benchmark::run(settings, repl::stdout_style(), &stop, &mut io::stdout(), &mut io::stderr()) {
         Ok(succeeded) => return SessionStatus::of(succeeded),
         Err(error) if settings.format == benchmark::Format::Json => {
             let _ = io::stderr().write_all(&error.json());
@@ -115,7 +115,7 @@ pub fn print_error(error: &anyhow::Error, format: OutputFormat) -> SessionStatus
     }
 
     let diagnostic = diagnose(error);
-    if format == OutputFormat::Json && error.is::<ShellError>() {
+    if format == OutputFormat::Json && error.is::<ReplError>() {
         let _ = io::stderr().write_all(&json::failure(None, &diagnostic, None));
     } else {
         eprint_line(&diagnostic.summary());
@@ -130,7 +130,7 @@ pub fn print_error(error: &anyhow::Error, format: OutputFormat) -> SessionStatus
 
 /// Describes the error of any subcommand.
 fn diagnose(error: &anyhow::Error) -> Diagnostic {
-    if let Some(error) = error.downcast_ref::<ShellError>() {
+    if let Some(error) = error.downcast_ref::<ReplError>() {
         error.diagnostic()
     } else if let Some(error) = error.downcast_ref::<CommandError>() {
         error.diagnostic()

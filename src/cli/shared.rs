@@ -15,8 +15,8 @@ use crate::benchmark;
 use crate::command::cluster_flags::{ClusterFlags, SHARED};
 use crate::command::{grammar, paths, settings, units};
 use crate::engine::{EngineKind, EngineSettings};
+use crate::repl::{LineSource, OutputFormat, SessionOptions};
 use crate::server::node;
-use crate::shell::{LineSource, OutputFormat, SessionOptions};
 
 /// All shared flags, as the prompt and scripts take them. Those of the other subcommands are parts of these.
 #[derive(Args, Clone, Debug, Default)]

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use clap::error::ErrorKind;
 use clap::{CommandFactory, Parser, value_parser};
 use kvsim::cli::print_error;
-use kvsim::shell::{OutputFormat, SessionStatus, save_seed, stdout_style};
+use kvsim::repl::{OutputFormat, SessionStatus, save_seed, stdout_style};
 use kvsim_core::types::MAX_NODES;
 
 use self::campaign::{CampaignConfig, CampaignFlags, CampaignStatus};

@@ -5,7 +5,7 @@
 use std::{fs, slice};
 
 use kvsim::command::grammar::{SPECS, find as find_spec};
-use kvsim::shell::demo::{ChapterStep, lessons};
+use kvsim::repl::lessons::{ChapterStep, lessons};
 
 use crate::cli::{kvsim, run, text};
 

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::rc::Rc;
 
 use kvsim::SyncPolicy;
-use kvsim::shell::{LineSource, OutputFormat, Printer, SessionOptions, SessionStatus, run_into};
+use kvsim::repl::{LineSource, OutputFormat, Printer, SessionOptions, SessionStatus, run_into};
 use kvsim_core::types::MAX_COPIES;
 use kvsim_sim::cluster::ClusterConfig;
 use serde_json::Value;

@@ -447,7 +447,7 @@ pageTest("the clients give way to a typed request, and to a fault after their en
 });
 
 pageTest("a page has a chapter for each cluster", async (page) => {
-  await openAtEnd(page, save("lesson", fileURLToPath(new URL("../../../shell/demo/lessons.kvsim", import.meta.url))));
+  await openAtEnd(page, save("lesson", fileURLToPath(new URL("../../../repl/lessons/lessons.kvsim", import.meta.url))));
   const first = await page.title();
   await button(page, "Next chapter").click();
   assert.notEqual(await page.title(), first);

@@ -7,7 +7,7 @@ use kvsim_sim::history::Verdict;
 
 use super::save::SaveTarget;
 use super::session::{Flow, Session, Subject};
-use super::{CtrlC, SessionOptions, SessionStatus, ShellError, engine, open, run_script, run_to_the_end};
+use super::{CtrlC, ReplError, SessionOptions, SessionStatus, engine, open, run_script, run_to_the_end};
 use crate::command::Response;
 use crate::engine::{EngineCluster, EngineKind, EngineSettings, EngineUrl};
 use crate::server::limits::descriptors_for_connections;
@@ -17,7 +17,7 @@ pub(crate) fn run_connected(
     url: &EngineUrl,
     settings: &EngineSettings,
     options: &SessionOptions,
-) -> Result<SessionStatus, ShellError> {
+) -> Result<SessionStatus, ReplError> {
     run_to_the_end(session(options, || connect(url, settings))?, options)
 }
 
@@ -27,13 +27,13 @@ pub(crate) fn remove_prefix(
     prefix: &str,
     settings: &EngineSettings,
     options: &SessionOptions,
-) -> Result<SessionStatus, ShellError> {
+) -> Result<SessionStatus, ReplError> {
     let removed = connect(url, settings)?.remove_prefix(prefix)?;
     options.printer().notice(&engine::removed_keys(removed, prefix));
     Ok(SessionStatus::Done)
 }
 
-fn connect(url: &EngineUrl, settings: &EngineSettings) -> Result<EngineCluster, ShellError> {
+fn connect(url: &EngineUrl, settings: &EngineSettings) -> Result<EngineCluster, ReplError> {
     let variable = |name| env::var(name).ok().filter(|value| !value.is_empty());
     Ok(EngineCluster::connect(url, (variable("KVSIM_USER"), variable("KVSIM_PASSWORD")), settings)?)
 }
@@ -46,7 +46,7 @@ pub(crate) fn run_engines(
     engines: &[Option<EngineKind>],
     settings: &EngineSettings,
     options: &SessionOptions,
-) -> Result<SessionStatus, ShellError> {
+) -> Result<SessionStatus, ReplError> {
     let options = &SessionOptions { directory: None, ..options.clone() };
     if let [engine] = engines {
         return run_to_the_end(start(*engine, settings, options)?, options);
@@ -61,7 +61,7 @@ pub(crate) fn run_engines(
         let name = engine.map_or("sim", EngineKind::name);
         options.printer().heading(name)?;
         let mut session = match start(*engine, settings, options) {
-            Err(ShellError::Cluster(error)) if error.code() == ErrorCode::EngineFailed => {
+            Err(ReplError::Cluster(error)) if error.code() == ErrorCode::EngineFailed => {
                 left_out.push((name, error.diagnostic().message));
                 options.printer().failure(None, &error.into(), None);
                 status = SessionStatus::Failed;
@@ -100,7 +100,7 @@ pub(crate) fn run_engines(
 }
 
 /// Checks the history, and returns the engine's version with the verdict. Returns `None` after Ctrl-C.
-fn final_verdict(session: &mut Session) -> Result<Option<(String, Verdict)>, ShellError> {
+fn final_verdict(session: &mut Session) -> Result<Option<(String, Verdict)>, ReplError> {
     let version = match &session.subject {
         Subject::Engine(cluster) => cluster.version.clone(),
         _ => env!("CARGO_PKG_VERSION").to_owned(),
@@ -125,7 +125,7 @@ fn start(
     engine: Option<EngineKind>,
     settings: &EngineSettings,
     options: &SessionOptions,
-) -> Result<Session, ShellError> {
+) -> Result<Session, ReplError> {
     let Some(kind) = engine else { return open::session(options, options.printer()) };
     session(options, || {
         options.printer().notice(&format!("starting {} ..", kind.name()));
@@ -136,8 +136,8 @@ fn start(
 /// Opens a session on the cluster that `open` returns, and prints its first lines.
 fn session(
     options: &SessionOptions,
-    open: impl FnOnce() -> Result<EngineCluster, ShellError>,
-) -> Result<Session, ShellError> {
+    open: impl FnOnce() -> Result<EngineCluster, ReplError>,
+) -> Result<Session, ReplError> {
     let target = options.save.as_ref().map(|path| SaveTarget::of_flag(path, None)).transpose()?;
     target.as_ref().map_or(Ok(()), SaveTarget::check_for_engine)?;
     descriptors_for_connections(WANTED_DESCRIPTORS);

@@ -15,13 +15,13 @@ use rustyline::error::ReadlineError;
 
 use super::editor::{LineEditor, PROMPT, typed_in};
 use super::session::{Flow, LineOrigin, Session};
-use super::{CtrlC, ShellError};
+use super::{CtrlC, ReplError};
 
 /// The note on a line that the editor cannot decode.
 const NOT_UTF8: &str = r#"the line is not UTF-8 and was not run; write other bytes as in "caf\xe9""#;
 
 /// Runs lines until `exit`, Ctrl-D or the end of the terminal.
-pub fn run(session: &mut Session) -> Result<Flow, ShellError> {
+pub fn run(session: &mut Session) -> Result<Flow, ReplError> {
     session.set_interrupt(CtrlC::listen(None));
     let mut editor = LineEditor::for_prompt(session.output.style().color, session.interrupt.clone())?;
     let mut paste = Paste::default();

@@ -15,11 +15,13 @@ use super::{Flow, LineContext, LineOrigin, Session, Subject};
 use crate::command::grammar::{self, TimeCommand, TransactionCommand};
 use crate::command::wrap::fold;
 use crate::command::{Command, CommandError, Effect, ParsedCommand, Response, UsageError};
-use crate::shell::demo::{self, Baseline, Chapter, ChapterStep as Step, Exercise, LESSON_SEED, MAX_WIDTH, NextChapter};
-use crate::shell::editor::{LineEditor, next_chapter};
-use crate::shell::save::SessionExport;
-use crate::shell::simulated::SimSession;
-use crate::shell::{CtrlC, Printer};
+use crate::repl::editor::{LineEditor, next_chapter};
+use crate::repl::lessons::{
+    self, Baseline, Chapter, ChapterStep as Step, Exercise, LESSON_SEED, MAX_WIDTH, NextChapter,
+};
+use crate::repl::save::SessionExport;
+use crate::repl::simulated::SimSession;
+use crate::repl::{CtrlC, Printer};
 
 /// A lesson that is being played.
 pub struct OpenLesson {
@@ -91,7 +93,7 @@ impl OpenLesson {
 impl Session {
     /// Runs `lesson N` or `lesson FILE`.
     pub(super) fn start_lesson(&mut self, name: &str) -> Result<(), CommandError> {
-        let (chapters, first) = demo::find_lesson(name, self.trusts_scripts)?;
+        let (chapters, first) = lessons::find_lesson(name, self.trusts_scripts)?;
         self.open_lesson(chapters.into(), first.unwrap_or(0), LESSON_SEED)
     }
 
@@ -122,7 +124,7 @@ impl Session {
                     NextChapter::Chapter(chosen) if (1..=chapters.len()).contains(&chosen) => break chosen,
                     NextChapter::End => return Ok(()),
                     NextChapter::List | NextChapter::Chapter(_) => {
-                        for line in demo::titles(chapters) {
+                        for line in lessons::titles(chapters) {
                             self.print(&line)?;
                         }
                     }
@@ -142,7 +144,7 @@ impl Session {
         let kind = if is_demo { "" } else { "Lesson " };
         self.print(&format!("--- {kind}{} of {}: {title} ---", chapter + 1, chapters.len()))?;
 
-        let first = demo::first_on_cluster(&chapters, chapter);
+        let first = lessons::first_on_cluster(&chapters, chapter);
         let continues = first < chapter;
         let is_before = |open: &OpenLesson| Rc::ptr_eq(&open.chapters, &chapters) && open.chapter + 1 == chapter;
         if continues && self.lesson.as_ref().is_some_and(is_before) {
@@ -257,7 +259,7 @@ impl Session {
         if flow? == Flow::Interrupted {
             self.leave_lesson();
             if is_demo {
-                return Err(demo::stopped("demo"));
+                return Err(lessons::stopped("demo"));
             }
             let holds = ": you are back at your own cluster".into();
             return Err(CommandError::Stopped { command: "lesson", holds });
@@ -343,7 +345,7 @@ impl Session {
     /// Types the lesson's own solution, and warns if that does not solve the exercise.
     fn play_solution(&mut self, solution: &[String]) -> Result<(), CommandError> {
         for line in solution {
-            self.type_line(line, demo::hides_answers(line))?;
+            self.type_line(line, lessons::hides_answers(line))?;
         }
 
         let missing = self.unmet_goals().join(", ");
@@ -359,7 +361,7 @@ impl Session {
         if self.return_to_checkpoint()? {
             self.say("Your commands are undone, so that the lesson can continue.")?;
         }
-        self.show(&demo::verdict(question, choice))?;
+        self.show(&lessons::verdict(question, choice))?;
         self.play(1)
     }
 
@@ -563,9 +565,9 @@ pub(super) fn demo_command(
     interrupt: &CtrlC,
     mut editor: Option<&mut LineEditor>,
 ) -> Result<Response, CommandError> {
-    let chapters = demo::tour();
+    let chapters = lessons::tour();
     let only = chapter.map(|chapter| usize::try_from(chapter).unwrap_or(usize::MAX));
-    demo::check_chapter(only, &chapters)?;
+    lessons::check_chapter(only, &chapters)?;
 
     // Each chapter brings a cluster, so the demo's session needs no nodes of its own.
     let (empty, _) = SimSession::open(ClusterConfig { nodes: 0, ..ClusterConfig::default() }, Backing::Memory)?;

@@ -7,9 +7,9 @@ use super::{Flow, LineContext, LineOrigin, Session};
 use crate::command::cluster_flags::ClusterFlags;
 use crate::command::script_header;
 use crate::command::{CommandError, FileAccess};
-use crate::shell::script::{Script, ScriptLine, unreadable};
-use crate::shell::simulated::TYPED_BY_LESSON;
-use crate::shell::{demo, save};
+use crate::repl::lines::{Script, ScriptLine, unreadable};
+use crate::repl::simulated::TYPED_BY_LESSON;
+use crate::repl::{lessons, save};
 
 impl Session {
     /// Runs `source FILE`. An `exit` in the file ends only the file.
@@ -94,7 +94,7 @@ impl Session {
     /// Adds the title, paragraphs and questions among the comments to the recording. A mistake in them is no error here.
     fn record_comments(&mut self, comments: &str, access: &FileAccess) {
         let Some(simulated) = self.subject.simulated() else { return };
-        for chapter in demo::read(comments, "", access).unwrap_or_default() {
+        for chapter in lessons::read(comments, "", access).unwrap_or_default() {
             for step in &chapter.steps {
                 simulated.record_step(step);
             }

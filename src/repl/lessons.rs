@@ -18,7 +18,7 @@ pub(crate) use self::goal::{Baseline, ExerciseGoal};
 use kvsim_sim::api::Error;
 
 use super::check_range;
-use super::script::{file_name, unreadable};
+use super::lines::{file_name, unreadable};
 use crate::command::{CommandError, FileAccess, Response, files};
 
 /// The user's choice after a chapter of the demo.

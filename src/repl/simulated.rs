@@ -12,7 +12,7 @@ use kvsim_sim::api::{AdminResult, Backend, ClientsReport, Error, FailedStep, Ope
 use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
 
 use self::branch::{Branch, EarlierRing};
-use super::demo::ChapterStep;
+use super::lessons::ChapterStep;
 use super::save::{SaveTarget, SessionExport};
 use super::undo::{UndoLog, is_refusal};
 use super::{CtrlC, Printer, verdict};

@@ -19,10 +19,11 @@
 mod benchmark;
 mod check;
 mod complete;
-pub mod demo;
 mod editor;
 mod engine;
 mod interrupt;
+pub mod lessons;
+mod lines;
 mod open;
 mod output;
 mod prompt;
@@ -30,12 +31,11 @@ mod query;
 mod real;
 mod sandbox;
 mod save;
-mod script;
 mod session;
 mod side_thread;
 mod simulated;
 mod spinner;
-mod sync_timer;
+mod tracked_disk;
 mod ui;
 mod undo;
 mod verdict;
@@ -45,12 +45,12 @@ use std::path::PathBuf;
 
 pub(crate) use self::check::check_history;
 use self::interrupt::CtrlC;
+use self::lines::Script;
 pub use self::output::{OutputFormat, Printer, stdout_style};
 pub(crate) use self::query::{run_curve, run_query};
 pub(crate) use self::real::{remove_prefix, run_connected, run_engines};
 pub use self::sandbox::save_seed;
 pub(crate) use self::sandbox::{demo, lesson};
-use self::script::Script;
 use self::session::{Flow, LineContext, Session};
 pub(crate) use self::ui::run_ui;
 use kvsim_core::types::{Diagnostic, ErrorCode, error_with_diagnostic};
@@ -135,7 +135,7 @@ impl SessionStatus {
 
 /// An error that ends a session before its lines do. The cluster is closed.
 #[derive(Debug)]
-pub enum ShellError {
+pub enum ReplError {
     /// The cluster could not be opened or closed.
     Cluster(Error),
     /// E140: `--nodes` differs from the number of nodes in the data directory. The text names both.
@@ -153,14 +153,14 @@ pub enum ShellError {
 }
 
 error_with_diagnostic!(
-    ShellError,
+    ReplError,
     Cluster(Error),
     Script(CommandError),
     Output(io::Error),
     Terminal(rustyline::error::ReadlineError)
 );
 
-impl ShellError {
+impl ReplError {
     /// Describes the error for a user.
     pub(crate) fn diagnostic(&self) -> Diagnostic {
         match self {
@@ -185,18 +185,18 @@ impl ShellError {
 ///
 /// A reader that goes away (`kvsim .. | head -1`) ends the session without an error. In every case the cluster is
 /// closed and its logs are synced before this returns.
-pub(crate) fn run(options: &SessionOptions) -> Result<SessionStatus, ShellError> {
+pub(crate) fn run(options: &SessionOptions) -> Result<SessionStatus, ReplError> {
     run_to_the_end(open::session(options, options.printer())?, options)
 }
 
 /// Runs a script as `run` does, but prints to `output` and installs no handler for Ctrl-C.
-pub fn run_into(options: &SessionOptions, output: Printer) -> Result<SessionStatus, ShellError> {
+pub fn run_into(options: &SessionOptions, output: Printer) -> Result<SessionStatus, ReplError> {
     let mut session = open::session(options, output)?;
     let ran = run_script(&mut session, options, false);
     session.end(ran, false)
 }
 
-fn run_to_the_end(mut session: Session, options: &SessionOptions) -> Result<SessionStatus, ShellError> {
+fn run_to_the_end(mut session: Session, options: &SessionOptions) -> Result<SessionStatus, ReplError> {
     let interactive = options.is_interactive();
     session.has_data_input =
         matches!(options.input, LineSource::File(_) | LineSource::Text(_)) && !io::stdin().is_terminal();
@@ -205,7 +205,7 @@ fn run_to_the_end(mut session: Session, options: &SessionOptions) -> Result<Sess
     session.end(ran, interactive)
 }
 
-fn run_script(session: &mut Session, options: &SessionOptions, handles_ctrl_c: bool) -> Result<Flow, ShellError> {
+fn run_script(session: &mut Session, options: &SessionOptions, handles_ctrl_c: bool) -> Result<Flow, ReplError> {
     let script = Script::of(&options.input, options.trusts_scripts)?;
     if handles_ctrl_c {
         session.set_interrupt(CtrlC::listen(script.waker.clone()));

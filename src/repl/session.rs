@@ -21,8 +21,8 @@ use super::complete::{KnownNames, UsedKeys};
 use super::editor::LineEditor;
 use super::save::{self, SaveTarget};
 use super::simulated::SimSession;
-use super::sync_timer::SyncTimer;
-use super::{CtrlC, OutputFormat, Printer, SessionStatus, ShellError, benchmark, demo, engine};
+use super::tracked_disk::SyncTimer;
+use super::{CtrlC, OutputFormat, Printer, ReplError, SessionStatus, benchmark, engine, lessons};
 use crate::calculators;
 use crate::command::grammar::{
     BulkCommand, DataCommand, HelpSubject, InspectCommand, OperatorCommand, SessionCommand, Spec,
@@ -251,7 +251,7 @@ impl Session {
     /// Saves the session if `--save` was given, and closes the cluster. `ran` is the result of its lines.
     ///
     /// Failed commands do not make an `interactive` session fail: the user has seen them.
-    pub fn end(mut self, ran: Result<Flow, ShellError>, interactive: bool) -> Result<SessionStatus, ShellError> {
+    pub fn end(mut self, ran: Result<Flow, ReplError>, interactive: bool) -> Result<SessionStatus, ReplError> {
         if let Subject::Engine(cluster) = &mut self.subject {
             // A script lets its clients finish. A user who leaves the prompt does not want to wait.
             let report = if interactive || ran.is_err() { cluster.stop_clients() } else { cluster.finish_clients() };
@@ -259,11 +259,11 @@ impl Session {
             self.failures += self.output.failed_clients;
         }
         // Errors are returned only at the end, so that none of them keeps the logs from being synced and closed.
-        let saved = if matches!(ran, Ok(_) | Err(ShellError::Output(_))) { self.save() } else { Ok(()) };
+        let saved = if matches!(ran, Ok(_) | Err(ReplError::Output(_))) { self.save() } else { Ok(()) };
         self.leave_lesson();
         self.note_unfinished_transactions();
         // A reader that goes away, such as `head`, is no error. But the user must not count on writes that never ran.
-        let has_lost_reader = matches!(&ran, Err(ShellError::Output(why)) if why.kind() == io::ErrorKind::BrokenPipe);
+        let has_lost_reader = matches!(&ran, Err(ReplError::Output(why)) if why.kind() == io::ErrorKind::BrokenPipe);
         if has_lost_reader && (self.data_dir.is_some() || self.subject.real().is_some()) {
             self.output.notice("stopped because standard output was closed: no further command has run");
         }
@@ -731,7 +731,7 @@ impl Session {
                 Response::Findings(Box::new(findings))
             }
             // `run_statement` has started a lesson that is named, if the cluster is simulated.
-            SessionCommand::Lesson { .. } => subject.require_simulated().map(|_| demo::list_lessons())?,
+            SessionCommand::Lesson { .. } => subject.require_simulated().map(|_| lessons::list_lessons())?,
             SessionCommand::Source { .. } => unreachable!("run_statement runs the lines of a script"),
         })
     }

@@ -17,8 +17,8 @@ use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
 use super::{Picture, SimSession};
 use crate::command::numbers::{counted, duration_literal, timespan};
 use crate::command::{CommandError, ProgressFn, Response, UsageError, escape};
-use crate::shell::Printer;
-use crate::shell::undo::UndoEntry;
+use crate::repl::Printer;
+use crate::repl::undo::UndoEntry;
 
 /// A course of the session that was left.
 pub struct Branch {

@@ -10,7 +10,7 @@ use kvsim_core::types::clock::time::MonotonicClock;
 use kvsim_sim::history::{self, RecordedHistory, Verdict};
 
 use super::save::SaveTarget;
-use super::{OutputFormat, Printer, SessionStatus, ShellError};
+use super::{OutputFormat, Printer, ReplError, SessionStatus};
 use crate::command::{CommandError, Milestone, Response, escape, files};
 
 /// Prints the verdict on the history in a file.
@@ -20,7 +20,7 @@ pub(crate) fn check_history(
     path: &Path,
     format: OutputFormat,
     save: Option<&Path>,
-) -> Result<SessionStatus, ShellError> {
+) -> Result<SessionStatus, ReplError> {
     let target = save.map(SaveTarget::of_page).transpose()?;
     let mut output = Printer::standard(format, false);
     let (history, verdict) = match read_and_judge(path, &mut output) {

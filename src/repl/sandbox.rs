@@ -7,25 +7,25 @@ use std::rc::Rc;
 
 use kvsim_sim::cluster::Cluster;
 
-use super::demo::{self, Chapter, LESSON_SEED, read_chapters};
 use super::editor::{LineEditor, next_chapter};
+use super::lessons::{self, Chapter, LESSON_SEED, read_chapters};
+use super::lines::{Script, file_name};
 use super::save::{SaveTarget, SessionExport, not_written};
-use super::script::{Script, file_name};
 use super::session::{Flow, LineContext, LineOrigin, Session};
-use super::{CtrlC, LineSource, OutputFormat, Printer, SessionOptions, SessionStatus, ShellError, open};
+use super::{CtrlC, LineSource, OutputFormat, Printer, ReplError, SessionOptions, SessionStatus, open};
 use crate::command::{CommandError, Response};
 use crate::page::svg;
 
 /// Runs `kvsim demo`: shows or saves the tour, or the script of `options`.
 ///
 /// `only` selects one chapter, counted from 1. If it `pauses` on a terminal, it asks after each chapter for the next.
-pub(crate) fn demo(only: Option<usize>, pauses: bool, options: &SessionOptions) -> Result<SessionStatus, ShellError> {
+pub(crate) fn demo(only: Option<usize>, pauses: bool, options: &SessionOptions) -> Result<SessionStatus, ReplError> {
     let chapters = if let LineSource::File(path) = &options.input {
         read_chapters(path, options.trusts_scripts)?
     } else {
-        demo::tour()
+        lessons::tour()
     };
-    demo::check_chapter(only, &chapters)?;
+    lessons::check_chapter(only, &chapters)?;
     if let Some(path) = &options.save {
         return save_chapters(select(chapters, only.map(|number| number - 1)), path, options);
     }
@@ -38,7 +38,7 @@ pub(crate) fn demo(only: Option<usize>, pauses: bool, options: &SessionOptions) 
     match session.play_demo(&chapters.into(), only, options.config.seed, || next_chapter(editor.as_mut())) {
         Err(CommandError::Stopped { .. }) => Ok(SessionStatus::Interrupted),
         Err(CommandError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => Ok(SessionStatus::Done),
-        Err(CommandError::Output(error)) => Err(ShellError::Demo(error)),
+        Err(CommandError::Output(error)) => Err(ReplError::Demo(error)),
         played => Ok(played.map(|()| SessionStatus::Done)?),
     }
 }
@@ -48,9 +48,9 @@ pub(crate) fn lesson(
     name: Option<&str>,
     answer: Option<&Path>,
     options: &SessionOptions,
-) -> Result<SessionStatus, ShellError> {
-    let Some(name) = name else { return print("lesson", &demo::list_lessons(), options) };
-    let (chapters, index) = demo::find_lesson(name, options.trusts_scripts)?;
+) -> Result<SessionStatus, ReplError> {
+    let Some(name) = name else { return print("lesson", &lessons::list_lessons(), options) };
+    let (chapters, index) = lessons::find_lesson(name, options.trusts_scripts)?;
     if let Some(path) = &options.save {
         return save_chapters(select(chapters, index), path, options);
     }
@@ -82,7 +82,7 @@ pub(crate) fn lesson(
 }
 
 /// Saves the seed that `record` plays, for `cargo simulate --save`. The confirmation goes to standard error.
-pub fn save_seed(path: &Path, record: impl FnOnce() -> Option<Cluster>) -> Result<(), ShellError> {
+pub fn save_seed(path: &Path, record: impl FnOnce() -> Option<Cluster>) -> Result<(), ReplError> {
     let target = SaveTarget::of_flag(path, None)?;
     let cluster =
         record().ok_or_else(|| not_written(path, "the seed's cluster does not start", "run it without --save"))?;
@@ -96,11 +96,11 @@ pub fn save_seed(path: &Path, record: impl FnOnce() -> Option<Cluster>) -> Resul
 /// Returns the chapter at `index` with those before it on its cluster, or all without an index.
 fn select(mut chapters: Vec<Chapter>, index: Option<usize>) -> Vec<Chapter> {
     let Some(index) = index else { return chapters };
-    let first = demo::first_on_cluster(&chapters, index);
+    let first = lessons::first_on_cluster(&chapters, index);
     chapters.drain(first..=index).collect()
 }
 
-fn save_chapters(chapters: Vec<Chapter>, path: &Path, options: &SessionOptions) -> Result<SessionStatus, ShellError> {
+fn save_chapters(chapters: Vec<Chapter>, path: &Path, options: &SessionOptions) -> Result<SessionStatus, ReplError> {
     let target = SaveTarget::of_flag(path, None)?;
     let notes = &mut Printer::standard(OutputFormat::Text, false);
     let export = silent_session(options)?.export_chapters(&chapters.into(), options.config.seed, notes)?;
@@ -108,11 +108,11 @@ fn save_chapters(chapters: Vec<Chapter>, path: &Path, options: &SessionOptions) 
     print("save", &target.write(export)?, options)
 }
 
-fn silent_session(&SessionOptions { trusts_scripts, .. }: &SessionOptions) -> Result<Session, ShellError> {
+fn silent_session(&SessionOptions { trusts_scripts, .. }: &SessionOptions) -> Result<Session, ReplError> {
     open::session(&SessionOptions { trusts_scripts, ..SessionOptions::default() }, Printer::silent())
 }
 
-fn print(command: &str, response: &Response, options: &SessionOptions) -> Result<SessionStatus, ShellError> {
+fn print(command: &str, response: &Response, options: &SessionOptions) -> Result<SessionStatus, ReplError> {
     Printer::standard(options.format, false).answer(command, response)?;
     Ok(SessionStatus::of(response.ok()))
 }

@@ -14,14 +14,14 @@ use super::save::SaveTarget;
 use super::session::{Session, Subject};
 use super::simulated::SimSession;
 use super::spinner::Spinner;
-use super::sync_timer::SyncTimer;
-use super::{Printer, SessionOptions, ShellError};
+use super::tracked_disk::SyncTimer;
+use super::{Printer, ReplError, SessionOptions};
 use crate::command::cluster_flags::DEFAULT_NODES;
 use crate::command::escape;
 use crate::command::numbers::{counted, plural};
 
 /// Opens the session. A new cluster gets the nodes `node1` and so on; a recovered one keeps its own.
-pub fn session(options: &SessionOptions, mut output: Printer) -> Result<Session, ShellError> {
+pub fn session(options: &SessionOptions, mut output: Printer) -> Result<Session, ReplError> {
     let SessionOptions { copies, vnodes, nodes, .. } = options;
     let directory = options.directory.as_deref();
     // The file of `--save` is checked now. At the end of the session, a wrong name would lose the recording.
@@ -48,7 +48,7 @@ pub fn session(options: &SessionOptions, mut output: Printer) -> Result<Session,
     {
         simulated.cluster.close()?;
         let found = format!("{}, which has {} ({})", escape::path(path), plural(ids.len(), "node"), ids.join(", "));
-        return Err(ShellError::Members(format!("--nodes {asked} contradicts {found}")));
+        return Err(ReplError::Members(format!("--nodes {asked} contradicts {found}")));
     }
 
     let place = place(&opened, directory);

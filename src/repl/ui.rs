@@ -8,9 +8,9 @@ use kvsim_core::types::clock::time::MonotonicClock;
 use kvsim_core::types::{Duration, Time};
 
 use super::complete::{self, KnownNames};
-use super::demo::{self, LESSON_SEED, read_chapters};
+use super::lessons::{self, LESSON_SEED, read_chapters};
 use super::session::{Flow, LineContext, LineOrigin, Session};
-use super::{LineSource, OutputFormat, Printer, Script, SessionOptions, SessionStatus, ShellError};
+use super::{LineSource, OutputFormat, Printer, ReplError, Script, SessionOptions, SessionStatus};
 use crate::command::files;
 use crate::page::layers::{self, RingSettings};
 use crate::page::{self, Controls, LiveState, PageData};
@@ -20,7 +20,7 @@ use crate::server::http::ui::{Completion, OtherRing, PageInput, PastMoment, UiSe
 ///
 /// If the input of `options` is a file, that is played first. Without a file or a data directory, the session begins with
 /// a few keys on a ring of few arcs.
-pub(crate) fn run_ui(options: &SessionOptions, port: u16, opens_browser: bool) -> Result<SessionStatus, ShellError> {
+pub(crate) fn run_ui(options: &SessionOptions, port: u16, opens_browser: bool) -> Result<SessionStatus, ReplError> {
     let mut options = options.clone();
     if options.directory.is_none() && !matches!(options.input, LineSource::File(_)) {
         options.config.vnodes = options.vnodes.unwrap_or(OPENING_VNODES);
@@ -37,7 +37,7 @@ pub(crate) fn run_ui(options: &SessionOptions, port: u16, opens_browser: bool) -
     session.end(ran, true)
 }
 
-fn serve(session: &mut Session, input: &LineSource, port: u16, opens_browser: bool) -> Result<Flow, ShellError> {
+fn serve(session: &mut Session, input: &LineSource, port: u16, opens_browser: bool) -> Result<Flow, ReplError> {
     // The script's answers go to standard error: standard output has only the address.
     let script_output = Printer::to(OutputFormat::Text, Box::new(io::stderr()), Box::new(io::stderr()));
     let mut terminal = mem::replace(&mut session.output, script_output);
@@ -50,10 +50,10 @@ fn serve(session: &mut Session, input: &LineSource, port: u16, opens_browser: bo
         let candidates = word.candidates(&known.lock().unwrap_or_else(PoisonError::into_inner));
         Completion { word: text[word.start..].to_owned(), candidates, hint: word.hint() }
     };
-    let lessons: Vec<String> = demo::lessons().into_iter().map(|lesson| lesson.title).collect();
+    let lessons: Vec<String> = lessons::lessons().into_iter().map(|lesson| lesson.title).collect();
     let html = page::html(&PageData::Live { lessons: &lessons, opening: OPENING });
     let server = UiServer::start(port, html, session.interrupt.flag(), Box::new(complete));
-    let server = server.map_err(|error| ShellError::Port(port, error))?;
+    let server = server.map_err(|error| ReplError::Port(port, error))?;
     // Only with --save, since a handler for SIGHUP also undoes `nohup`.
     #[cfg(unix)]
     if session.save_at_end.is_some() {
@@ -62,7 +62,7 @@ fn serve(session: &mut Session, input: &LineSource, port: u16, opens_browser: bo
 
     if let LineSource::File(path) = input {
         // A script with questions, exercises or several chapters becomes a lesson. A pipe can be read only once.
-        if path.is_file() && files::read_text(path).is_ok_and(|script| demo::is_lesson(&script)) {
+        if path.is_file() && files::read_text(path).is_ok_and(|script| lessons::is_lesson(&script)) {
             session.open_lesson(read_chapters(path, session.trusts_scripts)?.into(), 0, LESSON_SEED)?;
         } else {
             let script = Script::open(path, session.trusts_scripts)?;
@@ -147,7 +147,7 @@ fn fixed_ring(session: &Session) -> Option<&'static str> {
 }
 
 /// Handles an input of the page. Going back in time stops the clock.
-fn on_input(session: &mut Session, input: PageInput, panel: &mut Panel) -> Result<(), ShellError> {
+fn on_input(session: &mut Session, input: PageInput, panel: &mut Panel) -> Result<(), ReplError> {
     session.interrupt.set(false);
     let fixed_ring = fixed_ring(session);
     let has_directory = session.data_dir.is_some() && session.lesson.is_none();
@@ -207,7 +207,7 @@ fn on_input(session: &mut Session, input: PageInput, panel: &mut Panel) -> Resul
 }
 
 /// Lets `duration` of virtual time pass, or less if the machine is too slow for that.
-fn run_time(session: &mut Session, mut duration: Duration, is_in_time: impl Fn() -> bool) -> Result<(), ShellError> {
+fn run_time(session: &mut Session, mut duration: Duration, is_in_time: impl Fn() -> bool) -> Result<(), ReplError> {
     session.interrupt.set(false);
     let Some(simulated) = session.subject.simulated() else { return Ok(()) };
     while duration > Duration::ZERO && is_in_time() {

@@ -12,7 +12,7 @@ use std::sync::mpsc::SyncSender;
 use std::{io, process};
 
 use super::SessionStatus;
-use super::script::NextLines;
+use super::lines::NextLines;
 
 /// The flag that Ctrl-C sets.
 #[derive(Clone, Debug, Default)]

@@ -15,7 +15,7 @@ use rustyline::validate::{ValidationContext, ValidationResult, Validator};
 use rustyline::{ColorMode, CompletionType, Config, Context, Editor};
 
 use super::complete::{self, KnownNames};
-use super::demo::NextChapter;
+use super::lessons::NextChapter;
 use super::{CtrlC, is_on_terminal};
 use crate::command::grammar::ArgKind;
 use crate::command::{escape, files, split};

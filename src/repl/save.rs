@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use kvsim_sim::api::recording::{RecordedEvent, Recording};
 use kvsim_sim::history::{self, HistoryFormat, RecordedHistory, Verdict};
 
-use super::script::file_name;
+use super::lines::file_name;
 use super::{editor, verdict};
 use crate::command::files::{is_data_dir, parent, sync_name, temporary_beside};
 use crate::command::findings::Findings;

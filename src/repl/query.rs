@@ -6,7 +6,7 @@ use std::path::Path;
 use kvsim_sim::cluster::ClusterConfig;
 
 use super::save::SaveTarget;
-use super::{CtrlC, OutputFormat, Printer, SessionStatus, ShellError, demo, editor};
+use super::{CtrlC, OutputFormat, Printer, ReplError, SessionStatus, editor, lessons};
 use crate::benchmark::{Curve, Settings};
 use crate::calculators;
 use crate::command::capacity_flags::CapacityFlags;
@@ -14,7 +14,7 @@ use crate::command::findings::Findings;
 use crate::command::{CommandError, Query, Response};
 
 /// Answers a query from the command line, without a session.
-pub(crate) fn run_query(query: &Query, format: OutputFormat) -> Result<SessionStatus, ShellError> {
+pub(crate) fn run_query(query: &Query, format: OutputFormat) -> Result<SessionStatus, ReplError> {
     let target = SaveTarget::of_query(query, "kvsim", None, editor::confirm)?;
     let interrupt = CtrlC::listen(None);
     let findings = calculators::answer(query, None, interrupt.flag());
@@ -28,13 +28,13 @@ pub(crate) fn run_curve(
     settings: &Settings,
     save: Option<&Path>,
     format: OutputFormat,
-) -> Result<SessionStatus, ShellError> {
+) -> Result<SessionStatus, ReplError> {
     let command = format!("kvsim benchmark --curve {}{}", curve.name(), CapacityFlags::of(config));
     let target = save.map(|path| SaveTarget::of_findings(path, command, None, editor::confirm)).transpose()?;
     let interrupt = CtrlC::listen(None);
     let findings = curve.measure(config, settings, &interrupt.flag());
     let findings =
-        findings.map_err(|error| if error.is_interrupt() { demo::stopped("benchmark") } else { error.into() });
+        findings.map_err(|error| if error.is_interrupt() { lessons::stopped("benchmark") } else { error.into() });
     report("benchmark", findings, target, format)
 }
 
@@ -44,7 +44,7 @@ fn report(
     findings: Result<Findings, CommandError>,
     target: Option<SaveTarget>,
     format: OutputFormat,
-) -> Result<SessionStatus, ShellError> {
+) -> Result<SessionStatus, ReplError> {
     let mut output = Printer::standard(format, false);
     let findings = match findings {
         Ok(findings) => findings,
