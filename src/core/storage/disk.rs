@@ -31,7 +31,10 @@ pub trait Disk: Any + Send + Sync + std::fmt::Debug {
     fn list(&self, dir: &str) -> io::Result<Vec<String>>;
     /// Creates a directory; succeeds if it exists.
     fn create_dir(&self, dir: &str) -> io::Result<()>;
-    /// Renames a file, replacing what had the name. Durable only after `sync_dir`. Open handles stay valid.
+    /// Renames a file, replacing what had the name. Durable only after `sync_dir`.
+    ///
+    /// Close a file before it is renamed, replaced or removed: FUSE and NFS keep an open file under a hidden name, and
+    /// some Windows file systems refuse the call.
     ///
     /// A directory can be renamed too, to a name that is free. It must be synced, and its files must be closed.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;

@@ -83,12 +83,14 @@ impl Log {
         self.check()?;
         merge.buffer.extend(record::trailer(merge.output.seed, merge.output.bytes));
         merge.flush()?;
-        let MergeWriter { inputs, output, file, moved, .. } = merge;
+        let MergeWriter { inputs, reader, output, file, moved, .. } = merge;
+        drop(reader);
         // The rename replaces the first input, so the output must be durable before it.
         file.sync().map_err(|error| StorageError::writing(&output.name, &error))?;
 
         // Readers must find the output before they learn any location in it.
         lock(&self.segments).insert(&output, &file);
+        drop(file);
         for (from, to) in moved {
             relocate(from, to);
         }
@@ -100,11 +102,20 @@ impl Log {
     fn replace_inputs(&self, inputs: &[Segment], output: Segment) -> io::Result<()> {
         let directory = &self.identity.directory;
         let name = &inputs[0].name;
-        self.disk.rename(&output.name, name)?;
-        lock(&self.segments).all.insert(output.ordinal, Segment { name: Arc::clone(name), ..output });
+
+        // Some file systems cannot rename or replace an open file. The lock keeps readers from opening one meanwhile.
+        let mut segments = lock(&self.segments);
+        segments.close(output.ordinal);
         for input in inputs {
-            lock(&self.segments).remove(input.ordinal);
+            segments.close(input.ordinal);
         }
+        self.disk.rename(&output.name, name)?;
+        for input in inputs {
+            segments.all.remove(&input.ordinal);
+        }
+        segments.all.insert(output.ordinal, Segment { name: Arc::clone(name), ..output });
+        segments.keep_open(output.ordinal, &self.disk.open(name)?);
+        drop(segments);
 
         // If the removals reached the disk without the rename, the records of those inputs would be lost.
         self.disk.sync_dir(directory)?;

@@ -92,7 +92,9 @@ impl Segment {
         let created = disk.create(&temporary).and_then(|file| {
             file.append(&self.header.encode())?;
             file.sync()?;
+            drop(file);
             disk.rename(&temporary, &self.name)?;
+            let file = disk.open(&self.name)?;
             // Without this a power loss could take the whole segment away after its records were acknowledged.
             disk.sync_dir(directory)?;
             Ok(file)
@@ -160,9 +162,8 @@ impl SegmentMap {
         self.keep_open(segment.ordinal, file);
     }
 
-    /// Forgets a segment and closes its file.
-    pub fn remove(&mut self, ordinal: u32) {
-        self.all.remove(&ordinal);
+    /// Closes a segment's file.
+    pub fn close(&mut self, ordinal: u32) {
         self.files.retain(|(open, _)| *open != ordinal);
     }
 
