@@ -365,7 +365,7 @@ impl DirListing {
     fn read(disk: &dyn Disk, path: &Path) -> Result<DirListing, StorageError> {
         let foreign = |name: &str| StorageError::Foreign { file: shown(&path.join(name)) };
         let names = disk.list("").map_err(|error| listing_error(path, &error))?;
-        let is_rewriting = names.iter().any(|name| name == rewrite::BEGUN);
+        let is_rewriting = names.iter().any(|name| name == rewrite::BEGUN || name == rewrite::DONE);
 
         let mut listing = DirListing::default();
         for name in &names {

@@ -9,8 +9,7 @@
 //! | `_UNDO.begun` | all old files are in `_UNDO/` | removes the new ones and the marker, then as above |
 //! | `_UNDO.done` | the new files are complete and synced | removes `_UNDO/`, then the marker |
 //!
-//! Old files are renamed, not copied, so their open handles still work after a rollback. Files with names that kvsim
-//! does not use stay where they are.
+//! Files with names that kvsim does not use stay where they are.
 
 use std::io;
 
@@ -30,7 +29,7 @@ pub fn files(disk: &dyn Disk) -> io::Result<Vec<String>> {
     Ok(files)
 }
 
-/// Moves the [`files`] aside. Nobody may use them until [`recover`] has brought them back.
+/// Moves the [`files`] aside. They must be closed, and [`clean_up`] must have succeeded.
 pub fn begin(disk: &dyn Disk) -> io::Result<()> {
     disk.create_dir(OLD)?;
     disk.sync_dir("")?;
@@ -64,7 +63,11 @@ pub fn recover(disk: &dyn Disk) -> io::Result<()> {
 
     // The marker that decides here must be durable: a power loss must not bring the other one back.
     disk.sync_dir("")?;
-    let is_done = disk.contains(DONE)?;
+    if is_committed(disk)? {
+        // The old files only take up space now, so the next start or rewrite can try again.
+        let _ = clean_up(disk);
+        return Ok(());
+    }
 
     if disk.contains(BEGUN)? {
         if !has_old_format(disk)? {
@@ -80,25 +83,33 @@ pub fn recover(disk: &dyn Disk) -> io::Result<()> {
         disk.sync_dir("")?;
     }
 
-    if !is_done {
-        // The moves into `_UNDO/` must be durable before the moves back.
-        disk.sync_dir(OLD)?;
-        for old in disk.list(OLD)? {
-            let name = original_name(&old).ok_or(io::ErrorKind::InvalidFilename)?;
-            create_parent(disk, &name)?;
-            disk.rename(&format!("{OLD}/{old}"), &name)?;
-        }
-        sync_dirs(disk)?;
+    // The moves into `_UNDO/` must be durable before the moves back.
+    disk.sync_dir(OLD)?;
+    for old in disk.list(OLD)? {
+        let name = original_name(&old).ok_or(io::ErrorKind::InvalidFilename)?;
+        create_parent(disk, &name)?;
+        disk.rename(&format!("{OLD}/{old}"), &name)?;
     }
+    sync_dirs(disk)?;
+    disk.remove_dir_all(OLD)?;
+    disk.sync_dir("")
+}
 
+/// Returns `true` if a rewrite has passed its commit point, and is not cleaned up yet.
+pub fn is_committed(disk: &dyn Disk) -> io::Result<bool> {
+    disk.contains(DONE)
+}
+
+/// Removes the old files of a committed rewrite, if any are left.
+pub fn clean_up(disk: &dyn Disk) -> io::Result<()> {
+    if !is_committed(disk)? {
+        return Ok(());
+    }
     disk.remove_dir_all(OLD)?;
     disk.sync_dir("")?;
-    // This marker goes last. Without it, a repeated recovery would move the old files back over the new ones.
-    if is_done {
-        disk.remove(DONE)?;
-        disk.sync_dir("")?;
-    }
-    Ok(())
+    // The marker goes last. Without it, recovery would move the old files back over the new ones.
+    disk.remove(DONE)?;
+    disk.sync_dir("")
 }
 
 /// Creates the node directory that the file `name` lies in, durably.
@@ -156,7 +167,7 @@ fn sync_dirs(disk: &dyn Disk) -> io::Result<()> {
 
 pub(super) const OLD: &str = "_UNDO";
 pub(super) const BEGUN: &str = "_UNDO.begun";
-const DONE: &str = "_UNDO.done";
+pub(super) const DONE: &str = "_UNDO.done";
 /// Stands for `/` in the names of old files. No node has it in its name.
 const SEPARATOR: &str = "+";
 

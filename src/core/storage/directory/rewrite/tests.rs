@@ -28,7 +28,7 @@ fn crashes(start: &MemoryDisk, work: fn(&dyn Disk) -> io::Result<()>) -> Vec<Mem
         let below = start.after_kill();
         let disk = FaultyDisk::new(Arc::new(below.clone()));
         disk.crash_at(step, CrashEffect::Nothing);
-        assert_eq!(work(&disk).is_err(), disk.crashed());
+        assert!(work(&disk).is_ok() || disk.crashed());
         images.extend([below.after_kill(), below.after_power_loss(), below.after_power_loss_keeping_names()]);
         if !disk.crashed() {
             break;
