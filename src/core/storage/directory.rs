@@ -9,7 +9,8 @@
 //! | `_BOOTS`, `_BOOTS.tmp` | for simulated nodes: how often each has lost power |
 //! | `_MARKS`, `_MARKS.tmp` | how far the log of each node is known to have been synced |
 //! | `_CLOSED`, `_CLOSED.tmp` | from a clean close until the next opening: where each log ends |
-//! | `_UNDO/`, `_UNDO.*` | the old files while `back` or `goto` runs: see [`rewrite`] |
+//! | `_SETTINGS`, `_SETTINGS.tmp` | for simulated nodes: the settings that `config` has stored |
+//! | `_UNDO/`, `_UNDO.*` | the old files while `back`, `goto`, `redo` or `reset` runs: see [`rewrite`] |
 //! | `_ASIDE.<label>.<number>/` | a node's directory that a recovery or a join has moved aside |
 //! | `<label>/` | the log of that node |
 //!
@@ -96,6 +97,23 @@ named_enum! {
         Marks = "_MARKS",
         /// Where the log of each node ended at a clean close. A log that has more comes from a copy of the directory.
         Closed = "_CLOSED",
+        /// The settings that `config` has stored for later sessions of the simulator.
+        Settings = "_SETTINGS",
+    }
+}
+
+impl Note {
+    /// Returns its text, which is empty if it was never written.
+    pub fn read(self, disk: &dyn Disk) -> Result<String, StorageError> {
+        let name = self.name();
+        let exists = disk.contains(name).map_err(|error| StorageError::reading(name, 0, &error))?;
+        if exists { read_text(disk, name, MAX_NOTE_BYTES) } else { Ok(String::new()) }
+    }
+
+    /// Replaces its text, atomically and durably.
+    pub fn write(self, disk: &dyn Disk, text: &str) -> io::Result<()> {
+        write_temporary(disk, self.name(), text)?;
+        rename_temporary(disk, self.name())
     }
 }
 
@@ -254,18 +272,12 @@ impl Directory {
 
     /// Returns the text of a note, which is empty if it was never written.
     pub fn read_note(&self, note: Note) -> Result<String, StorageError> {
-        let name = note.name();
-        let exists = self.disk.contains(name).map_err(|error| StorageError::reading(name, 0, &error))?;
-        if exists { read_text(&*self.disk, name, MAX_NOTE_BYTES) } else { Ok(String::new()) }
+        note.read(&*self.disk)
     }
 
     /// Replaces the text of a note, atomically and durably.
     pub fn write_note(&self, note: Note, text: &str) -> Result<(), StorageError> {
-        let name = note.name();
-        self.update(name, |disk| {
-            write_temporary(disk, name, text)?;
-            rename_temporary(disk, name)
-        })
+        self.update(note.name(), |disk| note.write(disk, text))
     }
 
     /// Like [`Directory::write_note`], but writes nothing if the note has that text already.
