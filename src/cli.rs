@@ -73,7 +73,10 @@ fn check_and_run(matches: &ArgMatches, format: OutputFormat) -> anyhow::Result<S
     if let Some(CliCommand::Run { file, .. } | CliCommand::Ui { script: Some(file), .. }) = &cli.action {
         let access = FileAccess::of_script(Some(file), cli.shared.trust.value);
         let header = script_header::from_file(file, &access).map_err(invalid)?;
-        cli.shared.cluster = cli.shared.cluster.or(header);
+        cli.shared.cluster = cli.shared.cluster.or(header.cluster);
+        let storage = &mut cli.shared.storage;
+        storage.sync.value = storage.sync.value.or(header.sync);
+        storage.cache_entries = storage.cache_entries.or(header.cache_entries);
     }
     if let Some(CliCommand::Benchmark { flags: benchmark::Flags { curve: Some(_), .. }, .. }) = cli.action {
         cli.shared.cluster.capacity.capacity.get_or_insert(benchmark::Curve::DEFAULT_CAPACITY);

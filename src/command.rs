@@ -44,7 +44,7 @@ pub mod wrap;
 pub(crate) use availability::RealCluster;
 pub use error::{CommandError, UsageError};
 pub use execute::execute;
-pub(crate) use execute::{repeat, take_ended};
+pub(crate) use execute::{repeat_dump, take_ended};
 pub(crate) use files::FileAccess;
 pub use grammar::Command;
 pub(crate) use grammar::{Effect, Query};
@@ -54,3 +54,6 @@ pub use response::{Milestone, Response};
 
 pub use kvsim_core::types::escape;
 pub(crate) use transaction::step_text;
+
+/// The result of a command.
+pub(crate) type CommandResult = Result<Response, CommandError>;

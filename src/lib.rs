@@ -4,7 +4,7 @@
 //!
 //! `put apple red` at the prompt takes these steps, each in a file of `src/`:
 //!
-//! 1. `repl/session.rs` gets the line, and `command/parse.rs` makes a `Command` of it.
+//! 1. `repl.rs` gets the line, `command/parse.rs` makes a `Command` of it, and `repl/simulation.rs` keeps it for undo.
 //! 2. `command/execute.rs` hands a `KeyRequest` to a backend (`sim/api/backend.rs`), here the simulated cluster.
 //! 3. `sim/cluster/requests.rs` chooses a coordinator: the first replica of the key that is up.
 //! 4. `core/ring/topology.rs` asks the ring for the key's replicas, and says how many must answer.

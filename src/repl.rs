@@ -1,182 +1,294 @@
-//! The prompt, scripts and pipes: reads lines, runs their commands and prints the answers.
+//! The read-eval-print loop. [`Repl::run_line`] is its centre.
 //!
-//! [`run`] opens a simulated cluster, runs lines until they end, and closes it. [`run_engines`] does the same on real
-//! stores that it starts, and [`run_connected`] on running ones. A terminal gets a line editor with history. Other input is read line by line as it arrives, and
-//! its errors have line numbers. Answers go to standard output. Errors and notes go to standard error, except at a
-//! prompt in text format. Ctrl-C stops the running command and leaves the cluster sound: the prompt returns, a script
-//! ends.
+//! ```text
+//! drivers   prompt    script    ui (the page)    lessons     read lines, and own their rules
+//!               \       |       /                   |
+//!               Repl::run_line                      |        parses; handles source, lesson and demo
+//!                       |                           |
+//!                  Console::run  -------------------+        confirms and prints
+//!                       |
+//!                  Session::run                              command in, result out
+//!                   /        \
+//!           simulation      engine                           a simulated cluster with its journal, or a real one
+//! ```
 //!
-//! Everything that needs a session is here too: undo, saving, lessons and the page in the browser. The commands
-//! themselves are in [`command`](crate::command).
+//! Answers go to standard output. Errors and notes go to standard error, except at a prompt in text format. Ctrl-C stops
+//! the running command and leaves the cluster consistent: the prompt returns, and a script ends. The commands themselves
+//! are in [`command`](crate::command).
 //!
-//! From top to bottom: `prompt`, `ui` and `sandbox` feed lines to a `session`, which `open` creates. The session runs
-//! them on a `simulated` cluster, or on an `engine`. It reads through `script` and `editor`, and writes through `output` and
-//! `save`; none of these knows the session.
-//!
-//! Tests: `tests/integration/cli/scripts.rs` (the golden scripts in `tests/integration/cli/scripts`), the other
-//! `tests/integration/cli`, `tests/integration/fuzzing/scripts.rs`, and the `tests.rs` beside the files.
+//! Tests: `tests/integration/cli` with its golden scripts, `tests/integration/fuzzing`, and the `tests.rs` beside the files.
 
 mod benchmark;
 mod check;
 mod complete;
+mod console;
+mod driver;
 mod editor;
 mod engine;
+mod input;
 mod interrupt;
 pub mod lessons;
 mod lines;
 mod open;
+mod options;
 mod output;
+mod progress;
 mod prompt;
 mod query;
 mod real;
 mod sandbox;
 mod save;
+mod script;
 mod session;
 mod side_thread;
-mod simulated;
+mod simulation;
 mod spinner;
+mod status;
 mod tracked_disk;
 mod ui;
-mod undo;
 mod verdict;
 
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 
+use kvsim_sim::api::{Error, RealTime};
+
 pub(crate) use self::check::check_history;
+use self::complete::KnownNames;
+use self::console::Console;
+use self::driver::Driver;
+use self::input::{Input, LostStep, parse_line};
 use self::interrupt::CtrlC;
+use self::lessons::Lesson;
+pub use self::lines::LineSource;
 use self::lines::Script;
+pub use self::options::SessionOptions;
 pub use self::output::{OutputFormat, Printer, stdout_style};
+use self::progress::NoProgress;
 pub(crate) use self::query::{run_curve, run_query};
 pub(crate) use self::real::{remove_prefix, run_connected, run_engines};
 pub use self::sandbox::save_seed;
 pub(crate) use self::sandbox::{demo, lesson};
-use self::session::{Flow, LineContext, Session};
+use self::save::SaveTarget;
+use self::script::Batch;
+use self::session::Session;
+use self::simulation::Simulation;
+use self::status::Flow;
+pub use self::status::{ReplError, SessionStatus};
 pub(crate) use self::ui::run_ui;
-use kvsim_core::types::{Diagnostic, ErrorCode, error_with_diagnostic};
-use kvsim_sim::api::Error;
-use kvsim_sim::cluster::ClusterConfig;
+use crate::command::grammar::SessionCommand;
+use crate::command::{Command, CommandError, Response};
 
-use crate::command::CommandError;
-
-/// The settings of a session.
-#[derive(Clone, Debug, Default)]
-pub struct SessionOptions {
-    /// The configuration of the cluster.
-    pub config: ClusterConfig,
-    /// `--replicas`, if it was given. A data directory must agree with it.
-    pub copies: Option<u8>,
-    /// `--vnodes`, if it was given. A data directory must agree with it.
-    pub vnodes: Option<u16>,
-    /// `--nodes`, if it was given. Without it a new cluster has three.
-    pub nodes: Option<usize>,
-    /// The data directory; `None` keeps the data in memory.
-    pub directory: Option<PathBuf>,
-    /// Text or JSON.
-    pub format: OutputFormat,
-    /// True to stop a script at its first error.
-    pub bail: bool,
-    /// The source of the lines.
-    pub input: LineSource,
-    /// `--save`: the file that the session is saved in at its end.
-    pub save: Option<PathBuf>,
-    /// `--trust`: scripts and lessons may use any file.
-    pub trusts_scripts: bool,
+/// The state that lasts from one line to the next.
+struct Repl {
+    console: Console,
+    session: Session,
+    /// The open lesson. It has its own session, and takes all commands until it is left.
+    lesson: Option<Lesson>,
+    /// The file of `--save`.
+    save_at_end: Option<SaveTarget>,
+    /// True if scripts and lessons may use any file.
+    trusts_scripts: bool,
+    /// The scripts that `source` is running, the outermost first.
+    sourcing: Vec<PathBuf>,
 }
 
-impl SessionOptions {
-    /// Returns true if a person types the lines at a prompt.
-    fn is_interactive(&self) -> bool {
-        matches!(self.input, LineSource::Prompt) || matches!(self.input, LineSource::Standard) && is_on_terminal()
-    }
-
-    fn printer(&self) -> Printer {
-        Printer::standard(self.format, self.is_interactive())
-    }
-}
-
-/// The source of a session's lines.
-#[derive(Clone, Debug, Default)]
-pub enum LineSource {
-    /// The prompt if there is a terminal, otherwise standard input.
-    #[default]
-    Standard,
-    /// The prompt, even without a terminal.
-    Prompt,
-    /// Standard input, as a script.
-    Piped,
-    /// A file.
-    File(PathBuf),
-    /// The text of `-c`.
-    Text(String),
-}
-
-/// The outcome of a session or another subcommand. Its number is the program's exit code.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum SessionStatus {
-    /// Every command succeeded. A prompt always ends so, since the user has seen each failure.
-    Done = 0,
-    /// A command or a check failed.
-    Failed = 1,
-    /// An argument of the program is wrong.
-    WrongArguments = 2,
-    /// A check could not decide whether a history is linearizable, and nothing else has failed.
-    Undecided = 3,
-    /// Ctrl-C stopped it: 128 plus the number of SIGINT.
-    Interrupted = 130,
-}
-
-impl SessionStatus {
-    /// Returns `Done` or `Failed`.
-    pub fn of(succeeded: bool) -> SessionStatus {
-        if succeeded { SessionStatus::Done } else { SessionStatus::Failed }
-    }
-}
-
-/// An error that ends a session before its lines do. The cluster is closed.
-#[derive(Debug)]
-pub enum ReplError {
-    /// The cluster could not be opened or closed.
-    Cluster(Error),
-    /// E140: `--nodes` differs from the number of nodes in the data directory. The text names both.
-    Members(String),
-    /// E144: `kvsim ui` cannot listen on the port.
-    Port(u16, io::Error),
-    /// The script cannot be read, or the session cannot be saved.
-    Script(CommandError),
-    /// Answers cannot be written.
-    Output(io::Error),
-    /// The demo cannot be written.
-    Demo(io::Error),
-    /// The line editor failed.
-    Terminal(rustyline::error::ReadlineError),
-}
-
-error_with_diagnostic!(
-    ReplError,
-    Cluster(Error),
-    Script(CommandError),
-    Output(io::Error),
-    Terminal(rustyline::error::ReadlineError)
-);
-
-impl ReplError {
-    /// Describes the error for a user.
-    pub(crate) fn diagnostic(&self) -> Diagnostic {
-        match self {
-            Self::Cluster(inner) => inner.diagnostic(),
-            Self::Members(conflict) => Diagnostic::new(ErrorCode::SettingConflict, conflict.to_string()).hint(
-                "omit the flag and use addnode or removenode, or start a new cluster with --ephemeral or \
-                 another --data-dir",
-            ),
-            Self::Port(port, why) => {
-                Diagnostic::new(ErrorCode::CannotListen, format!("cannot listen on port {port}: {why}"))
-                    .hint("choose another --port, or omit the flag")
+impl Repl {
+    /// Parses a line, runs its statements and prints their results. Fails only if these cannot be written.
+    fn run_line(&mut self, line: &[u8], driver: &mut dyn Driver) -> io::Result<Flow> {
+        for input in parse_line(line) {
+            self.poll_sync_timer(driver)?;
+            if driver.bails() {
+                break;
             }
-            Self::Script(inner) => inner.diagnostic(),
-            Self::Output(why) => Diagnostic::new(None, format!("cannot write to standard output: {why}")),
-            Self::Demo(why) => Diagnostic::new(None, why.to_string()),
-            Self::Terminal(why) => Diagnostic::new(None, format!("cannot read from the terminal: {why}")),
+            if self.console.interrupt.is_set() {
+                return Ok(self.console.stop_at(driver.line()));
+            }
+            let flow = self.route(input, driver).or_else(|error| self.console.fail(Some("lesson"), error, driver))?;
+            self.lesson.take_if(|lesson| lesson.is_over);
+            if flow != Flow::Continue {
+                return Ok(flow);
+            }
+        }
+        if let Some(lesson) = &mut self.lesson {
+            lesson.report_attempt(&mut self.console)?;
+        }
+        Ok(Flow::Continue)
+    }
+
+    /// Passes a statement to the open lesson or to the session. Returns the errors of the lesson and of the output.
+    fn route(&mut self, mut input: Input, driver: &mut dyn Driver) -> Result<Flow, CommandError> {
+        if let Some(lesson) = &mut self.lesson
+            && lesson.on_word(&input.typed.text, &mut self.console)?
+        {
+            return Ok(Flow::Continue);
+        }
+        if let Some(flow) = self.run_nested(&mut input, driver) {
+            return Ok(flow);
+        }
+        let ran = match &mut self.lesson {
+            Some(lesson) => lesson.run(input, driver, &mut self.console)?,
+            None => self.console.run(&mut self.session, input, driver)?,
+        };
+        if ran.may_have_spoiled() {
+            self.note_if_spoiled();
+        }
+        Ok(ran.flow)
+    }
+
+    /// Runs `source`, `lesson` or `demo`, which have lines of their own. Returns `None` for any other statement, and
+    /// after an error, which becomes the refusal of `input`.
+    fn run_nested(&mut self, input: &mut Input, driver: &mut dyn Driver) -> Option<Flow> {
+        let mut flow = None;
+        input.check(|parsed, text| {
+            let Command::Session(command) = &parsed.command else { return Ok(()) };
+            driver.allow(parsed)?;
+            self.console.output.flush()?;
+            flow = match (command, self.current().simulation().map(|simulation| simulation.cluster().config().seed)) {
+                (SessionCommand::Source { path }, _) => Some(script::source(self, path, driver)?),
+                (SessionCommand::Lesson { name: Some(name) }, Some(_)) => {
+                    let (chapters, first) = lessons::find_lesson(name, self.trusts_scripts)?;
+                    self.open_lesson(chapters, first.unwrap_or(0))?;
+                    Some(Flow::Continue)
+                }
+                (SessionCommand::Lesson { name: None }, Some(_)) => {
+                    let list = self.current().answer(text.to_owned().into(), None, Ok(lessons::list_lessons()));
+                    driver.show(&mut self.console.output, Some("lesson"), &list)?;
+                    Some(Flow::Continue)
+                }
+                (SessionCommand::Demo { chapter }, Some(seed)) => {
+                    let only = chapter.map(|chapter| usize::try_from(chapter).unwrap_or(usize::MAX));
+                    let last_key = self.console.last_key.take();
+                    let played = lessons::play_demo(lessons::tour(), only, seed, driver.editor(), &mut self.console);
+                    self.console.last_key = last_key;
+                    played?;
+                    let end = Response::Demonstrated(vec!["The demo ran on its own cluster.".to_owned()]);
+                    driver.show(&mut self.console.output, Some("demo"), &Ok(end))?;
+                    Some(Flow::Continue)
+                }
+                _ => None,
+            };
+            Ok(())
+        });
+        flow
+    }
+
+    /// Runs a line that a person has typed, then syncs the data directory.
+    fn run_typed(&mut self, line: &[u8], driver: &mut dyn Driver) -> io::Result<Flow> {
+        self.console.interrupt.set(false);
+        let flow = self.run_line(line, driver)?;
+        // Ctrl-C discards all input behind the running command, and that may have steps.
+        let is_intact = self.current().transactions().is_some_and(|open| open.failed_step().is_none());
+        if self.console.interrupt.is_set() && self.current().is_in_transaction() && is_intact {
+            self.lose_input(LostStep::of_line(&String::from_utf8_lossy(line), None));
+        }
+        self.sync_with(Simulation::sync, driver)?;
+        Ok(flow)
+    }
+
+    fn new(session: Session, output: Printer, save_at_end: Option<SaveTarget>, options: &SessionOptions) -> Repl {
+        let console = Console::new(output, options);
+        let trusts_scripts = options.trusts_scripts;
+        Repl { console, session, lesson: None, save_at_end, trusts_scripts, sourcing: Vec::new() }
+    }
+
+    /// Runs the prompt or the script of `options`, and closes the cluster.
+    fn run(mut self, options: &SessionOptions) -> Result<SessionStatus, ReplError> {
+        let status = if options.is_interactive() { prompt::run(&mut self) } else { self.run_script(options, true) };
+        self.end(status)
+    }
+
+    fn run_script(&mut self, options: &SessionOptions, handles_ctrl_c: bool) -> Result<SessionStatus, ReplError> {
+        let script = Script::of(&options.input, options.trusts_scripts)?;
+        if handles_ctrl_c {
+            self.console.interrupt.install(script.waker.clone());
+        }
+        let mut batch = Batch::new(options.bail);
+        let ran = script::run(self, script, &mut batch);
+        Ok(batch.finish(self, ran)?)
+    }
+
+    /// Writes the file of `--save`, and closes the cluster. Returns the `status` of the driver, unless that fails.
+    fn end(mut self, status: Result<SessionStatus, ReplError>) -> Result<SessionStatus, ReplError> {
+        if let Session::Real { cluster, .. } = &mut self.session {
+            let _ = self.console.report(cluster.stop_clients().map(engine::clients_ended), &mut Batch::default());
+        }
+        // Errors are returned only at the end, so that none of them keeps the WALs from being synced and closed.
+        let saved = if matches!(status, Ok(_) | Err(ReplError::Output(_))) { self.save() } else { Ok(()) };
+        for note in self.session.unfinished_transactions() {
+            self.console.output.note(&note);
+        }
+        let closed = self.session.close();
+        if let Ok(Some(line)) = &closed {
+            self.console.output.notice(line);
+        }
+
+        let status = match status {
+            Err(ReplError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => SessionStatus::Done,
+            status => status?,
+        };
+        closed?;
+        saved?;
+        Ok(status)
+    }
+
+    fn save(&mut self) -> Result<(), CommandError> {
+        let Some(target) = self.save_at_end.take().filter(|_| self.session.can_save()) else { return Ok(()) };
+        // An open lesson is saved only if the user's own cluster is unused.
+        if self.session.simulation().is_some_and(|simulation| simulation.commands().next().is_some()) {
+            self.lesson = None;
+        }
+        let saved = self.current().save(&target, &mut NoProgress)?;
+        self.console.output.answer_as_note(&saved);
+        Ok(())
+    }
+
+    /// Returns the session that takes the next command.
+    fn current(&mut self) -> &mut Session {
+        self.lesson.as_mut().map_or(&mut self.session, |lesson| &mut lesson.session)
+    }
+
+    /// Returns the names that TAB can complete.
+    fn names(&mut self) -> KnownNames {
+        KnownNames { nodes: self.current().nodes(), keys: self.console.used_keys.words() }
+    }
+
+    /// Plays a chapter up to its first question or exercise.
+    fn open_lesson(&mut self, chapters: Vec<lessons::Chapter>, chapter: usize) -> Result<(), CommandError> {
+        let records = self.session.simulation().is_some_and(|simulation| simulation.cluster().is_recording());
+        // After Ctrl-C the user is back at their own cluster, and not in the previous lesson.
+        self.lesson = None;
+        self.lesson = Some(Lesson::open(chapters, chapter, records, &mut self.console)?);
+        Ok(())
+    }
+
+    /// Tells the session of input that a driver could not read.
+    fn lose_input(&mut self, step: LostStep) {
+        self.current().lose_input(step);
+        self.note_if_spoiled();
+    }
+
+    /// Tells the user if the current transaction is spoiled. The hint of the step's own error does not know that.
+    fn note_if_spoiled(&mut self) {
+        let remedy = match (&self.lesson, &self.session) {
+            (Some(lesson), _) if lesson.refuses("abort") => "undo that step with back",
+            (_, Session::Simulated(_)) => "abort it, or undo that step with back",
+            (_, Session::Real { .. }) => "abort it",
+        };
+        let spoiled = self.current().transactions().filter(|open| open.failed_step().is_some());
+        if let Some(name) = spoiled.and_then(|open| open.current()).map(str::to_owned) {
+            self.console.output.note(&format!("a step has failed, so {name} cannot commit: {remedy}"));
+        }
+    }
+
+    fn poll_sync_timer(&mut self, driver: &mut dyn Driver) -> io::Result<()> {
+        self.sync_with(Simulation::poll_sync_timer, driver)
+    }
+
+    fn sync_with(&mut self, sync: fn(&mut Simulation) -> Result<(), Error>, driver: &mut dyn Driver) -> io::Result<()> {
+        match self.session.simulation().map(sync) {
+            Some(Err(error)) => driver.show_unrelated(&mut self.console.output, None, &Err(error.into())),
+            _ => Ok(()),
         }
     }
 }
@@ -186,35 +298,14 @@ impl ReplError {
 /// A reader that goes away (`kvsim .. | head -1`) ends the session without an error. In every case the cluster is
 /// closed and its logs are synced before this returns.
 pub(crate) fn run(options: &SessionOptions) -> Result<SessionStatus, ReplError> {
-    run_to_the_end(open::session(options, options.printer())?, options)
+    open::simulated(options, options.printer(), false)?.run(options)
 }
 
 /// Runs a script as `run` does, but prints to `output` and installs no handler for Ctrl-C.
 pub fn run_into(options: &SessionOptions, output: Printer) -> Result<SessionStatus, ReplError> {
-    let mut session = open::session(options, output)?;
-    let ran = run_script(&mut session, options, false);
-    session.end(ran, false)
-}
-
-fn run_to_the_end(mut session: Session, options: &SessionOptions) -> Result<SessionStatus, ReplError> {
-    let interactive = options.is_interactive();
-    session.has_data_input =
-        matches!(options.input, LineSource::File(_) | LineSource::Text(_)) && !io::stdin().is_terminal();
-    let ran = if interactive { prompt::run(&mut session) } else { run_script(&mut session, options, true) };
-    // An error goes to `end` too, so that the cluster is closed in every case.
-    session.end(ran, interactive)
-}
-
-fn run_script(session: &mut Session, options: &SessionOptions, handles_ctrl_c: bool) -> Result<Flow, ReplError> {
-    let script = Script::of(&options.input, options.trusts_scripts)?;
-    if handles_ctrl_c {
-        session.set_interrupt(CtrlC::listen(script.waker.clone()));
-    }
-
-    match session.run_script(script, LineContext { bail: options.bail, ..LineContext::default() }) {
-        Err(CommandError::Output(error)) => Err(error.into()),
-        ran => Ok(ran?),
-    }
+    let mut repl = open::simulated(options, output, false)?;
+    let status = repl.run_script(options, false);
+    repl.end(status)
 }
 
 /// Checks that a number is between 1 and `most`.

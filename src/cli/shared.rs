@@ -9,6 +9,7 @@ use clap::builder::{PathBufValueParser, PossibleValue, PossibleValuesParser, Typ
 use clap::{Args, ValueHint};
 use kvsim_core::storage::log::SyncPolicy;
 use kvsim_core::types::{Duration, Level, Levels, MAX_VALUE_CAP};
+use kvsim_sim::api::SettingName;
 use kvsim_sim::cluster::ClusterConfig;
 
 use crate::benchmark;
@@ -217,7 +218,10 @@ impl SharedFlags {
             None
         };
 
+        let sync = self.storage.sync.value.map(|_| SettingName::Sync);
+        let cache_entries = self.storage.cache_entries.map(|_| SettingName::CacheEntries);
         SessionOptions {
+            set_by_flags: sync.into_iter().chain(cache_entries).collect(),
             config: self.config(),
             copies: self.cluster.replicas.value,
             vnodes: self.cluster.vnodes.value,

@@ -50,8 +50,8 @@ pub enum UsageError {
     TooManyWords { max: usize },
     /// `clients stop` has found no clients.
     NoClients,
-    /// `clear --data` lacks `--yes`, and there is no terminal to ask at.
-    NotConfirmed,
+    /// `clear --data` or `reset` lacks `--yes`, and there is no terminal to ask at.
+    NotConfirmed { command: &'static str },
     /// `remove` names a node, but it is an alias of `del` and deletes keys. A guest cannot remove nodes.
     NodeOrKey { name: String, is_guest: bool },
     /// No transaction is current, or none has this `name`. `open` lists those there are. `indeterminate` is the
@@ -63,6 +63,8 @@ pub enum UsageError {
     CommitInFlight { name: String },
     /// `back` was asked to undo more changes than there are.
     NothingToUndo { asked: usize, there: usize },
+    /// `redo` was asked for more changes than are undone.
+    NothingToRedo { asked: usize, there: usize },
     /// The weight gives a node no token, or too many. A node of weight 1 has `vnodes` tokens.
     BadWeight { weight: f64, tokens: f64, vnodes: u16 },
 }
@@ -90,10 +92,11 @@ impl UsageError {
             | Self::NotHere { command, .. }
             | Self::BadQuery { command, .. } => Some(command),
             Self::NoClients => Some("clients"),
-            Self::NotConfirmed => Some("clear"),
+            Self::NotConfirmed { command } => command.split(' ').next(),
             Self::NodeOrKey { .. } => Some("del"),
             Self::BadWeight { .. } => Some("addnode"),
             Self::NothingToUndo { .. } => Some("back"),
+            Self::NothingToRedo { .. } => Some("redo"),
             Self::BadLatency { .. } => Some("latency"),
             Self::NoOtherSide => Some("partition"),
             Self::TransactionExists { .. } => Some("begin"),
@@ -173,9 +176,9 @@ impl UsageError {
                 .hint("use load to read large data from a file"),
             Self::TooManyWords { max } => error(format!("a command has at most {max} words: the line was not run"))
                 .hint("use load to read many keys from a file"),
-            Self::NotConfirmed => error("clear --data deletes every key".to_owned())
+            Self::NotConfirmed { command } => error(format!("{command} deletes every key"))
                 .unchanged()
-                .hint("in a script, use clear --data --yes"),
+                .hint(format!("in a script, use {command} --yes")),
             Self::NodeOrKey { name, is_guest } => {
                 let node = if *is_guest { String::new() } else { format!("removenode {name} removes the node, ") };
                 error(format!("{name} is a node")).unchanged().hint(format!("{node}del {name} deletes the key"))
@@ -185,6 +188,11 @@ impl UsageError {
             Self::NothingToUndo { asked, there } => {
                 error(format!("back {asked}: this session has made only {}", counted(*there as u64, "change")))
                     .hint(format!("use back {there}"))
+            }
+            Self::NothingToRedo { there: 0, .. } => error("there is nothing to redo".to_owned())
+                .hint("redo brings back what back or goto undid, until the next change or exit"),
+            Self::NothingToRedo { asked, there } => {
+                error(format!("redo {asked}: only {} can be redone", counted(*there as u64, "change"))).hint("use redo")
             }
             Self::BadWeight { weight, tokens, vnodes } => {
                 error(format!("weight {weight} times {vnodes} is {tokens} virtual nodes"))
@@ -208,10 +216,8 @@ pub enum CommandError {
     Load { path: String, line: u64, last_sent: u64, source: Box<Error> },
     /// The cluster refused the key with this `number` in a `fill`. The earlier keys are stored.
     Fill { number: u64, source: Error },
-    /// E142: `back` or `goto` could not replay the session. The session is unchanged.
-    CannotUndo { why: String, remedy: &'static str },
-    /// E142: the session could not be played again with another ring. It is unchanged.
-    CannotChangeRing { why: String, remedy: &'static str },
+    /// E142: the replay that `action` needs is not possible. The session is unchanged.
+    CannotReplay { action: &'static str, why: String, remedy: String },
     /// E142: the disk failed while an undo exchanged the files. The session takes no more commands.
     UndoFailed { why: String },
     /// E147: the command came over the network, and would open a file on the server.
@@ -242,9 +248,7 @@ impl CommandError {
             CommandError::Cluster(error) | CommandError::Fill { source: error, .. } => Some(error.code()),
             CommandError::Load { source, .. } => Some(source.code()),
             CommandError::File { .. } => Some(ErrorCode::File),
-            CommandError::CannotUndo { .. }
-            | CommandError::CannotChangeRing { .. }
-            | CommandError::UndoFailed { .. } => Some(ErrorCode::CannotUndo),
+            CommandError::CannotReplay { .. } | CommandError::UndoFailed { .. } => Some(ErrorCode::CannotUndo),
             CommandError::OpensFile { .. } => Some(ErrorCode::Unsupported),
             CommandError::Stopped { .. } | CommandError::Output(_) => None,
         }
@@ -270,18 +274,11 @@ impl CommandError {
             Self::Fill { number, source } => {
                 source.diagnostic().unchanged_if(false).context(format_args!("fill stopped at key{number}"))
             }
-            Self::CannotUndo { why, remedy } => {
-                Diagnostic::new(ErrorCode::CannotUndo, format!("cannot go back: {why}"))
-                    .unchanged()
-                    .hint(remedy.to_owned())
-            }
-            Self::CannotChangeRing { why, remedy } => {
-                Diagnostic::new(ErrorCode::CannotUndo, format!("cannot play the session on another ring: {why}"))
-                    .unchanged()
-                    .hint(remedy.to_owned())
+            Self::CannotReplay { action, why, remedy } => {
+                Diagnostic::new(ErrorCode::CannotUndo, format!("cannot {action}: {why}")).unchanged().hint(remedy)
             }
             Self::UndoFailed { why } => {
-                Diagnostic::new(ErrorCode::CannotUndo, format!("the disk failed while going back: {why}"))
+                Diagnostic::new(ErrorCode::CannotUndo, format!("the disk failed while the files were replaced: {why}"))
                     .hint("restart kvsim: it will recover either the old or the new state")
             }
             Self::OpensFile { command, instead } => Diagnostic::new(

@@ -30,39 +30,6 @@ pub fn execute(
     command: Command,
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
-    dispatch(backend, command, progress).map_err(|error| match error {
-        CommandError::Cluster(error) if error.is_interrupt() => CommandError::stopped_unchanged("the command"),
-        other => other,
-    })
-}
-
-fn dispatch(backend: &mut impl Backend, command: Command, progress: ProgressFn<'_>) -> Result<Response, CommandError> {
-    let current = transaction::current(backend);
-    if current.is_some()
-        && let Some(name) = transaction::refused_name(&command)
-    {
-        return transaction::refuse_step(backend, name);
-    }
-    match command {
-        Command::Data(command) => match current {
-            Some(name) => transaction::take_step(backend, name, command),
-            None => Ok(access_keys(backend, command)?),
-        },
-        Command::Bulk(command) => access_in_bulk(backend, command, progress),
-        Command::Transaction(command) => transaction::control(backend, command),
-        Command::Inspect(command) => Ok(inspect(backend, command)?),
-        Command::Operator(command) => operate(backend, command, progress),
-        Command::Fault(command) => change_fault(backend, command),
-        Command::Time(command) => match backend.real_time() {
-            Ok(store) => pass_real_time(store, command, progress),
-            Err(_) => simulate(backend, command, progress),
-        },
-        Command::Session(_) => Err(unsupported("a command of the session").into()),
-    }
-}
-
-/// Replays a command for its effect on the cluster alone: the response is dropped, and no file is written.
-pub(crate) fn repeat(backend: &mut impl Backend, command: Command, progress: ProgressFn<'_>) {
     let sender = match command {
         Command::Data(DataCommand::Get { quiet: true, .. }) => Some(RequestSender::QuietGet),
         Command::Data(DataCommand::Exists { .. }) => Some(RequestSender::Exists),
@@ -71,10 +38,40 @@ pub(crate) fn repeat(backend: &mut impl Backend, command: Command, progress: Pro
         }
         _ => None,
     };
-    match command {
-        Command::Bulk(BulkCommand::Dump { options, .. }) => bulk::read_all(backend, &options),
-        command => drop(execute(backend, command, progress)),
-    }
+    let current = transaction::current(backend);
+    let refused_step = transaction::refused_name(&command).filter(|_| current.is_some());
+    let result = match command {
+        _ if let Some(name) = refused_step => transaction::refuse_step(backend, name),
+        Command::Data(command) => match current {
+            Some(name) => transaction::take_step(backend, name, command),
+            None => access_keys(backend, command).map_err(CommandError::from),
+        },
+        Command::Bulk(command) => access_in_bulk(backend, command, progress),
+        Command::Transaction(command) => transaction::control(backend, command),
+        Command::Inspect(command) => inspect(backend, command).map_err(CommandError::from),
+        Command::Operator(command) => operate(backend, command, progress),
+        Command::Fault(command) => change_fault(backend, command),
+        Command::Time(command) => match backend.real_time() {
+            Ok(store) => pass_real_time(store, command, progress),
+            Err(_) => simulate(backend, command, progress),
+        },
+        Command::Session(_) => Err(unsupported("a command of the session").into()),
+    };
+    name_sender(backend, sender);
+    result.map_err(|error| match error {
+        CommandError::Cluster(error) if error.is_interrupt() => CommandError::stopped_unchanged("the command"),
+        other => other,
+    })
+}
+
+/// Sends the reads of a `dump` again, and writes no file.
+pub(crate) fn repeat_dump(backend: &mut impl Backend, options: &RequestOptions) {
+    bulk::read_all(backend, options);
+    name_sender(backend, Some(RequestSender::ManyKeys));
+}
+
+/// Says which kind of command has sent the requests that `goto` has just left in flight, so that they can answer for it.
+fn name_sender(backend: &mut impl Backend, sender: Option<RequestSender>) {
     if let (Some(sender), Ok(simulator)) = (sender, backend.simulator()) {
         simulator.set_stopped_sender(sender);
     }
@@ -165,7 +162,9 @@ fn operate(
         OperatorCommand::ClearData { confirmed: true } => {
             administer(backend, "clear", AdminCommand::ClearData, progress)
         }
-        OperatorCommand::ClearData { confirmed: false } => Err(UsageError::NotConfirmed.into()),
+        OperatorCommand::ClearData { confirmed: false } => {
+            Err(UsageError::NotConfirmed { command: "clear --data" }.into())
+        }
         OperatorCommand::PlanAddNode { id, weight } => {
             check_weight(backend, weight)?;
             Ok(Response::Planned(backend.administration()?.addition_plan(&id, weight)?))
@@ -279,12 +278,8 @@ fn simulate(
     Ok(match command {
         TimeCommand::Advance { duration } => advance(backend, duration, progress)?,
         TimeCommand::WaitFailover => advance(backend, SIMULATED_FAILOVER, progress)?,
-        TimeCommand::GoTo { time } if time >= now => advance(backend, time.since(now), progress)?,
-        // A session goes back by a replay, and sends no such command here.
-        TimeCommand::GoTo { .. } => {
-            let why = "no commands were recorded".into();
-            return Err(CommandError::CannotUndo { why, remedy: "try it at the prompt" });
-        }
+        // A session goes back by a replay. Here the time has passed only if an earlier command was slower on another ring.
+        TimeCommand::GoTo { time } => advance(backend, time.max(now).since(now), progress)?,
         TimeCommand::Step { count } => {
             let events = simulator.step_events(count);
             Response::Stepped { events, now: simulator.virtual_time(), in_flight: simulator.in_flight() }

@@ -192,7 +192,7 @@ const ONLY_NEW_FILES: &str = "the file exists, and a script may only create new 
 const EXISTING_FILE_HINT: &str = "remove the file, or choose another name";
 const EXISTING_SAVE_HINT: &str = "remove the file, or choose another name; save --yes overwrites it only with --trust";
 /// The hint for a file that a script may not use.
-pub(super) const TRUST_HINT: &str = "if you trust the script, start kvsim with --trust";
+pub(crate) const TRUST_HINT: &str = "if you trust the script, start kvsim with --trust";
 /// The limit of a file that is read whole. It holds a few million latencies, or the longest lesson.
 const MAX_TEXT_MIB: u64 = 16;
 /// The longest path that Linux takes. It bounds the work of [`resolve`].

@@ -1,6 +1,6 @@
 //! The responses of commands, as data. [`render`](super::render) turns them into text or JSON.
 
-use kvsim_core::types::{Duration, Key, Levels, Time, Value};
+use kvsim_core::types::{Duration, Key, Levels, Time, Value, named_enum};
 use kvsim_sim::api::{
     AdminResult, CacheReport, ChangeUnderWay, CheckReport, ClientsOptions, ClientsReport, Error, EventReport,
     Explanation, FailoverReport, FaultReport, HealReport, InFlightReport, LeaderReport, LogReport, MembersReport,
@@ -97,15 +97,17 @@ pub enum Response {
     Advanced { now: Time, in_flight: Vec<InFlightReport>, change: Option<ChangeUnderWay> },
     /// `step`
     Stepped { events: Vec<EventReport>, now: Time, in_flight: Vec<InFlightReport> },
-    /// `back`, or `goto` into the past, with the undone commands as they were typed
-    /// After them, `unlogged` more were undone, whose text was not kept.
-    WentBack {
-        undone: Vec<String>,
-        unlogged: usize,
+    /// `back`, `redo`, or `goto` into the past, with the undone or redone commands as they were typed
+    Travelled {
+        direction: Direction,
+        commands: Vec<String>,
         now: Time,
         in_flight: Vec<InFlightReport>,
         change: Option<ChangeUnderWay>,
+        notes: Vec<String>,
     },
+    /// `reset`, with the nodes of the new cluster
+    Reset { nodes: Vec<String> },
     /// `clients`, when they start. In real time, `until` counts from now.
     ClientsStarted { options: ClientsOptions, until: Time },
     /// `clients`, when they have ended
@@ -146,6 +148,17 @@ pub enum Response {
     Exit,
     /// Any response from nodes that run in real time. Its durations are wall-clock time.
     Live(Box<Response>),
+}
+
+named_enum! {
+    /// The direction in which a session has moved through its journal. The name says what became of the commands.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    pub enum Direction {
+        /// `back` or `goto`
+        Back = "undone",
+        /// `redo`
+        Forward = "redone",
+    }
 }
 
 /// The response of a command about the transaction `name`. `current` is the one that later commands belong to.
@@ -313,7 +326,9 @@ impl Response {
             Response::Members(report) => &report.notes,
             Response::Configured(change) | Response::Replayed { change, .. } => &change.notes,
             Response::Admin(AdminResult::HandedOver { notes, .. }) | Response::Consistency { notes, .. } => notes,
-            Response::Dumped { notes, .. } | Response::Judged { notes, .. } => notes,
+            Response::Dumped { notes, .. } | Response::Judged { notes, .. } | Response::Travelled { notes, .. } => {
+                notes
+            }
             Response::Keys { notes, .. } | Response::Count { notes, .. } | Response::Saved { notes, .. } => notes,
             Response::Live(answer) => answer.notes(),
             _ => &[],

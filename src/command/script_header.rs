@@ -1,6 +1,6 @@
 //! The line `# with: --nodes 5` among a script's first comments: the cluster that the script is written for.
 //!
-//! A script cannot choose the data directory or the sync policy. The person who runs it does.
+//! A script cannot choose the data directory. The person who runs it does.
 
 use std::error::Error;
 use std::io::{BufRead, BufReader, Read};
@@ -8,19 +8,43 @@ use std::path::Path;
 
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Args, Command, FromArgMatches};
+use kvsim_core::storage::log::SyncPolicy;
+use kvsim_sim::cluster::ClusterConfig;
 
 use super::cluster_flags::{ClusterFlags, parse_latency};
 use super::files::TRUST_HINT;
-use super::{FileAccess, escape, paths};
+use super::{FileAccess, escape, paths, settings};
+
+/// The flags that a script can give.
+#[derive(Args, Clone, PartialEq, Debug, Default)]
+pub(crate) struct ScriptHeader {
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+
+    #[arg(long, value_parser = settings::sync)]
+    pub sync: Option<SyncPolicy>,
+
+    #[arg(long, value_parser = settings::cache_entries)]
+    pub cache_entries: Option<usize>,
+}
+
+impl ScriptHeader {
+    /// Returns `usual` with the flags that were given.
+    pub(crate) fn config(&self, usual: ClusterConfig) -> ClusterConfig {
+        let sync = self.sync.unwrap_or(usual.sync);
+        let cache_entries = self.cache_entries.unwrap_or(usual.cache_entries);
+        ClusterConfig { sync, cache_entries, ..self.cluster.config(usual) }
+    }
+}
 
 /// Reads the header of the script at `path`.
 ///
 /// Returns no flags for a pipe, which can be read only once, and for an unreadable file, which fails when it runs.
-pub(crate) fn from_file(path: &Path, access: &FileAccess) -> Result<ClusterFlags, String> {
+pub(crate) fn from_file(path: &Path, access: &FileAccess) -> Result<ScriptHeader, String> {
     if !path.is_file() {
-        return Ok(ClusterFlags::default());
+        return Ok(ScriptHeader::default());
     }
-    let Ok(file) = std::fs::File::open(path) else { return Ok(ClusterFlags::default()) };
+    let Ok(file) = std::fs::File::open(path) else { return Ok(ScriptHeader::default()) };
 
     for line in BufReader::new(file.take(MAX_HEADER)).split(b'\n').map_while(Result::ok) {
         let line = String::from_utf8_lossy(&line);
@@ -33,11 +57,11 @@ pub(crate) fn from_file(path: &Path, access: &FileAccess) -> Result<ClusterFlags
             break;
         }
     }
-    Ok(ClusterFlags::default())
+    Ok(ScriptHeader::default())
 }
 
 /// Parses the flags that follow `# with:`.
-pub fn read(flags: &str, access: &FileAccess) -> Result<ClusterFlags, String> {
+pub fn read(flags: &str, access: &FileAccess) -> Result<ScriptHeader, String> {
     // The header is part of the script, so it may read only the files that the script's commands may.
     let access = access.clone();
     let confined_latency = move |text: &str| {
@@ -47,7 +71,7 @@ pub fn read(flags: &str, access: &FileAccess) -> Result<ClusterFlags, String> {
         parse_latency(text)
     };
     let line = Command::new("with").no_binary_name(true).disable_help_flag(true).args_override_self(true);
-    let mut parser = ClusterFlags::augment_args(line).mut_args(|flag| match flag.get_id().as_str() {
+    let mut parser = ScriptHeader::augment_args(line).mut_args(|flag| match flag.get_id().as_str() {
         "latency" => flag.value_parser(confined_latency.clone()),
         // Otherwise the -1 of `--nodes -1` would be reported as an unknown flag.
         _ => flag.allow_negative_numbers(true),
@@ -55,9 +79,9 @@ pub fn read(flags: &str, access: &FileAccess) -> Result<ClusterFlags, String> {
 
     let header = parser
         .try_get_matches_from_mut(flags.split_whitespace())
-        .and_then(|matches| ClusterFlags::from_arg_matches(&matches))
+        .and_then(|matches| ScriptHeader::from_arg_matches(&matches))
         .map_err(|error| describe(&error, &parser))?;
-    header.capacity.validate().map_err(|problem| format!("`# with:` {problem}"))?;
+    header.cluster.capacity.validate().map_err(|problem| format!("`# with:` {problem}"))?;
     Ok(header)
 }
 

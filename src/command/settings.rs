@@ -13,13 +13,7 @@ pub(crate) fn parse(name: SettingName, text: &str) -> Result<Setting, String> {
     let delay = || capacity_flags::delay(text).map(|OrOff(delay)| delay);
     Ok(match name {
         SettingName::CacheEntries => Setting::CacheEntries(cache_entries(text)?),
-        SettingName::Sync => {
-            let policy = SyncPolicy::ALL.into_iter().find(|policy| policy.name() == text);
-            Setting::Sync(
-                policy
-                    .ok_or_else(|| format!("expected one of {}", SyncPolicy::ALL.map(SyncPolicy::name).join(", ")))?,
-            )
-        }
+        SettingName::Sync => Setting::Sync(sync(text)?),
         // On the command line, that is the absence of the flag.
         SettingName::Capacity if text == OFF => Setting::Capacity(None),
         SettingName::Capacity => {
@@ -43,6 +37,12 @@ pub(crate) fn literal(setting: Setting) -> String {
         Setting::Capacity(None) | Setting::Shed(None) | Setting::Hedge(None) => OFF.to_owned(),
         Setting::Vnodes(count) => count.to_string(),
     }
+}
+
+/// Parses a sync policy.
+pub(crate) fn sync(text: &str) -> Result<SyncPolicy, String> {
+    let policy = SyncPolicy::ALL.into_iter().find(|policy| policy.name() == text);
+    policy.ok_or_else(|| format!("expected one of {}", SyncPolicy::ALL.map(SyncPolicy::name).join(", ")))
 }
 
 /// Parses the size of a cache.

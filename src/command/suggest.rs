@@ -31,7 +31,7 @@ const SYNONYMS: &[(&str, &[&str])] = &[
     ("kill", &["stop", "crash", "shutdown", "fail"]),
     ("restart", &["start", "boot", "up", "revive"]),
     ("partition", &["split", "cut", "isolate"]),
-    ("heal", &["fix", "mend", "reset", "reconnect"]),
+    ("heal", &["fix", "mend", "reconnect"]),
     ("advance", &["sleep", "tick"]),
     ("clients", &["load-test", "workload", "stress"]),
     ("check", &["verify", "validate"]),

@@ -66,11 +66,6 @@ pub(super) fn control(backend: &mut impl Backend, command: TransactionCommand) -
             let sent = end_for_commit(backend, name)?;
             return explain(backend, sent, &options, verbose);
         }
-        TransactionCommand::Fail(which, step) => {
-            open.spoil(which, &step);
-            check_not_spoiled(backend)?;
-            return Err(no_transaction(backend.open_transactions()?, None).into());
-        }
     };
     Ok(Response::Transaction(response))
 }

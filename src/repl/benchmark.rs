@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kvsim_sim::cluster::{Cluster, ClusterConfig};
 
-use super::{CtrlC, OutputFormat, Printer, check_range, lessons};
+use super::{CtrlC, OutputFormat, Printer, check_range, interrupt};
 use crate::benchmark::{self, BenchError};
 use crate::command::render::TextStyle;
 use crate::command::{CommandError, Response};
@@ -33,7 +33,7 @@ pub fn run(
     };
     let ran = benchmark::run(&settings, style, &interrupt.flag(), out, &mut notes);
     if interrupt.is_set() {
-        return Err(lessons::stopped("benchmark"));
+        return Err(interrupt::stopped("benchmark"));
     }
 
     for line in String::from_utf8_lossy(&notes).lines() {

@@ -53,8 +53,7 @@ fn read_and_judge(path: &Path, output: &mut Printer) -> Result<(RecordedHistory,
     let clock = MonotonicClock::start();
     let mut report = |done: usize, all: usize| {
         if clock.elapsed() > QUIET_TIME {
-            // Drawing a bar never fails.
-            let _ = output.bar(Milestone::Checked(done as u64, all as u64));
+            output.bar(Milestone::Checked(done as u64, all as u64));
         }
     };
 

@@ -15,7 +15,6 @@ use rustyline::validate::{ValidationContext, ValidationResult, Validator};
 use rustyline::{ColorMode, CompletionType, Config, Context, Editor};
 
 use super::complete::{self, KnownNames};
-use super::lessons::NextChapter;
 use super::{CtrlC, is_on_terminal};
 use crate::command::grammar::ArgKind;
 use crate::command::{escape, files, split};
@@ -126,6 +125,21 @@ impl LineEditor {
 /// Asks a question outside the prompt. Without a terminal the answer is no.
 pub fn confirm(question: &str) -> bool {
     LineEditor::for_questions().is_some_and(|mut editor| editor.confirm(question))
+}
+
+/// The user's choice after a chapter of the demo.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum NextChapter {
+    /// Show the next chapter.
+    Forward,
+    /// Show the previous chapter.
+    Back,
+    /// List the chapters, and ask again.
+    List,
+    /// Show this chapter, counted from 1.
+    Chapter(usize),
+    /// End the demo.
+    End,
 }
 
 /// Asks which chapter of the demo comes next. Without an editor the demo runs through.

@@ -1,6 +1,6 @@
 //! The part of a session that only a real engine needs. [`command::execute()`] runs its commands.
 //!
-//! Around that, this prints what happens in the background, and asks for a guest's room. It also runs `check` and
+//! Around that, this reports what happens in the background, and asks for a guest's room. It also runs `check` and
 //! `benchmark`, which belong to the session.
 
 mod demand;
@@ -13,35 +13,40 @@ use kvsim_core::error::unchanged;
 use kvsim_core::types::Duration;
 use kvsim_sim::api::{Backend, ClientsOptions, ClientsReport, Error, ErrorCode, Load, RealTime};
 
-use super::{Printer, check_range, verdict};
+use super::progress::{Progress, Report};
+use super::{check_range, verdict};
 use crate::command::error::lines_are;
-use crate::command::grammar::{BulkCommand, SessionCommand, Spec, TimeCommand};
+use crate::command::grammar::{BulkCommand, OperatorCommand, SessionCommand, Spec, TimeCommand};
 use crate::command::numbers::counted;
 use crate::command::{self, Command, CommandError, Effect, Milestone, Response};
 use crate::engine::{EngineCluster, EngineKind, PutMode};
 
 /// Executes a command.
-pub(super) fn execute(
+pub(super) fn run(
     cluster: &mut EngineCluster,
     spec: &Spec,
     command: Command,
-    output: &mut Printer,
+    progress: &mut dyn Progress,
 ) -> Result<Response, CommandError> {
+    // A guest must not be told to add `--yes`.
+    if let Command::Operator(OperatorCommand::ClearData { .. }) = command {
+        cluster.check_not_guest()?;
+    }
     cluster.refresh();
     // A node may have ended by itself since the last command.
     cluster.note_faults(false);
     let answer = match command {
         // As the operator, kvsim records no history and starts no clients.
-        command if cluster.is_operator() => run(cluster, command, output),
+        command if cluster.is_operator() => run_plain(cluster, command, progress),
         Command::Time(TimeCommand::Check { .. }) | Command::Session(SessionCommand::CheckHistory) => {
-            check(cluster, output)
+            check(cluster, progress)
         }
         Command::Session(SessionCommand::Benchmark { ops }) => benchmark(cluster, ops),
-        command => run(cluster, command, output),
+        command => run_plain(cluster, command, progress),
     };
     cluster.note_faults(false);
     if let Some(detour) = cluster.take_detour() {
-        output.note(&detour);
+        progress.report(Report::Note(detour))?;
     }
     match answer {
         // The session acts on a verdict.
@@ -74,15 +79,20 @@ fn stopped(spec: &Spec, error: CommandError) -> CommandError {
 }
 
 /// Executes a command as on any backend, within the rules for a guest.
-fn run(cluster: &mut EngineCluster, command: Command, output: &mut Printer) -> Result<Response, CommandError> {
+fn run_plain(
+    cluster: &mut EngineCluster,
+    command: Command,
+    progress: &mut dyn Progress,
+) -> Result<Response, CommandError> {
     // In a transaction that was refused, the command is refused too.
     if cluster.is_guest() && cluster.open_transactions()?.current().is_none() {
         cluster.permit = demand::of(&command).map_or(Ok(None), |demand| cluster.admit(demand))?;
     }
     match &command {
-        Command::Time(TimeCommand::Clients(_)) => report_clients(cluster.take_clients(), output)?,
+        Command::Time(TimeCommand::Clients(_)) => report_clients(cluster.take_clients(), progress)?,
         Command::Bulk(BulkCommand::Dump { .. }) if cluster.is_guest() => {
-            output.note("dump is no backup: it writes only plain values with keys of 1 to 1,024 bytes");
+            let note = "dump is no backup: it writes only plain values with keys of 1 to 1,024 bytes";
+            progress.report(Report::Note(note.to_owned()))?;
         }
         Command::Bulk(BulkCommand::Fill { .. }) => cluster.put_mode = PutMode::Scratch,
         Command::Bulk(BulkCommand::Load { overwrites: false, .. }) => {
@@ -92,38 +102,40 @@ fn run(cluster: &mut EngineCluster, command: Command, output: &mut Printer) -> R
     }
 
     let loaded = |progress| Response::Live(Box::new(Response::Loaded(progress)));
-    let response = command::execute(cluster, command, &mut |milestone| output.progress(milestone, loaded));
+    let response = command::execute(cluster, command, &mut |milestone| progress.acknowledge(milestone, loaded));
     cluster.put_mode = PutMode::Plain;
     cluster.permit = None;
     match response? {
         Response::Filled { keys, took, .. } => Ok(Response::Filled { keys, took, prefix: cluster.prefix.clone() }),
         Response::Loaded(load) if load.ttls > 0 && cluster.kind == EngineKind::Etcd => {
-            output.note("etcd keeps a TTL as a lease: it is rounded up to whole seconds, and an election extends it");
+            let note = "etcd keeps a TTL as a lease: it is rounded up to whole seconds, and an election extends it";
+            progress.report(Report::Note(note.to_owned()))?;
             Ok(Response::Loaded(load))
         }
         response => Ok(response),
     }
 }
 
-/// Prints the report of clients, if there is one.
-pub(super) fn report_clients(report: Option<ClientsReport>, output: &mut Printer) -> std::io::Result<()> {
-    let Some(report) = report else { return Ok(()) };
-    output.clients_ended(&Response::Live(Box::new(Response::ClientsEnded(Box::new(report)))))
+pub(super) fn clients_ended(report: ClientsReport) -> Report {
+    Report::Ended("clients", Box::new(Ok(Response::Live(Box::new(Response::ClientsEnded(Box::new(report)))))))
+}
+
+fn report_clients(report: Option<ClientsReport>, progress: &mut dyn Progress) -> std::io::Result<()> {
+    report.map_or(Ok(()), |report| progress.report(clients_ended(report)))
 }
 
 /// Waits for the clients, reads every key of the history once more, and judges the history.
-pub(super) fn check(cluster: &mut EngineCluster, output: &mut Printer) -> Result<Response, CommandError> {
-    report_clients(cluster.finish_clients(), output)?;
+fn check(cluster: &mut EngineCluster, progress: &mut dyn Progress) -> Result<Response, CommandError> {
+    report_clients(cluster.finish_clients(), progress)?;
     // Just after a heal, the old primary may still serve a value that it is about to lose.
-    let mut show = |waited, limit| _ = output.bar(Milestone::Advanced(waited, limit));
+    let mut show = |waited, limit| progress.show(Milestone::Advanced(waited, limit));
     if cluster.is_healed()
         && let Err(unsettled) = cluster.wait_for_failover(&mut show)
     {
-        output.note(&unsettled.diagnostic().message);
+        progress.report(Report::Note(unsettled.diagnostic().message))?;
     }
 
-    // Drawing a bar never fails.
-    let unread = cluster.read_back(&mut |done, all| _ = output.bar(Milestone::Checked(done, all)));
+    let unread = cluster.read_back(&mut |done, all| progress.show(Milestone::Checked(done, all)));
     if cluster.must_stop() {
         return Err(CommandError::Stopped { command: "check", holds: ": nothing was judged".to_owned() });
     }

@@ -13,16 +13,23 @@ use std::{io, process};
 
 use super::SessionStatus;
 use super::lines::NextLines;
+use crate::command::CommandError;
 
 /// The flag that Ctrl-C sets.
 #[derive(Clone, Debug, Default)]
 pub struct CtrlC(Arc<AtomicBool>);
 
 impl CtrlC {
-    /// Installs the signal handler. It also sends to `waker`, to end a script's wait for its next line.
-    pub fn listen(waker: Option<SyncSender<NextLines>>) -> CtrlC {
+    /// Returns a new flag, and installs the signal handler that sets it.
+    pub fn listen() -> CtrlC {
         let interrupt = CtrlC::default();
-        let flag = interrupt.flag();
+        interrupt.install(None);
+        interrupt
+    }
+
+    /// Installs the signal handler. It also sends to `waker`, to end a script's wait for its next line.
+    pub fn install(&self, waker: Option<SyncSender<NextLines>>) {
+        let flag = self.flag();
         let mut repeats = 0;
 
         // This fails if the calling program has a handler already. That one stays.
@@ -37,7 +44,6 @@ impl CtrlC {
                 let _ = waker.try_send(vec![Err(io::ErrorKind::Interrupted.into())]);
             }
         });
-        interrupt
     }
 
     pub fn flag(&self) -> Arc<AtomicBool> {
@@ -51,6 +57,11 @@ impl CtrlC {
     pub fn is_set(&self) -> bool {
         self.0.load(Ordering::Relaxed)
     }
+}
+
+/// Returns the error for Ctrl-C during a command that runs on clusters of its own.
+pub(crate) fn stopped(command: &'static str) -> CommandError {
+    CommandError::Stopped { command, holds: ": your cluster is unchanged".to_owned() }
 }
 
 /// The number of further signals during one command at which the program ends.

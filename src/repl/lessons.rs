@@ -1,5 +1,5 @@
-//! The text of the demo and of the lessons: chapters that type real commands at a cluster, with a few sentences around
-//! them. A session of the shell plays them.
+//! The demo and the lessons: chapters that type real commands at a cluster, with a few sentences around
+//! them.
 //!
 //! Each line behind `kvsim> ` is parsed and executed as at the prompt, on a cluster in memory, and its real answer is
 //! shown. So the same seed gives the same bytes on every machine. The demo's sentences must hold for every seed, so
@@ -9,32 +9,21 @@
 
 mod chapters;
 mod goal;
+mod player;
+mod unattended;
 
 use std::path::Path;
 
 pub use self::chapters::{Chapter, ChapterStep, Exercise, lessons, read};
-pub(crate) use self::chapters::{first_on_cluster, hides_answers, is_lesson, tour, verdict};
-pub(crate) use self::goal::{Baseline, ExerciseGoal};
+pub(crate) use self::chapters::{first_on_cluster, is_lesson, tour};
+pub(crate) use self::goal::ExerciseGoal;
+pub(super) use self::player::Lesson;
+pub(super) use self::unattended::{export, grade, play_demo, skip_to_exercise};
 use kvsim_sim::api::Error;
 
 use super::check_range;
 use super::lines::{file_name, unreadable};
 use crate::command::{CommandError, FileAccess, Response, files};
-
-/// The user's choice after a chapter of the demo.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum NextChapter {
-    /// Show the next chapter.
-    Forward,
-    /// Show the previous chapter.
-    Back,
-    /// List the chapters, and ask again.
-    List,
-    /// Show this chapter, counted from 1.
-    Chapter(usize),
-    /// End the demo.
-    End,
-}
 
 /// Returns the chapters that `lesson N` or `lesson FILE` names, and the index of the built-in lesson.
 pub(crate) fn find_lesson(name: &str, is_trusted: bool) -> Result<(Vec<Chapter>, Option<usize>), CommandError> {
@@ -73,11 +62,6 @@ pub(crate) fn check_chapter(only: Option<usize>, chapters: &[Chapter]) -> Result
 /// Returns the numbered titles of the chapters, one a line.
 pub(crate) fn titles(chapters: &[Chapter]) -> impl Iterator<Item = String> {
     (1..).zip(chapters).map(|(number, chapter)| format!("{number:>3}  {}", chapter.title))
-}
-
-/// Returns the error for Ctrl-C during a command that runs on clusters of its own.
-pub(crate) fn stopped(command: &'static str) -> CommandError {
-    CommandError::Stopped { command, holds: ": your cluster is unchanged".to_owned() }
 }
 
 /// The most columns that a chapter uses.

@@ -2,14 +2,29 @@
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Cursor, IsTerminal, Read};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::{iter, thread};
 
-use super::LineSource;
 use crate::command::error::lines_are;
 use crate::command::split::MAX_LINE;
 use crate::command::{CommandError, FileAccess, escape};
+
+/// The source of a session's lines.
+#[derive(Clone, Debug, Default)]
+pub enum LineSource {
+    /// The prompt if there is a terminal, otherwise standard input.
+    #[default]
+    Standard,
+    /// The prompt, even without a terminal.
+    Prompt,
+    /// Standard input, as a script.
+    Piped,
+    /// A file.
+    File(PathBuf),
+    /// The text of `-c`.
+    Text(String),
+}
 
 /// Lines without their ends; none after the last. An error of the kind `Interrupted` stands for Ctrl-C.
 pub type NextLines = Vec<io::Result<Vec<u8>>>;
@@ -21,6 +36,13 @@ pub struct ScriptLine {
     pub bytes: Vec<u8>,
     /// True if the input after it is known to need no wait.
     pub has_next: bool,
+}
+
+impl ScriptLine {
+    /// Returns the text of the line with this number. Some editors begin a file with a byte order mark.
+    pub fn text(&self, number: u64) -> &[u8] {
+        self.bytes.strip_prefix(b"\xef\xbb\xbf").filter(|_| number == 1).unwrap_or(&self.bytes)
+    }
 }
 
 /// A source of lines that are not typed at the prompt.

@@ -3,50 +3,42 @@
 use std::path::Path;
 
 use kvsim_core::error::first_names;
-use kvsim_core::storage::StorageError;
 use kvsim_core::storage::directory::LockedDir;
-use kvsim_core::types::clock::boot_id;
 use kvsim_core::types::{Level, Levels};
 use kvsim_sim::api::{Error, OpenReport};
-use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
+use kvsim_sim::cluster::{Cluster, ClusterConfig};
 
 use super::save::SaveTarget;
-use super::session::{Session, Subject};
-use super::simulated::SimSession;
+use super::session::Session;
+use super::simulation::{DataDir, Simulation, stored_settings};
 use super::spinner::Spinner;
-use super::tracked_disk::SyncTimer;
-use super::{Printer, ReplError, SessionOptions};
-use crate::command::cluster_flags::DEFAULT_NODES;
+use super::{Printer, Repl, ReplError, SessionOptions};
 use crate::command::escape;
 use crate::command::numbers::{counted, plural};
 
 /// Opens the session. A new cluster gets the nodes `node1` and so on; a recovered one keeps its own.
-pub fn session(options: &SessionOptions, mut output: Printer) -> Result<Session, ReplError> {
-    let SessionOptions { copies, vnodes, nodes, .. } = options;
+///
+/// Recording is slow, so it runs only for `--save`, or if the session `has_page`.
+pub fn simulated(options: &SessionOptions, mut output: Printer, has_page: bool) -> Result<Repl, ReplError> {
     let directory = options.directory.as_deref();
     // The file of `--save` is checked now. At the end of the session, a wrong name would lose the recording.
     let target = options.save.as_ref().map(|path| SaveTarget::of_flag(path, directory)).transpose()?;
 
-    let (locked, sync_timer) = directory.map(lock_with_timer).transpose().map_err(Error::from)?.unzip();
-    let config = ClusterConfig { nodes: nodes.unwrap_or(DEFAULT_NODES), ..options.config.clone() };
-    let backing = locked.map_or(Backing::Memory, |locked| Backing::Directory {
-        locked,
-        replicas: *copies,
-        vnodes: *vnodes,
-        new_uid: boot_id::random(),
-    });
+    let records = has_page || target.is_some();
+
     let spinner = Spinner::start("opening");
-    let (simulated, opened) = SimSession::open(config, backing)?;
+    let data_dir = directory.map(|path| DataDir::new(path, LockedDir::lock(path)?)).transpose().map_err(Error::from)?;
+    let (simulation, opened) = Simulation::open(options, data_dir, records, output.interrupt.clone())?;
     drop(spinner);
 
-    let cluster = &simulated.cluster;
+    let cluster = simulation.cluster();
     let ids = cluster.members();
     // A recovered cluster keeps its own nodes, so a different `--nodes` would silently have no effect.
-    if let Some(asked) = *nodes
+    if let Some(asked) = options.nodes
         && asked != ids.len()
         && let Some(path) = directory
     {
-        simulated.cluster.close()?;
+        simulation.close()?;
         let found = format!("{}, which has {} ({})", escape::path(path), plural(ids.len(), "node"), ids.join(", "));
         return Err(ReplError::Members(format!("--nodes {asked} contradicts {found}")));
     }
@@ -58,20 +50,7 @@ pub fn session(options: &SessionOptions, mut output: Printer) -> Result<Session,
         output.greet(&[opening(cluster, &place)], &opened.notes, None);
     }
 
-    let mut session = Session::new(Subject::Simulated(simulated), output);
-    session.save_at_end = target;
-    session.data_dir = options.directory.clone();
-    session.sync_timer = sync_timer;
-    session.trusts_scripts = options.trusts_scripts;
-    Ok(session)
-}
-
-/// Locks a data directory, and starts the timer that syncs its files.
-fn lock_with_timer(path: &Path) -> Result<(LockedDir, SyncTimer), StorageError> {
-    let mut locked = LockedDir::lock(path)?;
-    let timer = SyncTimer::start(locked.disk).map_err(|error| StorageError::creating(&escape::path(path), &error))?;
-    locked.disk = timer.disk();
-    Ok((locked, timer))
+    Ok(Repl::new(Session::Simulated(Box::new(simulation)), output, target, options))
 }
 
 /// Returns the first line of a script: `3 nodes, 3 replicas, quorum 2, virtual time, seed 1, in memory`.
@@ -85,7 +64,8 @@ fn opening(cluster: &Cluster, place: &str) -> String {
     let nodes = plural(cluster.members().len(), "node");
     let copies = plural(copies.into(), "replica");
     let capacity = cluster.config().capacity.map_or(String::new(), |capacity| format!(", capacity {}", capacity.rate));
-    format!("{nodes}, {copies}, {needs}{capacity}, virtual time, seed {seed}, {place}")
+    let settings: String = stored_settings::unusual(cluster.config()).iter().map(|it| format!(", {it}")).collect();
+    format!("{nodes}, {copies}, {needs}{capacity}{settings}, virtual time, seed {seed}, {place}")
 }
 
 /// Returns the first lines of the prompt.
@@ -102,12 +82,17 @@ fn banner(cluster: &Cluster, nodes: &[String], place: &str) -> Vec<String> {
         format!("A read waits for {read}, and a write for {write}")
     };
 
-    vec![
+    let mut lines = vec![
         format!("A simulated key-value cluster of {}{names}", plural(nodes.len(), "node")),
         format!("Each key is stored on {}. {waits}.", plural(replicas, "node")),
         format!("Time is virtual: it passes only while a command runs. The random seed is {seed}."),
         format!("Data: {place}"),
-    ]
+    ];
+    let settings = stored_settings::unusual(cluster.config());
+    if !settings.is_empty() {
+        lines.push(format!("Settings: {}", settings.join(", ")));
+    }
+    lines
 }
 
 /// Returns the number of replicas that a key has now, or will have once there are nodes.

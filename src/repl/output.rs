@@ -12,7 +12,7 @@ use super::spinner::Spinner;
 use crate::command::numbers::{bytes, grouped, seconds};
 use crate::command::render::{TextStyle, TextWriter, json, text, tip, with_prefix};
 use crate::command::response::LoadProgress;
-use crate::command::{CommandError, Milestone, Response, escape};
+use crate::command::{CommandError, CommandResult, Milestone, Response, escape};
 
 /// The value of `--format`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -39,8 +39,6 @@ pub struct Printer {
     pub(super) interrupt: CtrlC,
     /// The subjects of the tips that were shown.
     tips: BTreeSet<&'static str>,
-    /// The reports of clients that were failures. They answer no command, so the session takes their number from here.
-    pub(super) failed_clients: u64,
 }
 
 impl Printer {
@@ -68,7 +66,6 @@ impl Printer {
             spinner: None,
             interrupt: CtrlC::default(),
             tips: BTreeSet::new(),
-            failed_clients: 0,
         }
     }
 
@@ -103,11 +100,6 @@ impl Printer {
 
     /// Prints an answer. Unless buffering, it also flushes, since a program may be waiting for the answer.
     pub(super) fn answer(&mut self, command: &str, response: &Response) -> io::Result<()> {
-        self.answer_with(command, response, None)
-    }
-
-    /// Like [`Printer::answer`], for a caller that may have rendered the text for a pipe already.
-    pub(super) fn answer_with(&mut self, command: &str, response: &Response, piped: Option<Vec<u8>>) -> io::Result<()> {
         self.end_progress();
         if let Some(lines) = response.dumped_lines() {
             let escaped = self.answer_style.terminal.then(|| escape_fields(lines));
@@ -117,7 +109,6 @@ impl Printer {
         }
 
         let bytes = match self.format {
-            OutputFormat::Text if let Some(piped) = piped.filter(|_| !self.answer_style.terminal) => piped,
             OutputFormat::Text => text::render(response, self.style()),
             OutputFormat::Json => json::render(command, response),
         };
@@ -131,10 +122,13 @@ impl Printer {
         Ok(())
     }
 
-    /// Prints the report of clients that have ended.
-    pub(super) fn clients_ended(&mut self, report: &Response) -> io::Result<()> {
-        self.failed_clients += u64::from(!report.ok());
-        self.answer("clients", report)
+    /// Prints the answer of a command, or its error with the number of its line.
+    pub(super) fn result(&mut self, name: Option<&str>, result: &CommandResult, line: Option<u64>) -> io::Result<()> {
+        match result {
+            Ok(response) => self.answer(name.unwrap_or_default(), response)?,
+            Err(error) => self.failure(name, error, line),
+        }
+        Ok(())
     }
 
     /// A terminal takes seconds for a million keys, so there an interrupt ends the answer after some whole line.
@@ -199,16 +193,8 @@ impl Printer {
         }
     }
 
-    /// Shows the progress of a command as a bar. A `load` in JSON prints a line instead, which `answer` makes.
-    pub(super) fn progress(&mut self, milestone: Milestone, answer: fn(LoadProgress) -> Response) -> io::Result<()> {
-        match (self.format, milestone) {
-            (OutputFormat::Json, Milestone::Loaded(loaded)) => self.answer("load", &answer(loaded)),
-            _ => self.bar(milestone),
-        }
-    }
-
-    /// Draws a progress bar on standard error, if that is a terminal. It never fails.
-    pub(super) fn bar(&mut self, milestone: Milestone) -> io::Result<()> {
+    /// Draws a progress bar on standard error, if that is a terminal.
+    pub(super) fn bar(&mut self, milestone: Milestone) {
         let of = |done: String, all: String| format!("{done} of {all}");
         let (done, total, text) = match milestone {
             Milestone::Loaded(LoadProgress { bytes: (read, all), .. }) => (read, all, of(bytes(read), bytes(all))),
@@ -227,15 +213,11 @@ impl Printer {
         bar.set_message(text);
         bar.set_length(total);
         bar.set_position(done);
-        Ok(())
     }
 
-    /// Runs a command. If it takes long and draws no bar, a spinner shows its `name`. Without one, no thread is started.
-    pub(super) fn with_spinner<T>(&mut self, name: Option<&'static str>, run: impl FnOnce(&mut Printer) -> T) -> T {
-        self.spinner = name.map(Spinner::start);
-        let result = run(self);
-        self.end_progress();
-        result
+    /// Shows a spinner with the `name` of a command, if that takes long and draws no bar.
+    pub(super) fn start_spinner(&mut self, name: &'static str) {
+        self.spinner = Some(Spinner::start(name));
     }
 
     /// Removes the progress bar. Call it before writing to the streams directly.

@@ -1,4 +1,4 @@
-//! The prompt: reads lines from the [editor](super::editor), and runs them in a session.
+//! The driver of the prompt: it reads lines from the [editor](super::editor), allows every command, and asks the user.
 //!
 //! Enter inside quotes continues on another line. A paste of several lines arrives as one text and runs line by line.
 //! From a pasted session only the commands are run. Lines that are typed ahead run one after the other. Ctrl-C clears
@@ -13,61 +13,85 @@ use kvsim_core::types::clock::time::MonotonicClock;
 use kvsim_core::types::{Duration, ErrorCode};
 use rustyline::error::ReadlineError;
 
+use super::driver::Driver;
 use super::editor::{LineEditor, PROMPT, typed_in};
-use super::session::{Flow, LineOrigin, Session};
-use super::{CtrlC, ReplError};
+use super::input::LostStep;
+use super::{Flow, Printer, Repl, ReplError, SessionStatus};
+use crate::command::CommandResult;
 
 /// The note on a line that the editor cannot decode.
 const NOT_UTF8: &str = r#"the line is not UTF-8 and was not run; write other bytes as in "caf\xe9""#;
 
-/// Runs lines until `exit`, Ctrl-D or the end of the terminal.
-pub fn run(session: &mut Session) -> Result<Flow, ReplError> {
-    session.set_interrupt(CtrlC::listen(None));
-    let mut editor = LineEditor::for_prompt(session.output.style().color, session.interrupt.clone())?;
-    let mut paste = Paste::default();
+/// Runs lines until `exit`, Ctrl-D or the end of the terminal. The user has seen each failure, so none counts.
+pub fn run(repl: &mut Repl) -> Result<SessionStatus, ReplError> {
+    repl.console.interrupt.install(None);
+    let editor = LineEditor::for_prompt(repl.console.output.style().color, repl.console.interrupt.clone())?;
+    let mut prompt = Prompt { editor, paste: Paste::default(), shows_tips: true };
 
-    loop {
-        let waiting = MonotonicClock::start();
-        let line = match editor.read_command(&prompt(session), session.names()) {
-            Err(ReadlineError::Interrupted) => continue,
-            Err(ReadlineError::Eof) => return Ok(Flow::Exit),
-            Err(ReadlineError::Io(error)) if error.kind() == io::ErrorKind::InvalidData => {
-                session.output.note(NOT_UTF8);
-                session.drop_input("a line that is not UTF-8", Some(ErrorCode::Usage));
-                // The rest of the line must not run as a command of its own.
-                editor.discard_input()?;
-                continue;
+    while let Some(line) = prompt.read(repl)? {
+        prompt.shows_tips = repl.lesson.is_none();
+        if repl.run_typed(typed_in(&line).as_bytes(), &mut prompt)? == Flow::Exit {
+            break;
+        }
+        if repl.console.interrupt.is_set() {
+            prompt.editor.discard_input()?;
+        }
+    }
+    Ok(SessionStatus::Done)
+}
+
+struct Prompt {
+    editor: LineEditor,
+    paste: Paste,
+    shows_tips: bool,
+}
+
+impl Driver for Prompt {
+    fn editor(&mut self) -> Option<&mut LineEditor> {
+        Some(&mut self.editor)
+    }
+
+    fn show(&mut self, output: &mut Printer, name: Option<&str>, result: &CommandResult) -> io::Result<()> {
+        output.result(name, result, None)?;
+        if let (Ok(response), true) = (result, self.shows_tips) {
+            output.tip(response);
+        }
+        Ok(())
+    }
+}
+
+impl Prompt {
+    /// Returns the next line to run, or `None` at the end of the input.
+    fn read(&mut self, repl: &mut Repl) -> Result<Option<String>, ReadlineError> {
+        loop {
+            let waiting = MonotonicClock::start();
+            match self.editor.read_command(&prompt(repl), repl.names()) {
+                Ok(line) if io::stdin().is_terminal() && self.paste.is_output(&line, waiting.elapsed()) => {}
+                Ok(line) => {
+                    // Each line is saved before it runs, because the program may be killed during the command.
+                    if let Some(note) = self.editor.add_to_history(&line)? {
+                        repl.console.output.note(&note);
+                    }
+                    return Ok(Some(line));
+                }
+                Err(ReadlineError::Interrupted) => {}
+                Err(ReadlineError::Eof) => return Ok(None),
+                Err(ReadlineError::Io(error)) if error.kind() == io::ErrorKind::InvalidData => {
+                    repl.console.output.note(NOT_UTF8);
+                    repl.lose_input(LostStep::of_line("a line that is not UTF-8", Some(ErrorCode::Usage)));
+                    // The rest of the line must not run as a command of its own.
+                    self.editor.discard_input()?;
+                }
+                Err(error) => return Err(error),
             }
-            line => line?,
-        };
-
-        if io::stdin().is_terminal() && paste.is_output(&line, waiting.elapsed()) {
-            continue;
-        }
-        // Each line is saved before it runs, since the program may be ended during the command.
-        if let Some(note) = editor.add_to_history(&line)? {
-            session.output.note(&note);
-        }
-
-        // The session borrows the editor for its questions.
-        session.editor = Some(editor);
-        let flow = session.run_typed(typed_in(&line).as_bytes(), LineOrigin::User)?;
-        let Some(returned) = session.editor.take() else { return Ok(Flow::Exit) };
-        editor = returned;
-        if flow == Flow::Exit {
-            return Ok(Flow::Exit);
-        }
-
-        if session.interrupt.is_set() {
-            editor.discard_input()?;
         }
     }
 }
 
 /// Returns the prompt, with the name of the current transaction: `kvsim t1> `. As in psql, `!` marks a spoiled one.
-fn prompt(session: &mut Session) -> String {
-    let prompt = if session.lesson.is_some() { "lesson> " } else { PROMPT };
-    let Some(open) = session.subject.transactions() else { return prompt.to_owned() };
+fn prompt(repl: &mut Repl) -> String {
+    let prompt = if repl.lesson.is_some() { "lesson> " } else { PROMPT };
+    let Some(open) = repl.current().transactions() else { return prompt.to_owned() };
     let mark = if open.failed_step().is_some() { "!" } else { "" };
     match open.current() {
         Some(name) => prompt.replace('>', &format!(" {name}{mark}>")),

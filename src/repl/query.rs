@@ -6,7 +6,7 @@ use std::path::Path;
 use kvsim_sim::cluster::ClusterConfig;
 
 use super::save::SaveTarget;
-use super::{CtrlC, OutputFormat, Printer, ReplError, SessionStatus, editor, lessons};
+use super::{CtrlC, OutputFormat, Printer, ReplError, SessionStatus, editor, interrupt};
 use crate::benchmark::{Curve, Settings};
 use crate::calculators;
 use crate::command::capacity_flags::CapacityFlags;
@@ -16,7 +16,7 @@ use crate::command::{CommandError, Query, Response};
 /// Answers a query from the command line, without a session.
 pub(crate) fn run_query(query: &Query, format: OutputFormat) -> Result<SessionStatus, ReplError> {
     let target = SaveTarget::of_query(query, "kvsim", None, editor::confirm)?;
-    let interrupt = CtrlC::listen(None);
+    let interrupt = CtrlC::listen();
     let findings = calculators::answer(query, None, interrupt.flag());
     report(query.spec.name, findings, target, format)
 }
@@ -31,10 +31,10 @@ pub(crate) fn run_curve(
 ) -> Result<SessionStatus, ReplError> {
     let command = format!("kvsim benchmark --curve {}{}", curve.name(), CapacityFlags::of(config));
     let target = save.map(|path| SaveTarget::of_findings(path, command, None, editor::confirm)).transpose()?;
-    let interrupt = CtrlC::listen(None);
+    let interrupt = CtrlC::listen();
     let findings = curve.measure(config, settings, &interrupt.flag());
     let findings =
-        findings.map_err(|error| if error.is_interrupt() { lessons::stopped("benchmark") } else { error.into() });
+        findings.map_err(|error| if error.is_interrupt() { interrupt::stopped("benchmark") } else { error.into() });
     report("benchmark", findings, target, format)
 }
 

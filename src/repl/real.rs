@@ -3,12 +3,13 @@
 use std::env;
 
 use kvsim_sim::api::ErrorCode;
-use kvsim_sim::history::Verdict;
 
+use super::lines::Script;
 use super::save::SaveTarget;
-use super::session::{Flow, Session, Subject};
-use super::{CtrlC, ReplError, SessionOptions, SessionStatus, engine, open, run_script, run_to_the_end};
-use crate::command::Response;
+use super::script::{self, Batch};
+use super::session::Session;
+use super::{CtrlC, Flow, Printer, Repl, ReplError, SessionOptions, SessionStatus, engine, open};
+use crate::command::CommandError;
 use crate::engine::{EngineCluster, EngineKind, EngineSettings, EngineUrl};
 use crate::server::limits::descriptors_for_connections;
 
@@ -18,7 +19,7 @@ pub(crate) fn run_connected(
     settings: &EngineSettings,
     options: &SessionOptions,
 ) -> Result<SessionStatus, ReplError> {
-    run_to_the_end(session(options, || connect(url, settings))?, options)
+    session(options, options.printer(), || connect(url, settings))?.run(options)
 }
 
 /// Removes the keys that an earlier session has left on a cluster that somebody else runs.
@@ -49,18 +50,20 @@ pub(crate) fn run_engines(
 ) -> Result<SessionStatus, ReplError> {
     let options = &SessionOptions { directory: None, ..options.clone() };
     if let [engine] = engines {
-        return run_to_the_end(start(*engine, settings, options)?, options);
+        return start(*engine, settings, options, options.printer())?.run(options);
     }
 
     // One handler serves all sessions, because a process can install only one.
-    let interrupt = CtrlC::listen(None);
+    let interrupt = CtrlC::listen();
     let mut status = SessionStatus::Done;
     let mut runs = Vec::new();
     let mut left_out = Vec::new();
     for engine in engines {
         let name = engine.map_or("sim", EngineKind::name);
-        options.printer().heading(name)?;
-        let mut session = match start(*engine, settings, options) {
+        let mut output = options.printer();
+        output.interrupt = interrupt.clone();
+        output.heading(name)?;
+        let mut repl = match start(*engine, settings, options, output) {
             Err(ReplError::Cluster(error)) if error.code() == ErrorCode::EngineFailed => {
                 left_out.push((name, error.diagnostic().message));
                 options.printer().failure(None, &error.into(), None);
@@ -69,19 +72,20 @@ pub(crate) fn run_engines(
             }
             started => started?,
         };
-        session.set_interrupt(interrupt.clone());
         // All engines run the same lines, and would save to the same file.
-        session.save_prefix = format!("{name}-");
+        repl.console.save_prefix = format!("{name}-");
+        // Only the first of them could read standard input.
+        repl.console.has_data_input = false;
 
-        let mut ran = run_script(&mut session, options, false);
-        if matches!(ran, Ok(Flow::Continue | Flow::Exit)) {
-            ran = final_verdict(&mut session).map(|verdict| {
-                let Some((version, verdict)) = verdict else { return Flow::Interrupted };
-                runs.push((name, version, verdict));
-                Flow::Exit
-            });
-        }
-        match session.end(ran, false)? {
+        let mut batch = Batch::new(options.bail);
+        let ran = run_and_check(&mut repl, options, &mut batch);
+        let version = match &repl.session {
+            Session::Real { cluster, .. } => cluster.version.clone(),
+            Session::Simulated(_) => env!("CARGO_PKG_VERSION").to_owned(),
+        };
+        runs.extend(batch.last_verdict.take().map(|verdict| (name, version, verdict)));
+        let ran = batch.finish(&mut repl, ran);
+        match repl.end(ran.map_err(ReplError::from))? {
             SessionStatus::Interrupted => return Ok(SessionStatus::Interrupted),
             SessionStatus::Done | SessionStatus::Undecided => {}
             failed => status = failed,
@@ -99,35 +103,25 @@ pub(crate) fn run_engines(
     })
 }
 
-/// Checks the history, and returns the engine's version with the verdict. Returns `None` after Ctrl-C.
-fn final_verdict(session: &mut Session) -> Result<Option<(String, Verdict)>, ReplError> {
-    let version = match &session.subject {
-        Subject::Engine(cluster) => cluster.version.clone(),
-        _ => env!("CARGO_PKG_VERSION").to_owned(),
-    };
-    // Another check would read all keys again, and count these reads too.
-    if let Some(verdict) = session.last_verdict.take() {
-        return Ok(Some((version, verdict)));
+/// Runs the script, and then checks its history.
+fn run_and_check(repl: &mut Repl, options: &SessionOptions, batch: &mut Batch) -> Result<Flow, CommandError> {
+    let flow = script::run(repl, Script::of(&options.input, options.trusts_scripts)?, batch)?;
+    // A second check would read all keys again, and count these reads too.
+    if flow == Flow::Interrupted || batch.last_verdict.is_some() {
+        return Ok(flow);
     }
-    let checked = match &mut session.subject {
-        Subject::Engine(cluster) => engine::check(cluster, &mut session.output),
-        Subject::Simulated(simulated) => simulated.check_history(&mut session.output),
-    };
-    if session.interrupt.is_set() {
-        return Ok(None);
-    }
-    let response = checked?;
-    session.output.answer("check", &response)?;
-    Ok(if let Response::Judged { verdict, .. } = response { Some((version, *verdict)) } else { None })
+    batch.bail = false;
+    Ok(repl.run_line(b"check --history", batch)?)
 }
 
 fn start(
     engine: Option<EngineKind>,
     settings: &EngineSettings,
     options: &SessionOptions,
-) -> Result<Session, ReplError> {
-    let Some(kind) = engine else { return open::session(options, options.printer()) };
-    session(options, || {
+    output: Printer,
+) -> Result<Repl, ReplError> {
+    let Some(kind) = engine else { return open::simulated(options, output, false) };
+    session(options, output, || {
         options.printer().notice(&format!("starting {} ..", kind.name()));
         Ok(EngineCluster::start(kind, settings)?)
     })
@@ -136,24 +130,23 @@ fn start(
 /// Opens a session on the cluster that `open` returns, and prints its first lines.
 fn session(
     options: &SessionOptions,
+    mut output: Printer,
     open: impl FnOnce() -> Result<EngineCluster, ReplError>,
-) -> Result<Session, ReplError> {
+) -> Result<Repl, ReplError> {
     let target = options.save.as_ref().map(|path| SaveTarget::of_flag(path, None)).transpose()?;
     target.as_ref().map_or(Ok(()), SaveTarget::check_for_engine)?;
     descriptors_for_connections(WANTED_DESCRIPTORS);
     let mut cluster = open()?;
+    cluster.set_interrupt(output.interrupt.flag());
 
-    let mut output = options.printer();
     let is_operator = cluster.is_operator();
     let (opening, notes, suggestions) = match cluster.own_nodes() {
         Some(own) if is_operator => (vec![own.opening()?], own.take_notes(), own.suggestions()),
         _ => (engine::opening(&mut cluster), Vec::from_iter(cluster.take_detour()), suggestions(&cluster)),
     };
     output.greet(&opening, &notes, options.is_interactive().then_some(suggestions));
-    let mut session = Session::new(Subject::Engine(Box::new(cluster)), output);
-    session.save_at_end = target;
-    session.trusts_scripts = options.trusts_scripts;
-    Ok(session)
+    let session = Session::Real { cluster: Box::new(cluster), last_faulted: None };
+    Ok(Repl::new(session, output, target, &SessionOptions { directory: None, ..options.clone() }))
 }
 
 fn suggestions(cluster: &EngineCluster) -> String {

@@ -3,16 +3,15 @@
 
 use std::io;
 use std::path::Path;
-use std::rc::Rc;
 
 use kvsim_sim::cluster::Cluster;
 
-use super::editor::{LineEditor, next_chapter};
-use super::lessons::{self, Chapter, LESSON_SEED, read_chapters};
+use super::console::Console;
+use super::editor::LineEditor;
+use super::lessons::{self, Chapter, Lesson, read_chapters};
 use super::lines::{Script, file_name};
 use super::save::{SaveTarget, SessionExport, not_written};
-use super::session::{Flow, LineContext, LineOrigin, Session};
-use super::{CtrlC, LineSource, OutputFormat, Printer, ReplError, SessionOptions, SessionStatus, open};
+use super::{LineSource, OutputFormat, Printer, ReplError, SessionOptions, SessionStatus, open};
 use crate::command::{CommandError, Response};
 use crate::page::svg;
 
@@ -30,12 +29,11 @@ pub(crate) fn demo(only: Option<usize>, pauses: bool, options: &SessionOptions) 
         return save_chapters(select(chapters, only.map(|number| number - 1)), path, options);
     }
 
-    let mut session = silent_session(options)?;
-    session.output = Printer::standard(OutputFormat::Text, true);
-    session.set_interrupt(CtrlC::listen(None));
+    let mut console = Console::new(Printer::standard(OutputFormat::Text, true), &SessionOptions::default());
+    console.interrupt.install(None);
     // One editor serves all questions, since it may have read the next answer already.
     let mut editor = if pauses { LineEditor::for_questions() } else { None };
-    match session.play_demo(&chapters.into(), only, options.config.seed, || next_chapter(editor.as_mut())) {
+    match lessons::play_demo(chapters, only, options.config.seed, editor.as_mut(), &mut console) {
         Err(CommandError::Stopped { .. }) => Ok(SessionStatus::Interrupted),
         Err(CommandError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => Ok(SessionStatus::Done),
         Err(CommandError::Output(error)) => Err(ReplError::Demo(error)),
@@ -55,29 +53,30 @@ pub(crate) fn lesson(
         return save_chapters(select(chapters, index), path, options);
     }
 
-    let mut session = silent_session(options)?;
     let Some(answer) = answer else {
-        session.output = options.printer();
-        session.open_lesson(chapters.into(), index.unwrap_or(0), LESSON_SEED)?;
-        return super::run_to_the_end(session, options);
+        let in_memory = SessionOptions { trusts_scripts: options.trusts_scripts, ..SessionOptions::default() };
+        let mut repl = open::simulated(&in_memory, Printer::silent(), false)?;
+        repl.console.set_output(options.printer());
+        repl.open_lesson(chapters, index.unwrap_or(0))?;
+        return repl.run(options);
     };
 
-    let chapters = Rc::from(select(chapters, index));
-    session.open_lesson(Rc::clone(&chapters), 0, LESSON_SEED)?;
-    if !session.skip_to_exercise()? {
+    let mut console = Console::new(Printer::silent(), &SessionOptions::default());
+    let mut lesson = Lesson::open(select(chapters, index), 0, false, &mut console)?;
+    if !lessons::skip_to_exercise(&mut lesson, &mut console)? {
         let problem = "it has no exercise with an unmet goal";
         let remedy = "kvsim guide lessons describes the format";
         return Err(CommandError::file(&file_name(Path::new(name)), problem, "nothing was graded", remedy).into());
     }
 
     let script = Script::open(answer, options.trusts_scripts)?;
-    session.set_interrupt(CtrlC::listen(None));
+    console.interrupt.install(None);
     // Standard output has only the verdict. The errors of the answer's commands still go to standard error.
-    session.output = Printer::standard(options.format, false);
-    session.output.answers = Box::new(io::sink());
-    match session.run_script(script, LineContext { origin: LineOrigin::Answer, ..LineContext::default() })? {
-        Flow::Interrupted => Ok(SessionStatus::Interrupted),
-        _ => print("lesson", &session.mark(&chapters)?, options),
+    console.set_output(Printer::standard(options.format, false));
+    console.output.answers = Box::new(io::sink());
+    match lessons::grade(lesson, script, &mut console) {
+        Err(CommandError::Stopped { .. }) => Ok(SessionStatus::Interrupted),
+        verdict => print("lesson", &verdict?, options),
     }
 }
 
@@ -102,14 +101,12 @@ fn select(mut chapters: Vec<Chapter>, index: Option<usize>) -> Vec<Chapter> {
 
 fn save_chapters(chapters: Vec<Chapter>, path: &Path, options: &SessionOptions) -> Result<SessionStatus, ReplError> {
     let target = SaveTarget::of_flag(path, None)?;
-    let notes = &mut Printer::standard(OutputFormat::Text, false);
-    let export = silent_session(options)?.export_chapters(&chapters.into(), options.config.seed, notes)?;
-    let Some(export) = export else { return Ok(SessionStatus::Done) };
+    let mut console = Console::new(Printer::silent(), &SessionOptions::default());
+    let (export, warnings) = lessons::export(chapters, options.config.seed, &mut console)?;
+    for warning in warnings {
+        Printer::standard(OutputFormat::Text, false).notice(&warning);
+    }
     print("save", &target.write(export)?, options)
-}
-
-fn silent_session(&SessionOptions { trusts_scripts, .. }: &SessionOptions) -> Result<Session, ReplError> {
-    open::session(&SessionOptions { trusts_scripts, ..SessionOptions::default() }, Printer::silent())
 }
 
 fn print(command: &str, response: &Response, options: &SessionOptions) -> Result<SessionStatus, ReplError> {

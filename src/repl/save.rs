@@ -18,9 +18,16 @@ use crate::page::{self, FindingsPage, PageData, svg};
 pub struct SessionExport {
     /// One recording for each chapter.
     pub recordings: Vec<Recording>,
-    /// The script with its caveats, or the reason why there is none.
-    pub script: Result<(String, Vec<String>), &'static str>,
+    /// The script, or the reason why there is none.
+    pub script: Result<SavedScript, &'static str>,
     pub svg: String,
+}
+
+/// The commands of a session.
+pub struct SavedScript {
+    pub text: String,
+    /// The reasons why the script alone cannot repeat the session.
+    pub caveats: Vec<String>,
 }
 
 /// A file that has been checked and may be written.
@@ -80,6 +87,15 @@ impl SaveTarget {
     /// Returns true if the name asks for the history. On a simulated cluster, a plain `.jsonl` stands for the events.
     pub fn is_history(&self) -> bool {
         extension(&self.path) == "edn" || self.path.to_string_lossy().to_ascii_lowercase().ends_with(".history.jsonl")
+    }
+
+    pub fn is_script(&self) -> bool {
+        extension(&self.path) == "kvsim"
+    }
+
+    pub fn write_script(&self, SavedScript { text, caveats }: SavedScript) -> Result<Response, CommandError> {
+        let name = escape::word(self.path.as_os_str().as_encoded_bytes());
+        self.write_text(&text, &format!("kvsim run {name} replays it"), caveats)
     }
 
     /// Saves a history that was recorded on `store`, or as a page the verdict on it.
@@ -156,11 +172,7 @@ impl SaveTarget {
             "svg" => {
                 self.write_text(&svg, "it shows the last addnode, removenode, where, ring, explain or plot", vec![])
             }
-            "kvsim" => {
-                let (text, caveats) = script.map_err(|why| not_written(&self.path, why, "save it as .html"))?;
-                let name = escape::word(self.path.as_os_str().as_encoded_bytes());
-                self.write_text(&text, &format!("kvsim run {name} replays it"), caveats)
-            }
+            "kvsim" => self.write_script(script.map_err(|why| not_written(&self.path, why, "save it as .html"))?),
             _ => {
                 let mut events = recordings.iter().flat_map(|recording| &recording.events).map(|timed| &timed.event);
                 let has_solutions = events

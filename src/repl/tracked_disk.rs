@@ -1,4 +1,4 @@
-//! Syncs a session's data directory by the wall clock.
+//! The real disk of a session. It syncs files by the wall clock, and closes them while a replay replaces them.
 //!
 //! The simulated nodes sync their logs every 100 ms of virtual time. But virtual time stands still while the session
 //! waits for a line or for the reader of its answers, and while a command only looks. So a thread syncs the files that
@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use kvsim_core::storage::disk::{Disk, DiskFile, is_inside};
@@ -18,49 +18,27 @@ use kvsim_core::storage::lock;
 
 use super::side_thread::SideThread;
 
-/// The thread that syncs a disk. It ends when this is dropped.
-pub struct SyncTimer {
-    disk: Arc<TrackedDisk>,
-    _thread: SideThread,
-}
-
-impl SyncTimer {
-    /// Starts a timer that is off. It syncs only what is written through [`SyncTimer::disk`].
-    pub fn start(inner: Arc<dyn Disk>) -> io::Result<SyncTimer> {
-        let disk = Arc::new(TrackedDisk::new(inner));
-        let tracked = Arc::clone(&disk);
-        let thread = SideThread::start(move |session| {
-            while session.outlasts(PERIOD) {
-                tracked.sync_written();
-            }
-        })?;
-        Ok(SyncTimer { disk, _thread: thread })
-    }
-
-    pub fn disk(&self) -> Arc<dyn Disk> {
-        Arc::clone(&self.disk) as Arc<dyn Disk>
-    }
-
-    /// Turns the syncs on or off.
-    pub fn turn(&self, is_on: bool) {
-        self.disk.is_on.store(is_on, Ordering::Release);
-    }
-
-    /// Returns true if a sync has failed since the last call.
-    pub fn take_failure(&self) -> bool {
-        self.disk.has_failed.swap(false, Ordering::AcqRel)
-    }
-}
-
-/// A disk that knows which of its files are not synced.
+/// A disk that knows which of its files are open, and which are not synced.
 #[derive(Debug)]
-struct TrackedDisk {
+pub struct TrackedDisk {
     inner: Arc<dyn Disk>,
     /// The files that have been opened. The lock is held while they are synced, so that none is renamed or removed.
     files: Mutex<BTreeMap<String, Arc<FileState>>>,
     is_on: AtomicBool,
     has_failed: AtomicBool,
+    shared: Arc<DiskState>,
 }
+
+/// The state that a disk shares with its files.
+#[derive(Debug, Default)]
+struct DiskState {
+    skips_syncs: AtomicBool,
+    /// The first error of a write or a sync.
+    error: Mutex<Option<String>>,
+}
+
+/// Handles whose files are closed, each with its name. They fail until they are reopened.
+pub struct ClosedFiles(Vec<(String, Arc<TrackedFile>)>);
 
 /// The state that all handles of a file share.
 #[derive(Debug, Default)]
@@ -69,20 +47,80 @@ struct FileState {
     /// The error of a sync by the timer, until the next sync reports it. The lock is held during every sync, because of
     /// two concurrent syncs only one may be told of an error.
     failure: Mutex<Option<io::Error>>,
+    handles: Mutex<Vec<Weak<TrackedFile>>>,
 }
 
 impl TrackedDisk {
-    fn new(inner: Arc<dyn Disk>) -> TrackedDisk {
+    pub fn new(inner: Arc<dyn Disk>) -> TrackedDisk {
         TrackedDisk {
             inner,
             files: Mutex::default(),
             is_on: AtomicBool::new(false),
             has_failed: AtomicBool::new(false),
+            shared: Arc::default(),
         }
     }
 
+    /// Starts the thread that syncs written files. The timer is off at first.
+    pub fn start_timer(self: &Arc<Self>) -> io::Result<SideThread> {
+        let disk = Arc::clone(self);
+        SideThread::start(move |session| {
+            while session.outlasts(PERIOD) {
+                disk.sync_written();
+            }
+        })
+    }
+
+    pub fn turn_timer(&self, is_on: bool) {
+        self.is_on.store(is_on, Ordering::Release);
+    }
+
+    /// Returns true if a sync by the timer has failed since the last call.
+    pub fn take_timer_failure(&self) -> bool {
+        self.has_failed.swap(false, Ordering::AcqRel)
+    }
+
+    /// Returns the first error of a write or a sync. A replay would take another course from there.
+    pub fn error(&self) -> Option<String> {
+        lock(&self.shared.error).clone()
+    }
+
+    pub fn replace_error(&self, error: Option<String>) -> Option<String> {
+        std::mem::replace(&mut lock(&self.shared.error), error)
+    }
+
+    /// Runs `work` with all syncs turned off. The caller must sync or discard what it writes.
+    pub fn without_syncs<T>(&self, work: impl FnOnce() -> T) -> T {
+        // Earlier writes must not wait for the end of the work.
+        self.sync_written();
+        self.shared.skips_syncs.store(true, Ordering::Release);
+        let result = work();
+        self.shared.skips_syncs.store(false, Ordering::Release);
+        result
+    }
+
+    /// Closes every open file, so that it can be renamed or removed on any file system.
+    pub fn close_files(&self) -> ClosedFiles {
+        let mut closed = Vec::new();
+        for (name, state) in lock(&self.files).iter() {
+            for handle in lock(&state.handles).iter().filter_map(Weak::upgrade) {
+                *lock(&handle.inner) = None;
+                closed.push((name.clone(), handle));
+            }
+        }
+        ClosedFiles(closed)
+    }
+
+    /// Makes closed handles work again. Their files must have their old names.
+    pub fn reopen(&self, ClosedFiles(closed): ClosedFiles) -> io::Result<()> {
+        for (name, handle) in closed {
+            *lock(&handle.inner) = Some(self.inner.open(&name)?);
+        }
+        Ok(())
+    }
+
     fn sync_written(&self) {
-        if !self.is_on.load(Ordering::Acquire) {
+        if !self.is_on.load(Ordering::Acquire) || self.shared.skips_syncs() {
             return;
         }
         for (name, state) in lock(&self.files).iter().filter(|(_, state)| state.is_unsynced.load(Ordering::Acquire)) {
@@ -98,13 +136,36 @@ impl TrackedDisk {
 
     fn track(&self, name: &str, inner: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
         let state = Arc::clone(lock(&self.files).entry(name.to_owned()).or_default());
-        Arc::new(TrackedFile { inner, state })
+        let file = Arc::new(TrackedFile {
+            inner: Mutex::new(Some(inner)),
+            state: Arc::clone(&state),
+            disk: Arc::clone(&self.shared),
+        });
+        let mut handles = lock(&state.handles);
+        handles.retain(|handle| handle.strong_count() > 0);
+        handles.push(Arc::downgrade(&file));
+        file
+    }
+}
+
+impl DiskState {
+    fn skips_syncs(&self) -> bool {
+        self.skips_syncs.load(Ordering::Acquire)
+    }
+
+    /// Remembers an error, unless it only says that a name is taken.
+    fn watch<T>(&self, result: io::Result<T>) -> io::Result<T> {
+        result.inspect_err(|error| {
+            if error.kind() != io::ErrorKind::AlreadyExists {
+                lock(&self.error).get_or_insert_with(|| error.to_string());
+            }
+        })
     }
 }
 
 impl Disk for TrackedDisk {
     fn create(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
-        Ok(self.track(name, self.inner.create(name)?))
+        Ok(self.track(name, self.shared.watch(self.inner.create(name))?))
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
@@ -116,12 +177,12 @@ impl Disk for TrackedDisk {
     }
 
     fn create_dir(&self, dir: &str) -> io::Result<()> {
-        self.inner.create_dir(dir)
+        self.shared.watch(self.inner.create_dir(dir))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         let mut files = lock(&self.files);
-        self.inner.rename(from, to)?;
+        self.shared.watch(self.inner.rename(from, to))?;
         files.remove(to);
         let moved = Vec::from_iter(files.extract_if(.., |name, _| name == from || is_inside(name, from)));
         files.extend(moved.into_iter().map(|(name, state)| (name.replacen(from, to, 1), state)));
@@ -143,49 +204,58 @@ impl Disk for TrackedDisk {
     }
 
     fn sync_dir(&self, dir: &str) -> io::Result<()> {
-        self.inner.sync_dir(dir)
+        if self.shared.skips_syncs() { Ok(()) } else { self.shared.watch(self.inner.sync_dir(dir)) }
     }
 }
 
 #[derive(Debug)]
 struct TrackedFile {
-    inner: Arc<dyn DiskFile>,
+    /// `None` while it is closed.
+    inner: Mutex<Option<Arc<dyn DiskFile>>>,
+    disk: Arc<DiskState>,
     state: Arc<FileState>,
 }
 
 impl TrackedFile {
+    fn file(&self) -> io::Result<Arc<dyn DiskFile>> {
+        lock(&self.inner).clone().ok_or_else(|| io::Error::other("the file is closed"))
+    }
+
     /// Marks the file after a write. A mark before it could be cleared by a sync that misses the write.
     fn mark_after(&self, written: io::Result<()>) -> io::Result<()> {
         self.state.is_unsynced.store(true, Ordering::Release);
-        written
+        self.disk.watch(written)
     }
 }
 
 impl DiskFile for TrackedFile {
     fn size(&self) -> io::Result<u64> {
-        self.inner.size()
+        self.file()?.size()
     }
 
     fn append(&self, bytes: &[u8]) -> io::Result<()> {
-        self.mark_after(self.inner.append(bytes))
+        self.mark_after(self.file()?.append(bytes))
     }
 
     fn rewrite(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.mark_after(self.inner.rewrite(offset, bytes))
+        self.mark_after(self.file()?.rewrite(offset, bytes))
     }
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        self.inner.read_at(offset, buffer)
+        self.file()?.read_at(offset, buffer)
     }
 
     fn sync(&self) -> io::Result<()> {
+        if self.disk.skips_syncs() {
+            return Ok(());
+        }
         let mut failure = lock(&self.state.failure);
         self.state.is_unsynced.store(false, Ordering::Release);
-        failure.take().map_or_else(|| self.inner.sync(), Err)
+        self.disk.watch(failure.take().map_or_else(|| self.file()?.sync(), Err))
     }
 
     fn truncate(&self, size: u64) -> io::Result<()> {
-        self.mark_after(self.inner.truncate(size))
+        self.mark_after(self.file()?.truncate(size))
     }
 }
 

@@ -1,17 +1,21 @@
-//! `kvsim ui`: a session whose lines come from the page in the browser.
+//! `kvsim ui`: the driver whose lines come from the page in the browser.
 
+use std::io;
 use std::sync::mpsc::RecvTimeoutError;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::{io, mem};
 
 use kvsim_core::types::clock::time::MonotonicClock;
 use kvsim_core::types::{Duration, Time};
 
 use super::complete::{self, KnownNames};
-use super::lessons::{self, LESSON_SEED, read_chapters};
-use super::session::{Flow, LineContext, LineOrigin, Session};
-use super::{LineSource, OutputFormat, Printer, ReplError, Script, SessionOptions, SessionStatus};
-use crate::command::files;
+use super::driver::{Driver, USE_TERMINAL, not_here};
+use super::input::LostStep;
+use super::lessons::{self, read_chapters};
+use super::progress::NoProgress;
+use super::script::{self, Batch};
+use super::{LineSource, OutputFormat, Printer, Repl, ReplError, Script, SessionOptions, SessionStatus};
+use crate::command::grammar::SessionCommand;
+use crate::command::{Command, CommandError, ParsedCommand, files};
 use crate::page::layers::{self, RingSettings};
 use crate::page::{self, Controls, LiveState, PageData};
 use crate::server::http::ui::{Completion, OtherRing, PageInput, PastMoment, UiServer};
@@ -26,22 +30,16 @@ pub(crate) fn run_ui(options: &SessionOptions, port: u16, opens_browser: bool) -
         options.config.vnodes = options.vnodes.unwrap_or(OPENING_VNODES);
         options.input = LineSource::Text(OPENING.to_owned());
     }
-    let mut session = super::open::session(&options, options.printer())?;
-    let ran = serve(&mut session, &options.input, port, opens_browser);
-
-    // Time may still be running. Its `advance` has to be in the script before the session is saved.
-    if let Some(simulated) = session.subject.simulated() {
-        simulated.stop_time();
-    }
-    session.output = options.printer();
-    session.end(ran, true)
+    let mut repl = super::open::simulated(&options, options.printer(), true)?;
+    let served = serve(&mut repl, &options.input, port, opens_browser);
+    repl.console.set_output(options.printer());
+    repl.end(served.map(|()| SessionStatus::Done))
 }
 
-fn serve(session: &mut Session, input: &LineSource, port: u16, opens_browser: bool) -> Result<Flow, ReplError> {
+fn serve(repl: &mut Repl, input: &LineSource, port: u16, opens_browser: bool) -> Result<(), ReplError> {
     // The script's answers go to standard error: standard output has only the address.
     let script_output = Printer::to(OutputFormat::Text, Box::new(io::stderr()), Box::new(io::stderr()));
-    let mut terminal = mem::replace(&mut session.output, script_output);
-    session.set_interrupt(session.interrupt.clone());
+    let mut terminal = repl.console.set_output(script_output);
 
     let names = Arc::new(Mutex::new(KnownNames::default()));
     let known = Arc::clone(&names);
@@ -52,35 +50,35 @@ fn serve(session: &mut Session, input: &LineSource, port: u16, opens_browser: bo
     };
     let lessons: Vec<String> = lessons::lessons().into_iter().map(|lesson| lesson.title).collect();
     let html = page::html(&PageData::Live { lessons: &lessons, opening: OPENING });
-    let server = UiServer::start(port, html, session.interrupt.flag(), Box::new(complete));
+    let server = UiServer::start(port, html, repl.console.interrupt.flag(), Box::new(complete));
     let server = server.map_err(|error| ReplError::Port(port, error))?;
     // Only with --save, since a handler for SIGHUP also undoes `nohup`.
     #[cfg(unix)]
-    if session.save_at_end.is_some() {
+    if repl.save_at_end.is_some() {
         server.end_on_hangup()?;
     }
 
     if let LineSource::File(path) = input {
         // A script with questions, exercises or several chapters becomes a lesson. A pipe can be read only once.
         if path.is_file() && files::read_text(path).is_ok_and(|script| lessons::is_lesson(&script)) {
-            session.open_lesson(read_chapters(path, session.trusts_scripts)?.into(), 0, LESSON_SEED)?;
+            repl.open_lesson(read_chapters(path, repl.trusts_scripts)?, 0)?;
         } else {
-            let script = Script::open(path, session.trusts_scripts)?;
-            session.run_script(script, LineContext::default())?;
+            let script = Script::open(path, repl.trusts_scripts)?;
+            script::run(repl, script, &mut Batch::default())?;
         }
     }
     // From here on the page shows the answers, which it takes from the recording.
-    session.output = Printer::silent();
+    repl.console.set_output(Printer::silent());
+    let mut panel = Panel::default();
     if let LineSource::Text(line) = input {
-        session.run_typed(line.as_bytes(), LineOrigin::Page)?;
+        repl.run_typed(line.as_bytes(), &mut panel)?;
     }
 
-    let publish = |session: &mut Session, panel: &Panel| {
-        *names.lock().unwrap_or_else(PoisonError::into_inner) = session.names();
-        server.publish(live_state(session, panel));
+    let publish = |repl: &mut Repl, panel: &Panel| {
+        *names.lock().unwrap_or_else(PoisonError::into_inner) = repl.names();
+        server.publish(live_state(repl, panel));
     };
-    let mut panel = Panel::default();
-    publish(session, &panel);
+    publish(repl, &panel);
     writeln!(terminal.answers, "{}", server.url())?;
     let is_open = opens_browser && open::that_detached(server.url()).is_ok();
     let hint = if is_open { "this address opens in your browser" } else { "open this address in a browser" };
@@ -92,7 +90,7 @@ fn serve(session: &mut Session, input: &LineSource, port: u16, opens_browser: bo
         let until_tick = next_tick.since(clock.now());
         match server.inputs.recv_timeout(until_tick.into()) {
             Ok(PageInput::Preview(ring, reply)) => {
-                let cluster = session.subject.simulated().map(|simulated| &simulated.cluster);
+                let cluster = repl.current().simulation().map(|simulation| simulation.cluster());
                 // Sending fails if the page has gone.
                 let _ =
                     reply.send(cluster.map(|it| layers::preview(it, ring.vnodes, ring.replicas, ring.key.as_deref())));
@@ -100,7 +98,7 @@ fn serve(session: &mut Session, input: &LineSource, port: u16, opens_browser: bo
             }
             Ok(input) => {
                 server.begin_input();
-                on_input(session, input, &mut panel)?;
+                on_input(repl, input, &mut panel)?;
             }
             Err(RecvTimeoutError::Disconnected) => break,
             Err(RecvTimeoutError::Timeout) => {
@@ -110,15 +108,15 @@ fn serve(session: &mut Session, input: &LineSource, port: u16, opens_browser: bo
                 }
                 // Rounded up, or time would stand still at a very low speed.
                 let duration = Duration::from_micros((TICK.as_micros() as f64 * panel.speed).ceil() as u64);
-                run_time(session, duration, || clock.now() < next_tick)?;
+                run_time(repl, duration, &mut panel, || clock.now() < next_tick)?;
             }
         }
-        publish(session, &panel);
+        publish(repl, &panel);
     }
-    Ok(Flow::Exit)
+    Ok(())
 }
 
-/// The state of the page's controls that the session does not know.
+/// The page as a driver, with the state of its controls.
 #[derive(Default)]
 struct Panel {
     /// Virtual seconds for each real second.
@@ -126,99 +124,127 @@ struct Panel {
     notice: Option<String>,
 }
 
-fn live_state(session: &mut Session, Panel { speed, notice }: &Panel) -> LiveState {
-    let lesson = session.lesson.as_ref().map(|lesson| lesson.waits_for());
-    let only_previews = fixed_ring(session);
-    let Some(simulated) = session.subject.simulated() else { return LiveState::default() };
-    let config = simulated.cluster.config();
-    let settings = Some(RingSettings::of(&simulated.cluster, config.vnodes, config.replicas));
-    let can_undo = !simulated.branches.is_empty();
-    let controls = Controls { speed: *speed, lesson, settings, only_previews, notice: notice.clone(), can_undo };
-    LiveState { recording: simulated.cluster.recording(&simulated.title), controls }
-}
+impl Driver for Panel {
+    fn allow(&self, parsed: &ParsedCommand) -> Result<(), CommandError> {
+        let command = parsed.spec.name;
+        match parsed.command {
+            Command::Session(SessionCommand::Save { .. }) => {
+                Err(CommandError::OpensFile { command, instead: "press Save, or start with kvsim ui --save FILE" })
+            }
+            _ if parsed.opens_file() => Err(CommandError::OpensFile { command, instead: USE_TERMINAL }),
+            _ if parsed.command.needs_terminal() => Err(not_here(command, "the browser")),
+            _ => Ok(()),
+        }
+    }
 
-/// Returns the reason why the session cannot be replayed with another ring, if there is one.
-fn fixed_ring(session: &Session) -> Option<&'static str> {
-    if session.lesson.is_some() {
-        Some("a lesson keeps its ring")
-    } else {
-        session.data_dir.is_some().then_some("sliders do not change a data directory")
+    fn note(&mut self, _: &mut Printer, text: &str) {
+        self.notice = Some(format!("Note: {text}."));
     }
 }
 
-/// Handles an input of the page. Going back in time stops the clock.
-fn on_input(session: &mut Session, input: PageInput, panel: &mut Panel) -> Result<(), ReplError> {
-    session.interrupt.set(false);
-    let fixed_ring = fixed_ring(session);
-    let has_directory = session.data_dir.is_some() && session.lesson.is_none();
-    let Some(simulated) = session.subject.simulated() else { return Ok(()) };
-    // The time that has run so far must be logged as an `advance` before the next command is.
-    simulated.stop_time();
+fn live_state(repl: &mut Repl, Panel { speed, notice }: &Panel) -> LiveState {
+    let lesson = repl.lesson.as_ref().map(|lesson| lesson.waits_for());
+    let only_previews = fixed_ring(repl);
+    let Some(simulation) = repl.current().simulation() else { return LiveState::default() };
+    let config = simulation.cluster().config();
+    let settings = Some(RingSettings::of(simulation.cluster(), config.vnodes, config.replicas));
+    let can_undo = simulation.can_redo();
+    let controls = Controls { speed: *speed, lesson, settings, only_previews, notice: notice.clone(), can_undo };
+    LiveState { recording: simulation.recording(), controls }
+}
+
+/// Returns the reason why the session cannot be replayed with another ring, if there is one.
+fn fixed_ring(repl: &Repl) -> Option<&'static str> {
+    if repl.lesson.is_some() {
+        Some("a lesson keeps its ring")
+    } else {
+        repl.session.keeps_data().then_some("sliders do not change a data directory")
+    }
+}
+
+/// Handles an input of the page.
+fn on_input(repl: &mut Repl, input: PageInput, panel: &mut Panel) -> io::Result<()> {
+    repl.console.interrupt.set(false);
+    let fixed_ring = fixed_ring(repl);
+    let Some(simulation) = repl.current().simulation() else { return Ok(()) };
+    simulation.stop_time();
 
     let (notice, line) = match input {
         PageInput::Speed(speed) => {
             panel.speed = speed;
             return Ok(());
         }
-        // The notice stays while it has the button that brings dropped commands back.
         PageInput::Line { line, refused } => {
-            let notice = if simulated.branches.is_empty() { None } else { panel.notice.take() };
             if let Some(refused) = refused {
-                session.drop_input(&refused.text, Some(refused.code));
+                repl.lose_input(LostStep::of_line(&refused.text, Some(refused.code)));
             }
-            (Ok(notice), Some(line))
+            return run_line(repl, &line, panel);
         }
         // Writes on a disk are dropped only by the button that says so.
-        PageInput::Continue(PastMoment { line: Some(_), .. }) if has_directory => {
+        PageInput::Continue(PastMoment { line: Some(_), .. }) if simulation.data_dir().is_some() => {
             (Ok(Some(KEEPS_DATA.to_owned())), None)
         }
         PageInput::Continue(PastMoment { commands, virtual_us, line }) => {
             panel.speed = 0.0;
-            (simulated.continue_from(commands, virtual_us), line.map(String::into_bytes))
+            (simulation.continue_from(commands, virtual_us), line)
         }
-        PageInput::Undo => (simulated.restore_branch().map(|()| Some(RESTORED.to_owned())), None),
+        PageInput::Undo => (simulation.redo(None, &mut NoProgress).map(|_| Some(RESTORED.to_owned())), None),
         PageInput::Replay(OtherRing { vnodes, replicas, .. }) if fixed_ring.is_none() => {
-            let notice = format!("Replayed on a new cluster: kvsim ui --vnodes {vnodes} --replicas {replicas}");
-            (simulated.replay_with(vnodes, replicas).map(|()| Some(notice)), None)
+            let start = format!("Replayed on a new cluster: kvsim ui --vnodes {vnodes} --replicas {replicas}");
+            (
+                simulation.restart_with(vnodes, replicas).map(|notes| Some([vec![start], notes].concat().join("; "))),
+                None,
+            )
         }
         PageInput::Replay(_) | PageInput::Preview(..) => return Ok(()),
     };
 
     // A line that was meant for the past must not run in the present.
-    let line = if notice.is_ok() { line } else { None };
+    let line = line.filter(|_| notice.is_ok());
     panel.notice = notice.unwrap_or_else(|error| {
         let diagnostic = error.diagnostic();
         Some(format!("{}{}", diagnostic.summary(), diagnostic.hint.map_or(String::new(), |hint| format!("; {hint}"))))
     });
-    if let Some(line) = line {
-        let now = |session: &mut Session| session.subject.simulated().map(|simulated| simulated.cluster.now());
-        let before = now(session);
-        let had_branches = session.subject.simulated().is_some_and(|simulated| !simulated.branches.is_empty());
-        session.run_typed(&line, LineOrigin::Page)?;
-        if now(session) < before {
-            panel.speed = 0.0;
-        }
-        // A lesson has a cluster of its own, from which nothing was dropped.
-        if had_branches && session.subject.simulated().is_some_and(|simulated| simulated.branches.is_empty()) {
-            panel.notice = None;
-        }
+    line.map_or(Ok(()), |line| run_line(repl, line.as_bytes(), panel))
+}
+
+fn run_line(repl: &mut Repl, line: &[u8], panel: &mut Panel) -> io::Result<()> {
+    let state =
+        |repl: &mut Repl| repl.current().simulation().map(|it| (it.cluster().now(), it.can_redo())).unwrap_or_default();
+    let (before, could_redo) = state(repl);
+    let notice = panel.notice.take();
+    repl.run_typed(line, panel)?;
+
+    let (now, can_redo) = state(repl);
+    // Running time is a change, and would discard what was just undone.
+    if now < before || can_redo {
+        panel.speed = 0.0;
+    }
+    // The notice stays while it has the button that brings dropped commands back.
+    if could_redo && can_redo {
+        panel.notice = panel.notice.take().or(notice);
     }
     Ok(())
 }
 
 /// Lets `duration` of virtual time pass, or less if the machine is too slow for that.
-fn run_time(session: &mut Session, mut duration: Duration, is_in_time: impl Fn() -> bool) -> Result<(), ReplError> {
-    session.interrupt.set(false);
-    let Some(simulated) = session.subject.simulated() else { return Ok(()) };
+fn run_time(
+    repl: &mut Repl,
+    mut duration: Duration,
+    panel: &mut Panel,
+    is_in_time: impl Fn() -> bool,
+) -> io::Result<()> {
+    repl.console.interrupt.set(false);
+    let Some(simulation) = repl.current().simulation() else { return Ok(()) };
     while duration > Duration::ZERO && is_in_time() {
-        simulated.run_time(duration.min(SLICE));
+        simulation.run_time(duration.min(SLICE));
         duration = duration.minus(SLICE);
     }
+    let reports = simulation.take_reports();
+    repl.console.report(reports, panel)?;
 
-    simulated.report_ended_requests(&mut session.output)?;
-    simulated.report_ended_clients(&mut session.output)?;
     // An error can only say that the lesson was stopped, and the page shows that.
-    drop(session.check_exercise());
+    repl.lesson.take_if(|lesson| lesson.check_exercise(&mut repl.console).is_err());
     Ok(())
 }
 
@@ -228,7 +254,7 @@ const OPENING: &str = "fill 10";
 const OPENING_VNODES: u16 = 4;
 const KEEPS_DATA: &str = "The command was not run: in the past it would drop later writes from the data directory. \
     Press Continue from here, or go to the end of the time line.";
-const RESTORED: &str = "The dropped commands are back. The version that you have left is kept too.";
+const RESTORED: &str = "The dropped commands are back.";
 /// The real time between two updates while time runs.
 const TICK: Duration = Duration::from_millis(100);
 /// The virtual time between two checks of the real clock.

@@ -6,8 +6,7 @@ use std::path::{Path, PathBuf};
 
 use kvsim_core::types::{Duration, KeyChange, Level, Time, Value};
 use kvsim_sim::api::{
-    ClientsOptions, DiskFault, FailedStep, HealScope, KeyAction, KillStage, OperationKind, RequestOptions, Setting,
-    SettingName, Spoils,
+    ClientsOptions, DiskFault, HealScope, KeyAction, KillStage, OperationKind, RequestOptions, Setting, SettingName,
 };
 
 use super::HelpSubject;
@@ -73,8 +72,6 @@ pub enum TransactionCommand {
     Commit { name: Option<String>, options: RequestOptions },
     /// `explain commit [NAME]`
     Explain { name: Option<String>, options: RequestOptions, verbose: bool },
-    /// A step that has failed before it could be executed, such as a line that cannot be parsed. It has no syntax.
-    Fail(Spoils, FailedStep),
 }
 
 /// A command that looks at the ring or into the nodes.
@@ -198,6 +195,10 @@ pub enum SessionCommand {
     Exit,
     /// `back [N]`
     Back { count: usize },
+    /// `redo [N]`. Without a count it returns to the present.
+    Redo { count: Option<usize> },
+    /// `reset [--yes]`. It is `confirmed` by `--yes`, or at the terminal.
+    Reset { confirmed: bool },
     /// `config vnodes N`
     Replay { vnodes: u16 },
     /// `check --history`
@@ -259,7 +260,7 @@ impl Command {
             Command::Fault(F::Partition { sides, .. }) => sides.iter_mut().flatten().collect(),
 
             Command::Bulk(B::Keys | B::Count)
-            | Command::Transaction(X::Begin { .. } | X::Switch { .. } | X::Abort { .. } | X::Fail(..))
+            | Command::Transaction(X::Begin { .. } | X::Switch { .. } | X::Abort { .. })
             | Command::Inspect(I::Where { .. } | I::Nodes | I::Show | I::ShowNamed { .. } | I::Stats | I::Ring { .. })
             | Command::Inspect(I::Leader | I::Metrics)
             | Command::Operator(O::PlanAddNode { .. } | O::Repair | O::ClearData { .. } | O::Consistency { .. })
@@ -281,6 +282,11 @@ impl Command {
         }
     }
 
+    /// Returns true for a command that runs the lines of a script or a lesson.
+    pub(crate) fn runs_lines(&self) -> bool {
+        matches!(self, Command::Session(SessionCommand::Source { .. } | SessionCommand::Lesson { .. }))
+    }
+
     /// Returns true for a command that makes sense only for a person at a terminal.
     pub(crate) fn needs_terminal(&self) -> bool {
         use SessionCommand as S;
@@ -290,7 +296,7 @@ impl Command {
                 true
             }
             S::Help { .. } | S::Back { .. } | S::Replay { .. } | S::CheckHistory | S::Query(_) => false,
-            S::Save { .. } | S::Source { .. } | S::Lesson { .. } => false,
+            S::Save { .. } | S::Source { .. } | S::Lesson { .. } | S::Redo { .. } | S::Reset { .. } => false,
         }
     }
 }

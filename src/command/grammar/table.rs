@@ -402,12 +402,18 @@ pub static SPECS: &[Spec] = &[
         .on_nodes("run kvsim in your shell for a simulated cluster, which can undo")
         .on_engines(REAL_TIME)
         .aliases(&["undo"])
-        .summary("Undoes the last command that changed something, or the last N, by replaying the session up to that point.")
+        .summary("Undoes the last command that changed something, or the last N, by replaying the session up to that point. redo brings them back.")
         .example("removenode node3; back")
         .build(|args| Ok(Command::Session(SessionCommand::Back { count: args.optional(count).unwrap_or(1).max(1) }))),
+    command(Time, "redo", Need::Session, Waits, "bring back what back or goto undid", &[OPTIONAL_COUNT])
+        .on_nodes("run kvsim in your shell for a simulated cluster, which can undo")
+        .on_engines(REAL_TIME)
+        .summary("Replays everything that back or goto undid, or the next N changes. The next change, including advance and step, discards the undone commands, and so does exit. Reads do not.")
+        .example("put apple red; back; redo")
+        .build(|args| Ok(Command::Session(SessionCommand::Redo { count: args.optional(count) }))),
     command(Time, "goto", Need::Time, Waits, "go forward or back to a point in time", &[required("TIME", ArgKind::Duration)])
         .on_engines(REAL_TIME)
-        .summary("Goes forward or back to a point in virtual time, even inside a request.")
+        .summary("Goes forward or back to a point in virtual time, even inside a request. Going back undoes the later commands, and redo brings them back. clock shows the time, which continues in a reopened data directory.")
         .example("advance 5s; goto 2s")
         .build(|args| Ok(Command::Time(TimeCommand::GoTo { time: args.value(units::time)? }))),
     command(Time, "clients", Need::Time, Writes, "start clients that read and write in the background", &[optional("N|stop", ArgKind::Clients)])
@@ -432,7 +438,7 @@ pub static SPECS: &[Spec] = &[
     command(Ring, "config", Need::Time, Writes, "show or change a setting", &[optional("NAME", ArgKind::Setting), optional("VALUE", ArgKind::Value)])
         .on_nodes("start each node with the flag, such as kvsim node PORT --sync always")
         .on_engines("start kvsim with --timeout D, or with --set NAME=VALUE for a setting of the store")
-        .summary("Shows the settings, or changes one on all nodes: cache-entries, sync, capacity, queue, shed, hedge or timeout. The values are those of the flags of kvsim. config vnodes N plays the session again with N virtual nodes per node; a data directory from an earlier session keeps its ring.")
+        .summary("Shows the settings, or changes one on all nodes: cache-entries, sync, capacity, queue, shed, hedge or timeout. The values are those of the flags of kvsim. config vnodes N plays a session in memory again with N virtual nodes per node. A data directory stores sync and cache-entries; the others last for this session.")
         .example("config cache-entries 3")
         .build(config),
     command(Time, "clock", Need::Time, Looks, "show the virtual time", &[])
@@ -481,6 +487,12 @@ pub static SPECS: &[Spec] = &[
         .summary("Saves the session. The file extension selects the format: .html for a replay page, .kvsim for a script, .jsonl for the events, .svg for a picture of the last addnode, removenode, where, ring, explain or plot, .edn or .history.jsonl for the history of what the clients saw.")
         .example("put apple red; save apple.html")
         .build(|args| Ok(Command::Session(SessionCommand::Save { path: args.text()?.into(), confirmed: args.has("--yes") }))),
+    command(Session, "reset", Need::Session, Writes, "start again with a new cluster", &[])
+        .on_nodes("use clear --data to delete every key")
+        .flags(&[switch("--yes", "does not ask; on a data directory, a script needs this and kvsim --trust")])
+        .summary("Deletes the cluster with its keys, nodes and stored settings, and starts a new one. It cannot be undone.")
+        .example("reset")
+        .build(|args| Ok(Command::Session(SessionCommand::Reset { confirmed: args.has("--yes") }))),
     command(Session, "source", Need::Session, Looks, "run a script", &[FILE])
         .summary("Runs the commands of a script on this cluster.")
         .example("put apple red; save apple.kvsim; source apple.kvsim")

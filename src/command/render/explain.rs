@@ -55,6 +55,17 @@ pub(super) fn explained(
     if messages.iter().any(|message| message.end == MessageEnd::InFlight) {
         out.dim("some messages are still on their way; advance 1s delivers them");
     }
+    name_middle(out, operation, trace);
+}
+
+/// Names a `goto` into the request. The times of a diagram count from its start, so `goto` cannot take them.
+fn name_middle(out: &mut TextWriter, operation: OperationKind, trace: &Explanation) {
+    let half = Duration::from_micros(trace.took.as_micros() / 2);
+    if half == Duration::ZERO {
+        return out.dim("it took no virtual time, so goto cannot stop inside it");
+    }
+    let moment = duration_literal(trace.started.plus(half).since_start());
+    out.dim(&format!("goto {moment} goes back into this {}, {} after its start", operation.name(), timespan(half)));
 }
 
 /// A commit has dozens of messages, so they are drawn only if `verbose`.
@@ -72,11 +83,12 @@ fn explained_commit(out: &mut TextWriter, trace: &Explanation, verbose: bool) {
         out.dim("an intent is a new value beside the old one; the record decides whether the intents count");
         if let Some(TracedPhase { phase, started, .. }) = trace.phases.get(at + 1) {
             let moment = duration_literal(started.since_start());
-            out.dim(&format!("goto {moment} goes back into this commit, to the start of \"{}\"", phase.name()));
+            return out.dim(&format!("goto {moment} goes back into this commit, to the start of \"{}\"", phase.name()));
         }
     } else if trace.answer.is_ok() {
         out.dim("only a transaction that writes, and names several keys, needs intents and a record");
     }
+    name_middle(out, OperationKind::Transaction, trace);
 }
 
 /// Lists the phases of a transaction. A message counts for the phase in which it was sent.

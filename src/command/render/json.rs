@@ -141,10 +141,10 @@ fn fields(response: &Response, base: TimeBase) -> Value {
             merge([moment(*now, in_flight), optional("ring_change", change)])
         }
         Response::Stepped { events, now, in_flight } => merge([json!({ "events": events }), moment(*now, in_flight)]),
-        Response::WentBack { undone, unlogged, now, in_flight, change } => {
-            let more = optional("more", (*unlogged > 0).then_some(unlogged));
-            merge([json!({ "undone": undone }), more, moment(*now, in_flight), optional("ring_change", change)])
+        Response::Travelled { direction, commands, now, in_flight, change, .. } => {
+            merge([json!({ direction.name(): commands }), moment(*now, in_flight), optional("ring_change", change)])
         }
+        Response::Reset { nodes } => json!({ "nodes": nodes }),
         Response::ClientsStarted { options, until } => clients_started(options, *until),
         Response::ClientsEnded(report) => clients_ended(report, base),
         Response::Settings(settings) => settings.iter().copied().map(setting).collect(),

@@ -98,8 +98,12 @@ fn write_response(out: &mut TextWriter, response: &Response) {
             events(out, steps);
             moment(out, *now, in_flight);
         }
-        Response::WentBack { undone, unlogged, now, in_flight, change } => {
-            went_back(out, undone, *unlogged);
+        Response::Reset { nodes } => {
+            out.lead(&format!("started a new cluster of {}", counted(nodes.len() as u64, "node")));
+            out.dim("the old keys, nodes and config changes are gone");
+        }
+        Response::Travelled { direction, commands, now, in_flight, change, .. } => {
+            travelled(out, direction.name(), commands);
             moment(out, *now, in_flight);
             nodes::running_change(out, change.as_ref());
         }
@@ -362,14 +366,12 @@ fn restarted(out: &mut TextWriter, node: &str, records: u64) {
     out.lead(&format!("{node} is up: {} recovered from its log", counted(records, "record")));
 }
 
-fn went_back(out: &mut TextWriter, undone: &[String], unlogged: usize) {
-    for command in undone.iter().take(MAX_UNDONE) {
-        out.row(&format!("undone: {command}"));
+fn travelled(out: &mut TextWriter, verb: &str, commands: &[String]) {
+    for command in commands.iter().take(MAX_UNDONE) {
+        out.row(&format!("{verb}: {command}"));
     }
-    let more = undone.len().saturating_sub(MAX_UNDONE) + unlogged;
-    if more > 0 {
-        let start = if undone.is_empty() { "undone:" } else { "and" };
-        out.dim(&format!("{start} {}", counted(more as u64, "more command")));
+    if let more @ 1.. = commands.len().saturating_sub(MAX_UNDONE) {
+        out.dim(&format!("and {}", counted(more as u64, "more command")));
     }
 }
 

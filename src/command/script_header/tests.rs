@@ -1,5 +1,3 @@
-use kvsim_sim::cluster::ClusterConfig;
-
 use super::*;
 use crate::command::capacity_flags::CapacityFlags;
 use crate::command::cluster_flags::{NodesFlag, SeedFlag};
@@ -10,7 +8,7 @@ fn header_sets_cluster_options() {
     let shape = |text: &str| {
         let path = folder.path().join("script");
         std::fs::write(&path, text).unwrap();
-        from_file(&path, &FileAccess::Any)
+        from_file(&path, &FileAccess::Any).map(|header| header.cluster)
     };
     let five = ClusterFlags {
         nodes: NodesFlag { value: Some(5) },
@@ -35,7 +33,7 @@ fn header_sets_cluster_options() {
         let error = shape(&format!("# with: {flags}\n")).unwrap_err();
         assert!(error.contains(said), "{error}");
     }
-    assert_eq!(from_file(Path::new("/nowhere"), &FileAccess::Any), Ok(ClusterFlags::default()));
+    assert_eq!(from_file(Path::new("/nowhere"), &FileAccess::Any), Ok(ScriptHeader::default()));
 }
 
 /// A saved script has to repeat its session.

@@ -3,12 +3,12 @@
 //! The guide describes the marks: [`demo`](crate::guide::demo), and [`lessons`](crate::guide::lessons) for questions
 //! and exercises.
 
-use kvsim_sim::api::recording::QuizQuestion;
+use kvsim_sim::api::recording::{QuizQuestion, RecordedEvent};
 use kvsim_sim::cluster::ClusterConfig;
 
 use super::ExerciseGoal;
-use crate::command::cluster_flags::{ClusterFlags, DEFAULT_NODES};
-use crate::command::script_header;
+use crate::command::cluster_flags::DEFAULT_NODES;
+use crate::command::script_header::{self, ScriptHeader};
 use crate::command::{FileAccess, grammar};
 
 /// A chapter of the demo, or a lesson.
@@ -16,7 +16,7 @@ use crate::command::{FileAccess, grammar};
 pub struct Chapter {
     /// The title.
     pub title: String,
-    header: ClusterFlags,
+    header: ScriptHeader,
     /// True if it goes on with the cluster of the chapter before.
     pub continues: bool,
     /// The files that its commands may use.
@@ -123,6 +123,19 @@ impl ChapterStep {
             ChapterStep::Exercise(exercise) => &exercise.solution,
             _ => &[],
         }
+    }
+
+    /// Returns the step as a recording shows it. A typed line records itself.
+    pub(crate) fn event(&self) -> Option<RecordedEvent> {
+        Some(match self.clone() {
+            ChapterStep::Say(text) => RecordedEvent::Say { text, conclusion: false },
+            ChapterStep::Conclude(text) => RecordedEvent::Say { text, conclusion: true },
+            ChapterStep::Question(question) => RecordedEvent::Question(question),
+            ChapterStep::Exercise(exercise) => {
+                RecordedEvent::Exercise { text: exercise.task(), hint: exercise.hint, solution: exercise.solution }
+            }
+            ChapterStep::Type(..) => return None,
+        })
     }
 
     /// Returns the text that a terminal shows for the step.

@@ -48,9 +48,14 @@ const COUNTERS: [NamedCounter; 11] = [
     ("reads", "successful reads", |cluster| succeeded(cluster, &[OperationKind::Get])),
     ("writes", "acknowledged writes", |cluster| succeeded(cluster, &[OperationKind::Put, OperationKind::Delete])),
     ("commits", "committed transactions", |cluster| succeeded(cluster, &[OperationKind::Transaction])),
-    ("failed", "failed requests", |cluster| cluster.activity().failed + cluster.activity().indeterminate),
-    ("stale_reads", "stale reads", |cluster| cluster.activity().stale),
-    ("lost_writes", "lost writes", |cluster| cluster.activity().lost),
+    ("failed", "failed requests", |cluster| {
+        let counts = cluster.world_view().operation_counts();
+        counts.failed + counts.indeterminate
+    }),
+    ("stale_reads", "stale reads", Cluster::stale_reads),
+    ("lost_writes", "lost writes", |cluster| {
+        cluster.metrics().lost_to_conflict.count + cluster.metrics().lost_to_skew.count
+    }),
     ("lost_to_skew", "writes lost to clock skew", |cluster| cluster.metrics().lost_to_skew.count),
     ("hints_delivered", "delivered hints", |cluster| cluster.metrics().hints.ended(HintOutcome::Delivered)),
     ("read_repairs", "read repairs", |cluster| cluster.metrics().read_repairs),
@@ -68,7 +73,7 @@ pub(crate) struct Baseline {
 }
 
 impl Baseline {
-    /// Measures the present state. The cluster must be recording.
+    /// Measures the present state.
     pub(crate) fn of(cluster: &Cluster) -> Baseline {
         Baseline {
             counters: COUNTERS.map(|(.., count)| count(cluster)),

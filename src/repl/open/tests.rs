@@ -1,3 +1,5 @@
+use kvsim_sim::cluster::Backing;
+
 use super::*;
 
 fn greeting(nodes: usize, levels: Levels) -> String {

@@ -4,71 +4,76 @@
 
 use kvsim_sim::api::{Backend, Diagnostic, Error, ErrorCode};
 
-use super::Subject;
+use super::Session;
 use crate::command::Command;
 use crate::command::grammar::FaultCommand;
 
-/// The state that roles need from one command to the next.
-#[derive(Default)]
-pub struct Roles {
-    /// The node that the last `kill`, `pause` or `partition` has named first.
-    last: Option<String>,
+/// Replaces the roles in a command with names.
+pub fn resolve(command: &mut Command, session: &mut Session) -> Result<(), Error> {
+    for name in command.nodes_mut() {
+        if name.starts_with('@') {
+            *name = node(name, session)?;
+        } else if ["leader", "primary", "replica"].contains(&&**name) && !session.nodes().contains(name) {
+            let unknown = Diagnostic::new(ErrorCode::UnknownNode, format!("unknown node '{name}'"));
+            return Err(Error::Relayed(unknown.hint(ROLES)));
+        }
+    }
+    if let (Session::Real { last_faulted, .. }, Some(node)) = (session, faulted_node(command)) {
+        *last_faulted = Some(node);
+    }
+    Ok(())
 }
 
-impl Roles {
-    /// Replaces the roles in a command with names.
-    pub fn resolve(&mut self, command: &mut Command, subject: &mut Subject) -> Result<(), Error> {
-        for name in command.nodes_mut() {
-            if name.starts_with('@') {
-                *name = self.node(name, subject)?;
-            } else if ["leader", "primary", "replica"].contains(&&**name) && !subject.nodes().contains(name) {
-                let unknown = Diagnostic::new(ErrorCode::UnknownNode, format!("unknown node '{name}'"));
-                return Err(Error::Relayed(unknown.hint(ROLES)));
-            }
-        }
-        let is_fault = matches!(
-            command,
-            Command::Fault(FaultCommand::Kill { .. } | FaultCommand::Pause { .. } | FaultCommand::Partition { .. })
-        );
-        if is_fault {
-            self.last = command.nodes_mut().first().map(|name| name.to_string());
-        }
-        Ok(())
-    }
-
-    fn node(&self, role: &str, subject: &mut Subject) -> Result<String, Error> {
-        let nobody = |why: &str, hint: &str| {
-            Error::Relayed(Diagnostic::new(ErrorCode::UnknownNode, format!("no node is {role}{why}")).hint(hint))
-        };
-        match role.split_once(':') {
-            None if role == "@last" && matches!(subject, Subject::Engine(cluster) if cluster.directory().is_none()) => {
-                Err(nobody(": kvsim causes no faults here", "name the node: nodes lists them"))
-            }
-            None if role == "@last" => {
-                self.last.clone().ok_or_else(|| nobody("", "it names the node of the last kill, pause or partition"))
-            }
-            None if role == "@leader" => subject.leader(),
-            Some((kind @ ("@primary" | "@replica"), key)) => {
-                let node = subject.replicas(key.as_bytes())?.into_iter().nth(usize::from(kind == "@replica"));
-                node.ok_or_else(|| nobody(": the key has too few replicas", "where KEY lists them"))
-            }
-            _ => Err(nobody("", ROLES)),
-        }
+/// Returns the node that a `kill`, `pause` or `partition` names first.
+fn faulted_node(command: &Command) -> Option<String> {
+    match command {
+        Command::Fault(FaultCommand::Kill { id, .. } | FaultCommand::Pause { id }) => Some(id.clone()),
+        Command::Fault(FaultCommand::Partition { sides, .. }) => sides.iter().flatten().next().cloned(),
+        _ => None,
     }
 }
 
-impl Subject {
+fn node(role: &str, session: &mut Session) -> Result<String, Error> {
+    let nobody = |why: &str, hint: &str| {
+        Error::Relayed(Diagnostic::new(ErrorCode::UnknownNode, format!("no node is {role}{why}")).hint(hint))
+    };
+    match role.split_once(':') {
+        None if role == "@last"
+            && matches!(session, Session::Real { cluster, .. } if cluster.directory().is_none()) =>
+        {
+            Err(nobody(": kvsim causes no faults here", "name the node: nodes lists them"))
+        }
+        None if role == "@last" => {
+            session.last_faulted().ok_or_else(|| nobody("", "it names the node of the last kill, pause or partition"))
+        }
+        None if role == "@leader" => session.leader(),
+        Some((kind @ ("@primary" | "@replica"), key)) => {
+            let node = session.replicas(key.as_bytes())?.into_iter().nth(usize::from(kind == "@replica"));
+            node.ok_or_else(|| nobody(": the key has too few replicas", "where KEY lists them"))
+        }
+        _ => Err(nobody("", ROLES)),
+    }
+}
+
+impl Session {
+    fn last_faulted(&self) -> Option<String> {
+        match self {
+            Session::Simulated(simulation) => simulation.commands().find_map(faulted_node),
+            Session::Real { last_faulted, .. } => last_faulted.clone(),
+        }
+    }
+
     fn leader(&mut self) -> Result<String, Error> {
         match self {
-            Subject::Simulated(simulated) => leader(&mut simulated.cluster),
-            Subject::Engine(cluster) => leader(&mut **cluster),
+            Session::Simulated(simulation) => leader(simulation.backend()),
+            Session::Real { cluster, .. } => leader(&mut **cluster),
         }
     }
 
     fn replicas(&mut self, key: &[u8]) -> Result<Vec<String>, Error> {
         match self {
-            Subject::Simulated(simulated) => replicas(&mut simulated.cluster, key),
-            Subject::Engine(cluster) => replicas(&mut **cluster, key),
+            Session::Simulated(simulation) => replicas(simulation.backend(), key),
+            Session::Real { cluster, .. } => replicas(&mut **cluster, key),
         }
     }
 }

@@ -5,7 +5,7 @@
 
 mod placement;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::{fmt, ops::AddAssign, sync::Arc};
 
 use serde::{Serialize, Serializer};
@@ -68,9 +68,6 @@ pub struct TimedEvent {
     #[serde(flatten)]
     pub event: RecordedEvent,
 }
-
-/// Commands, answers and paragraphs, each with its position. The oldest are dropped.
-pub type Transcript = VecDeque<(u64, TimedEvent)>;
 
 /// A node's name.
 pub type Label = Arc<str>;

@@ -1,6 +1,6 @@
 //! The history of the requests that came through [`Backend`](crate::api::Backend), of the simulated clients, and of the faults.
 //!
-//! It is kept only while the cluster is recorded. It lives in the cluster, so that going back in time rewinds it too.
+//! It is kept only after [`Cluster::start_history`]. It lives in the cluster, so that going back in time rewinds it too.
 
 use std::collections::BTreeMap;
 

@@ -109,7 +109,7 @@ impl Cluster {
         }
     }
 
-    /// Syncs the real files, unless the policy is `never`. The shell calls this before each prompt.
+    /// Syncs the real files, unless the policy is `never`. The REPL calls this before each prompt.
     ///
     /// The nodes do not count it as their own sync, so a simulated power loss still takes their unsynced bytes.
     #[doc(hidden)]

@@ -69,9 +69,7 @@ impl Sink for Observers {
         {
             self.history.recorder.restart();
         }
-        if let Some(recorder) = &mut self.recorder
-            && !recorder.ignores(world, observation)
-        {
+        if let Some(recorder) = &mut self.recorder {
             // The recorder marks the writes that the checkers have found to be lost.
             recorder.observe(world, observation, &self.checkers.acks);
         }

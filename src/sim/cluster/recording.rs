@@ -6,7 +6,7 @@ use super::Cluster;
 use super::EventKind;
 use super::record::explain::event_report;
 use super::record::recorder::Recorder;
-use crate::api::recording::{Activity, RecordedEvent, Recording, Transcript};
+use crate::api::recording::{RecordedEvent, Recording};
 use crate::api::{Error, EventReport, MetricsReport, TracedMessage};
 
 /// The longest virtual time that one `step` takes. Idle nodes only gossip, and the trace does not keep that.
@@ -74,27 +74,28 @@ impl Cluster {
         self.observers.trace.messages_about(&self.world, key)
     }
 
-    /// Starts to record for the page, and for the history.
+    /// Starts to keep the history of what clients see.
+    #[doc(hidden)]
+    pub fn start_history(&mut self) {
+        self.observers.history = super::history::SimHistory::enabled(&self.world);
+    }
+
+    /// Starts to record for the page.
     #[doc(hidden)]
     pub fn start_recording(&mut self) {
-        self.observers.history = super::history::SimHistory::enabled(&self.world);
         self.observers.recorder = Some(Box::new(Recorder::new(&self.world)));
     }
 
-    /// Tells the recorder that the next command is no plain request of a script. It samples a long series of those.
+    /// Returns true after [`Cluster::start_recording`].
     #[doc(hidden)]
-    pub fn end_series(&mut self) {
-        if let Some(recorder) = &mut self.observers.recorder {
-            recorder.end_series();
-        }
+    pub fn is_recording(&self) -> bool {
+        self.observers.recorder.is_some()
     }
 
-    /// Records the figures and values that a long series of requests has left out.
+    /// Returns the number of reads that have missed an acknowledged write.
     #[doc(hidden)]
-    pub fn record_present_state(&mut self) {
-        if let Some(recorder) = &mut self.observers.recorder {
-            recorder.catch_up(&self.world);
-        }
+    pub fn stale_reads(&self) -> u64 {
+        self.observers.metrics.stale_reads
     }
 
     /// Returns the recording so far. It has no events unless [`Cluster::start_recording`] was called.
@@ -105,13 +106,7 @@ impl Cluster {
         recorder.recording(&self.world, title, self.event_hash())
     }
 
-    /// Returns the counts of everything since the recording began.
-    #[doc(hidden)]
-    pub fn activity(&self) -> Activity {
-        self.observers.recorder.as_deref().map(Recorder::activity).unwrap_or_default()
-    }
-
-    /// Adds a command, an answer or a part of a lesson to the transcript. `event` is called only while recording.
+    /// Adds a command, an answer or a part of a lesson to the recording. `event` is called only while recording.
     #[doc(hidden)]
     pub fn narrate(&mut self, event: impl FnOnce() -> RecordedEvent) {
         if let Some(recorder) = &mut self.observers.recorder {
@@ -119,63 +114,11 @@ impl Cluster {
         }
     }
 
-    /// Replaces the last entry of the transcript, and keeps its time.
+    /// Replaces the event that was narrated last, and keeps its time.
     #[doc(hidden)]
-    pub fn amend_transcript(&mut self, event: RecordedEvent) {
+    pub fn amend_narration(&mut self, event: RecordedEvent) {
         if let Some(recorder) = &mut self.observers.recorder {
-            recorder.amend_transcript(event);
+            recorder.amend_narration(event);
         }
-    }
-
-    /// Returns the position of the last entry of the transcript.
-    #[doc(hidden)]
-    pub fn transcript_position(&self) -> u64 {
-        self.observers.recorder.as_deref().map_or(0, Recorder::transcript_position)
-    }
-
-    /// Returns a copy of the transcript.
-    #[doc(hidden)]
-    pub fn transcript(&self) -> Transcript {
-        self.observers.recorder.as_deref().map(Recorder::transcript).unwrap_or_default()
-    }
-
-    /// Takes the transcript of the run that this one has replayed: the entries before position `end` and up to now.
-    #[doc(hidden)]
-    pub fn set_transcript(&mut self, original: Transcript, end: u64) {
-        if let Some(recorder) = &mut self.observers.recorder {
-            recorder.set_transcript(original, end, self.world.now);
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use crate::api::RequestOptions;
-    use crate::api::recording::RecordedEvent;
-    use crate::cluster::{Backing, Cluster, ClusterConfig};
-
-    /// All puts belong to one command. The last ones fail, because no quorum is left.
-    #[test]
-    #[ignore = "slow"]
-    fn long_command_marks_only_sampled_operations() {
-        let config = ClusterConfig { nodes: 3, vnodes: 4, ..ClusterConfig::default() };
-        let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
-        cluster.start_recording();
-        for number in 0..10_100_u32 {
-            if number == 10_050 {
-                ["node2", "node3"].iter().for_each(|node| cluster.kill(node).unwrap());
-            }
-            assert_eq!(cluster.put(&number.to_le_bytes(), b"1", &RequestOptions::default()).is_ok(), number < 10_050);
-        }
-
-        let recording = cluster.recording("");
-        let events = || recording.events.iter().map(|timed| &timed.event);
-        let has_start = |op: &u64| events().any(|event| matches!(event, RecordedEvent::Start(it) if it.op == *op));
-        let marked = Vec::from_iter(events().flat_map(|event| match event {
-            RecordedEvent::Mark { ops, .. } => ops.as_slice(),
-            _ => &[],
-        }));
-        assert!(marked.len() < 50 && marked.iter().all(|op| has_start(op)), "{marked:?}");
-        assert_eq!(marked.len() as u64 + recording.header.only_counted, 50);
     }
 }

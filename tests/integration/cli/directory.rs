@@ -320,7 +320,7 @@ fn clean_exit_rules_out_torn_tail() {
 fn undo_persists_and_stops_at_session_start() {
     let folder = temporary();
     assert_eq!(on_directory(folder.path(), "put a old; put a mistake; back", &[]).0, Some(0));
-    for travel in ["back; back", "undo 2", "goto 0s"] {
+    for travel in ["back; back", "undo 2", "back 2; redo 1; back"] {
         let (code, _, said) =
             on_directory(folder.path(), &format!("put a new; removenode node3; {travel}; check"), &[]);
         assert_eq!(code, Some(0), "{said}");

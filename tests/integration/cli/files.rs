@@ -267,7 +267,10 @@ fn dump_can_be_piped_into_load() {
     assert!(text(&dumped.stderr).contains("dumped 2 keys"), "{dumped:?}");
 
     let loaded = kvsim(&work).args(["-c", "load -; put c 3; back; keys"]).write_stdin(dumped.stdout).output().unwrap();
-    assert!(text(&loaded.stdout).contains("\na\nb\nc\n") && text(&loaded.stderr).contains("is a pipe"), "{loaded:?}");
+    assert!(
+        text(&loaded.stdout).contains("\na\nb\nc\n") && text(&loaded.stderr).contains("has read a pipe"),
+        "{loaded:?}"
+    );
     assert!(home.run(&["run", SCRIPT], "load ./-; dump -").contains("other\t1\n"));
 }
 

@@ -390,6 +390,32 @@ fn clear_data_requires_confirmation() {
     assert_eq!(leave(terminal), 0);
 }
 
+#[test]
+fn goto_and_reset_ask_in_a_data_directory() {
+    let folder = temporary();
+    let mut terminal = start(folder.path(), &[]);
+    for (typed, shown) in [
+        ("put a 1; put b 1; put c 1; advance 1s; goto 500ms", "exit makes this undo final"),
+        ("goto 400us", "Undo 4 commands in ./kvsim-data? [y/N] "),
+        ("n", "nothing was changed"),
+        ("goto 400us", "[y/N] "),
+        ("y", "undone: put c 1"),
+        ("goto 1s", "instead of using redo? [y/N] "),
+        ("n", "nothing was changed"),
+        ("redo; count", "3 keys"),
+        ("reset", "cannot be undone. [y/N] "),
+        ("y", "started a new cluster"),
+        ("count", "0 keys"),
+    ] {
+        terminal.send(format!("{typed}\r")).expect("keys");
+        see(&mut terminal, shown);
+        if !shown.ends_with("[y/N] ") {
+            see(&mut terminal, PROMPT);
+        }
+    }
+    assert_eq!(leave(terminal), 0);
+}
+
 /// Runs the program to its end on a terminal of this width. Returns what it has printed, and its exit code.
 fn in_columns(folder: &Path, columns: &str, arguments: &[&str]) -> (String, i32) {
     let mut command = Command::new("sh");

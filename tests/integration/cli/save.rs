@@ -303,12 +303,45 @@ fn saved_script_replays_to_same_hash() {
 }
 
 #[test]
+fn save_replays_to_the_live_recording() {
+    let commands =
+        format!("{ROUGH}; dump a.tsv; help put; puf; show; explain put b 1; put c 1; back; begin; count; abort");
+    let [live, replayed] = [(); 2].map(|()| tempdir().unwrap());
+    for folder in [&live, &replayed] {
+        run(folder.path(), &["--data-dir", "data", "-c", "put old 1"]);
+    }
+    let (_, expected) = run(
+        live.path(),
+        &["--data-dir", "data", "-c", &format!("{commands}; save a.jsonl; save a.svg; clock"), "--save", "b.svg"],
+    );
+    let (_, found) =
+        run(replayed.path(), &["--data-dir", "data", "-c", &format!("{commands}; save a.jsonl; save a.svg; clock")]);
+    let hash = |output: &str| output.lines().find(|line| line.contains("event hash")).unwrap().to_owned();
+    assert_eq!(hash(&found), hash(&expected));
+    for name in ["a.jsonl", "a.svg"] {
+        assert!(fs::read(live.path().join(name)).unwrap() == fs::read(replayed.path().join(name)).unwrap(), "{name}");
+    }
+}
+
+#[test]
+fn session_that_cannot_be_replayed_needs_the_flag() {
+    let folder = tempdir().unwrap();
+    let run = |flags: &[&str]| {
+        kvsim(folder.path()).args(["-c", "load -; save a.html"]).args(flags).write_stdin("a\t1\n").output().unwrap()
+    };
+    let error = text(&run(&[]).stderr);
+    assert!(error.contains("has read a pipe") && error.contains("--save FILE"), "{error}");
+    assert!(run(&["--save", "b.html"]).status.success());
+}
+
+#[test]
 fn save_notes_missing_script_inputs() {
     let folder = tempdir().unwrap();
     run(folder.path(), &["--data-dir", "data", "-c", "put a 1; dump a.tsv"]);
-    let (_, output) = run(folder.path(), &["--data-dir", "data", "--sync", "always", "-c", "load a.tsv; save a.kvsim"]);
+    let (_, output) =
+        run(folder.path(), &["--data-dir", "data", "--max-value", "99", "-c", "load a.tsv; save a.kvsim"]);
     for note in
-        ["lacks what the data directory held", "run it with them: --sync always\n", "'load a.tsv' needs its file"]
+        ["lacks what the data directory held", "run it with them: --max-value 99\n", "'load a.tsv' needs its file"]
     {
         assert!(output.contains(note), "{output}");
     }
@@ -445,37 +478,6 @@ fn recording_keeps_final_value_despite_sampling() {
         let held: BTreeMap<_, _> = stores.map(|store| (store["node"].as_str(), &store["value"])).collect();
         assert_eq!(Vec::from_iter(held.into_values()), ["new"; 3]);
     }
-}
-
-#[test]
-#[ignore = "slow"]
-fn long_series_of_requests_is_sampled_until_another_command() {
-    let puts: String = (0..600).map(|n| format!("put k{n} v; ")).collect();
-    let is_typed =
-        |events: &[Value], key: &str| of(events, "start").any(|start| start["key"] == key && start["sample"] != true);
-
-    let series = events(&format!("{puts} put k199 new --consistency all"));
-    assert_connected(&series);
-    assert!(is_typed(&series, "k199") && !is_typed(&series, "k200"));
-    assert_eq!(counted(&series, "ok"), 601);
-    assert_eq!(of(&series, "figures").next_back().unwrap()["keys"], 600);
-    assert_eq!(of(&series, "store").rfind(|store| store["key"] == "k199").unwrap()["value"], "new");
-
-    for commands in ["put pear 1; put plum 1; back", "put pear 1; config vnodes 8"] {
-        assert!(!is_typed(&events(&format!("{puts} {commands}")), "pear"), "{commands}");
-    }
-    for commands in ["advance 1ms; put pear 1", "explain put pear 1", "kill node1; put pear 1; put plum 1; back"] {
-        assert!(is_typed(&events(&format!("{puts} {commands}")), "pear"), "{commands}");
-    }
-}
-
-#[test]
-fn figures_follow_only_the_first_requests_of_a_series_and_its_end() {
-    let events = events(&String::from_iter((0..100).map(|n| format!("put k{n} v --consistency all; "))));
-    let figures = of(&events, "figures").filter(|figures| figures["node"] == "node1");
-    let keys = BTreeSet::from_iter(figures.filter_map(|figures| figures["keys"].as_u64()));
-    assert!((1..=50).chain([100]).all(|count| keys.contains(&count)) && keys.len() < 75, "{keys:?}");
-    assert_eq!(of(&events, "start").filter(|start| start["sample"] != true).count(), 100);
 }
 
 #[test]

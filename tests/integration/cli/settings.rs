@@ -177,65 +177,65 @@ fn on_directory(folder: &Path, commands: &str, flags: &[&str]) -> String {
 }
 
 #[test]
-fn new_directory_takes_another_ring() {
-    for (commands, found) in [
-        ("config vnodes 4; put b 2", "vnodes 4\na node has 4 virtual nodes\n1\n2\n"),
-        ("config vnodes 4; put b 2; back", "vnodes 4\na node has 4 virtual nodes\n1\n(nil)\n"),
-        ("config vnodes 4; back; put b 2", "vnodes 2\na node has 2 virtual nodes\n1\n2\n"),
-    ] {
-        let folder = tempfile::tempdir().unwrap();
-        let first = on_directory(folder.path(), &format!("put a 1; addnode node4; {commands}"), &["--vnodes", "2"]);
-        assert!(!first.contains("KV-E"), "{first}");
-        let second = on_directory(folder.path(), "config vnodes; get a -q; get b -q; check", &[]);
-        assert!(second.contains(found) && second.contains("invariant holds"), "{commands}: {second}");
+fn directory_keeps_its_ring() {
+    let folder = tempfile::tempdir().unwrap();
+    let output = on_directory(folder.path(), "config vnodes 4; config vnodes", &[]);
+    assert!(output.starts_with("vnodes 128\n") && output.contains("kvsim --ephemeral --vnodes 4"), "{output}");
+}
+
+#[test]
+fn directory_stores_two_settings() {
+    let folder = tempfile::tempdir().unwrap();
+    let run = |commands, flags: &[&str]| on_directory(folder.path(), commands, flags);
+    let first = run("config sync always; config cache-entries 2; config timeout 2s; config sync never; back", &[]);
+    assert_eq!(["for later sessions", "for this session only"].map(|text| first.matches(text).count()), [3, 1]);
+
+    // A flag wins even if it names the default, but only for its own session.
+    assert!(run("clock", &["--sync", "interval"]).contains("quorum 2, cache-entries 2, virtual"));
+    let second = run("config timeout; save a.kvsim", &[]);
+    assert!(second.starts_with("timeout 1s") && second.contains(", sync always, cache-entries 2,"), "{second}");
+    let replay = kvsim(folder.path()).args(["run", "a.kvsim"]).output().unwrap();
+    assert!(text(&replay.stderr).contains(", sync always, cache-entries 2,"));
+
+    std::fs::write(folder.path().join("data/_SETTINGS"), "sync alwaxs\n").unwrap();
+    assert!(run("config sync always", &[]).contains("damaged"));
+    assert!(!run("clock", &[]).contains("damaged"));
+}
+
+#[test]
+fn reset_needs_confirmation_and_trust() {
+    let folder = tempfile::tempdir().unwrap();
+    let run = |commands| on_directory(folder.path(), commands, &[]);
+    assert!(run("put a 1; addnode node4; config sync always; reset").contains("use reset --yes"));
+    let script = |flags: &[&str]| {
+        let mut program = kvsim(folder.path());
+        text(
+            &program
+                .args(["--data-dir", "data"])
+                .args(flags)
+                .write_stdin("put b 1; reset --yes; back")
+                .output()
+                .unwrap()
+                .stderr,
+        )
+    };
+    assert!(script(&[]).contains("--trust") && run("count").starts_with("1 key"));
+
+    assert!(script(&["--trust"]).contains("nothing to undo"));
+    let after = run("count");
+    assert!(after.starts_with("0 keys\n3 nodes, 3 replicas, quorum 2, virtual"), "{after}");
+    // A later undo starts from the new cluster.
+    run("put old 1");
+    run("reset --yes; put a 1; put b 1; back");
+    assert!(run("keys").starts_with("a\n1 key"));
+}
+
+#[test]
+fn goto_before_the_session_is_refused() {
+    let folder = tempfile::tempdir().unwrap();
+    on_directory(folder.path(), "advance 10s", &[]);
+    let output = on_directory(folder.path(), "put a 1; goto 2s; count; back", &[]);
+    for part in ["the earliest time", "\n1 key", "exit makes this undo final"] {
+        assert!(output.contains(part), "{output}");
     }
-}
-
-#[test]
-fn recovered_directory_keeps_its_ring() {
-    let folder = tempfile::tempdir().unwrap();
-    on_directory(folder.path(), "put a 1", &[]);
-    let output = on_directory(folder.path(), "config vnodes 4; get a -q", &[]);
-    assert!(output.starts_with("1\n") && output.contains("kvsim --ephemeral"), "{output}");
-}
-
-/// On the other ring the second put of each key would reach one replica, or none. Its value alone does not show that.
-#[test]
-fn other_ring_takes_no_write_from_directory() {
-    for (key, commands) in [
-        ("d", "put d 0; kill node2; kill node4; put d 1; restart node2; restart node4"),
-        ("c", "put c 0; disk node5 full; disk node4 full; put c 1; heal"),
-        (
-            "f",
-            "put f 1 --ttl 1s; kill node2; kill node4; kill node5; put f 1; restart node2; restart node4; restart node5",
-        ),
-    ] {
-        let folder = tempfile::tempdir().unwrap();
-        let first = on_directory(folder.path(), &format!("{commands}; config vnodes 8"), &["--nodes", "5"]);
-        assert!(first.contains("on another ring: after the fault"), "{first}");
-        assert!(on_directory(folder.path(), &format!("get {key} -q; config vnodes"), &[]).starts_with("1\nvnodes 128"));
-    }
-}
-
-#[test]
-fn directory_keeps_its_ring_after_failed_request() {
-    let folder = tempfile::tempdir().unwrap();
-    let output = on_directory(folder.path(), "config timeout 1us; put a 1; config vnodes 8; config vnodes", &[]);
-    assert!(output.contains("a request has not succeeded") && output.contains("vnodes 128"), "{output}");
-}
-
-/// The clients' writes of one key end in another order.
-#[test]
-fn directory_keeps_its_ring_if_a_value_would_change() {
-    let folder = tempfile::tempdir().unwrap();
-    let commands = "clients 8 --keys 5 --for 50ms; advance 1s; config vnodes 8; config vnodes";
-    let output = on_directory(folder.path(), commands, &["--nodes", "5"]);
-    assert!(output.contains("would not keep its value") && output.contains("vnodes 128"), "{output}");
-}
-
-#[test]
-fn directory_takes_another_ring_once_the_fault_is_undone() {
-    let folder = tempfile::tempdir().unwrap();
-    let output = on_directory(folder.path(), "put a 1; kill node1; config vnodes 8; back; config vnodes 8", &[]);
-    assert!(output.contains("type back until") && output.contains("now has this ring"), "{output}");
 }

@@ -225,12 +225,12 @@ fn replayable_script(ui: &mut Ui) -> String {
 fn continued_session_saves_replayable_script() {
     let mut ui = Ui::start(&["--save", "a.kvsim"]);
     ui.run("put a 1; put b 1; back; advance 5s; kill node1");
-    ui.post("/continue", r#"{"commands": 3, "virtual_us": 2000000, "line": "put c 1"}"#);
+    ui.post("/continue", r#"{"commands": 3, "virtual_us": 2000000}"#);
     assert_eq!(
         ui.wait(|update| update["can_undo"] == true)["notice"],
         "Continued from 2.000 s, and dropped 2 later commands."
     );
-    assert_eq!(ui.run("get c")["can_undo"], true);
+    assert_eq!(ui.run("put c 1; get c")["can_undo"], false);
     assert!(replayable_script(&mut ui).contains("\nput a 1\nadvance 5s\ngoto 2s\nput c 1\nget c\n"));
 }
 
@@ -239,7 +239,6 @@ fn fault_on_paused_page_hits_the_commit() {
     let mut ui = Ui::start(&["--save", "a.kvsim"]);
     ui.run("begin; mput ann 90 bob 110; commit --via node1");
     ui.post("/continue", r#"{"commands": 3, "virtual_us": 5000, "line": "kill node1"}"#);
-    ui.wait(|update| update["can_undo"] == true);
     ui.run("advance 3s; mget ann bob");
     assert_eq!([ui.count("it was the coordinator of t1"), ui.count("it can still commit")], [1, 1]);
     assert_eq!(ui.count("[t1] COMMIT"), 0);
@@ -264,18 +263,18 @@ fn undo_restores_dropped_writes_in_data_directory() {
 }
 
 #[test]
-fn undo_reaches_every_branch() {
+fn undo_returns_to_the_present_until_the_next_change() {
     let mut ui = Ui::start(&[]);
     ui.run("kill node1; kill node2; kill node3");
     for commands in [2, 1] {
         ui.post("/continue", &format!(r#"{{"commands": {commands}, "virtual_us": 0}}"#));
     }
-    let kills = [(); 3].map(|()| {
-        ui.post("/undo", "");
-        ui.run("nodes");
-        ui.count("kill node")
-    });
-    assert_eq!(kills, [2, 3, 1]);
+    ui.post("/undo", "");
+    ui.run("nodes");
+    assert_eq!(ui.count("kill node"), 3);
+
+    ui.post("/continue", r#"{"commands": 1, "virtual_us": 0, "line": "pause node2"}"#);
+    assert_eq!(ui.wait(|update| update["notice"].to_string().contains("discards 2 undone"))["can_undo"], false);
 }
 
 #[test]
@@ -288,12 +287,12 @@ fn command_stopped_at_its_end_is_replayable() {
 }
 
 #[test]
-fn replay_refuses_stopped_writes() {
+fn replay_names_a_different_result() {
     let mut ui = Ui::start(&[]);
-    let hash = ui.run("fill 100; goto 50ms")["event_hash"].clone();
+    ui.run("put a 1 --consistency three");
     ui.post("/replay", r#"{"vnodes": 4, "replicas": 2}"#);
     let update = ui.wait(|update| update["notice"].is_string());
-    assert!(update["event_hash"] == hash && update["notice"].to_string().contains("was stopped"), "{update}");
+    assert!(update["notice"].to_string().contains("three' has a different result"), "{}", update["notice"]);
 }
 
 #[test]
@@ -312,7 +311,7 @@ fn replayed_session_saves_replayable_script() {
     ui.post("/replay", r#"{"vnodes": 4, "replicas": 2}"#);
     assert_eq!(ui.run("get a")["settings"], serde_json::json!({ "vnodes": 4, "replicas": 2, "read": 2, "write": 2 }));
     let script = replayable_script(&mut ui);
-    assert!(script.contains("--replicas 2 --vnodes 4") && !script.contains("9s"), "{script}");
+    assert!(script.contains("--replicas 2 --vnodes 4") && script.contains("9s\ngoto "), "{script}");
 }
 
 #[test]
@@ -326,17 +325,4 @@ fn lessons_accept_only_correct_solutions() {
         assert_eq!(ui.count("Solved."), 1);
     }
     assert_eq!(ui.run("leave")["lesson"], Value::Null);
-}
-
-/// Only the requests of a script are sampled when they are many.
-#[test]
-#[ignore = "slow"]
-fn typed_requests_are_not_sampled_even_after_back() {
-    let mut ui = Ui::start(&[]);
-    let puts: String = (0..210).map(|n| format!("put k{n} v; ")).collect();
-    for (line, key) in [(puts.as_str(), "k209"), ("back", "k208")] {
-        ui.run(line);
-        let mut starts = ui.events.iter().filter(|event| event["type"] == "start" && event["sample"] != true);
-        assert_eq!(starts.next_back().unwrap()["key"], key);
-    }
 }

@@ -172,7 +172,7 @@ pub const FORMS: &[&str] = &[
     "restart NODE", "restart NODE", "restart NODE", "pause NODE", "resume NODE", "resume NODE",
     "partition SIDES", "partition SIDES", "heal SCOPE", "heal", "drop PERCENT", "duplicate PERCENT", "latency LATENCY",
     "slow NODE FACTOR", "skew NODE OFFSET", "disk NODE DISK", "disk NODE DISK",
-    "advance WAIT", "advance WAIT", "advance WAIT", "step COUNT", "step", "back", "back COUNT", "goto WAIT",
+    "advance WAIT", "advance WAIT", "advance WAIT", "step COUNT", "step", "back", "back COUNT", "redo", "redo COUNT", "reset --yes", "goto WAIT",
     "clients CLIENTS --for WAIT", "clients CLIENTS --for WAIT --mix 9/1 --consistency LEVEL", "consistency LEVEL",
     "clients stop", "config", "config cache-entries 2", "config sync always", "config sync never", "config capacity 500",
     "config capacity off", "config queue 5", "config timeout 300ms", "config hedge 1ms", "config vnodes 4",

@@ -1,4 +1,5 @@
-//! Two promises of a session, for random scripts: looking changes nothing, and `back` undoes exactly one change.
+//! The promises of a session, for random scripts: looking changes nothing, `back` undoes exactly one change, `redo`
+//! returns, and a transaction stays whole.
 //!
 //! Each runs scripts that differ in a few commands, and compares what they print.
 
@@ -20,7 +21,7 @@ pub fn judge_looks(bytes: &[u8]) {
         let form = supply.one_of(FORMS);
         may_be_in_transaction |= form.starts_with("begin") && !form.contains("commit");
         // Going back may undo a commit.
-        may_be_in_transaction |= form.starts_with("back") || form.starts_with("goto");
+        may_be_in_transaction |= ["back", "goto", "redo"].iter().any(|name| form.contains(name));
         let line = command(form, &mut supply);
         // In a transaction these two are steps, which fail.
         let look = match supply.one_of(LOOKS) {
@@ -49,7 +50,7 @@ pub fn judge_back(bytes: &[u8]) {
     let options = options(&mut supply);
     let form = supply.one_of(FORMS).rsplit("; ").next().unwrap();
     let last = command(form, &mut supply);
-    if last.contains(';') || ["back", "goto"].iter().any(|name| last.starts_with(name)) {
+    if last.contains(';') || ["back", "goto", "redo", "reset"].iter().any(|name| last.starts_with(name)) {
         return;
     }
     let mut script = String::new();
@@ -62,8 +63,9 @@ pub fn judge_back(bytes: &[u8]) {
     let run = |change: &str, last: &str, back: &str| {
         let script = format!("{script}{change}\n{MARK}\n{last}\n{MARK}\n{back}\n{MARK}\n{EVERYTHING}");
         let [_, last, back, state] = parts(&script, &options).try_into().unwrap();
-        assert!(back.iter().all(|object| object["ok"] == true), "{back:?}\n{options:?}\n{script}");
-        (last, state)
+        assert!(back.iter().all(|object| object["ok"] != false), "{back:?}\n{options:?}\n{script}");
+        // Only a session that has gone back has notes on what it discards.
+        (last, Vec::from_iter(state.into_iter().filter(Value::is_object)))
     };
     let change = "advance 1ms";
     let (_, before_change) = run("", "", "");
@@ -88,6 +90,99 @@ pub fn judge_back(bytes: &[u8]) {
         assert_eq!(undone, before_change, "{story}");
     } else {
         assert_eq!(undone, before_last, "{story}");
+    }
+}
+
+/// The bytes choose a script, in memory or in a reopened directory. Going back and returning in its middle changes no
+/// later output, and nothing that the next session finds.
+pub fn judge_redo(bytes: &[u8]) {
+    let mut supply = Supply(bytes);
+    let options = options(&mut supply);
+    let has_directory = supply.flag();
+    let count = supply.one_of(&[1, 2, 3, 5, 8]);
+    let time = supply.one_of(&["8ms", "12ms", "20ms", "1s"]);
+    let files = tempfile::tempdir().unwrap();
+    let file = files.path().join("pairs.tsv");
+    std::fs::write(&file, "k1\t7\nk5\t8\n").unwrap();
+
+    let mut lines = Vec::new();
+    while !supply.is_empty() {
+        lines.push(match supply.one_of(FORMS) {
+            "load missing.tsv" => format!("load '{}'", file.display()),
+            "dump missing/file.tsv" => format!("dump '{}'", file.with_extension("dump").display()),
+            form => command(form, &mut supply),
+        });
+    }
+    let later = lines.split_off(lines.len() * 3 / 4).join("\n");
+    let earlier = lines.join("\n");
+
+    let run = |trip: &str| {
+        drop(std::fs::remove_file(file.with_extension("dump")));
+        let directory = files.path().join("data");
+        drop(std::fs::remove_dir_all(&directory));
+        let options = SessionOptions { directory: has_directory.then_some(directory), ..options.clone() };
+        parts("put k1 5", &options);
+        // After the `advance` nothing is left undone, so the trip starts in the present.
+        let script = format!("{earlier}\nadvance 1s\n{MARK}\n{trip}\n{MARK}\n{later}\n{EVERYTHING}");
+        let [_, trip, rest] = parts(&script, &options).try_into().unwrap();
+        let is_failed_replay = |object: &Value| object["code"] == "KV-E142" && !object.to_string().contains("earliest");
+        assert!(!trip.iter().any(is_failed_replay), "{trip:?}\n{options:?}\n{script}");
+        [rest, parts(EVERYTHING, &SessionOptions { nodes: None, ..options }).concat()].concat()
+    };
+    let expected = run("");
+    for trip in
+        [format!("back {count}; redo {count}"), format!("goto {time}; redo"), "back; get k1; puf; back; redo".into()]
+    {
+        assert!(run(&trip) == expected, "{options:?} {has_directory}\n{earlier}\n{trip}\n{later}");
+    }
+}
+
+/// The bytes choose transfers between two accounts, and what happens around them and between their steps.
+pub fn judge_bank(bytes: &[u8]) {
+    #[rustfmt::skip]
+    const AROUND: &[&str] = &[
+        "back", "back 2", "back 3", "back 7", "redo", "redo 1", "redo 2", "goto 6ms", "goto 14ms", "goto 25ms", "goto 1s",
+        "config vnodes 3", "config vnodes 5", "config vnodes 8", "config sync always", "config timeout 5ms", "abort",
+        "kill NODE", "kill node4; kill node5", "restart NODE", "advance 1s", "exit", "exit",
+    ];
+    #[rustfmt::skip]
+    const BETWEEN: &[&str] = &[
+        "", "", "", "", "", "back; redo;", "back 3; get a; redo;", "config vnodes 2;", "kill NODE;", "count;", "icnr b;",
+    ];
+    let mut supply = Supply(bytes);
+    let folder = tempfile::tempdir().unwrap();
+    let config = ClusterConfig { vnodes: 8, seed: supply.byte().into(), ..ClusterConfig::default() };
+    let directory = supply.flag().then(|| folder.path().to_owned());
+    let options =
+        SessionOptions { config, nodes: Some(5), directory, format: OutputFormat::Json, ..Default::default() };
+
+    let mut script = String::new();
+    while !supply.is_empty() {
+        let between = supply.one_of(BETWEEN);
+        // A refused `begin` is no change, so `redo` would leave its transaction for the commands undone before it.
+        let begin =
+            if between.contains("redo") { "begin" } else { supply.one_of(&["begin", "begin", "begin t", "multi"]) };
+        let form = format!("{begin}; incr a -10; {between} incr b 10; commit");
+        for form in [form.as_str(), supply.one_of(AROUND), supply.one_of(AROUND)] {
+            script += &(command(form, &mut supply) + "\n");
+        }
+    }
+    let restarts = "restart node1; restart node2; restart node3; restart node4; restart node5";
+    let audit = format!("switch; config timeout 1s; {restarts}; advance 10s; {MARK}; get a; get b");
+    // Some sessions end without an audit, with commands undone or a commit in flight.
+    let sessions = Vec::from_iter(script.split("exit"));
+    for (number, session) in (1..).zip(&sessions) {
+        if options.directory.is_some() && number < sessions.len() {
+            parts(session, &options);
+            continue;
+        }
+        let reads = parts(&format!("{session}\n{audit}"), &options).pop().unwrap();
+        let balance = |read: &Value| {
+            assert_eq!(read["ok"], true, "{read}\n{options:?}\n{script}");
+            read["value"].as_str().map_or(0, |value| value.parse::<i64>().unwrap())
+        };
+        let balances = Vec::from_iter(reads.iter().filter(|read| read["command"] == "get").map(balance));
+        assert_eq!(balances[0], -balances[1], "{options:?}\n{script}");
     }
 }
 

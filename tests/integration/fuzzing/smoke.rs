@@ -118,6 +118,16 @@ proptest! {
     fn back_undoes_exactly_the_last_change(bytes in vec(any::<u8>(), 10..20)) {
         sessions::judge_back(&bytes);
     }
+
+    #[test]
+    fn redo_returns_to_the_present(bytes in vec(any::<u8>(), 20..40)) {
+        sessions::judge_redo(&bytes);
+    }
+
+    #[test]
+    fn bank_keeps_its_sum(bytes in vec(any::<u8>(), 20..40)) {
+        sessions::judge_bank(&bytes);
+    }
 }
 
 proptest! {
@@ -133,5 +143,21 @@ proptest! {
     #[ignore = "slow"]
     fn back_undoes_exactly_the_last_change_in_many_scripts(bytes in vec(any::<u8>(), 10..50)) {
         sessions::judge_back(&bytes);
+    }
+}
+
+proptest! {
+    #![proptest_config(cases(60))]
+
+    #[test]
+    #[ignore = "slow"]
+    fn redo_returns_to_the_present_in_many_scripts(bytes in vec(any::<u8>(), 20..60)) {
+        sessions::judge_redo(&bytes);
+    }
+
+    #[test]
+    #[ignore = "slow"]
+    fn bank_keeps_its_sum_in_many_scripts(bytes in vec(any::<u8>(), 20..60)) {
+        sessions::judge_bank(&bytes);
     }
 }

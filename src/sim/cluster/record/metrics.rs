@@ -15,7 +15,7 @@ use kvsim_core::protocol::ring_change::{ChangeOutcome, TransferStats};
 use kvsim_core::types::{Duration, KeyChange, NodeId};
 
 use crate::api::stats::{OpStats, OpStatus};
-use crate::api::{LossesReport, MetricsReport, NodeMetrics, OperationKind, OperationMetrics, RepairCounts};
+use crate::api::{LossesReport, MetricsReport, NodeMetrics, OpReport, OperationKind, OperationMetrics, RepairCounts};
 use crate::cluster::check::ack_history::{AckHistory, HiddenWrites, loss_reports};
 use crate::cluster::world::World;
 use crate::cluster::world::observation::{Observation, Sink};
@@ -42,6 +42,8 @@ pub(in crate::cluster) struct Metrics {
     pub(in crate::cluster) is_count_only: bool,
     /// Replicas that read repair updated, before or after the answer.
     pub(in crate::cluster) read_repairs: u64,
+    /// Reads that have missed an acknowledged write.
+    pub(in crate::cluster) stale_reads: u64,
     /// Answers that were dropped because they were meant for an earlier process of a node.
     late_answers: u64,
     /// The hint counts of processes that have ended.
@@ -57,6 +59,7 @@ impl Sink for Metrics {
             Observation::Answered { client, answer, .. } => {
                 let kind = OperationKind::of(&client.request.op);
                 self.ended(Some(client.coordinator), kind, OpStatus::of(answer), world.now.since(client.started));
+                self.stale_reads += u64::from(matches!(answer, Ok(OpReport::Read(read)) if read.missed.is_some()));
             }
             Observation::Receiving { envelope, is_trusted: true, .. } => self.count_answer(world, envelope),
             // The metrics cover the whole session, so the counts must outlive the process.

@@ -1,8 +1,7 @@
 //! Records a session for `save` and `kvsim ui`.
 //!
 //! The recorder only looks: a run has the same event hash with it and without it. A recording follows from the run alone,
-//! so a replay makes the same one again. Commands and answers are the exception; they are kept apart, in a transcript
-//! that moves over to the replayed cluster.
+//! so a replay makes the same one again.
 
 mod caches;
 mod held;
@@ -12,9 +11,8 @@ mod sample;
 mod series;
 pub(in crate::cluster) mod state;
 mod tape;
-mod transcript;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use kvsim_core::node::{ClientOp, NodeEvent};
@@ -34,11 +32,12 @@ use self::tape::{GroupId, Sample, Tape};
 use crate::api::movement::MoveTracker;
 use crate::api::recording::{
     Activity, AsText, MarkKind, Movement, OperationStart, RecordedEvent, Recording, RecordingHeader, ShortKey,
-    ShortValue, TimedEvent, Transcript, content_id,
+    ShortValue, TimedEvent, content_id,
 };
 use crate::api::stats::OpStatus;
 use crate::api::{Error, OpReport, OperationKind, RingChangeReport, WriteSummary};
 use crate::cluster::check::ack_history::{AckHistory, write_summary};
+use crate::cluster::push_bounded;
 use crate::cluster::world::World;
 use crate::cluster::world::clients::PendingClient;
 use crate::cluster::world::event::SimEvent;
@@ -54,7 +53,8 @@ pub(in crate::cluster) struct Recorder {
     is_state_stale: bool,
     /// Marks that wait for that change to be recorded.
     marks: Vec<RecordedEvent>,
-    transcript: Transcript,
+    /// The latest commands, answers and paragraphs.
+    narration: VecDeque<TimedEvent>,
     /// The number of messages that were sent before the recording began.
     earlier_messages: u64,
     /// The request that a node is receiving, if it may change a key.
@@ -63,8 +63,6 @@ pub(in crate::cluster) struct Recorder {
     active_agent: Option<NodeId>,
     /// The number of operations that this command has started itself.
     own_operations: u32,
-    /// The number of a script's commands in a row that have only sent requests. A long series is sampled like a `load`.
-    series: u32,
     /// True while a simulated client starts its operation.
     is_client_turn: bool,
     /// The open operations of simulated clients. These count a request themselves, after its last attempt.
@@ -87,7 +85,7 @@ impl Recorder {
 
     /// Returns the recording so far.
     pub fn recording(&self, world: &World, title: &str, event_hash: u64) -> Recording {
-        let mut events: Vec<TimedEvent> = self.transcript.iter().map(|(_, event)| event.clone()).collect();
+        let mut events: Vec<TimedEvent> = self.narration.iter().cloned().collect();
         events.extend(self.tape.events(world.now).chain(self.typed.events.iter().cloned()));
         // The picture of a commit would show a key without its `store` events as empty.
         events.retain(|timed| match timed.event {
@@ -106,10 +104,6 @@ impl Recorder {
         Recording { header, events }
     }
 
-    pub fn activity(&self) -> Activity {
-        self.tape.totals()
-    }
-
     /// Records the state after a change of a setting, which may have synced logs or emptied caches.
     pub fn on_configured(&mut self, world: &World) {
         self.on_disk_work(world, true);
@@ -120,20 +114,6 @@ impl Recorder {
         let [ok, failed, indeterminate] =
             [OpStatus::Ok, OpStatus::Failed, OpStatus::Indeterminate].map(|counted| u64::from(status == counted));
         self.tape.count(world.now, Activity { ok, failed, indeterminate, ..Activity::default() });
-    }
-
-    /// Returns true for the frequent observations with which [`Recorder::observe`] has nothing to do, to spare the call.
-    #[inline(always)]
-    pub fn ignores(&self, world: &World, observation: Observation) -> bool {
-        match observation {
-            Observation::Stepping => !self.is_state_stale,
-            Observation::Stepped => !self.is_due(world),
-            Observation::Reported { event: NodeEvent::Versioned { .. }, .. } => true,
-            Observation::Playing(event) => matches!(event, SimEvent::Arrive { .. }),
-            Observation::Played => !self.is_client_turn && self.active_agent.is_none(),
-            Observation::Received(_) => self.pending_write.is_none() && self.active_agent.is_none(),
-            _ => false,
-        }
     }
 
     // Campaigns do not record, and are some percent slower with this code inside their loop.
@@ -273,39 +253,22 @@ impl Recorder {
     }
 
     pub fn between_commands(&mut self, world: &World) {
-        self.series = self.series.saturating_add((self.own_operations > 0).into());
         self.own_operations = 0;
-        self.logs.commits_left = if self.is_detailed() { COMMITS_PER_COMMAND } else { 0 };
+        self.logs.commits_left = COMMITS_PER_COMMAND;
         self.record_untyped_writes(world);
-        self.record_state(world, self.is_detailed());
+        self.record_state(world, true);
     }
 
-    /// Records the commands from now on in full again.
-    pub fn end_series(&mut self) {
-        self.series = 0;
+    pub fn narrate(&mut self, world: &World, event: RecordedEvent) {
+        self.between_commands(world);
+        let event = TimedEvent { virtual_us: world.now, sequence: self.tape.sequence, event };
+        push_bounded(&mut self.narration, event, MAX_NARRATION);
     }
 
-    /// Records the present figures, and the values of the followed keys, if a long series has left them out.
-    pub fn catch_up(&mut self, world: &World) {
-        if !self.is_detailed() {
-            self.record_state(world, true);
-            for (node, _) in world.processes() {
-                self.record_keys(world, node, "earlier");
-            }
+    pub fn amend_narration(&mut self, event: RecordedEvent) {
+        if let Some(last) = self.narration.back_mut() {
+            last.event = event;
         }
-    }
-
-    /// Returns true if the logs and figures of this command do not wait for their rate limits.
-    fn is_detailed(&self) -> bool {
-        self.series < DETAILED_PER_SERIES
-    }
-
-    /// Returns true if some state waits to be recorded. This is asked after every event, and the answer is mostly no.
-    #[inline]
-    fn is_due(&self, world: &World) -> bool {
-        let has_details =
-            self.state.is_due(world) || self.logs.limit.is_due(world.now) || self.sampler.is_due(world.now);
-        has_details || self.is_state_stale || !self.marks.is_empty()
     }
 
     fn record_state(&mut self, world: &World, is_forced: bool) {
@@ -398,21 +361,13 @@ impl Recorder {
         if self.is_client_turn {
             self.attempts.insert(op);
         }
-        let is_within = |limit| self.own_operations <= limit && self.series < TYPED_PER_SERIES;
-        let is_typed = !self.is_client_turn && is_within(TYPED_PER_COMMAND);
+        let is_typed = !self.is_client_turn && self.own_operations <= TYPED_PER_COMMAND;
         let replicas = world.topology.replicas(key.token()).as_slice();
-        if self.is_client_turn || is_within(MARKABLE_PER_COMMAND) {
-            self.tape.start_operation(op, is_typed);
-        } else {
-            self.tape.offer(GroupId::Operation(op), Sample::Operations);
-        }
+        self.tape.start_operation(op, is_typed);
         if is_typed {
             self.follow(world, key, replicas);
         } else {
             self.logs.commits_left = 0;
-        }
-        if !self.tape.has_operation(op) {
-            return;
         }
 
         let node = world.shared_label(client.coordinator);
@@ -549,15 +504,9 @@ fn operation_of(envelope: &Envelope) -> Option<u64> {
 
 /// The further operations of a `load` or a long `mput` are sampled like those of simulated clients.
 const TYPED_PER_COMMAND: u32 = 16;
-/// Of the further operations of a command only the sample is recorded, and the others cannot be marked. Keeping each for a
-/// while would take a third of the time of a long `load`.
-const MARKABLE_PER_COMMAND: u32 = 10_000;
-/// The further requests of a script are sampled.
-const TYPED_PER_SERIES: u32 = 200;
-/// Recording the logs and figures at each step of a request takes three times as long as serving it.
-const DETAILED_PER_SERIES: u32 = 50;
 /// Enough for the typed operations of a command, on three replicas.
 const COMMITS_PER_COMMAND: u32 = 3 * TYPED_PER_COMMAND;
+const MAX_NARRATION: usize = 10_000;
 
 #[cfg(test)]
 mod tests;

@@ -379,12 +379,13 @@ fn e140_directory_opens_without_flag() {
 }
 
 #[test]
-fn e142_session_goes_back_before_load() {
+fn e142_load_from_a_file_can_be_undone() {
     let workspace = Workspace::new();
     let mut session = kvsim(workspace.0.path());
-    let output =
-        session.args(["-c", "load /dev/stdin; put b 2; back; back 2; count"]).write_stdin("a\t1\n").output().unwrap();
-    assert_advises(&text(&output.stderr), "KV-E142", "go back to before the load");
+    let output = session.args(["-c", "load /dev/stdin; put b 2; back 2"]).write_stdin("a\t1\n").output().unwrap();
+    assert_advises(&text(&output.stderr), "KV-E142", "read the data from a file");
+    std::fs::write(workspace.0.path().join("a.tsv"), "a\t1\n").unwrap();
+    let output = kvsim(workspace.0.path()).args(["-c", "load a.tsv; put b 2; back 2; count"]).output().unwrap();
     assert!(text(&output.stdout).ends_with("0 keys\n"), "{output:?}");
 }
 

@@ -132,12 +132,6 @@ impl KeySampler {
         }
     }
 
-    /// Returns false if [`KeySampler::record`] has nothing to do unless it is forced.
-    #[inline]
-    pub fn is_due(&self, now: Time) -> bool {
-        self.has_lost_power || now >= self.next_expiry || self.limit.is_due(now)
-    }
-
     /// Records the changes, as often as the limit allows.
     pub fn record(&mut self, world: &World, tape: &mut Tape, is_forced: bool) {
         if mem::take(&mut self.has_lost_power) {

@@ -52,7 +52,7 @@ impl RateLimit {
 
     /// Returns true if something has changed, and the limit allows recording it.
     #[inline]
-    pub fn is_due(&self, now: Time) -> bool {
+    fn is_due(&self, now: Time) -> bool {
         self.has_changed && now >= self.next
     }
 
@@ -139,12 +139,6 @@ impl StateRecorder {
             samples.count += 1;
             tape.keep(world.now, [event]);
         }
-    }
-
-    /// Returns false if [`StateRecorder::record_details`] has nothing to do unless it is forced.
-    #[inline]
-    pub fn is_due(&self, world: &World) -> bool {
-        self.figures_limit.is_due(world.now) || self.views_limit.is_due(world.now) || self.has_queues(world)
     }
 
     #[inline]

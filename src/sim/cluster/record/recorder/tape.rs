@@ -282,14 +282,6 @@ impl Tape {
         }
     }
 
-    pub fn totals(&self) -> Activity {
-        let mut totals = Activity::default();
-        for (_, counts) in &self.activity.spans {
-            totals += *counts;
-        }
-        totals
-    }
-
     /// Returns the events that are shown, unsorted.
     pub fn events(&self, now: Time) -> impl Iterator<Item = TimedEvent> {
         let grouped = self.groups.values().filter(|group| group.is_shown()).flat_map(|group| &group.events);

@@ -38,9 +38,8 @@ impl Session {
         self.look();
     }
 
-    /// Ends a series, runs a command, and looks between the events that follow it.
+    /// Runs a command, and looks between the events that follow it.
     fn run_and_watch<T>(&mut self, command: impl FnOnce(&mut Cluster) -> Result<T, Error>) {
-        self.cluster.end_series();
         self.run(command);
         for event in 0..4_000 {
             self.cluster.step();

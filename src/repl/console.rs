@@ -1,0 +1,290 @@
+//! Takes one statement from a driver to a session, and its result back: check, confirm, run, print.
+//!
+//! The commands that are about the terminal, or that ask for a file name to be confirmed, are answered here.
+
+use std::io::{self, IsTerminal};
+use std::path::PathBuf;
+
+use kvsim_core::types::clock::time::MonotonicClock;
+use kvsim_core::types::{ErrorCode, Key};
+
+use super::complete::UsedKeys;
+use super::driver::Driver;
+use super::input::Input;
+use super::progress::{Progress, Report};
+use super::save::{self, SaveTarget};
+use super::session::Session;
+use super::{CtrlC, Flow, LineSource, OutputFormat, Printer, SessionOptions, benchmark};
+use crate::command::grammar::{BulkCommand, DataCommand, InspectCommand, OperatorCommand, SessionCommand};
+use crate::command::numbers::timespan;
+use crate::command::response::LoadProgress;
+use crate::command::{
+    Command, CommandError, CommandResult, Effect, Milestone, ParsedCommand, Response, UsageError, paths,
+};
+
+/// The user's side of the REPL. It stays the same when a lesson brings its own session.
+pub struct Console {
+    pub output: Printer,
+    pub interrupt: CtrlC,
+    /// The keys that TAB completes.
+    pub used_keys: UsedKeys,
+    /// The key that `ring` draws if it is given none.
+    pub last_key: Option<Vec<u8>>,
+    /// The text in front of the name of each file that `save` writes.
+    pub save_prefix: String,
+    data_dir: Option<PathBuf>,
+    /// True if standard input is a pipe or a file that only `load -` reads.
+    pub has_data_input: bool,
+    is_timing: bool,
+}
+
+/// The end of a statement, after everything is printed.
+pub struct Ran {
+    pub flow: Flow,
+    pub error: Option<CommandError>,
+}
+
+impl Console {
+    pub fn new(output: Printer, options: &SessionOptions) -> Console {
+        Console {
+            interrupt: output.interrupt.clone(),
+            output,
+            used_keys: UsedKeys::default(),
+            last_key: None,
+            save_prefix: String::new(),
+            data_dir: options.directory.clone(),
+            has_data_input: matches!(options.input, LineSource::File(_) | LineSource::Text(_))
+                && !io::stdin().is_terminal(),
+            is_timing: false,
+        }
+    }
+
+    /// Prints to `output` from now on. Returns the previous printer.
+    pub fn set_output(&mut self, mut output: Printer) -> Printer {
+        output.interrupt = self.interrupt.clone();
+        std::mem::replace(&mut self.output, output)
+    }
+
+    /// Runs a statement under the rules of `driver`, and prints its result. Fails only if that cannot be written.
+    pub fn run(&mut self, session: &mut Session, mut input: Input, driver: &mut dyn Driver) -> io::Result<Ran> {
+        input.check(|parsed, _| {
+            driver.allow(parsed)?;
+            self.check_files(&parsed.command)?;
+            self.track_keys(parsed);
+            Ok(())
+        });
+        // Buffered answers must not wait for a command that may take long.
+        if driver.has_next() && session.simulation().is_some() && input.command().is_some_and(is_single_request) {
+            self.output.start_buffering();
+        } else {
+            self.output.flush()?;
+        }
+        if !confirm(session, &mut input, driver) {
+            self.output.notice("nothing was changed");
+            return Ok(Ran { flow: Flow::Continue, error: None });
+        }
+
+        let name = input.name().map(str::to_owned);
+        let target = self.target_of_query(&mut input, driver);
+        let stopwatch = (self.is_timing && input.parsed.is_ok()).then(MonotonicClock::start);
+        let mut result = self.answer(session, input, driver);
+        self.output.end_progress();
+        if let Err(CommandError::Output(error)) = result {
+            return Err(error);
+        }
+        driver.show(&mut self.output, name.as_deref(), &result)?;
+
+        if let (Ok(Response::Findings(findings)), Some(target)) = (&result, target) {
+            result = target.write_findings(findings);
+            match &result {
+                Ok(saved) => self.output.answer_as_note(saved),
+                Err(_) => driver.show(&mut self.output, name.as_deref(), &result)?,
+            }
+        }
+        self.report(session.take_reports(), driver)?;
+        if let Some(stopwatch) = stopwatch {
+            self.output.notice(&format!("{} wall clock", timespan(stopwatch.elapsed())));
+        }
+        Ok(Ran { flow: Flow::after(&result), error: result.err() })
+    }
+
+    /// Prints an error that no session has returned. An error of the output ends the REPL instead.
+    pub fn fail(&mut self, name: Option<&str>, error: CommandError, driver: &mut dyn Driver) -> io::Result<Flow> {
+        if let CommandError::Output(error) = error {
+            return Err(error);
+        }
+        let result = Err(error);
+        driver.show(&mut self.output, name, &result)?;
+        Ok(Flow::after(&result))
+    }
+
+    pub fn report(&mut self, reports: impl IntoIterator<Item = Report>, driver: &mut dyn Driver) -> io::Result<()> {
+        let mut progress = PrintedProgress { output: &mut self.output, driver };
+        reports.into_iter().try_for_each(|report| progress.report(report))
+    }
+
+    /// Says that Ctrl-C has stopped a script or a line between two commands.
+    pub fn stop_at(&mut self, line: Option<u64>) -> Flow {
+        let place = line.map_or("the rest of the line".to_owned(), |line| format!("line {line}"));
+        self.output.notice(&format!("stopped before {place}: all earlier commands have run"));
+        Flow::Interrupted
+    }
+
+    fn answer(&mut self, session: &mut Session, input: Input, driver: &mut dyn Driver) -> CommandResult {
+        if let Some(Command::Session(command)) = input.command() {
+            match command {
+                SessionCommand::Exit => return Ok(Response::Exit),
+                SessionCommand::ClearScreen => return Ok(Response::ClearScreen),
+                SessionCommand::Timing { on } => {
+                    self.is_timing = *on;
+                    return Ok(Response::Timing { on: *on });
+                }
+                SessionCommand::History { limit } => {
+                    return Ok(Response::History(driver.editor().map_or(Vec::new(), |editor| editor.history(*limit))));
+                }
+                SessionCommand::Save { path, confirmed } if session.can_save() => {
+                    return self.save(session, path.clone(), *confirmed, driver);
+                }
+                SessionCommand::Benchmark { ops } if let Some(simulation) = session.simulation() => {
+                    let is_prompt = driver.editor().is_some();
+                    return benchmark::run(*ops, simulation.cluster(), &mut self.output, &self.interrupt, is_prompt);
+                }
+                _ => {}
+            }
+        }
+
+        // A command on keys ends at its timeout, and a query draws its own bar.
+        if let Ok(ParsedCommand { spec, command, .. }) = &input.parsed
+            && command.keys().is_empty()
+            && !matches!(command, Command::Session(SessionCommand::Query(_)))
+        {
+            self.output.start_spinner(spec.name);
+        }
+        session.run(input, &mut PrintedProgress { output: &mut self.output, driver })
+    }
+
+    fn save(
+        &mut self,
+        session: &mut Session,
+        mut path: PathBuf,
+        confirmed: bool,
+        driver: &mut dyn Driver,
+    ) -> CommandResult {
+        save::add_prefix(&mut path, &self.save_prefix);
+        let remedy = "choose another name, or add --yes to overwrite it";
+        let target = SaveTarget::new(&path, remedy, |question| confirmed || ask(driver, question))?;
+        self.output.start_spinner("save");
+        session.save(&target, &mut PrintedProgress { output: &mut self.output, driver })
+    }
+
+    /// Checks the `--save` of a query before its long work.
+    fn target_of_query(&self, input: &mut Input, driver: &mut dyn Driver) -> Option<SaveTarget> {
+        let mut target = None;
+        input.check(|parsed, _| {
+            if let Command::Session(SessionCommand::Query(query)) = &parsed.command {
+                target =
+                    SaveTarget::of_query(query, "kvsim>", self.data_dir.as_deref(), |question| ask(driver, question))?;
+            }
+            Ok(())
+        });
+        target
+    }
+
+    /// Refuses a new file in the data directory, and `load -` or `dump -` if their stream is in use.
+    fn check_files(&self, command: &Command) -> Result<(), CommandError> {
+        if let Some(path) = command.written_file().filter(|path| !paths::is_stream(path)) {
+            return save::check_outside(path, self.data_dir.as_deref());
+        }
+        let (command, place, instead) = match command {
+            Command::Bulk(BulkCommand::Load { path, .. }) if paths::is_stream(path) && !self.has_data_input => {
+                ("load -", "this session", "name a file, or pipe the data into: kvsim -c 'load -'")
+            }
+            Command::Bulk(BulkCommand::Dump { .. }) if self.output.format == OutputFormat::Json => {
+                ("dump -", "the JSON format", "name a file, or omit --format json")
+            }
+            _ => return Ok(()),
+        };
+        Err(UsageError::NotHere { command, place, instead: instead.to_owned() }.into())
+    }
+
+    /// Remembers the keys of a command. A `ring` without a key gets the last one that was read or written.
+    fn track_keys(&mut self, ParsedCommand { command, effect, .. }: &mut ParsedCommand) {
+        if let Command::Inspect(InspectCommand::Ring { key: key @ None, .. }) = command {
+            key.clone_from(&self.last_key);
+        }
+        let keys = command.keys();
+        if *effect != Effect::Looks
+            && let Some(key) = keys.last()
+            && Key::new(key).is_ok()
+        {
+            (*key).clone_into(self.last_key.get_or_insert_default());
+        }
+        for key in keys {
+            self.used_keys.push(key);
+        }
+    }
+}
+
+impl Ran {
+    /// Returns true after an error that may have spoiled a transaction, and that does not say so itself.
+    pub fn may_have_spoiled(&self) -> bool {
+        self.error.as_ref().is_some_and(|error| error.code() != Some(ErrorCode::StepFailed))
+    }
+}
+
+/// Asks before a destructive command, if there is a person to ask. Returns false if the answer is no.
+fn confirm(session: &mut Session, input: &mut Input, driver: &mut dyn Driver) -> bool {
+    let Some(editor) = driver.editor() else { return true };
+    let mut question = None;
+    input.check(|parsed, _| {
+        question = session.question_before(&parsed.command)?;
+        Ok(())
+    });
+    let (Some(question), Ok(parsed)) = (question, &mut input.parsed) else { return true };
+
+    if let Command::Operator(OperatorCommand::ClearData { confirmed })
+    | Command::Session(SessionCommand::Reset { confirmed }) = &mut parsed.command
+    {
+        *confirmed = true;
+        // A saved script has nobody to ask.
+        input.typed.text += " --yes";
+    }
+    editor.confirm(&format!("{question} [y/N] "))
+}
+
+fn ask(driver: &mut dyn Driver, question: &str) -> bool {
+    driver.editor().is_some_and(|editor| editor.confirm(question))
+}
+
+fn is_single_request(command: &Command) -> bool {
+    let Command::Data(command) = command else { return false };
+    !matches!(command, DataCommand::PutMany { .. } | DataCommand::GetMany { .. })
+}
+
+struct PrintedProgress<'a> {
+    output: &'a mut Printer,
+    driver: &'a mut dyn Driver,
+}
+
+impl Progress for PrintedProgress<'_> {
+    fn show(&mut self, milestone: Milestone) {
+        self.output.bar(milestone);
+    }
+
+    fn acknowledge(&mut self, milestone: Milestone, answer: fn(LoadProgress) -> Response) -> io::Result<()> {
+        match (self.output.format, milestone) {
+            (OutputFormat::Json, Milestone::Loaded(loaded)) => self.output.answer("load", &answer(loaded))?,
+            _ => self.show(milestone),
+        }
+        Ok(())
+    }
+
+    fn report(&mut self, report: Report) -> io::Result<()> {
+        self.output.end_progress();
+        match report {
+            Report::Note(text) => self.driver.note(self.output, &text),
+            Report::Ended(name, result) => self.driver.show_unrelated(self.output, Some(name), &result)?,
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,62 @@
+//! The rules that differ between the sources of commands.
+
+use std::io;
+
+use super::Printer;
+use super::editor::LineEditor;
+use crate::command::{CommandError, CommandResult, ParsedCommand, UsageError};
+
+/// A source of commands: the prompt, a script, a lesson or the page. The defaults allow everything, and ask nobody.
+pub trait Driver {
+    /// Refuses a command that may not come from this source.
+    fn allow(&self, _: &ParsedCommand) -> Result<(), CommandError> {
+        Ok(())
+    }
+
+    /// Returns the editor, if there is a person to ask.
+    fn editor(&mut self) -> Option<&mut LineEditor> {
+        None
+    }
+
+    /// Shows the result of the command `name`, and decides whether it counts as a failure.
+    fn show(&mut self, output: &mut Printer, name: Option<&str>, result: &CommandResult) -> io::Result<()> {
+        self.judge(result);
+        output.result(name, result, self.line())
+    }
+
+    /// Like [`Driver::show`], for a result that the current line has not asked for.
+    fn show_unrelated(&mut self, output: &mut Printer, name: Option<&str>, result: &CommandResult) -> io::Result<()> {
+        self.show(output, name, result)
+    }
+
+    /// Shows a note from the session.
+    fn note(&mut self, output: &mut Printer, text: &str) {
+        output.note(text);
+    }
+
+    /// Counts a result towards the exit code.
+    fn judge(&mut self, _: &CommandResult) {}
+
+    /// Returns true if no further command should run, because of a failure.
+    fn bails(&self) -> bool {
+        false
+    }
+
+    /// Returns the number of the current line in a script.
+    fn line(&self) -> Option<u64> {
+        None
+    }
+
+    /// Returns true if more input is waiting, so that output may be buffered.
+    fn has_next(&self) -> bool {
+        false
+    }
+}
+
+/// The remedy for a command that only the prompt and scripts allow.
+pub const USE_TERMINAL: &str = "type it at the prompt in a terminal: kvsim";
+
+/// Returns the error for a command that is not allowed in `place`.
+pub fn not_here(command: &'static str, place: &'static str) -> CommandError {
+    UsageError::NotHere { command, place, instead: USE_TERMINAL.to_owned() }.into()
+}

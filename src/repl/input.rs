@@ -1,0 +1,144 @@
+//! One statement on its way from a driver to the session.
+//!
+//! A statement that cannot be parsed, or that a driver refuses, still reaches the session. It may be a step of a
+//! transaction, and the other steps must not commit without it.
+
+use kvsim_core::types::ErrorCode;
+use kvsim_sim::api::{FailedStep, OpenTransactions, Spoils};
+
+use crate::command::grammar::{self, SessionCommand, TransactionCommand};
+use crate::command::{Command, CommandError, ParsedCommand, UsageError, escape, parse, split, step_text, suggest};
+
+/// A statement, with its command or the reason why it must not run.
+pub struct Input {
+    pub typed: Typed,
+    pub parsed: Result<ParsedCommand, Refusal>,
+}
+
+/// A statement as recordings and saved scripts show it.
+#[derive(Clone, Default)]
+pub struct Typed {
+    pub text: String,
+    /// The end of its line in a saved script.
+    pub comment: &'static str,
+    /// True if a recording leaves its answer out.
+    pub is_quiet: bool,
+}
+
+/// The failure of a statement that is not executed.
+pub struct Refusal {
+    name: Option<String>,
+    pub error: CommandError,
+    pub step: Option<LostStep>,
+}
+
+/// Splits a line into statements, and parses them one at a time. A line that cannot be split is refused as a whole.
+pub fn parse_line(line: &[u8]) -> Box<dyn Iterator<Item = Input> + '_> {
+    match split::statements(line) {
+        // The whole line has been checked, so `flatten` drops no error.
+        Ok(all) => Box::new(all.flatten().map(|one| Input::new(split::joined(&one.words), parse(one)))),
+        Err(error) => Box::new([Input::new(String::from_utf8_lossy(line).into_owned(), Err(error))].into_iter()),
+    }
+}
+
+impl Input {
+    fn new(text: String, parsed: Result<ParsedCommand, UsageError>) -> Input {
+        let error = match parsed {
+            Ok(parsed) => return Input { typed: text.into(), parsed: Ok(parsed) },
+            Err(error) => error,
+        };
+        let step = LostStep::of_line(&text, Some(ErrorCode::Usage));
+        let name = error.command().map(str::to_owned);
+        Input { typed: text.into(), parsed: Err(Refusal { name, error: error.into(), step: Some(step) }) }
+    }
+
+    /// Refuses the statement if it breaks `rule`. An earlier refusal stays.
+    pub fn check(&mut self, rule: impl FnOnce(&mut ParsedCommand, &str) -> Result<(), CommandError>) {
+        if let Ok(parsed) = &mut self.parsed
+            && let Err(error) = rule(parsed, &self.typed.text)
+        {
+            let step = LostStep::of_command(&parsed.command, &self.typed.text, &error);
+            self.parsed = Err(Refusal { name: Some(parsed.spec.name.to_owned()), error, step });
+        }
+    }
+
+    /// Returns the command, unless the statement is refused.
+    pub fn command(&self) -> Option<&Command> {
+        self.parsed.as_ref().ok().map(|parsed| &parsed.command)
+    }
+
+    /// Returns the name that JSON gives the command.
+    pub fn name(&self) -> Option<&str> {
+        match &self.parsed {
+            Ok(parsed) => Some(parsed.spec.name),
+            Err(refusal) => refusal.name.as_deref(),
+        }
+    }
+}
+
+impl From<String> for Typed {
+    fn from(text: String) -> Typed {
+        Typed { text, ..Typed::default() }
+    }
+}
+
+/// Input that has failed, and may have belonged to a transaction.
+#[derive(Clone)]
+pub struct LostStep {
+    step: FailedStep,
+    /// The transactions that it would have entered, if it was a `begin` or a `switch`.
+    enters: Option<Spoils>,
+}
+
+impl LostStep {
+    /// Describes a line whose commands are not known.
+    pub fn of_line(line: &str, code: Option<ErrorCode>) -> LostStep {
+        LostStep { step: FailedStep { text: escape::abbreviated(line.as_bytes()), code }, enters: entered_by(line) }
+    }
+
+    /// Describes a failed command, unless a transaction can do without it.
+    pub fn of_command(command: &Command, text: &str, error: &CommandError) -> Option<LostStep> {
+        let code = error.code();
+        match command {
+            Command::Transaction(TransactionCommand::Begin { .. } | TransactionCommand::Switch { .. })
+            | Command::Session(SessionCommand::Source { .. }) => Some(LostStep::of_line(text, code)),
+            command => Some(LostStep { step: FailedStep { text: step_text(command)?, code }, enters: None }),
+        }
+    }
+
+    pub fn text(&self) -> &str {
+        &self.step.text
+    }
+
+    /// Spoils the transactions that lack this step, and returns them.
+    ///
+    /// A failed `begin` or `switch` leads into a spoiled transaction. Otherwise the next steps would run one by one.
+    pub fn spoil(&self, open: &mut OpenTransactions) -> Option<Spoils> {
+        let which = match (open.current(), self.enters) {
+            (Some(_), _) => Spoils::Current,
+            (None, Some(_)) if open.names().is_empty() => Spoils::New,
+            (None, enters) => enters?,
+        };
+        if open.failed_step().is_none() {
+            open.spoil(which, &self.step);
+        }
+        Some(which)
+    }
+}
+
+/// Guesses whether a line that may be invalid ends inside a transaction, after a `begin` or a `switch NAME`.
+fn entered_by(line: &str) -> Option<Spoils> {
+    for statement in line.rsplit([';', '\n']) {
+        let mut words = statement.split_whitespace();
+        let Some(typed) = words.next() else { continue };
+        let known = grammar::find(typed);
+        let meant = known.or_else(|| grammar::find(suggest::synonym(typed).or_else(|| grammar::nearest(typed))?));
+        match meant.map(|spec| spec.name) {
+            Some("begin") => return Some(Spoils::New),
+            Some("switch") => return words.next().map(|_| Spoils::All),
+            Some("commit" | "abort") if known.is_some() => return None,
+            _ => {}
+        }
+    }
+    None
+}

@@ -1,0 +1,46 @@
+//! The settings of a session, as the command line gives them.
+
+use std::path::PathBuf;
+
+use kvsim_sim::api::SettingName;
+use kvsim_sim::cluster::ClusterConfig;
+
+use super::{LineSource, OutputFormat, Printer, is_on_terminal};
+
+/// The settings of a session.
+#[derive(Clone, Debug, Default)]
+pub struct SessionOptions {
+    /// The configuration of the cluster.
+    pub config: ClusterConfig,
+    /// `--replicas`, if it was given. A data directory must agree with it.
+    pub copies: Option<u8>,
+    /// `--vnodes`, if it was given. A data directory must agree with it.
+    pub vnodes: Option<u16>,
+    /// `--nodes`, if it was given. Without it a new cluster has three.
+    pub nodes: Option<usize>,
+    /// The settings that a flag has set. They override those that the data directory has stored.
+    pub set_by_flags: Vec<SettingName>,
+    /// The data directory; `None` keeps the data in memory.
+    pub directory: Option<PathBuf>,
+    /// Text or JSON.
+    pub format: OutputFormat,
+    /// True to stop a script at its first error.
+    pub bail: bool,
+    /// The source of the lines.
+    pub input: LineSource,
+    /// `--save`: the file that the session is saved in at its end.
+    pub save: Option<PathBuf>,
+    /// `--trust`: scripts and lessons may use any file.
+    pub trusts_scripts: bool,
+}
+
+impl SessionOptions {
+    /// Returns true if a person types the lines at a prompt.
+    pub(super) fn is_interactive(&self) -> bool {
+        matches!(self.input, LineSource::Prompt) || matches!(self.input, LineSource::Standard) && is_on_terminal()
+    }
+
+    pub(super) fn printer(&self) -> Printer {
+        Printer::standard(self.format, self.is_interactive())
+    }
+}

@@ -1,0 +1,211 @@
+//! The driver of scripts: a file, a pipe, the text of `-c`, or the file of `source`.
+//!
+//! A script may come from a stranger, so its files are confined. Its errors have line numbers, and decide the exit code.
+
+use std::path::Path;
+use std::{io, mem};
+
+use kvsim_sim::history::Verdict;
+
+use super::driver::Driver;
+use super::editor::LineEditor;
+use super::lines::{Script, ScriptLine, unreadable};
+use super::session::Session;
+use super::{Flow, Printer, Repl, SessionStatus, engine, lessons, save};
+use crate::command::grammar::SessionCommand;
+use crate::command::script_header::{self, ScriptHeader};
+use crate::command::{Command, CommandError, CommandResult, FileAccess, ParsedCommand, Response, UsageError, files};
+
+/// The program's own script, with the failures that decide its exit code.
+#[derive(Default)]
+pub struct Batch {
+    /// True to stop at the first failure.
+    pub bail: bool,
+    failures: u64,
+    /// The number of those failures that are undecided verdicts.
+    undecided: u64,
+    /// The verdict of the last command, or of the last before a `save`.
+    pub last_verdict: Option<Verdict>,
+}
+
+impl Batch {
+    pub fn new(bail: bool) -> Batch {
+        Batch { bail, ..Batch::default() }
+    }
+
+    /// Waits for the clients of a real cluster, and returns the status of a script that `ran` like this.
+    pub fn finish(mut self, repl: &mut Repl, ran: Result<Flow, CommandError>) -> Result<SessionStatus, CommandError> {
+        match ran {
+            // A reader that goes away, such as `head`, is no error. But the user must not count on writes that never ran.
+            Err(CommandError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
+                if repl.session.keeps_data() {
+                    repl.console
+                        .output
+                        .notice("stopped because standard output was closed: no further command has run");
+                }
+            }
+            Err(error) => return Err(error),
+            Ok(Flow::Interrupted) => return Ok(SessionStatus::Interrupted),
+            Ok(_) => {
+                if let Session::Real { cluster, .. } = &mut repl.session {
+                    let _ = repl.console.report(cluster.finish_clients().map(engine::clients_ended), &mut self);
+                }
+            }
+        }
+        Ok(match self.failures {
+            0 => SessionStatus::Done,
+            failures if failures == self.undecided => SessionStatus::Undecided,
+            _ => SessionStatus::Failed,
+        })
+    }
+}
+
+impl Driver for Batch {
+    fn judge(&mut self, result: &CommandResult) {
+        self.failures += u64::from(!result.as_ref().is_ok_and(Response::ok));
+        match result {
+            Ok(Response::Judged { verdict, .. }) => {
+                self.undecided += u64::from(verdict.is_linearizable().is_none());
+                self.last_verdict = Some((**verdict).clone());
+            }
+            Ok(Response::Saved { .. }) => {}
+            _ => self.last_verdict = None,
+        }
+    }
+
+    fn bails(&self) -> bool {
+        self.bail && self.failures > 0
+    }
+}
+
+/// Runs `source FILE` for the driver `outer`. An `exit` in the file ends only the file.
+pub fn source(repl: &mut Repl, path: &Path, outer: &mut dyn Driver) -> Result<Flow, CommandError> {
+    let script = Script::open(path, repl.trusts_scripts)?;
+    // The resolved path reveals a cycle through another name of the same file.
+    let path = save::resolved(path);
+    let name = &script.name;
+    if repl.sourcing.contains(&path) || repl.sourcing.len() >= MAX_SOURCE_DEPTH {
+        let problem = format!("scripts source each other in a cycle, or are nested more than {MAX_SOURCE_DEPTH} deep");
+        return Err(CommandError::file(name, &problem, "it was not run", "remove this source command"));
+    }
+    if script_header::from_file(&path, &script.access).is_ok_and(|header| header != ScriptHeader::default()) {
+        repl.console.output.note(&format!("source runs on this cluster; kvsim run {name} applies the `# with:` line"));
+    }
+
+    repl.sourcing.push(path);
+    let flow = run(repl, script, outer);
+    repl.sourcing.pop();
+    flow.map(|flow| if flow == Flow::Exit { Flow::Continue } else { flow })
+}
+
+/// Runs the lines of a script. `outer` answers its questions, and judges its results.
+pub fn run(repl: &mut Repl, script: Script, outer: &mut dyn Driver) -> Result<Flow, CommandError> {
+    let flow = run_lines(repl, script, outer);
+    repl.poll_sync_timer(outer)?;
+    repl.console.output.flush()?;
+    flow
+}
+
+fn run_lines(repl: &mut Repl, script: Script, outer: &mut dyn Driver) -> Result<Flow, CommandError> {
+    let Script { name, access, input, .. } = script;
+    let has_data_dir = repl.session.simulation().is_some_and(|simulation| simulation.data_dir().is_some());
+    let may_reset = !has_data_dir || matches!(access, FileAccess::Any);
+    let mut comments = String::new();
+    let mut chapters: u64 = 0;
+
+    for (number, line) in (1..).zip(input) {
+        let line = match line {
+            Ok(line) => line,
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => return Ok(repl.console.stop_at(Some(number))),
+            Err(error) => return Err(unreadable(&name, &error, number - 1)),
+        };
+        let ScriptLine { has_next, .. } = line;
+        let text = line.text(number);
+        if !has_next {
+            repl.console.output.flush()?;
+        }
+
+        // Comments are collected up to the next command, because a paragraph or a question takes several lines.
+        let is_comment = text.trim_ascii_start().first().is_none_or(|first| *first == b'#');
+        if is_comment && comments.len() + text.len() < MAX_COMMENT_BYTES {
+            comments.extend([&String::from_utf8_lossy(text), "\n"]);
+        } else if !comments.is_empty() {
+            narrate(repl, &mem::take(&mut comments), &access);
+        }
+        if text.starts_with(b"# chapter:") {
+            chapters += 1;
+            if chapters == 2 {
+                repl.console
+                    .output
+                    .note("a script runs all chapters on one cluster; kvsim run --demo gives each its own");
+            }
+        }
+
+        let flow = repl.run_line(text, &mut LineDriver { outer, access: &access, may_reset, number, has_next })?;
+        if flow != Flow::Continue || outer.bails() {
+            return Ok(flow);
+        }
+    }
+    narrate(repl, &comments, &access);
+    Ok(Flow::Continue)
+}
+
+/// Adds the title, paragraphs and questions among the comments to the recording. A mistake in them is no error here.
+fn narrate(repl: &mut Repl, comments: &str, access: &FileAccess) {
+    let Some(simulation) = repl.current().simulation() else { return };
+    for chapter in lessons::read(comments, "", access).unwrap_or_default() {
+        for event in chapter.steps.iter().filter_map(|step| step.event()) {
+            simulation.narrate(event);
+        }
+        if simulation.title.is_empty() {
+            simulation.title = chapter.title;
+        }
+    }
+}
+
+/// The driver of one line.
+struct LineDriver<'a> {
+    outer: &'a mut dyn Driver,
+    access: &'a FileAccess,
+    may_reset: bool,
+    number: u64,
+    has_next: bool,
+}
+
+impl Driver for LineDriver<'_> {
+    fn allow(&self, parsed: &ParsedCommand) -> Result<(), CommandError> {
+        if matches!(parsed.command, Command::Session(SessionCommand::Reset { .. })) && !self.may_reset {
+            let instead = files::TRUST_HINT.to_owned();
+            return Err(UsageError::NotHere { command: "reset", place: "a script on a data directory", instead }.into());
+        }
+        self.access.check(parsed)
+    }
+
+    fn editor(&mut self) -> Option<&mut LineEditor> {
+        self.outer.editor()
+    }
+
+    fn show_unrelated(&mut self, output: &mut Printer, name: Option<&str>, result: &CommandResult) -> io::Result<()> {
+        self.outer.show_unrelated(output, name, result)
+    }
+
+    fn judge(&mut self, result: &CommandResult) {
+        self.outer.judge(result);
+    }
+
+    fn bails(&self) -> bool {
+        self.outer.bails()
+    }
+
+    fn line(&self) -> Option<u64> {
+        Some(self.number)
+    }
+
+    fn has_next(&self) -> bool {
+        self.has_next
+    }
+}
+
+const MAX_SOURCE_DEPTH: usize = 16;
+/// The limit of the comments between two commands that are recorded.
+const MAX_COMMENT_BYTES: usize = 16 << 10;

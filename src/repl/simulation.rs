@@ -1,0 +1,393 @@
+//! A simulated cluster with the [`journal`] of its session.
+//!
+//! The journal is the only record of the past. `back`, `goto`, `redo`, `config vnodes` and the page's timeline
+//! replay a part of it on a new cluster, which then replaces the old one. `save` writes it as a [`script`], or
+//! replays it on a scratch cluster that records.
+//!
+//! Tests: `simulation/tests.rs`, the golden scripts `undo` and `redo`, and `tests/integration/fuzzing/sessions.rs`.
+
+mod data_dir;
+mod journal;
+mod narration;
+mod player;
+mod replay;
+mod script;
+pub mod stored_settings;
+mod time_travel;
+
+use std::mem;
+use std::path::Path;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use kvsim_core::storage::log::SyncPolicy;
+use kvsim_core::types::{Duration, ErrorCode};
+use kvsim_sim::api::recording::{RecordedEvent, Recording};
+use kvsim_sim::api::{Error, OpenReport};
+use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
+
+pub use self::data_dir::DataDir;
+use self::journal::{Action, Entry, Impact, InputFile, Journal};
+use self::narration::{Narration, Picture};
+use self::player::Player;
+use self::replay::{ReplayError, replay};
+use super::input::{LostStep, Typed};
+use super::progress::{Progress, Report};
+use super::save::{SaveTarget, SessionExport};
+use super::{CtrlC, SessionOptions};
+use crate::calculators;
+use crate::command::cluster_flags::DEFAULT_NODES;
+use crate::command::grammar::{BulkCommand, SessionCommand, TimeCommand};
+use crate::command::numbers::{duration_literal, plural};
+use crate::command::{Command, CommandError, CommandResult, Effect, ParsedCommand, Response, UsageError};
+use crate::page::svg;
+
+/// A simulated cluster that can go back in time.
+pub struct Simulation {
+    player: Player,
+    journal: Journal,
+    /// The configuration before the first entry.
+    start: ClusterConfig,
+    /// The configuration that the flags give a new cluster.
+    fresh: ClusterConfig,
+    directory: Option<DataDir>,
+    interrupt: CtrlC,
+    /// The `advance` that grows while the page lets time run.
+    running: Option<Entry>,
+    /// The title of the recording.
+    pub title: String,
+}
+
+impl Simulation {
+    /// Opens a cluster in a directory or in memory. If it `records`, the recording is kept up to date.
+    pub fn open(
+        options: &SessionOptions,
+        directory: Option<DataDir>,
+        records: bool,
+        interrupt: CtrlC,
+    ) -> Result<(Simulation, OpenReport), Error> {
+        let fresh = ClusterConfig { nodes: options.nodes.unwrap_or(DEFAULT_NODES), ..options.config.clone() };
+        let mut config = fresh.clone();
+        let mut backing = Backing::Memory;
+        let mut warning = None;
+        if let Some(directory) = &directory {
+            warning = stored_settings::load(&*directory.disk, &options.set_by_flags, &mut config)?;
+            backing = directory.backing(options.copies, options.vnodes);
+        }
+
+        let (player, mut opened) = Player::open(config, backing, records, &interrupt)?;
+        opened.notes.extend(warning);
+        let start = ClusterConfig { nodes: player.cluster.members().len(), ..player.cluster.config().clone() };
+        let journal = Journal::default();
+        let title = String::new();
+        Ok((Simulation { player, journal, start, fresh, directory, interrupt, running: None, title }, opened))
+    }
+
+    pub fn cluster(&self) -> &Cluster {
+        &self.player.cluster
+    }
+
+    /// Returns the cluster for inspection. A change would be missing from the journal.
+    pub fn backend(&mut self) -> &mut Cluster {
+        &mut self.player.cluster
+    }
+
+    pub fn data_dir(&self) -> Option<&Path> {
+        self.directory.as_ref().map(|directory| &*directory.path)
+    }
+
+    /// Returns the commands that have led to the present state, the latest first.
+    pub fn commands(&self) -> impl Iterator<Item = &Command> {
+        self.journal.past().rev().filter_map(|entry| match &entry.action {
+            Action::Execute(command, _) if entry.outcome.impact > Impact::None => Some(command),
+            _ => None,
+        })
+    }
+
+    /// Runs a command, and adds it to the journal.
+    pub fn run(&mut self, typed: Typed, parsed: ParsedCommand, progress: &mut dyn Progress) -> CommandResult {
+        self.stop_time();
+        self.directory.as_ref().map_or(Ok(()), DataDir::check_usable)?;
+        let now = self.cluster().now();
+        let transaction = self.cluster().transactions().current().map(str::to_owned);
+        let mut result = match parsed.command {
+            Command::Session(SessionCommand::Back { count }) => self.back(count, progress),
+            Command::Session(SessionCommand::Redo { count }) => self.redo(count, progress),
+            Command::Time(TimeCommand::GoTo { time }) if time < now => self.go_back_to(time, progress),
+            // Repeating a `goto` must not discard what it has undone.
+            Command::Time(TimeCommand::GoTo { time }) if time == now => {
+                let in_flight = self.cluster().requests_in_flight();
+                Ok(Response::Advanced { now, in_flight, change: self.cluster().change_under_way() })
+            }
+            Command::Session(SessionCommand::Replay { vnodes }) => self.set_vnodes(vnodes, progress),
+            Command::Session(SessionCommand::Reset { confirmed }) => self.reset(confirmed, progress),
+            Command::Session(SessionCommand::Query(query)) => {
+                let findings = calculators::answer(&query, Some(self.cluster()), self.interrupt.flag());
+                findings.map(|findings| Response::Findings(Box::new(findings)))
+            }
+            _ => return self.apply(typed, parsed, progress),
+        };
+        if let (Ok(Response::Travelled { notes, .. }), Some(name)) = (&mut result, transaction)
+            && self.cluster().transactions().current() != Some(&name)
+        {
+            notes.push(format!("you are no longer in {name}"));
+        }
+        let has_new_ring = matches!(result, Ok(Response::Replayed { .. }));
+        let action = if has_new_ring { Action::SetVnodes(self.player.ring().vnodes) } else { Action::Nothing };
+        self.add(Entry { answer: self.kept(&result), ..Entry::new(typed, action) });
+        result
+    }
+
+    /// Executes a command on the cluster.
+    fn apply(&mut self, typed: Typed, parsed: ParsedCommand, progress: &mut dyn Progress) -> CommandResult {
+        let opens_file = parsed.opens_file();
+        let ParsedCommand { command, effect, mut files, .. } = parsed;
+        files.retain(|path| command.written_file() != Some(path));
+        let files = files.into_iter().map(InputFile::new).collect();
+
+        let mut entry = Entry::new(typed, Action::Nothing);
+        let hash = self.cluster().event_hash();
+        let mut on_progress = |milestone| progress.acknowledge(milestone, Response::Loaded);
+        let result = self.player.play_command(&mut entry, &command, effect, &mut on_progress);
+        let has_played = self.cluster().event_hash() != hash || entry.outcome.ended != entry.outcome.began;
+
+        // A replay must not need the file, or the Ctrl-C, that has kept a command from starting.
+        let never_started = |error: &CommandError| match error {
+            CommandError::Stopped { .. } => entry.stop.is_none() || effect == Effect::Looks,
+            error => {
+                opens_file && matches!(error.code(), Some(ErrorCode::Usage | ErrorCode::File | ErrorCode::StepFailed))
+            }
+        };
+        match (&result, command) {
+            (Err(error), command) if !has_played && never_started(error) => {
+                entry.action =
+                    LostStep::of_command(&command, entry.text(), error).map_or(Action::Nothing, Action::Spoil);
+                entry.answer = self.kept(&result);
+            }
+            (_, Command::Bulk(BulkCommand::Dump { options, .. })) => {
+                entry.action = Action::ReadAll(options);
+                entry.answer = self.kept(&result);
+            }
+            (_, command) => {
+                entry.action = Action::Execute(command, effect);
+                entry.files = files;
+            }
+        }
+        self.push(entry);
+        self.store_setting(&result);
+        result
+    }
+
+    /// Adds a statement to the journal that was answered or refused without the cluster.
+    pub fn add_answered(&mut self, typed: Typed, step: Option<LostStep>, result: Option<&CommandResult>) {
+        let answer = result.and_then(|result| self.kept(result));
+        self.add(Entry { answer, ..Entry::new(typed, step.map_or(Action::Nothing, Action::Spoil)) });
+    }
+
+    /// Adds a paragraph, a question or the like to the recording.
+    pub fn narrate(&mut self, event: RecordedEvent) {
+        self.add(Entry { answer: Some(Rc::new(Narration { events: vec![event], picture: None })), ..Entry::default() });
+    }
+
+    pub fn take_reports(&mut self) -> Vec<Report> {
+        mem::take(&mut self.player.reports)
+    }
+
+    /// Lets time pass. All calls up to the next command count as one `advance`.
+    pub fn run_time(&mut self, duration: Duration) {
+        let mut entry = self.running.take().unwrap_or_else(|| {
+            self.discard_undone();
+            let mut entry = Entry { answer: Some(Rc::default()), ..Entry::new(Typed::default(), Action::Nothing) };
+            entry.outcome.impact = Impact::Change;
+            self.player.begin(&mut entry, false);
+            entry
+        });
+        let cluster = &mut self.player.cluster;
+        cluster.advance_part(cluster.now().plus(duration));
+
+        let duration = cluster.now().since(entry.outcome.began);
+        entry.typed = Some(format!("advance {}", duration_literal(duration)).into());
+        entry.action = Action::Execute(Command::Time(TimeCommand::Advance { duration }), Effect::Waits);
+        cluster.amend_narration(narration::command(entry.text()));
+        self.running = Some(entry);
+
+        let ended = self.player.take_ended();
+        if !ended.is_empty() {
+            self.stop_time();
+            self.player.report(ended);
+        }
+    }
+
+    /// Ends the `advance` of [`Simulation::run_time`], if there is one.
+    pub fn stop_time(&mut self) {
+        let Some(mut entry) = self.running.take() else { return };
+        // With this last step, the parts have the same event hash as the single `advance` of a replay.
+        self.player.cluster.advance(Duration::ZERO);
+        self.player.end(&mut entry, None);
+        self.push(entry);
+    }
+
+    /// Returns the live recording.
+    pub fn recording(&self) -> Recording {
+        self.cluster().recording(&self.title)
+    }
+
+    pub fn save(&mut self, target: &SaveTarget, progress: &mut dyn Progress) -> CommandResult {
+        self.stop_time();
+        if target.is_history() {
+            target.write_history(&self.cluster().history().history(), "a simulated cluster")
+        } else if target.is_script() {
+            target.write_script(script::write(self))
+        } else {
+            target.write(self.export(progress)?)
+        }
+    }
+
+    /// Returns the session in every form. Without a live recording, this replays it on a scratch cluster.
+    pub fn export(&mut self, progress: &mut dyn Progress) -> Result<SessionExport, CommandError> {
+        let scratch = (!self.cluster().is_recording()).then(|| self.record(progress)).transpose().map_err(|error| {
+            let error = match error {
+                ReplayError::Impossible { why, .. } => {
+                    ReplayError::impossible(why, "start kvsim with --save FILE, which records as the session runs")
+                }
+                other => other,
+            };
+            error.trying_to("save the session")
+        })?;
+
+        let Player { cluster, picture, .. } = scratch.as_ref().unwrap_or(&self.player);
+        let recording = cluster.recording(&self.title);
+        let svg = match picture {
+            Picture::Ring(key) => svg::ring(cluster, key.as_deref()),
+            Picture::Movement => svg::last_movement(&recording).unwrap_or_else(|| svg::ring(cluster, None)),
+            Picture::Svg(svg) => svg.clone(),
+        };
+        Ok(SessionExport { recordings: vec![recording], script: Ok(script::write(self)), svg })
+    }
+
+    /// Syncs the data directory, if there is one.
+    pub fn sync(&mut self) -> Result<(), Error> {
+        let is_usable = self.directory.as_ref().is_some_and(|directory| directory.check_usable().is_ok());
+        if is_usable { self.player.cluster.sync_host() } else { Ok(()) }
+    }
+
+    /// Applies the sync policy to the directory's timer, and returns the error of a background sync.
+    pub fn poll_sync_timer(&mut self) -> Result<(), Error> {
+        let Some(DataDir { disk, .. }) = &self.directory else { return Ok(()) };
+        disk.turn_timer(self.cluster().config().sync != SyncPolicy::Never);
+        // The file's next sync returns the error, and stops its node.
+        if disk.take_timer_failure() { self.sync() } else { Ok(()) }
+    }
+
+    /// Closes the cluster. Returns a sentence on its data directory.
+    pub fn close(self) -> Result<Option<String>, CommandError> {
+        self.directory.as_ref().map_or(Ok(()), DataDir::check_usable)?;
+        let logs = plural(self.player.cluster.close()?, "log");
+        Ok(self.directory.map(|directory| format!("{logs} synced in {}", directory.name())))
+    }
+
+    /// Starts again with a new cluster and an empty journal.
+    fn reset(&mut self, confirmed: bool, progress: &mut dyn Progress) -> CommandResult {
+        let records = self.cluster().is_recording();
+        let mut build = |backing| replay(self.fresh.clone(), backing, records, &mut [], &self.interrupt, progress);
+        let built = match &mut self.directory {
+            Some(_) if !confirmed => return Err(UsageError::NotConfirmed { command: "reset" }.into()),
+            Some(directory) => directory.reset(&self.player.cluster.members(), build),
+            None => build(Backing::Memory),
+        };
+        self.player = built.map_err(|error| error.trying_to("reset"))?;
+        self.journal = Journal::default();
+        self.start = self.fresh.clone();
+        Ok(Response::Reset { nodes: self.cluster().members() })
+    }
+
+    /// Replaces the cluster by one that has run `past`, and moves the cursor. After an error nothing is changed.
+    fn rebuild(
+        &mut self,
+        config: ClusterConfig,
+        cursor: usize,
+        mut past: Vec<Entry>,
+        progress: &mut dyn Progress,
+    ) -> Result<(), ReplayError> {
+        let records = self.cluster().is_recording();
+        self.player = match &mut self.directory {
+            None => replay(config, Backing::Memory, records, &mut past, &self.interrupt, progress)?,
+            Some(directory) => {
+                let disk = Arc::clone(&directory.disk);
+                directory.rebuild(&self.player.cluster.members(), &self.interrupt, |backing| {
+                    let player = replay(config, backing, records, &mut past, &self.interrupt, progress)?;
+                    for entry in &past {
+                        if let Action::Execute(Command::Time(TimeCommand::Configure(setting)), _) = entry.action {
+                            stored_settings::store(&*disk, setting).map_err(data_dir::disk_failed)?;
+                        }
+                    }
+                    Ok(player)
+                })?
+            }
+        };
+        self.journal.move_to(cursor, past);
+        Ok(())
+    }
+
+    /// Replays the session on a cluster in memory that records.
+    fn record(&mut self, progress: &mut dyn Progress) -> Result<Player, ReplayError> {
+        let mut past = self.past()?;
+        let backing = match &mut self.directory {
+            Some(directory) => directory.scratch_copy(&self.interrupt)?,
+            None => Backing::Memory,
+        };
+        replay(self.config_for(&past), backing, true, &mut past, &self.interrupt, progress)
+    }
+
+    /// Stores a changed setting in the data directory, and says how long it lasts.
+    fn store_setting(&mut self, result: &CommandResult) {
+        let Some(directory) = &self.directory else { return };
+        let stored = match result {
+            Ok(Response::Configured(change)) => stored_settings::store(&*directory.disk, change.new),
+            Ok(Response::Consistency { set: true, .. }) => Ok(false),
+            _ => return,
+        };
+        self.note(match stored {
+            Ok(true) => format!("{} keeps this setting for later sessions", directory.name()),
+            Ok(false) => "this setting lasts for this session only".to_owned(),
+            Err(error) => format!("this setting lasts for this session only, because it could not be stored: {error}"),
+        });
+    }
+
+    /// Returns the answer for an entry whose replay gives no result.
+    fn kept(&self, result: &CommandResult) -> Option<Rc<Narration>> {
+        Some(Rc::new(Narration::of(result, self.cluster())))
+    }
+
+    /// Plays an entry that executes no command, and adds it to the journal.
+    fn add(&mut self, mut entry: Entry) {
+        self.stop_time();
+        self.player.play(&mut entry, &mut |_| Ok(()));
+        self.push(entry);
+    }
+
+    fn push(&mut self, entry: Entry) {
+        if entry.outcome.impact == Impact::Change {
+            self.discard_undone();
+        }
+        let was_full = self.journal.is_full();
+        self.journal.push(entry);
+        if self.journal.is_full() && !was_full {
+            self.note("the journal is full: this session can no longer go back, or be replayed by save".to_owned());
+        }
+    }
+
+    fn discard_undone(&mut self) {
+        if let Some(undone) = self.journal.describe_undone() {
+            self.note(format!("this change discards {undone}: redo is no longer possible"));
+        }
+        self.journal.discard_undone();
+    }
+
+    fn note(&mut self, text: String) {
+        self.player.reports.push(Report::Note(text));
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,278 @@
+//! The journal: everything that was typed in a session, and a cursor.
+//!
+//! ```text
+//!                        cursor
+//! entries:  put a  put b   |   del a  kill node1     <- undone; `redo` replays them
+//! detour:                  +-- back 2  get a         <- typed since; `redo` drops them
+//! ```
+//!
+//! The cluster has run the *past*: the entries before the cursor, and then the detour. The next change discards the
+//! undone entries, and the detour takes their place. A `goto` into a command leaves that command undone, and starts the
+//! detour with a copy that stops early.
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+use kvsim_core::types::{Duration, ErrorCode, Time};
+use kvsim_sim::api::{RequestOptions, Spoils};
+use xxhash_rust::xxh3::Xxh3;
+
+use super::narration::Narration;
+use crate::command::numbers::counted;
+use crate::command::{Command, Effect, escape, paths};
+use crate::repl::input::{LostStep, Typed};
+
+/// The commands of a session.
+#[derive(Default)]
+pub struct Journal {
+    entries: Vec<Entry>,
+    cursor: usize,
+    detour: Vec<Entry>,
+    /// The number of entries that cannot be undone.
+    checkpoint: usize,
+    last_id: u64,
+    /// The approximate size of all entries.
+    bytes: usize,
+}
+
+/// A statement, or a paragraph of text between statements.
+#[derive(Clone, Default)]
+pub struct Entry {
+    /// Identifies the entry and its copies.
+    pub id: u64,
+    /// The statement. A paragraph has none.
+    pub typed: Option<Typed>,
+    pub action: Action,
+    pub stop: Option<Stop>,
+    /// The files that the action reads.
+    pub files: Vec<InputFile>,
+    /// The answer, if a replay cannot produce it again.
+    pub answer: Option<Rc<Narration>>,
+    /// What the entry did when it last ran.
+    pub outcome: Outcome,
+}
+
+/// What a replay does for an entry.
+#[derive(Clone, Default)]
+pub enum Action {
+    #[default]
+    Nothing,
+    Execute(Command, Effect),
+    /// Sends the reads of a `dump`, but writes no file.
+    ReadAll(RequestOptions),
+    /// Spoils the transaction that a refused statement belonged to.
+    Spoil(LostStep),
+    /// `config vnodes`. The last of these decides the ring of the whole replay.
+    SetVnodes(u16),
+}
+
+/// The point at which a command ends early.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Stop {
+    /// Ctrl-C was noticed at this poll.
+    Poll(u64),
+    /// `goto` has stopped it this long after its start.
+    After(Duration),
+}
+
+/// The effects of running an entry. They depend on the ring.
+#[derive(Clone, Copy, Default)]
+pub struct Outcome {
+    pub began: Time,
+    pub ended: Time,
+    pub impact: Impact,
+    pub result: ResultDigest,
+    /// The transactions that its failure has spoiled.
+    pub spoiled: Option<Spoils>,
+    /// The ring and the final event hash, which a replay on that ring must match. `None` before the first run.
+    pub proof: Option<(RingShape, u64)>,
+}
+
+/// How much an entry has done. Each level includes the ones before it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub enum Impact {
+    /// It has only looked, so only a recording needs it.
+    #[default]
+    None,
+    /// A read or a refusal, which may change caches and counters. A replay needs it, and `back` names it.
+    Read,
+    /// A write that has certainly failed, or a read or a refusal that has changed a transaction. `back` counts it.
+    Attempt,
+    /// It discards the undone entries.
+    Change,
+}
+
+/// The part of a result that should not depend on the ring.
+#[derive(Clone, Copy, PartialEq, Default)]
+pub struct ResultDigest {
+    pub has_failed: bool,
+    pub code: Option<ErrorCode>,
+    /// The hash of the values that were read or computed.
+    pub values: u64,
+}
+
+/// The settings that decide where keys go.
+#[derive(Clone, Copy, PartialEq)]
+pub struct RingShape {
+    pub vnodes: u16,
+    pub replicas: u8,
+}
+
+/// A file that a command has read. A replay reads it again.
+#[derive(Clone)]
+pub struct InputFile {
+    pub path: PathBuf,
+    /// A pipe has no hash, because it can be read only once.
+    hash: Option<u64>,
+}
+
+impl Journal {
+    /// Returns the entries that the cluster has run.
+    pub fn past(&self) -> impl DoubleEndedIterator<Item = &Entry> + Clone {
+        self.done().iter().chain(&self.detour)
+    }
+
+    /// Returns the entries before the cursor.
+    pub fn done(&self) -> &[Entry] {
+        &self.entries[..self.cursor]
+    }
+
+    /// Returns the entries after the cursor.
+    pub fn undone(&self) -> &[Entry] {
+        &self.entries[self.cursor..]
+    }
+
+    pub fn checkpoint(&self) -> usize {
+        self.checkpoint
+    }
+
+    /// Returns true if it takes no more entries. The past is incomplete from then on.
+    pub fn is_full(&self) -> bool {
+        self.bytes >= MAX_JOURNAL_MIB << 20
+    }
+
+    /// Adds an entry that has just run, and that discards nothing.
+    pub fn push(&mut self, entry: Entry) {
+        if self.is_full() {
+            return;
+        }
+        self.bytes += entry.bytes();
+        self.last_id += 1;
+        let entry = Entry { id: self.last_id, ..entry };
+        if self.undone().is_empty() {
+            self.entries.push(entry);
+            self.cursor += 1;
+        } else {
+            self.detour.push(entry);
+        }
+    }
+
+    /// Describes what `redo` would bring back, if there is anything.
+    pub fn describe_undone(&self) -> Option<String> {
+        let first = self.undone().iter().find(|entry| entry.outcome.impact > Impact::None)?;
+        Some(match missing_commands(self.undone(), &self.detour).len() {
+            0 => format!("the rest of '{}'", first.short_text()),
+            count => counted(count as u64, "undone command"),
+        })
+    }
+
+    /// Makes the past the only course of the session.
+    pub fn discard_undone(&mut self) {
+        // A journal that has missed an entry must stay full.
+        if !self.is_full() {
+            self.bytes -= self.undone().iter().map(Entry::bytes).sum::<usize>();
+        }
+        self.entries.truncate(self.cursor);
+        self.entries.append(&mut self.detour);
+        self.cursor = self.entries.len();
+    }
+
+    /// Makes the past final.
+    pub fn set_checkpoint(&mut self) {
+        self.discard_undone();
+        self.checkpoint = self.cursor;
+    }
+
+    /// Takes the `past` that a replay has run: the entries before `cursor` with their new outcomes, then the detour.
+    pub fn move_to(&mut self, cursor: usize, mut past: Vec<Entry>) {
+        self.detour = past.split_off(cursor);
+        self.entries.splice(..cursor, past);
+        self.cursor = cursor;
+        self.bytes = self.entries.iter().chain(&self.detour).map(Entry::bytes).sum();
+    }
+}
+
+/// Returns the text of those `entries` that did more than look, and are not among `others`.
+pub fn missing_commands<'a>(
+    entries: impl IntoIterator<Item = &'a Entry>,
+    others: impl IntoIterator<Item = &'a Entry>,
+) -> Vec<String> {
+    let others: BTreeSet<u64> = others.into_iter().map(|entry| entry.id).collect();
+    let is_missing = |entry: &&Entry| entry.outcome.impact > Impact::None && !others.contains(&entry.id);
+    entries.into_iter().filter(is_missing).map(|entry| entry.text().to_owned()).collect()
+}
+
+impl Entry {
+    pub fn new(typed: Typed, action: Action) -> Entry {
+        Entry { typed: Some(typed), action, ..Entry::default() }
+    }
+
+    pub fn text(&self) -> &str {
+        self.typed.as_ref().map_or("", |typed| &typed.text)
+    }
+
+    /// Returns the text for use in a sentence.
+    pub fn short_text(&self) -> String {
+        escape::abbreviated(self.text().as_bytes())
+    }
+
+    /// Returns the time at which `goto` has stopped it. On another ring it may have finished before that.
+    pub fn stopped_at(&self) -> Option<Time> {
+        let Outcome { began, ended, .. } = self.outcome;
+        (self.stop == Some(Stop::After(ended.since(began)))).then_some(ended)
+    }
+
+    pub fn vnodes(&self) -> Option<u16> {
+        if let Action::SetVnodes(vnodes) = self.action { Some(vnodes) } else { None }
+    }
+
+    fn bytes(&self) -> usize {
+        // The command holds the words of the text once more.
+        ENTRY_BYTES + 2 * self.text().len() + self.answer.as_ref().map_or(0, |answer| answer.bytes())
+    }
+}
+
+impl InputFile {
+    pub fn new(path: PathBuf) -> InputFile {
+        InputFile { hash: hash_of(&path), path }
+    }
+
+    pub fn is_pipe(&self) -> bool {
+        self.hash.is_none()
+    }
+
+    pub fn has_changed(&self) -> bool {
+        hash_of(&self.path) != self.hash
+    }
+}
+
+fn hash_of(path: &Path) -> Option<u64> {
+    if paths::is_stream(path) || !path.is_file() {
+        return None;
+    }
+    let mut file = File::open(path).ok()?;
+    let mut hash = Xxh3::new();
+    let mut buffer = vec![0; 1 << 16];
+    while let count @ 1.. = file.read(&mut buffer).ok()? {
+        hash.update(&buffer[..count]);
+    }
+    Some(hash.digest())
+}
+
+/// The limit of the journal: about 300,000 short commands.
+pub const MAX_JOURNAL_MIB: usize = 128;
+/// About the size of an entry. `size_of` would make the limit depend on the machine.
+const ENTRY_BYTES: usize = 384;

@@ -1,0 +1,107 @@
+//! The result of a command, as a recording shows it.
+
+use kvsim_core::types::Key;
+use kvsim_sim::api::AdminResult;
+use kvsim_sim::api::recording::{AsText, RecordedEvent, ShortKey};
+use kvsim_sim::cluster::Cluster;
+
+use crate::command::findings::Findings;
+use crate::command::render::{TextStyle, clients_with_plots, text};
+use crate::command::{CommandResult, Response, escape};
+use crate::page::{self, svg};
+
+/// The part of a recording that the cluster does not produce itself.
+#[derive(Clone, Default)]
+pub struct Narration {
+    pub events: Vec<RecordedEvent>,
+    /// The new picture, if it changes.
+    pub picture: Option<Picture>,
+}
+
+/// The picture that `save FILE.svg` writes.
+#[derive(Clone)]
+pub enum Picture {
+    /// The ring at the time of saving, perhaps with the position of a key.
+    Ring(Option<Vec<u8>>),
+    /// The last join or removal.
+    Movement,
+    Svg(String),
+}
+
+impl Narration {
+    /// Describes a result that `cluster` has just given.
+    pub fn of(result: &CommandResult, cluster: &Cluster) -> Narration {
+        let key = match result {
+            Ok(Response::Where { key, .. } | Response::KeyCopies { key, .. }) => Some(Key::new(key).ok()),
+            Ok(Response::Ring { key, .. }) => Some(key.clone()),
+            _ => None,
+        };
+        let focus = key.map(|key| RecordedEvent::Focus { key: key.map(|key| AsText(ShortKey(key))) });
+        let events = focus.into_iter().chain([answer(result, cluster)]).collect();
+        Narration { events, picture: result.as_ref().ok().and_then(picture) }
+    }
+
+    /// Returns its approximate size.
+    pub fn bytes(&self) -> usize {
+        page::json(&self.events).len()
+    }
+}
+
+pub fn command(text: &str) -> RecordedEvent {
+    RecordedEvent::Command { text: cut(text) }
+}
+
+/// Renders a result. Its sentences have no line breaks, because the page makes its own.
+fn answer(result: &CommandResult, cluster: &Cluster) -> RecordedEvent {
+    let style = TextStyle::default();
+    let (bytes, plots) = match result {
+        Ok(Response::Findings(findings)) => {
+            let rest = Response::Findings(Box::new(Findings { plots: Vec::new(), ..(**findings).clone() }));
+            (text::render(&rest, style), findings.plots.iter().map(svg::plot).collect())
+        }
+        Ok(Response::ClientsEnded(report)) => {
+            let (text, plots) = clients_with_plots(report, style);
+            (text, plots.iter().map(svg::plot).collect())
+        }
+        Ok(Response::Judged { verdict, notes, .. }) => {
+            let (text, pictures) = page::verdict_with_pictures(&cluster.history().history(), verdict, notes);
+            (text.into_bytes(), pictures)
+        }
+        Ok(response) => (text::render(response, style), Vec::new()),
+        Err(error) => (text::error(error, None, style), Vec::new()),
+    };
+    let ok = result.as_ref().is_ok_and(Response::ok);
+    RecordedEvent::Answer { text: cut(escape::lines(&bytes).trim_end()), ok, plots }
+}
+
+fn picture(response: &Response) -> Option<Picture> {
+    Some(match response {
+        Response::Ring { key, .. } => Picture::Ring(key.as_ref().map(|key| key.bytes().to_vec())),
+        Response::Where { key, .. } => Picture::Ring(Some(key.clone())),
+        Response::Admin(AdminResult::Added(_) | AdminResult::Removed(_)) => Picture::Movement,
+        Response::Explained { operation, key, put, explanation, .. } => {
+            Picture::Svg(svg::explanation(operation.name(), key, put.as_deref(), explanation))
+        }
+        Response::Findings(findings) => Picture::Svg(svg::findings(findings)),
+        Response::ClientsEnded(report) => {
+            let (_, plots) = clients_with_plots(report, TextStyle::default());
+            if plots.is_empty() {
+                return None;
+            }
+            let headline = "The clients over time".to_owned();
+            Picture::Svg(svg::findings(&Findings { headline, plots, ..Findings::default() }))
+        }
+        _ => return None,
+    })
+}
+
+/// Shortens a text to [`MAX_RECORDED_BYTES`], and says how much is missing.
+fn cut(text: &str) -> String {
+    match text.split_at(text.floor_char_boundary(MAX_RECORDED_BYTES)) {
+        (all, "") => all.to_owned(),
+        (start, rest) => format!("{start}\n.. and {} more bytes", rest.len()),
+    }
+}
+
+/// The limit of one recorded command or answer: enough for a table of a hundred nodes.
+const MAX_RECORDED_BYTES: usize = 12_000;

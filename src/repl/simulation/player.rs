@@ -1,0 +1,236 @@
+//! Runs journal entries on a cluster. A typed command and its replay take the same path, so they have the same effects
+//! and make the same recording.
+
+use std::hash::{Hash, Hasher};
+use std::iter;
+
+use kvsim_core::types::{ErrorCode, Level};
+use kvsim_sim::api::{Backend, Error, OpReport, OpenReport, RequestOptions, Spoils};
+use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig, ReplayPoint};
+use xxhash_rust::xxh3::Xxh3;
+
+use super::journal::{Action, Entry, Impact, ResultDigest, RingShape, Stop};
+use super::narration::{self, Narration, Picture};
+use crate::command::grammar::{BulkCommand, DataCommand, SessionCommand};
+use crate::command::response::TransactionResponse;
+use crate::command::{self, Command, CommandError, CommandResult, Effect, ProgressFn, Response, UsageError};
+use crate::repl::input::LostStep;
+use crate::repl::progress::Report;
+use crate::repl::{CtrlC, verdict};
+
+/// The state that a replay rebuilds.
+pub struct Player {
+    pub cluster: Cluster,
+    /// It follows the commands only while the cluster is recording.
+    pub picture: Picture,
+    /// The reports that the driver has not taken yet.
+    pub reports: Vec<Report>,
+}
+
+impl Player {
+    pub fn open(
+        config: ClusterConfig,
+        backing: Backing,
+        records: bool,
+        interrupt: &CtrlC,
+    ) -> Result<(Player, OpenReport), Error> {
+        let (mut cluster, opened) = Cluster::open_interruptible(config, backing, interrupt.flag())?;
+        cluster.start_history();
+        if records {
+            cluster.start_recording();
+        }
+        Ok((Player { cluster, picture: Picture::Ring(None), reports: Vec::new() }, opened))
+    }
+
+    pub fn ring(&self) -> RingShape {
+        let &ClusterConfig { vnodes, replicas, .. } = self.cluster.config();
+        RingShape { vnodes, replicas }
+    }
+
+    /// Runs the action of an entry, and sets its outcome.
+    pub fn play(&mut self, entry: &mut Entry, progress: ProgressFn<'_>) {
+        if let Action::Execute(command, effect) = entry.action.clone() {
+            return drop(self.play_command(entry, &command, effect, progress));
+        }
+
+        self.begin(entry, true);
+        entry.outcome.impact = match &entry.action {
+            Action::ReadAll(options) => {
+                command::repeat_dump(&mut self.cluster, options);
+                Impact::Read
+            }
+            Action::Spoil(step) => {
+                let was_spoiled = self.cluster.transactions().failed_step().is_some();
+                entry.outcome.spoiled = self.spoil(step);
+                match entry.outcome.spoiled {
+                    None => Impact::None,
+                    Some(_) if was_spoiled => Impact::Read,
+                    Some(_) => Impact::Attempt,
+                }
+            }
+            Action::SetVnodes(_) => Impact::Change,
+            Action::Nothing | Action::Execute(..) => Impact::None,
+        };
+        self.end(entry, None);
+    }
+
+    /// Executes the command of an entry, and sets its outcome.
+    pub fn play_command(
+        &mut self,
+        entry: &mut Entry,
+        command: &Command,
+        effect: Effect,
+        progress: ProgressFn<'_>,
+    ) -> CommandResult {
+        // A transaction would lack a step that stopped halfway, and its commit would apply the rest.
+        let is_step = matches!(command, Command::Data(_)) && self.cluster.transactions().current().is_some();
+        self.begin(entry, !is_step);
+        let hash = self.cluster.event_hash();
+        let changes = self.cluster.transactions().changes();
+
+        let (result, effect) = match command {
+            Command::Session(SessionCommand::CheckHistory) => (self.check_history(progress), Effect::Reads),
+            command => (command::execute(&mut self.cluster, command.clone(), progress), effect),
+        };
+        let lost = result.as_ref().err().and_then(|error| LostStep::of_command(command, entry.text(), error));
+        entry.outcome.spoiled = lost.and_then(|step| self.spoil(&step));
+        entry.outcome.result = digest(&result);
+
+        let has_played = self.cluster.now() != entry.outcome.began || self.cluster.event_hash() != hash;
+        entry.outcome.impact = impact(effect, &result, has_played);
+        if self.cluster.transactions().changes() != changes {
+            entry.outcome.impact = entry.outcome.impact.max(Impact::Attempt);
+        }
+
+        // A dump may have ended early because of its file, which a replay does not write.
+        let (stopped, polls) = self.cluster.stopped();
+        let last_poll = if matches!(command, Command::Bulk(BulkCommand::Dump { .. })) { Some(polls) } else { stopped };
+        entry.stop = entry.stop.or(last_poll.map(Stop::Poll));
+        self.end(entry, Some(&result));
+        result
+    }
+
+    /// Starts an entry. Unless it `may_stop`, it runs to its end.
+    pub fn begin(&mut self, entry: &mut Entry, may_stop: bool) {
+        if let Some(typed) = &entry.typed {
+            self.cluster.narrate(|| narration::command(&typed.text));
+        }
+        let now = self.cluster.now();
+        entry.outcome.began = now;
+        self.cluster.begin_command(entry.stop.filter(|_| may_stop).map(|stop| match stop {
+            Stop::Poll(poll) => ReplayPoint::Poll(poll),
+            Stop::After(duration) => ReplayPoint::Time(now.plus(duration)),
+        }));
+    }
+
+    /// Completes the outcome of an entry, and records its answer.
+    pub fn end(&mut self, entry: &mut Entry, result: Option<&CommandResult>) {
+        self.cluster.begin_command(None);
+        entry.outcome.ended = self.cluster.now();
+        entry.outcome.proof = Some((self.ring(), self.cluster.event_hash()));
+
+        let ended = self.take_ended();
+        if entry.typed.as_ref().is_some_and(|typed| typed.is_quiet) {
+            return;
+        }
+        match (&entry.answer, result) {
+            // The command has not answered yet.
+            _ if entry.stopped_at().is_some() => {}
+            (Some(answer), _) => self.narrate(|_| (**answer).clone()),
+            (None, Some(result)) => self.narrate(|cluster| Narration::of(result, cluster)),
+            (None, None) => {}
+        }
+        self.report(ended);
+    }
+
+    /// Takes the results of the clients, and of the requests that `goto` left in flight, if they have ended.
+    pub fn take_ended(&mut self) -> Vec<(&'static str, CommandResult)> {
+        let mut ended = Vec::from_iter(iter::from_fn(|| command::take_ended(&mut self.cluster)));
+        if let Some(report) = self.cluster.take_clients() {
+            ended.push(("clients", Ok(Response::ClientsEnded(Box::new(report)))));
+        }
+        ended
+    }
+
+    /// Records such results, and keeps them for the driver.
+    pub fn report(&mut self, ended: Vec<(&'static str, CommandResult)>) {
+        for (name, result) in ended {
+            self.narrate(|cluster| Narration::of(&result, cluster));
+            self.reports.push(Report::Ended(name, Box::new(result)));
+        }
+    }
+
+    fn narrate(&mut self, narration: impl FnOnce(&Cluster) -> Narration) {
+        if !self.cluster.is_recording() {
+            return;
+        }
+        let Narration { events, picture } = narration(&self.cluster);
+        for event in events {
+            self.cluster.narrate(|| event);
+        }
+        if let Some(picture) = picture {
+            self.picture = picture;
+        }
+    }
+
+    fn spoil(&mut self, step: &LostStep) -> Option<Spoils> {
+        step.spoil(self.cluster.open_transactions().ok()?)
+    }
+
+    /// Reads every key of the history from all its replicas, and judges the history.
+    fn check_history(&mut self, progress: ProgressFn<'_>) -> CommandResult {
+        if self.cluster.transactions().current().is_some() {
+            let instead = "commit or abort first, or leave it open with switch".to_owned();
+            return Err(UsageError::NotHere { command: "check --history", place: "a transaction", instead }.into());
+        }
+        let keys = self.cluster.history().keys().iter().map(|key| key.to_vec()).collect();
+        // A write at level one may be on a single replica.
+        let options = RequestOptions { level: Some(Level::All), ..RequestOptions::default() };
+        let reads = Command::Data(DataCommand::GetMany { keys, options });
+        let unread = match command::execute(&mut self.cluster, reads, progress)? {
+            Response::GetMany(reads) => reads.iter().filter(|read| read.result.is_err()).count(),
+            _ => 0,
+        };
+        Ok(verdict::judge(&self.cluster.history().history(), unread))
+    }
+}
+
+/// Judges what a command has done to the cluster. It `has_played` if time has passed or an event has happened.
+fn impact(effect: Effect, result: &CommandResult, has_played: bool) -> Impact {
+    match (effect, result) {
+        // `back` must name the steps that a spoiled transaction has refused, so that the user repeats them.
+        (_, Err(error)) if error.code() == Some(ErrorCode::StepFailed) => Impact::Read,
+        (Effect::Looks, _) => Impact::None,
+        (_, Err(CommandError::Usage(_) | CommandError::File { .. })) if !has_played => Impact::None,
+        (Effect::Reads, _) => Impact::Read,
+        (_, Err(_)) if !has_played => Impact::Read,
+        (_, Err(CommandError::Cluster(error))) if error.diagnostic().says_unchanged => Impact::Attempt,
+        (_, Ok(response)) if !response.ok() && !has_played => Impact::Attempt,
+        _ => Impact::Change,
+    }
+}
+
+fn digest(result: &CommandResult) -> ResultDigest {
+    let response = match result {
+        Ok(response) => response,
+        Err(error) => return ResultDigest { has_failed: true, code: error.code(), values: 0 },
+    };
+    let values: Vec<Option<&[u8]>> = match response {
+        Response::Get { read, .. } | Response::Exists(read) => vec![read.value.as_deref()],
+        Response::Put(put) => vec![put.report.value.as_deref()],
+        Response::GetMany(reads) => reads.iter().map(|read| read.result.as_ref().ok()?.value.as_deref()).collect(),
+        Response::PutMany(puts) => puts.iter().map(|put| put.result.is_ok().then_some(&*put.key)).collect(),
+        Response::Transaction(TransactionResponse::Accessed { accesses, .. }) => {
+            accesses.iter().map(|access| access.value.as_deref()).collect()
+        }
+        Response::Explained { explanation, .. } => match &explanation.answer {
+            Ok(OpReport::Read(read)) => vec![read.value.as_deref()],
+            Ok(OpReport::Written(write)) => vec![write.value.as_deref()],
+            _ => Vec::new(),
+        },
+        _ => return ResultDigest { has_failed: !response.ok(), ..ResultDigest::default() },
+    };
+    let mut hasher = Xxh3::new();
+    values.hash(&mut hasher);
+    ResultDigest { has_failed: !response.ok(), code: None, values: hasher.finish() }
+}

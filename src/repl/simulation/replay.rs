@@ -1,0 +1,113 @@
+//! Rebuilds a cluster from journal entries.
+//!
+//! A run follows from its seed, the files that it found and its commands. After each entry, the event hash proves that
+//! the replay is exact. On another ring nothing has to match, and the entries get new outcomes.
+
+use kvsim_sim::cluster::{Backing, ClusterConfig};
+
+use super::journal::{Action, Entry, Impact};
+use super::player::Player;
+use crate::command::{Command, CommandError, escape};
+use crate::repl::CtrlC;
+use crate::repl::progress::Progress;
+
+/// The reason why a replay has failed. The session is unchanged, unless it is `DirectoryLost`.
+pub enum ReplayError {
+    /// Ctrl-C has stopped it.
+    Interrupted,
+    /// The command that `goto` wants to stop can only run whole.
+    CannotStop,
+    Impossible {
+        why: String,
+        remedy: String,
+    },
+    /// The disk has failed while the files were exchanged.
+    DirectoryLost(String),
+}
+
+/// Opens a cluster, runs `entries` on it, and updates their outcomes.
+pub fn replay(
+    config: ClusterConfig,
+    backing: Backing,
+    records: bool,
+    entries: &mut [Entry],
+    interrupt: &CtrlC,
+    progress: &mut dyn Progress,
+) -> Result<Player, ReplayError> {
+    check_files(entries)?;
+    let opened = Player::open(config, backing, records, interrupt);
+    // An interrupt may end a wait of the opening, with the error of that wait.
+    check_interrupt(interrupt)?;
+    let (mut player, _) = opened.map_err(|error| {
+        let diagnostic = error.diagnostic();
+        ReplayError::impossible(diagnostic.message, diagnostic.hint.unwrap_or_default())
+    })?;
+
+    for entry in entries {
+        let proof = entry.outcome.proof;
+        let is_same_ring = proof.is_some_and(|(ring, _)| ring == player.ring());
+        if is_same_ring && entry.outcome.impact == Impact::None && !records {
+            continue;
+        }
+        player.play(entry, &mut |milestone| {
+            progress.show(milestone);
+            Ok(())
+        });
+        // These were reported when they first happened.
+        player.reports.clear();
+        check_interrupt(interrupt)?;
+
+        if is_same_ring && entry.outcome.proof != proof {
+            let why = format!("'{}' has a different result when it is replayed", entry.short_text());
+            return Err(ReplayError::impossible(why, NEW_SESSION));
+        }
+        // An operator's command continues only as a ring change. Stopped anywhere else, it would silently vanish.
+        let is_operator = matches!(entry.action, Action::Execute(Command::Operator(_), _));
+        let vanishes = || is_operator && player.cluster.change_under_way().is_none();
+        let is_new_stop = proof.is_none() && entry.stop.is_some();
+        if is_new_stop && (entry.stopped_at().is_none() || vanishes()) {
+            return Err(ReplayError::CannotStop);
+        }
+    }
+    Ok(player)
+}
+
+/// Fails unless every file that the entries have read can be read again.
+pub fn check_files(entries: &[Entry]) -> Result<(), ReplayError> {
+    for entry in entries {
+        for file in &entry.files {
+            if file.is_pipe() {
+                let why = format!("'{}' has read a pipe, so it cannot be replayed", entry.short_text());
+                return Err(ReplayError::impossible(why, "next time, read the data from a file"));
+            }
+            if file.has_changed() {
+                let why =
+                    format!("{} has changed since it was read, so it cannot be replayed", escape::path(&file.path));
+                return Err(ReplayError::impossible(why, "restore the file"));
+            }
+        }
+    }
+    Ok(())
+}
+
+pub fn check_interrupt(interrupt: &CtrlC) -> Result<(), ReplayError> {
+    if interrupt.is_set() { Err(ReplayError::Interrupted) } else { Ok(()) }
+}
+
+impl ReplayError {
+    pub fn impossible(why: impl ToString, remedy: impl ToString) -> ReplayError {
+        ReplayError::Impossible { why: why.to_string(), remedy: remedy.to_string() }
+    }
+
+    /// Returns the error for a user who has tried to do `action`.
+    pub fn trying_to(self, action: &'static str) -> CommandError {
+        match self {
+            ReplayError::Interrupted | ReplayError::CannotStop => CommandError::stopped_unchanged("the replay"),
+            ReplayError::Impossible { why, remedy } => CommandError::CannotReplay { action, why, remedy },
+            ReplayError::DirectoryLost(why) => CommandError::UndoFailed { why },
+        }
+    }
+}
+
+/// The remedy for a journal that cannot be replayed.
+pub const NEW_SESSION: &str = "go on without undo; it works again in the next session";

@@ -1,0 +1,120 @@
+//! Writes the journal as a script that reaches the same event hash.
+
+use std::collections::BTreeSet;
+
+use kvsim_core::types::Levels;
+use kvsim_sim::api::Spoils;
+use kvsim_sim::api::latency::Latency;
+use kvsim_sim::cluster::ClusterConfig;
+
+use super::Simulation;
+use super::journal::{Action, Entry, Impact, MAX_JOURNAL_MIB, Stop};
+use crate::command::capacity_flags::CapacityFlags;
+use crate::command::escape;
+use crate::command::numbers::duration_literal;
+use crate::repl::save::SavedScript;
+
+pub fn write(simulation: &Simulation) -> SavedScript {
+    let Simulation { start, journal, player, directory, .. } = simulation;
+    let mut text = header(start);
+    let mut caveats = flag_caveats(start);
+    if directory.as_ref().is_some_and(|directory| !directory.is_new()) {
+        let caveat = "the script is no backup: it lacks what the data directory held at the start; dump saves all keys";
+        caveats.insert(caveat.to_owned());
+    }
+    if directory.as_ref().is_some_and(|directory| directory.disk.error().is_some()) {
+        caveats.insert("the disk has failed during this session, and the script does not repeat that".to_owned());
+    }
+    if journal.is_full() {
+        caveats.insert(format!("the script ends where the commands had filled the journal of {MAX_JOURNAL_MIB} MiB"));
+    }
+
+    let mut vnodes = start.vnodes;
+    for entry in journal.past() {
+        let (Some(typed), Some(line)) = (&entry.typed, line(entry)) else { continue };
+        caveats.extend(caveat(entry));
+        vnodes = entry.vnodes().unwrap_or(vnodes);
+        let comment = typed.comment;
+        let Some(time) = entry.stopped_at() else {
+            text += &format!("{line}{comment}\n");
+            continue;
+        };
+        // The time is one on the session's last ring.
+        if vnodes != player.ring().vnodes {
+            vnodes = player.ring().vnodes;
+            text += &format!("config vnodes {vnodes}{comment}\n");
+        }
+        text += &format!("{line}{comment}\ngoto {}{comment}\n", duration_literal(time.since_start()));
+    }
+
+    text.extend(caveats.iter().map(|caveat| format!("# note: {caveat}\n")));
+    text += &format!("# event hash {:016x}\n", player.cluster.event_hash());
+    SavedScript { text, caveats: caveats.into_iter().collect() }
+}
+
+fn line(entry: &Entry) -> Option<String> {
+    match &entry.action {
+        Action::Nothing => None,
+        _ if entry.outcome.result.has_failed && entry.outcome.impact == Impact::None => None,
+        Action::Execute(..) | Action::ReadAll(_) | Action::SetVnodes(_) => Some(entry.text().to_owned()),
+        Action::Spoil(step) => {
+            // The step itself might work in a script. This word is no command and no name, so it fails everywhere.
+            let word = escape::quoted(format!("failed: {}", step.text()).as_bytes());
+            Some(match entry.outcome.spoiled? {
+                Spoils::Current => word,
+                Spoils::New => format!("begin {word}"),
+                Spoils::All => format!("switch {word}"),
+            })
+        }
+    }
+}
+
+fn caveat(entry: &Entry) -> Option<String> {
+    let problem = match entry.action {
+        Action::ReadAll(_) if entry.text().split(' ').any(|word| word == "-") => return None,
+        Action::ReadAll(_) => "fails while its file exists",
+        Action::Execute(..) if matches!(entry.stop, Some(Stop::Poll(_))) => {
+            "was stopped, and the script runs it to its end"
+        }
+        _ if !entry.files.is_empty() => "needs its file, as it was",
+        _ => return None,
+    };
+    Some(format!("'{}' {problem}", entry.text()))
+}
+
+fn header(config: &ClusterConfig) -> String {
+    let ClusterConfig { nodes, replicas, vnodes, seed, levels: Levels { read, write }, .. } = config;
+    let usual = ClusterConfig::default();
+    let mut text = format!("# with: --nodes {nodes} --replicas {replicas} --vnodes {vnodes} --seed {seed}");
+    if config.latency != usual.latency {
+        text += &format!(" --latency {}", config.latency);
+    }
+    for setting in super::stored_settings::unusual(config) {
+        text += &format!(" --{setting}");
+    }
+    text += &format!("{}\n", CapacityFlags::of(config));
+    if config.levels != usual.levels {
+        text += &format!("consistency --read {} --write {}\n", read.name(), write.name());
+    }
+    text
+}
+
+fn flag_caveats(config: &ClusterConfig) -> BTreeSet<String> {
+    let usual = ClusterConfig::default();
+    let mut flags = String::new();
+    if config.timeout != usual.timeout {
+        flags += &format!(" --timeout {}us", config.timeout.as_micros());
+    }
+    if config.max_value != usual.max_value {
+        flags += &format!(" --max-value {}", config.max_value);
+    }
+
+    let mut caveats = BTreeSet::new();
+    if !flags.is_empty() {
+        caveats.insert(format!("the script cannot hold these flags, so run it with them:{flags}"));
+    }
+    if matches!(config.latency, Latency::Measured { .. }) {
+        caveats.insert(format!("the script needs the file of --latency {}", config.latency));
+    }
+    caveats
+}

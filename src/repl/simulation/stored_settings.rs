@@ -1,0 +1,61 @@
+//! `sync` and `cache-entries`, which `config` stores in a data directory. Each line of the note is `NAME VALUE`.
+
+use std::io;
+
+use kvsim_core::storage::StorageError;
+use kvsim_core::storage::directory::Note;
+use kvsim_core::storage::disk::Disk;
+use kvsim_sim::api::{Setting, SettingName};
+use kvsim_sim::cluster::ClusterConfig;
+
+use crate::command::settings;
+
+const STORED: [SettingName; 2] = [SettingName::Sync, SettingName::CacheEntries];
+
+/// Applies the stored settings, except those that `flags` have set. Returns a warning if the note is damaged.
+pub fn load(
+    disk: &dyn Disk,
+    flags: &[SettingName],
+    config: &mut ClusterConfig,
+) -> Result<Option<String>, StorageError> {
+    let mut warning = None;
+    for line in Note::Settings.read(disk)?.lines() {
+        match parse(line) {
+            Some(setting) if flags.contains(&setting.name()) => {}
+            Some(Setting::Sync(policy)) => config.sync = policy,
+            Some(Setting::CacheEntries(entries)) => config.cache_entries = entries,
+            _ => {
+                warning =
+                    Some("a stored setting is damaged and was ignored: set sync and cache-entries again with config")
+            }
+        }
+    }
+    Ok(warning.map(str::to_owned))
+}
+
+/// Stores a setting durably. Returns false if it is one that lasts for a session.
+pub fn store(disk: &dyn Disk, setting: Setting) -> io::Result<bool> {
+    if !STORED.contains(&setting.name()) {
+        return Ok(false);
+    }
+    let old = Note::Settings.read(disk).map_err(io::Error::other)?;
+    let others = old.lines().filter_map(parse).filter(|other| other.name() != setting.name());
+    let text: String = others.chain([setting]).map(|setting| line(setting) + "\n").collect();
+    Note::Settings.write(disk, &text).map(|()| true)
+}
+
+/// Returns `NAME VALUE` for each of these settings that differs from its default.
+pub fn unusual(config: &ClusterConfig) -> Vec<String> {
+    let values = |config: &ClusterConfig| [Setting::Sync(config.sync), Setting::CacheEntries(config.cache_entries)];
+    let defaults = values(&ClusterConfig::default());
+    values(config).into_iter().filter(|setting| !defaults.contains(setting)).map(line).collect()
+}
+
+fn line(setting: Setting) -> String {
+    format!("{} {}", setting.name().name(), settings::literal(setting))
+}
+
+fn parse(line: &str) -> Option<Setting> {
+    let (name, value) = line.split_once(' ')?;
+    settings::parse(STORED.into_iter().find(|known| known.name() == name)?, value).ok()
+}

@@ -1,0 +1,286 @@
+//! `back`, `goto`, `redo` and `config vnodes`. Each chooses a new past from the journal, and replays it.
+
+use kvsim_core::types::Time;
+use kvsim_sim::api::recording::RecordedEvent;
+use kvsim_sim::api::{Setting, SettingChange};
+use kvsim_sim::cluster::{Cluster, ClusterConfig};
+
+use super::Simulation;
+use super::journal::{Action, Entry, Impact, MAX_JOURNAL_MIB, ResultDigest, RingShape, Stop, missing_commands};
+use super::replay::{NEW_SESSION, ReplayError, check_files};
+use crate::command::numbers::{counted, duration_literal, timespan};
+use crate::command::response::Direction;
+use crate::command::{CommandError, CommandResult, Response, UsageError};
+use crate::repl::progress::{NoProgress, Progress};
+
+impl Simulation {
+    /// Undoes the last `count` changes, and everything after them.
+    pub(super) fn back(&mut self, count: usize, progress: &mut dyn Progress) -> CommandResult {
+        let past = self.past().map_err(cannot_go_back)?;
+        let changes = changes(&past, self.journal.checkpoint());
+        let first = changes.iter().nth_back(count - 1);
+        let &first = first.ok_or(UsageError::NothingToUndo { asked: count, there: changes.len() })?;
+        self.undo(&past, first, [], progress).map_err(cannot_go_back)?;
+        Ok(self.went_back(&past))
+    }
+
+    /// Goes back to `time`. The command that was running then stops there, or is undone if it cannot stop.
+    pub(super) fn go_back_to(&mut self, time: Time, progress: &mut dyn Progress) -> CommandResult {
+        let past = self.past().map_err(cannot_go_back)?;
+        if time < self.earliest() {
+            let [time, earliest] = [time, self.earliest()].map(|time| duration_literal(time.since_start()));
+            let why = format!("{time} is before {earliest}, the earliest time that this session can return to");
+            return Err(cannot_go_back(ReplayError::impossible(
+                why,
+                "choose a later time: virtual time does not start again from 0",
+            )));
+        }
+        let end = past.partition_point(|entry| entry.outcome.began < time);
+        self.undo_after(&past, end, time, progress).map_err(cannot_go_back)?;
+        Ok(self.went_back(&past))
+    }
+
+    /// Replays the next `count` undone changes, or all that was undone.
+    pub fn redo(&mut self, count: Option<usize>, progress: &mut dyn Progress) -> CommandResult {
+        self.stop_time();
+        let undone = self.journal.undone();
+        let changes = changes(undone, 0);
+        // `goto` may have undone only reads.
+        let there = if undone.is_empty() { 0 } else { changes.len().max(1) };
+        let asked = count.unwrap_or(there).max(1);
+        if asked > there {
+            return Err(UsageError::NothingToRedo { asked, there }.into());
+        }
+
+        let redone = &undone[..changes.get(asked).copied().unwrap_or(undone.len())];
+        let commands = missing_commands(redone, []);
+        let past = [self.journal.done(), redone].concat();
+        self.rebuild(self.config_for(&past), past.len(), past, progress).map_err(|error| error.trying_to("redo"))?;
+        Ok(self.travelled(Direction::Forward, commands))
+    }
+
+    pub fn can_redo(&self) -> bool {
+        !self.journal.undone().is_empty()
+    }
+
+    /// Returns a question if `goto` would take more than the last command out of a data directory.
+    pub fn question_before_goto(&self, time: Time) -> Option<String> {
+        let directory = self.directory.as_ref()?.name();
+        if time > self.cluster().now() {
+            // The user may take this for the way back to the present.
+            let undone =
+                self.journal.describe_undone().filter(|_| missing_commands(self.journal.undone(), []).len() > 1)?;
+            return Some(format!("Discard {undone} instead of using redo?"));
+        }
+        let is_reachable = (self.earliest()..self.cluster().now()).contains(&time);
+        let later = self.journal.past().filter(|entry| entry.outcome.ended > time || entry.outcome.began == time);
+        let count = missing_commands(later, []).len();
+        (is_reachable && count > 1).then(|| format!("Undo {} in {directory}?", counted(count as u64, "command")))
+    }
+
+    /// Goes back to a point on the page's timeline: after `commands` of the recorded commands, and at `time`.
+    ///
+    /// Returns a sentence on what was undone, unless that point is the present.
+    pub fn continue_from(&mut self, commands: usize, time: Time) -> Result<Option<String>, CommandError> {
+        self.stop_time();
+        let past = self.past().map_err(cannot_go_back)?;
+        // A long recording has dropped its first commands, so they are counted from the end.
+        let events = self.recording().events;
+        let recorded = events.iter().filter(|timed| matches!(timed.event, RecordedEvent::Command { .. })).count();
+        let typed = (0..past.len()).filter(|at| past[*at].typed.is_some());
+        let end = typed.clone().rev().take(recorded.saturating_sub(commands)).last().unwrap_or(past.len());
+        if !self.undo_after(&past, end, time, &mut NoProgress).map_err(cannot_go_back)? {
+            return Ok(None);
+        }
+
+        let dropped = typed.count() - self.journal.past().filter(|entry| entry.typed.is_some()).count();
+        let now = self.cluster().now().since_start();
+        if self.journal.past().next_back().is_some_and(|last| last.stopped_at().is_some()) {
+            self.add(Entry::new(format!("goto {}", duration_literal(now)).into(), Action::Nothing));
+        }
+        let what = if dropped == 0 { "the time after it".to_owned() } else { counted(dropped as u64, "later command") };
+        Ok(Some(format!("Continued from {}, and dropped {what}.", timespan(now))))
+    }
+
+    /// Makes the present the earliest state that `back` and `goto` can reach.
+    pub fn set_checkpoint(&mut self) {
+        self.stop_time();
+        self.journal.set_checkpoint();
+    }
+
+    /// Discards the commands since the checkpoint. Returns false if they have changed nothing.
+    pub fn return_to_checkpoint(&mut self) -> Result<bool, CommandError> {
+        self.stop_time();
+        let mut past = self.past().map_err(cannot_go_back)?;
+        let has_changed = !missing_commands(&past.split_off(self.journal.checkpoint()), []).is_empty();
+        if has_changed {
+            self.rebuild(self.config_for(&past), past.len(), past, &mut NoProgress).map_err(cannot_go_back)?;
+        }
+        self.journal.discard_undone();
+        Ok(has_changed)
+    }
+
+    /// Replays the session with another number of virtual nodes.
+    pub(super) fn set_vnodes(&mut self, vnodes: u16, progress: &mut dyn Progress) -> CommandResult {
+        let old = self.player.ring();
+        let share_before = largest_share(self.cluster());
+        let mut change = SettingChange::new(Setting::Vnodes(old.vnodes), Setting::Vnodes(vnodes));
+        change.notes = self.replay_on(RingShape { vnodes, ..old }, progress)?;
+        let commands = missing_commands(self.journal.past().filter(|entry| entry.vnodes().is_none()), []).len();
+        Ok(Response::Replayed { change, commands, largest_share: [share_before, largest_share(self.cluster())] })
+    }
+
+    /// Replays the session as if kvsim had been started with this ring. Returns notes on the results that differ.
+    pub fn restart_with(&mut self, vnodes: u16, replicas: u8) -> Result<Vec<String>, CommandError> {
+        self.stop_time();
+        let mut notes = self.replay_on(RingShape { vnodes, replicas }, &mut NoProgress)?;
+        self.start = ClusterConfig { vnodes, replicas, ..self.start.clone() };
+        notes.extend(self.journal.describe_undone().map(|undone| format!("this discards {undone}")));
+        self.journal.discard_undone();
+        // Otherwise an earlier `config vnodes` would decide the ring of the next replay.
+        if self.config_for(self.journal.done()).vnodes != vnodes {
+            self.add(Entry::new(format!("config vnodes {vnodes}").into(), Action::SetVnodes(vnodes)));
+        }
+        Ok(notes)
+    }
+
+    /// Returns a copy of the past, unless the journal is incomplete.
+    pub(super) fn past(&self) -> Result<Vec<Entry>, ReplayError> {
+        if self.journal.is_full() {
+            let why = format!("this session's commands have filled the journal of {MAX_JOURNAL_MIB} MiB");
+            return Err(ReplayError::impossible(why, NEW_SESSION));
+        }
+        Ok(self.journal.past().cloned().collect())
+    }
+
+    /// Returns the configuration with which a replay of `past` starts.
+    pub(super) fn config_for(&self, past: &[Entry]) -> ClusterConfig {
+        let vnodes = past.iter().rev().find_map(Entry::vnodes).unwrap_or(self.start.vnodes);
+        ClusterConfig { vnodes, ..self.start.clone() }
+    }
+
+    fn earliest(&self) -> Time {
+        self.journal.past().nth(self.journal.checkpoint()).map_or(self.cluster().now(), |first| first.outcome.began)
+    }
+
+    /// Undoes the entries from `end` on, and all that happened after `time`. Returns false if there is nothing to undo.
+    fn undo_after(
+        &mut self,
+        past: &[Entry],
+        end: usize,
+        time: Time,
+        progress: &mut dyn Progress,
+    ) -> Result<bool, ReplayError> {
+        let whole = past[..end].partition_point(|entry| entry.outcome.ended <= time).max(self.journal.checkpoint());
+        let Some(running) = past.get(whole) else { return Ok(false) };
+        // The time is one on the present ring, so that ring stays.
+        let ring = past[whole..].iter().rfind(|entry| entry.vnodes().is_some());
+        let ring = ring.map(|entry| Entry { outcome: Default::default(), ..entry.clone() });
+
+        if whole < end && running.outcome.began < time {
+            let stop = Some(Stop::After(time.since(running.outcome.began)));
+            let stopped = Entry { stop, outcome: Default::default(), ..running.clone() };
+            match self.undo(past, whole, [stopped].into_iter().chain(ring.clone()), progress) {
+                Err(ReplayError::CannotStop) => {}
+                undone => return undone.map(|()| true),
+            }
+        }
+        self.undo(past, whole, ring, progress).map(|()| true)
+    }
+
+    /// Keeps the first `count` entries of the past, and runs `detour` after them. Refuses if `redo` could not return.
+    fn undo(
+        &mut self,
+        past: &[Entry],
+        count: usize,
+        detour: impl IntoIterator<Item = Entry>,
+        progress: &mut dyn Progress,
+    ) -> Result<(), ReplayError> {
+        check_files(&past[count..])?;
+        if let Some(error) = self.directory.as_ref().and_then(|directory| directory.disk.error()) {
+            let why = format!("the disk has failed during this session ({error}), and a replay cannot repeat that");
+            return Err(ReplayError::impossible(why, NEW_SESSION));
+        }
+        let past = Vec::from_iter(past[..count].iter().cloned().chain(detour));
+        self.rebuild(self.config_for(&past), count.min(self.journal.done().len()), past, progress)
+    }
+
+    /// Replays the past on another ring. Returns a note on each command whose result differs.
+    fn replay_on(&mut self, ring: RingShape, progress: &mut dyn Progress) -> Result<Vec<String>, CommandError> {
+        let RingShape { vnodes, replicas } = ring;
+        let refusal = |error: ReplayError| error.trying_to("play the session on another ring");
+        if self.directory.is_some() {
+            let remedy = format!("type exit, then run kvsim --ephemeral --vnodes {vnodes}");
+            return Err(refusal(ReplayError::impossible("a data directory keeps its ring", remedy)));
+        }
+
+        let past = self.past().map_err(refusal)?;
+        let results = Vec::from_iter(past.iter().map(|entry| entry.outcome.result));
+        let config = ClusterConfig { vnodes, replicas, ..self.start.clone() };
+        self.rebuild(config, self.journal.done().len(), past, progress).map_err(refusal)?;
+
+        let mut differences = self.journal.past().zip(results).filter_map(|(entry, old)| difference(entry, old));
+        let mut notes = Vec::from_iter(differences.by_ref().take(MAX_DIFFERENCES));
+        if let more @ 1.. = differences.count() {
+            notes.push(format!("the result also differs for {}", counted(more as u64, "more command")));
+        }
+        Ok(notes)
+    }
+
+    fn went_back(&mut self, earlier_past: &[Entry]) -> Response {
+        if let Some(directory) = &self.directory {
+            self.note(format!("exit makes this undo final in {}", directory.name()));
+        }
+        self.travelled(Direction::Back, missing_commands(earlier_past, self.journal.past()))
+    }
+
+    fn travelled(&self, direction: Direction, commands: Vec<String>) -> Response {
+        let cluster = self.cluster();
+        let mut notes = Vec::new();
+        if let Some(undone) = self.journal.describe_undone() {
+            if let Some(name) = cluster.transactions().current() {
+                notes.push(format!("{name} is open, and has only the steps before this point"));
+            }
+            notes.push(format!("redo brings back {undone}, until the next change"));
+        }
+        let in_flight = cluster.requests_in_flight();
+        Response::Travelled {
+            direction,
+            commands,
+            now: cluster.now(),
+            in_flight,
+            change: cluster.change_under_way(),
+            notes,
+        }
+    }
+}
+
+/// Returns the indices of the entries that `back` and `redo` count, from `first` on.
+fn changes(entries: &[Entry], first: usize) -> Vec<usize> {
+    (first..entries.len()).filter(|at| entries[*at].outcome.impact >= Impact::Attempt).collect()
+}
+
+/// Describes how the result of an entry differs from its `old` one.
+fn difference(entry: &Entry, old: ResultDigest) -> Option<String> {
+    let new = entry.outcome.result;
+    let how = match new.code {
+        _ if new == old => return None,
+        _ if entry.stopped_at().is_some() => "it is still running at its goto".to_owned(),
+        Some(code) => format!("it fails with {code}"),
+        None if new.has_failed => "it fails".to_owned(),
+        None if old.has_failed => "it succeeds".to_owned(),
+        None => "it returns another value".to_owned(),
+    };
+    Some(format!("'{}' has a different result on this ring: {how}", entry.short_text()))
+}
+
+fn largest_share(cluster: &Cluster) -> f64 {
+    cluster.ring().owners.iter().map(|owner| owner.primary).fold(0.0, f64::max)
+}
+
+fn cannot_go_back(error: ReplayError) -> CommandError {
+    error.trying_to("go back")
+}
+
+/// The most commands whose different results are named.
+const MAX_DIFFERENCES: usize = 5;

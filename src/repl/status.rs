@@ -1,0 +1,101 @@
+//! How a command, a script and the REPL end.
+
+use std::io;
+
+use kvsim_core::types::{Diagnostic, ErrorCode, error_with_diagnostic};
+use kvsim_sim::api::Error;
+
+use crate::command::{CommandError, CommandResult, Response};
+
+/// The way to go on after a command.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Flow {
+    Continue,
+    /// The command was `exit`.
+    Exit,
+    /// Ctrl-C: the rest of the line or of the script is not run.
+    Interrupted,
+}
+
+impl Flow {
+    pub fn after(result: &CommandResult) -> Flow {
+        match result {
+            Ok(Response::Exit) => Flow::Exit,
+            Err(CommandError::Stopped { .. }) => Flow::Interrupted,
+            _ => Flow::Continue,
+        }
+    }
+}
+
+/// The outcome of a session or another subcommand. Its number is the program's exit code.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SessionStatus {
+    /// Every command succeeded. A prompt always ends so, since the user has seen each failure.
+    Done = 0,
+    /// A command or a check failed.
+    Failed = 1,
+    /// An argument of the program is wrong.
+    WrongArguments = 2,
+    /// A check could not decide whether a history is linearizable, and nothing else has failed.
+    Undecided = 3,
+    /// Ctrl-C stopped it: 128 plus the number of SIGINT.
+    Interrupted = 130,
+}
+
+impl SessionStatus {
+    /// Returns `Done` or `Failed`.
+    pub fn of(succeeded: bool) -> SessionStatus {
+        if succeeded { SessionStatus::Done } else { SessionStatus::Failed }
+    }
+}
+
+/// An error that ends a session before its lines do. The cluster is closed.
+#[derive(Debug)]
+pub enum ReplError {
+    /// The cluster could not be opened or closed.
+    Cluster(Error),
+    /// E140: `--nodes` differs from the number of nodes in the data directory. The text names both.
+    Members(String),
+    /// E144: `kvsim ui` cannot listen on the port.
+    Port(u16, io::Error),
+    /// The script cannot be read, or the session cannot be saved.
+    Script(CommandError),
+    /// Answers cannot be written.
+    Output(io::Error),
+    /// The demo cannot be written.
+    Demo(io::Error),
+    /// The line editor failed.
+    Terminal(rustyline::error::ReadlineError),
+}
+
+error_with_diagnostic!(ReplError, Cluster(Error), Output(io::Error), Terminal(rustyline::error::ReadlineError));
+
+impl From<CommandError> for ReplError {
+    fn from(error: CommandError) -> ReplError {
+        match error {
+            CommandError::Output(error) => ReplError::Output(error),
+            error => ReplError::Script(error),
+        }
+    }
+}
+
+impl ReplError {
+    /// Describes the error for a user.
+    pub(crate) fn diagnostic(&self) -> Diagnostic {
+        match self {
+            Self::Cluster(inner) => inner.diagnostic(),
+            Self::Members(conflict) => Diagnostic::new(ErrorCode::SettingConflict, conflict.to_string()).hint(
+                "omit the flag and use addnode or removenode, or start a new cluster with --ephemeral or \
+                 another --data-dir",
+            ),
+            Self::Port(port, why) => {
+                Diagnostic::new(ErrorCode::CannotListen, format!("cannot listen on port {port}: {why}"))
+                    .hint("choose another --port, or omit the flag")
+            }
+            Self::Script(inner) => inner.diagnostic(),
+            Self::Output(why) => Diagnostic::new(None, format!("cannot write to standard output: {why}")),
+            Self::Demo(why) => Diagnostic::new(None, why.to_string()),
+            Self::Terminal(why) => Diagnostic::new(None, format!("cannot read from the terminal: {why}")),
+        }
+    }
+}
