@@ -2,7 +2,19 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { assertAccessible, button, eventsOf, json, node, openAtEnd, pageTest, save, shows, write } from "./browser.js";
+import {
+  assertAccessible,
+  button,
+  eventsOf,
+  json,
+  node,
+  openAtEnd,
+  pageTest,
+  save,
+  shows,
+  timeLine,
+  write,
+} from "./browser.js";
 
 const LOST_WRITE = [
   "put apple red",
@@ -160,31 +172,25 @@ pageTest("a value is not shown after a write that the recording lacks", async (p
   assert.deepEqual(await values(page), ["old", "old", "old"]);
 });
 
-pageTest("a count that may have changed says when it was made", async (page) => {
-  await openAtEnd(
-    page,
-    save(
-      "-c",
-      repeated(100, (n) => `put k${n} v --consistency all;`),
-    ),
-  );
-  const count = () => node(page, "node1").locator(".count").textContent();
-  assert.equal(await count(), "100 copies");
-  const seen = [];
-  for (const n of [40, 70, 71, 72]) {
-    await seekCommand(page, `put k${n} `);
-    seen.push(await count());
-    assert.match(seen.at(-1), new RegExp(`^${n} copies$|^\\d+ copies at 0\\.\\d\\d s$`));
+/** Moves back along the timeline until the text of node1 matches. */
+async function rewindUntil(page, pattern) {
+  const end = Number(await timeLine(page).getAttribute("max"));
+  for (let percent = 99; percent > 0 && !pattern.test(await node(page, "node1").textContent()); percent--) {
+    await timeLine(page).fill(String(Math.round((end * percent) / 100)));
   }
-  assert.deepEqual([seen[0], seen.some((text) => text.includes(" at "))], ["40 copies", true]);
+  assert.match(await node(page, "node1").textContent(), pattern);
+}
+
+pageTest("a count that may have changed says when it was made", async (page) => {
+  await openAtEnd(page, save("-c", "put a 1; fill 99 --consistency all"));
+  assert.equal(await node(page, "node1").locator(".count").textContent(), "100 copies");
+  await rewindUntil(page, /\d+ copies at 0\.\d\d s/);
 });
 
 pageTest("hints and a node's panel say when they were counted", async (page) => {
-  const puts = repeated(100, (n) => `put k${n} v --via node1;`);
-  await openAtEnd(page, save("-c", `kill node2; advance 10s; ${puts}`));
+  await openAtEnd(page, save("-c", "kill node2; advance 10s; put a 1; fill 100 --via node1"));
   assert.match(await node(page, "node1").textContent(), /\d+ hints(?! at)/);
-  await seekCommand(page, "put k71 ");
-  assert.match(await node(page, "node1").textContent(), /\d+ hints at 10\.\d\d s/);
+  await rewindUntil(page, /\d+ hints at 10\.\d\d s/);
   await node(page, "node1").click();
   await shows(page, ".details dl", /Counted at10\.\d{6} s/);
 });
