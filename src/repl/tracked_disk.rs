@@ -10,11 +10,10 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use kvsim_core::storage::disk::{Disk, DiskFile, is_inside};
-use kvsim_core::storage::lock;
 
 use super::side_thread::SideThread;
 
@@ -257,6 +256,11 @@ impl DiskFile for TrackedFile {
     fn truncate(&self, size: u64) -> io::Result<()> {
         self.mark_after(self.file()?.truncate(size))
     }
+}
+
+/// The core's `lock` takes another kind of mutex under `--cfg shuttle`.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The wait between two rounds of syncs. With the time of a round that makes the 100 ms of the policy `interval`.
