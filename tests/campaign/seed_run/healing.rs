@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use kvsim_core::node::SWEEP_EVERY;
 use kvsim_core::protocol::envelope::OperationId;
-use kvsim_core::types::{Duration, Invariant, Level, Violation};
+use kvsim_core::types::{Duration, Invariant, Key, Level, Violation};
 use kvsim_sim::api::recording::RecordedEvent;
 use kvsim_sim::api::{
     DiskCorruption, Error, Fault, HealScope, LeaderReport, NodeReport, NodeState, OpReport, RequestOptions,
@@ -76,18 +76,7 @@ impl SeedRun<'_> {
         }
         self.check_repair_is_idle()?;
 
-        self.say("addnode last".to_owned());
-        if let Err(error) = self.cluster.add_node("last", 1.0) {
-            return Err(Violation::new(Invariant::Move4, "a join after healing", an_error(error), "success"));
-        }
-        if !self.cluster.world_view().ring_labels().contains(&"last") {
-            return Err(Violation::new(
-                Invariant::Move4,
-                "a join that has succeeded",
-                "a ring without that node",
-                "it a member",
-            ));
-        }
+        self.check_join()?;
         self.wait_until(TIMEOUT, |run| {
             convergence::is_at_rest(&run.cluster) && convergence::is_agreed(&run.cluster.world_view())
         })?;
@@ -314,6 +303,27 @@ impl SeedRun<'_> {
             Err(error) => an_error(error),
         };
         Err(Violation::new(Invariant::Rep2, "a repair of equal replicas", wrong, "nothing to do"))
+    }
+
+    /// MOVE-4 and STAT-1: checks that a node can join, and that the report counts one copy for each key that it gains.
+    fn check_join(&mut self) -> RunResult {
+        let keys_before = self.cluster.world_view().stored_keys().keys;
+        self.say("addnode last".to_owned());
+        let failure = |found: &str| Violation::new(Invariant::Move4, "a join after healing", found, "a new member");
+        let report = self.cluster.add_node("last", 1.0).map_err(|error| failure(&an_error(error)))?;
+        let world = self.cluster.world_view();
+        let Some(joiner) = world.ring_members().iter().find(|member| &*member.label == "last") else {
+            return Err(failure("a ring without that node"));
+        };
+
+        // A value that expires during the join may or may not count.
+        let is_gained = |key: &&Key| world.topology.replicas(key.token()).contains(joiner.id);
+        let most = keys_before.iter().filter(is_gained).count() as u64;
+        let least = world.stored_keys().keys.iter().filter(is_gained).count() as u64;
+        if (least..=most).contains(&report.copied) {
+            return Ok(());
+        }
+        Err(Violation::new(Invariant::Stat1, "the copies that a join has moved", report.copied, least))
     }
 
     /// AV-1: writes, reads and deletes each key at each of the levels. It only writes unless the cluster `can_read`.
