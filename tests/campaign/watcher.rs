@@ -91,6 +91,9 @@ pub trait Watch {
     /// KV-5: returns the time since which quorum operations must be linearizable, if they leave older writes aside.
     /// Returns [`Time::NEVER`] while a fault suspends that promise, and without the watcher.
     fn linearizable_since(&self) -> Time;
+
+    /// Returns true if a fault has damaged the log of `node` while the watcher was on, and the node is not restored yet.
+    fn is_damaged(&self, node: NodeId) -> bool;
 }
 
 impl Watch for Cluster {
@@ -113,6 +116,10 @@ impl Watch for Cluster {
 
     fn linearizable_since(&self) -> Time {
         watcher_of(self).map_or(Time::NEVER, |watcher| watcher.linearizable_since(&self.world_view()))
+    }
+
+    fn is_damaged(&self, node: NodeId) -> bool {
+        watcher_of(self).is_some_and(|watcher| watcher.is_damaged(node))
     }
 }
 

@@ -5,9 +5,11 @@
 //! bit goes as far back as leaves one copy of every value. Then the directory is opened with `--recover prefix`.
 
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::io;
 use std::sync::Arc;
 
+use kvsim_core::storage::StorageError::{AllLogsGone, NothingIntact};
 use kvsim_core::storage::disk::Disk;
 use kvsim_core::types::{Invariant, Level, Violation};
 use kvsim_sim::api::{Error, RequestOptions};
@@ -15,6 +17,7 @@ use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
 
 use super::healing::{POLL_INTERVAL, TIMEOUT, shown_value};
 use super::{RunResult, SeedRun, an_error, ensure_none};
+use crate::watcher::Watch;
 use crate::watcher::convergence;
 use crate::watcher::probes::Probe;
 
@@ -31,23 +34,34 @@ impl SeedRun<'_> {
         self.say("stop all nodes, flip a bit in every log, and start them with --recover prefix".to_owned());
         let damaged = sealed.and_then(|()| flip_bits(&*self.disk, &labels, &keys));
         let reopened = damaged.and_then(|()| self.reopen(&keys).map_err(io::Error::other));
-        match reopened {
-            Ok(found) => ensure_none(found)?,
-            Err(error) => {
-                return Err(Violation::new(
-                    Invariant::Wal4,
-                    "the start with damaged logs",
-                    an_error(error),
-                    "a recovery",
-                ));
-            }
-        }
+        ensure_none(reopened.map_err(failed_recovery)?)?;
 
         self.outcome.probes.insert(Probe::AllLogsDamaged, 1);
         Ok(())
     }
 
-    /// Starts another cluster on the same files. Returns its first violation.
+    /// Ends a run in which damage has taken the ring, as `guide membership` advises: the operator reopens the directory.
+    pub(super) fn recover_stranded(&mut self) -> RunResult {
+        self.check()?;
+        self.check_history()?;
+
+        self.say("stop all nodes, and start them with --recover prefix".to_owned());
+        let world = self.cluster.world_view();
+        let members = world.topology.record().survivors(&BTreeSet::new());
+        let is_all_damaged = members.iter().all(|member| self.cluster.is_damaged(member.id));
+        let has_joiner = world.topology.nodes().len() > members.len();
+        // The damage may have taken any value, so none is required.
+        match self.cluster.seal_logs().and_then(|()| self.reopen(&BTreeSet::new())) {
+            // The recovery aborts the join, and so drops the values that the damage has left only on the joiner.
+            Ok(Some(found)) if found.invariant == Invariant::Kv1 && is_all_damaged && has_joiner => Ok(()),
+            Ok(found) => ensure_none(found),
+            Err(Error::Storage(NothingIntact { .. } | AllLogsGone { .. })) if is_all_damaged => Ok(()),
+            Err(error) => Err(failed_recovery(error)),
+        }
+    }
+
+    /// Starts another cluster on the same files. It must have the last values of `keys`, and take a write. Returns its
+    /// first violation.
     fn reopen(&self, keys: &BTreeSet<String>) -> Result<Option<Violation>, Error> {
         let config = ClusterConfig { recover_prefix: true, ..self.cluster.config().clone() };
         let (mut cluster, _) = Cluster::open(config, Backing::Disk(Arc::clone(&self.disk)))?;
@@ -67,6 +81,10 @@ impl SeedRun<'_> {
                 return Ok(Some(Violation::new(Invariant::Kv1, key, shown_value(found.as_deref()), expected)));
             }
         }
+        // The recovery may have completed the removal of the last node.
+        if !cluster.nodes().is_empty() {
+            cluster.put(b"recovered", b"", &RequestOptions::default())?;
+        }
         let mut violation = cluster.check().violations.into_iter().next();
         if let Some(violation) = &mut violation {
             // That time is by the clock of the second cluster, and the run's steps are by that of the first.
@@ -74,6 +92,10 @@ impl SeedRun<'_> {
         }
         Ok(violation)
     }
+}
+
+fn failed_recovery(error: impl Display) -> Violation {
+    Violation::new(Invariant::Wal4, "the start with damaged logs", an_error(error), "a recovery")
 }
 
 fn last_value(key: &[u8]) -> Vec<u8> {

@@ -19,6 +19,7 @@ use crate::counted;
 use crate::plan::{LastingFault, NemesisOp, PlanOp, PlanRequest, PlanStep, TransactionOp};
 use crate::transactions::{is_of_transactions, plan_request};
 use crate::updates::is_hot;
+use crate::watcher::Watch;
 use crate::watcher::convergence;
 use crate::watcher::probes::Probe;
 
@@ -46,8 +47,10 @@ impl SeedRun<'_> {
         }
         if damaged.len() == self.labels().count() {
             // The only node has a damaged log, and may not recover a prefix. Refusing is all that it can do.
-            self.check()?;
-            return self.check_history();
+            if !damaged.is_empty() && !self.has_lost_ring() {
+                return Err(Violation::new(Invariant::Av2, "a restart with an intact log", "a refusal", "success"));
+            }
+            return self.recover_stranded();
         }
 
         if let Some(outage) = self.plan.outage
@@ -60,8 +63,7 @@ impl SeedRun<'_> {
             self.remove_voters_without_votes()?;
         }
         if self.outcome.is_stranded {
-            self.check()?;
-            return self.check_history();
+            return self.recover_stranded();
         }
 
         self.finish_transactions()?;
@@ -128,7 +130,7 @@ impl SeedRun<'_> {
         self.wait_until(TIMEOUT, |run| run.clients.open.is_empty())
     }
 
-    fn check_history(&mut self) -> RunResult {
+    pub(super) fn check_history(&mut self) -> RunResult {
         self.outcome.is_undecided = self.clients.check_history()? > 0;
         Ok(())
     }
@@ -244,7 +246,7 @@ impl SeedRun<'_> {
         let world = self.cluster.world_view();
         let mut members = world.topology.record().survivors(&BTreeSet::new()).into_iter();
         let has_intact_log = members.any(|member| !world.is_down(member.id) && !world.has_lost_vote(member.id));
-        if !has_intact_log || matches!(error, Error::ChangeForgotten { .. }) {
+        if self.has_lost_ring() && (!has_intact_log || matches!(error, Error::ChangeForgotten { .. })) {
             self.outcome.is_stranded = true;
             return Ok(());
         }
@@ -254,6 +256,18 @@ impl SeedRun<'_> {
             an_error(error),
             "success",
         ))
+    }
+
+    /// Returns true if injected damage has left no member that can vote and has the newest topology. An error alone
+    /// proves nothing, because a broken command could always return it.
+    fn has_lost_ring(&self) -> bool {
+        let world = self.cluster.world_view();
+        let lacks_ring = |node| match world.agent(node) {
+            Some(agent) if !world.has_lost_vote(node) => agent.election().committed().epoch() < world.topology.epoch(),
+            _ => self.cluster.is_damaged(node) || world.is_given_up(node),
+        };
+        let members = world.topology.record().survivors(&BTreeSet::new());
+        world.nodes().any(|node| self.cluster.is_damaged(*node)) && members.iter().all(|member| lacks_ring(member.id))
     }
 
     /// Tries for a while to remove the `dead` nodes. Returns the last error if that fails.
