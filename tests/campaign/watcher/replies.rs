@@ -7,6 +7,7 @@
 //! | a reply to `Get`, `Version`, `Prepare`, `Page` of values, `Promise`, `RaiseFloor` | the replica is not recovering | KV-3 |
 //! | `Stored` | the replica has lost no synced records | KV-3 |
 //! | `Value` or `Version` that waits for no commit | it has the version in the table, and that is in the log | KV-3 |
+//! | `Value` for a client's get that waits for no commit | a value without a lineage is in the cache now | CACHE-1 |
 //! | `Fenced` | the epoch is on disk | KV-2 |
 //! | `Stored` that waits for no commit | it names the newer version in the table, if there is one | KV-10 |
 //! | any refusal | its reason is true | AV-1 |
@@ -16,7 +17,7 @@
 
 use kvsim_core::protocol::envelope::{Envelope, RequestId};
 use kvsim_core::protocol::message::{Refusal, Reply, Request};
-use kvsim_core::types::{Epoch, ErrorCode, Invariant, Key, NodeId, TokenRange, Version, Violation};
+use kvsim_core::types::{CacheMode, Epoch, ErrorCode, Invariant, Key, NodeId, TokenRange, Version, Violation};
 use kvsim_sim::cluster::check::rules::{shown, shown_version};
 use kvsim_sim::cluster::view::WorldView;
 use kvsim_sim::cluster::world::disk_faults::DiskFailure;
@@ -36,6 +37,7 @@ pub(super) struct Serving {
     is_for_other_run: bool,
     /// The key of a read.
     read: Option<Key>,
+    fills_cache: bool,
     /// The key and the version of a put, or of a ballot.
     put: Option<(Key, Version)>,
     /// The invariant that any reply would violate, with the found and the expected value.
@@ -75,6 +77,8 @@ impl Serving {
             Request::Get { key, .. } | Request::Version { key, .. } => Some(key.clone()),
             _ => None,
         };
+        let fills_cache =
+            matches!(request, Request::Get { cache: CacheMode::Fill, .. }) && world.config.cache_entries > 0;
         let put = match request {
             Request::Put { key, entry, .. } => Some((key.clone(), entry.version)),
             Request::Prepare { key, ballot, .. } => Some((key.ballot(), *ballot)),
@@ -88,6 +92,7 @@ impl Serving {
             epochs: (asked, own),
             is_for_other_run,
             read,
+            fills_cache,
             put,
             objection,
         })
@@ -139,6 +144,16 @@ impl Serving {
         })
     }
 
+    /// An empty cache gives no wrong replies, so no other check would notice it.
+    fn check_cached(&self, world: &WorldView, reply: &Reply) -> Option<Violation> {
+        let (key, Reply::Value { entry: Some(entry), .. }) = (self.read.as_ref()?, reply) else { return None };
+        if !self.fills_cache || entry.lineage.is_some() || world.store(self.node)?.cached(key) == entry.value {
+            return None;
+        }
+        let subject = format!("answers a read of {}", shown(key));
+        Some(Violation::new(Invariant::Cache1, subject, "a value that is not cached", "it cached").by(&[self.node]))
+    }
+
     fn check_read(&self, world: &WorldView, reply: &Reply) -> Option<Violation> {
         let key = self.read.as_ref()?;
         let sent = match reply {
@@ -173,7 +188,7 @@ impl Watcher {
         let wrong = serving.and_then(|serving| match answer {
             Ok(reply) => {
                 let wrong = serving.check_read(world, reply).or_else(|| serving.check_stored(world, reply));
-                wrong.or_else(|| serving.check_served())
+                wrong.or_else(|| serving.check_cached(world, reply)).or_else(|| serving.check_served())
             }
             Err(refusal) => serving.check_refusal(world, refusal),
         });
