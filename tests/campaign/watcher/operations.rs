@@ -11,6 +11,7 @@
 //! | any outcome | it has the client's key and level, and the replicas and the quorum of its epoch | KV-13 |
 //! | stored | each replica in it has confirmed this version; each other one was asked, or has a hint | KV-13 |
 //! | found | each replica in it has answered; `existed` agrees with the read | KV-13 |
+//! | found, in `ReadBoth` | a quorum of the old and of the new owners has answered | KV-13 |
 //! | failed or indeterminate | before the deadline, some replica has refused | KV-13 |
 //! | an accept | a majority of each replica set has voted for its ballot, and it follows their newest entry | KV-14 |
 //! | the success of an update | a majority of each replica set has voted for its accept | KV-14 |
@@ -24,7 +25,8 @@ use kvsim_core::node::{ClientAnswer, ClientOp};
 use kvsim_core::protocol::envelope::{Envelope, OperationId, RequestId, TaskId};
 use kvsim_core::protocol::message::{Origin, Refusal, Reply, Request};
 use kvsim_core::protocol::operation::{NodeList, Outcome, Unavailable, WIDEN_AFTER};
-use kvsim_core::types::{Duration, Entry, Invariant, Level, NodeId, Replicas, Time, Version, Violation};
+use kvsim_core::ring::topology::Stage;
+use kvsim_core::types::{Duration, Entry, Epoch, Invariant, Level, NodeId, Replicas, Time, Version, Violation};
 use kvsim_sim::api::latency::Latency;
 use kvsim_sim::cluster::check::rules::{is_majority, needed, shortfall, shown, shown_version};
 use kvsim_sim::cluster::view::WorldView;
@@ -39,6 +41,8 @@ pub(super) struct Exchange {
     answers: Vec<(NodeId, Round, Result<Reply, Refusal>)>,
     /// The arrival of the last answer.
     answered_at: Time,
+    /// The epoch of the last request for a value or a version.
+    read_epoch: Epoch,
     /// True if [all was well](is_all_well) at the start.
     began_well: bool,
     had_rare_branches: bool,
@@ -115,7 +119,9 @@ impl Watcher {
 
         let wrong_field = || match &answer.outcome {
             Ok(Outcome::Stored { version, acks, .. }) => exchange.wrong_stored(answer, *version, acks),
-            Ok(Outcome::Found { acks, .. }) => exchange.wrong_found(acks),
+            Ok(Outcome::Found { acks, .. }) => {
+                exchange.wrong_found(acks).or_else(|| self.unread_ring(exchange, answer))
+            }
             Ok(Outcome::Failed(_) | Outcome::Indeterminate(_)) => exchange.wrong_error(world, client),
             Ok(Outcome::Contended { .. }) => mismatch("the outcome of an update", "that of a put or a get"),
             Err(_) => None,
@@ -154,6 +160,7 @@ impl Watcher {
             !exchange.requests.iter().any(|(_, round, asked)| (*round, *asked) == ((task, attempt), question));
         exchange.requests.push((sent.to, (task, attempt), question));
         match request {
+            Request::Get { epoch, .. } | Request::Version { epoch, .. } => exchange.read_epoch = *epoch,
             Request::Prepare { .. } if is_first => exchange.prepared = Some(world.now),
             Request::Put { epoch, key, entry, origin: Origin::Accept } if is_first => {
                 let sets = self.moves.write_sets(*epoch, key.token());
@@ -213,6 +220,20 @@ impl Watcher {
         });
         let sets = self.moves.write_sets(answer.planned.epoch, answer.key.token());
         too_few_votes(&voters.map(|(node, ..)| *node).collect(), sets)
+    }
+
+    /// Describes a read in [`Stage::ReadBoth`] that lacks the quorum of one of the two rings.
+    fn unread_ring(&self, exchange: &Exchange, answer: &ClientAnswer) -> Option<Mismatch> {
+        let epoch = answer.planned.epoch;
+        let (stage, _) = self.moves.record(epoch)?.change.as_ref()?;
+        // A get that enters this stage during its write-back does not read again.
+        if *stage != Stage::ReadBoth || exchange.read_epoch != epoch {
+            return None;
+        }
+        let has_replied = |node| exchange.versions().any(|(replica, _)| replica == node);
+        let mut sets = self.moves.write_sets(epoch, answer.key.token());
+        let (replies, needed) = sets.find_map(|owners| shortfall(answer.level, &owners, has_replied))?;
+        mismatch(format!("replies from {replies} of the replicas in one ring"), needed)
     }
 
     fn wrong_plan(&self, answer: &ClientAnswer, client: &PendingClient) -> Option<Mismatch> {
