@@ -8,9 +8,9 @@ use kvsim_sim::api::{KeyAction, OpReport, ReadReport, RequestOptions, TracedMess
 use kvsim_sim::cluster::Cluster;
 
 use super::history::PeriodHistory;
-use super::plan::{PlanOp, PlanRequest, value_of};
+use super::plan::{PlanOp, PlanRequest, number_of, value_of};
 use super::transactions::TransactionClients;
-use super::updates::HotClients;
+use super::updates::{HotClients, ttl_of};
 use crate::watcher::Watch;
 
 /// The requests of a plan that were started so far.
@@ -90,6 +90,10 @@ impl PlanClients {
                     };
                     return Some(Violation::new(Invariant::Kv4, format!("a read of {}", request.key), found, expected));
                 }
+                Ok(OpReport::Read(read)) if has_wrong_ttl(cluster, &request, read) => {
+                    let subject = format!("a read of {}", request.key);
+                    return Some(Violation::new(Invariant::Kv4, subject, "another TTL", "the one that was written"));
+                }
                 Ok(
                     OpReport::Read(ReadReport { took, .. })
                     | OpReport::Written(WriteReport { took, .. })
@@ -142,6 +146,16 @@ fn ignores_expiry(cluster: &Cluster, read: &ReadReport, start: Time) -> bool {
         Some(_) => expires.plus(Duration::from_micros(behind.unsigned_abs())) <= answered,
         None => expires > answered.plus(Duration::from_micros(ahead.unsigned_abs())),
     })
+}
+
+/// Returns true if the value of a register has lost its TTL, has gained one, or lives too long. The cluster's own checks
+/// take the expiry of a transaction from its coordinator, but here the value tells which TTL the client gave.
+fn has_wrong_ttl(cluster: &Cluster, request: &PlanRequest, read: &ReadReport) -> bool {
+    let (PlanOp::Transaction(..), Some(value)) = (&request.op, &read.value) else { return false };
+    match ttl_of(&request.key, number_of(value)) {
+        Some(ttl) => read.expires.is_none_or(|expires| expires > cluster.world_view().latest_clock().plus(ttl)),
+        None => read.expires.is_some(),
+    }
 }
 
 /// A client whose coordinator has died learns of that shortly after its deadline.
