@@ -152,6 +152,12 @@ named_enum! {
         Transfer = "in a transaction, move 1 between two",
         /// A transaction that reads all accounts.
         Audit = "in a transaction, add up all",
+        /// A transaction that reads one key, and so needs no validation.
+        ReadOne = "in a transaction, read one",
+        /// A transaction that writes one key, and so needs no record.
+        WriteOne = "in a transaction, write one",
+        /// A transaction that replaces the value of one key, and returns the old value.
+        Swap = "in a transaction, read and overwrite one",
     }
 }
 

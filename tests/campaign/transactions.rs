@@ -144,8 +144,9 @@ impl TransactionClients {
         };
 
         let (conditions, reads, writes) = match kind {
-            TransactionOp::Get => (vec![], vec![one.clone()], vec![]),
-            TransactionOp::Put => (vec![], vec![], vec![put(one)]),
+            TransactionOp::Get | TransactionOp::ReadOne => (vec![], vec![one.clone()], vec![]),
+            TransactionOp::Put | TransactionOp::WriteOne => (vec![], vec![], vec![put(one)]),
+            TransactionOp::Swap => (vec![], vec![one.clone()], vec![put(one)]),
             TransactionOp::PutIf => (vec![as_seen(one)], vec![], vec![put(one)]),
             TransactionOp::ReadAll | TransactionOp::Audit => (vec![], keys.to_vec(), vec![]),
             TransactionOp::ReadWrite => (vec![], vec![one.clone()], some_more.iter().map(put).collect()),

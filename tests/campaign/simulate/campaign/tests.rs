@@ -227,7 +227,7 @@ const PINNED: [&str; 10] = [
     "dc2bc9119e7c8685",
     "75088ef7beacd47e",
     "12018ccfcf2932c4",
-    "0ac8e52c2cb17c6c",
+    "0f89d66aa4bb456a",
     "154ff28844546368",
     "ac419938101b7684",
     "c39ef9cc1123d377",
