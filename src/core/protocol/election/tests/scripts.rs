@@ -23,6 +23,7 @@ scripts!(
         proposal_rejected,
         slow_disk,
         sole_voter,
+        stale_proposal,
         stale_term,
         three_voters,
     ]
