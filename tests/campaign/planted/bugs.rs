@@ -141,6 +141,13 @@ bugs! {
     L81 "AV-4" "a get that meets a ballot takes one of its own"
     L82 "AV-4" "the clean-up of an intent ends with the request that began it"
     L83 "AV-4" "hints do not yield to clients"
+    L90 "MOVE-4" "every forced removal claims that no survivor knows the ring"
+    L91 "CACHE-1" "the cache stores nothing"
+    L92 "STAT-1" "only the last page of a stream counts as moved"
+    L93 "KV-4" "a transaction on several keys drops its TTL"
+    L94 "KV-4" "a transaction on one key drops its TTL"
+    L95 "KV-13" "reads ask only the old ring during `ReadBoth`"
+    L96 "ELECT-1" "a heartbeat commits a proposal of an earlier term"
 }
 
 /// The place of the chosen bug in [`Bug::ALL`], or one of the two below.

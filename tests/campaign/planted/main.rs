@@ -124,6 +124,10 @@ fn search(bug: Bug) -> Search {
         Bug::L82 => runs(Profile::Transactions, 20, 600),
         Bug::L83 => runs(Profile::Network, 20, 600),
         Bug::L23 => runs(Profile::Membership, 300, 200),
+        Bug::L90 | Bug::L95 => runs(Profile::Membership, 300, 200),
+        Bug::L91 | Bug::L92 => runs(Profile::Network, 200, 50),
+        Bug::L93 | Bug::L94 => runs(Profile::Transactions, 300, 400),
+        Bug::L96 => Search::Test("protocol::election::tests::scripts::stale_proposal"),
     }
 }
 
