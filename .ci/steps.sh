@@ -9,6 +9,24 @@ if [ -d ../shared/data ]; then
 fi
 export CARGO_TERM_COLOR=never
 
+# In CI, a test that prints "skipped: REASON" fails its step, because it has checked nothing. These reasons, one per
+# line, are allowed: CI runs as root, so it lacks an ordinary user's permissions.
+allowed_skips='skipped: root can write to any directory'
+
+run_step() {
+  if [ -z "${CI-}" ]; then
+    "$1"
+    return
+  fi
+  mkdir -p target
+  # Rust hides the output of a test that passes.
+  RUST_TEST_NOCAPTURE=1 "$1" 2>&1 | tee "target/$1.log"
+  if grep --text 'skipped: ' "target/$1.log" | grep --text --invert-match --fixed-strings "$allowed_skips" >&2; then
+    printf 'CI must not skip this test\nhint: provide what it needs, or list a missing privilege in .ci/steps.sh\n' >&2
+    return 1
+  fi
+}
+
 # Runs the named steps in order, and says how long each took. An unknown name runs nothing.
 run_steps() {
   local name TIMEFORMAT
@@ -21,6 +39,6 @@ run_steps() {
   for name in "$@"; do
     printf '\n== %s\n' "$name"
     TIMEFORMAT="== $name took %0R s (CPU: %0U s user, %0S s system)"
-    time "step_${name//-/_}"
+    time run_step "step_${name//-/_}"
   done
 }
