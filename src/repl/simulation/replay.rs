@@ -8,7 +8,7 @@ use kvsim_sim::cluster::{Backing, ClusterConfig};
 use super::journal::{Action, Entry, Impact};
 use super::player::Player;
 use crate::command::{Command, CommandError, escape};
-use crate::repl::CtrlC;
+use crate::repl::interrupt::{self, CtrlC};
 use crate::repl::progress::Progress;
 
 /// The reason why a replay has failed. The session is unchanged, unless it is `DirectoryLost`.
@@ -102,7 +102,7 @@ impl ReplayError {
     /// Returns the error for a user who has tried to do `action`.
     pub fn trying_to(self, action: &'static str) -> CommandError {
         match self {
-            ReplayError::Interrupted | ReplayError::CannotStop => CommandError::stopped_unchanged("the replay"),
+            ReplayError::Interrupted | ReplayError::CannotStop => interrupt::stopped("the replay"),
             ReplayError::Impossible { why, remedy } => CommandError::CannotReplay { action, why, remedy },
             ReplayError::DirectoryLost(why) => CommandError::UndoFailed { why },
         }
