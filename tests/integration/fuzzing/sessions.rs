@@ -159,7 +159,7 @@ pub fn judge_bank(bytes: &[u8]) {
     let mut script = String::new();
     while !supply.is_empty() {
         let between = supply.one_of(BETWEEN);
-        // A refused `begin` is no change, so `redo` would leave its transaction for the commands undone before it.
+        // `redo` drops a refused `begin`. Like `abort`, that ends the transaction: see the golden script `redo`.
         let begin =
             if between.contains("redo") { "begin" } else { supply.one_of(&["begin", "begin", "begin t", "multi"]) };
         let form = format!("{begin}; incr a -10; {between} incr b 10; commit");
