@@ -22,8 +22,8 @@ use crate::types::{Diagnostic, ErrorCode, Key, LimitError, Unchanged, Value, Ver
 /// [an error type of its own](crate::Error).
 ///
 /// A failed call has changed nothing, unless its variant says otherwise. A field `label` is the name of a node,
-/// `percent` the progress of a ring change, and `remedy` the hint. `restore` is set if replicas are recovering, and is
-/// the step that gets them restored.
+/// `percent` the progress of a ring change, and `remedy` the hint. An optional `remedy` is the step that brings the
+/// missing replicas back, if the runtime knows one.
 ///
 /// # Examples
 ///
@@ -85,7 +85,7 @@ pub enum Error {
         reachable: usize,
         missing: Vec<(String, Absence)>,
         is_disk_full: bool,
-        restore: Option<String>,
+        remedy: Option<String>,
     },
     /// E202: the commit of a transaction was not confirmed. **All its writes may take effect, or none.**
     CommitUnknown { missing: Vec<(String, Absence)> },
@@ -111,14 +111,14 @@ pub enum Error {
         needed: usize,
         reachable: usize,
         missing: Vec<(String, Absence)>,
-        restore: Option<String>,
+        remedy: Option<String>,
     },
     /// E202: too few replicas acknowledged a write in time. **The write may still take effect.**
     ///
     /// `acks` lists the replicas that answered, `missing` the others with the reason.
-    WriteTimeout { needed: usize, acks: Vec<String>, missing: Vec<(String, Absence)>, restore: Option<String> },
+    WriteTimeout { needed: usize, acks: Vec<String>, missing: Vec<(String, Absence)>, remedy: Option<String> },
     /// E202: too few replicas answered a read in time. The fields are as for [`Error::WriteTimeout`].
-    ReadTimeout { needed: usize, acks: Vec<String>, missing: Vec<(String, Absence)>, restore: Option<String> },
+    ReadTimeout { needed: usize, acks: Vec<String>, missing: Vec<(String, Absence)>, remedy: Option<String> },
     /// An error that is known only by its description, such as one that another node has reported.
     Relayed(Diagnostic),
     /// E145: no live node answered the request. `asked` says which were tried, and why they failed.
@@ -379,14 +379,14 @@ impl Error {
                     .unchanged()
                     .hint("try again, with fewer clients on this key; on a slow network, raise the timeout (config timeout 5s, or --timeout)")
             }
-            Self::NoMajority { of, needed, reachable, missing, is_disk_full, restore } => {
+            Self::NoMajority { of, needed, reachable, missing, is_disk_full, remedy } => {
                 let mut votes = format!("{needed} {} needed, {reachable} reachable", answers(*needed));
                 if reachable >= needed {
                     votes += &format!(", but {NOT_ALL_COUNT}");
                 }
                 let remedy = match is_disk_full {
-                    true => format!("{}try again", first_remedy(missing, restore.as_deref())),
-                    false => step_remedy(missing, restore.as_deref()),
+                    true => format!("{}try again", first_remedy(missing, remedy.as_deref())),
+                    false => step_remedy(missing, remedy.as_deref()),
                 };
                 error(format!("no quorum for {of}: {votes}{}", reasons(missing)))
                     .unchanged()
@@ -412,19 +412,19 @@ impl Error {
                 error(format!("{cause}: {}{effect}", too_few(acks, *needed, missing)))
                     .hint(format!("{}, then {retry}", disk_remedy(*is_full, failed)))
             }
-            Self::NoQuorum { is_write, needed, reachable, missing, restore } => {
+            Self::NoQuorum { is_write, needed, reachable, missing, remedy } => {
                 let votes = format!("{needed} {} needed, {reachable} reachable", answers(*needed));
                 error(format!("no quorum: {votes}{}", reasons(missing)))
                     .unchanged_if(*is_write)
-                    .hint(quorum_hint(*reachable, missing, restore.as_deref()))
+                    .hint(quorum_hint(*reachable, missing, remedy.as_deref()))
             }
-            Self::WriteTimeout { needed, acks, missing, restore } => {
+            Self::WriteTimeout { needed, acks, missing, remedy } => {
                 error(format!("timeout: {}{MAY_TAKE_EFFECT}", too_few(acks, *needed, missing)))
-                    .hint(format!("{READ_PROVES_NOTHING}: {}write it again", first_remedy(missing, restore.as_deref())))
+                    .hint(format!("{READ_PROVES_NOTHING}: {}write it again", first_remedy(missing, remedy.as_deref())))
             }
-            Self::ReadTimeout { needed, acks, missing, restore } => {
+            Self::ReadTimeout { needed, acks, missing, remedy } => {
                 error(format!("timeout: {}", too_few(acks, *needed, missing)))
-                    .hint(read_timeout_hint(acks.len(), missing, restore.as_deref()))
+                    .hint(read_timeout_hint(acks.len(), missing, remedy.as_deref()))
             }
             Self::Relayed(diagnostic) => diagnostic.clone(),
             Self::NoNodeAnswered { asked, is_write, remedy } => {
@@ -591,12 +591,12 @@ fn answers(needed: usize) -> &'static str {
 }
 
 /// Returns the remedies for E201 that can work, given how many replicas are reachable and which are not.
-fn quorum_hint(reachable: usize, missing: &[(String, Absence)], restore: Option<&str>) -> String {
+fn quorum_hint(reachable: usize, missing: &[(String, Absence)], remedy: Option<&str>) -> String {
     let lower = format!("lower the consistency level (--consistency {reachable})");
     match (reachable, missing) {
-        (0, _) => format!("{}, then try again", node_remedy(missing, restore)),
+        (0, _) => format!("{}, then try again", node_remedy(missing, remedy)),
         (_, []) => format!("the key has too few replicas, so {lower}"),
-        _ => format!("{}, or {lower}", node_remedy(missing, restore)),
+        _ => format!("{}, or {lower}", node_remedy(missing, remedy)),
     }
 }
 
@@ -618,34 +618,34 @@ pub fn first_names(names: &[impl Borrow<str>], max: usize) -> String {
 }
 
 /// Returns the advice for full disks or missing nodes. It comes first, because nothing else helps before.
-fn first_remedy(missing: &[(String, Absence)], restore: Option<&str>) -> String {
+fn first_remedy(missing: &[(String, Absence)], remedy: Option<&str>) -> String {
     let full: Vec<&str> =
         missing.iter().filter(|(_, why)| *why == Absence::DiskFull).map(|(node, _)| node.as_str()).collect();
     match (&full[..], missing) {
         ([], []) => String::new(),
-        ([], _) => format!("{}, then ", node_remedy(missing, restore)),
+        ([], _) => format!("{}, then ", node_remedy(missing, remedy)),
         _ => format!("free some space, kill and restart {}, then ", full.join(", ")),
     }
 }
 
 /// Returns the remedies for a read that got too few `answers`. Without any, a lower level would not help.
-fn read_timeout_hint(answers: usize, missing: &[(String, Absence)], restore: Option<&str>) -> String {
+fn read_timeout_hint(answers: usize, missing: &[(String, Absence)], remedy: Option<&str>) -> String {
     match answers {
-        0 if restore.is_none() && !missing.is_empty() && missing.iter().all(|(_, why)| *why == Absence::NoAnswer) => {
-            format!("{}, or try through another node (at the prompt: --via NODE)", node_remedy(missing, restore))
+        0 if remedy.is_none() && !missing.is_empty() && missing.iter().all(|(_, why)| *why == Absence::NoAnswer) => {
+            format!("{}, or try through another node (at the prompt: --via NODE)", node_remedy(missing, remedy))
         }
-        0 if restore.is_none() && missing.iter().all(|(_, why)| *why != Absence::Overloaded) => {
+        0 if remedy.is_none() && missing.iter().all(|(_, why)| *why != Absence::Overloaded) => {
             "try again, or through another node (at the prompt: --via NODE)".to_owned()
         }
-        0 => quorum_hint(0, missing, restore),
-        _ => format!("{}, or lower the consistency level (--consistency {answers})", node_remedy(missing, restore)),
+        0 => quorum_hint(0, missing, remedy),
+        _ => format!("{}, or lower the consistency level (--consistency {answers})", node_remedy(missing, remedy)),
     }
 }
 
-/// Returns the remedy that makes the `missing` nodes answer again. The step to `restore` replicas counts first.
-pub(crate) fn node_remedy(missing: &[(String, Absence)], restore: Option<&str>) -> String {
-    if let Some(restore) = restore {
-        return restore.to_owned();
+/// Returns the remedy that makes the `missing` nodes answer again, unless the runtime knows a better one.
+pub(crate) fn node_remedy(missing: &[(String, Absence)], remedy: Option<&str>) -> String {
+    if let Some(remedy) = remedy {
+        return remedy.to_owned();
     }
     let nodes = |has_cause: fn(&Absence) -> bool| -> Vec<String> {
         missing.iter().filter(|(_, why)| has_cause(why)).map(|(node, _)| node.clone()).collect()
@@ -679,10 +679,10 @@ pub(crate) fn node_remedy(missing: &[(String, Absence)], restore: Option<&str>) 
 }
 
 /// Returns the remedy for a step of a transaction. Its coordinator may be the node that is cut off.
-fn step_remedy(missing: &[(String, Absence)], restore: Option<&str>) -> String {
+fn step_remedy(missing: &[(String, Absence)], remedy: Option<&str>) -> String {
     let may_be_cut_off =
         |why: &Absence| matches!(why, Absence::PartitionedFrom(_) | Absence::BelievedDownBy(_) | Absence::NoAnswer);
-    let remedy = node_remedy(missing, restore);
+    let remedy = node_remedy(missing, remedy);
     if missing.iter().any(|(_, why)| may_be_cut_off(why)) {
         return format!("{remedy}, or use another coordinator if this one is cut off (--via NODE)");
     }

@@ -224,7 +224,7 @@ pub fn planned(op: FinishedOp<'_>, kind: ReadOrWrite) -> Result<&mut RunningOp, 
             needed: usize::from(need),
             reachable: replicas.len(),
             missing: Vec::new(),
-            restore: None,
+            remedy: None,
         },
     })
 }

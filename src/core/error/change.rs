@@ -20,14 +20,14 @@ impl Error {
     pub fn with_hint_for(self, change: &KeyChange) -> Error {
         let is_increment = matches!(change, KeyChange::Increment(_));
         let first = match &self {
-            Error::NoQuorum { reachable, missing, restore, .. } if *reachable <= missing.len() => {
+            Error::NoQuorum { reachable, missing, remedy, .. } if *reachable <= missing.len() => {
                 let hint = format!(
                     "{}: this needs a majority at every consistency level",
-                    node_remedy(missing, restore.as_deref())
+                    node_remedy(missing, remedy.as_deref())
                 );
                 return Error::Relayed(self.diagnostic().hint(hint));
             }
-            Error::WriteTimeout { missing, restore, .. } => first_remedy(missing, restore.as_deref()),
+            Error::WriteTimeout { missing, remedy, .. } => first_remedy(missing, remedy.as_deref()),
             Error::ReplicaDisks { is_write: true, is_full, failed, .. } => {
                 format!("{}, then ", disk_remedy(*is_full, failed))
             }

@@ -66,8 +66,8 @@ pub fn error(
                     Error::ReplicaDisks { is_full: true, is_write, failed, needed, acks: acks(votes, facts), missing }
                 }
                 None => {
-                    let restore = restore_for(votes, facts);
-                    Error::NoQuorum { is_write, needed, reachable: votes.acks.len(), missing, restore }
+                    let remedy = restore_for(votes, facts);
+                    Error::NoQuorum { is_write, needed, reachable: votes.acks.len(), missing, remedy }
                 }
             };
         }
@@ -82,10 +82,10 @@ pub fn error(
                 return Error::ReplicaDisks { is_full: has_full_disk(votes), is_write, failed, needed, acks, missing };
             }
 
-            let restore = restore_for(votes, facts);
+            let remedy = restore_for(votes, facts);
             return match attempt {
-                ReadOrWrite::Write => Error::WriteTimeout { needed, acks, missing, restore },
-                ReadOrWrite::Read => Error::ReadTimeout { needed, acks, missing, restore },
+                ReadOrWrite::Write => Error::WriteTimeout { needed, acks, missing, remedy },
+                ReadOrWrite::Read => Error::ReadTimeout { needed, acks, missing, remedy },
             };
         }
         Err(Unavailable::NoPlan(NoPlan::NoNodes)) => return Error::NoNodes,
@@ -104,7 +104,7 @@ pub fn error(
         alive.iter().copied().filter(|node| !is_write && facts.is_recovering(*node)).collect();
     missing.extend(recovering.iter().map(|node| (facts.name(*node), Absence::Recovering)));
     let reachable = alive.len() - recovering.len();
-    Error::NoQuorum { is_write, needed: need.into(), reachable, missing, restore: restore(&recovering, facts) }
+    Error::NoQuorum { is_write, needed: need.into(), reachable, missing, remedy: restore(&recovering, facts) }
 }
 
 /// Returns the error of a transaction, or of a request that could not get past an intent.
@@ -144,11 +144,11 @@ pub fn transaction_error(failed: TransactionError, coordinator: NodeId, facts: &
         Some(_) => "the record of a transaction".to_owned(),
         None => format!("the key '{}'", escape::abbreviated(key.bytes())),
     };
-    let restore = match &outcome {
+    let remedy = match &outcome {
         Ok(Outcome::Failed(votes) | Outcome::Indeterminate(votes)) => restore_for(votes, facts),
         _ => None,
     };
-    Error::NoMajority { of, needed, reachable, missing, is_disk_full, restore }
+    Error::NoMajority { of, needed, reachable, missing, is_disk_full, remedy }
 }
 
 /// Returns the error for a ring change that the leader refused to begin.

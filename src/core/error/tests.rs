@@ -8,7 +8,7 @@ fn label() -> String {
 
 #[test]
 fn timeout_explains_enough_answers() {
-    let error = Error::ReadTimeout { needed: 1, acks: vec![label()], missing: Vec::new(), restore: None };
+    let error = Error::ReadTimeout { needed: 1, acks: vec![label()], missing: Vec::new(), remedy: None };
     assert!(error.to_string().contains("got 1 answer, but a value is still missing"), "{error}");
 }
 
@@ -37,10 +37,10 @@ fn messages_match_snapshot() {
         Error::NotANumber { key: "apple".to_owned() },
         Error::Overflow { key: "visits".to_owned(), number: i64::MAX, by: 1 },
         Error::DiskFull { nodes: vec![label(), "node2".to_owned()] },
-        Error::NoQuorum { is_write: true, needed: 2, reachable: 0, missing: missing(), restore: None },
-        Error::NoQuorum { is_write: false, needed: 1, reachable: 0, missing: Vec::new(), restore: None },
-        Error::WriteTimeout { needed: 2, acks: acks(), missing: missing(), restore: None },
-        Error::ReadTimeout { needed: 2, acks: acks(), missing: missing(), restore: None },
+        Error::NoQuorum { is_write: true, needed: 2, reachable: 0, missing: missing(), remedy: None },
+        Error::NoQuorum { is_write: false, needed: 1, reachable: 0, missing: Vec::new(), remedy: None },
+        Error::WriteTimeout { needed: 2, acks: acks(), missing: missing(), remedy: None },
+        Error::ReadTimeout { needed: 2, acks: acks(), missing: missing(), remedy: None },
         Error::ReplicaDisks {
             is_full: true,
             is_write: true,

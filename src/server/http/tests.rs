@@ -307,7 +307,7 @@ fn node_errors_map_to_http_statuses() {
         let reply = server.ask(method, target, "");
         assert_eq!((reply.status, reply.code().as_deref()), (status, Some(code)), "{target}");
     }
-    let timeout = || Error::ReadTimeout { needed: 2, acks: Vec::new(), missing: Vec::new(), restore: None };
+    let timeout = || Error::ReadTimeout { needed: 2, acks: Vec::new(), missing: Vec::new(), remedy: None };
     let full = StorageError::DiskFull { file: "f".to_owned() };
     let failed = StorageError::FlushFailed { file: "f".to_owned(), why: "w".to_owned() };
     for (error, status) in [

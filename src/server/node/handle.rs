@@ -133,9 +133,9 @@ impl Service for NodeHandle {
             Ok(result) => result,
             // Only a node that has crashed does not answer. Then the outcome is unknown.
             Err(_) if is_read => {
-                Err(Error::ReadTimeout { needed: 1, acks: Vec::new(), missing: Vec::new(), restore: None })
+                Err(Error::ReadTimeout { needed: 1, acks: Vec::new(), missing: Vec::new(), remedy: None })
             }
-            Err(_) => Err(Error::WriteTimeout { needed: 1, acks: Vec::new(), missing: Vec::new(), restore: None }),
+            Err(_) => Err(Error::WriteTimeout { needed: 1, acks: Vec::new(), missing: Vec::new(), remedy: None }),
         }
     }
 

@@ -284,9 +284,9 @@ impl Cluster {
         let needed = client.request.level.need(self.world.topology.replicas(client.request.key.token()).len());
         let missing = vec![(self.world.label(client.coordinator), why)];
         let error = match client.request.op {
-            ref op if !op.is_write() => Error::ReadTimeout { needed, acks: Vec::new(), missing, restore: None },
+            ref op if !op.is_write() => Error::ReadTimeout { needed, acks: Vec::new(), missing, remedy: None },
             ClientOp::Transaction(_) => Error::CommitUnknown { missing },
-            _ => Error::WriteTimeout { needed, acks: Vec::new(), missing, restore: None },
+            _ => Error::WriteTimeout { needed, acks: Vec::new(), missing, remedy: None },
         };
         self.finish(id, Err(error));
     }
@@ -377,7 +377,7 @@ fn choose_coordinator(
             let missing =
                 replicas.iter().map(|&id| (world.label(id), why_silent(world, id, None).unwrap_or(Absence::Down)));
             let needed = level.need(replicas.len());
-            Err(Error::NoQuorum { is_write, needed, reachable: 0, missing: missing.collect(), restore: None })
+            Err(Error::NoQuorum { is_write, needed, reachable: 0, missing: missing.collect(), remedy: None })
         }
     }
 }

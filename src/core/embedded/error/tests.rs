@@ -169,7 +169,7 @@ fn others() -> Vec<Error> {
             needed: 2,
             acks: Vec::new(),
             missing: vec![("ann".to_owned(), crate::error::Absence::NoAnswer)],
-            restore: None,
+            remedy: None,
         }
         .into(),
     ]

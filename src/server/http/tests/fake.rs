@@ -80,7 +80,7 @@ impl Service for Fake {
                             needed: 2,
                             reachable: 1,
                             missing: Vec::new(),
-                            restore: None,
+                            remedy: None,
                         });
                     }
                     b"panic" => panic!("a bug of the node"),
@@ -102,7 +102,7 @@ impl Service for Fake {
                 (version, false)
             }
             KeyAction::Change(_) if key.bytes() == b"timeout" => {
-                return Err(Error::WriteTimeout { needed: 2, acks, missing: Vec::new(), restore: None });
+                return Err(Error::WriteTimeout { needed: 2, acks, missing: Vec::new(), remedy: None });
             }
             KeyAction::Change(change) => {
                 let mut held = self.held.lock().unwrap();
