@@ -125,15 +125,18 @@ fn check_subcommand(matches: &ArgMatches) -> Result<(), String> {
 /// Adds a hint to the errors of `kvsim put a 1`, `kvsim --demo 1` and `kvsim FILE`.
 fn with_hint(error: clap::Error, typed: &[OsString]) -> clap::Error {
     let Some(unknown) = error.get(ContextKind::InvalidSubcommand).map(ToString::to_string) else { return error };
-    let words = typed.iter().skip(1).skip_while(|word| **word != *unknown);
-    let line = words.map(prompt_word).collect::<Vec<_>>().join(" ");
+    let (before, words) = typed[1..].split_at(typed[1..].iter().take_while(|word| **word != *unknown).count());
+    let joined = |words: &[OsString]| Vec::from_iter(words.iter().map(prompt_word)).join(" ");
 
     let hint = if grammar::find(&unknown).is_some() {
-        format!("type it at the prompt, or: kvsim -c '{line}'")
+        let (words, after) = words.split_at(words.iter().take_while(|word| *word != "--data-dir").count());
+        // A pipe opens the same cluster as the prompt. `-c` would start an empty one in memory.
+        let program = joined(&[&["kvsim".into()], before, after].concat());
+        format!("type it at the prompt, or: echo '{}' | {program}", joined(words).replace('\'', r"'\''"))
     } else if typed.iter().any(|word| word == "--demo") && unknown.parse::<usize>().is_ok() {
         format!("to show one chapter: kvsim demo {unknown}")
     } else if Path::new(&unknown).is_file() {
-        format!("to run a script: kvsim run {line}")
+        format!("to run a script: kvsim run {}", joined(words))
     } else {
         return error;
     };

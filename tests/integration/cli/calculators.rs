@@ -100,7 +100,7 @@ fn plan_as_subcommand_points_to_the_prompt() {
     let output = program("plan addnode --bandwidth 1KB/s", Path::new("."));
     assert_eq!(output.status.code(), Some(2));
     assert!(
-        text(&output.stderr).contains("hint: type it at the prompt, or: kvsim -c 'plan addnode --bandwidth 1KB/s'")
+        text(&output.stderr).contains("hint: type it at the prompt, or: echo 'plan addnode --bandwidth 1KB/s' | kvsim")
     );
 }
 
