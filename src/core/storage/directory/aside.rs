@@ -7,6 +7,7 @@
 use super::{Directory, rewrite, shown};
 use crate::storage::disk::if_found;
 use crate::storage::log::Log;
+use crate::storage::log::files::FileName;
 use crate::storage::{StorageError, lock};
 
 /// The state of moving directories aside.
@@ -20,11 +21,11 @@ pub(super) struct AsideState {
 impl Directory {
     /// Removes the directory of a node that has left, durably. Its files must be closed.
     ///
-    /// Before [`Directory::finish_recovery`] the directory is moved aside instead.
+    /// Before [`Directory::finish_recovery`] the directory is moved aside instead, and so is one with a foreign file.
     pub fn remove_node(&self, label: &str) -> Result<(), StorageError> {
         // After the recovery, the caller has run this node itself and has seen it leave.
         let is_recovered = lock(&self.aside).is_recovered;
-        if is_recovered {
+        if is_recovered && !self.has_foreign_files(label) {
             return Log::remove(&*self.disk, label);
         }
         self.vacate(label)?;
@@ -62,6 +63,10 @@ impl Directory {
         std::mem::take(&mut lock(&self.aside).notes)
     }
 
+    fn has_foreign_files(&self, label: &str) -> bool {
+        self.disk.list(label).is_ok_and(|names| names.iter().any(|name| FileName::parse(name).is_none()))
+    }
+
     fn move_with_note(&self, label: &str, why: &str) -> Result<bool, StorageError> {
         // The disk resolves the name, because some file systems ignore case.
         let listing = if_found(self.disk.list(label)).map_err(|error| StorageError::reading(label, 0, &error))?;
@@ -71,7 +76,7 @@ impl Directory {
 
         let has = |name: &str| self.disk.contains(name).map_err(|error| StorageError::reading(label, 0, &error));
         // An undo repeats the session on a copy of the files. The first run has kept the original.
-        if has(rewrite::BEGUN)? && has(&format!("{}/", aside_name(label, 1)))? {
+        if has(rewrite::BEGUN)? && has(&format!("{}/", aside_name(label, 1)))? && !self.has_foreign_files(label) {
             Log::remove(&*self.disk, label)?;
             return Ok(true);
         }
