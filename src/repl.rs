@@ -215,6 +215,7 @@ impl Repl {
         }
         // Errors are returned only at the end, so that none of them keeps the WALs from being synced and closed.
         let saved = if matches!(status, Ok(_) | Err(ReplError::Output(_))) { self.save() } else { Ok(()) };
+        let shut_down = self.shut_down();
         for note in self.session.unfinished_transactions() {
             self.console.output.note(&note);
         }
@@ -227,9 +228,20 @@ impl Repl {
             Err(ReplError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => SessionStatus::Done,
             status => status?,
         };
+        shut_down?;
         closed?;
         saved?;
         Ok(status)
+    }
+
+    fn shut_down(&mut self) -> Result<(), CommandError> {
+        let Some(simulation) = self.session.simulation() else { return Ok(()) };
+        self.console.output.start_spinner("exit");
+        let result = simulation.shut_down();
+        self.console.output.end_progress();
+        // The reader may be gone.
+        let _ = self.console.report(simulation.take_reports(), &mut Batch::default());
+        result
     }
 
     fn save(&mut self) -> Result<(), CommandError> {

@@ -78,8 +78,6 @@ pub(super) fn fill(
         }
     }
 
-    // Otherwise `show` would find the last key on a quorum only.
-    backend.finish_writes();
     Ok(Response::Filled { keys, took, prefix: String::new() })
 }
 
@@ -128,8 +126,6 @@ pub(super) fn load(
     puts.finish(backend).map_err(|failed| refused(failed, &file))?;
     let lines = file.line_of(puts.acknowledged);
     if is_done.map_err(|problem| failure(problem, lines))? {
-        // Otherwise a session that ends here would leave the last keys on a quorum only.
-        backend.finish_writes();
         Ok(LoadProgress { done: true, ..file.progress(&puts) })
     } else {
         Err(CommandError::Stopped { command: "load", holds: format!(": {} acknowledged", lines_are(lines)) })

@@ -150,18 +150,14 @@ fn operate(
     match command {
         OperatorCommand::AddNode { id, weight, via } => {
             check_weight(backend, weight)?;
-            administer(backend, "addnode", AdminCommand::AddNode { label: id, weight, via }, progress)
+            administer(backend, AdminCommand::AddNode { label: id, weight, via }, progress)
         }
         OperatorCommand::RemoveNode { ids, force } => {
-            administer(backend, "removenode", AdminCommand::RemoveNodes { labels: ids, force }, progress)
+            administer(backend, AdminCommand::RemoveNodes { labels: ids, force }, progress)
         }
-        OperatorCommand::Restart { id } => {
-            administer(backend, "restart", AdminCommand::Restart { label: id }, progress)
-        }
-        OperatorCommand::Repair => administer(backend, "repair", AdminCommand::Repair, progress),
-        OperatorCommand::ClearData { confirmed: true } => {
-            administer(backend, "clear", AdminCommand::ClearData, progress)
-        }
+        OperatorCommand::Restart { id } => administer(backend, AdminCommand::Restart { label: id }, progress),
+        OperatorCommand::Repair => administer(backend, AdminCommand::Repair, progress),
+        OperatorCommand::ClearData { confirmed: true } => administer(backend, AdminCommand::ClearData, progress),
         OperatorCommand::ClearData { confirmed: false } => {
             Err(UsageError::NotConfirmed { command: "clear --data" }.into())
         }
@@ -174,13 +170,24 @@ fn operate(
     }
 }
 
-/// Runs the command `name`, which changes the ring or all of the data.
+/// Returns the name under which the prompt knows `command`.
+pub(crate) fn admin_name(command: &AdminCommand) -> &'static str {
+    match command {
+        AdminCommand::AddNode { .. } => "addnode",
+        AdminCommand::RemoveNodes { .. } => "removenode",
+        AdminCommand::Restart { .. } => "restart",
+        AdminCommand::Repair => "repair",
+        AdminCommand::ClearData => "clear",
+    }
+}
+
+/// Runs a command that changes the ring or all of the data.
 fn administer(
     backend: &mut impl Backend,
-    name: &'static str,
     command: AdminCommand,
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
+    let name = admin_name(&command);
     // A broken output is reported when the response is written.
     let result =
         backend.administration()?.administer(command, &mut |percent| _ = progress(Milestone::Percent(percent)));

@@ -90,7 +90,7 @@ pub enum Error {
     /// E202: the commit of a transaction was not confirmed. **All its writes may take effect, or none.**
     CommitUnknown { missing: Vec<(String, Absence)> },
     /// E120: the disks of all running nodes are full, or of too many replicas for an update. Nothing was written.
-    DiskFull { nodes: Vec<String> },
+    DiskFull { nodes: Vec<String>, remedy: Option<String> },
     /// E120 if `is_full`, otherwise E121: there is no quorum without the replicas `failed`, whose disks refuse. **A write
     /// may still take effect**: another replica may have it, or a refusing disk a part of it.
     ///
@@ -102,6 +102,7 @@ pub enum Error {
         needed: usize,
         acks: Vec<String>,
         missing: Vec<(String, Absence)>,
+        remedy: Option<String>,
     },
     /// E201: fewer replicas are reachable than the level needs. No replica has stored the write.
     ///
@@ -326,7 +327,7 @@ impl Error {
             )),
             Self::LeavingNodeSuspect { label } => {
                 error(format!("node '{label}' does not answer, but is not declared dead yet"))
-                    .hint("try again in a few seconds")
+                    .hint("try again in a few seconds (at the prompt: advance 5s)")
             }
             Self::LeavingNodeUp { label } => error(format!("node '{label}' is up")).hint(format!(
                 "remove it separately (removenode {label}): only nodes that are down can be removed together"
@@ -372,7 +373,7 @@ impl Error {
             }
             Self::Contended { may_have_written: true } => {
                 error(format!("the write has competed with newer versions of the key{MAY_TAKE_EFFECT}"))
-                    .hint("write it again; if no other client writes the key, check the clocks")
+                    .hint("write it again; if no other client writes the key, correct the clocks (at the prompt: heal clock)")
             }
             Self::Contended { may_have_written: false } => {
                 error("busy: the request waited for other updates of the key until its deadline".to_owned())
@@ -398,19 +399,15 @@ impl Error {
                     "it can still commit, with all its writes: send it again with the same conditions; if they fail, \
                      the first attempt may be the cause")
             }
-            Self::DiskFull { nodes } => {
-                let first = nodes.first().map_or("", String::as_str);
-                error(format!("the disk is full (read-only: {})", nodes.join(", "))).unchanged().hint(format!(
-                    "free some space, then reopen the directory, or restart each node (at the prompt: kill {first}, \
-                     then restart {first})"
-                ))
-            }
-            Self::ReplicaDisks { is_full, is_write, failed, needed, acks, missing } => {
+            Self::DiskFull { nodes, remedy } => error(format!("the disk is full (read-only: {})", nodes.join(", ")))
+                .unchanged()
+                .hint(disk_remedy(true, nodes, remedy.as_deref())),
+            Self::ReplicaDisks { is_full, is_write, failed, needed, acks, missing, remedy } => {
                 let cause = if *is_full { "the disk is full" } else { "writing to the disk failed" };
                 let effect = if *is_write { MAY_TAKE_EFFECT } else { "" };
                 let retry = if *is_write { "write again" } else { "read again" };
                 error(format!("{cause}: {}{effect}", too_few(acks, *needed, missing)))
-                    .hint(format!("{}, then {retry}", disk_remedy(*is_full, failed)))
+                    .hint(format!("{}, then {retry}", disk_remedy(*is_full, failed, remedy.as_deref())))
             }
             Self::NoQuorum { is_write, needed, reachable, missing, remedy } => {
                 let votes = format!("{needed} {} needed, {reachable} reachable", answers(*needed));
@@ -454,14 +451,14 @@ impl Error {
             Self::Outage(inner) => inner.diagnostic(),
             Self::Busy { in_flight } => {
                 error(format!("busy: the limit of {in_flight} operations in flight is reached"))
-                    .hint("try again when some have finished")
+                    .hint("try again when some have finished (at the prompt: advance 2s)")
             }
             Self::ClientsRunning { clients } => {
                 error(format!("busy: {clients} simulated clients are running")).hint("advance until they have finished, or end them: clients stop")
             }
             Self::ChangeInProgress { percent } => error(format!("another ring change is in progress ({percent} %)"))
                 .unchanged()
-                .hint("try again when it has finished"),
+                .hint("try again when it has finished (at the prompt: advance 5s)"),
             Self::ChangeUnfinished { percent } => {
                 error(format!("the ring change is at {percent} % and continues as virtual time advances"))
                     .hint("wait for it (at the prompt: advance 5s)")
@@ -495,7 +492,7 @@ impl Error {
             }
             Self::ChangeLost { leader } => {
                 error(format!("node '{leader}' stopped leading, and the ring change did not take effect"))
-                    .hint("a new leader is elected: try again")
+                    .hint("a new leader is elected: repeat the addnode or removenode")
             }
             Self::ChangeOverloaded { label } => error(format!(
                 "node '{label}' is overloaded, so the ring change was rolled back"
@@ -511,8 +508,8 @@ impl Error {
             .hint(before_clear(label)),
             Self::ChangeAborted { label } => {
                 error(format!("node '{label}' does not answer, so the ring change was rolled back")).hint(format!(
-                    "bring the node back first (at the prompt: heal, then restart {label} if it is down or its \
-                     disk has failed)"
+                    "repeat the command once the node is back (at the prompt: heal; advance 5s, then restart {label} \
+                     if it is down or its disk has failed)"
                 ))
             }
             Self::ReceiverRecovering { label, awaited } => {
@@ -573,16 +570,16 @@ fn too_few(acks: &[String], needed: usize, missing: &[(String, Absence)]) -> Str
 }
 
 /// Returns the remedy for the nodes whose disks are full or have `failed`.
-fn disk_remedy(is_full: bool, failed: &[String]) -> String {
+fn disk_remedy(is_full: bool, failed: &[String], remedy: Option<&str>) -> String {
     let mend = if is_full { "free some space" } else { "check the disk" };
-    format!("{mend}, kill and restart {}", failed.join(", "))
+    remedy.map_or_else(|| format!("{mend}, kill and restart {}", failed.join(", ")), str::to_owned)
 }
 
 /// Returns the remedy for a clear that the node `label` has not answered.
 fn before_clear(label: &str) -> String {
     format!(
-        "clear again once it answers within 500 ms (at the prompt: heal, then restart {label} if it is down or its disk \
-         has failed); if it is permanently lost, first: removenode {label} --force"
+        "clear again once it answers within 500 ms (at the prompt: heal; advance 5s, then restart {label} if it is down \
+         or its disk has failed); if it is permanently lost, first: removenode {label} --force"
     )
 }
 
@@ -619,13 +616,7 @@ pub fn first_names(names: &[impl Borrow<str>], max: usize) -> String {
 
 /// Returns the advice for full disks or missing nodes. It comes first, because nothing else helps before.
 fn first_remedy(missing: &[(String, Absence)], remedy: Option<&str>) -> String {
-    let full: Vec<&str> =
-        missing.iter().filter(|(_, why)| *why == Absence::DiskFull).map(|(node, _)| node.as_str()).collect();
-    match (&full[..], missing) {
-        ([], []) => String::new(),
-        ([], _) => format!("{}, then ", node_remedy(missing, remedy)),
-        _ => format!("free some space, kill and restart {}, then ", full.join(", ")),
-    }
+    if missing.is_empty() { String::new() } else { format!("{}, then ", node_remedy(missing, remedy)) }
 }
 
 /// Returns the remedies for a read that got too few `answers`. Without any, a lower level would not help.
@@ -651,7 +642,7 @@ pub(crate) fn node_remedy(missing: &[(String, Absence)], remedy: Option<&str>) -
         missing.iter().filter(|(_, why)| has_cause(why)).map(|(node, _)| node.clone()).collect()
     };
     let if_any = |has_cause, remedy: &str| (!nodes(has_cause).is_empty()).then(|| remedy.to_owned());
-    let of_disks = |is_full, failed: Vec<String>| (!failed.is_empty()).then(|| disk_remedy(is_full, &failed));
+    let of_disks = |is_full, failed: Vec<String>| (!failed.is_empty()).then(|| disk_remedy(is_full, &failed, None));
 
     let for_known_causes = [
         if_any(|why| matches!(why, Absence::Down | Absence::CoordinatorDied), "bring nodes back"),

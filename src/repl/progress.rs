@@ -21,7 +21,7 @@ pub trait Progress {
 pub enum Report {
     /// A sentence for the user.
     Note(String),
-    /// The result of work that has outlived the command of this name: clients, or a request that `goto` left in flight.
+    /// The result of work that has outlived the command of this name: clients, a ring change or a request.
     Ended(&'static str, Box<CommandResult>),
 }
 

@@ -35,6 +35,8 @@ pub fn run(repl: &mut Repl) -> Result<SessionStatus, ReplError> {
         }
         if repl.console.interrupt.is_set() {
             prompt.editor.discard_input()?;
+            // Otherwise it would also cut the shutdown after a Ctrl-D short.
+            repl.console.interrupt.set(false);
         }
     }
     Ok(SessionStatus::Done)

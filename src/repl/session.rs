@@ -172,8 +172,8 @@ impl Session {
             open.names().into_iter().map(|name| format!("{name} was not committed, so its writes are dropped"));
         let unknown = open.indeterminate_names().into_iter().filter(|_| keeps_data).map(|name| {
             format!(
-                "{name} may or may not have committed, and another session cannot repeat it: wait until its timeout has \
-                 passed, read its keys in a transaction, and redo it only if they lack its writes and no other client \
+                "{name} may or may not have committed, and another session cannot repeat it: advance past its \
+                 timeout there, read its keys in a transaction, and redo it only if they lack its writes and no other client \
                  writes them"
             )
         });

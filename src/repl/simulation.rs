@@ -279,11 +279,30 @@ impl Simulation {
         if disk.take_timer_failure() { self.sync() } else { Ok(()) }
     }
 
-    /// Closes the cluster. Returns a sentence on its data directory.
+    /// Lets the cluster in a data directory finish its work, and reports how that has ended.
+    pub fn shut_down(&mut self) -> Result<(), CommandError> {
+        let Some(directory) = &self.directory else { return Ok(()) };
+        directory.check_usable()?;
+        let result = self.player.cluster.shut_down();
+        let ended = self.player.take_ended();
+        self.player.report(ended);
+
+        if let Some(change) = self.cluster().change_under_way() {
+            let rest = if change.stage.is_some() { "; the next start continues or rolls it back" } else { "" };
+            self.note(format!("unfinished at {} %: {}{rest}", change.percent, change.what));
+        }
+        Ok(result?)
+    }
+
+    /// Closes the data directory, and returns a sentence on it.
     pub fn close(self) -> Result<Option<String>, CommandError> {
-        self.directory.as_ref().map_or(Ok(()), DataDir::check_usable)?;
-        let logs = plural(self.player.cluster.close()?, "log");
-        Ok(self.directory.map(|directory| format!("{logs} synced in {}", directory.name())))
+        let Some(directory) = self.directory else { return Ok(None) };
+        directory.check_usable()?;
+        let nodes = self.player.cluster.members().len();
+        let logs = self.player.cluster.close()?;
+        let rest =
+            if logs < nodes { format!(" ({} down or stopped)", plural(nodes - logs, "node")) } else { String::new() };
+        Ok(Some(format!("{} synced in {}{rest}", plural(logs, "log"), directory.name())))
     }
 
     /// Starts again with a new cluster and an empty journal.

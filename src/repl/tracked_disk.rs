@@ -263,7 +263,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The wait between two rounds of syncs. With the time of a round that makes the 100 ms of the policy `interval`.
+/// The wait between two rounds of syncs. With a fast disk and a few logs, a round takes the rest of 100 ms.
 const PERIOD: Duration = Duration::from_millis(90);
 
 #[cfg(test)]

@@ -16,6 +16,7 @@
 //! | `record/` | the trace, the metrics and the recording, which read them too |
 //! | `requests.rs`, `workload.rs`, `history.rs` | the clients, and what they saw |
 //! | `admin/`, `change.rs`, `faults.rs`, `settings.rs` | the operator |
+//! | `effects.rs`, `shutdown.rs` | the time that passes after a command, and at the end of a session |
 //!
 //! [`Cluster`] owns these parts, and `dispatch.rs` passes each event between them. `observers.rs` joins the world to its
 //! readers; `checking.rs` and `recording.rs` have the commands that ask these. Tests may add one reader from outside
@@ -37,6 +38,7 @@ pub mod check;
 mod checking;
 mod data_dir;
 mod dispatch;
+mod effects;
 mod faults;
 mod history;
 mod in_flight;
@@ -49,6 +51,7 @@ mod recording;
 mod requests;
 mod rig;
 mod settings;
+mod shutdown;
 mod storage_view;
 pub mod view;
 mod workload;
@@ -421,6 +424,7 @@ impl Cluster {
     #[doc(hidden)]
     pub fn begin_command(&mut self, planned: Option<ReplayPoint>) {
         self.interrupt = InterruptState { planned, ..InterruptState::default() };
+        self.observers.effects = Some(effects::Effects::default());
         if let Some(recorder) = &mut self.observers.recorder {
             recorder.between_commands(&self.world);
         }

@@ -9,6 +9,7 @@ mod calculators;
 mod check;
 mod demo;
 mod directory;
+mod effects;
 mod error_hints;
 mod exit;
 mod files;

@@ -13,6 +13,8 @@ pub mod grammar;
 pub mod log_records;
 #[path = "fuzzing/messages.rs"]
 pub mod messages;
+#[path = "fuzzing/progress.rs"]
+pub mod progress;
 #[path = "fuzzing/scripts.rs"]
 pub mod scripts;
 #[path = "fuzzing/sessions.rs"]

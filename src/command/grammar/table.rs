@@ -504,7 +504,7 @@ pub static SPECS: &[Spec] = &[
         .build(|args| Ok(Command::Session(SessionCommand::Help { about: args.optional(HelpSubject::find).unwrap_or(HelpSubject::Basics) }))),
     command(Session, "exit", Need::Session, Looks, "leave", &[])
         .aliases(&["quit"])
-        .summary("Syncs the logs and exits. Ctrl-D does the same.")
+        .summary("Lets work in flight finish, syncs the logs and exits. So does Ctrl-D.")
         .build(|_| Ok(Command::Session(SessionCommand::Exit))),
 ];
 

@@ -123,6 +123,12 @@ fn caveats(out: &mut TextWriter, report: &ClientsReport) {
         let rate = grouped(MAX_RATE as u64);
         out.line(&format!("simulated clients send at most {rate} requests per second; the nodes may serve more"));
     }
+    if let Some(write_backs) = report.write_backs.filter(|count| *count > reads / 10) {
+        out.line(&format!(
+            "reads added {} to the load: they found replicas that differ, as on a hot key with queued writes",
+            counted(write_backs, "write-back")
+        ));
+    }
     if report.unsent > 0 {
         let requests = counted(report.unsent, "request");
         out.line(&format!("{requests} failed unsent, because all connections were in use until the timeout"));

@@ -6,7 +6,8 @@ use kvsim_core::storage::cache::CacheStats;
 use kvsim_core::storage::log::{LogProgress, SYNC_INTERVAL, SyncPolicy};
 use kvsim_core::types::{Key, Time};
 use kvsim_sim::api::{
-    CacheReport, CacheResult, CachedValue, LogLoss, LogRecord, LogReport, TracedAppend, TracedLookup, TracedStorage,
+    CacheReport, CacheResult, CachedValue, LogLoss, LogRecord, LogReport, NodeState, TracedAppend, TracedLookup,
+    TracedStorage,
 };
 
 use super::TextWriter;
@@ -30,7 +31,7 @@ pub(super) fn log(out: &mut TextWriter, report: &LogReport) {
         synced if synced >= progress.appended => "; these are synced".to_owned(),
         synced => format!("; synced through record {}", grouped(synced)),
     };
-    let state = if report.is_down { " (down)" } else { "" };
+    let state = if report.state == NodeState::Down { " (down)" } else { "" };
     let segments = counted(size.segments as u64, "segment");
     out.lead(&format!(
         "{node}{state}: {} in {segments}, {}{synced}",
@@ -92,13 +93,18 @@ fn at_risk(out: &mut TextWriter, report: &LogReport) {
     if synced >= appended {
         return;
     }
-    if report.is_down {
+    if report.state == NodeState::Down {
         return out
             .line(&format!("the operating system still has {}, for a restart to sync", records(synced, appended)));
     }
     if synced < written {
         out.line(&format!("a power loss now can take {}", records(synced, appended)));
-        out.dim(&policy(report.sync));
+        out.dim(&match report.state {
+            NodeState::Paused | NodeState::ReadOnly | NodeState::Stopped => {
+                format!("{} does not sync while it is {}", report.node, report.state.name())
+            }
+            _ => policy(report.sync),
+        });
     }
     if written < appended {
         out.line(&format!("any crash now takes {}, which only the process has", records(written, appended)));

@@ -85,7 +85,9 @@ fn of_fault(fault: &Fault) -> Option<Tip> {
         Fault::Skew { us, .. } if us.unsigned_abs() <= MAX_AHEAD.as_micros() => {
             ("skew", "a wrong clock can lose writes: lesson 12 shows how".to_owned())
         }
-        Fault::Skew { node, .. } => ("large skew", format!("try put apple red --ttl 1s --via {node}, then get apple")),
+        Fault::Skew { node, .. } => {
+            ("large skew", format!("try put apple red --via {node}, then show apple --verbose"))
+        }
         Fault::Pause { node } => ("pause", format!("try put apple red --via {node}")),
         Fault::ScheduledKill { .. } => ("kill at", "add or remove a node, then try events".to_owned()),
         Fault::Disk { fault: Some(DiskFault::Slow), .. } => ("slow disk", "try explain put apple red".to_owned()),

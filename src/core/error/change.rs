@@ -28,8 +28,8 @@ impl Error {
                 return Error::Relayed(self.diagnostic().hint(hint));
             }
             Error::WriteTimeout { missing, remedy, .. } => first_remedy(missing, remedy.as_deref()),
-            Error::ReplicaDisks { is_write: true, is_full, failed, .. } => {
-                format!("{}, then ", disk_remedy(*is_full, failed))
+            Error::ReplicaDisks { is_write: true, is_full, failed, remedy, .. } => {
+                format!("{}, then ", disk_remedy(*is_full, failed, remedy.as_deref()))
             }
             Error::WriteUnanswered { .. } if is_increment => "wait as long as --timeout, then ".to_owned(),
             Error::WriteUnanswered { .. } | Error::Contended { may_have_written: true } => String::new(),

@@ -61,9 +61,10 @@ pub fn error(
             let missing = missing(votes, attempt, Absence::NotWaitedFor, facts);
             // Full disks refuse the prepare of an update, also for a get that continues as one.
             return match to_blame(votes, |reason| reason == FailureReason::ReadOnly, facts) {
-                Some(nodes) if is_write => Error::DiskFull { nodes },
+                Some(nodes) if is_write => Error::DiskFull { nodes, remedy: None },
                 Some(failed) => {
-                    Error::ReplicaDisks { is_full: true, is_write, failed, needed, acks: acks(votes, facts), missing }
+                    let acks = acks(votes, facts);
+                    Error::ReplicaDisks { is_full: true, is_write, failed, needed, acks, missing, remedy: None }
                 }
                 None => {
                     let remedy = restore_for(votes, facts);
@@ -79,7 +80,8 @@ pub fn error(
             // A read is refused by a full disk only if it finds a write that the disk did not take.
             let is_disk = |reason| reason == FailureReason::ReadOnly || (is_write && reason == FailureReason::Stopped);
             if let Some(failed) = to_blame(votes, is_disk, facts) {
-                return Error::ReplicaDisks { is_full: has_full_disk(votes), is_write, failed, needed, acks, missing };
+                let is_full = has_full_disk(votes);
+                return Error::ReplicaDisks { is_full, is_write, failed, needed, acks, missing, remedy: None };
             }
 
             let remedy = restore_for(votes, facts);
@@ -156,7 +158,7 @@ pub fn rejected(rejection: Rejection, name: &impl Fn(NodeId) -> String) -> Error
     match rejection {
         Rejection::NotLeader(_) | Rejection::Electing => Error::NoLeader {
             why: "this node knows no leader".to_owned(),
-            remedy: "try again in a few seconds".to_owned(),
+            remedy: "try again in a few seconds (at the prompt: advance 5s)".to_owned(),
         },
         Rejection::NeedsHost => {
             Error::Unsupported { what: "restart", on: "a node", instead: "start the process again with kvsim node" }

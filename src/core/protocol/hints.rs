@@ -309,6 +309,11 @@ impl Hints {
         self.by_id.values().map(|hint| (hint.target, &hint.key))
     }
 
+    /// Returns the replicas that have hints.
+    pub fn targets(&self) -> impl Iterator<Item = NodeId> {
+        self.queues.iter().filter(|(_, queue)| queue.bytes > 0).map(|(target, _)| *target)
+    }
+
     /// Returns the target, the key and the version of a hint that has not ended.
     pub fn kept(&self, id: u64) -> Option<(NodeId, &Key, Version)> {
         self.by_id.get(&id).map(|hint| (hint.target, &hint.key, hint.entry.version))

@@ -35,6 +35,7 @@ impl Player {
         interrupt: &CtrlC,
     ) -> Result<(Player, OpenReport), Error> {
         let (mut cluster, opened) = Cluster::open_interruptible(config, backing, interrupt.flag())?;
+        cluster.await_effects();
         cluster.start_history();
         if records {
             cluster.start_recording();
@@ -57,6 +58,7 @@ impl Player {
         entry.outcome.impact = match &entry.action {
             Action::ReadAll(options) => {
                 command::repeat_dump(&mut self.cluster, options);
+                self.cluster.await_effects();
                 Impact::Read
             }
             Action::Spoil(step) => {
@@ -92,6 +94,9 @@ impl Player {
             Command::Session(SessionCommand::CheckHistory) => (self.check_history(progress), Effect::Reads),
             command => (command::execute(&mut self.cluster, command.clone(), progress), effect),
         };
+        let is_cut_off = entry.stop == Some(Stop::After(self.cluster.now().since(entry.outcome.began)));
+        self.cluster.await_effects();
+
         let lost = result.as_ref().err().and_then(|error| LostStep::of_command(command, entry.text(), error));
         entry.outcome.spoiled = lost.and_then(|step| self.spoil(&step));
         entry.outcome.result = digest(&result);
@@ -106,7 +111,7 @@ impl Player {
         let (stopped, polls) = self.cluster.stopped();
         let last_poll = if matches!(command, Command::Bulk(BulkCommand::Dump { .. })) { Some(polls) } else { stopped };
         entry.stop = entry.stop.or(last_poll.map(Stop::Poll));
-        self.end(entry, Some(&result));
+        self.end(entry, (!is_cut_off).then_some(&result));
         result
     }
 
@@ -134,29 +139,34 @@ impl Player {
             return;
         }
         match (&entry.answer, result) {
-            // The command has not answered yet.
-            _ if entry.stopped_at().is_some() => {}
-            (Some(answer), _) => self.narrate(|_| (**answer).clone()),
+            (Some(answer), _) if entry.stopped_at().is_none() => self.narrate(|_| (**answer).clone()),
             (None, Some(result)) => self.narrate(|cluster| Narration::of(result, cluster)),
-            (None, None) => {}
+            // It has no answer, or `goto` has stopped it before that.
+            _ => {}
         }
         self.report(ended);
     }
 
-    /// Takes the results of the clients, and of the requests that `goto` left in flight, if they have ended.
-    pub fn take_ended(&mut self) -> Vec<(&'static str, CommandResult)> {
+    /// Takes a report on all work that has outlived its command, and has ended since.
+    pub fn take_ended(&mut self) -> Vec<Report> {
         let mut ended = Vec::from_iter(iter::from_fn(|| command::take_ended(&mut self.cluster)));
+        if let Some((command, result)) = self.cluster.take_ring_change() {
+            ended.push((command::admin_name(&command), result.map(Response::Admin).map_err(CommandError::from)));
+        }
         if let Some(report) = self.cluster.take_clients() {
             ended.push(("clients", Ok(Response::ClientsEnded(Box::new(report)))));
         }
-        ended
+        let ended = ended.into_iter().map(|(name, result)| Report::Ended(name, Box::new(result)));
+        ended.chain(self.cluster.take_restores().into_iter().map(Report::Note)).collect()
     }
 
-    /// Records such results, and keeps them for the driver.
-    pub fn report(&mut self, ended: Vec<(&'static str, CommandResult)>) {
-        for (name, result) in ended {
-            self.narrate(|cluster| Narration::of(&result, cluster));
-            self.reports.push(Report::Ended(name, Box::new(result)));
+    /// Records such reports, and keeps them for the driver.
+    pub fn report(&mut self, ended: Vec<Report>) {
+        for report in ended {
+            if let Report::Ended(_, result) = &report {
+                self.narrate(|cluster| Narration::of(result, cluster));
+            }
+            self.reports.push(report);
         }
     }
 

@@ -61,9 +61,9 @@ pub fn replay(
             let why = format!("'{}' has a different result when it is replayed", entry.short_text());
             return Err(ReplayError::impossible(why, NEW_SESSION));
         }
-        // An operator's command continues only as a ring change. Stopped anywhere else, it would silently vanish.
+        // An unanswered operator's command continues only as a ring change. Otherwise it would silently vanish.
         let is_operator = matches!(entry.action, Action::Execute(Command::Operator(_), _));
-        let vanishes = || is_operator && player.cluster.change_under_way().is_none();
+        let vanishes = || is_operator && entry.outcome.result.has_failed && player.cluster.change_under_way().is_none();
         let is_new_stop = proof.is_none() && entry.stop.is_some();
         if is_new_stop && (entry.stopped_at().is_none() || vanishes()) {
             return Err(ReplayError::CannotStop);

@@ -101,13 +101,18 @@ const LINES: [&str; 22] = [
     "clear --data --yes",
 ];
 
+/// Returns the microseconds that the first election takes.
+fn session_start() -> u64 {
+    World::new().cluster().now().0
+}
+
 #[test]
 #[ignore = "slow"]
 fn redo_reproduces_every_prefix() {
     let mut world = World::new();
     world.run_all(&LINES);
     let hash = world.cluster().event_hash();
-    assert_eq!(world.go_to(0), LINES);
+    assert_eq!(world.go_to(session_start()), LINES);
     let mut redone = Vec::new();
     while world.simulation.can_redo() {
         redone.extend(world.travel("redo 1"));
@@ -153,7 +158,7 @@ fn goto_restores_past_state() {
     world.cluster().advance(rest);
     other.cluster().advance(rest);
     assert_eq!(world.cluster().event_hash(), other.cluster().event_hash());
-    assert_eq!(world.go_to(0), ["put apple 1", "kill node2", "clients 5 --for 1s", "advance 10s"]);
+    assert_eq!(world.go_to(session_start()), ["put apple 1", "kill node2", "clients 5 --for 1s", "advance 10s"]);
     assert_eq!(world.cluster().event_hash(), World::new().cluster().event_hash());
 }
 
@@ -193,7 +198,7 @@ fn stopped_request_goes_on_as_it_did() {
 fn stopped_command_sends_no_further_request() {
     let mut world = World::new();
     world.run("mput a 1 b 2").unwrap();
-    world.go_to(1);
+    world.go_to(session_start() + 1);
     world.run_all(&["advance 100ms", "put c 3"]);
     // A later replay stops it at the same place, and does not report it again.
     world.back(1);
@@ -240,9 +245,9 @@ fn join_goes_on_after_goto() {
 #[test]
 fn join_that_has_not_begun_is_undone() {
     let mut world = World::new();
-    world.run("addnode node5").unwrap();
-    assert_eq!(world.go_to(1), ["addnode node5"]);
-    assert_eq!(world.cluster().now(), Time(0));
+    world.run_all(&["kill node1", "addnode node5"]);
+    assert_eq!(world.go_to(session_start() + 1), ["addnode node5"]);
+    assert_eq!(world.cluster().now(), Time(session_start()));
     world.run("advance 1s").unwrap();
     assert_eq!(world.cluster().members().len(), 4);
 }
@@ -372,7 +377,7 @@ fn full_journal_refuses_undo_but_still_redoes() {
     fill(&mut world);
     world.run("put apple blue").unwrap();
     assert!(world.error("redo").contains("nothing to redo"));
-    for line in ["back", "goto 1ms", "config vnodes 4"] {
+    for line in ["back", "goto 8ms", "config vnodes 4"] {
         assert!(world.error(line).contains("have filled the journal"), "{line}");
     }
     assert!(script::write(&world.simulation).caveats[0].contains("filled the journal"));
@@ -400,12 +405,12 @@ fn every_explain_names_a_moment_inside_its_request() {
 #[test]
 fn goto_keeps_the_ring() {
     let mut world = World::new();
-    world.run_all(&["advance 5ms", "put a 1", "config vnodes 4"]);
+    world.run_all(&["advance 50ms", "put a 1", "config vnodes 4"]);
     let hash = world.cluster().event_hash();
-    assert_eq!(world.go_to(2_000), ["put a 1"]);
+    assert_eq!(world.go_to(20_000), ["put a 1"]);
     assert_eq!(world.cluster().config().vnodes, 4);
     assert_eq!(world.back(1), ["config vnodes 4"]);
-    assert_eq!((world.cluster().config().vnodes, world.cluster().now()), (16, Time(2_000)));
+    assert_eq!((world.cluster().config().vnodes, world.cluster().now()), (16, Time(20_000)));
     world.travel("redo");
     assert_eq!((world.cluster().config().vnodes, world.cluster().event_hash()), (4, hash));
 }

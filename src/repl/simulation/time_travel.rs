@@ -32,7 +32,7 @@ impl Simulation {
             let why = format!("{time} is before {earliest}, the earliest time that this session can return to");
             return Err(cannot_go_back(ReplayError::impossible(
                 why,
-                "choose a later time: virtual time does not start again from 0",
+                "choose a later time; clock shows the present one",
             )));
         }
         let end = past.partition_point(|entry| entry.outcome.began < time);
@@ -89,7 +89,7 @@ impl Simulation {
         let recorded = events.iter().filter(|timed| matches!(timed.event, RecordedEvent::Command { .. })).count();
         let typed = (0..past.len()).filter(|at| past[*at].typed.is_some());
         let end = typed.clone().rev().take(recorded.saturating_sub(commands)).last().unwrap_or(past.len());
-        if !self.undo_after(&past, end, time, &mut NoProgress).map_err(cannot_go_back)? {
+        if !self.undo_after(&past, end, time.max(self.earliest()), &mut NoProgress).map_err(cannot_go_back)? {
             return Ok(None);
         }
 

@@ -80,9 +80,6 @@ pub trait Backend {
     /// Lets time pass while a request has no reply.
     fn pass_time(&mut self) {}
 
-    /// Waits until the acknowledged writes have reached their other replicas too, if the backend can tell.
-    fn finish_writes(&mut self) {}
-
     /// Returns true if the user has interrupted the running command.
     fn must_stop(&mut self) -> bool {
         false

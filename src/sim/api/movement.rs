@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kvsim_core::error::first_names;
 use kvsim_core::protocol::message::Request;
 use kvsim_core::protocol::ring_change::{Change, TransferStats};
 use kvsim_core::ring::naive::NaiveRing;
@@ -191,14 +192,7 @@ impl MoveTracker {
         report.copied -= expired;
 
         let counted = |count: usize, one, many| format!("{count} {}", if count == 1 { one } else { many });
-        if !lost.is_empty() {
-            let named: Vec<String> = report.lost.iter().map(|key| key.escape_ascii().to_string()).collect();
-            let rest =
-                if lost.len() > NAMED_KEYS { format!(" and {} more", lost.len() - NAMED_KEYS) } else { "".into() };
-            let nodes = report.nodes.join(", ");
-            let keys = counted(lost.len(), "key", "keys");
-            report.notes.push(format!("lost with {nodes}: the newest version of {keys} ({}{rest})", named.join(", ")));
-        }
+        report.notes.extend(lost_keys_note(&report.nodes.join(", "), lost));
 
         let wanted = usize::from(topology.record().copies);
         let members = &topology.record().members;
@@ -239,6 +233,17 @@ impl MoveTracker {
         let between_others = self.between_others.len() as u64;
         RingChangeReport { copied, between_others, pairs, epoch, ..self.expected.clone() }
     }
+}
+
+/// Names the keys that a forced removal of `nodes` has lost, if there are any.
+pub(crate) fn lost_keys_note(nodes: &str, lost: &[Key]) -> Option<String> {
+    let names = Vec::from_iter(lost.iter().map(|key| key.bytes().escape_ascii().to_string()));
+    let keys = match lost.len() {
+        0 => return None,
+        1 => "1 key".to_owned(),
+        count => format!("{count} keys"),
+    };
+    Some(format!("lost with {nodes}: the newest version of {keys} ({})", first_names(&names, NAMED_KEYS)))
 }
 
 /// The members before or after a change, with two ways to place keys on them.

@@ -635,7 +635,7 @@ pub struct StatsReport {
     pub max_over_mean: f64,
     /// The client operations so far.
     pub operations: OperationCounts,
-    /// Sentences about the nodes that are down: they are not counted, and tombstones wait for them.
+    /// Sentences about the nodes that are down, and about copies that are missing or in flight.
     pub notes: Vec<String>,
 }
 

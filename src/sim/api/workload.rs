@@ -330,6 +330,7 @@ impl Workload {
             operations: [writes].into_iter().chain(increments).chain([self.reads.report(OperationKind::Get)]).collect(),
             stall: (is_closed && requests > 0).then_some(Stall { requests, threshold, waited }),
             stale: None,
+            write_backs: None,
             empty_reads: self.empty_reads,
             unsent: self.unsent,
             stopped_by: None,

@@ -13,6 +13,7 @@ pub(super) mod wait;
 use std::task::Poll;
 
 use kvsim_core::protocol::ring_change::Change;
+use kvsim_core::types::ErrorCode;
 
 use self::job::AdminJob;
 use self::validate::{joiner, removal};
@@ -94,6 +95,27 @@ impl Cluster {
     #[doc(hidden)]
     pub fn start_clear_data(&mut self) -> Result<(), Error> {
         AdminJob::launch(self, AdminCommand::ClearData)
+    }
+
+    /// Replaces the hint of a refused command, if an injected fault would make it lead in a circle.
+    pub(super) fn with_admin_remedy(&self, command: &AdminCommand, error: Error) -> Error {
+        let world = &self.world;
+        let hint = match (command, &error) {
+            (AdminCommand::Restart { label }, _)
+                if matches!(error.code(), ErrorCode::DiskFull | ErrorCode::WriteFailed)
+                    && world.find(label).is_ok_and(|id| world.faults.has_disk_fault(id)) =>
+            {
+                format!("end the disk fault first (at the prompt: heal disk; restart {label})")
+            }
+            (_, Error::ChangeInProgress { .. }) if world.ready_leader().is_none() => {
+                self.changes.no_leader_reason(world).remedy
+            }
+            (_, Error::ChangeInProgress { .. }) if !world.faults.delay_nothing() => {
+                "try again when it has finished (at the prompt: heal; advance 5s)".to_owned()
+            }
+            _ => return error,
+        };
+        Error::Relayed(error.diagnostic().hint(hint))
     }
 
     fn run_admin(&mut self, command: AdminCommand) -> Result<AdminResult, Error> {

@@ -27,6 +27,7 @@ impl Backend for Cluster {
             return Err(STOPPED);
         }
         action.check_limits(self.world.config.max_value)?;
+        self.expect_request();
         self.start_recorded(key, action, &options)
     }
 
@@ -62,10 +63,6 @@ impl Backend for Cluster {
             Some(ReplayPoint::Time(at)) if self.world.now < at => _ = self.step_until_stop(),
             _ => assert!(self.step(), "a request without an answer has a timer or a message in the queue"),
         }
-    }
-
-    fn finish_writes(&mut self) {
-        self.finish_operations();
     }
 
     fn must_stop(&mut self) -> bool {
@@ -108,7 +105,7 @@ impl Backend for Cluster {
 impl Administration for Cluster {
     fn administer(&mut self, command: AdminCommand, progress: &mut dyn FnMut(u8)) -> Result<AdminResult, Error> {
         let is_clear = matches!(command, AdminCommand::ClearData);
-        let mut job = self.start_admin(command)?;
+        let mut job = self.start_admin(command.clone()).map_err(|error| self.with_admin_remedy(&command, error))?;
         let mut events = 0_u64;
         let result = loop {
             if let Some(result) = self.poll_admin(&mut job) {
@@ -169,7 +166,10 @@ impl Inspection for Cluster {
     }
 
     fn stats_report(&mut self) -> Result<StatsReport, Error> {
-        Ok(self.stats_of(&self.world.scan_keys()?))
+        let stored = self.world.scan_keys()?;
+        let mut report = self.stats_of(&stored);
+        report.notes.extend(self.notes_on_copies(&stored));
+        Ok(report)
     }
 
     fn status_reports(&mut self) -> Result<Vec<StatusReport>, Error> {

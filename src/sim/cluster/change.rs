@@ -38,12 +38,10 @@ pub(super) struct ChangeLog {
     retry: Option<ChangeWaiter>,
     /// True while nodes that are out of the ring have to go on running: see [`Cluster::stop_former_members`].
     has_former_members: bool,
-    /// The result of the last join or removal that no job waited for.
-    unclaimed: Option<Result<RingChangeReport, Error>>,
-    /// The last outcome of each of the leader's own tasks, with the number of tasks that had ended before it.
-    tasks: BTreeMap<LeaderTask, (u64, ChangeOutcome)>,
-    /// The number of the leader's own tasks that have ended.
-    pub(super) tasks_ended: u64,
+    /// The result of the last change that no job waited for.
+    pub(super) unclaimed: Option<(AdminCommand, Result<AdminResult, Error>)>,
+    /// The last outcome of each of the leader's own tasks, until it is reported.
+    pub(super) tasks: BTreeMap<LeaderTask, ChangeOutcome>,
 }
 
 /// A change as the simulator sees it. Only the leader's [`RingChange`] knows its progress.
@@ -95,12 +93,6 @@ impl ChangeLog {
         }
     }
 
-    /// Returns the outcomes of the leader's own tasks that have ended since `tasks_ended` was `mark`.
-    pub(super) fn tasks_since(&self, mark: u64) -> BTreeMap<LeaderTask, ChangeOutcome> {
-        let recent = self.tasks.iter().filter(|(_, (number, _))| *number >= mark);
-        recent.map(|(task, (_, outcome))| (*task, outcome.clone())).collect()
-    }
-
     /// Gives the result of a change to its job.
     fn deliver(&mut self, change: ObservedChange, result: Result<AdminResult, Error>) {
         if let Some(waiter) = change.waiter {
@@ -111,18 +103,7 @@ impl ChangeLog {
     fn answer(&mut self, waiter: ChangeWaiter, result: Result<AdminResult, Error>) {
         // Sending fails if the job has been dropped, as after a timeout or an interrupt.
         if let Err(SendError(result)) = waiter.reply.send(result) {
-            self.leave_unclaimed(&waiter.command, result);
-        }
-    }
-
-    /// Leaves the result of a join or a removal for [`Cluster::take_ring_change`]. Drops that of another command.
-    pub(super) fn leave_unclaimed(&mut self, command: &AdminCommand, result: Result<AdminResult, Error>) {
-        match (command, result) {
-            (_, Ok(AdminResult::Added(report) | AdminResult::Removed(report))) => self.unclaimed = Some(Ok(report)),
-            (AdminCommand::AddNode { .. } | AdminCommand::RemoveNodes { .. }, Err(error)) => {
-                self.unclaimed = Some(Err(error));
-            }
-            _ => {}
+            self.unclaimed = Some((waiter.command, result));
         }
     }
 
@@ -156,9 +137,9 @@ impl ObservedChange {
 }
 
 impl Cluster {
-    /// Takes the result of the last join or removal that has ended while no call was waiting for it.
+    /// Takes the last change that has ended while no call was waiting for it, with its result.
     #[doc(hidden)]
-    pub fn take_ring_change(&mut self) -> Option<Result<RingChangeReport, Error>> {
+    pub fn take_ring_change(&mut self) -> Option<(AdminCommand, Result<AdminResult, Error>)> {
         self.changes.unclaimed.take()
     }
 
@@ -281,10 +262,7 @@ impl Cluster {
         self.observers.observe(&self.world, Observation::ChangeEnded { leader, origin, outcome: &outcome, started });
 
         match (origin, outcome) {
-            (ChangeOrigin::Task(task), outcome) => {
-                self.changes.tasks.insert(*task, (self.changes.tasks_ended, outcome));
-                self.changes.tasks_ended += 1;
-            }
+            (ChangeOrigin::Task(task), outcome) => _ = self.changes.tasks.insert(*task, outcome),
             (ChangeOrigin::Resumed, _) => {}
             (ChangeOrigin::Operator(asked), ChangeOutcome::Aborted { silent }) => {
                 let error = aborted(&self.world, &change, asked, silent);
@@ -381,6 +359,7 @@ impl Cluster {
         let Some(notes) = self.stop_former_members() else { return };
         if let Some((change, mut report)) = self.changes.retiring.take() {
             report.notes.extend(notes);
+            report.notes.extend(self.world.dir.directory.take_notes());
             report.took = self.world.now.since(change.started);
             self.changes.deliver(change, Ok(AdminResult::Removed(report)));
         }

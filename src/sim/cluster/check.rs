@@ -55,6 +55,8 @@ pub(in crate::cluster) struct Checkers {
     processes: BTreeMap<NodeId, ProcessNotes>,
     /// The node that has received a get in the event that is being played, unless it has refused it.
     reader: Option<NodeId>,
+    /// The number of keys whose newest version forced removals have lost.
+    lost_by_force: usize,
 }
 
 impl Checkers {

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use kvsim_core::node::{Durability, NodeConfig, vnodes_of_weight};
 use kvsim_core::protocol::election::HardState;
+use kvsim_core::protocol::hlc::MAX_AHEAD;
 use kvsim_core::protocol::witness::Witness;
 use kvsim_core::ring::Member;
 use kvsim_core::ring::topology::{Stage, Topology, TopologyCache, TopologyRecord, founding_voters};
@@ -30,6 +31,7 @@ use super::lifecycle::{create_founders, hurry_election};
 use super::world::World;
 use super::world::disks::{ClusterDir, files_remain};
 use super::world::observation::{Observation, Sink};
+use crate::api::movement::lost_keys_note;
 use crate::api::{Error, OpenReport};
 
 /// The result of reading all logs once.
@@ -43,6 +45,8 @@ struct ClusterScan {
     term: u64,
     /// The newest time in any log.
     time: Time,
+    /// The newest clock record in any log. A skewed clock has no effect on it.
+    clock: Time,
     cache: TopologyCache,
     closed: ClosedLogs,
     logs: BTreeMap<String, LogRecovery>,
@@ -104,6 +108,7 @@ impl ClusterScan {
     /// Adds the log that `store` has just replayed. Fails if it comes from a copy of the directory.
     fn add(&mut self, label: &str, store: Store, state: RecoveredState) -> Result<(), StorageError> {
         self.time = self.time.max(state.time);
+        self.clock = self.clock.max(state.clock);
         let vote = state.ballot.as_deref().and_then(HardState::decode);
         self.term = self.term.max(vote.as_ref().map_or(0, |vote| vote.term));
 
@@ -191,6 +196,10 @@ pub(super) fn recover(cluster: &mut Cluster, labels: &[String], report: &mut Ope
     }
 
     let Some(newest) = scan.newest else { return Ok(()) };
+    // The next leader may also commit a change that was only proposed.
+    let proposals = cluster.world.agents().filter_map(|(_, agent)| Some(&agent.election().uncommitted()?.topology));
+    let current = proposals.chain([&newest]).filter(|topology| topology.epoch() >= newest.epoch());
+    let unfinished = current.filter(|it| it.stage().is_some()).max_by_key(|it| it.epoch()).cloned();
     hurry_election(cluster);
     // All nodes have the newest topology now, which completes a clearing that only some logs had.
     cluster.observers.checkers.acks.on_cleared(newest.record().cleared_before);
@@ -208,13 +217,30 @@ pub(super) fn recover(cluster: &mut Cluster, labels: &[String], report: &mut Ope
     }
     let mut timer = WaitTimer::new(cluster.world.now);
     cluster.run_until(|cluster| poll_change(cluster, &mut timer, cluster.changes.is_idle()))?;
+    report.notes.extend(unfinished.into_iter().flat_map(|found| resumed_change_notes(cluster, &found)));
 
-    let tasks_before = cluster.changes.tasks_ended;
     let nodes = cluster.world.ids_where(|_, _| true);
     let mut timer = WaitTimer::new(cluster.world.now);
-    let notes = cluster.run_until(|cluster| poll_settled(cluster, &nodes, tasks_before, &mut timer))?;
+    let notes = cluster.run_until(|cluster| poll_settled(cluster, &nodes, &mut timer))?;
     report.notes.extend(notes);
     Ok(())
+}
+
+/// Says how the ring change has ended that was in progress in the topology that was `found`.
+fn resumed_change_notes(cluster: &mut Cluster, found: &Topology) -> Vec<String> {
+    let TopologyRecord { members: old, change: Some((_, new)), dead, .. } = found.record() else { return Vec::new() };
+    let changed = found.nodes().into_iter().filter(|node| old.contains(node) != new.contains(node));
+    let nodes = Vec::from_iter(changed.map(|node| node.label)).join(", ");
+    let change = if new.len() > old.len() { "join" } else { "removal" };
+    if cluster.world.ring_members() != new {
+        return vec![format!("the unfinished {change} of {nodes} was rolled back")];
+    }
+
+    let mut notes = vec![format!("the unfinished {change} of {nodes} is now complete")];
+    if !dead.is_empty() {
+        notes.extend(lost_keys_note(&nodes, &cluster.observers.checkers.write_off(&cluster.world, dead)));
+    }
+    notes
 }
 
 /// Reports the log of each node that the newest topology names. Refuses or replaces one that is missing.
@@ -245,8 +271,13 @@ fn find_logs(world: &World, scan: &ClusterScan, report: &mut OpenReport) -> Resu
 fn start_recovered(cluster: &mut Cluster, scan: &mut ClusterScan, report: &mut OpenReport) -> Result<(), Error> {
     let Some(newest) = &scan.newest else { return Ok(()) };
 
-    // Time resumes after the newest record, so that no version is issued twice.
-    cluster.world.now = cluster.world.now.max(scan.time.plus(Duration::from_micros(1)));
+    // A clean close has logged its time. A later version is from a wrong clock, and following it would expire keys.
+    let ended = if scan.closed.is_known() { scan.clock } else { scan.time };
+    cluster.world.now = cluster.world.now.max(ended.plus(Duration::from_micros(1)));
+    if scan.time > ended {
+        cluster.world.faults.skew_range.1 = scan.time.since(ended).as_micros().try_into().unwrap_or(i64::MAX);
+        cluster.world.faults.skew_outlived = scan.time.plus(MAX_AHEAD);
+    }
     cluster.world.reopened_after = Some((scan.time, scan.term));
     cluster.world.config.replicas = newest.record().copies;
     cluster.world.config.vnodes = newest.record().vnodes;

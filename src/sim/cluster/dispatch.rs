@@ -92,6 +92,7 @@ impl Cluster {
                 match output {
                     NodeOutput::Send(envelope) => {
                         self.changes.on_send(&envelope, self.world.now);
+                        self.workload.on_send(&envelope);
                         self.world.send(envelope, &mut self.observers);
                     }
                     NodeOutput::Answer(answer) => self.on_outcome(id, &answer),

@@ -171,6 +171,7 @@ impl FaultInjection for Cluster {
 
     fn resume_node(&mut self, label: &str) -> Result<FaultReport, Error> {
         let (report, waiting) = self.world.resume(label, &mut self.observers)?;
+        self.expect_gossip();
         for event in waiting {
             self.play(event);
         }
@@ -179,6 +180,7 @@ impl FaultInjection for Cluster {
 
     fn heal_faults(&mut self, scope: HealScope) -> HealReport {
         let ended: Vec<Fault> = self.world.faults().into_iter().filter(|fault| fault.is_in(scope)).collect();
+        self.expect_gossip();
 
         // Paused nodes resume last, so that they find the cluster healthy.
         for fault in &ended {
@@ -205,6 +207,9 @@ impl FaultInjection for Cluster {
             for label in self.world.down_nodes().into_iter().filter(|label| !given_up.contains(label)) {
                 notes.push(format!("{label} is down: restart {label} brings it back"));
             }
+        }
+        if ended.iter().any(|fault| matches!(fault, Fault::Skew { .. })) {
+            notes.extend(self.world.future_versions_note());
         }
 
         HealReport { ended, lost: loss_reports(&self.world, lost.iter()), notes }

@@ -1,12 +1,20 @@
 //! Read-only queries about keys, nodes and the ring. They take no virtual time.
 
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+
+use kvsim_core::error::first_names;
 use kvsim_core::types::{Key, NodeId, Time, Value, Version};
 
 use super::view::WorldView;
 use super::{Cluster, ClusterConfig};
+use crate::api::summary::copies_by_node;
 use crate::api::{
     CopyState, Error, Fault, NodeReport, OpenTransactions, Placement, ReplicaCopy, RingReport, StatsReport, StoredKeys,
 };
+
+/// The most nodes that one note names.
+const NAMED_NODES: usize = 3;
 
 impl Cluster {
     /// Returns the configuration. In a recovered cluster, `replicas` and `vnodes` come from the directory.
@@ -97,6 +105,46 @@ impl Cluster {
             (id, NodeReport { faults: world.faults_of(id), ..report })
         });
         StatsReport::of(nodes, stored, world.topology.ring(), world.clients.counts())
+    }
+
+    /// Says which running nodes do not have one copy of each of their keys, and why.
+    pub(super) fn notes_on_copies(&self, stored: &StoredKeys) -> Vec<String> {
+        let world = &self.world;
+        if world.topology.stage().is_some() {
+            return vec!["copies are in flight: a ring change is in progress".to_owned()];
+        }
+
+        let owned = copies_by_node(&stored.keys, world.topology.ring(), usize::MAX);
+        let mut by_reason = BTreeMap::<_, Vec<String>>::new();
+        for (id, label, _) in world.running() {
+            let [owned, held] = [&owned, &stored.copies].map(|counts| counts.get(&id).copied().unwrap_or(0));
+            let copies = if owned.abs_diff(held) == 1 { "copy" } else { "copies" };
+            let difference = match held.cmp(&owned) {
+                Ordering::Less => format!("{label} lacks {} {copies}", owned - held),
+                Ordering::Greater => format!("{label} has {} outdated {copies}", held - owned),
+                Ordering::Equal => continue,
+            };
+            by_reason.entry(self.why_behind(id)).or_default().push(difference);
+        }
+        by_reason.into_iter().map(|(why, nodes)| format!("{}: {why}", first_names(&nodes, NAMED_NODES))).collect()
+    }
+
+    fn why_behind(&self, id: NodeId) -> String {
+        let world = &self.world;
+        let is_for_it = |key: &Key| world.topology.is_replica(id, key.token());
+        let sender = world.processes().find(|(_, process)| {
+            let mut unconfirmed = process.node.tasks().filter(|task| !task.has_confirmed(id));
+            unconfirmed.any(|task| task.write().is_some() && is_for_it(task.key()))
+                || process.node.hints().targets().any(|target| target == id)
+        });
+        let sender = sender.map(|(sender, _)| sender);
+
+        match world.commands_to_reach(&[id], sender) {
+            commands if !commands.is_empty() => format!("a fault holds writes up (at the prompt: {commands})"),
+            _ if world.is_recovering(id) => "the leader has not yet restored lost data".to_owned(),
+            _ if sender.is_some() => "writes are in flight, or wait as hints (at the prompt: advance 2s)".to_owned(),
+            _ => "writes were missed, and no hint is left (at the prompt: repair)".to_owned(),
+        }
     }
 
     /// Returns what each replica of a key holds, in preference order. Unlike a read, this changes nothing.

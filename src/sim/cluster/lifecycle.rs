@@ -70,6 +70,7 @@ impl Cluster {
             }
         })?;
 
+        self.expect_gossip();
         let has_noticed_damage = log.set_aside.is_some() || log.lacks_end || missing.is_some();
         let is_unaware = self.world.note_restart(id, has_noticed_damage);
         self.observers.observe(&self.world, Observation::Restarted { node: id, log: &log, is_unaware });
@@ -80,6 +81,9 @@ impl Cluster {
         if self.world.has_lost_vote(id) {
             let lost_vote = "it has lost synced records. It neither votes nor serves until the leader has restored it.";
             notes.push(format!("note: {label}: {lost_vote}"));
+        }
+        if self.world.topology.record().dead.contains(&id) {
+            notes.push(format!("the forced removal of {label} goes on, and will lose the keys that only it holds"));
         }
         Ok((id, RestartReport { node: label.to_owned(), records: log.records, notes }))
     }
@@ -120,10 +124,10 @@ impl Cluster {
     /// Syncs and closes every log, and returns their number. Logs that have already failed are skipped.
     #[doc(hidden)]
     pub fn close(self) -> Result<usize, Error> {
-        let closed = self.world.seal_logs()?;
+        let closed = self.world.seal_logs();
         self.world.save_marks();
         self.world.note_closed();
-        Ok(closed)
+        closed
     }
 }
 

@@ -6,6 +6,7 @@ use std::fmt::Debug;
 use kvsim_core::types::{Key, NodeId, Version, Violation};
 
 use super::check::Checkers;
+use super::effects::Effects;
 use super::history::SimHistory;
 use super::record::metrics::Metrics;
 use super::record::recorder::Recorder;
@@ -23,6 +24,8 @@ pub(super) struct Observers {
     pub checkers: Checkers,
     pub trace: Trace,
     pub metrics: Metrics,
+    /// Present in a session, whose commands wait for their effects.
+    pub effects: Option<Effects>,
     /// Present while the session is recorded for the page.
     pub recorder: Option<Box<Recorder>>,
     /// Present while a request runs that is to be explained.
@@ -47,6 +50,9 @@ impl Sink for Observers {
             && let Some(tracer) = &mut self.storage
         {
             tracer.observe(world, observation);
+        }
+        if let Some(effects) = &mut self.effects {
+            effects.observe(world, observation);
         }
         if self.outside.is_some() {
             self.tell_outside(world, observation);

@@ -127,7 +127,7 @@ impl Cluster {
             self.world.clients.counts.failed += 1;
             self.observers.observe(&self.world, Observation::Refused(&op));
         }
-        let coordinator = coordinator?;
+        let coordinator = coordinator.map_err(|error| self.world.with_remedy(error, None))?;
 
         self.world.clients.next_operation += 1;
         self.world.clients.counts.issued += 1;
@@ -294,6 +294,7 @@ impl Cluster {
     /// Counts and records an answer, and delivers it to the client.
     fn finish(&mut self, id: OperationId, answer: Result<OpReport, Error>) {
         let Some(client) = self.world.clients.open.remove(&id) else { return };
+        let answer = answer.map_err(|error| self.world.with_remedy(error, Some(client.coordinator)));
         let took = self.world.now.since(client.started);
         if let Some(host) = self.world.nodes.get_mut(&client.coordinator) {
             // The host may be a later one with the same id.

@@ -49,7 +49,7 @@ impl Cluster {
         let written = last - unwritten;
         Ok(LogReport {
             node: label.to_owned(),
-            is_down: host.process.is_none(),
+            state: world.state(id),
             sync: world.config.sync,
             size: follower.size(),
             progress: LogProgress { appended: last, written, synced: world.synced_sequence(host, &follower) },

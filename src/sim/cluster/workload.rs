@@ -13,7 +13,8 @@
 
 use std::collections::BTreeMap;
 
-use kvsim_core::protocol::envelope::OperationId;
+use kvsim_core::protocol::envelope::{Body, Envelope, OperationId};
+use kvsim_core::protocol::message::{Origin, Request};
 use kvsim_core::types::rng::Rng;
 use kvsim_core::types::{CacheMode, Duration, Key, NodeId, Time, Version};
 
@@ -46,6 +47,15 @@ pub(super) struct WorkloadState {
 }
 
 impl WorkloadState {
+    /// Counts a message if it is the write-back of a read.
+    pub(super) fn on_send(&mut self, envelope: &Envelope) {
+        if let Some(clients) = &mut self.running
+            && let Body::Request(Request::Put { origin: Origin::ReadRepair, .. }) = envelope.body
+        {
+            clients.write_backs += 1;
+        }
+    }
+
     /// Returns true if a simulated client waits for this operation.
     pub(super) fn waits_for(&self, operation: OperationId) -> bool {
         self.running.as_ref().is_some_and(|clients| clients.waiting.contains_key(&operation))
@@ -61,6 +71,7 @@ pub(super) struct SimulatedClients {
     /// The number of turns that are scheduled. The run ends when there is none, and no attempt waits.
     turns: usize,
     stale: u64,
+    write_backs: u64,
     /// The end of the present interval of the report.
     timer: Option<EventId>,
     /// The work of the nodes at the start of the run, and at the start of that interval.
@@ -183,6 +194,7 @@ impl Cluster {
             waiting: BTreeMap::new(),
             turns: 0,
             stale: 0,
+            write_backs: 0,
             timer: None,
             work_at_start: WorkDone::of(world),
             work_at_interval: WorkDone::of(world),
@@ -205,18 +217,23 @@ impl Cluster {
     /// Lets the simulated clients begin no further request, and plays events until their last one has ended. An interrupt
     /// ends only that wait. Returns false if no clients are running.
     pub(crate) fn stop_clients(&mut self) -> bool {
-        let Some(clients) = &mut self.workload.running else { return false };
+        let were_running = self.workload.running.is_some();
+        self.end_arrivals();
+        // This ends, because each attempt has a timeout and none is repeated.
+        while self.workload.running.is_some() && !self.is_interrupted() {
+            self.step_until_stop();
+        }
+        were_running
+    }
+
+    /// Lets the simulated clients begin no further request.
+    pub(super) fn end_arrivals(&mut self) {
+        let Some(clients) = &mut self.workload.running else { return };
         let world = &mut self.world;
         clients.workload.stop_at(world.now.since(clients.workload.started));
         clients.schedule_interval_end(world);
         // A backoff may last a minute. Its request makes its last attempt now.
         world.queue.move_to(world.now, |event| matches!(event, SimEvent::ClientTurn(_)));
-
-        // This ends, because each attempt has a timeout and none is repeated.
-        while self.workload.running.is_some() && !self.is_interrupted() {
-            self.step_until_stop();
-        }
-        true
     }
 
     /// Takes the report of the simulated clients, if they have ended since the previous call.
@@ -337,6 +354,7 @@ impl Cluster {
 
         let mut report = clients.workload.report(self.world.now.since(clients.workload.started));
         report.stale = Some(clients.stale);
+        report.write_backs = self.world.config.capacity.map(|_| clients.write_backs);
         report.total.busiest = clients.busiest;
         if let (Some(faults), Some(last)) = (self.observers.faults.take(), report.intervals.last()) {
             report.faults = faults.until(last.to);

@@ -18,6 +18,7 @@ mod logs;
 pub(super) mod network;
 pub mod observation;
 pub(super) mod queue;
+mod remedies;
 mod request_delays;
 pub(super) mod transport;
 pub(super) mod trap;
@@ -246,7 +247,7 @@ impl World {
 
         // If all nodes are down, a full disk is not the reason why nothing can be written.
         let nodes: Vec<String> = self.processes().map(|(id, _)| self.label(id)).collect();
-        if nodes.is_empty() { Ok(()) } else { Err(Error::DiskFull { nodes }) }
+        if nodes.is_empty() { Ok(()) } else { Err(self.with_remedy(Error::DiskFull { nodes, remedy: None }, None)) }
     }
 
     /// Returns the readings of all clocks of a node.

@@ -63,19 +63,13 @@ fn retried(failing: &str, code: &str, commands: &str) {
 
 #[test]
 fn e120_full_disks_take_writes_after_restart() {
-    let failing = "disk node1 full; disk node2 full; put a 1 --via node3 --consistency all";
-    advised(
-        failing,
-        "KV-E120",
-        "free some space, kill and restart node",
-        &format!("heal disk; {RESTART_TWO}; put a 1"),
-    );
+    retried("disk node2 full; put a 1 --consistency all", "KV-E120", "heal disk; restart node2");
 }
 
 #[test]
 fn e121_failed_disks_take_writes_after_restart() {
-    let failing = "disk node1 failing; disk node2 failing; put a 1 --via node3";
-    advised(failing, "KV-E121", "check the disk, kill and restart node", &format!("heal disk; {RESTART_TWO}; put a 1"));
+    let failing = "config sync always; disk node1 failing; disk node2 failing; put a 1 --via node3";
+    retried(failing, "KV-E121", "heal disk; restart node2; restart node1");
 }
 
 #[test]
@@ -201,13 +195,17 @@ fn e136_aborted_change_succeeds_later() {
     retried("addnode node4; put a 1; partition node3 | node1,node2,node4; removenode node4", "KV-E136", "heal");
     retried("pause node3; removenode node3", "KV-E136", "heal");
     let full_disk = "addnode node4; put a 1; put b 1; disk node3 full; removenode node4";
-    advised(full_disk, "KV-E136", "heal, then restart node3", "heal; restart node3; removenode node4");
+    advised(
+        full_disk,
+        "KV-E136",
+        "heal; advance 5s, then restart node3",
+        "heal; advance 5s; restart node3; removenode node4",
+    );
 }
 
 #[test]
 fn e136_restart_unblocks_recovery() {
-    let failing =
-        "put a 1 --consistency all; kill node2 --power-loss; kill node3; advance 10s; restart node2; addnode node4";
+    let failing = "put a 1; kill node2 --power-loss; kill node3; advance 10s; restart node2; advance 5s; addnode node4";
     assert!(text(&run(failing, &[]).stderr).contains("'node2' has lost data"));
     retried(failing, "KV-E136", "restart node3");
 }
@@ -239,7 +237,7 @@ fn e201_lower_level_or_restart_succeeds() {
     let failing = "kill node1; kill node2; advance 10s; put a 1";
     advised(failing, "KV-E201", "--consistency 1", "put a 1 --consistency 1");
     advised("consistency 7; put a 1", "KV-E201", "so lower the consistency level", "put a 1 --consistency 3");
-    advised(failing, "KV-E201", "bring nodes back", "restart node1; advance 5s; put a 1");
+    retried(failing, "KV-E201", "restart node2; restart node1");
 }
 
 const COMMIT: &str = "begin; mput a 1 b 1; commit";
@@ -249,7 +247,7 @@ fn e201_partitioned_commit_succeeds_via_another_node() {
     for wait in ["1ms", "10s"] {
         let failing = format!("partition node1 | node2,node3; advance {wait}; {COMMIT} --via node1");
         advised(&failing, "KV-E201", "(--via NODE)", &format!("{COMMIT} --via node2"));
-        advised(&failing, "KV-E201", "heal the partition", &format!("heal; advance 5s; {COMMIT} --via node1"));
+        advised(&failing, "KV-E201", "heal network", &format!("heal network; {COMMIT} --via node1"));
     }
 }
 
@@ -257,7 +255,7 @@ fn e201_partitioned_commit_succeeds_via_another_node() {
 fn e201_slow_commit_succeeds_with_higher_timeout() {
     let slow = format!("latency 300ms; {COMMIT}");
     let stderr = text(&run(&slow, &[]).stderr).to_string();
-    assert_advises(&stderr, "KV-E201", "config timeout 5s, or --timeout");
+    assert_advises(&stderr, "KV-E201", "config timeout 5s");
     assert!(run(&format!("config timeout 5s; {slow}"), &[]).status.success());
     assert!(!stderr.contains("bring"), "{stderr}");
     assert!(run(&slow, &["--timeout", "2s"]).status.success());
@@ -266,7 +264,7 @@ fn e201_slow_commit_succeeds_with_higher_timeout() {
 #[test]
 fn e202_paused_nodes_are_to_be_resumed() {
     let failing = "pause node2; pause node3; put a 1 --via node1";
-    advised(failing, "KV-E202", "resume the paused nodes", "resume node2; resume node3; put a 1");
+    retried(failing, "KV-E202", "resume node2; resume node3");
 }
 
 /// All three nodes have lost power, and node1 is back.
@@ -301,7 +299,7 @@ fn e201_lone_recovering_replica_names_the_others() {
 #[test]
 fn e202_put_can_be_written_again() {
     let again = "restart node2; put a 1 --consistency all";
-    advised("kill node2; put a 1 --consistency all", "KV-E202", "bring nodes back, then write it again", again);
+    advised("kill node2; put a 1 --consistency all", "KV-E202", "restart node2), then write it again", again);
     advised(
         "kill node2; get a --consistency all",
         "KV-E202",
@@ -325,13 +323,19 @@ fn e204_suggested_commands_elect_leader() {
 }
 
 #[test]
+fn e301_change_without_a_leader_names_the_fault() {
+    let stuck = "kill node2; partition node3; removenode node3; addnode node4";
+    assert!(text(&run(stuck, &[]).stderr).ends_with("(at the prompt: heal; advance 5s)\n"));
+}
+
+#[test]
 fn e301_restart_and_heal_unblock_change() {
     let failing = "addnode node4; addnode node5; kill node3 --at reading; partition node1 -> node4; addnode node6";
     advised(
         failing,
         "KV-E301",
-        "restart node3, heal network",
-        "restart node3; heal network; advance 10s; addnode node7",
+        "heal network; restart node3",
+        "heal network; restart node3; advance 10s; addnode node7",
     );
 }
 
@@ -378,8 +382,6 @@ fn e401_suggested_command_runs() {
         advised(failing, "KV-E401", command, command);
     }
 }
-
-const RESTART_TWO: &str = "kill node1; restart node1; kill node2; restart node2; advance 5s";
 
 /// One of two nodes dies when the change can no longer be rolled back.
 const BLOCKED_CHANGE: &str = "removenode node3; kill node2 --at reading; addnode node4";

@@ -396,9 +396,9 @@ fn goto_and_reset_ask_in_a_data_directory() {
     let mut terminal = start(folder.path(), &[]);
     for (typed, shown) in [
         ("put a 1; put b 1; put c 1; advance 1s; goto 500ms", "exit makes this undo final"),
-        ("goto 400us", "Undo 4 commands in ./kvsim-data? [y/N] "),
+        ("goto 7ms", "Undo 4 commands in ./kvsim-data? [y/N] "),
         ("n", "nothing was changed"),
-        ("goto 400us", "[y/N] "),
+        ("goto 7ms", "[y/N] "),
         ("y", "undone: put c 1"),
         ("goto 1s", "instead of using redo? [y/N] "),
         ("n", "nothing was changed"),

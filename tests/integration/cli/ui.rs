@@ -238,11 +238,11 @@ fn continued_session_saves_replayable_script() {
 fn fault_on_paused_page_hits_the_commit() {
     let mut ui = Ui::start(&["--save", "a.kvsim"]);
     ui.run("begin; mput ann 90 bob 110; commit --via node1");
-    ui.post("/continue", r#"{"commands": 3, "virtual_us": 5000, "line": "kill node1"}"#);
+    ui.post("/continue", r#"{"commands": 3, "virtual_us": 12000, "line": "kill node1"}"#);
     ui.run("advance 3s; mget ann bob");
     assert_eq!([ui.count("it was the coordinator of t1"), ui.count("it can still commit")], [1, 1]);
     assert_eq!(ui.count("[t1] COMMIT"), 0);
-    assert!(replayable_script(&mut ui).contains("goto 5ms\nkill node1\n"));
+    assert!(replayable_script(&mut ui).contains("goto 12ms\nkill node1\n"));
 }
 
 #[test]

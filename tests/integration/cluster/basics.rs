@@ -156,7 +156,7 @@ fn concurrent_ring_change_is_rejected() {
         stages,
         [Some(Stage::Fencing), Some(Stage::Copying), Some(Stage::ReadBoth), Some(Stage::Retiring), None]
     );
-    assert!(cluster.take_ring_change().unwrap().is_ok());
+    assert!(cluster.take_ring_change().unwrap().1.is_ok());
     assert!(cluster.take_ring_change().is_none());
     cluster.start_remove_node("node1", false).unwrap();
     assert_eq!(code(cluster.start_add_node("NODE1", 1.0)), "KV-E134");

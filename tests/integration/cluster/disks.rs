@@ -212,7 +212,7 @@ fn open_with_room(image: &MemoryDisk, room: u64) -> (Cluster, OpenReport) {
 
 fn assert_whole_with_room(image: &MemoryDisk, keys: u64) {
     let (mut cluster, opened) = Cluster::open(small(1), Backing::Disk(Arc::new(image.clone()))).unwrap();
-    assert_eq!(opened.notes, Vec::<String>::new());
+    assert!(opened.notes.iter().all(|note| note.ends_with("is now complete")), "{:?}", opened.notes);
     cluster.put(b"new", b"2", &at(Level::All)).unwrap();
     assert_filled(&mut cluster, keys);
     assert_sound(&mut cluster);
@@ -473,4 +473,27 @@ fn backup_from_before_ring_change_is_rebuilt() {
         assert_eq!(cluster.get(b"apple", &via_founder).unwrap().value.as_deref(), Some(&b"new"[..]), "seed {seed}");
         assert_sound(&mut cluster);
     }
+}
+
+#[test]
+fn failing_disk_keeps_no_other_log_from_its_last_sync() {
+    let config = ClusterConfig { nodes: 3, sync: kvsim::SyncPolicy::Never, ..ClusterConfig::default() };
+    let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
+    cluster.advance(Duration::SECOND);
+    cluster.put(b"apple", b"red", &PLAIN).unwrap();
+    cluster.advance(Duration::SECOND);
+    cluster.set_disk("node1", Some(DiskFault::Failing)).unwrap();
+    cluster.seal_logs().unwrap_err();
+    assert_eq!(cluster.cut_power("node3").unwrap().unsynced_bytes, 0);
+}
+
+#[test]
+fn removal_keeps_a_foreign_file() {
+    let disk = Arc::new(MemoryDisk::new());
+    let config = ClusterConfig { nodes: 3, ..ClusterConfig::default() };
+    let (mut cluster, _) = Cluster::open(config, Backing::Disk(disk.clone())).unwrap();
+    disk.create("node3/mine.txt").unwrap();
+    let report = cluster.remove_node("node3", false).unwrap();
+    assert!(report.notes.iter().any(|note| note.contains("_ASIDE.node3.1")), "{report:?}");
+    assert!(disk.open("_ASIDE.node3.1/mine.txt").is_ok());
 }

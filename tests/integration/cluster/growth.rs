@@ -2,6 +2,7 @@
 
 use kvsim::simulator::Error;
 use kvsim::{Cluster, Level};
+use kvsim_sim::api::AdminResult;
 use kvsim_sim::cluster::{Backing, ClusterConfig};
 
 use super::workload::{TestClients, assert_sound};
@@ -20,7 +21,9 @@ fn too_few(error: &Error, level: Level) -> bool {
 fn change(cluster: &mut Cluster, clients: &mut TestClients) {
     let done = clients.run(cluster, 1_000_000, |cluster| cluster.ring_change().is_none());
     assert!(done, "the change makes no end: {:?}", cluster.ring_change());
-    let report = cluster.take_ring_change().unwrap().unwrap();
+    let Some((_, Ok(AdminResult::Added(report) | AdminResult::Removed(report)))) = cluster.take_ring_change() else {
+        panic!("the change has not succeeded")
+    };
     assert_eq!(report.between_others, 0, "{report:?}");
 }
 

@@ -133,7 +133,7 @@ impl Scene {
         assert_ne!(self.leader, leader, "{case}");
         let ended = self.run(Duration::from_secs(60), |scene| scene.cluster.ring_change().is_none());
         assert!(ended, "{case}: the change makes no end: {:?}", self.cluster.ring_change());
-        self.cluster.take_ring_change().unwrap().map(drop)
+        self.cluster.take_ring_change().unwrap().1.map(drop)
     }
 
     /// The ring is the old one or the new one, whole; nobody failed but who had the leader for a coordinator.
@@ -261,7 +261,7 @@ fn removing_leader_triggers_election() {
         let mut scene = Scene::new(5, seed);
         let (leader, before) = (scene.start(Work::RemoveLeader), scene.term);
         assert!(scene.run(Duration::from_secs(60), |scene| scene.cluster.ring_change().is_none()));
-        scene.cluster.take_ring_change().unwrap().unwrap();
+        scene.cluster.take_ring_change().unwrap().1.unwrap();
         assert!(scene.run(ELECTION_BOUND, |scene| scene.term > before && scene.leader != leader), "seed {seed}");
         scene.assert_whole(&format!("seed {seed}"), Work::RemoveLeader, &leader, &Ok(()));
         assert!(scene.clients.answers.keys().all(|answer| *answer == "ok"), "{:?}", scene.clients.answers);
@@ -296,7 +296,7 @@ fn join_survives_two_leader_failures() {
             scene.mend();
             let ended = scene.run(Duration::from_secs(60), |scene| scene.cluster.ring_change().is_none());
             assert!(ended, "{case}: {:?}", scene.cluster.ring_change());
-            let ended = scene.cluster.take_ring_change().unwrap().map(drop);
+            let ended = scene.cluster.take_ring_change().unwrap().1.map(drop);
             // Whose replicas were two of them failed, and may.
             scene.clients.finish(&mut scene.cluster);
             let both = |told: &String| !told.starts_with("KV-E202") && !told.starts_with("KV-E201");

@@ -113,14 +113,3 @@ fn stopped_restart_changes_nothing() {
     cluster.restart("node1").unwrap();
     assert_eq!(cluster.count(), 10_100);
 }
-
-#[test]
-fn load_waits_for_the_last_replica() {
-    let directory = tempfile::tempdir().unwrap();
-    let path = directory.path().join("pairs.tsv");
-    std::fs::write(&path, "apple\tred\ncherry\tred\n").unwrap();
-    let mut cluster = filled(0, 0);
-    execute(&mut cluster, command("slow node3 50x"), &mut |_| Ok(())).unwrap();
-    execute(&mut cluster, command(&format!("load '{}' --via node1", path.display())), &mut |_| Ok(())).unwrap();
-    assert_eq!(cluster.stats().copies, 6);
-}

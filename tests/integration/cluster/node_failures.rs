@@ -325,7 +325,7 @@ fn removal_aborts_if_leaver_dies() {
     while cluster.ring_change().is_some() {
         assert!(cluster.step());
     }
-    let error = cluster.take_ring_change().unwrap().unwrap_err();
+    let error = cluster.take_ring_change().unwrap().1.unwrap_err();
     assert!(matches!(&error, Error::ChangeAborted { label } if label == "node1"), "{error}");
     cluster.restart("node1").unwrap();
     cluster.remove_node("node1", false).unwrap();
@@ -405,7 +405,7 @@ fn restart_reports_blocking_ring_change() {
         let percent = cluster.ring_change().unwrap().1;
         let waits = format!(
             "node3 is serving; its recovery waits for a ring change ({percent} %) that needs node1 and node2: restart \
-             node1, restart node2, or if they are permanently lost: removenode node1 node2 --force"
+             node1; restart node2, or if they are permanently lost: removenode node1 node2 --force"
         );
         assert_eq!(cluster.restart("node3").unwrap().notes, [waits], "{stage:?}");
         assert!(cluster.now().since(before) < Duration::SECOND, "{stage:?}: nobody can help meanwhile");
@@ -523,6 +523,6 @@ fn leaver_partitioned_after_copy_loses_nothing() {
     }
     cut_off(&mut cluster);
     cluster.advance(Duration::from_secs(10));
-    cluster.take_ring_change().unwrap().unwrap();
+    cluster.take_ring_change().unwrap().1.unwrap();
     assert_kept(&mut cluster, &key);
 }

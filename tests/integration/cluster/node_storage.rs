@@ -57,7 +57,10 @@ fn power_loss_takes_only_unsynced_records() {
 
         let after = whole_log(&cluster);
         let loss = after.loss.clone().unwrap();
-        assert!(after.is_down && after.progress.synced == after.progress.appended, "seed {seed}");
+        assert!(
+            after.state == kvsim_sim::api::NodeState::Down && after.progress.synced == after.progress.appended,
+            "seed {seed}"
+        );
         assert!(loss.after >= before.progress.synced && loss.count == loss.records.len() as u64, "seed {seed}");
         assert_eq!([records(&after), loss.records.clone()].concat(), records(&before), "seed {seed}");
         took_all += u32::from(unsynced_bytes > 0 && loss.after == before.progress.synced);

@@ -39,7 +39,7 @@ fn concurrent_put_aborts_last_node_removal() {
             assert!(cluster.step());
         }
         cluster.advance(Duration::from_secs(2));
-        let ended = cluster.take_ring_change().unwrap();
+        let ended = cluster.take_ring_change().unwrap().1;
         let answer = put.and_then(|put| cluster.take_answer(put).unwrap());
         match (answer, ended) {
             (Ok(_), Err(error)) => {

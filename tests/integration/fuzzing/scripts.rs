@@ -56,13 +56,7 @@ fn runs(script: &str, options: &SessionOptions) {
 fn ran(options: &SessionOptions) -> (String, String) {
     let (results, asides) = (Written::default(), Written::default());
     let output = Printer::to(options.format, Box::new(results.clone()), Box::new(asides.clone()));
-    match run_into(options, output) {
-        Ok(ending) => assert_ne!(ending, SessionStatus::Interrupted),
-        // A disk that the script has filled or broken cannot be synced at the end.
-        Err(error) => {
-            assert!(["KV-E120 ", "KV-E121 "].iter().any(|code| error.to_string().starts_with(code)), "{error}")
-        }
-    }
+    assert_ne!(run_into(options, output).unwrap(), SessionStatus::Interrupted);
     (results.text(), asides.text())
 }
 
@@ -176,7 +170,7 @@ pub const FORMS: &[&str] = &[
     "clients CLIENTS --for WAIT", "clients CLIENTS --for WAIT --mix 9/1 --consistency LEVEL", "consistency LEVEL",
     "clients stop", "config", "config cache-entries 2", "config sync always", "config sync never", "config capacity 500",
     "config capacity off", "config queue 5", "config timeout 300ms", "config hedge 1ms", "config vnodes 4",
-    "put GOOD_KEY 1; goto 700us", "begin; mput k1 1 k2 2; commit; goto 6ms",
+    "put GOOD_KEY 1; goto 7200us", "begin; mput k1 1 k2 2; commit; goto 13ms",
     "clear --data --yes", "clear --data", "clear", "keys", "keys NODE", "count", "where KEY", "nodes", "show", "stats",
     "members", "members --as NODE", "leader", "ring", "ring --tokens", "metrics",
     "events COUNT", "events --kind KIND --node NODE", "clock", "check", "history", "help", "help COMMAND",

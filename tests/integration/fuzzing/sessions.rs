@@ -100,7 +100,7 @@ pub fn judge_redo(bytes: &[u8]) {
     let options = options(&mut supply);
     let has_directory = supply.flag();
     let count = supply.one_of(&[1, 2, 3, 5, 8]);
-    let time = supply.one_of(&["8ms", "12ms", "20ms", "1s"]);
+    let time = supply.one_of(&["15ms", "19ms", "27ms", "1s"]);
     let files = tempfile::tempdir().unwrap();
     let file = files.path().join("pairs.tsv");
     std::fs::write(&file, "k1\t7\nk5\t8\n").unwrap();
@@ -141,7 +141,7 @@ pub fn judge_redo(bytes: &[u8]) {
 pub fn judge_bank(bytes: &[u8]) {
     #[rustfmt::skip]
     const AROUND: &[&str] = &[
-        "back", "back 2", "back 3", "back 7", "redo", "redo 1", "redo 2", "goto 6ms", "goto 14ms", "goto 25ms", "goto 1s",
+        "back", "back 2", "back 3", "back 7", "redo", "redo 1", "redo 2", "goto 12ms", "goto 20ms", "goto 31ms", "goto 1s",
         "config vnodes 3", "config vnodes 5", "config vnodes 8", "config sync always", "config timeout 5ms", "abort",
         "kill NODE", "kill node4; kill node5", "restart NODE", "advance 1s", "exit", "exit",
     ];
@@ -195,11 +195,10 @@ fn options(supply: &mut Supply<'_>) -> SessionOptions {
 }
 
 /// Runs a script, and returns its answers, errors and notes, cut at each [`MARK`].
-fn parts(script: &str, options: &SessionOptions) -> Vec<Vec<Value>> {
+pub(super) fn parts(script: &str, options: &SessionOptions) -> Vec<Vec<Value>> {
     let written = Written::default();
     let output = Printer::to(OutputFormat::Json, Box::new(written.clone()), Box::new(written.clone()));
-    // A disk that the script has broken cannot be synced at the end.
-    drop(run_into(&SessionOptions { input: LineSource::Text(script.to_owned()), ..options.clone() }, output));
+    run_into(&SessionOptions { input: LineSource::Text(script.to_owned()), ..options.clone() }, output).unwrap();
 
     let object = |line: &str| serde_json::from_str(line).unwrap_or_else(|_| Value::from(line));
     let objects: Vec<Value> = written.text().lines().map(object).collect();
@@ -207,7 +206,7 @@ fn parts(script: &str, options: &SessionOptions) -> Vec<Vec<Value>> {
 }
 
 /// A command that no script has, and that does nothing.
-const MARK: &str = "timing off";
+pub(super) const MARK: &str = "timing off";
 
 /// Shows the cluster and the transactions. The kills reveal which records were written.
 const EVERYTHING: &str = "clock; stats; metrics; consistency; nodes; commit; commit; commit; switch; \

@@ -9,7 +9,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-use crate::fuzzing::{grammar, log_records, messages, scripts, sessions};
+use crate::fuzzing::{grammar, log_records, messages, progress, scripts, sessions};
 
 fn cases(cases: u32) -> ProptestConfig {
     // The same cases each time: what other seeds find is for whoever fuzzes, not for who changes something else.
@@ -104,6 +104,23 @@ proptest! {
     fn any_script_terminates_and_passes_check(bytes in bytes(120)) {
         scripts::judge(&bytes);
     }
+
+    #[test]
+    fn every_key_has_all_copies(bytes in vec(any::<u8>(), 15..40)) {
+        progress::judge_copies(&bytes);
+    }
+
+    #[test]
+    fn hints_lead_out(bytes in vec(any::<u8>(), 10..26)) {
+        progress::judge_hints(&bytes, str::to_owned);
+    }
+
+    #[test]
+    #[should_panic = "the hints do not lead out"]
+    fn broken_hint_is_noticed(seed in any::<u8>()) {
+        // These bytes kill node1 and node2.
+        progress::judge_hints(&[0, 0, seed, 0, 0, 0, 0, 0, 1], |hint| hint.replace("restart", "log"));
+    }
 }
 
 proptest! {
@@ -159,5 +176,25 @@ proptest! {
     #[ignore = "slow"]
     fn bank_keeps_its_sum_in_many_scripts(bytes in vec(any::<u8>(), 20..60)) {
         sessions::judge_bank(&bytes);
+    }
+}
+
+mod long {
+    use super::*;
+
+    proptest! {
+        #![proptest_config(cases(1_000))]
+
+        #[test]
+        #[ignore = "slow"]
+        fn every_key_has_all_copies_in_many_sessions(bytes in vec(any::<u8>(), 15..40)) {
+            progress::judge_copies(&bytes);
+        }
+
+        #[test]
+        #[ignore = "slow"]
+        fn hints_lead_out_in_many_sessions(bytes in vec(any::<u8>(), 10..26)) {
+            progress::judge_hints(&bytes, str::to_owned);
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use kvsim_core::types::Time;
 use kvsim_sim::api::{
-    CacheReport, CachedValue, LogLoss, LogRecord, LogReport, TracedAppend, TracedLookup, TracedStorage,
+    CacheReport, CachedValue, LogLoss, LogRecord, LogReport, NodeState, TracedAppend, TracedLookup, TracedStorage,
 };
 use serde_json::{Value, json};
 
@@ -16,7 +16,7 @@ pub(super) fn log(report: &LogReport) -> Value {
     };
     let lost = |loss: &LogLoss| merge([json!(loss), json!({ "records": list(&loss.records, record) })]);
     json!({
-        "node": report.node, "down": report.is_down, "sync": report.sync.name(),
+        "node": report.node, "down": report.state == NodeState::Down, "sync": report.sync.name(),
         "total": report.records, "segments": size.segments, "log_bytes": size.bytes,
         "appended": progress.appended, "written": progress.written, "synced": progress.synced,
         "obsolete": report.obsolete, "obsolete_bytes": report.obsolete_bytes,

@@ -260,6 +260,8 @@ impl Log {
             if matches!(failure, StorageError::DiskFull { .. }) {
                 // The next start would report the part that did fit as a torn write. If this fails, that start cuts it.
                 let _ = end.file.truncate(end.segment.bytes.into());
+                // A stopped log syncs no more, and earlier records may be acknowledged. A failure stops the log too.
+                let _ = self.sync_upto(end);
             }
             return Err(self.fail(failure));
         }

@@ -106,6 +106,21 @@ impl Store {
         self.merging.try_lock().is_ok_and(|merging| merging.running.is_some())
     }
 
+    /// Runs all merges that are due, or until `must_stop` says so between two steps.
+    ///
+    /// # Errors
+    /// As for [`Store::maintain`].
+    pub fn finish_merges(&self, must_stop: impl Fn() -> bool) -> Result<(), StorageError> {
+        while !must_stop() {
+            let was_merging = self.is_merging();
+            self.maintain_by_timer(false)?;
+            if !was_merging && !self.is_merging() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
     /// Does one bounded step of a merge, unless another thread is doing one.
     pub(super) fn merge_step(&self) -> Result<(), StorageError> {
         let Some(mut merging) = try_lock(&self.merging) else { return Ok(()) };

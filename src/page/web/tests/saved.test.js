@@ -260,7 +260,7 @@ pageTest("a command with several keys has a title that names each", async (page)
 });
 
 pageTest("a dead coordinator sends the client nothing", async (page) => {
-  const script = "# chapter: Orphan\nput a 1 --via node1; goto 100us; kill node1; advance 3s\n";
+  const script = "# chapter: Orphan\ngoto 10ms; put a 1 --via node1; goto 10100us; kill node1; advance 3s\n";
   await openAtEnd(page, save("lesson", write("orphan.kvsim", script)));
   await shows(page, ".client .reply", "no answer");
   assert.equal(await page.locator(".client .reply path").count(), 0);

@@ -128,7 +128,7 @@ fn failed_rewrite_changes_nothing() {
     let (mut world, disk) = open(folder.path());
     world.run_all(&["put a 1", "addnode node5", "put b 2", "put c 3", "back"]);
     let before = contents(&*disk, folder.path());
-    for line in ["back", "redo", "goto 1ms", "reset --yes"] {
+    for line in ["back", "redo", "goto 8ms", "reset --yes"] {
         world.simulation.interrupt.set(true);
         assert!(world.error(line).contains("stopped"), "{line}");
         world.simulation.interrupt.set(false);

@@ -119,6 +119,9 @@ pub struct ClientsReport {
     /// The number of reads that missed a write which was acknowledged before they began. Only a simulated
     /// cluster knows it at once.
     pub stale: Option<u64>,
+    /// The requests with which reads wrote a value back to a replica, if simulated nodes have a capacity.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub write_backs: Option<u64>,
     /// The time until the last request had ended.
     #[serde(rename = "virtual_us")]
     pub took: Duration,

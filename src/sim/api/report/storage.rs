@@ -10,8 +10,8 @@ use serde::Serialize;
 pub struct LogReport {
     /// The node.
     pub node: String,
-    /// True if the node is down.
-    pub is_down: bool,
+    /// The state of the node.
+    pub state: super::NodeState,
     /// The sync policy.
     pub sync: SyncPolicy,
     /// The size of the files.

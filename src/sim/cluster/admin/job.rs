@@ -33,18 +33,10 @@ pub struct AdminJob {
     /// The member through which a new node joins, if the command names one.
     contact: Option<NodeId>,
     /// Present if the job has restarted a node. It submits no change then, and waits for the node to settle.
-    restarted: Option<RestartedNode>,
+    restarted: Option<(NodeId, RestartReport)>,
     /// Brings the result of the change that the job has submitted.
     submitted: Option<Receiver<Result<AdminResult, Error>>>,
     result: Option<Result<AdminResult, Error>>,
-}
-
-#[derive(Debug)]
-struct RestartedNode {
-    id: NodeId,
-    report: RestartReport,
-    /// The number of the leader's own tasks that had ended when the wait began.
-    tasks_before: u64,
 }
 
 /// The states of a job, in order. A job may skip the first ones.
@@ -102,7 +94,10 @@ impl AdminJob {
                 if cluster.world.nodes.len() == 1 {
                     follow_only_node(cluster, id)?;
                 }
-                job.restarted = Some(RestartedNode { id, report, tasks_before: 0 });
+                job.restarted = Some((id, report));
+                // The leader helps a restarted node without being asked.
+                job.state = AdminState::Running;
+                cluster.changes.tasks.clear();
             }
             AdminCommand::Repair => {
                 check_ready(&cluster.world, &cluster.changes)?;
@@ -131,7 +126,7 @@ impl AdminJob {
         if job.has_ended()
             && let Some(result) = job.result
         {
-            cluster.changes.leave_unclaimed(&job.command, result);
+            cluster.changes.unclaimed = Some((job.command, result));
         }
         Ok(())
     }
@@ -144,8 +139,8 @@ impl AdminJob {
             return Poll::Ready(Err(if has_begun { error.after_giving_up() } else { error }));
         }
 
-        if let Some(RestartedNode { id, report, tasks_before }) = &mut self.restarted {
-            report.notes.extend(ready!(poll_settled(cluster, &[*id], *tasks_before, &mut self.timer))?);
+        if let Some((id, report)) = &mut self.restarted {
+            report.notes.extend(ready!(poll_settled(cluster, &[*id], &mut self.timer))?);
             return Poll::Ready(Ok(AdminResult::Restarted(report.clone())));
         }
 
@@ -182,13 +177,8 @@ impl AdminJob {
         }
 
         if self.state == AdminState::Queued {
-            if let Some(restarted) = &mut self.restarted {
-                // The leader helps a restarted node without being asked.
-                restarted.tasks_before = cluster.changes.tasks_ended;
-            } else {
-                let leader = ready!(poll_idle_leader(cluster, &mut self.timer))?;
-                ready!(self.submit(cluster, leader))?;
-            }
+            let leader = ready!(poll_idle_leader(cluster, &mut self.timer))?;
+            ready!(self.submit(cluster, leader))?;
             self.state = AdminState::Running;
             self.timer = WaitTimer::new(cluster.world.now);
         }

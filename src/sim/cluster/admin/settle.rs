@@ -15,14 +15,23 @@ use crate::cluster::Cluster;
 use crate::cluster::change::ChangeLog;
 use crate::cluster::world::World;
 
+impl Cluster {
+    /// Takes a note on each node that the leader has restored while no call was waiting for it.
+    #[doc(hidden)]
+    pub fn take_restores(&mut self) -> Vec<String> {
+        let tasks = std::mem::take(&mut self.changes.tasks).into_iter();
+        let complete = tasks.filter(|(_, outcome)| matches!(outcome, ChangeOutcome::Complete(_)));
+        complete.filter_map(|(task, outcome)| task_note(&self.world, task, &outcome)).collect()
+    }
+}
+
 /// Waits until the `started` nodes have settled as far as they can now. Returns notes for the operator, also on
-/// the tasks that the leader has ended after the first `tasks_before`.
+/// the tasks that the leader has ended meanwhile.
 ///
 /// A missing leader or a blocked change is no error here: the leader tries again later.
 pub(in crate::cluster) fn poll_settled(
-    cluster: &Cluster,
+    cluster: &mut Cluster,
     started: &[NodeId],
-    tasks_before: u64,
     timer: &mut WaitTimer,
 ) -> Poll<Result<Vec<String>, Error>> {
     let world = &cluster.world;
@@ -31,7 +40,7 @@ pub(in crate::cluster) fn poll_settled(
     let is_over = !is_settling(world, &cluster.changes, started, may_hear);
     let result = ready!(poll_change(cluster, timer, is_over));
 
-    let tasks = cluster.changes.tasks_since(tasks_before);
+    let tasks = std::mem::take(&mut cluster.changes.tasks);
     let mut notes: Vec<_> = tasks.iter().filter_map(|(task, outcome)| task_note(world, *task, outcome)).collect();
 
     let unsettled = started.iter().copied().filter(|id| !is_settled(world, *id));

@@ -85,16 +85,8 @@ impl ChangeLog {
             &[id] if has_failed(id) => Error::ChangeBlocked { label: world.label(id), percent },
             &[id] if world.faults.is_paused(id) => Error::ChangePaused { label: world.label(id), percent },
             awaited => {
-                let mut nodes = Vec::new();
-                let mut remedies = Vec::new();
-                for &id in awaited {
-                    let (why, remedy) = diagnose(world, id, leader);
-                    nodes.push((world.label(id), why));
-                    remedies.push(remedy);
-                }
-                // All partitioned nodes have the same remedy.
-                remedies.dedup();
-                let mut remedy = remedies.join(", ");
+                let nodes = awaited.iter().map(|&id| (world.label(id), why_stuck(world, id, leader))).collect();
+                let mut remedy = world.commands_to_reach(awaited, Some(leader));
                 if awaited.iter().all(|id| world.is_down(*id)) {
                     let labels = world.labels_of(awaited).join(" ");
                     remedy += &format!(", or if they are permanently lost: removenode {labels} --force");
@@ -140,14 +132,11 @@ impl ChangeLog {
         if nodes.is_empty() {
             let nodes = world.labels_of(recovering).join(" and ");
             let heal = if world.faults().is_empty() { "" } else { "heal; " };
-            return format!("wait until the leader has restored {nodes} (at the prompt: {heal}advance 10s)");
+            return format!("let the leader restore {nodes} (at the prompt: {heal}advance 10s)");
         }
 
         let awaited: Vec<NodeId> = nodes.iter().filter_map(|label| world.find(label).ok()).collect();
-        let mut commands: Vec<String> = awaited.iter().map(|id| diagnose(world, *id, coordinator).1).collect();
-        // All partitioned nodes have the same remedy.
-        commands.dedup();
-        let mut steps = commands.join("; ");
+        let mut steps = world.commands_to_reach(&awaited, Some(coordinator));
         if can_remove && awaited.iter().all(|id| world.is_down(*id)) {
             let they_are = if nodes.len() == 1 { "it is" } else { "they are" };
             steps += &format!(", or if {they_are} permanently lost: removenode {} --force", nodes.join(" "));
@@ -158,7 +147,6 @@ impl ChangeLog {
     /// Tells the operator how to get a leader, given the voters that are `missing`.
     fn remedy(&self, world: &World, missing: &[NodeId]) -> String {
         let advice = |what: &str, commands: &str| format!("{what} (at the prompt: {commands})");
-        let reopen = |what: &str, label: &str| advice(what, &format!("kill {label}; restart {label}"));
 
         let members = world.ring_members();
         let nobody_votes = !members.is_empty() && members.iter().all(|member| world.has_lost_vote(member.id));
@@ -173,17 +161,20 @@ impl ChangeLog {
         let stopped = world.topology.record().voters.iter().find(|id| world.log_error(**id).is_some());
 
         if nobody_votes && let [alone] = &world.members()[..] {
-            reopen(&format!("restart {alone}, the only member left, so that it votes again"), alone)
+            let commands = format!("kill {alone}; restart {alone}");
+            advice(&format!("restart {alone}, the only member left, so that it votes again"), &commands)
         } else if nobody_votes {
             "exit and reopen the directory: all members have lost their votes, and must start together to vote again"
                 .to_owned()
+        } else if !missing.is_empty() && world.processes().next().is_none() {
+            advice("restart the voters", &world.commands_to_reach(missing, None))
         } else if let Some(remedy) = lost.remedy() {
             remedy
         } else if let Some(&paused) = missing.iter().find(|id| world.faults.is_paused(**id)) {
             advice("resume the paused voters", &format!("resume {}", world.label(paused)))
         } else if let Some(&id) = stopped {
-            let room = if world.check_room().is_err() { "free some space, then " } else { "" };
-            reopen(&format!("{room}restart the voters whose logs have stopped"), &world.label(id))
+            let room = if world.has_real_disk_failure(id) { "check the disk and its free space, then " } else { "" };
+            advice(&format!("{room}restart the voters whose logs have stopped"), &world.commands_to_reach(&[id], None))
         } else if world.faults().is_empty() {
             advice("advance until a leader is elected", "advance 5s")
         } else {
@@ -192,17 +183,13 @@ impl ChangeLog {
     }
 }
 
-/// Returns the reason why a stuck node does not answer `leader`, and the commands that bring it back.
-fn diagnose(world: &World, id: NodeId, leader: NodeId) -> (Absence, String) {
-    let label = world.label(id);
-    if world.is_down(id) {
-        (Absence::Down, format!("restart {label}"))
-    } else if let Some(absence) = world.log_absence(id) {
-        (absence, format!("kill {label}; restart {label}"))
-    } else if world.faults.is_paused(id) {
-        (Absence::Paused, format!("resume {label}"))
-    } else {
-        (Absence::PartitionedFrom(world.label(leader)), "heal network".to_owned())
+/// Returns the reason why a stuck node does not answer `leader`.
+fn why_stuck(world: &World, id: NodeId, leader: NodeId) -> Absence {
+    match world.log_absence(id) {
+        Some(absence) => absence,
+        None if world.is_down(id) => Absence::Down,
+        None if world.faults.is_paused(id) => Absence::Paused,
+        None => Absence::PartitionedFrom(world.label(leader)),
     }
 }
 

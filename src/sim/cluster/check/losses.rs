@@ -100,6 +100,7 @@ impl Checkers {
         let mut lost: Vec<Key> =
             nodes.iter().flat_map(|node| self.acks.destroyed(*node, &remaining, world.now)).collect();
         lost.sort_unstable();
+        self.lost_by_force += lost.len();
         self.forget_lost_writes();
         lost
     }

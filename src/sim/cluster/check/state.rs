@@ -123,6 +123,9 @@ impl StateCheck<'_> {
                 notes.push(format!("acknowledged writes lost to {cause}: {count}; metrics lists them"));
             }
         }
+        if let count @ 1.. = self.checkers.lost_by_force {
+            notes.push(format!("acknowledged writes lost to removenode --force: {count}"));
+        }
         if acks.forgets_entries {
             notes.push("KV-4 is not checked: the session has too many writes to remember their values".to_owned());
         }

@@ -116,7 +116,11 @@ impl Faults {
         !self.slow.contains_key(&id) && !self.disks.contains_key(&id) && !self.is_paused(id)
     }
 
-    fn is_network_reliable(&self) -> bool {
+    pub(crate) fn has_disk_fault(&self, id: NodeId) -> bool {
+        self.disks.contains_key(&id)
+    }
+
+    pub(super) fn is_network_reliable(&self) -> bool {
         self.partitions.is_empty() && self.drop_percent == 0.0 && self.latency.is_none()
     }
 
@@ -263,7 +267,20 @@ impl World {
         let is_on = us != 0;
         let id = if is_on { self.find_running(label) } else { self.find(label) }?;
         self.set_clock(id, us, sink);
-        Ok(self.fault_report(Fault::Skew { node: label.to_owned(), us }, is_on))
+        let notes = Vec::from_iter(self.future_versions_note().filter(|_| !is_on));
+        Ok(FaultReport { notes, ..self.fault_report(Fault::Skew { node: label.to_owned(), us }, is_on) })
+    }
+
+    /// Returns a note on what a clock that was ahead has left behind.
+    pub(crate) fn future_versions_note(&self) -> Option<String> {
+        let ahead = self.newest.time.since(self.now);
+        let seconds = ahead.as_micros().div_ceil(Duration::SECOND.as_micros());
+        (ahead > MAX_AHEAD).then(|| {
+            format!(
+                "the skew has left versions up to {seconds} s in the future: until then, a put of their keys takes \
+                 two rounds, and twice the capacity"
+            )
+        })
     }
 
     /// Implements [`Cluster::skew_all`](crate::cluster::Cluster::skew_all).
@@ -304,6 +321,7 @@ impl World {
         let id = self.find(label)?;
         let is_on = fault.is_some();
         set_or_remove(&mut self.faults.disks, id, fault);
+        self.nodes.entry(id).and_modify(|host| host.had_disk_fault |= is_on);
         self.faults.disk_failures.remove(&id);
         self.apply_disk_fault(id);
 
@@ -594,7 +612,7 @@ impl World {
     pub(crate) fn stopped_log_note(&self, id: NodeId) -> Option<String> {
         self.log_error(id)?;
         let label = self.label(id);
-        Some(format!("the log of {label} accepts no writes until a restart: kill {label}; restart {label}"))
+        Some(format!("the log of {label} accepts no writes until a restart: restart {label}"))
     }
 
     /// Returns the faults that are on: first those of the network, then those of each node.

@@ -35,6 +35,8 @@ pub(crate) struct Host {
     pub(crate) is_given_up: bool,
     /// True if its disk was corrupted since its last start.
     pub(crate) was_disk_damaged: bool,
+    /// True if a disk fault was ever injected. Otherwise a failure of its log comes from the real disk.
+    pub(crate) had_disk_fault: bool,
     /// True if it once lost data without knowing it: it mistook a corrupt log for a torn tail, or started from a
     /// backup.
     pub(crate) has_lost_unnoticed: bool,

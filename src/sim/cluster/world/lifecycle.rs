@@ -20,7 +20,7 @@ use kvsim_core::storage::StorageError;
 use kvsim_core::storage::directory::{self, Note};
 use kvsim_core::storage::disk::Disk;
 use kvsim_core::storage::log::{Log, SyncPolicy};
-use kvsim_core::storage::store::RecoveredState;
+use kvsim_core::storage::store::{RecoveredState, Store};
 use kvsim_core::types::{Duration, NodeId, Version};
 
 use super::World;
@@ -325,25 +325,27 @@ impl World {
     }
 
     /// Syncs and closes every log that has not failed, and returns their number. The nodes keep running.
+    ///
+    /// # Errors
+    /// The first failure. The other logs are sealed nevertheless.
     pub(crate) fn seal_logs(&self) -> Result<usize, Error> {
-        let mut closed = 0;
-        for store in self.nodes.keys().filter_map(|id| self.store(*id)).filter(|store| store.failure().is_none()) {
-            store.sync()?;
+        let stores = self.nodes.keys().filter_map(|id| self.store(*id)).filter(|store| store.failure().is_none());
+        let results = Vec::from_iter(stores.map(|store| self.seal(store)));
+        Ok(results.into_iter().collect::<Result<Vec<()>, _>>()?.len())
+    }
 
-            // If an append fails, the sync reports it.
-            let _ = store.log_clock(self.now);
-            let sealed = store.sync().and_then(|()| {
-                // The close record says that everything before it is synced, so it needs a sync on both sides.
-                let _ = store.log_close(self.now.plus(Duration::from_micros(1)));
-                store.sync()
-            });
-            // On a full disk only these records are missing, and no client asked for them.
-            if !matches!(sealed, Err(StorageError::DiskFull { .. })) {
-                sealed?;
-            }
-            closed += 1;
-        }
-        Ok(closed)
+    fn seal(&self, store: &Store) -> Result<(), StorageError> {
+        store.sync()?;
+
+        // If an append fails, the sync reports it.
+        let _ = store.log_clock(self.now);
+        let sealed = store.sync().and_then(|()| {
+            // The close record says that everything before it is synced, so it needs a sync on both sides.
+            let _ = store.log_close(self.now.plus(Duration::from_micros(1)));
+            store.sync()
+        });
+        // On a full disk only these records are missing, and no client asked for them.
+        if matches!(sealed, Err(StorageError::DiskFull { .. })) { Ok(()) } else { sealed }
     }
 
     /// Saves how far each log is synced. A failure is no error: older marks only miss more rollbacks.

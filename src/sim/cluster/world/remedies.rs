@@ -1,0 +1,86 @@
+//! The commands that a hint names. Virtual time stands still at the prompt, and simulated disks cannot be repaired, so
+//! the advice for real nodes ("wait", "check the disk") would lead nowhere.
+
+use kvsim_core::types::{Duration, NodeId};
+
+use super::World;
+use crate::api::{Absence, Error};
+
+impl World {
+    /// Adds the commands that bring the missing replicas back to the error of a request.
+    pub(crate) fn with_remedy(&self, mut error: Error, coordinator: Option<NodeId>) -> Error {
+        match &mut error {
+            Error::NoQuorum { missing, remedy: remedy @ None, .. }
+            | Error::NoMajority { missing, remedy: remedy @ None, .. }
+            | Error::ReadTimeout { missing, remedy: remedy @ None, .. }
+            | Error::WriteTimeout { missing, remedy: remedy @ None, .. }
+            | Error::ReplicaDisks { missing, remedy, .. } => *remedy = self.remedy(missing, coordinator),
+            Error::DiskFull { nodes, remedy } => {
+                let missing = Vec::from_iter(nodes.iter().map(|node| (node.clone(), Absence::DiskFull)));
+                *remedy = self.remedy(&missing, coordinator);
+            }
+            _ => {}
+        }
+        error
+    }
+
+    /// Returns `None` if a real disk has failed, because no command helps then.
+    fn remedy(&self, missing: &[(String, Absence)], coordinator: Option<NodeId>) -> Option<String> {
+        let mut nodes = Vec::from_iter(missing.iter().filter_map(|(label, _)| self.find(label).ok()));
+        if nodes.iter().any(|id| self.has_real_disk_failure(*id)) {
+            return None;
+        }
+
+        let has = |cause| missing.iter().any(|(_, why)| *why == cause);
+        // A slow coordinator makes every replica look slow.
+        nodes.extend(coordinator.filter(|id| self.faults.slowness(*id) != 1.0 && !nodes.contains(id)));
+        let (advice, commands) = match self.commands_to_reach(&nodes, coordinator) {
+            commands if !commands.is_empty() => ("bring the replicas back", commands),
+            _ if has(Absence::Overloaded) => ("lower the load or raise the capacity", "config capacity off".to_owned()),
+            _ if !self.faults.is_network_reliable() => {
+                ("raise the timeout (config timeout 5s), or end the faults", "heal network".to_owned())
+            }
+            _ if has(Absence::NoAnswer) => {
+                let seconds = self.config.timeout.as_micros() / Duration::SECOND.as_micros();
+                ("raise the timeout", format!("config timeout {}s", 5 * seconds.max(1)))
+            }
+            _ => ("let the nodes catch up", "advance 5s".to_owned()),
+        };
+        Some(format!("{advice} (at the prompt: {commands})"))
+    }
+
+    /// Returns a line of commands that ends the faults of `nodes`, and their partitions from `peer`. It may be empty.
+    pub(crate) fn commands_to_reach(&self, nodes: &[NodeId], peer: Option<NodeId>) -> String {
+        let mut commands = Vec::new();
+        // These come first: a restart needs its disk, and waits for the other nodes.
+        if nodes.iter().any(|id| self.faults.has_disk_fault(*id)) {
+            commands.push("heal disk".to_owned());
+        }
+        if nodes.iter().any(|id| peer.is_some_and(|peer| self.are_partitioned(peer, *id))) {
+            commands.push("heal network".to_owned());
+        }
+
+        let given_up = self.given_up();
+        for &id in nodes {
+            let label = self.label(id);
+            if self.faults.slowness(id) != 1.0 {
+                commands.push(format!("slow {label} 1x"));
+            }
+            if self.faults.is_paused(id) {
+                commands.push(format!("resume {label}"));
+            }
+            if !self.is_readable(id) && !given_up.contains(&label) {
+                commands.push(format!("restart {label}"));
+            }
+        }
+        if nodes.iter().any(|id| given_up.contains(&self.label(*id))) {
+            commands.push(format!("removenode {} --force", given_up.join(" ")));
+        }
+        commands.join("; ")
+    }
+
+    /// Returns true if the log of a node has stopped, and no injected fault explains that.
+    pub(crate) fn has_real_disk_failure(&self, id: NodeId) -> bool {
+        self.log_error(id).is_some() && self.nodes.get(&id).is_some_and(|host| !host.had_disk_fault)
+    }
+}

@@ -1,0 +1,105 @@
+//! For random scripts: a command finishes what it starts, and the hints lead out of every fault.
+
+use std::collections::BTreeMap;
+
+use kvsim::SyncPolicy;
+use kvsim::repl::{OutputFormat, SessionOptions};
+use kvsim_sim::cluster::ClusterConfig;
+use serde_json::Value;
+
+use super::scripts::{command, config};
+use super::sessions::{MARK, parts};
+use super::supply::Supply;
+
+/// The bytes choose sessions without faults. After each command and each reopening, every key has all its copies.
+pub fn judge_copies(bytes: &[u8]) {
+    #[rustfmt::skip]
+    const FORMS: &[&str] = &[
+        "put GOOD_KEY 1", "put GOOD_KEY 2 --consistency one", "put GOOD_KEY 3 --via NODE", "put GOOD_KEY 4 --ttl 5ms",
+        "put GOOD_KEY 5 --if 1", "incr GOOD_KEY", "del GOOD_KEY", "get GOOD_KEY", "explain put GOOD_KEY 6", "fill 9",
+        "mput GOOD_KEY 7 GOOD_KEY 8", "begin; incr GOOD_KEY; del GOOD_KEY; commit", "addnode NODE", "addnode NEW",
+        "removenode NODE", "clear --data --yes", "repair", "advance 100ms", "config capacity 500", "back", "exit", "exit",
+    ];
+    let mut supply = Supply(bytes);
+    let folder = tempfile::tempdir().unwrap();
+    let config = config(&mut supply);
+    let directory = supply.flag().then(|| folder.path().to_owned());
+    let nodes = Some(supply.one_of(&[3, 5, 1, 8]));
+    let mut options = SessionOptions { config, nodes, directory, format: OutputFormat::Json, ..Default::default() };
+
+    let mut script = String::new();
+    while !supply.is_empty() {
+        script += &(command(supply.one_of(FORMS), &mut supply) + "\nshow\n");
+    }
+    let story = format!("{options:?}\n{script}");
+    for session in script.split("exit") {
+        let objects = parts(session, &options).concat();
+        let shows = Vec::from_iter(objects.iter().filter(|object| object["command"] == "show"));
+        assert_eq!(shows.len(), session.matches("show").count(), "{story}");
+        for show in shows {
+            let replicas = show["nodes"].as_array().unwrap().len().min(options.config.replicas.into());
+            assert_eq!(show["copies"], show["keys"].as_u64().unwrap() * replicas as u64, "{show}\n{story}");
+        }
+        options.nodes = None;
+    }
+}
+
+/// The bytes choose writes, and faults within the contract. Then a user types only the commands that the hints name, as
+/// `read` understands them. Every acknowledged write can be read, and new requests succeed.
+pub fn judge_hints(bytes: &[u8], read: fn(&str) -> String) {
+    #[rustfmt::skip]
+    const FORMS: &[&str] = &[
+        "kill NODE", "kill NODE", "kill NODE --at STAGE", "pause NODE", "partition SIDES", "partition NODE",
+        "disk NODE full", "disk NODE failing", "disk NODE slow", "slow NODE FACTOR", "skew NODE OFFSET", "drop PERCENT",
+        "duplicate 50%", "latency const:700", "config timeout 1ms", "config capacity 1", "restart NODE", "resume NODE",
+        "heal SCOPE", "advance 100ms", "advance 5s", "advance 5s", "addnode node6", "removenode NODE",
+        "begin; incr k1; incr k2; commit", "kill NODE --power-loss",
+    ];
+    let mut supply = Supply(bytes);
+    let config = config(&mut supply);
+    // Under another policy, several power losses would be beyond the contract.
+    let forms = if config.sync == SyncPolicy::Always { FORMS } else { &FORMS[..FORMS.len() - 1] };
+    let config = ClusterConfig { replicas: supply.one_of(&[3, 3, 2, 5]), ..config };
+    let nodes = Some(supply.one_of(&[3, 5]));
+    let options = SessionOptions { config, nodes, format: OutputFormat::Json, ..Default::default() };
+
+    let mut script = String::new();
+    while !supply.is_empty() {
+        let fault = command(supply.one_of(forms), &mut supply);
+        script += &format!("put key{0} {0}\n{fault}\n", script.len());
+    }
+    let objects = parts(&script, &options).concat();
+    let puts = objects.iter().filter(|object| object["command"] == "put" && object["ok"] == true);
+    let acknowledged = BTreeMap::from_iter(puts.map(|put| (put["key"].as_str().unwrap(), &put["value"])));
+
+    let gets: String = acknowledged.keys().map(|key| format!("; get {key}")).collect();
+    let requests = format!("put k1 1; get k1; put k2 2; get k2{gets}");
+    let answers = follow_hints(script, &requests, &options, read);
+    for (key, value) in acknowledged {
+        assert!(answers.iter().any(|get| get["key"] == key && get["value"] == *value), "{key} is lost: {answers:?}");
+    }
+}
+
+/// Repeats `requests` after `script` until all succeed, and returns their answers.
+fn follow_hints(mut script: String, requests: &str, options: &SessionOptions, read: fn(&str) -> String) -> Vec<Value> {
+    let mut hinted = String::new();
+    for _ in 0..=MAX_HINTS {
+        script += &format!("{MARK}; {hinted}\n{MARK}; {requests}\n");
+        let mut parts = parts(&script, options);
+        let answers = parts.pop().unwrap();
+        // A ring change may report its end at any time.
+        let is_error = |it: &&Value| it["ok"] == false && it["command"] != "addnode" && it["command"] != "removenode";
+        let of_hinted = parts.pop().unwrap();
+        let Some(error) = of_hinted.iter().chain(&answers).find(is_error) else { return answers };
+
+        let message = error["message"].as_str().unwrap();
+        let Some((_, hint)) = message.split_once("(at the prompt: ") else {
+            panic!("the hint names no command: {message}\n{options:?}\n{script}")
+        };
+        hinted = read(hint.split([',', ')']).next().unwrap());
+    }
+    panic!("the hints do not lead out\n{options:?}\n{script}");
+}
+
+/// Each hint is about one request, and the keys have different replicas.
+const MAX_HINTS: usize = 6;
