@@ -330,10 +330,11 @@ impl SeedRun<'_> {
             return Err(failure("a ring without that node"));
         };
 
-        // A value that expires during the join may or may not count.
+        // A value that expires during the join may or may not count. Nor need one that has expired only on its donor:
+        // after a clock skew, the replicas end a TTL at different times.
         let is_gained = |key: &&Key| world.topology.replicas(key.token()).contains(joiner.id);
         let most = keys_before.iter().filter(is_gained).count() as u64;
-        let least = world.stored_keys().keys.iter().filter(is_gained).count() as u64;
+        let least = world.stored_keys().copies[&joiner.id];
         if (least..=most).contains(&report.copied) {
             return Ok(());
         }
