@@ -1,11 +1,10 @@
 //! `kvsim benchmark`: throughput and latency on this machine, by the wall clock.
 //!
-//! Each [`BenchWorkload`] gives one row of the table. The first run the prompt's [`Cluster`](kvsim_sim::cluster::Cluster), in
-//! memory. The others run real threads on a new [`KeyValueStore`](crate::KeyValueStore) with real log files in a scratch
-//! directory. A workload first writes the keys, and then warms up caches and allocators. Neither is measured.
+//! A row of the results is one [`BenchWorkload`] on one [`Target`]: a simulated [`Cluster`](kvsim_sim::cluster::Cluster) in
+//! memory, or the library's [`KeyValueStore`](crate::KeyValueStore) with real threads and real log files in a scratch
+//! directory. Each row gets a new cluster with the same [`Settings`].
 //!
-//! Without `--ops`, each workload gets a fixed time that includes this setup. So a benchmark takes about as long on a
-//! slow machine as on a fast one. A machine that cannot load all keys in time uses fewer, and the row says so.
+//! A workload first writes all keys, however long that takes, and then warms up caches and allocators. Neither is measured.
 //!
 //! The figures:
 //! - `ops` counts successful operations on one key. A batch of 64 counts as 64, and a transaction as one. For `addnode`
@@ -35,49 +34,18 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Instant;
 
-pub use flags::{BenchWorkload, Curve, Flags, Format, Settings};
+pub use flags::{BenchWorkload, Curve, Flags, Format, Settings, Target};
 use indicatif::{ProgressBar, ProgressStyle};
-use kvsim_sim::api::{Diagnostic, Error};
+use kvsim_sim::api::Error;
 use tempfile::TempDir;
 
-use crate::command::escape;
 use crate::command::numbers::counted;
-use crate::command::render::{TextStyle, json};
+use crate::command::render::TextStyle;
+use crate::command::{CommandError, escape};
 use dataset::Dataset;
 use report::Row;
-use workers::{Failures, Measurement, RunLength};
-
-/// An error that ends a benchmark early. The scratch directory is still removed.
-#[derive(Debug, thiserror::Error)]
-pub enum BenchError {
-    /// The scratch directory could not be created.
-    #[error("cannot create a temporary directory in {directory}: {source}; set TMPDIR to another directory")]
-    Scratch {
-        /// The directory, escaped.
-        directory: String,
-        /// The error of the operating system.
-        source: io::Error,
-    },
-    /// A store could not be opened or filled.
-    #[error(transparent)]
-    Store(#[from] Error),
-    /// Results cannot be written.
-    #[error("cannot write to standard output: {0}")]
-    Output(#[from] io::Error),
-}
-
-impl BenchError {
-    /// Returns the error as a line of JSON.
-    pub fn json(&self) -> Vec<u8> {
-        let diagnostic = match self {
-            BenchError::Store(error) => error.diagnostic(),
-            other => Diagnostic::new(None, other.to_string()),
-        };
-        json::failure(Some("benchmark"), &diagnostic, None)
-    }
-}
+use workers::{Failures, Measurement};
 
 /// Runs the workloads of `settings`. Writes the results to `results`, as text in `style`, and all other lines to `notes`.
 ///
@@ -89,8 +57,8 @@ pub fn run(
     stop: &Arc<AtomicBool>,
     results: &mut dyn Write,
     notes: &mut dyn Write,
-) -> Result<bool, BenchError> {
-    let on_disk = settings.workloads.iter().any(|workload| !workload.is_simulated());
+) -> Result<bool, CommandError> {
+    let on_disk = settings.workloads.iter().any(|(target, _)| *target == Target::Library);
     let scratch = on_disk.then(|| scratch_directory(&settings.temporary)).transpose()?;
 
     if settings.format == Format::Text {
@@ -117,7 +85,7 @@ pub fn run(
     }
 
     let report = match settings.format {
-        Format::Text => report::text(settings, &rows, style),
+        Format::Text => report::text(&rows, style),
         Format::Json => report::json(&rows, ok),
         Format::Csv => report::csv(settings, &rows),
     };
@@ -131,15 +99,15 @@ pub fn run(
 /// Runs the workloads in turn, each in its own directory under `scratch`. Returns the rows of those that finished.
 fn measure_all<'a>(settings: &'a Settings, stop: &Arc<AtomicBool>, scratch: &Path) -> Result<Vec<Row<'a>>, Error> {
     let mut rows = Vec::new();
-    for &workload in &settings.workloads {
-        let mut run = WorkloadRun::new(workload, settings, stop, scratch.join(workload.name()));
-        run.progress.set_prefix(format!("{}/{}", rows.len() + 1, settings.workloads.len()));
-        let measured = run.measure();
+    for &(target, workload) in &settings.workloads {
+        let run = WorkloadRun::new(workload, settings, stop, scratch.join(workload.name()));
+        run.progress.set_prefix(format!("{}/{} {}", rows.len() + 1, settings.workloads.len(), target.name()));
+        let measured = run.measure(target);
         // This comes before any error: a stop can leave a cluster with too few nodes.
         if stop.load(Ordering::Relaxed) {
             break;
         }
-        rows.push(Row { settings, workload, keys: run.data.len(), measured: measured? });
+        rows.push(Row { settings, target, workload, measured: measured? });
     }
     Ok(rows)
 }
@@ -148,7 +116,8 @@ fn measure_all<'a>(settings: &'a Settings, stop: &Arc<AtomicBool>, scratch: &Pat
 fn failure(row: &Row<'_>) -> Option<String> {
     let Failures { count, first } = &row.measured.failures;
     let first = first.as_ref()?;
-    Some(format!("{}: {} failed; first error: {first}", row.workload.name(), counted(*count, "operation")))
+    let operations = counted(*count, "operation");
+    Some(format!("{} {}: {operations} failed; first error: {first}", row.target.name(), row.workload.name()))
 }
 
 /// Writes and flushes `text`. A reader that has left, such as `head`, is not an error.
@@ -169,61 +138,35 @@ struct WorkloadRun<'a> {
     progress: ProgressBar,
     /// A directory for this workload alone. It does not exist yet.
     directory: PathBuf,
-    started: Instant,
 }
 
 impl<'a> WorkloadRun<'a> {
     fn new(workload: BenchWorkload, settings: &'a Settings, stop: &'a Arc<AtomicBool>, directory: PathBuf) -> Self {
         let style = ProgressStyle::with_template("{prefix} {msg:27} {wide_bar}");
         let progress = ProgressBar::new(BAR_STEPS).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()));
-        WorkloadRun {
-            workload,
-            settings,
-            stop,
-            data: Dataset::new(settings),
-            progress,
-            directory,
-            started: workers::now(),
-        }
+        WorkloadRun { workload, settings, stop, data: Dataset::new(settings), progress, directory }
     }
 
-    fn measure(&mut self) -> Result<Measurement, Error> {
-        let measured = match self.workload {
-            workload if workload.is_simulated() => return simulated::measure(self),
-            BenchWorkload::Recovery => embedded::measure_recovery(self),
-            _ => embedded::measure(self),
+    fn measure(&self, target: Target) -> Result<Measurement, Error> {
+        let measured = match target {
+            Target::Simulated => return simulated::measure(self),
+            Target::Library if self.workload == BenchWorkload::Recovery => embedded::measure_recovery(self),
+            Target::Library => embedded::measure(self),
         };
         // The next workload needs the space. If this fails, the files go with the scratch directory.
         let _ = std::fs::remove_dir_all(&self.directory);
         measured
     }
 
-    /// Calls `write` for each `batch` of keys. Stops when a third of the workload's time is used, and drops the keys that
-    /// are not loaded by then.
-    fn load(
-        &mut self,
-        batch: u64,
-        mut write: impl FnMut(&Dataset, Range<u64>) -> Result<(), Error>,
-    ) -> Result<(), Error> {
+    /// Calls `write` for each `batch` of keys, until all keys are loaded or the run is stopped.
+    fn load(&self, batch: u64, mut write: impl FnMut(Range<u64>) -> Result<(), Error>) -> Result<(), Error> {
         let keys = u64::from(self.data.len());
-        for first in (0..keys).step_by(batch as usize) {
+        for first in (0..keys).step_by(batch as usize).take_while(|_| !self.is_stopped()) {
             let end = keys.min(first + batch);
-            write(&self.data, first..end)?;
+            write(first..end)?;
             self.show(end as f64 / keys as f64);
-
-            let is_late = self.settings.ops.is_none() && workers::now() - self.started >= self.settings.duration / 3;
-            if is_late || self.is_stopped() {
-                self.data.truncate(end);
-                break;
-            }
         }
         Ok(())
-    }
-
-    /// Returns the operations to measure, or the time that is left for them.
-    fn remaining(&self) -> RunLength {
-        let length = self.settings.ops.map_or(RunLength::Time(self.settings.duration), RunLength::Ops);
-        length.after(workers::now() - self.started)
     }
 
     /// Shows that a phase begins.
@@ -243,10 +186,18 @@ impl<'a> WorkloadRun<'a> {
 }
 
 /// Creates `kvsim-benchmark-<process>-..` in `temporary`. It is removed when it is dropped, on a panic too.
-fn scratch_directory(temporary: &Path) -> Result<TempDir, BenchError> {
+fn scratch_directory(temporary: &Path) -> Result<TempDir, CommandError> {
     let name = format!("kvsim-benchmark-{}-", std::process::id());
     let created = tempfile::Builder::new().prefix(&name).tempdir_in(temporary);
-    created.map_err(|source| BenchError::Scratch { directory: escape::path(temporary), source })
+    created.map_err(|error| {
+        let problem = format!("cannot create a temporary directory: {error}");
+        CommandError::file(
+            &escape::path(temporary),
+            &problem,
+            "nothing was measured",
+            "set TMPDIR to another directory",
+        )
+    })
 }
 
 /// The resolution of the progress bar.

@@ -22,12 +22,12 @@ use clap_complete::Shell;
 
 pub use self::run::print_error;
 use self::shared::{
-    BailFlag, ConnectFlags, EngineChoice, EngineFlags, FormatFlag, RequestFlags, SaveFlag, SharedFlags, StorageFlags,
-    SyncFlag, TrustFlag,
+    BailFlag, CacheEntriesFlag, ConnectFlags, EngineChoice, EngineFlags, FormatFlag, RequestFlags, SaveFlag,
+    SharedFlags, StorageFlags, SyncFlag, TrustFlag,
 };
 use crate::benchmark;
-use crate::command::capacity_flags::{CapacityFlags, ResendFlags};
-use crate::command::cluster_flags::{ClusterFlags, NodesFlag, ReplicasFlag, SeedFlag, VnodesFlag};
+use crate::command::capacity_flags::ResendFlags;
+use crate::command::cluster_flags::{ClusterFlags, ReplicasFlag, SeedFlag, VnodesFlag};
 use crate::command::{FileAccess, escape, grammar, script_header, topics};
 use crate::engine::live;
 use crate::engine::{EngineUrl, parse_prefix};
@@ -76,7 +76,7 @@ fn check_and_run(matches: &ArgMatches, format: OutputFormat) -> anyhow::Result<S
         cli.shared.cluster = cli.shared.cluster.or(header.cluster);
         let storage = &mut cli.shared.storage;
         storage.sync.value = storage.sync.value.or(header.sync);
-        storage.cache_entries = storage.cache_entries.or(header.cache_entries);
+        storage.cache_entries.value = storage.cache_entries.value.or(header.cache_entries);
     }
     if let Some(CliCommand::Benchmark { flags: benchmark::Flags { curve: Some(_), .. }, .. }) = cli.action {
         cli.shared.cluster.capacity.capacity.get_or_insert(benchmark::Curve::DEFAULT_CAPACITY);
@@ -256,17 +256,11 @@ enum CliCommand {
         #[command(flatten)]
         flags: benchmark::Flags,
         #[command(flatten)]
-        nodes: NodesFlag,
-        #[command(flatten)]
-        replicas: ReplicasFlag,
-        #[command(flatten)]
-        vnodes: VnodesFlag,
+        cache_entries: CacheEntriesFlag,
         #[command(flatten)]
         sync: SyncFlag,
         #[command(flatten)]
         request: RequestFlags,
-        #[command(flatten)]
-        seed: SeedFlag,
         #[command(flatten)]
         format: FormatFlag,
         #[command(flatten)]
@@ -276,7 +270,7 @@ enum CliCommand {
         #[command(flatten)]
         connected: ConnectFlags,
         #[command(flatten)]
-        capacity: CapacityFlags,
+        cluster: ClusterFlags,
     },
     /// Check whether a recorded history of reads and writes is linearizable
     #[command(after_help = CHECK_HELP, mut_arg("save", |flag| flag.help("Save the verdict as a page (.html)")))]
@@ -354,22 +348,8 @@ impl CliCommand {
             Self::Ui { storage, request, trust, save, cluster, .. } => {
                 SharedFlags { storage, request, trust, save, cluster, ..none }
             }
-            Self::Benchmark {
-                nodes,
-                replicas,
-                vnodes,
-                sync,
-                request,
-                seed,
-                format,
-                save,
-                started,
-                connected,
-                capacity,
-                ..
-            } => {
-                let cluster = ClusterFlags { nodes, replicas, vnodes, seed, capacity, ..no_cluster };
-                let storage = StorageFlags { sync, ..StorageFlags::default() };
+            Self::Benchmark { cache_entries, sync, request, format, save, started, connected, cluster, .. } => {
+                let storage = StorageFlags { cache_entries, sync, ..StorageFlags::default() };
                 SharedFlags { cluster, storage, request, format, save, started, connected, ..none }
             }
             Self::Check { format, save, .. } => SharedFlags { format, save, ..none },
@@ -390,10 +370,8 @@ fn reworded_for_benchmark(flag: Arg) -> Arg {
     match flag.get_id().as_str() {
         "nodes" => flag.help("Number of nodes [default: 5]"),
         "save" => flag.help("With --curve: save it as a page (.html) or a picture (.svg)"),
-        "capacity" => flag.help("With --curve: requests that each node serves per second [default: 1000]"),
+        "capacity" => flag.help("Requests that each simulated node serves per second of virtual time [default: unlimited; 1000 with --curve]"),
         "engine" => flag.help("Instead, measure a new cluster of this store, with fixed workloads on 1,000 keys. This and --connect take --ops, but no other option that shapes the load"),
-        // Only a real engine follows these.
-        "read" | "write" | "timeout" => flag.hide(true),
         _ => flag,
     }
 }
@@ -401,7 +379,7 @@ fn reworded_for_benchmark(flag: Arg) -> Arg {
 impl Cli {
     /// Checks that the values of the flags go together.
     fn check_values(&self) -> Result<(), String> {
-        let SharedFlags { storage, request, cluster, started: EngineFlags { engine, set }, .. } = &self.shared;
+        let SharedFlags { storage, cluster, started: EngineFlags { engine, set }, .. } = &self.shared;
         let ConnectFlags { connect, room } = &self.shared.connected;
         let ClusterFlags { replicas, vnodes, capacity, .. } = cluster;
         let (save, format) = (&self.shared.save.value, &self.shared.format.value);
@@ -429,25 +407,23 @@ impl Cli {
                 "several engines require a script that can be read again: kvsim run FILE, or -c"
             }
             _ if engine.len() > 1 && save.is_some() => "--save cannot be used with several engines",
-            Some(CliCommand::Benchmark { .. })
-                if request.read.or(request.write).is_some() || request.timeout.is_some() =>
-            {
-                "benchmark takes --read, --write and --timeout only with --engine or --connect"
+            Some(CliCommand::Benchmark { flags, .. }) if flags.curve.is_none() && save.is_some() => {
+                "benchmark takes --save only with --curve"
             }
             Some(CliCommand::Benchmark { flags, .. })
-                if flags.curve.is_none() && (save.is_some() || *capacity != CapacityFlags::default()) =>
-            {
-                "benchmark takes --save and the flags of busy nodes only with --curve"
-            }
-            Some(CliCommand::Benchmark { .. })
-                if capacity.capacity.is_some_and(|rate| rate < benchmark::Curve::MIN_CAPACITY) =>
+                if flags.curve.is_some()
+                    && capacity.capacity.is_some_and(|rate| rate < benchmark::Curve::MIN_CAPACITY) =>
             {
                 &format!("--curve requires a --capacity from {} to 1M", benchmark::Curve::MIN_CAPACITY)
             }
             Some(CliCommand::Benchmark { flags, .. }) if flags.curve.is_some() && *format == benchmark::Format::Csv => {
                 "--curve cannot be used with --format csv: use json"
             }
-            Some(CliCommand::Benchmark { flags, .. }) => return self.shared.benchmark(flags.clone()).validate(),
+            Some(CliCommand::Benchmark { flags, .. }) if let Err(error) = self.shared.benchmark(flags).validate() => {
+                // clap's tip is printed as the hint.
+                let diagnostic = error.diagnostic();
+                &format!("{}\n  tip: {}", diagnostic.message, diagnostic.hint.unwrap_or_default())
+            }
             Some(CliCommand::Lesson { name, answer, .. }) if save.is_some() && (name.is_none() || answer.is_some()) => {
                 "--save requires a lesson, and cannot be used with --answer"
             }

@@ -24,10 +24,10 @@ impl Curve {
     /// The default of `--nodes` for [`Curve::Nodes`].
     pub const DEFAULT_MAX_NODES: usize = 48;
 
-    /// Measures the curve on clusters like `config`, which must have a capacity. Of `settings` it takes the nodes, the keys
-    /// and the size of values. Setting `stop` ends it with an [interrupt](Error::is_interrupt).
-    pub fn measure(self, config: &ClusterConfig, settings: &Settings, stop: &AtomicBool) -> Result<Findings, Error> {
-        let experiment = Experiment { config, settings, stop, progress: ProgressBar::new(0) };
+    /// Measures the curve on clusters like that of `settings`, which must have a capacity.
+    /// Setting `stop` ends it with an [interrupt](Error::is_interrupt).
+    pub fn measure(self, settings: &Settings, stop: &AtomicBool) -> Result<Findings, Error> {
+        let experiment = Experiment { settings, stop, progress: ProgressBar::new(0) };
         let findings = match self {
             Curve::Nodes => experiment.throughput_by_nodes(),
             Curve::Load => experiment.latency_by_load(),
@@ -38,7 +38,6 @@ impl Curve {
 }
 
 struct Experiment<'a> {
-    config: &'a ClusterConfig,
     settings: &'a Settings,
     stop: &'a AtomicBool,
     /// Counts the points. It is shown on a terminal only.
@@ -47,12 +46,12 @@ struct Experiment<'a> {
 
 impl Experiment<'_> {
     fn throughput_by_nodes(&self) -> Result<Findings, Error> {
-        let most = self.settings.nodes;
+        let most = self.settings.cluster.nodes;
         let doubled = std::iter::successors(Some(3), |nodes| Some(2 * nodes));
         let fewer = [1, 2].into_iter().chain(doubled).take_while(|nodes| *nodes < most);
         // A level that needs more replicas than there are nodes would fail every request.
         let sizes: Vec<usize> =
-            fewer.filter(|nodes| self.settings.level.need(*nodes) <= *nodes).chain([most]).collect();
+            fewer.filter(|nodes| self.settings.replicas_needed(*nodes) <= *nodes).chain([most]).collect();
         self.progress.set_length(sizes.len() as u64);
 
         let mut points = Vec::new();
@@ -83,7 +82,7 @@ impl Experiment<'_> {
 
     fn latency_by_load(&self) -> Result<Findings, Error> {
         self.progress.set_length(1 + LOADS.len() as u64);
-        let nodes = self.settings.nodes;
+        let nodes = self.settings.cluster.nodes;
         let saturated = self.saturate(nodes)?;
 
         let mut points = Vec::new();
@@ -126,22 +125,28 @@ impl Experiment<'_> {
 
     /// Runs enough closed-loop clients to keep the busiest node busy.
     fn saturate(&self, nodes: usize) -> Result<LoadInterval, Error> {
-        let cost =
-            self.config.capacity.map_or(0, |capacity| capacity.mean_cost(self.settings.value_bytes).as_micros()).max(1);
+        let cost = self
+            .settings
+            .cluster
+            .capacity
+            .map_or(0, |capacity| capacity.mean_cost(self.settings.value_bytes).as_micros())
+            .max(1);
         let per_node = (QUEUED_WORK.as_micros() / cost).max(1) as usize;
         let duration = Duration::from_micros(cost * REQUESTS_PER_NODE).clamp(MIN_DURATION, MAX_DURATION);
         self.run(nodes, Load::Clients((per_node * nodes).min(MAX_CLIENTS)), duration)
     }
 
     fn run(&self, nodes: usize, load: Load, duration: Duration) -> Result<LoadInterval, Error> {
-        let (mut cluster, _) = Cluster::open(ClusterConfig { nodes, ..self.config.clone() }, Backing::Memory)?;
+        let (mut cluster, _) =
+            Cluster::open(ClusterConfig { nodes, ..self.settings.cluster.clone() }, Backing::Memory)?;
         cluster.keep_only_counts();
         let keys = self.settings.keys.into();
         let value_size = self.settings.value_bytes;
 
         // Otherwise a read costs the same whether it finds a value or not.
         if self
-            .config
+            .settings
+            .cluster
             .capacity
             .is_some_and(|capacity| capacity.bandwidth.is_some() || capacity.miss_cost > Duration::ZERO)
         {
@@ -165,13 +170,19 @@ impl Experiment<'_> {
     }
 
     fn findings(&self, headline: String, rows: Vec<Vec<Figure>>, plot: Plot) -> Findings {
-        let Settings { copies, level, keys, value_bytes, .. } = *self.settings;
+        let Settings { keys, value_bytes, .. } = *self.settings;
+        let ClusterConfig { replicas, levels, .. } = self.settings.cluster;
+        let consistency = if levels.read == levels.write {
+            levels.read.name().to_owned()
+        } else {
+            format!("{} for reads and {} for writes", levels.read.name(), levels.write.name())
+        };
         let assumptions = format!(
             "Virtual time, with{}. {}, consistency {}; half puts and half gets on {} with values of {}. kvsim guide load \
              says what the model leaves out.",
-            CapacityFlags::of(self.config),
-            plural(copies.into(), "replica"),
-            level.name(),
+            CapacityFlags::of(&self.settings.cluster),
+            plural(replicas.into(), "replica"),
+            consistency,
             counted(keys.into(), "key"),
             counted(value_bytes as u64, "byte"),
         );

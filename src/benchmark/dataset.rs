@@ -19,7 +19,7 @@ pub struct Dataset {
 
 impl Dataset {
     pub fn new(settings: &Settings) -> Dataset {
-        let streams = RngStreams::new(settings.seed);
+        let streams = RngStreams::new(settings.cluster.seed);
         let mut rng = streams.stream("noise");
         let words = (settings.value_bytes + PLACES).div_ceil(8);
         Dataset {
@@ -33,11 +33,6 @@ impl Dataset {
     /// Returns the number of keys. They are numbered from 0.
     pub fn len(&self) -> u32 {
         self.keys.len() as u32
-    }
-
-    /// Keeps only the first `keys` keys.
-    pub fn truncate(&mut self, keys: u64) {
-        self.keys.truncate(usize::try_from(keys).unwrap_or(usize::MAX));
     }
 
     /// Returns the key with a number below [`Dataset::len`].

@@ -16,22 +16,16 @@ use super::flags::BenchWorkload;
 use super::workers::{self, CacheCounts, Failures, Measurement, RunLength, Worker};
 
 /// Measures reads or writes.
-pub fn measure(run: &mut WorkloadRun<'_>) -> Result<Measurement, Error> {
+pub fn measure(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
     let WorkloadRun { workload, settings, .. } = *run;
-    let cache_entries = match workload {
-        // Every node has room for every key, however the ring shares them out.
-        BenchWorkload::Read => Some(settings.keys as usize),
-        BenchWorkload::ReadCold => Some(0),
-        _ => None,
-    };
 
     run.begin("loading");
-    let store = open(run, cache_entries)?;
+    let store = open(run)?;
     store.skip_final_sync();
-    run.load(LOADED_AT_ONCE, |data, puts| write_batch(&store, data, puts))?;
+    run.load(LOADED_AT_ONCE, |puts| write_batch(&store, &run.data, puts))?;
     // Otherwise the measured work would pay for this sync.
     store.sync()?;
-    if workload == BenchWorkload::Read {
+    if workload.has_gets() {
         // A write may not leave its value in the caches that reads use.
         read_all(&store, run, |_, _| true)?;
     }
@@ -41,7 +35,7 @@ pub fn measure(run: &mut WorkloadRun<'_>) -> Result<Measurement, Error> {
     let mut workers: Vec<_> = (0..settings.threads).map(|thread| worker(data.order(thread))).collect();
     let before = cache_counts(&store);
     let mut measured = workers::measure(&mut workers, run);
-    if matches!(workload, BenchWorkload::Read | BenchWorkload::Mixed) {
+    if workload.has_gets() {
         measured.hit_rate = cache_counts(&store).hit_rate_since(before);
     }
 
@@ -61,43 +55,46 @@ fn cache_counts(store: &KeyValueStore) -> CacheCounts {
 }
 
 /// Writes logs, closes the store, and measures how long it takes to open. Then every key must have its last value.
-pub fn measure_recovery(run: &mut WorkloadRun<'_>) -> Result<Measurement, Error> {
+pub fn measure_recovery(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
+    run.begin("loading");
+    let store = open(run)?;
+    run.load(LOADED_AT_ONCE, |puts| write_batch(&store, &run.data, puts))?;
+
     run.begin("writing logs");
-    let store = open(run, None)?;
-    let length = match run.remaining() {
+    let length = match run.settings.length {
         // `--ops` counts log records here, and a put writes one on each replica.
-        RunLength::Ops(records) => RunLength::Ops(records.div_ceil(run.settings.copies_held() as u64)),
+        RunLength::Ops(records) => RunLength::Ops(records.div_ceil(run.settings.replicas() as u64)),
         // The other half is for syncing the logs and reading them.
         time @ RunLength::Time(_) => time.divided(2),
     };
 
     let begin = workers::now();
-    let mut puts = 0;
+    let keys = u64::from(run.data.len());
+    let mut puts = keys;
     let mut elapsed = Duration::ZERO;
-    while let Some(batch) = length.next_batch(LOADED_AT_ONCE, puts, elapsed) {
-        if run.is_stopped() {
-            store.skip_final_sync();
-            return Ok(Measurement::default());
-        }
+    while let Some(batch) = length.next_batch(LOADED_AT_ONCE, puts, elapsed)
+        && !run.is_stopped()
+    {
         write_batch(&store, &run.data, puts..puts + batch)?;
         puts += batch;
         elapsed = workers::now() - begin;
         run.show(length.progress(puts, elapsed));
     }
-    // With fewer puts than keys, the other keys were never written and must not be read back.
-    run.data.truncate(puts);
+    if run.is_stopped() {
+        store.skip_final_sync();
+        return Ok(Measurement::default());
+    }
     drop(store);
     let records = count_records(run)?;
 
     run.begin("measuring");
     let mut measured = Measurement::default();
     let begin = workers::now();
-    let store = open(run, None)?;
+    let store = open(run)?;
     measured.record(records, workers::now() - begin);
     store.skip_final_sync();
 
     // The puts may have ended within a round. The keys from that point on are one round behind.
-    let keys = u64::from(run.data.len());
     let last_round = |key| (puts / keys - u64::from(u64::from(key) >= puts % keys)) as u32;
     measured.failures = read_all(&store, run, |key, round| round == run.data.shown(last_round(key)))?;
     Ok(measured)
@@ -106,8 +103,8 @@ pub fn measure_recovery(run: &mut WorkloadRun<'_>) -> Result<Measurement, Error>
 /// Counts the records of all logs. Merges have dropped some of the written ones.
 fn count_records(run: &WorkloadRun<'_>) -> Result<u64, Error> {
     // This manifest would count only for a new directory.
-    let copies = run.settings.copies;
-    let fresh = Manifest { clock: ClockKind::Wall, copies, vnodes: run.settings.vnodes, cluster_uid: 0 };
+    let config = &run.settings.cluster;
+    let fresh = Manifest { clock: ClockKind::Wall, copies: config.replicas, vnodes: config.vnodes, cluster_uid: 0 };
     let (directory, labels) = Directory::open(&run.directory, &fresh)?;
 
     let mut records = 0;
@@ -121,22 +118,21 @@ fn count_records(run: &WorkloadRun<'_>) -> Result<u64, Error> {
 }
 
 /// Opens the store of a run. A new store gets its nodes.
-fn open(run: &WorkloadRun<'_>, cache_entries: Option<usize>) -> Result<KeyValueStore, Error> {
-    let settings = run.settings;
-    let mut builder = KeyValueStore::builder()
+fn open(run: &WorkloadRun<'_>) -> Result<KeyValueStore, Error> {
+    let config = &run.settings.cluster;
+    let cache_entries = if run.workload == BenchWorkload::ReadCold { 0 } else { config.cache_entries };
+    let store = KeyValueStore::builder()
         .directory(&run.directory)
-        .replicas(settings.copies)
-        .vnodes(settings.vnodes)
-        .sync(settings.sync)
-        .read_level(settings.level)
-        .write_level(settings.level);
-    if let Some(entries) = cache_entries {
-        builder = builder.cache_entries(entries);
-    }
-    let store = builder.build()?;
+        .replicas(config.replicas)
+        .vnodes(config.vnodes)
+        .cache_entries(cache_entries)
+        .sync(config.sync)
+        .read_level(config.levels.read)
+        .write_level(config.levels.write)
+        .build()?;
 
     if store.server_count() == 0 {
-        for number in (1..=settings.nodes).take_while(|_| !run.is_stopped()) {
+        for number in (1..=config.nodes).take_while(|_| !run.is_stopped()) {
             store.add_server(&format!("node{number}"))?;
         }
     }

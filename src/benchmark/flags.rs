@@ -1,18 +1,19 @@
 //! The flags and settings of a benchmark.
 
 use std::path::PathBuf;
-use std::time::Duration;
 
 use clap::{ValueEnum, value_parser};
-use kvsim_core::storage::log::SyncPolicy;
-use kvsim_core::types::{DEFAULT_MAX_VALUE, Level, MAX_COPIES, MAX_NODES, named_enum};
+use kvsim_core::types::{DEFAULT_MAX_VALUE, MAX_NODES, named_enum};
+use kvsim_sim::cluster::ClusterConfig;
 
-use crate::command::units;
+use super::workers::RunLength;
+use crate::command::numbers::{bytes, counted, grouped};
+use crate::command::{UsageError, units};
 
 /// The flags of `kvsim benchmark` itself.
 #[derive(clap::Args, Clone, Debug)]
 pub struct Flags {
-    /// Workloads to run [default: put get simulated addnode write read mixed]
+    /// Workloads to run [default: write read mixed]
     #[arg(value_enum, value_name = "WORKLOAD")]
     pub workloads: Vec<BenchWorkload>,
 
@@ -24,24 +25,24 @@ pub struct Flags {
     #[arg(long, value_enum, conflicts_with_all = ["workloads", "all", "ops", "threads", "in_flight"])]
     pub curve: Option<Curve>,
 
-    /// Operations per workload [default: as many as fit in 1.5 seconds]
+    /// Operations per workload [default: as many as fit in one second]
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..=MAX_OPS))]
     pub ops: Option<u64>,
 
-    /// Number of keys
-    #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = value_parser!(u32).range(1..=MAX_KEYS))]
+    /// Number of keys. Keys x value size x replicas may be at most 100 MB
+    #[arg(long, value_name = "N", default_value_t = DEFAULT_KEYS, value_parser = value_parser!(u32).range(1..=MAX_KEYS))]
     pub keys: u32,
 
     /// The size of a value, in bytes or with a unit such as KiB
-    #[arg(long, value_name = "SIZE", default_value_t = 100, value_parser = value_size)]
+    #[arg(long, value_name = "SIZE", default_value_t = DEFAULT_VALUE_BYTES, value_parser = value_size)]
     pub value_size: usize,
 
-    /// Client threads of the embedded store
-    #[arg(long, value_name = "N", default_value_t = 2, value_parser = value_parser!(u16).range(1..=MAX_THREADS))]
+    /// Client threads of the library
+    #[arg(long, value_name = "N", default_value_t = DEFAULT_THREADS, value_parser = value_parser!(u16).range(1..=MAX_THREADS))]
     pub threads: u16,
 
     /// Puts per batch in write_batched
-    #[arg(long, value_name = "N", default_value_t = 64, value_parser = value_parser!(u16).range(1..=MAX_IN_FLIGHT))]
+    #[arg(long, value_name = "N", default_value_t = DEFAULT_IN_FLIGHT, value_parser = value_parser!(u16).range(1..=MAX_IN_FLIGHT))]
     pub in_flight: u16,
 }
 
@@ -64,30 +65,35 @@ named_enum! {
     #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
     #[value(rename_all = "snake_case")]
     pub enum BenchWorkload {
-        /// Puts on the prompt's simulated cluster
-        Put = "put",
-        /// Gets on the simulated cluster
-        Get = "get",
-        /// Half puts, half gets on the simulated cluster
-        Simulated = "simulated",
-        /// Conditional writes on the simulated cluster
-        SimulatedCas = "simulated_cas",
-        /// One more node joins the simulated cluster
-        Addnode = "addnode",
-        /// Puts on the library's embedded store, one at a time
+        /// Puts, one at a time
         Write = "write",
-        /// Puts, --in-flight at a time
-        WriteBatched = "write_batched",
-        /// Gets from the cache
+        /// Gets
         Read = "read",
-        /// Gets from the log files, with the cache off
-        ReadCold = "read_cold",
         /// Half puts, half gets
         Mixed = "mixed",
-        /// Transactions that read and write two keys
+        /// Conditional writes (simulated cluster only)
+        Cas = "cas",
+        /// One more node joins (simulated cluster only)
+        Addnode = "addnode",
+        /// Puts, --in-flight at a time (library only)
+        WriteBatched = "write_batched",
+        /// Gets with the cache off (library only)
+        ReadCold = "read_cold",
+        /// Transactions that read and write two keys (library only)
         Transaction = "transaction",
-        /// Log records read at startup
+        /// Log records read at startup (library only)
         Recovery = "recovery",
+    }
+}
+
+named_enum! {
+    /// The store that a workload runs on.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    pub enum Target {
+        /// A simulated cluster in memory, like the prompt's.
+        Simulated = "simulated",
+        /// The library's embedded store, with real files.
+        Library = "library",
     }
 }
 
@@ -103,41 +109,37 @@ named_enum! {
 }
 
 impl BenchWorkload {
-    /// Returns true if it runs on the simulated cluster, and false if on the embedded store.
-    pub fn is_simulated(self) -> bool {
-        matches!(self, Self::Put | Self::Get | Self::Simulated | Self::SimulatedCas | Self::Addnode)
+    /// Returns true if the workload sends gets. Such a workload starts with warm caches, and reports their hit rate.
+    pub fn has_gets(self) -> bool {
+        matches!(self, Self::Read | Self::ReadCold | Self::Mixed)
+    }
+
+    fn runs_on(self, target: Target) -> bool {
+        match self {
+            Self::Write | Self::Read | Self::Mixed => true,
+            Self::Cas | Self::Addnode => target == Target::Simulated,
+            Self::WriteBatched | Self::ReadCold | Self::Transaction | Self::Recovery => target == Target::Library,
+        }
     }
 }
 
 /// The settings of a benchmark.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// The workloads, in the order in which they run.
-    pub workloads: Vec<BenchWorkload>,
-    /// Operations per workload, at least 1. With `None`, each workload runs for `duration`.
-    pub ops: Option<u64>,
-    /// The wall-clock time per workload, including its setup.
-    pub duration: Duration,
+    /// The cluster that each workload starts. Its seed also chooses the keys and values.
+    pub cluster: ClusterConfig,
+    /// The workloads with their targets, in the order in which they run.
+    pub workloads: Vec<(Target, BenchWorkload)>,
+    /// The length of each measurement, excluding its setup.
+    pub length: RunLength,
     /// Keys, at least 1.
     pub keys: u32,
     /// Bytes of each value.
     pub value_bytes: usize,
-    /// Client threads of the embedded store, at least 1.
+    /// Client threads of the library, at least 1.
     pub threads: usize,
     /// Operations of a batch, at least 1.
     pub in_flight: usize,
-    /// Nodes, at least 1.
-    pub nodes: usize,
-    /// Copies of each key, if there are so many nodes.
-    pub copies: u8,
-    /// Virtual nodes per node.
-    pub vnodes: u16,
-    /// The sync policy of the logs.
-    pub sync: SyncPolicy,
-    /// The consistency level of reads and writes.
-    pub level: Level,
-    /// The seed that chooses keys and values.
-    pub seed: u64,
     /// The format of the results.
     pub format: Format,
     /// The parent of the scratch directory.
@@ -145,62 +147,85 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Returns the settings of the flags, and defaults for the rest.
-    pub fn new(flags: Flags) -> Settings {
-        let workloads = if flags.all {
-            BenchWorkload::ALL.into()
-        } else if flags.workloads.is_empty() {
-            DEFAULT_WORKLOADS.into()
-        } else {
-            flags.workloads
-        };
+    /// The default of `--nodes`. It exceeds the replicas of a key, so that not every node has every key.
+    pub const DEFAULT_NODES: usize = 5;
+
+    /// Returns the settings of the prompt's `benchmark [OPS]`: the default workloads, on the simulated cluster only.
+    pub fn simulated(ops: Option<u64>, cluster: ClusterConfig, format: Format) -> Settings {
         Settings {
-            workloads,
-            ops: flags.ops,
-            duration: DEFAULT_DURATION,
-            keys: flags.keys,
-            value_bytes: flags.value_size,
-            threads: usize::from(flags.threads),
-            in_flight: usize::from(flags.in_flight),
-            nodes: DEFAULT_NODES,
-            copies: 3,
-            vnodes: 128,
-            sync: SyncPolicy::default(),
-            level: Level::default(),
-            seed: 1,
-            format: Format::default(),
+            cluster,
+            workloads: DEFAULT_WORKLOADS.map(|workload| (Target::Simulated, workload)).into(),
+            length: RunLength::new(ops),
+            keys: DEFAULT_KEYS,
+            value_bytes: DEFAULT_VALUE_BYTES,
+            threads: usize::from(DEFAULT_THREADS),
+            in_flight: usize::from(DEFAULT_IN_FLIGHT),
+            format,
             temporary: std::env::temp_dir(),
         }
     }
 
-    /// Checks that the settings fit each other. An error is a sentence for the user.
-    pub fn validate(&self) -> Result<(), String> {
-        if self.nodes == 0 {
-            return Err("benchmark requires --nodes of at least 1".to_owned());
+    /// Returns the settings of `kvsim benchmark`, which runs each workload on every target that supports it.
+    pub fn new(flags: &Flags, cluster: ClusterConfig, format: Format) -> Settings {
+        let selected: &[BenchWorkload] = if flags.all {
+            &BenchWorkload::ALL
+        } else if flags.workloads.is_empty() {
+            &DEFAULT_WORKLOADS
+        } else {
+            &flags.workloads
+        };
+
+        let mut workloads = Vec::new();
+        for target in Target::ALL {
+            let supported = selected.iter().filter(|workload| workload.runs_on(target));
+            workloads.extend(supported.map(|&workload| (target, workload)));
         }
 
-        if self.nodes >= MAX_NODES && self.workloads.contains(&BenchWorkload::Addnode) {
-            let most = MAX_NODES - 1;
-            return Err(format!("the workload addnode requires --nodes of at most {most}; name other workloads"));
+        Settings {
+            workloads,
+            keys: flags.keys,
+            value_bytes: flags.value_size,
+            threads: usize::from(flags.threads),
+            in_flight: usize::from(flags.in_flight),
+            ..Settings::simulated(flags.ops, cluster, format)
+        }
+    }
+
+    /// Checks that the cluster can run the workloads, and that the data is within [`MAX_DATA_BYTES`].
+    pub fn validate(&self) -> Result<(), UsageError> {
+        let refuse = |problem: &str, hint: &str| {
+            Err(UsageError::BadQuery { command: "benchmark", problem: problem.to_owned(), hint: hint.to_owned() })
+        };
+
+        if self.cluster.nodes == 0 {
+            return refuse("the cluster has no nodes", "use --nodes 1 or more, or addnode at the prompt");
         }
 
-        let needed = self.quorum();
-        let copies = self.copies_held();
-        if needed > copies {
-            let level = self.level.name();
-            return Err(format!("--consistency {level} needs {needed} replicas, but each key has {copies}"));
+        if self.cluster.nodes >= MAX_NODES && self.workloads.contains(&(Target::Simulated, BenchWorkload::Addnode)) {
+            let problem = format!("addnode would exceed the limit of {}", counted(MAX_NODES as u64, "node"));
+            return refuse(&problem, "lower --nodes, or name other workloads");
+        }
+
+        let replicas = self.replicas();
+        let needed = self.replicas_needed(replicas);
+        if needed > replicas {
+            let problem = format!("the consistency level needs {needed} replicas, but each key has {replicas}");
+            return refuse(&problem, "choose a lower consistency level, or use more nodes and replicas");
+        }
+
+        let data_bytes = u64::from(self.keys) * self.value_bytes as u64 * replicas as u64;
+        if data_bytes > MAX_DATA_BYTES {
+            let limit = bytes(MAX_DATA_BYTES);
+            let problem =
+                format!("keys x value size x replicas is {} bytes; the limit is {limit}", grouped(data_bytes));
+            return refuse(&problem, "lower --keys or --value-size");
         }
         Ok(())
     }
 
     /// Returns the number of replicas that each key really has.
-    pub fn copies_held(&self) -> usize {
-        usize::from(self.copies).clamp(1, MAX_COPIES).min(self.nodes)
-    }
-
-    /// Returns the share of all copies that one more node should get, from 0 to 1.
-    pub fn fair_share(&self) -> f64 {
-        1.0 / (self.nodes + 1) as f64
+    pub fn replicas(&self) -> usize {
+        usize::from(self.cluster.replicas).min(self.cluster.nodes)
     }
 
     /// Returns the operations in one call of a workload.
@@ -208,14 +233,20 @@ impl Settings {
         if workload == BenchWorkload::WriteBatched { self.in_flight } else { 1 }
     }
 
-    /// Returns the number of threads that a workload runs on.
-    pub fn threads_of(&self, workload: BenchWorkload) -> usize {
-        if workload.is_simulated() || workload == BenchWorkload::Recovery { 1 } else { self.threads }
+    /// Returns the number of replicas that must answer a read.
+    pub fn read_quorum(&self) -> usize {
+        self.cluster.levels.read.need(self.replicas())
     }
 
-    /// Returns the number of replicas that must answer.
-    pub fn quorum(&self) -> usize {
-        self.level.need(self.copies_held())
+    /// Returns the number of replicas that must acknowledge a write.
+    pub fn write_quorum(&self) -> usize {
+        self.cluster.levels.write.need(self.replicas())
+    }
+
+    /// Returns the larger of the read and write quorums for a key with so many `replicas`.
+    pub fn replicas_needed(&self, replicas: usize) -> usize {
+        let levels = self.cluster.levels;
+        levels.read.need(replicas).max(levels.write.need(replicas))
     }
 }
 
@@ -224,14 +255,15 @@ fn value_size(text: &str) -> Result<usize, String> {
     size.map(|size| size as usize).ok_or_else(|| format!("expected {}, at most 1MiB", units::SIZE_FORM))
 }
 
-const DEFAULT_WORKLOADS: [BenchWorkload; 7] = {
-    use BenchWorkload::{Addnode, Get, Mixed, Put, Read, Simulated, Write};
-    [Put, Get, Simulated, Addnode, Write, Read, Mixed]
-};
-/// The default workloads take less than ten seconds together. `addnode` ends with its join.
-const DEFAULT_DURATION: Duration = Duration::from_millis(1_500);
-/// More than the replicas of a key, so that not every node has every key.
-const DEFAULT_NODES: usize = 5;
+const DEFAULT_WORKLOADS: [BenchWorkload; 3] = [BenchWorkload::Write, BenchWorkload::Read, BenchWorkload::Mixed];
+/// More than the default cache holds, so that reads both hit and miss.
+const DEFAULT_KEYS: u32 = 10_000;
+const DEFAULT_VALUE_BYTES: usize = 100;
+const DEFAULT_THREADS: u16 = 2;
+const DEFAULT_IN_FLIGHT: u16 = 64;
+/// The limit on keys × value size × replicas, because the simulated cluster keeps its logs in memory. The help of `--keys`
+/// and `guide/speed.md` state it.
+const MAX_DATA_BYTES: u64 = 100_000_000;
 /// A day's work on one machine.
 const MAX_OPS: u64 = 1_000_000_000;
 /// The keys and their checks are in memory beside the store.

@@ -2,33 +2,23 @@
 
 use std::sync::Arc;
 
-use kvsim_core::types::Levels;
 use kvsim_core::types::rng::Rng;
 use kvsim_sim::api::{Backend, Condition, Error, KeyAction, KeyChange, KeyRequest, RequestOptions};
-use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
+use kvsim_sim::cluster::{Backing, Cluster};
 
 use super::dataset::Dataset;
-use super::workers::{self, CacheCounts, Measurement, Worker};
-use super::{BenchWorkload, Settings, WorkloadRun};
+use super::workers::{self, CacheCounts, Failures, Measurement, Worker};
+use super::{BenchWorkload, WorkloadRun};
 
 /// Measures a join, or requests that one client sends one at a time.
-pub fn measure(run: &mut WorkloadRun<'_>) -> Result<Measurement, Error> {
+pub fn measure(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
     run.begin("loading");
-    let Settings { nodes, copies, vnodes, sync, level, seed, .. } = *run.settings;
-    let config = ClusterConfig {
-        nodes,
-        replicas: copies,
-        vnodes,
-        sync,
-        levels: Levels::both(level),
-        seed,
-        ..ClusterConfig::default()
-    };
-    let (mut cluster, _) = Cluster::open(config, Backing::Memory)?;
+    let (mut cluster, _) = Cluster::open(run.settings.cluster.clone(), Backing::Memory)?;
 
+    let data = &run.data;
     let mut value = Vec::new();
     let options = RequestOptions::default();
-    run.load(1, |data, keys| {
+    run.load(1, |keys| {
         for key in keys {
             data.fill(key as u32, 0, &mut value);
             cluster.put(data.key(key as u32), &value, &options)?;
@@ -36,20 +26,24 @@ pub fn measure(run: &mut WorkloadRun<'_>) -> Result<Measurement, Error> {
         Ok(())
     })?;
 
-    let data = &run.data;
     let rounds = vec![0; data.len() as usize];
     let mut client = Client { workload: run.workload, cluster, data, order: data.order(0), value, rounds, options };
     if run.workload == BenchWorkload::Addnode {
         return Ok(measure_join(&mut client, run));
     }
 
+    if run.workload.has_gets() {
+        // Loading leaves the caches empty, so a short run would otherwise measure only misses.
+        client.read_all(run);
+    }
+
     let before = client.cache_counts();
     let mut measured = workers::measure(std::slice::from_mut(&mut client), run);
-    if matches!(run.workload, BenchWorkload::Get | BenchWorkload::Simulated) {
+    if run.workload.has_gets() {
         measured.hit_rate = client.cache_counts().hit_rate_since(before);
     }
-    if run.workload == BenchWorkload::Put {
-        client.read_all(run, &mut measured);
+    if run.workload == BenchWorkload::Write {
+        measured.failures.merge(client.read_all(run));
     }
     Ok(measured)
 }
@@ -62,14 +56,14 @@ fn measure_join(client: &mut Client, run: &WorkloadRun<'_>) -> Measurement {
 
     let mut measured = Measurement::default();
     let begin = workers::now();
-    match client.cluster.add_node(&format!("node{}", run.settings.nodes + 1), 1.0) {
+    match client.cluster.add_node(&format!("node{}", run.settings.cluster.nodes + 1), 1.0) {
         Ok(report) => {
             measured.record(report.copied, workers::now() - begin);
             measured.moved_share = Some(report.copied as f64 / report.copies.max(1) as f64);
         }
         Err(error) => measured.failures.add(1, || error.to_string()),
     }
-    client.read_all(run, &mut measured);
+    measured.failures.merge(client.read_all(run));
     measured
 }
 
@@ -92,14 +86,16 @@ impl Client<'_> {
     }
 
     /// Reads every key, and counts those that lack their last value as failures.
-    fn read_all(&mut self, run: &WorkloadRun<'_>, measured: &mut Measurement) {
+    fn read_all(&mut self, run: &WorkloadRun<'_>) -> Failures {
+        let mut failures = Failures::default();
         run.begin("reading back");
         for key in (0..self.data.len()).take_while(|_| !run.is_stopped()) {
             if let Err(problem) = self.get(key) {
-                measured.failures.add(1, || problem);
+                failures.add(1, || problem);
             }
             run.show(f64::from(key) / f64::from(self.data.len()));
         }
+        failures
     }
 
     fn put(&mut self, key: u32) -> Result<(), Error> {
@@ -133,9 +129,9 @@ impl Worker for Client<'_> {
     fn call(&mut self, _: u64) -> Result<(), String> {
         let key = self.data.choose(&mut self.order);
         let written = match self.workload {
-            BenchWorkload::Get => return self.get(key),
-            BenchWorkload::Simulated if self.order.next_u64() >> 63 == 1 => return self.get(key),
-            BenchWorkload::SimulatedCas => self.compare_and_set(key),
+            BenchWorkload::Read => return self.get(key),
+            BenchWorkload::Mixed if self.order.next_u64() >> 63 == 1 => return self.get(key),
+            BenchWorkload::Cas => self.compare_and_set(key),
             _ => self.put(key),
         };
         written.map_err(|error| error.to_string())

@@ -4,7 +4,10 @@ use std::time::Duration;
 use std::{fs, thread};
 
 use clap::Parser;
+use kvsim_core::types::{Level, Levels};
+use kvsim_sim::cluster::ClusterConfig;
 
+use super::workers::RunLength;
 use super::*;
 
 #[derive(Parser)]
@@ -13,14 +16,22 @@ struct Line {
     flags: Flags,
 }
 
-/// A small run of everything, in the system's temporary directory.
-pub fn settings() -> Settings {
-    let Line { flags } = Line::parse_from(["benchmark", "--all", "--ops", "500", "--keys", "100"]);
-    Settings::new(flags)
+fn parse(arguments: &str) -> Settings {
+    let Line { flags } = Line::parse_from(format!("benchmark {arguments}").split_whitespace());
+    Settings::new(&flags, cluster(Settings::DEFAULT_NODES), Format::Json)
 }
 
-fn in_folder(folder: &Path, workloads: &[BenchWorkload]) -> Settings {
-    Settings { temporary: folder.to_owned(), workloads: workloads.to_vec(), format: Format::Json, ..settings() }
+fn cluster(nodes: usize) -> ClusterConfig {
+    ClusterConfig { nodes, ..ClusterConfig::default() }
+}
+
+/// A small run of everything, in the system's temporary directory.
+pub fn settings() -> Settings {
+    parse("--all --ops 500 --keys 100")
+}
+
+fn in_folder(folder: &Path, workloads: &str) -> Settings {
+    Settings { temporary: folder.to_owned(), workloads: parse(workloads).workloads, ..settings() }
 }
 
 fn run_quietly(settings: &Settings, stop: &Arc<AtomicBool>) -> (bool, serde_json::Value, String) {
@@ -34,44 +45,56 @@ fn entries(folder: &Path) -> usize {
 }
 
 #[test]
-fn defaults_take_ten_seconds() {
-    let Settings { workloads, ops, duration, keys, value_bytes, threads, in_flight, nodes, copies, .. } =
-        Settings::new(Line::parse_from(["benchmark"]).flags);
-    let names: Vec<_> = workloads.iter().map(|workload| workload.name()).collect();
-    assert_eq!(names, ["put", "get", "simulated", "addnode", "write", "read", "mixed"]);
-    assert_eq!((ops, duration * 6), (None, Duration::from_secs(9)));
-    assert_eq!((keys, value_bytes, threads, in_flight, nodes, copies), (10_000, 100, 2, 64, 5, 3));
+fn defaults_match_the_help() {
+    let Settings { length, keys, value_bytes, threads, in_flight, .. } = parse("");
+    assert_eq!(length, RunLength::Time(Duration::from_secs(1)));
+    assert_eq!((keys, value_bytes, threads, in_flight), (10_000, 100, 2, 64));
 }
 
-/// The setup alone takes longer than this duration.
+/// The setup alone takes longer than this duration. A key that was not loaded would fail when it is read back.
 #[test]
-fn every_workload_runs_for_a_duration() {
-    let folder = tempfile::tempdir().unwrap();
-    let all = in_folder(folder.path(), &BenchWorkload::ALL);
-    let settings = Settings { ops: None, duration: Duration::from_millis(1), ..all };
-    let (ok, object, notes) = run_quietly(&settings, &Arc::new(false.into()));
+fn timed_workloads_load_all_keys() {
+    let settings = Settings { length: RunLength::Time(Duration::from_millis(1)), keys: 600, ..settings() };
+    let (ok, object, notes) = run_quietly(&settings, &Arc::default());
     assert!(ok, "{notes}");
-    let rows = object["results"].as_array().unwrap();
-    assert_eq!(rows.iter().filter(|row| row["ops"].as_u64() > Some(0)).count(), BenchWorkload::ALL.len(), "{object}");
+    for row in object["results"].as_array().unwrap() {
+        assert!(row["ops"].as_u64() > Some(0) && row["keys"] == 600, "{row}");
+    }
 }
 
 #[test]
-fn slow_loading_reports_fewer_keys() {
-    let folder = tempfile::tempdir().unwrap();
-    let both = in_folder(folder.path(), &[BenchWorkload::Read, BenchWorkload::Simulated]);
-    let settings = Settings { ops: None, duration: Duration::ZERO, keys: 1_000, ..both };
-    let rows = measure_all(&settings, &Arc::new(false.into()), folder.path()).unwrap();
-    let object: serde_json::Value = serde_json::from_slice(&report::json(&rows, true)).unwrap();
-    assert_eq!([0, 1].map(|row| object["results"][row]["keys"].as_u64()), [Some(256), Some(1)]);
-    let page = String::from_utf8(report::text(&settings, &rows, TextStyle::default())).unwrap();
-    assert!(page.contains("\nfewer keys, for lack of time: read 256, simulated 1\n"), "{page}");
+fn short_recovery_reads_all_keys() {
+    let (ok, object, notes) = run_quietly(&parse("recovery --ops 1 --keys 300"), &Arc::default());
+    assert!(ok, "{notes}");
+    assert!(object["results"][0]["ops"].as_u64() >= Some(3 * 300), "{object}");
+}
+
+/// The last row is `read_cold`, which never has a cache.
+#[test]
+fn both_targets_use_the_configured_cache() {
+    for (cache_entries, expected) in [(0, [false; 5]), (1_000, [true, true, true, true, false])] {
+        let mut settings = parse("read mixed read_cold --ops 200 --keys 50");
+        settings.cluster.cache_entries = cache_entries;
+        let (_, object, _) = run_quietly(&settings, &Arc::default());
+        let rows = object["results"].as_array().unwrap();
+        let has_hits: Vec<_> = rows.iter().map(|row| row["hit_rate"].as_f64().unwrap() > 0.0).collect();
+        assert_eq!(has_hits, expected, "{object}");
+    }
+}
+
+/// So few operations cannot fill the caches themselves.
+#[test]
+fn gets_start_with_warm_caches() {
+    let (_, object, _) = run_quietly(&parse("read mixed --ops 50 --keys 500"), &Arc::default());
+    for row in object["results"].as_array().unwrap() {
+        assert!(row["hit_rate"].as_f64() > Some(0.5), "{row}");
+    }
 }
 
 /// A sixth node gets about a sixth of the copies. The default cache holds all of 100 keys.
 #[test]
 fn rows_give_moved_share_and_hit_rate() {
-    let workloads = [BenchWorkload::Addnode, BenchWorkload::Get, BenchWorkload::Put];
-    let (ok, object, notes) = run_quietly(&in_folder(Path::new(""), &workloads), &Arc::default());
+    let (ok, object, notes) = run_quietly(&parse("addnode read write --ops 500 --keys 100"), &Arc::default());
     assert!(ok, "{notes}");
     let [join, get, put] = [0, 1, 2].map(|row| &object["results"][row]);
     let share = join["moved_share"].as_f64().unwrap();
@@ -82,7 +105,7 @@ fn rows_give_moved_share_and_hit_rate() {
 
 #[test]
 fn workload_names_parse() {
-    for workload in settings().workloads {
+    for workload in BenchWorkload::ALL {
         let line = Line::try_parse_from(["benchmark", workload.name()]).ok().unwrap();
         assert_eq!(line.flags.workloads, [workload]);
     }
@@ -90,20 +113,32 @@ fn workload_names_parse() {
 
 #[test]
 fn contradictory_settings_are_rejected() {
-    use kvsim_core::types::Level;
-    assert_eq!(settings().validate(), Ok(()));
-    assert!(Settings { nodes: 1_024, ..settings() }.validate().is_err_and(|why| why.contains("addnode")));
-    assert!(Settings { nodes: 0, ..settings() }.validate().is_err());
-    assert!(Settings { copies: 2, level: Level::Three, ..settings() }.validate().is_err());
-    assert!(Settings { nodes: 2, level: Level::Three, ..settings() }.validate().is_err());
-    assert_eq!(Settings { nodes: 2, level: Level::All, ..settings() }.validate(), Ok(()));
+    let is_valid = |cluster| Settings { cluster, ..settings() }.validate().is_ok();
+    assert!(is_valid(cluster(1_023)));
+    assert!(!is_valid(cluster(1_024)), "addnode needs one more");
+    assert!(!is_valid(cluster(0)));
+    assert!(is_valid(ClusterConfig { levels: Levels::both(Level::All), ..cluster(2) }));
+    for (read, write) in [(Level::Three, Level::One), (Level::One, Level::Three)] {
+        let levels = Levels { read, write };
+        assert!(!is_valid(ClusterConfig { levels, ..cluster(2) }));
+        assert!(!is_valid(ClusterConfig { levels, replicas: 2, ..cluster(5) }));
+    }
+}
+
+#[test]
+fn size_limit_counts_every_replica() {
+    let is_valid =
+        |keys, nodes| Settings { keys, cluster: cluster(nodes), ..parse("--value-size 1MB") }.validate().is_ok();
+    assert!(is_valid(50, 2));
+    assert!(!is_valid(51, 2));
+    assert!(!is_valid(50, 3));
 }
 
 #[test]
 fn stopped_run_removes_its_directory() {
     let folder = tempfile::tempdir().unwrap();
     let settings =
-        Settings { ops: Some(1_000_000_000), ..in_folder(folder.path(), &[BenchWorkload::Write, BenchWorkload::Read]) };
+        Settings { length: RunLength::Ops(1_000_000_000), ..in_folder(folder.path(), "write_batched read_cold") };
     let stop = Arc::new(AtomicBool::new(false));
     let (ok, object, notes) = thread::scope(|scope| {
         let run = scope.spawn(|| run_quietly(&settings, &stop));
@@ -122,9 +157,14 @@ fn stopped_run_removes_its_directory() {
 
 #[test]
 fn every_workload_honors_stop_flag() {
-    for workload in settings().workloads {
+    for (target, workload) in settings().workloads {
         let folder = tempfile::tempdir().unwrap();
-        let settings = Settings { ops: Some(1_000_000_000), ..in_folder(folder.path(), &[workload]) };
+        let settings = Settings {
+            length: RunLength::Ops(1_000_000_000),
+            workloads: vec![(target, workload)],
+            temporary: folder.path().to_owned(),
+            ..settings()
+        };
         let (ok, object, _) = run_quietly(&settings, &Arc::new(true.into()));
         assert_eq!((ok, &object["results"]), (false, &serde_json::json!([])), "{}", workload.name());
         assert_eq!(entries(folder.path()), 0);
@@ -134,17 +174,12 @@ fn every_workload_honors_stop_flag() {
 #[test]
 fn in_memory_run_needs_no_directory() {
     let missing = Path::new("/there/is/no/such/place");
-    let (ok, object, _) = run_quietly(&in_folder(missing, &[BenchWorkload::Simulated]), &Arc::new(false.into()));
+    let (ok, object, _) = run_quietly(&in_folder(missing, "cas"), &Arc::new(false.into()));
     assert_eq!((ok, &object["results"][0]["engine"]), (true, &serde_json::json!("sim")));
     let (mut results, mut notes) = (Vec::new(), Vec::new());
-    let refused = run(
-        &in_folder(missing, &[BenchWorkload::Write]),
-        TextStyle::default(),
-        &Arc::new(false.into()),
-        &mut results,
-        &mut notes,
-    );
-    assert!(matches!(refused, Err(BenchError::Scratch { .. })));
+    let refused =
+        run(&in_folder(missing, "write"), TextStyle::default(), &Arc::new(false.into()), &mut results, &mut notes);
+    assert!(matches!(refused, Err(CommandError::File { .. })));
     assert!(results.is_empty());
 }
 
@@ -154,7 +189,14 @@ fn workloads_run_with_edge_case_settings() {
     let folder = tempfile::tempdir().unwrap();
     let all = settings().workloads;
     for (sync, value_bytes, nodes) in [(SyncPolicy::Always, 0, 1), (SyncPolicy::Never, 5, 2)] {
-        let settings = Settings { sync, value_bytes, nodes, ops: Some(40), keys: 10, ..in_folder(folder.path(), &all) };
+        let cluster = ClusterConfig { sync, ..cluster(nodes) };
+        let settings = Settings {
+            cluster,
+            value_bytes,
+            length: RunLength::Ops(40),
+            keys: 10,
+            ..in_folder(folder.path(), "--all")
+        };
         let (ok, object, notes) = run_quietly(&settings, &Arc::new(false.into()));
         assert!(ok, "{notes}");
         assert_eq!(object["results"].as_array().unwrap().len(), all.len());

@@ -24,13 +24,9 @@ pub enum RunLength {
 }
 
 impl RunLength {
-    /// Returns the length that remains after a setup that took `spent`.
-    pub fn after(self, spent: Duration) -> RunLength {
-        match self {
-            RunLength::Ops(_) => self,
-            // A slow setup must still leave time to measure.
-            RunLength::Time(time) => RunLength::Time(time.saturating_sub(spent).max(time / 4)),
-        }
+    /// Returns `ops` operations, or the default time if no number is given.
+    pub fn new(ops: Option<u64>) -> RunLength {
+        ops.map_or(RunLength::Time(DEFAULT_DURATION), RunLength::Ops)
     }
 
     pub fn divided(self, divisor: u32) -> RunLength {
@@ -141,8 +137,8 @@ impl Measurement {
 
 /// Runs each worker on its own thread: first a warm-up, then the measurement.
 pub fn measure<W: Worker>(workers: &mut [W], run: &WorkloadRun<'_>) -> Measurement {
-    let warm_up = run_threads(workers, "warming up", run.remaining().divided(WARM_UP), run);
-    let mut measured = run_threads(workers, "measuring", run.remaining(), run);
+    let warm_up = run_threads(workers, "warming up", run.settings.length.divided(WARM_UP), run);
+    let mut measured = run_threads(workers, "measuring", run.settings.length, run);
     // The times of the warm-up are dropped, but a failure in it is still a failure.
     measured.failures.merge(warm_up.failures);
     measured
@@ -233,6 +229,8 @@ pub fn now() -> Instant {
     Instant::now()
 }
 
+/// With their setup, the six default rows take about ten seconds.
+const DEFAULT_DURATION: Duration = Duration::from_secs(1);
 /// The measurement is this many times longer than the warm-up.
 const WARM_UP: u32 = 20;
 /// A thread gives up after so many failures: a full disk would fail every one of a billion operations.

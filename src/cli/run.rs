@@ -57,9 +57,9 @@ pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatu
             run_session(&session(LineSource::Text(format!("benchmark {ops}"))))?
         }
         CliCommand::Benchmark { flags: flags @ benchmark::Flags { curve: Some(curve), .. }, .. } => {
-            repl::run_curve(curve, &shared.config(), &shared.benchmark(flags), shared.save.value.as_deref(), format)?
+            repl::run_curve(curve, &shared.benchmark(&flags), shared.save.value.as_deref(), format)?
         }
-        CliCommand::Benchmark { flags, .. } => benchmark(&shared.benchmark(flags)),
+        CliCommand::Benchmark { flags, .. } => benchmark(&shared.benchmark(&flags)),
         CliCommand::Check { file, .. } => repl::check_history(&file, format, shared.save.value.as_deref())?,
         CliCommand::Node { flags, .. } => node::run(&shared.node(flags, print_line)).map(done)?,
         CliCommand::Client { flags, .. } => {
@@ -99,13 +99,13 @@ fn benchmark(settings: &benchmark::Settings) -> SessionStatus {
     let flag = Arc::clone(&stop);
     let _ = ctrlc::set_handler(move || flag.store(true, Ordering::Relaxed));
     match benchmark::run(settings, repl::stdout_style(), &stop, &mut io::stdout(), &mut io::stderr()) {
-        Ok(succeeded) => return SessionStatus::of(succeeded),
+        Ok(succeeded) => SessionStatus::of(succeeded),
         Err(error) if settings.format == benchmark::Format::Json => {
-            let _ = io::stderr().write_all(&error.json());
+            let _ = io::stderr().write_all(&json::failure(Some("benchmark"), &error.diagnostic(), None));
+            SessionStatus::Failed
         }
-        Err(error) => eprint_line(&error.to_string()),
+        Err(error) => print_error(&error.into(), OutputFormat::Text),
     }
-    SessionStatus::Failed
 }
 
 /// Prints an error with its hint, and returns the exit status.

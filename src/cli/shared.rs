@@ -66,9 +66,8 @@ pub(super) struct StorageFlags {
     #[arg(long, value_name = "HOW", value_parser = ["prefix", "alone"], conflicts_with = "ephemeral")]
     pub(super) recover: Option<String>,
 
-    /// Cache size per node, in values [default: 1000]
-    #[arg(long, value_name = "N", value_parser = settings::cache_entries)]
-    pub(super) cache_entries: Option<usize>,
+    #[command(flatten)]
+    pub(super) cache_entries: CacheEntriesFlag,
 
     /// Maximum size of a value [default: 1MiB]
     #[arg(long, value_name = "SIZE", value_parser = max_value)]
@@ -89,15 +88,15 @@ pub(super) struct RequestFlags {
 
     /// Consistency level for reads only
     #[arg(long, value_name = "LEVEL", value_parser = level(), ignore_case = true)]
-    pub(super) read: Option<Level>,
+    read: Option<Level>,
 
     /// Consistency level for writes and deletes only
     #[arg(long, value_name = "LEVEL", value_parser = level(), ignore_case = true)]
-    pub(super) write: Option<Level>,
+    write: Option<Level>,
 
     /// Timeout per operation, in virtual time on a simulated cluster [default: 1s]
     #[arg(long, value_name = "D", value_parser = settings::timeout)]
-    pub(super) timeout: Option<Duration>,
+    timeout: Option<Duration>,
 }
 
 /// The flags for a real cluster that kvsim starts.
@@ -133,6 +132,15 @@ pub(super) struct EphemeralFlag {
     /// Keep nothing on disk
     #[arg(id = "ephemeral", long)]
     pub(super) value: bool,
+}
+
+/// `--cache-entries`
+#[derive(Args, Clone, Debug, Default)]
+#[command(next_help_heading = SHARED)]
+pub(super) struct CacheEntriesFlag {
+    /// Cache size per node, in values [default: 1000]
+    #[arg(id = "cache-entries", long, value_name = "N", value_parser = settings::cache_entries)]
+    pub(super) value: Option<usize>,
 }
 
 /// `--sync`
@@ -191,7 +199,7 @@ impl SharedFlags {
         ClusterConfig {
             // `--nodes` is an option of the session: a data directory may have nodes already.
             nodes: usual.nodes,
-            cache_entries: storage.cache_entries.unwrap_or(usual.cache_entries),
+            cache_entries: storage.cache_entries.value.unwrap_or(usual.cache_entries),
             sync: storage.sync.value.unwrap_or(usual.sync),
             max_value: storage.max_value.unwrap_or(usual.max_value),
             recover_prefix: storage.recover.is_some(),
@@ -219,7 +227,7 @@ impl SharedFlags {
         };
 
         let sync = self.storage.sync.value.map(|_| SettingName::Sync);
-        let cache_entries = self.storage.cache_entries.map(|_| SettingName::CacheEntries);
+        let cache_entries = self.storage.cache_entries.value.map(|_| SettingName::CacheEntries);
         SessionOptions {
             set_by_flags: sync.into_iter().chain(cache_entries).collect(),
             config: self.config(),
@@ -267,25 +275,13 @@ impl SharedFlags {
         }
     }
 
-    pub(super) fn benchmark(&self, flags: benchmark::Flags) -> benchmark::Settings {
-        let is_by_nodes = flags.curve == Some(benchmark::Curve::Nodes);
-        let defaults = benchmark::Settings::new(flags);
-        let ClusterConfig { replicas: copies, vnodes, sync, seed, .. } = self.config();
-        let nodes = self
-            .cluster
-            .nodes
-            .value
-            .map_or(if is_by_nodes { benchmark::Curve::DEFAULT_MAX_NODES } else { defaults.nodes }, usize::from);
-        benchmark::Settings {
-            nodes,
-            copies,
-            vnodes,
-            sync,
-            seed,
-            level: self.request.consistency.unwrap_or_default(),
-            format: self.format.value,
-            ..defaults
-        }
+    pub(super) fn benchmark(&self, flags: &benchmark::Flags) -> benchmark::Settings {
+        let default_nodes = match flags.curve {
+            Some(benchmark::Curve::Nodes) => benchmark::Curve::DEFAULT_MAX_NODES,
+            _ => benchmark::Settings::DEFAULT_NODES,
+        };
+        let nodes = self.cluster.nodes.value.map_or(default_nodes, usize::from);
+        benchmark::Settings::new(flags, ClusterConfig { nodes, ..self.config() }, self.format.value)
     }
 }
 

@@ -1,11 +1,11 @@
-//! The prompt's `benchmark`. It runs on a cluster of its own, which is as similar to the session's as possible.
-
-use std::time::Duration;
+//! The prompt's `benchmark`. It runs on a separate cluster with the session's settings and number of nodes.
+//!
+//! The session's data, faults and node weights are not copied.
 
 use kvsim_sim::cluster::{Cluster, ClusterConfig};
 
 use super::{CtrlC, OutputFormat, Printer, check_range, interrupt};
-use crate::benchmark::{self, BenchError};
+use crate::benchmark::{self, Format, Settings};
 use crate::command::render::TextStyle;
 use crate::command::{CommandError, Response};
 
@@ -23,8 +23,13 @@ pub fn run(
         check_range("the number of operations", usize::try_from(ops).unwrap_or(usize::MAX), MAX_OPS)?;
     }
 
+    // The configuration has the initial number of nodes, but nodes may have joined or left since.
+    let config = ClusterConfig { nodes: cluster.members().len(), ..cluster.config().clone() };
+    let format = if output.format == OutputFormat::Json { Format::Json } else { Format::Text };
+    let settings = Settings::simulated(ops, config, format);
+    settings.validate()?;
+
     output.end_progress();
-    let settings = benchmark_settings(ops, cluster, output.format);
     let mut notes = Vec::new();
     let (style, out) = if is_prompt && output.format == OutputFormat::Text {
         (output.style(), &mut output.answers)
@@ -39,47 +44,8 @@ pub fn run(
     for line in String::from_utf8_lossy(&notes).lines() {
         output.note(line);
     }
-    ran.map(|_| Response::Benchmarked { ops }).map_err(|error| match error {
-        BenchError::Store(error) => error.into(),
-        BenchError::Output(error) => error.into(),
-        BenchError::Scratch { directory, source } => CommandError::file(
-            &directory,
-            &source.to_string(),
-            "nothing was measured",
-            "set TMPDIR to another directory",
-        ),
-    })
+    ran.map(|_| Response::Benchmarked { ops })
 }
 
-/// Returns the settings of a short benchmark, as close to `cluster` as possible.
-fn benchmark_settings(ops: Option<u64>, cluster: &Cluster, format: OutputFormat) -> benchmark::Settings {
-    let flags = benchmark::Flags {
-        workloads: vec![],
-        all: false,
-        curve: None,
-        ops,
-        keys: KEYS,
-        value_size: 100,
-        threads: 2,
-        in_flight: 1,
-    };
-    let usual = benchmark::Settings { duration: WORKLOAD_DURATION, ..benchmark::Settings::new(flags) };
-
-    let ClusterConfig { replicas: copies, vnodes, sync, levels, seed, .. } = *cluster.config();
-    let members = cluster.members().len();
-    let nodes = if (1..=MAX_NODES).contains(&members) { members } else { usual.nodes };
-    let format = if format == OutputFormat::Json { benchmark::Format::Json } else { benchmark::Format::Text };
-    let settings = benchmark::Settings { nodes, copies, vnodes, sync, level: levels.write, seed, format, ..usual };
-
-    // A level that so few nodes cannot reach would measure nothing.
-    if settings.validate().is_ok() { settings } else { benchmark::Settings { level: Default::default(), ..settings } }
-}
-
-/// The keys of the prompt's benchmark. They are few, so that loading leaves time to measure.
-const KEYS: u32 = 1_000;
-/// The embedded store adds its nodes one by one. With more than these, that would take longer than the benchmark.
-const MAX_NODES: usize = 10;
-/// The workloads of the prompt's benchmark take two seconds together.
-const WORKLOAD_DURATION: Duration = Duration::from_millis(300);
 /// The same limit as for `kvsim benchmark --ops`.
 const MAX_OPS: usize = 1_000_000_000;

@@ -3,8 +3,6 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
-use kvsim_sim::cluster::ClusterConfig;
-
 use super::save::SaveTarget;
 use super::{CtrlC, OutputFormat, Printer, ReplError, SessionStatus, editor, interrupt};
 use crate::benchmark::{Curve, Settings};
@@ -24,15 +22,14 @@ pub(crate) fn run_query(query: &Query, format: OutputFormat) -> Result<SessionSt
 /// Runs `kvsim benchmark --curve`, and perhaps saves it.
 pub(crate) fn run_curve(
     curve: Curve,
-    config: &ClusterConfig,
     settings: &Settings,
     save: Option<&Path>,
     format: OutputFormat,
 ) -> Result<SessionStatus, ReplError> {
-    let command = format!("kvsim benchmark --curve {}{}", curve.name(), CapacityFlags::of(config));
+    let command = format!("kvsim benchmark --curve {}{}", curve.name(), CapacityFlags::of(&settings.cluster));
     let target = save.map(|path| SaveTarget::of_findings(path, command, None, editor::confirm)).transpose()?;
     let interrupt = CtrlC::listen();
-    let findings = curve.measure(config, settings, &interrupt.flag());
+    let findings = curve.measure(settings, &interrupt.flag());
     let findings =
         findings.map_err(|error| if error.is_interrupt() { interrupt::stopped("benchmark") } else { error.into() });
     report("benchmark", findings, target, format)

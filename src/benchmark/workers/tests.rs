@@ -25,7 +25,7 @@ fn counters(fails_every: u64) -> Vec<Counter> {
 }
 
 fn measured(counters: &mut [Counter], ops: u64, in_flight: usize, stop: bool) -> Measurement {
-    let settings = Settings { ops: Some(ops), in_flight, ..settings() };
+    let settings = Settings { length: RunLength::Ops(ops), in_flight, ..settings() };
     let stop = Arc::new(AtomicBool::new(stop));
     measure(counters, &WorkloadRun::new(BenchWorkload::WriteBatched, &settings, &stop, Default::default()))
 }
@@ -54,14 +54,6 @@ fn worker_stops_after_max_failures() {
     let measured = measured(&mut counters, 1_000_000, 1, false);
     assert_eq!((measured.ops, measured.failures.count), (0, 6 * MAX_FAILURES));
     assert!(counters.iter().all(|counter| counter.calls == 2 * MAX_FAILURES));
-}
-
-#[test]
-fn setup_counts_against_the_duration() {
-    let seconds = |seconds| RunLength::Time(Duration::from_secs(seconds));
-    assert_eq!(seconds(8).after(Duration::from_secs(3)), seconds(5));
-    assert_eq!(seconds(8).after(Duration::from_secs(30)), seconds(2), "a quarter is always measured");
-    assert_eq!(RunLength::Ops(8).after(Duration::from_secs(30)), RunLength::Ops(8));
 }
 
 #[test]

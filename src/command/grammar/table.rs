@@ -468,7 +468,7 @@ pub static SPECS: &[Spec] = &[
         .build(|args| Ok(Command::Session(SessionCommand::History { limit: args.optional(count).unwrap_or(20) }))),
     command(Learn, "benchmark", Need::Session, Looks, "measure the speed on this machine", &[optional("OPS", ArgKind::Count)])
         .on_nodes("run kvsim benchmark in your shell")
-        .summary("Measures throughput and latency on temporary clusters, for about two seconds or for OPS operations per workload. On a real engine it measures that cluster, with keys that it removes again.")
+        .summary("Measures write, read and mixed workloads on a separate cluster with this session's settings, for one second or OPS operations each. On a real engine it measures that cluster, with keys that it removes again.")
         .example("benchmark 2000")
         .build(|args| Ok(Command::Session(SessionCommand::Benchmark { ops: args.optional(whole_number) }))),
     command(Learn, "demo", Need::Session, Looks, "watch a short tour", &[OPTIONAL_COUNT])

@@ -140,7 +140,7 @@ impl TextWriter {
     }
 
     /// Adds a [table](TextWriter::table) that keeps `min_columns` in the narrowest window.
-    pub(super) fn table_keeping<const N: usize>(
+    pub(crate) fn table_keeping<const N: usize>(
         &mut self,
         min_columns: usize,
         header: [&str; N],

@@ -10,8 +10,7 @@ use std::process::Output;
 use crate::cli::{fields, kvsim, parsed, text};
 use serde_json::{Value, json};
 
-const NAMES: &str =
-    "put get simulated simulated_cas addnode write write_batched read read_cold mixed transaction recovery";
+const NAMES: &str = "write read mixed cas addnode write read mixed write_batched read_cold transaction recovery";
 const FIELDS: &str = "name,engine,threads,in_flight,ops,keys,value_bytes,replicas,read_quorum,write_quorum,sync,\
                       ops_per_sec,p50_us,p99_us,p999_us,hit_rate,moved_share";
 
@@ -43,12 +42,12 @@ fn json_has_all_workloads_and_fields() {
     assert_eq!(fields(&object), ["command", "ok", "results"]);
     let results = object["results"].as_array().unwrap();
     assert_eq!(results.iter().map(|row| row["name"].as_str().unwrap()).collect::<Vec<_>>().join(" "), NAMES);
-    for row in results {
+    for (index, row) in results.iter().enumerate() {
         let name = row["name"].as_str().unwrap();
         let mut expected: Vec<&str> = FIELDS.split(',').collect();
         expected.sort_unstable();
         assert_eq!(fields(row), expected);
-        let is_simulated = ["put", "get", "simulated", "simulated_cas", "addnode"].contains(&name);
+        let is_simulated = index < 5;
         assert_eq!(row["engine"], if is_simulated { "sim" } else { "inline" });
         assert_eq!(row["threads"], if is_simulated || name == "recovery" { 1 } else { 2 });
         assert_eq!(row["in_flight"], if name == "write_batched" { 64 } else { 1 });
@@ -68,7 +67,7 @@ fn json_has_all_workloads_and_fields() {
         let [rate, p50, p99, p999] = ["ops_per_sec", "p50_us", "p99_us", "p999_us"].map(|name| figure(&row[name]));
         assert!(rate > 0.0 && 0.0 < p50 && p50 <= p99 && p99 <= p999, "{row}");
     }
-    assert!(text(&output.stderr).contains("5 nodes in one process"), "configuration goes beside the results");
+    assert!(text(&output.stderr).contains("5 nodes, 3 replicas"), "configuration goes beside the results");
     assert_left_nothing(folder.path());
 }
 
@@ -79,14 +78,14 @@ fn figure(value: &Value) -> f64 {
 #[test]
 fn csv_has_header_and_row_per_result() {
     let folder = tempfile::tempdir().unwrap();
-    let output = small(folder.path(), "read write --threads 1 --format csv");
+    let output = small(folder.path(), "read write --threads 1 --read one --write all --format csv");
     assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
     let lines = text(&output.stdout);
     let lines: Vec<Vec<&str>> = lines.lines().map(|line| line.split(',').collect()).collect();
     assert_eq!(lines[0], FIELDS.split(',').collect::<Vec<_>>());
-    assert_eq!(lines[1][..11], "read,inline,1,1,2000,500,100,3,2,2,interval".split(',').collect::<Vec<_>>());
+    assert_eq!(lines[3][..11], "read,inline,1,1,2000,500,100,3,1,3,interval".split(',').collect::<Vec<_>>());
     assert_eq!(lines[2][0], "write", "in the order they were asked for");
-    assert_eq!((lines.len(), lines[2].len()), (3, 17));
+    assert_eq!((lines.len(), lines[2].len()), (5, 17));
     assert!(lines[1][11..16].iter().all(|figure| figure.parse::<f64>().is_ok_and(|figure| figure > 0.0)));
     assert_left_nothing(folder.path());
 }
@@ -95,20 +94,13 @@ fn csv_has_header_and_row_per_result() {
 fn text_shows_table_and_settings() {
     let folder = tempfile::tempdir().unwrap();
     let flags = "--sync never --seed 7 --nodes 4 --replicas 2 --vnodes 16 --consistency one --value-size 0.03KB";
-    let output = small(folder.path(), flags);
+    let output = small(folder.path(), &format!("{flags} --cache-entries 5 --capacity 90"));
     assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
     let page = text(&output.stdout);
-    let table = page.split("\n\n").nth(1).unwrap().lines().map(|line| line.split(' ').next().unwrap());
-    assert_eq!(
-        Vec::from_iter(table).join(" "),
-        "workload simulated put get simulated addnode embedded write read mixed"
-    );
+    assert_eq!(workloads(&page), ["write", "read", "mixed", "write", "read", "mixed"]);
     for part in [
-        "4 nodes in one process, 2 replicas, quorum 1; 500 keys, 30-byte values\n",
-        "embedded store (the library): files in ",
-        "all times are wall-clock; simulated delays are virtual time",
-        "--sync never: a power loss can lose all puts",
-        "kvsim benchmark --all\n",
+        "4 nodes, 2 replicas, quorum 1, cache 5; 500 keys of 30 bytes\n",
+        "library: 2 client threads, sync never, files in ",
     ] {
         assert!(page.contains(part), "{part:?} is not in\n{page}");
     }
@@ -117,17 +109,62 @@ fn text_shows_table_and_settings() {
     assert_left_nothing(folder.path());
 }
 
+/// Returns the workload of each row in the tables of a page.
+fn workloads(page: &str) -> Vec<&str> {
+    let tables = page.split("\n\n").filter_map(|paragraph| paragraph.split_once("cache hits\n"));
+    let rows = tables.flat_map(|(_, rows)| rows.lines());
+    rows.filter_map(|row| row.split(' ').next()).collect()
+}
+
 #[test]
-fn notes_match_selected_workloads() {
-    let folder = tempfile::tempdir().unwrap();
-    for (arguments, present, absent) in [
-        ("write --sync always", "--sync always: a put is flushed to disk", "virtual"),
-        ("write", "--sync interval: a power loss can lose about the last 100 ms", "virtual"),
-        ("simulated", "virtual", "--sync"),
+fn prompt_uses_current_session_settings() {
+    let script = "addnode extra; config cache-entries 0; benchmark 50";
+    let output = crate::cli::run(script, &["--nodes", "10", "--read", "one"]);
+    let page = text(&output.stderr);
+    let heading = "11 nodes, 3 replicas, read quorum 1, write quorum 2, cache off; 10,000 keys of 100 bytes\n";
+    assert!(output.status.success() && page.contains(heading), "{page}");
+    assert_eq!(workloads(&page), ["write", "read", "mixed"]);
+    assert_eq!(page.matches(" 0 %\n").count(), 2, "{page}");
+}
+
+#[test]
+fn prompt_refuses_unusable_settings() {
+    for (flags, problem) in [
+        (&["--nodes", "0"][..], "the cluster has no nodes"),
+        (&["--nodes", "2", "--write", "three"], "needs 3 replicas, but each key has 2"),
     ] {
-        let page = text(&benchmark(folder.path(), &format!("{arguments} --ops 10 --keys 5")).stdout);
-        assert!(page.contains(present) && !page.contains(absent), "{page}");
+        let output = crate::cli::run("benchmark 1", flags);
+        let error = text(&output.stderr);
+        assert!(!output.status.success() && error.contains("KV-E401") && error.contains(problem), "{error}");
     }
+}
+
+#[test]
+fn simulated_cluster_follows_latency_and_timeout() {
+    let folder = tempfile::tempdir().unwrap();
+    for (timeout, code) in [("20ms", 1), ("500ms", 0)] {
+        let output = benchmark(folder.path(), &format!("read --ops 5 --keys 5 --latency const:50 --timeout {timeout}"));
+        assert_eq!(output.status.code(), Some(code), "{}", text(&output.stderr));
+    }
+}
+
+#[test]
+fn oversized_data_is_refused() {
+    let folder = tempfile::tempdir().unwrap();
+    let output = benchmark(folder.path(), "write --ops 1 --keys 34 --value-size 1MB");
+    let expected = "KV-E401 benchmark: keys x value size x replicas is 102,000,000 bytes; the limit is 100.0 MB\n\
+                    hint: lower --keys or --value-size\n";
+    assert_eq!((output.status.code(), text(&output.stderr).as_str()), (Some(2), expected));
+}
+
+#[test]
+fn curve_follows_both_consistency_levels() {
+    let folder = tempfile::tempdir().unwrap();
+    let output = benchmark(folder.path(), "--curve nodes --nodes 3 --capacity 100 --read three");
+    let curve = text(&output.stdout);
+    let mut sizes = curve.lines().filter_map(|line| line.split_whitespace().next());
+    assert!(!sizes.any(|nodes| nodes == "2"), "two nodes cannot serve a read:\n{curve}");
+    assert!(curve.contains("three for reads and quorum for writes"), "{curve}");
 }
 
 /// Curves are in virtual time, so their figures can be checked. Half of the requests ask two replicas, and half three.
@@ -171,7 +208,7 @@ fn curve_ends_at_the_limit_of_the_clients() {
 fn invalid_arguments_exit_2() {
     let folder = tempfile::tempdir().unwrap();
     for arguments in [
-        "writes",
+        "put",
         "write-batched",
         "write --all",
         "--ops 0",
@@ -189,12 +226,9 @@ fn invalid_arguments_exit_2() {
         "--format xml",
         "--data-dir d",
         "--ephemeral",
-        "--cache-entries 5",
-        "--timeout 1s",
         "--recover prefix",
         "--max-value 1KiB",
         "--bail",
-        "--capacity 1000",
         "--save curve.svg",
         "--curve nodes write",
         "--curve nodes --capacity 99",
@@ -226,12 +260,12 @@ fn missing_tmpdir_exits_1() {
     assert_eq!((output.status.code(), text(&output.stdout).as_str()), (Some(1), ""));
     let said = text(&output.stderr);
     assert!(said.contains("missing/kvsim-benchmark-") && said.contains("TMPDIR"), "{said}");
-    assert_eq!(said.lines().count(), 1);
+    assert!(said.starts_with("KV-E402"), "{said}");
     let output = run(&["write", "--format", "json"]);
     assert_eq!((output.status.code(), text(&output.stdout).as_str()), (Some(1), ""));
     let errors = crate::cli::objects(&output.stderr);
     assert_eq!((&errors[0]["command"], &errors[0]["ok"]), (&json!("benchmark"), &json!(false)));
     // What needs no files runs without.
-    let output = run(&["simulated", "--ops", "10", "--keys", "5"]);
+    let output = run(&["cas", "--ops", "10", "--keys", "5"]);
     assert_eq!(output.status.code(), Some(0));
 }

@@ -145,8 +145,6 @@ fn benchmark_timings_go_to_stderr() {
     let (results, asides) = (text(&measured.stdout), text(&measured.stderr));
     assert!(results.ends_with("virtual\n1\n1 key\n"), "{results}");
     assert!(!results.contains("ops/s") && asides.contains("ops/s"), "{results}{asides}");
-    let large = kvsim(&["--nodes", "11", "-c", "benchmark 1"]);
-    assert!(text(&large.stderr).contains("\n5 nodes in one process"), "a large cluster takes too long to set up");
     let json = kvsim(&["--format", "json", "-c", "benchmark 200"]);
     assert_eq!(text(&json.stdout), "{\"command\":\"benchmark\",\"ok\":true,\"ops\":200}\n");
     assert!(text(&json.stderr).contains("\"ops_per_sec\""));

@@ -119,12 +119,10 @@ fn help_covers_commands_and_terms() {
 #[test]
 fn subcommand_help_hides_unsupported_flags() {
     let benchmark = printed("benchmark --help");
-    for listed in ["--in-flight <N>", "--seed <N>", "--sync <POLICY>"] {
+    for listed in ["--in-flight <N>", "--seed <N>", "--sync <POLICY>", "--cache-entries <N>", "--read <LEVEL>"] {
         assert!(benchmark.contains(listed), "{listed} is not in\n{benchmark}");
     }
-    for refused in
-        ["--data-dir", "--ephemeral", "--cache-entries", "--timeout", "--recover", "--max-value", "--latency", "--bail"]
-    {
+    for refused in ["--data-dir", "--ephemeral", "--recover", "--max-value", "--bail"] {
         assert!(!benchmark.contains(refused), "{refused} is in\n{benchmark}");
     }
     assert!(!printed("completions --help").contains("--data-dir"));
@@ -152,7 +150,7 @@ fn unsupported_shared_flags_are_rejected() {
         ("--nodes 2 --demo", "--demo does not take --nodes"),
         ("--nodes 2 run --demo x", "run --demo does not take --nodes"),
         ("--vnodes 2 run x --connect etcd://a", "--connect does not take --vnodes"),
-        ("--timeout 2s benchmark", "only with --engine or --connect"),
+        ("--save a.svg benchmark", "only with --curve"),
         ("--data-dir d run x --ephemeral", "cannot be used with '--ephemeral'"),
         ("--seed 2 -c count run x", "-c cannot be used with a subcommand"),
     ] {
@@ -193,7 +191,7 @@ fn man_pages_cover_program_and_subcommands() {
     }
     let benchmark = printed("man benchmark");
     assert!(benchmark.contains(".TH kvsim-benchmark 1") && benchmark.contains("in\\-flight"), "{benchmark}");
-    assert!(!benchmark.contains("cache\\-entries"), "{benchmark}");
+    assert!(!benchmark.contains("max\\-value"), "{benchmark}");
     let unknown = kvsim(&std::env::temp_dir()).args(["man", "bench"]).output().expect("the program");
     assert_eq!(unknown.status.code(), Some(2));
     assert!(

@@ -511,8 +511,8 @@ fn demo_returns_to_prompt() {
 fn benchmark_uses_session_node_count() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral", "--nodes", "2"]);
-    terminal.send("benchmark\r").expect("keys");
-    for part in ["2 nodes in one process", "7/7 mixed: ", "p99 us", "simulated cluster", "embedded store", PROMPT] {
+    terminal.send("benchmark 100\r").expect("keys");
+    for part in ["2 nodes, 2 replicas", "3/3 simulated mixed: ", "p99 us", "your data is unchanged", PROMPT] {
         see(&mut terminal, part);
     }
     assert_eq!(leave(terminal), 0);
@@ -524,12 +524,11 @@ fn ctrl_c_stops_benchmark_at_prompt() {
     let mut terminal = start(folder.path(), &["--ephemeral"]);
     terminal.send("benchmark 1000000000\r").expect("keys");
     // The first bar: the benchmark is at work.
-    see(&mut terminal, "put: ");
-    assert!(has_scratch(folder.path()));
+    see(&mut terminal, "write: ");
+    assert!(!has_scratch(folder.path()), "it runs in memory");
     terminal.send(CTRL_C).expect("a key");
     see(&mut terminal, "benchmark stopped: your cluster is unchanged");
     see(&mut terminal, PROMPT);
-    assert!(!has_scratch(folder.path()), "and it has cleaned up");
     terminal.send("put a 1; count\r").expect("keys");
     see(&mut terminal, "1 key");
     see(&mut terminal, PROMPT);
@@ -545,6 +544,6 @@ fn ctrl_c_stops_kvsim_benchmark() {
     terminal.send(CTRL_C).expect("a key");
     let (rest, code) = rest_of(terminal);
     assert_eq!(code, 1);
-    assert!(rest.contains("stopped after 0 of 2 workloads"), "{rest}");
+    assert!(rest.contains("stopped after 0 of 4 workloads"), "{rest}");
     assert!(!has_scratch(folder.path()));
 }
