@@ -9,7 +9,9 @@ pub mod random_rings;
 
 use kvsim_core::types::MAX_COPIES;
 
-use super::layout::{MAX_DESCRIBED_NODES, MAX_INTERVAL_TOKENS, MAX_TOKENS, NodeLayout, default_copies, featured};
+use super::layout::{
+    MAX_DESCRIBED_NODES, MAX_INTERVAL_TOKENS, MAX_TOKENS, NodeLayout, default_copies, featured, normalized,
+};
 use super::{QueryContext, bar_plot, line_plot, table};
 use crate::command::findings::{Figure, Findings, Plot, Scale};
 use crate::command::numbers::{bytes, chance, counted, grouped, percent, significant};
@@ -77,9 +79,9 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
 /// Describes the load of the fullest node, and its cause. `has_keys` is true if keys were counted.
 fn headline(layout: &NodeLayout, vnodes: u64, copies: u64, fullest: f64, has_keys: bool) -> String {
     let copies_held = copies.min(layout.len() as u64);
-    let is_too_heavy = layout.fair_shares().iter().any(|share| share * copies_held as f64 > 1.0 + 1e-9);
+    let is_too_heavy = normalized(&layout.weights).iter().any(|share| share * copies_held as f64 > 1.0 + 1e-9);
     let rule = if is_too_heavy {
-        " A node holds at most one copy of a key, so the heaviest cannot reach its share."
+        " A node holds at most one copy of a key, which limits the fair share of the heaviest."
     } else if copies >= layout.len() as u64 {
         " Every node holds every key."
     } else if has_keys {
@@ -113,7 +115,10 @@ fn case_remarks(cases: &[BalanceCase<'_>], largest: &NodeLayout, copies: u64) ->
         remarks.push("Jump hash is omitted: it does not support weights.".to_owned());
     }
     if largest.weights.iter().any(|weight| *weight != 1.0) {
-        remarks.push("A node of weight 2 has twice the virtual nodes and twice the fair share.".to_owned());
+        remarks.push(
+            "A node of weight 2 has twice the virtual nodes and twice the fair share, up to one copy of every key."
+                .to_owned(),
+        );
     }
     remarks
 }
@@ -226,7 +231,7 @@ impl BalanceCase<'_> {
     }
 
     fn sorted_loads(&self) -> Vec<f64> {
-        sorted(loads(&self.shares, &self.layout.fair_shares()))
+        sorted(loads(&self.shares, &self.layout.fair_shares(self.scheme.copies())))
     }
 
     fn fullest(&self) -> f64 {
@@ -322,7 +327,7 @@ impl BalanceCase<'_> {
         let nodes = self.layout.labels.iter().zip(&self.shares);
         let bars = nodes.map(|(label, share)| (label.to_string(), *share, chance(*share))).collect();
         // One line can show the fair share only if it is the same for all nodes.
-        let fair = self.layout.fair_shares();
+        let fair = self.layout.fair_shares(self.scheme.copies());
         let limit = fair.iter().all(|share| *share == fair[0]).then_some((fair[0], "fair share"));
         bar_plot(&format!("share of each node with {name}"), bars, limit)
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use kvsim_core::ring::Member;
 use kvsim_core::types::{MAX_NODES, MAX_VNODES, NodeId, TokenRange};
+use kvsim_sim::api::summary::fair_shares;
 use kvsim_sim::cluster::Cluster;
 
 use super::QueryContext;
@@ -51,9 +52,9 @@ impl NodeLayout {
         self
     }
 
-    /// Returns each node's share of all weight.
-    pub fn fair_shares(&self) -> Vec<f64> {
-        normalized(&self.weights)
+    /// Returns each node's fair share of all copies, if a key has so many `copies`.
+    pub fn fair_shares(&self, copies: u8) -> Vec<f64> {
+        fair_shares(&self.weights, copies.into())
     }
 
     /// Returns each node's number of tokens, for one of [`NodeLayout::vnodes`].

@@ -115,7 +115,7 @@ impl KeyLocator {
                     amounts[usize::from(*node)] += 1.0;
                 }
             }
-            KeyLocator::Jump(_) | KeyLocator::Rendezvous(_) => return layout.fair_shares(),
+            KeyLocator::Jump(_) | KeyLocator::Rendezvous(_) => return layout.fair_shares(1),
         }
         normalized(&amounts)
     }

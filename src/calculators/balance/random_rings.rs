@@ -28,7 +28,7 @@ impl RandomRings {
         copies: u8,
         rings: usize,
     ) -> Result<RandomRings, CommandError> {
-        let fair = layout.fair_shares();
+        let fair = layout.fair_shares(copies);
         let seed = RngStreams::new(context.seed).number("rings");
         let rings = context.pool.map("random rings", rings, |ring| {
             let shares = if copies == 1 {

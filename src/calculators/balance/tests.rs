@@ -47,7 +47,7 @@ fn random_rings_match_real_rings() {
         let real = Vec::from_iter((0..4_000).map(|ring| {
             layout.labels = (0..6).map(|node| format!("ring{ring}-{node}").into()).collect();
             let shares = HashScheme::Ring { vnodes: 2, copies }.build(&layout).shares(&layout);
-            sorted(loads(&shares, &layout.fair_shares()))
+            sorted(loads(&shares, &layout.fair_shares(copies)))
         }));
         assert_near(spread(&drawn.loads), spread(&real.concat()), 0.03);
         let fullest = sorted(real.iter().map(|loads| loads[5]));

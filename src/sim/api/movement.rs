@@ -14,7 +14,7 @@ use kvsim_core::ring::topology::Topology;
 use kvsim_core::ring::{Member, Ring};
 use kvsim_core::types::{Duration, Epoch, Key, MAX_COPIES, NodeId, Replicas, Time, Token, TokenRange, Value};
 
-use super::summary::{balance, copies_by_node, primary_shares};
+use super::summary::{balance, copies_by_node, fair_shares, primary_shares};
 use crate::api::{
     Error, NewPrimaries, PairReport, PlannedMember, PlannedStatus, PlannedTraffic, RepairReport, RingChangeReport,
     RingPlan, StoredKeys,
@@ -91,13 +91,12 @@ impl MoveTracker {
         named_keys.sort_unstable();
 
         let tokens = |members: &[Member]| members.iter().map(|member| u32::from(member.vnodes)).sum::<u32>();
+        let weights = Vec::from_iter(larger.iter().map(|member| f64::from(member.vnodes)));
+        let shares = larger.iter().zip(fair_shares(&weights, copies.into()));
+        let fair_share = shares.filter(|(member, _)| members.contains(member)).map(|(_, share)| share).sum();
+
         // With no more nodes than copies, every node holds every key, whatever its weight.
         let all_hold_all = larger.len() <= usize::from(copies);
-        let fair_share = if all_hold_all {
-            members.len() as f64 / larger.len() as f64
-        } else {
-            f64::from(tokens(&members)) / f64::from(tokens(larger))
-        };
         let placement_matters = keys.len() >= MIN_KEYS && smaller.len() > 1 && !all_hold_all;
 
         let copies_before: u64 = stored.copies.values().sum();
@@ -393,7 +392,11 @@ impl RingPlan {
             member.map_or_else(String::new, |member| member.label.to_string())
         };
         let balance_of = |members: &[Member], copies: &BTreeMap<NodeId, u64>| {
-            balance(members.iter().map(|member| (copies.get(&member.id).copied().unwrap_or(0), member.vnodes)))
+            let held = |member: &Member| {
+                let is_counted = is_up(member.id) || !before.contains(member);
+                (member.vnodes, is_counted.then(|| copies.get(&member.id).copied().unwrap_or(0)))
+            };
+            balance(members.iter().map(held), topology.record().copies.into())
         };
         let mut report = tracker.with_transfers(PairReport::all(&moved, label), topology.epoch());
         if topology.ring().ranges().any(|(_, owners)| !owners.as_slice().iter().any(|node| is_up(*node))) {

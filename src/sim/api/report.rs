@@ -222,7 +222,7 @@ pub struct RingChangeReport {
     pub minimum: u64,
     /// The number of copies in the cluster before or after the change, whichever is larger.
     pub copies: u64,
-    /// The share of all copies that the tokens of `nodes` should own, from 0 to 1.
+    /// The share of all copies that `nodes` should hold by their weights, from 0 to 1: at most `1 / replicas` each.
     pub fair_share: f64,
     /// The number of `copies` that `hash mod N` placement would have moved.
     pub modulo_moved: u64,
@@ -360,7 +360,7 @@ pub struct RingPlan {
     pub change: RingChangeReport,
     /// The members before or after the change, sorted by label.
     pub members: Vec<PlannedMember>,
-    /// The coefficient of variation and the maximum over the mean of the copies per token.
+    /// [`StatsReport::cv`] and [`StatsReport::max_over_mean`] of the current ring.
     pub balance_before: (f64, f64),
     /// The same figures for the new ring.
     pub balance_after: (f64, f64),
@@ -629,9 +629,9 @@ pub struct StatsReport {
     pub copies: u64,
     /// The nodes, sorted by label.
     pub nodes: Vec<NodeReport>,
-    /// Coefficient of variation of copies held per unit of weight.
+    /// The standard deviation of the loads from 1. A load is a node's copies divided by its fair share of them.
     pub cv: f64,
-    /// The load of the fullest node divided by the mean, per unit of weight.
+    /// The highest load among the nodes that are up.
     pub max_over_mean: f64,
     /// The client operations so far.
     pub operations: OperationCounts,

@@ -44,9 +44,11 @@ impl StatsReport {
         let mut nodes: Vec<NodeReport> = nodes.into_iter().map(counted).collect();
         nodes.sort_by(|one, other| one.id.cmp(&other.id));
 
-        // The balance is in keys per token, so a node without tokens is left out.
-        let up = nodes.iter().filter(|node| node.state != NodeState::Down && node.tokens > 0);
-        let (cv, max_over_mean) = balance(up.map(|node| (node.keys, node.tokens)));
+        // A node without tokens has no share, so it is left out.
+        let members = nodes.iter().filter(|node| node.tokens > 0);
+        let held = members.map(|node| (node.tokens, (node.state != NodeState::Down).then_some(node.keys)));
+        let replicas = ring.ranges().next().map_or(1, |(_, owners)| owners.len());
+        let (cv, max_over_mean) = balance(held, replicas);
 
         let down: Vec<String> =
             nodes.iter().filter(|node| node.state == NodeState::Down).map(|node| node.id.clone()).collect();
@@ -187,13 +189,47 @@ pub fn copies_by_node(keys: &[Key], ring: &Ring, copies: usize) -> BTreeMap<Node
     counts
 }
 
-/// Returns the coefficient of variation and the maximum over the mean of the keys per token, given (keys, tokens).
-pub(super) fn balance(nodes: impl Iterator<Item = (u64, u16)>) -> (f64, f64) {
-    let loads: Vec<f64> = nodes.map(|(keys, tokens)| keys as f64 / f64::from(tokens)).collect();
-    let mean = loads.iter().sum::<f64>() / loads.len().max(1) as f64;
-    let variance = loads.iter().map(|load| (load - mean) * (load - mean)).sum::<f64>() / loads.len() as f64;
-    let max = loads.iter().copied().fold(0.0, f64::max);
+/// Returns each node's fair share of all copies, from 0 to 1, given the nodes' positive `weights`.
+///
+/// Shares are proportional to weights, but a node holds at most one copy of a key. So no share exceeds
+/// `1 / replicas`, and the lighter nodes divide the excess among themselves.
+pub fn fair_shares(weights: &[f64], replicas: usize) -> Vec<f64> {
+    let replicas = replicas.min(weights.len());
+    let mut heaviest_first = weights.to_vec();
+    heaviest_first.sort_by(|one, other| other.total_cmp(one));
 
-    // Without nodes or without keys, both ratios would divide by zero.
-    if mean <= 0.0 { (0.0, 0.0) } else { (variance.sqrt() / mean, max / mean) }
+    // Each node that holds every key leaves one replica fewer for the others.
+    let mut replicas_left = replicas as f64;
+    let mut weight_left: f64 = weights.iter().sum();
+    for weight in heaviest_first {
+        if replicas_left <= 1.0 || weight * replicas_left <= weight_left {
+            break;
+        }
+        replicas_left -= 1.0;
+        weight_left -= weight;
+    }
+
+    let limit = 1.0 / replicas as f64;
+    let share_left = replicas_left / replicas as f64;
+    weights.iter().map(|weight| (share_left * weight / weight_left).min(limit)).collect()
+}
+
+/// Returns the spread and the maximum of the nodes' loads. A load is a node's copies divided by its fair share of them.
+///
+/// `members` has the tokens and the copies of each node. A node that is down has no count, and so no load.
+pub(super) fn balance(members: impl Iterator<Item = (u16, Option<u64>)>, replicas: usize) -> (f64, f64) {
+    let (weights, copies): (Vec<f64>, Vec<_>) = members.map(|(tokens, copies)| (f64::from(tokens), copies)).unzip();
+    let nodes = copies.into_iter().zip(fair_shares(&weights, replicas));
+    let (copies, shares): (Vec<f64>, Vec<f64>) =
+        nodes.filter_map(|(copies, share)| Some((copies? as f64, share))).unzip();
+    let counted: f64 = copies.iter().sum();
+    if counted <= 0.0 {
+        return (0.0, 0.0);
+    }
+
+    // The shares add up to less than 1 while a node is down.
+    let total = counted / shares.iter().sum::<f64>();
+    let loads: Vec<f64> = copies.iter().zip(shares).map(|(copies, share)| copies / (share * total)).collect();
+    let variance = loads.iter().map(|load| (load - 1.0) * (load - 1.0)).sum::<f64>() / loads.len() as f64;
+    (variance.sqrt(), loads.into_iter().fold(0.0, f64::max))
 }

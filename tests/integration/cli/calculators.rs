@@ -144,3 +144,11 @@ fn plan_mentions_keys_without_a_live_replica() {
         assert_eq!(crate::cli::text(&output.stdout).contains("replicas are all down"), is_mentioned, "{output:?}");
     }
 }
+
+/// Three nodes with three replicas hold every key, whatever their weights.
+#[test]
+fn balance_limits_the_fair_share() {
+    let flags = ["balance", "--nodes", "3", "--weights", "2", "--vnodes", "4"];
+    let printed = text(&kvsim(&std::env::temp_dir()).args(flags).output().unwrap().stdout);
+    assert!(printed.contains("has 1.00 times its fair share"), "{printed}");
+}

@@ -107,6 +107,19 @@ fn weighted_ring_changes_copy_the_minimum() {
     }
 }
 
+/// By weight alone the joiner would get 40 %, but it can hold only one of a key's three copies.
+#[test]
+fn fair_share_is_attainable() {
+    let mut cluster = cluster_of(3, ClusterConfig::default());
+    fill(&mut cluster, 300);
+    let report = cluster.add_node("big", 2.0).unwrap();
+    assert!((report.fair_share - 1.0 / 3.0).abs() < 1e-9, "{report:?}");
+
+    // The other three nodes divide the remaining 600 copies.
+    let fullest = ["node1", "node2", "node3"].map(|node| held(&cluster, node)).into_iter().max().unwrap();
+    assert!((cluster.stats().max_over_mean - fullest as f64 / 200.0).abs() < 1e-9);
+}
+
 #[test]
 fn joiner_gets_its_weighted_share() {
     let mut cluster = cluster_of(3, ClusterConfig { replicas: 1, ..ClusterConfig::default() });
