@@ -215,7 +215,7 @@ fn verdict(verdict: &Verdict) -> Value {
     let outage = |it: &Outage| json!({ "from_us": it.from, "length_us": it.length, "key": text_or_null(&it.key) });
     let Omissions { inexpressible_keys, shared_keys, is_full } = &verdict.omissions;
     let left_out = Vec::from_iter(inexpressible_keys.iter().chain(shared_keys).map(|key| String::from_utf8_lossy(key)));
-    let violation = |Proof { key, operations }: &Proof| json!({ "key": text_or_null(key), "operations": list(operations, history_operation) });
+    let violation = |Proof { key, operations, .. }: &Proof| json!({ "key": text_or_null(key), "operations": list(operations, history_operation) });
     let anomalies = verdict.anomalies;
     json!({
         "linearizable": verdict.is_linearizable(),

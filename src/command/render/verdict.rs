@@ -46,7 +46,7 @@ pub(super) fn text(out: &mut TextWriter, verdict: &Verdict, is_own: bool) {
     for proof in &verdict.violations {
         violation(out, proof);
         if !is_own {
-            recording_hint(out, &proof.operations);
+            recording_hint(out, proof);
         }
     }
 }
@@ -125,7 +125,7 @@ pub(crate) struct ProofDiagram<'a> {
 }
 
 impl ProofDiagram<'_> {
-    pub(crate) fn of(Proof { key, operations }: &Proof) -> ProofDiagram<'_> {
+    pub(crate) fn of(Proof { key, operations, .. }: &Proof) -> ProofDiagram<'_> {
         let key = if key.is_some() { format!("key {}: ", shown(key)) } else { String::new() };
         let claim = match operations.len() as u64 {
             1 => format!("{key}an operation found a value that nobody wrote"),
@@ -163,10 +163,11 @@ fn violation(out: &mut TextWriter, violation: &Proof) {
 }
 
 /// Two violations are more often mistakes in the recording than in the store.
-fn recording_hint(out: &mut TextWriter, operations: &[RecordedOp]) {
-    if operations.len() == 1 {
+fn recording_hint(out: &mut TextWriter, proof: &Proof) {
+    if proof.suggests_initial_value {
         out.dim("hint: if the key had a value when the test began, record it first, with the f initial");
-    } else if operations.iter().any(|operation| operation.outcome == OpStatus::Failed) {
+    }
+    if proof.operations.iter().any(|operation| operation.outcome == OpStatus::Failed) {
         out.dim("hint: if the failed write only timed out, record it as info, not as fail");
     }
 }

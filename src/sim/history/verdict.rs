@@ -6,6 +6,7 @@ use kvsim_core::types::Value;
 
 use super::anomalies::{Anomalies, Evidence};
 use super::outage::{Outage, longest_outage};
+use super::register::{Access, DoneWrites, ValueId, WritesByValue};
 use super::search::{Budget, Decision, decide};
 use super::{Action, OpStatus, RecordedOp, proof, register};
 
@@ -56,6 +57,8 @@ pub struct Proof {
     /// Operations of the key, in the order of their starts. No order of them explains the values that they read, and
     /// the other operations of the history cannot help.
     pub operations: Vec<RecordedOp>,
+    /// True if the key seems to have had a value before the history began.
+    pub suggests_initial_value: bool,
 }
 
 impl Verdict {
@@ -125,10 +128,25 @@ fn judge_key(key: &Option<Value>, operations: &[&RecordedOp], verdict: &mut Verd
                 };
                 let mut operations = Vec::from_iter(proof.into_iter().map(|index| operations[index].clone()));
                 operations.sort_by_key(|operation| operation.start);
-                verdict.violations.push(Proof { key: key.clone(), operations });
+                let suggests_initial_value = suggests_initial_value(&accesses);
+                verdict.violations.push(Proof { key: key.clone(), operations, suggests_initial_value });
             }
         }
     }
+}
+
+/// Returns true if an access found a value that nobody had written yet, while an initial value could still be there.
+fn suggests_initial_value(accesses: &[Access]) -> bool {
+    let writes = WritesByValue::new(accesses);
+    let done_writes = DoneWrites::new(accesses);
+    let is_unexplained = |reader: &Access| {
+        // A compare-and-set may write the value that it expects, but cannot be its own source.
+        let first_write = |value| writes.of(value).iter().find(|write| write.index != reader.index);
+        let is_written = |value| first_write(value).is_some_and(|write| write.start <= reader.end);
+        reader.found().all(|value| value != ValueId::Nil && !is_written(value))
+    };
+    let readers = accesses.iter().filter(|access| access.is_done() && access.reads.is_some());
+    readers.filter(|reader| done_writes.before(reader.start).is_empty()).any(is_unexplained)
 }
 
 /// Completes a `proof`. If it lacks any write of a value that it reads, the nearest such write is added, even a failed

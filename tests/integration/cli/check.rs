@@ -98,6 +98,21 @@ fn hard_history_exits_with_3() {
 }
 
 #[test]
+fn early_read_suggests_an_initial_value() {
+    let advises = |operations: &[&str]| {
+        let events = Vec::from_iter(operations.iter().flat_map(|it| [format!("0 invoke {it}"), format!("0 ok {it}")]));
+        let (code, printed, _) = check(&history(&Vec::from_iter(events.iter().map(String::as_str))), &[]);
+        (code, printed.contains("if the key had a value when the test began"))
+    };
+    assert_eq!(advises(&["read k 0"]), (Some(1), true));
+    assert_eq!(advises(&["cas k [0,0]"]), (Some(1), true));
+    assert_eq!(advises(&["read k 0", "write k 1", "write k 0"]), (Some(1), true));
+    assert_eq!(advises(&["initial k 0", "read k 0", "write k 1", "write k 0"]), (Some(0), false));
+    // The write has replaced any initial value, so the hint would not help.
+    assert_eq!(advises(&["write k 1", "read k 0"]), (Some(1), false));
+}
+
+#[test]
 fn malformed_history_exits_with_2() {
     let (code, printed, errors) = check(&history(&["0 invoke read k null", "0 done read k 1"]), &[]);
     assert_eq!((code, printed.as_str()), (Some(2), ""));
