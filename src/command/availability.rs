@@ -2,10 +2,10 @@
 //!
 //! A backend only says that it lacks something. The words for the user come from the command's row of the table.
 
-use kvsim_sim::api::Error;
+use kvsim_sim::api::{Error, UNNAMED_BACKEND};
 
-use super::CommandError;
-use super::grammar::{Need, Spec, USE_SIMULATOR};
+use super::grammar::{InspectCommand, Need, OperatorCommand, Spec, USE_SIMULATOR};
+use super::{Command, CommandError, ParsedCommand};
 
 /// A kind of real cluster. The simulated one offers every command.
 #[derive(Clone, Copy, Debug)]
@@ -17,18 +17,17 @@ pub(crate) enum RealCluster {
 }
 
 impl RealCluster {
-    /// Rewords [`Error::Unsupported`] of the command `spec`, so that it names the command and what to do instead.
+    /// Rewords a backend's generic refusal, so that it names the command and what to do instead.
     ///
-    /// Other errors stay. So does the refusal of a command that this kind of cluster has as a rule, since only the
-    /// backend knows the reason.
-    pub(crate) fn refusal(self, spec: &Spec, error: CommandError) -> CommandError {
-        let on = match self {
-            RealCluster::Nodes => "live nodes",
-            RealCluster::Engine(name) => name,
+    /// Other errors stay. So does a refusal that the backend has worded itself, because it knows the reason.
+    pub(crate) fn refusal(self, parsed: &ParsedCommand, error: CommandError) -> CommandError {
+        let (what, on) = match self {
+            RealCluster::Nodes => (parsed.spec.name, "live nodes"),
+            RealCluster::Engine(name) => (refused_form(parsed), name),
         };
-        match (error, self.alternative(spec)) {
-            (CommandError::Cluster(Error::Unsupported { .. }), Some(instead)) => {
-                Error::Unsupported { what: spec.name, on, instead }.into()
+        match (error, self.alternative(parsed.spec)) {
+            (CommandError::Cluster(Error::Unsupported { on: UNNAMED_BACKEND, .. }), Some(instead)) => {
+                Error::Unsupported { what, on, instead }.into()
             }
             (error, _) => error,
         }
@@ -48,6 +47,19 @@ impl RealCluster {
                 Need::Data | Need::Administration | Need::Faults | Need::Time | Need::Session => USE_SIMULATOR,
             })),
         }
+    }
+}
+
+/// Names the form of a command that an engine has refused. The bare name would also deny the forms that work.
+fn refused_form(parsed: &ParsedCommand) -> &'static str {
+    match parsed.command {
+        Command::Inspect(InspectCommand::ShowNamed { .. }) => "show with a node or a key",
+        Command::Inspect(InspectCommand::KeysOn { .. }) => "keys NODE",
+        Command::Operator(OperatorCommand::AddNode { .. }) => "addnode with --weight or --via",
+        Command::Operator(OperatorCommand::RemoveNode { .. }) => "removenode with several nodes",
+        // `abort` works after a refused `begin`.
+        Command::Transaction(_) => "a transaction",
+        _ => parsed.spec.name,
     }
 }
 

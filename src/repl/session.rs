@@ -48,7 +48,7 @@ impl Session {
             Session::Simulated(simulation) => simulation.run(typed, parsed, progress),
             Session::Real { cluster, .. } => {
                 let result = engine::run(cluster, parsed.spec, parsed.command.clone(), progress);
-                let result = result.map_err(|error| kind_of(cluster).refusal(parsed.spec, error));
+                let result = result.map_err(|error| kind_of(cluster).refusal(&parsed, error));
                 let step =
                     result.as_ref().err().and_then(|error| LostStep::of_command(&parsed.command, &typed.text, error));
                 self.answer(typed, step, result)

@@ -134,7 +134,7 @@ pub static SPECS: &[Spec] = &[
         }),
     command(Ring, "addnode", Need::Administration, Writes, "add a node; it takes over its share of the keys", &[required("ID", ArgKind::NewNode)])
         .on_nodes("start one: kvsim node PORT --join HOST:PORT")
-        .on_engines("omit --weight and --via: only kvsim's ring has them")
+        .on_engines("omit --weight and --via: only the simulated cluster has them")
         .flags(&[WEIGHT, option("--via", NAMED_NODE, "the node that it joins through, which must be up")])
         .summary("Adds a node and copies to it the keys that it now owns. Reads and writes continue.")
         .example("addnode node4")

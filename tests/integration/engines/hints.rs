@@ -34,6 +34,26 @@ fn hints_on_a_started_engine_name_what_works() {
     assert_hints_work(&Run::in_folder(folder.path(), &flags, &commands), "addnode");
 }
 
+#[test]
+fn own_engine_refuses_only_the_form() {
+    assert_refused_as("kvsim", "show a; addnode n --weight 2", &["show KEY", "addnode with --weight or --via"]);
+}
+
+#[test]
+#[ignore = "needs etcd: .ci/test-engines runs it"]
+fn etcd_refuses_only_the_form() {
+    let forms = ["show with a node or a key", "keys NODE", "removenode with several nodes"];
+    assert_refused_as("etcd", "show a; keys node1; removenode node1 node2 --force", &forms);
+}
+
+fn assert_refused_as(engine: &str, commands: &str, forms: &[&str]) {
+    let run = Run::new(engine, commands);
+    assert_eq!(run.errors.len(), forms.len(), "{:?}", run.errors);
+    for (error, form) in run.errors.iter().zip(forms) {
+        assert!(error["message"].as_str().unwrap().contains(&format!("{form} is not available")), "{error}");
+    }
+}
+
 /// Returns the name and the example of each command that ends soon, and mistakes that have hints of their own.
 fn every_command() -> String {
     let is_quick = |name| !["exit", "benchmark", "advance", "wait", "clients", "fill", "pause", "kill"].contains(&name);
@@ -52,6 +72,11 @@ fn assert_hints_work(run: &Run, example: &str) {
     refused
         .retain(|name| run.answers.iter().all(|answer| command(answer) != *name) && name != "back" && name != "ring");
     assert!(refused.contains(example) && refused.contains("begin"), "{refused:?}");
+
+    for answer in &run.answers {
+        let denial = format!("{} is not available", command(answer));
+        assert!(run.errors.iter().all(|error| !error.to_string().contains(&denial)), "{denial}, but it has worked");
+    }
 
     let names_refused = |error: &&Value| {
         let (_, hint) = error["message"].as_str().unwrap().split_once("; ").unwrap_or_default();
