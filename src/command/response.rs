@@ -325,7 +325,7 @@ impl Response {
             Response::Show(report) | Response::Stats(report) => &report.notes,
             Response::Members(report) => &report.notes,
             Response::Configured(change) | Response::Replayed { change, .. } => &change.notes,
-            Response::Admin(AdminResult::HandedOver { notes, .. }) | Response::Consistency { notes, .. } => notes,
+            Response::Consistency { notes, .. } => notes,
             Response::Dumped { notes, .. } | Response::Judged { notes, .. } | Response::Travelled { notes, .. } => {
                 notes
             }

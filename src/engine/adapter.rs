@@ -87,7 +87,11 @@ pub trait Engine: Sync {
     }
 
     /// Hands the keys of a node to the `others`, which are running, and makes them forget it.
-    fn remove(&self, node: &Site, is_down: bool, others: &[Site], retry: &Retry) -> Result<(), Error>;
+    ///
+    /// kvsim's own nodes need no such step, because their [client](Client::own_nodes) removes them.
+    fn remove(&self, _node: &Site, _is_down: bool, _others: &[Site], _retry: &Retry) -> Result<(), Error> {
+        Ok(())
+    }
 }
 
 /// The connections of one client. Each method blocks until it has an answer, or until a timeout.

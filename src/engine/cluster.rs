@@ -17,8 +17,8 @@ use kvsim_core::types::clock::time::MonotonicClock;
 use kvsim_core::types::{Duration, Key, Level, Levels, MAX_COPIES, NodeId, check_label};
 use kvsim_sim::api::workload::{KEY_PREFIX, Workload};
 use kvsim_sim::api::{
-    Backend, ClientsOptions, ClientsReport, ClusterSettings, Error, ErrorCode, FailoverReport, KeyAction, KeyRequest,
-    Load, NodeState, OpReport, OpenTransactions, Role, ServerChangeReport, ServerReport,
+    AdminResult, Backend, ClientsOptions, ClientsReport, ClusterSettings, Error, ErrorCode, FailoverReport, KeyAction,
+    KeyRequest, Load, NodeState, OpReport, OpenTransactions, Role, ServerChangeReport, ServerReport,
 };
 use kvsim_sim::history::{HistoryRecorder, Ownership, RecordedHistory};
 
@@ -378,7 +378,7 @@ impl EngineCluster {
     }
 
     /// Adds a node, and waits until it has its keys.
-    fn add_node(&mut self, name: &str) -> Result<ServerChangeReport, Error> {
+    fn add_node(&mut self, name: &str) -> Result<AdminResult, Error> {
         let members = self.local()?.sites();
         let followers = self.follower_names(name)?;
         for name in std::iter::once(name).chain(followers.iter().map(String::as_str)) {
@@ -389,6 +389,7 @@ impl EngineCluster {
         }
         check_size(members.len() + 1 + followers.len())?;
         let before = self.prepare_change(&members)?;
+        let baseline = self.own_nodes().and_then(|own| own.baseline());
         self.note_faults(true);
 
         let clock = MonotonicClock::start();
@@ -399,6 +400,9 @@ impl EngineCluster {
         }
         let joined = self.join(&site, &followers, &members);
         joined.map_err(|failure| unfinished(&failure, format!("removenode {name} takes it out again")))?;
+        if self.kind == EngineKind::Kvsim {
+            return self.report_own_join(name, baseline, clock.elapsed());
+        }
         self.movement(name, &members, &before, followers, clock.elapsed())
     }
 
@@ -417,7 +421,7 @@ impl EngineCluster {
     }
 
     /// Removes a node, after it has handed its keys over. A node that is down needs `force`.
-    fn remove_node(&mut self, name: &str, force: bool) -> Result<ServerChangeReport, Error> {
+    fn remove_node(&mut self, name: &str, force: bool) -> Result<AdminResult, Error> {
         let kind = self.kind;
         let local = self.local()?;
         let members = local.sites();
@@ -442,6 +446,9 @@ impl EngineCluster {
             return Err(Error::ReceiverDown { label: other.clone(), leavers: down });
         }
         let before = self.prepare_change(if is_down { &others } else { &members })?;
+        if kind == EngineKind::Kvsim {
+            return self.remove_own_process(name, is_down);
+        }
         let followers = self.take_followers(&site, &mut others)?;
         self.note_faults(true);
 
@@ -471,6 +478,7 @@ impl EngineCluster {
         Ok(self.best_view()?.placement)
     }
 
+    /// Compares the keys that another store has moved with those that kvsim's ring would have moved.
     fn movement(
         &mut self,
         name: &str,
@@ -478,7 +486,7 @@ impl EngineCluster {
         before: &Placement,
         followers: Vec<String>,
         took: Duration,
-    ) -> Result<ServerChangeReport, Error> {
+    ) -> Result<AdminResult, Error> {
         let after = self.best_view()?.placement;
         let local = self.local()?;
         let replicas = local.replicas.min(MAX_COPIES);
@@ -505,7 +513,7 @@ impl EngineCluster {
             movement.on_ring +=
                 u64::from(!new_ring.owners(key.token()).without(old_ring.owners(key.token())).is_empty());
         }
-        Ok(movement)
+        Ok(AdminResult::ServerChanged(movement))
     }
 
     fn plan(

@@ -8,9 +8,7 @@ use kvsim_core::types::{Duration, Key, Level, Levels};
 use kvsim_sim::api::{ClusterSettings, Error, MemberState, NodeState, OpReport, RequestOptions, Role, Scanned};
 use serde::de::DeserializeOwned;
 
-use super::adapter::{
-    Access, Client, Endpoint, Engine, Launch, MAX_WAIT, NodeView, Request, Retry, Site, one_group, refused,
-};
+use super::adapter::{Access, Client, Endpoint, Engine, Launch, NodeView, Request, Site, one_group, refused};
 use crate::engine::live::messages::{MembersPage, StatusPage};
 use crate::engine::live::{ClientSettings, LiveClient, NodeAddr, NodeRequest, RoutingTable, sender_name};
 
@@ -47,17 +45,6 @@ impl Engine for Kvsim {
 
     fn marks(&self, node: &Site) -> Vec<String> {
         vec![sender_name(&node.endpoint().address)]
-    }
-
-    fn remove(&self, node: &Site, is_down: bool, others: &[Site], retry: &Retry) -> Result<(), Error> {
-        let client = client_of_started_nodes(MAX_WAIT);
-        let contact = others[0].endpoint();
-        let request = NodeRequest::new("POST", &format!("/members/{}/remove?force={is_down}", node.name));
-        // A node can be removed by force only once the others hold it dead.
-        retry.until(|| match ring(&client, &contact)?.member(&node.name) {
-            Some(_) => client.ask(&contact.name, &contact.address, request.clone())?.into_success().map(drop),
-            None => Ok(()),
-        })
     }
 }
 

@@ -27,6 +27,7 @@ pub(crate) mod identity;
 mod key_scan;
 mod keys;
 pub(crate) mod messages;
+mod movement;
 mod routing_table;
 #[cfg(test)]
 mod tests;
@@ -44,6 +45,7 @@ use self::http::{HttpClient, NoResponse};
 pub(crate) use self::http::{NodeRequest, NodeResponse, peer_agent, peer_config, sender_agent, sender_name};
 pub(crate) use self::identity::{Identity, is_node_address};
 use self::messages::{RingPage, StatusPage};
+pub(crate) use self::movement::Baseline;
 pub(crate) use self::routing_table::RoutingTable;
 use kvsim_core::types::{Duration, Time};
 use kvsim_sim::api::Error;

@@ -137,8 +137,19 @@ fn recovering_kvsim_process_is_not_up() {
 #[ignore = "slow"]
 fn kvsim_processes_move_as_the_ring_does() {
     let (added, removed) = grow_and_shrink("kvsim");
-    assert_eq!((&added["moved_keys"], &removed["moved_keys"]), (&added["on_ring"], &removed["on_ring"]));
-    assert_eq!(added["moved_keys"], 161);
+    assert_eq!([&added["moved_keys"], &added["copied"], &removed["moved_keys"], &removed["copied"]], [161; 4]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn own_engine_reports_only_known_figures() {
+    let forced = "kill node4; advance 8s; kill node1; restart node4; removenode node1 --force";
+    let flags = ["--engine", "kvsim", "--nodes", "4", "--timeout", PATIENT];
+    let run = Run::with(&flags, &format!("fill 50 --consistency all; {forced}"));
+    assert!(run.errors.is_empty(), "{:?}", run.errors);
+    let removed = run.last("removenode");
+    assert_eq!([&removed["copies"], &removed["copied"]], [&json!(150), &removed["minimum"]]);
+    assert!(["lost_keys", "lost", "between_others"].iter().all(|name| removed[name].is_null()), "{removed}");
 }
 
 #[test]

@@ -78,12 +78,9 @@ fn list<T>(items: &[T], to_json: impl FnMut(&T) -> Value) -> Value {
 fn fields(response: &Response, base: TimeBase) -> Value {
     match response {
         Response::Live(response) => fields(response, TimeBase::Wall),
-        Response::Admin(AdminResult::Added(report)) => ring_change(report),
-        Response::Admin(AdminResult::Removed(report)) => removal(report),
+        Response::Admin(AdminResult::Added(report)) => ring_change(report, base),
+        Response::Admin(AdminResult::Removed(report)) => removal(report, base),
         Response::Planned(plan) => ring_plan(plan),
-        Response::Admin(AdminResult::HandedOver { nodes, pairs, took, .. }) => {
-            json!({ "nodes": nodes, "pairs": pairs, base.field(): took })
-        }
         Response::Admin(AdminResult::Repaired(report)) => repair(report, base),
         Response::Explained { operation, key, put, explanation, .. } => explained(*operation, key, put, explanation),
         Response::Transaction(response) => timed(json!(response), base),
@@ -309,30 +306,22 @@ fn traced(message: &TracedMessage, trace: &Explanation) -> Value {
     })
 }
 
-/// Returns the fields that the ring changes of simulated and of live nodes have in common.
-fn movement(report: &RingChangeReport) -> Value {
+/// Returns the same fields on every backend. A figure that was not measured is null.
+fn ring_change(report: &RingChangeReport, base: TimeBase) -> Value {
+    let count = |number: u64| report.is_counted().then_some(number);
     json!({
-        "node": report.nodes.join(", "), "tokens": report.tokens,
-        "moved_keys": report.moved_keys, "copied": report.copied, "minimum": report.minimum, "copies": report.copies,
-        "fair_share": report.fair_share, "modulo_moved": report.modulo_moved,
+        "node": report.nodes.join(", "), "tokens": count(report.tokens.into()), "moved_keys": count(report.moved_keys),
+        "copied": count(report.copied), "minimum": count(report.minimum), "copies": count(report.copies),
+        "fair_share": report.is_counted().then_some(report.fair_share), "modulo_moved": count(report.modulo_moved),
+        "between_others": report.between_others, "pairs": report.pairs, "epoch": report.epoch,
+        base.field(): report.took, "new_primaries": report.new_primaries,
     })
 }
 
-fn ring_change(report: &RingChangeReport) -> Value {
-    let details = json!({
-        "between_others": report.between_others, "pairs": report.pairs, "epoch": report.epoch,
-        "virtual_us": report.took, "new_primaries": report.new_primaries,
-    });
-    merge([movement(report), details])
-}
-
-fn removal(report: &RingChangeReport) -> Value {
-    if report.is_remote {
-        let handoff = json!({ "nodes": report.nodes, "pairs": report.pairs, TimeBase::Wall.field(): report.took });
-        return merge([handoff, movement(report), json!({ "new_primaries": report.new_primaries })]);
-    }
+fn removal(report: &RingChangeReport, base: TimeBase) -> Value {
     let nodes = json!({ "nodes": report.nodes, "lost_keys": report.lost_keys });
-    merge([ring_change(report), nodes, key_lists("lost", &report.lost)])
+    let lost = if report.lost_keys.is_some() { key_lists("lost", &report.lost) } else { json!({ "lost": null }) };
+    merge([ring_change(report, base), nodes, lost])
 }
 
 fn loaded(load: &LoadProgress, base: TimeBase) -> Value {
@@ -348,7 +337,11 @@ fn ring_plan(plan: &RingPlan) -> Value {
         "busiest_sender": traffic(plan.busiest_sender()), "busiest_receiver": traffic(plan.busiest_receiver()),
         "balance_before": balance(plan.balance_before), "balance_after": balance(plan.balance_after),
     });
-    merge([json!({ "change": if plan.joins { "addnode" } else { "removenode" } }), ring_change(&plan.change), effects])
+    merge([
+        json!({ "change": if plan.joins { "addnode" } else { "removenode" } }),
+        ring_change(&plan.change, TimeBase::Virtual),
+        effects,
+    ])
 }
 
 fn repair(RepairReport { pairs, left_out, compared, took }: &RepairReport, base: TimeBase) -> Value {

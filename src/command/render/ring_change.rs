@@ -1,36 +1,24 @@
 //! `addnode`, `removenode`, `plan` and `repair`: the data that moved, compared with the minimum and with `hash mod N`.
 
 use kvsim_core::protocol::ring_change::RepairStats;
-use kvsim_core::types::Duration;
 use kvsim_sim::api::{NewPrimaries, PairReport, PlannedStatus, RepairReport, RingChangeReport, RingPlan};
 
-use super::{TextWriter, TimeBase};
+use super::TextWriter;
 use crate::command::escape;
 use crate::command::numbers::{bytes, counted, grouped, percent, share};
 
-pub(super) fn added(out: &mut TextWriter, report: &RingChangeReport) {
-    out.lead(&format!("Node added: {} ({})", report.nodes.join(", "), counted(report.tokens.into(), "virtual node")));
-    movement(out, report, ["moved", "got"]);
-}
-
-pub(super) fn removed(out: &mut TextWriter, report: &RingChangeReport) {
-    // An earlier change has taken the nodes out of the ring, and a note says so.
-    if report.tokens == 0 {
-        return out.lead(&nodes_removed(&report.nodes));
+/// Shows a completed change. The `verb` is `added` or `removed`.
+pub(super) fn completed(out: &mut TextWriter, verb: &str, report: &RingChangeReport) {
+    let noun = if report.nodes.len() == 1 { "Node" } else { "Nodes" };
+    let headline = format!("{noun} {verb}: {}", report.nodes.join(", "));
+    if report.is_counted() {
+        out.lead(&format!("{headline} ({})", counted(report.tokens.into(), "virtual node")));
+        movement(out, report, ["moved", "got"]);
+    } else {
+        // A note says that the totals are missing.
+        out.lead(&headline);
+        transfers(out, &report.pairs, "copy");
     }
-    out.lead(&format!("{} ({})", nodes_removed(&report.nodes), counted(report.tokens.into(), "virtual node")));
-    movement(out, report, ["moved", "got"]);
-}
-
-/// Shows the removal of live nodes whose keys could not be counted.
-pub(super) fn handed_over(out: &mut TextWriter, nodes: &[String], pairs: &[PairReport], took: Duration) {
-    out.lead(&nodes_removed(nodes));
-    transfers(out, pairs, "copy");
-    out.dim(&TimeBase::Wall.timespan(took));
-}
-
-fn nodes_removed(nodes: &[String]) -> String {
-    format!("{} removed: {}", if nodes.len() == 1 { "Node" } else { "Nodes" }, nodes.join(", "))
 }
 
 /// Shows each member's share of the ring before and after, then the data that would move.
@@ -106,8 +94,8 @@ fn movement(out: &mut TextWriter, report: &RingChangeReport, [moved, got]: [&str
     }
 
     transfers(out, &report.pairs, "copy");
-    if !report.is_remote {
-        out.line(&format!("{} {moved} between the other nodes", counted(report.between_others, "key")));
+    if let Some(keys) = report.between_others {
+        out.line(&format!("{} {moved} between the other nodes", counted(keys, "key")));
     }
 }
 

@@ -144,9 +144,8 @@ fn administered(out: &mut TextWriter, result: &AdminResult) {
         AdminResult::ServerStarted { node, answers } => {
             super::findings::text(out, &super::store::started(node, *answers))
         }
-        AdminResult::Added(report) => ring_change::added(out, report),
-        AdminResult::Removed(report) => ring_change::removed(out, report),
-        AdminResult::HandedOver { nodes, pairs, took, .. } => ring_change::handed_over(out, nodes, pairs, *took),
+        AdminResult::Added(report) => ring_change::completed(out, "added", report),
+        AdminResult::Removed(report) => ring_change::completed(out, "removed", report),
         AdminResult::Repaired(report) => ring_change::repaired(out, report),
         AdminResult::Cleared(count) => out.line(&format!("cleared {}", counted(*count, "key"))),
         AdminResult::Restarted(report) => restarted(out, &report.node, report.records),

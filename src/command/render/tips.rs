@@ -24,7 +24,7 @@ pub(crate) fn tip(response: &Response) -> Option<Tip> {
             format!("time stands still between commands; advance {} lets the key expire", duration_literal(*ttl)),
         ),
         Response::Put(PutResponse { report, .. }) => return of_put(report),
-        Response::Admin(AdminResult::Added(report)) if report.copies < FEW_COPIES => {
+        Response::Admin(AdminResult::Added(report)) if report.is_counted() && report.copies < FEW_COPIES => {
             ("join", "type fill 1000 before the next addnode, to see how few of many keys move".to_owned())
         }
         Response::Admin(AdminResult::Added(report) | AdminResult::Removed(report)) if report.new_primaries.is_some() => (

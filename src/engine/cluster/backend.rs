@@ -96,11 +96,9 @@ impl Administration for EngineCluster {
         self.check_not_guest()?;
         let has_started = self.local.is_some();
         match command {
-            AdminCommand::AddNode { label, weight: 1.0, via: None } if has_started => {
-                self.add_node(&label).map(AdminResult::ServerChanged)
-            }
+            AdminCommand::AddNode { label, weight: 1.0, via: None } if has_started => self.add_node(&label),
             AdminCommand::RemoveNodes { labels, force } if has_started && labels.len() == 1 => {
-                self.remove_node(&labels[0], force).map(AdminResult::ServerChanged)
+                self.remove_node(&labels[0], force)
             }
             AdminCommand::Restart { label } if has_started => {
                 Ok(AdminResult::ServerStarted { answers: self.restart(&label)?, node: label })

@@ -1,13 +1,15 @@
 //! The things that only kvsim's own nodes offer, whoever has started them.
 
+use kvsim_core::types::Duration;
+use kvsim_core::types::clock::time::MonotonicClock;
 use kvsim_sim::api::backend::unsupported;
-use kvsim_sim::api::{AdminResult, ClusterSettings, Error};
+use kvsim_sim::api::{AdminResult, ClusterSettings, Error, ErrorCode};
 use kvsim_sim::history::HistoryRecorder;
 
 use super::{EngineCluster, EngineSettings};
 use crate::engine::EngineUrl;
-use crate::engine::adapter::{Access, Endpoint, locked};
-use crate::engine::live::{ClientSettings, LiveClient, parse_peer};
+use crate::engine::adapter::{Access, Endpoint, error, locked};
+use crate::engine::live::{Baseline, ClientSettings, LiveClient, parse_peer};
 use crate::engine::workload::SharedHistory;
 
 impl EngineCluster {
@@ -54,19 +56,64 @@ impl EngineCluster {
         Ok(own)
     }
 
+    /// Reports the join of the node `name`, after the cluster has settled.
+    pub(super) fn report_own_join(
+        &mut self,
+        name: &str,
+        baseline: Option<Baseline>,
+        took: Duration,
+    ) -> Result<AdminResult, Error> {
+        let retry = self.retry.clone();
+        let own = self.own_cluster("addnode")?;
+        // The nodes adopt the new ring shortly before their leader ends the change.
+        let pairs = retry.until(|| match own.join_status(name) {
+            Some(join) if join.pairs.is_none() => Err(error(ErrorCode::Unavailable, "the join is in progress", "wait")),
+            join => Ok(join.and_then(|join| join.pairs)),
+        });
+        let nodes = vec![name.to_owned()];
+        Ok(AdminResult::Added(match pairs {
+            Ok(Some(pairs)) => own.change_report(nodes, baseline, pairs, took),
+            // The node has joined, but no leader has seen all of the transfers.
+            Ok(None) | Err(_) => own.change_report(nodes, None, Vec::new(), took),
+        }))
+    }
+
+    /// Removes a node that kvsim has started.
+    pub(super) fn remove_own_process(&mut self, name: &str, is_down: bool) -> Result<AdminResult, Error> {
+        let clock = MonotonicClock::start();
+        let labels = vec![name.to_owned()];
+        let own = self.own_cluster("removenode")?;
+        own.refresh_now();
+        // A failed join or an interrupted removal leaves a process outside the ring.
+        if own.nodes().iter().all(|member| member != name) {
+            self.discard(&labels)?;
+            let report = self.own_cluster("removenode")?.change_report(labels, None, Vec::new(), clock.elapsed());
+            return Ok(AdminResult::Removed(report));
+        }
+        // The leader refuses the change while it takes a node that has just restarted for dead.
+        if !is_down {
+            self.wait_until_settled()?;
+        }
+        self.remove_own_nodes(labels, is_down)
+    }
+
     /// Removes nodes in one ring change. Those that kvsim has started lose their files too.
     pub(super) fn remove_own_nodes(&mut self, labels: Vec<String>, force: bool) -> Result<AdminResult, Error> {
         // A command that is refused here is no fault of the history.
         self.own_cluster("removenode")?;
         self.note_faults(true);
         let removed = self.own_cluster("removenode")?.remove(labels.clone(), force)?;
-        if let Some(local) = &mut self.local {
-            for label in &labels {
-                local.discard(label);
-            }
-            self.update_endpoints();
-            self.wait_until_settled()?;
-        }
+        self.discard(&labels)?;
         Ok(removed)
+    }
+
+    /// Ends the processes of former members and deletes their files, if kvsim has started them.
+    fn discard(&mut self, labels: &[String]) -> Result<(), Error> {
+        let Some(local) = &mut self.local else { return Ok(()) };
+        for label in labels {
+            local.discard(label);
+        }
+        self.update_endpoints();
+        self.wait_until_settled()
     }
 }

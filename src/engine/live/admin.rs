@@ -3,11 +3,9 @@
 //! Ctrl-C ends the client's wait, not the command.
 
 use kvsim_core::protocol::membership::MemberState;
-use kvsim_core::protocol::ring_change::{Change, RepairStats};
-use kvsim_core::ring::topology::{Topology, TopologyRecord};
-use kvsim_core::types::{Duration, Time};
-use kvsim_sim::api::movement::MoveTracker;
-use kvsim_sim::api::{AdminResult, Diagnostic, Error, RepairReport, RingChangeReport};
+use kvsim_core::protocol::ring_change::RepairStats;
+use kvsim_core::types::Duration;
+use kvsim_sim::api::{AdminResult, Diagnostic, Error, RepairReport};
 
 use super::http::{NoResponse, NodeRequest, NodeResponse};
 use super::keys::percent_encoded;
@@ -29,28 +27,19 @@ impl LiveClient {
             _ => {}
         }
 
-        // A failed count must not keep a node in the ring. A count from before the end of another change would mislead.
-        let stored = if follows_change { None } else { self.stored_keys().ok() };
+        // A count from before the end of another change would mislead.
+        let baseline = if follows_change { None } else { self.baseline() };
         let encoded: Vec<String> = labels.iter().map(|label| percent_encoded(label.as_bytes())).collect();
         let path = format!("/members/{}/remove?force={force}", encoded.join(","));
         let response = self.post_to_any(&path, labels.first().map(String::as_str))?;
         let RemovalReply { pairs, notes, .. } = response.into_success()?.parse()?;
-        // The client's ring still has the removed nodes.
-        self.refresh_at = Time(0);
         let took = self.http.now().since(started);
 
-        // The report compares what the nodes have moved with the ring and the keys before the removal.
-        let before = self.routing.members.clone();
-        let empty = Topology::empty(self.routing.copies, self.config.vnodes);
-        let topology = |members| Topology::new(TopologyRecord { members, ..empty.record().clone() });
-        let (left, rest): (Vec<_>, _) =
-            before.iter().cloned().partition(|member| labels.contains(&member.label.to_string()));
-        let change = Change::ForceRemove(left.iter().map(|member| member.id).collect());
-        let Some(tracker) = stored.and_then(|stored| MoveTracker::open(&topology(before), &change, &stored)) else {
-            return Ok(AdminResult::HandedOver { nodes: labels, pairs, notes, took });
-        };
-
-        let mut report = RingChangeReport { is_remote: true, ..tracker.report(&topology(rest), pairs, &[], took) };
+        let mut report = self.change_report(labels, baseline, pairs, took);
+        if force {
+            // No other node can list the writes that only a dead node had.
+            report.lost_keys = None;
+        }
         report.notes.extend(notes);
         Ok(AdminResult::Removed(report))
     }
@@ -63,8 +52,14 @@ impl LiveClient {
         let others = self.reachable()?;
         loop {
             let pages = self.pages::<MembersPage>(&others, "/members")?.into_iter().filter_map(|(_, page)| page);
-            let is_undetected =
-                |member: GossipMember| labels.contains(&member.node) && member.state < MemberState::Down;
+            let is_undetected = |member: GossipMember| {
+                if member.state < MemberState::Down {
+                    labels.contains(&member.node)
+                } else {
+                    // A node that has just restarted cannot receive keys while it is believed to be dead.
+                    others.iter().any(|node| node.label == member.node)
+                }
+            };
             if !pages.flat_map(|page| page.members).any(is_undetected) || self.http.now() >= deadline {
                 return Ok(());
             }

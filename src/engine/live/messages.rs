@@ -47,6 +47,19 @@ pub(crate) struct StatusPage {
     /// The hints that wait for unreachable replicas.
     pub hints: u64,
     pub operations: EndedOperations,
+    /// The last join that the node has led, unless that was aborted or left to another leader.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_join: Option<JoinStatus>,
+}
+
+/// A join as its leader sees it. The [`JoinResponse`] cannot carry the transfers, because it precedes them.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct JoinStatus {
+    /// The number of the joining node.
+    pub number: NodeId,
+    /// The transfers; null until the join is complete.
+    #[serde(deserialize_with = "Option::deserialize")]
+    pub pairs: Option<Vec<PairReport>>,
 }
 
 impl StatusPage {

@@ -76,7 +76,7 @@ impl MoveTracker {
     }
 
     /// Counts the keys that must move when the members `before` become the members `after`.
-    fn new(before: &[Member], after: &[Member], copies: u8, stored: &StoredKeys) -> MoveTracker {
+    pub fn new(before: &[Member], after: &[Member], copies: u8, stored: &StoredKeys) -> MoveTracker {
         let (smaller, larger) = if before.len() > after.len() { (after, before) } else { (before, after) };
         let members: Vec<Member> = larger.iter().filter(|member| !smaller.contains(member)).cloned().collect();
         let old = MemberSet::new(before, copies);
@@ -162,7 +162,7 @@ impl MoveTracker {
     }
 
     /// Counts the keys that are `stored` after the change, if clients have added some during it.
-    pub(crate) fn recount(&mut self, stored: &StoredKeys) {
+    pub fn recount(&mut self, stored: &StoredKeys) {
         let copies = stored.copies.values().sum();
         if self.has_grown(copies) {
             // The figures stand side by side, so all of them must count the same keys.
@@ -184,7 +184,7 @@ impl MoveTracker {
     ) -> RingChangeReport {
         let mut report = self.with_transfers(pairs, topology.epoch());
         report.took = took;
-        report.lost_keys = lost.len() as u64;
+        report.lost_keys = Some(lost.len() as u64);
         report.lost = lost.iter().take(NAMED_KEYS).map(|key| key.bytes().to_vec()).collect();
 
         let expired = report.copied.min(self.expired.len() as u64);
@@ -229,7 +229,7 @@ impl MoveTracker {
 
     fn with_transfers(&self, pairs: Vec<PairReport>, epoch: Epoch) -> RingChangeReport {
         let copied = pairs.iter().map(|pair| pair.keys).sum();
-        let between_others = self.between_others.len() as u64;
+        let between_others = Some(self.between_others.len() as u64);
         RingChangeReport { copied, between_others, pairs, epoch, ..self.expected.clone() }
     }
 }

@@ -230,21 +230,29 @@ pub struct RingChangeReport {
     /// before or after, or with no more nodes than copies.
     pub new_primaries: Option<NewPrimaries>,
     /// The number of copies that moved needlessly between uninvolved nodes. It should be 0.
-    pub between_others: u64,
+    /// `None` if such live nodes have exchanged copies, because they do not tell which ones.
+    pub between_others: Option<u64>,
     /// The data that each donor sent to each receiver.
     pub pairs: Vec<PairReport>,
     /// The epoch now in force.
     pub epoch: Epoch,
     /// The number of keys whose newest version was lost with nodes removed by force.
-    pub lost_keys: u64,
+    /// `None` if that is unknown: only the simulator can look into a dead node.
+    pub lost_keys: Option<u64>,
     /// The first ten of them, in order.
     pub lost: Vec<Vec<u8>>,
-    /// True if a client of live nodes made the report. It cannot know `between_others`, `epoch` and the lost keys.
-    pub is_remote: bool,
     /// Notes such as "each key has only 2 replicas, not 3".
     pub notes: Vec<String>,
     /// The duration of the change.
     pub took: Duration,
+}
+
+impl RingChangeReport {
+    /// Returns false if the keys could not be counted, for example because the change overlapped with another one.
+    /// Then only `nodes`, `pairs`, `epoch`, `notes` and `took` are valid.
+    pub fn is_counted(&self) -> bool {
+        self.tokens > 0
+    }
 }
 
 /// The number of keys that get a new primary (first replica) in a ring change.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::Error;
-use super::report::{PairReport, RepairReport, RestartReport, RingChangeReport, ServerChangeReport};
+use super::report::{RepairReport, RestartReport, RingChangeReport, ServerChangeReport};
 pub use kvsim_core::node::AdminCommand;
 use kvsim_core::node::ClientOp;
 use kvsim_core::types::{CacheMode, Duration, Key, KeyChange, Level, LimitError, Time, Transaction, Value};
@@ -126,20 +126,9 @@ pub enum AdminResult {
     Added(RingChangeReport),
     /// Nodes have left.
     Removed(RingChangeReport),
-    /// Nodes have left, but their keys could not be counted.
-    HandedOver {
-        /// The nodes that have left.
-        nodes: Vec<String>,
-        /// The data that each donor sent to each receiver.
-        pairs: Vec<PairReport>,
-        /// Remarks for the user.
-        notes: Vec<String>,
-        /// The duration of the change.
-        took: Duration,
-    },
     /// A node has restarted.
     Restarted(RestartReport),
-    /// A server of a real store has joined or left.
+    /// A server of another store than kvsim has joined or left.
     ServerChanged(ServerChangeReport),
     /// A server of a real store is running again.
     ServerStarted {

@@ -127,11 +127,10 @@ fn ring_change() -> RingChangeReport {
         fair_share: 0.25,
         modulo_moved: 6_741,
         new_primaries: Some(NewPrimaries { keys: 3_000, on_ring: 718, by_modulo: 2_247 }),
-        between_others: 0,
+        between_others: Some(0),
         pairs: vec![pair("node1", 718, 20_104), pair("node2", 1, 28), pair("node3", 1_435, 40_180)],
         epoch: Epoch(9),
-        is_remote: false,
-        lost_keys: 0,
+        lost_keys: Some(0),
         lost: vec![],
         notes: vec!["2 copies a key, 3 wanted".to_owned()],
         took: Duration::from_millis(81),
@@ -409,12 +408,13 @@ fn live_answers() -> Vec<(&'static str, Response)> {
         ),
         (
             "removenode",
-            Response::Admin(AdminResult::HandedOver {
+            Response::Admin(AdminResult::Removed(RingChangeReport {
                 nodes: labels("8083"),
                 pairs: ring_change().pairs,
-                notes: Vec::new(),
+                epoch: ring_change().epoch,
                 took: Duration::from_micros(6_512),
-            }),
+                ..RingChangeReport::default()
+            })),
         ),
         ("repair", Response::Admin(AdminResult::Repaired(repair))),
         ("stats", Response::Stats(stats())),

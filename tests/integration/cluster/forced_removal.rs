@@ -305,9 +305,9 @@ fn dead_nodes_are_removed_together() {
         let left = cluster.count();
         let report = cluster.remove_nodes(&labels, true).unwrap();
         assert_eq!(report.nodes, labels);
-        assert_eq!((report.copied, report.between_others), (report.minimum, 0), "{dead:?}");
-        assert_eq!(report.lost_keys, 80 - left, "{dead:?}");
-        assert_eq!(report.lost.len() as u64, report.lost_keys.min(10));
+        assert_eq!((report.copied, report.between_others), (report.minimum, Some(0)), "{dead:?}");
+        assert_eq!(report.lost_keys, Some(80 - left), "{dead:?}");
+        assert_eq!(report.lost.len() as u64, (80 - left).min(10));
         let note = format!("lost with {}: the newest version of {} keys (", labels.join(", "), 80 - left);
         assert_eq!(report.notes.iter().any(|told| told.starts_with(&note)), left < 80, "{report:?}");
         assert_eq!(cluster.count(), left);
@@ -436,7 +436,7 @@ fn forced_removal_keeps_survivors_newest_versions() {
         puts.retain(|(_, _, acks)| acks.iter().any(|node| !labels.contains(node)));
         let newest: BTreeMap<String, u64> = puts.into_iter().map(|(key, step, _)| (key, step)).collect();
         let report = cluster.remove_nodes(&labels, true).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
-        assert_eq!(report.between_others, 0, "seed {seed}");
+        assert_eq!(report.between_others, Some(0), "seed {seed}");
         for key in &held {
             let read = cluster.get(key, &at(Level::Quorum)).unwrap().value.unwrap();
             let step: u64 = std::str::from_utf8(&read).unwrap().parse().unwrap();

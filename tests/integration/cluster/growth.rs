@@ -24,7 +24,7 @@ fn change(cluster: &mut Cluster, clients: &mut TestClients) {
     let Some((_, Ok(AdminResult::Added(report) | AdminResult::Removed(report)))) = cluster.take_ring_change() else {
         panic!("the change has not succeeded")
     };
-    assert_eq!(report.between_others, 0, "{report:?}");
+    assert_eq!(report.between_others, Some(0), "{report:?}");
 }
 
 /// A request may fail only if the ring has fewer nodes than its consistency level needs.

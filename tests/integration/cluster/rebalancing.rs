@@ -13,7 +13,7 @@ const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None
 #[track_caller]
 fn assert_minimal(report: &RingChangeReport) {
     assert_eq!(report.copied, report.minimum, "{report:?}");
-    assert_eq!(report.between_others, 0, "{report:?}");
+    assert_eq!(report.between_others, Some(0), "{report:?}");
     assert_eq!(report.pairs.iter().map(|pair| pair.keys).sum::<u64>(), report.copied);
     assert!(report.pairs.iter().all(|pair| pair.keys == 0 || pair.bytes > pair.keys));
 }

@@ -39,7 +39,7 @@ fn valkey_conforms() {
 fn kvsim_is_administered_as_the_simulator() {
     for (simulated, real) in assert_administration_names("kvsim") {
         // The ring is the same, so the same name must have the same value.
-        for name in ["moved_keys", "minimum"] {
+        for name in ["tokens", "moved_keys", "minimum", "copied", "copies", "fair_share", "between_others", "lost"] {
             assert_eq!(real[name], simulated[name], "{name}: {real}");
         }
     }
@@ -73,7 +73,7 @@ fn assert_administration_names(engine: &str) -> Vec<(Value, Value)> {
 
     for (simulated, real) in &pairs {
         let own_facts: &[&str] = match real["command"].as_str().unwrap() {
-            "addnode" | "removenode" => &["keys", "on_ring", "replicas"],
+            "addnode" | "removenode" if engine != "kvsim" => &["keys", "on_ring", "replicas"],
             "restart" => &["answers"],
             _ => &[],
         };

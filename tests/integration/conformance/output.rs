@@ -90,11 +90,10 @@ fn answers(output: &[u8]) -> Vec<Json> {
 fn comparable(value: Json) -> Json {
     match value {
         Json::Object(fields) => {
-            // What a removal has moved is told in another way: what follows shows it.
-            let is_removal =
-                fields.get("command").is_some_and(|command| command == "removenode" || command == "repair");
+            // What a repair has moved is told in another way: what follows shows it.
+            let is_repair = fields.get("command").is_some_and(|command| command == "repair");
             let is_kept =
-                |name: &str| !APART.contains(&name) && (!is_removal || ["command", "ok", "code"].contains(&name));
+                |name: &str| !APART.contains(&name) && (!is_repair || ["command", "ok", "code"].contains(&name));
             Json::Object(
                 fields.into_iter().filter(|(name, _)| is_kept(name)).map(|(n, v)| (n, comparable(v))).collect(),
             )

@@ -399,7 +399,7 @@ fn admin_commands_work_on_live_cluster() {
     assert!(answers[6]["repaired"] == 0 && answers[6]["digests"].is_u64(), "{}", answers[6]);
     let removed = &json(&nodes, &format!("removenode {}", labels[2]), &[])[0];
     assert!(removed["ok"] == true && removed["nodes"][0] == *labels[2], "{removed}");
-    assert!(removed["tokens"] == 128 && removed["took_us"].is_u64() && removed["lost_keys"].is_null(), "{removed}");
+    assert!(removed["tokens"] == 128 && removed["took_us"].is_u64() && removed["lost_keys"] == 0, "{removed}");
     world.await_exit(nodes[2]);
     world.await_members(nodes[0], 2);
     let answers = json(&nodes[..2], "count; clear --data --yes; count; removenode nobody", &[]);
@@ -416,7 +416,7 @@ fn live_removal_output_matches_simulator() {
     let commands = format!("{puts}removenode {}", nodes[3].port);
     let removal = |output: Output| -> Vec<String> {
         let text = cli::text(&output.stdout);
-        text.lines().skip_while(|line| !line.starts_with("Node removed")).take(3).map(str::to_owned).collect()
+        text.lines().skip_while(|line| !line.starts_with("Node removed")).map(str::to_owned).collect()
     };
     let live = removal(run(&nodes, &commands, &[]));
     assert_eq!(live[0], format!("Node removed: {} (128 virtual nodes)", nodes[3].port));

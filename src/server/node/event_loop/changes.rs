@@ -16,7 +16,9 @@ use tokio::sync::oneshot;
 
 use super::NodeLoop;
 use crate::engine::live::is_node_address;
-use crate::engine::live::messages::{ClearReply, JoinResponse, RemovalReply, RepairReply, RpcRequest, RpcResponse};
+use crate::engine::live::messages::{
+    ClearReply, JoinResponse, JoinStatus, RemovalReply, RepairReply, RpcRequest, RpcResponse,
+};
 use crate::server::service::ClientConnection;
 
 pub enum RpcReply {
@@ -36,6 +38,8 @@ pub struct PendingChanges {
     pub queued: Vec<QueuedRpc>,
     /// The last restore that this node has begun as the leader, and the node that it is for.
     restore: Option<(ChangeId, NodeId)>,
+    /// The last join that this node has begun as the leader.
+    pub last_join: Option<(ChangeId, JoinStatus)>,
 }
 
 /// An RPC that has not begun.
@@ -119,6 +123,7 @@ impl NodeLoop {
                 if let (Change::Add(member), RpcRequest::Join { label, address }) = (&change, rpc.request) {
                     // The others need its address before they hear of it, since they ask it at once.
                     self.merge_addresses(&[PeerAddr { node: member.id, label, address, since: now.wall }]);
+                    self.changes.last_join = Some((id, JoinStatus { number: member.id, pairs: None }));
                 }
                 self.changes.running.insert(id, RunningRpc { command, change, reply: rpc.reply });
             }
@@ -178,6 +183,7 @@ impl NodeLoop {
             self.update_membership();
         }
         self.print_possible_loss(&event);
+        self.record_join(&event);
 
         for (id, rpc) in std::mem::take(&mut self.changes.running) {
             if let Some(answer) = self.answer(&event, id, &rpc) {
@@ -185,6 +191,20 @@ impl NodeLoop {
             } else {
                 self.changes.running.insert(id, rpc);
             }
+        }
+    }
+
+    /// Keeps the transfers of a completed join for the status page.
+    fn record_join(&mut self, event: &AgentEvent) {
+        let Some((id, JoinStatus { number, .. })) = self.changes.last_join else { return };
+        match event {
+            AgentEvent::ChangeEnded { change, ended: ChangeOutcome::Complete(moved) } if *change == id => {
+                self.changes.last_join = Some((id, JoinStatus { number, pairs: Some(self.pairs(moved)) }));
+            }
+            AgentEvent::ChangeEnded { change, .. } | AgentEvent::ChangeAbandoned { change, .. } if *change == id => {
+                self.changes.last_join = None;
+            }
+            _ => {}
         }
     }
 
@@ -264,15 +284,20 @@ impl NodeLoop {
         RpcResponse::Joined(Some(response))
     }
 
-    /// Returns the result of an operator's command.
-    fn report(&self, command: &AdminCommand, moved: &TransferStats) -> RpcResponse {
+    /// Lists the data that each donor sent to each receiver.
+    fn pairs(&self, moved: &TransferStats) -> Vec<PairReport> {
         let pairs = moved.pairs.iter().filter(|(_, pair)| pair.keys > 0).map(|((from, to), pair)| PairReport {
             from: self.name(*from),
             to: self.name(*to),
             keys: pair.keys,
             bytes: pair.bytes,
         });
-        let pairs: Vec<PairReport> = pairs.collect();
+        pairs.collect()
+    }
+
+    /// Returns the result of an operator's command.
+    fn report(&self, command: &AdminCommand, moved: &TransferStats) -> RpcResponse {
+        let pairs = self.pairs(moved);
         let left_out: Vec<String> = moved.left_out.iter().map(|node| self.name(*node)).collect();
         let RepairStats { digests, tombstones, dropped, .. } = moved.compared;
 

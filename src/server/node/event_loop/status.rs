@@ -40,6 +40,7 @@ impl NodeLoop {
             in_flight: self.node.tasks().count() as u64,
             hints: self.node.hints().counts().pending,
             operations: EndedOperations { ok: counts.ok, failed: counts.failed, indeterminate: counts.indeterminate },
+            last_join: self.changes.last_join.as_ref().map(|(_, join)| join.clone()),
         }
     }
 

@@ -137,7 +137,7 @@ impl Movement {
             primaries,
             is_comparable: report.new_primaries.is_some(),
             copies: (report.copied, report.copies),
-            lost_keys: report.lost_keys,
+            lost_keys: report.lost_keys.unwrap_or(0),
             dots: sample.keys.iter().filter_map(|key| Some((key.token(), tracker.primaries_of(key)?))).collect(),
             zeros: sample.zeros,
         })

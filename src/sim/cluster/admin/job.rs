@@ -170,7 +170,8 @@ impl AdminJob {
             if self.command.drop_removed(&cluster.world.topology) {
                 let notes = vec![format!("the change that was in progress has ended without {}", nodes.join(" and "))];
                 let took = cluster.world.now.since(self.started);
-                let report = RingChangeReport { nodes, notes, took, ..RingChangeReport::default() };
+                let epoch = cluster.world.topology.epoch();
+                let report = RingChangeReport { nodes, epoch, notes, took, ..RingChangeReport::default() };
                 self.result = Some(Ok(AdminResult::Removed(report)));
                 self.state = AdminState::Running;
             }

@@ -1,0 +1,88 @@
+//! The report of a ring change on live nodes.
+//!
+//! The client lists the keys before the change, and the leader counts the transfers. The simulator's [`MoveTracker`]
+//! compares the two, so the figures mean the same on both. A failed count never fails the change.
+
+use kvsim_core::ring::Member;
+use kvsim_core::ring::topology::{Topology, TopologyRecord};
+use kvsim_core::types::{Duration, Time};
+use kvsim_sim::api::movement::MoveTracker;
+use kvsim_sim::api::{PairReport, RingChangeReport, StoredKeys};
+
+use super::LiveClient;
+use super::messages::{JoinStatus, StatusPage};
+
+/// The members and the keys before a ring change.
+pub(crate) struct Baseline {
+    members: Vec<Member>,
+    stored: StoredKeys,
+}
+
+impl LiveClient {
+    /// Lists the members and their keys, in O(keys). Returns `None` if the listing fails.
+    pub(crate) fn baseline(&mut self) -> Option<Baseline> {
+        self.refresh_now();
+        let stored = self.stored_keys().ok()?;
+        Some(Baseline { members: self.routing.members.clone(), stored })
+    }
+
+    /// Returns the status of the join of the member `label`, unless its leader has died or stepped down.
+    pub(crate) fn join_status(&mut self, label: &str) -> Option<JoinStatus> {
+        let number = self.routing.member(label)?.id;
+        self.statuses().filter_map(|status| status.last_join).find(|join| join.number == number)
+    }
+
+    /// Reports the completed change in which `nodes` have joined or left, and `pairs` were transferred.
+    pub(crate) fn change_report(
+        &mut self,
+        nodes: Vec<String>,
+        baseline: Option<Baseline>,
+        pairs: Vec<PairReport>,
+        took: Duration,
+    ) -> RingChangeReport {
+        self.refresh_now();
+        // The node that has answered with its ring may lag behind the leader.
+        let epoch = self.statuses().map(|status| status.epoch).fold(self.routing.epoch, Ord::max);
+        let Some(Baseline { members: before, stored }) = baseline else {
+            let notes = vec!["the copies that moved could not be counted in full".to_owned()];
+            return RingChangeReport { nodes, pairs, epoch, notes, took, ..RingChangeReport::default() };
+        };
+
+        // Another operator may have changed the ring again, so only `nodes` are taken from the current one.
+        let is_named = |member: &Member| nodes.iter().any(|node| **node == *member.label);
+        let staying = before.iter().filter(|member| !is_named(member));
+        let joined = self.routing.members.iter().filter(|member| is_named(member) && !before.contains(member));
+        let after: Vec<Member> = staying.chain(joined).cloned().collect();
+
+        let mut tracker = MoveTracker::new(&before, &after, self.routing.copies, &stored);
+        if let Ok(current) = self.stored_keys()
+            && current.keys.len() > stored.keys.len()
+        {
+            tracker.recount(&current);
+        }
+        let empty = Topology::empty(self.routing.copies, self.config.vnodes);
+        let topology = Topology::new(TopologyRecord { members: after, epoch, ..empty.record().clone() });
+        let mut report = tracker.report(&topology, pairs, &[], took);
+
+        // The leader tells how many copies were sent, but not which. So it is unknown whether they were needed.
+        if report.pairs.iter().any(|pair| !nodes.contains(&pair.from) && !nodes.contains(&pair.to)) {
+            report.between_others = None;
+        }
+        if report.copied > report.minimum {
+            let note = "the moved copies may include new writes, missed writes and expired values";
+            report.notes.push(note.to_owned());
+        }
+        RingChangeReport { nodes, ..report }
+    }
+
+    /// Fetches the ring, even if that is not due.
+    pub(crate) fn refresh_now(&mut self) {
+        self.refresh_at = Time(0);
+        self.refresh();
+    }
+
+    /// Returns the status of each node that answers.
+    fn statuses(&mut self) -> impl Iterator<Item = StatusPage> + use<> {
+        self.all_pages("/status").unwrap_or_default().into_iter().filter_map(|(_, page)| page)
+    }
+}
