@@ -42,9 +42,8 @@ pub(super) fn planned(out: &mut TextWriter, plan: &RingPlan) {
         out.line(&format!("the fullest node would have {after:.2} times its fair share (now {before:.2})"));
     }
 
-    let change = if plan.joins { "addnode" } else { "removenode" };
-    let force = if plan.is_forced { " --force" } else { "" };
-    out.dim(&format!("this is only a plan; {change} {}{force} does it", plan.change.nodes.join(" ")));
+    let force = if plan.is_forced { " and with --force" } else { "" };
+    out.dim(&format!("this is only a plan; to do it, type the command without plan{force}"));
 }
 
 pub(super) fn repaired(out: &mut TextWriter, report: &RepairReport) {
