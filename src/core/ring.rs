@@ -40,7 +40,7 @@ use crate::types::{DEFAULT_COPIES, DEFAULT_VNODES, MAX_COPIES, MAX_VNODES, NodeI
 /// use kvsim::Ring;
 ///
 /// let before = Ring::new(["a", "b", "c"]).with_replicas(2);
-/// assert_eq!(before.replicas("apple").len(), 2);
+/// assert_eq!(before.replicas("apple").count(), 2);
 ///
 /// let mut after = before.clone();
 /// after.add_node("d", 2.0); // twice the share of each other node
@@ -126,9 +126,9 @@ impl Ring {
 
     /// Returns the distinct nodes that hold `key`, in preference order. A ring with fewer nodes than replicas returns
     /// all its nodes.
-    pub fn replicas(&self, key: impl AsRef<[u8]>) -> Vec<&str> {
+    pub fn replicas(&self, key: impl AsRef<[u8]>) -> impl Iterator<Item = &str> + Clone {
         let owners = self.owners(Token::of(key.as_ref()));
-        owners.as_slice().iter().filter_map(|id| self.label(*id)).collect()
+        owners.as_slice().iter().filter_map(|id| self.label(*id))
     }
 
     fn contains(&self, name: &str) -> bool {
@@ -267,6 +267,14 @@ impl Ring {
         let passed = self.tokens[start..].iter().take_while(|at| **at < token).count();
         // After the last token the circle closes: the first token owns the rest.
         self.owners.get(start + passed).or(self.owners.first()).unwrap_or(&Replicas::NONE)
+    }
+
+    /// Returns true if `node` is a replica of every token of `range`.
+    pub(crate) fn owns_all(&self, node: NodeId, range: TokenRange) -> bool {
+        // Each arc ends at a token of the ring.
+        let first = self.tokens.partition_point(|token| *token < range.first);
+        let arc_ends = self.tokens[first..].iter().take_while(|token| **token < range.last);
+        arc_ends.chain([&range.last]).all(|token| self.owners(*token).contains(node))
     }
 
     /// Returns the ranges whose replica set differs in `next`, ascending. Neighbours with equal old and new replicas are

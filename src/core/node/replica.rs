@@ -262,7 +262,7 @@ impl Replica {
     fn look_for_foreign_data(&self) {
         let topology = self.topology.load();
         // A floor counts too: if the node gains the range again, that floor would refuse the owners' entries.
-        let holds_any = || self.store.holds_any(&topology.foreign_ranges(self.id).collect::<Vec<_>>());
+        let holds_any = || self.store.holds_any(|range| !topology.ring().owns_all(self.id, range));
         let has_foreign_data = topology.stage().is_some() || holds_any();
         self.has_foreign_data.store(has_foreign_data, Ordering::Release);
     }

@@ -476,11 +476,11 @@ proptest! {
         let mut after = before.clone();
         prop_assert!(after.add_node("new", 2.0));
         for key in &keys {
-            let mut kept = after.replicas(key);
+            let mut kept = Vec::from_iter(after.replicas(key));
             prop_assert_eq!(kept.len(), usize::from(replicas).min(weights.len() + 1));
             prop_assert_eq!(kept.first().copied(), after.primary(key));
             kept.retain(|name| *name != "new");
-            prop_assert!(before.replicas(key).starts_with(&kept));
+            prop_assert!(Vec::from_iter(before.replicas(key)).starts_with(&kept));
         }
 
         // So a removal moves only the keys of its node.
@@ -509,7 +509,7 @@ fn a_name_counts_once() {
 fn any_bytes_are_a_key() {
     for key in [&[][..], &[0xff; 5_000]] {
         assert_eq!(Ring::new(["only"]).primary(key), Some("only"));
-        assert_eq!((Ring::default().primary(key), Ring::default().replicas(key)), (None, Vec::new()));
+        assert_eq!((Ring::default().primary(key), Vec::from_iter(Ring::default().replicas(key))), (None, Vec::new()));
     }
 }
 
@@ -521,13 +521,23 @@ fn weights_and_settings_are_kept_within_limits() {
         assert_eq!(ring.clone(), ring);
     }
     let ring = Ring::weighted([("a", 2.0), ("b", 1.0)]).with_vnodes(0).with_replicas(0);
-    assert_eq!((ring.tokens().count(), ring.replicas("apple").len()), (3, 1));
+    assert_eq!((ring.tokens().count(), ring.replicas("apple").count()), (3, 1));
 }
 
 #[test]
 fn ring_of_members_knows_their_names() {
     let ring = Ring::of_members(&[member(9, "b", 128), member(1, "a", 256)], 3);
     let named = Ring::weighted([("a", 2.0), ("b", 1.0)]);
-    assert_eq!(ring.replicas("apple"), named.replicas("apple"));
+    assert_eq!(Vec::from_iter(ring.replicas("apple")), Vec::from_iter(named.replicas("apple")));
     assert_eq!(ring.with_replicas(3), named);
+}
+
+#[test]
+fn range_is_owned_only_if_all_its_arcs_are() {
+    let ring = Ring::new(["a", "b", "c", "d"]).with_vnodes(4);
+    let arcs = Vec::from_iter(ring.ranges());
+    for run in (1..=arcs.len()).flat_map(|length| arcs.windows(length)) {
+        let range = TokenRange { first: run[0].0.first, last: run[run.len() - 1].0.last };
+        assert_eq!(ring.owns_all(NodeId(1), range), run.iter().all(|(_, owners)| owners.contains(NodeId(1))));
+    }
 }

@@ -7,8 +7,8 @@ use kvsim::{Cluster, KeyValueStore, Level, Ring, SyncPolicy};
 fn assert_same_placement(ring: &Ring, cluster: &Cluster, store: &KeyValueStore) {
     assert_eq!(Vec::from_iter(ring.nodes()), cluster.members());
     for key in (0..200).map(|number| format!("key{number}")) {
-        assert_eq!(ring.replicas(&key), cluster.locate(key.as_bytes()).unwrap().replicas);
-        assert_eq!(ring.replicas(&key), store.servers_for_key(&key).unwrap());
+        assert_eq!(Vec::from_iter(ring.replicas(&key)), cluster.locate(key.as_bytes()).unwrap().replicas);
+        assert_eq!(Vec::from_iter(ring.replicas(&key)), store.servers_for_key(&key).unwrap());
     }
 }
 

@@ -350,10 +350,12 @@ impl Store {
         parts.flat_map(|(shard, part)| shard.range_floors(part)).collect()
     }
 
-    /// Returns `true` if the store has an entry, a floor or a promise in `ranges`.
-    pub(crate) fn holds_any(&self, ranges: &[TokenRange]) -> bool {
-        let mut parts = ranges.iter().flat_map(|range| self.table.lock_parts(*range));
-        parts.any(|(shard, part)| shard.would_discard(part, Version::MAX))
+    /// Returns `true` if `select` accepts the tokens of some entry, floor or promise. O(keys).
+    pub(crate) fn holds_any(&self, select: impl Fn(TokenRange) -> bool) -> bool {
+        self.table.lock_parts(TokenRange::ALL).any(|(shard, all)| {
+            shard.within(all).any(|(key, _)| select(TokenRange { first: key.token(), last: key.token() }))
+                || shard.range_floors(all).iter().any(|floor| select(floor.range))
+        })
     }
 
     /// Locks the control records if `epoch` is the store's. The epoch cannot change while they are locked.

@@ -232,12 +232,9 @@ fn inherit_drops_entries_below_donor_floor() {
     heir.absorb(Epoch(0), &key(number), &entry(18)).unwrap();
     heir.inherit(Epoch(0), &floors).unwrap();
     assert_eq!(get(&heir, number), Some(entry(18)));
-    assert!(heir.holds_any(&[upper_half()]));
+    assert!(heir.holds_any(|range| upper_half().contains(range.last)));
     heir.discard(Epoch(0), &[TokenRange::ALL]).unwrap();
-    assert!(
-        !heir.holds_any(&[TokenRange::ALL]) && heir.floors(&[TokenRange::ALL]).is_empty(),
-        "they go with the range"
-    );
+    assert!(!heir.holds_any(|_| true) && heir.floors(&[TokenRange::ALL]).is_empty(), "they go with the range");
     assert_sound(&heir);
 }
 
@@ -294,7 +291,7 @@ fn discard_of_one_token_keeps_its_ballot() {
     let (store, _) = open(&disk.after_power_loss(), 4_096);
     assert_eq!((get(&store, 1), store.key_ballot(&key(1))), (None, version(30)));
     store.discard(Epoch(0), &[TokenRange::ALL]).unwrap();
-    assert!(!store.holds_any(&[TokenRange::ALL]), "it goes with its range");
+    assert!(!store.holds_any(|_| true), "it goes with its range");
 }
 
 /// It returns the position of the previous discard, so the caller still waits for that one.
