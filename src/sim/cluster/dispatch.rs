@@ -123,7 +123,10 @@ impl Cluster {
 
     fn on_agent_event(&mut self, node: NodeId, event: AgentEvent) {
         match event {
-            AgentEvent::Elected { .. } => self.world.terms_led += 1,
+            AgentEvent::Elected { .. } => {
+                self.world.terms_led += 1;
+                self.world.ever_elected.insert(node);
+            }
             AgentEvent::Leads { term, resumed } => self.on_leads(node, term, resumed),
             AgentEvent::Committed(topology) => self.world.commit_topology(node, topology, &mut self.observers),
             AgentEvent::ChangeBegun { change, task } => self.changes.on_task_begun(&self.world, node, change, task),

@@ -23,7 +23,7 @@ mod request_delays;
 pub(super) mod transport;
 pub(super) mod trap;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -78,6 +78,8 @@ pub(crate) struct World {
     pub(crate) ready_term: u64,
     /// The number of terms in which a leader was elected.
     pub(crate) terms_led: u64,
+    /// The nodes that have won any of these. No other node can lead.
+    pub(crate) ever_elected: BTreeSet<NodeId>,
     pub(crate) clients: PendingClients,
     pub(crate) queue: EventQueue<SimEvent>,
     pub(crate) streams: RngStreams,
@@ -114,6 +116,7 @@ impl World {
             newest: Version::ZERO,
             ready_term: 0,
             terms_led: 0,
+            ever_elected: BTreeSet::new(),
             clients: PendingClients::default(),
             queue: EventQueue::new(),
             streams,

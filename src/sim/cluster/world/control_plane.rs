@@ -77,7 +77,7 @@ impl World {
 
     /// Returns the leader with the newest term among those that can propose and are not paused.
     pub(crate) fn ready_leader(&self) -> Option<NodeId> {
-        let ready = self.nodes.keys().copied().filter(|node| self.is_ready_to_lead(*node));
+        let ready = self.ever_elected.iter().copied().filter(|node| self.is_ready_to_lead(*node));
         ready.filter(|node| !self.faults.is_paused(*node)).max_by_key(|node| self.term_of(*node))
     }
 
