@@ -29,6 +29,7 @@ pages! {
     lessons: "lessons with exercises; writing and grading your own",
     page: "the cluster in the browser; saving a session as a page",
     faults: "breaking things, healing them, going back in time",
+    data: "your own file: balance, data movement and cache size",
     load: "nodes that get busy: sizing, joins, hot keys, retry storms",
     answers: "choosing N, R, W and virtual nodes; data movement and data loss",
     nodes: "real processes, HTTP, the prompt on live nodes",

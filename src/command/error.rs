@@ -214,8 +214,8 @@ pub enum CommandError {
     /// The cluster refused a line of a `load`. Lines count from 1, and the earlier ones are stored. The later ones up
     /// to `last_sent` may be.
     Load { path: String, line: u64, last_sent: u64, source: Box<Error> },
-    /// The cluster refused the key with this `number` in a `fill`. The earlier keys are stored.
-    Fill { number: u64, source: Error },
+    /// The cluster refused the key with this `number` in a `fill`. The other fields are as for a `load`.
+    Fill { number: u64, last_sent: u64, source: Box<Error> },
     /// E142: the replay that `action` needs is not possible. The session is unchanged.
     CannotReplay { action: &'static str, why: String, remedy: String },
     /// E142: the disk failed while an undo exchanged the files. The session takes no more commands.
@@ -245,8 +245,8 @@ impl CommandError {
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             CommandError::Usage(_) => Some(ErrorCode::Usage),
-            CommandError::Cluster(error) | CommandError::Fill { source: error, .. } => Some(error.code()),
-            CommandError::Load { source, .. } => Some(source.code()),
+            CommandError::Cluster(error) => Some(error.code()),
+            CommandError::Load { source, .. } | CommandError::Fill { source, .. } => Some(source.code()),
             CommandError::File { .. } => Some(ErrorCode::File),
             CommandError::CannotReplay { .. } | CommandError::UndoFailed { .. } => Some(ErrorCode::CannotUndo),
             CommandError::OpensFile { .. } => Some(ErrorCode::Unsupported),
@@ -271,8 +271,13 @@ impl CommandError {
                 Diagnostic { message, says_unchanged: false, ..cause }.context(format_args!("line {line} of {path}"))
             }
             // The earlier keys were written, so the text must not say that nothing was changed.
-            Self::Fill { number, source } => {
-                source.diagnostic().unchanged_if(false).context(format_args!("fill stopped at key{number}"))
+            Self::Fill { number, last_sent, source } => {
+                let later = if last_sent > number {
+                    format!(" (those up to key{last_sent} may be written)")
+                } else {
+                    String::new()
+                };
+                source.diagnostic().unchanged_if(false).context(format_args!("fill stopped at key{number}{later}"))
             }
             Self::CannotReplay { action, why, remedy } => {
                 Diagnostic::new(ErrorCode::CannotUndo, format!("cannot {action}: {why}")).unchanged().hint(remedy)

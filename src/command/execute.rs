@@ -128,9 +128,11 @@ fn access_in_bulk(
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
     match command {
-        BulkCommand::Load { path, options, .. } => bulk::load(backend, &path, &options, progress).map(Response::Loaded),
+        BulkCommand::Load { path, layout, options, .. } => {
+            bulk::load(backend, &path, &layout, &options, progress).map(Response::Loaded)
+        }
         BulkCommand::Fill { keys, options } => bulk::fill(backend, keys, &options, progress),
-        BulkCommand::Dump { path, options } => bulk::dump(backend, &path, &options, progress),
+        BulkCommand::Dump { path, format, options } => bulk::dump(backend, &path, format, &options, progress),
         BulkCommand::Keys => {
             let Scanned { found, skipped } = backend.scan()?;
             Ok(Response::Keys { keys: found, notes: bulk::skipped_note(&skipped) })
@@ -188,9 +190,7 @@ fn administer(
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
     let name = admin_name(&command);
-    // A broken output is reported when the response is written.
-    let result =
-        backend.administration()?.administer(command, &mut |percent| _ = progress(Milestone::Percent(percent)));
+    let result = backend.administration()?.administer(command, &mut |percent| progress(Milestone::Percent(percent)));
     result.map(Response::Admin).map_err(|error| interrupted(backend, name, error))
 }
 
@@ -243,8 +243,7 @@ fn pass_real_time(
     command: TimeCommand,
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
-    // A broken output is reported when the response is written.
-    let mut show = |waited, limit| _ = progress(Milestone::Advanced(waited, limit));
+    let mut show = |waited, limit| progress(Milestone::Advanced(waited, limit));
     Ok(match command {
         TimeCommand::Advance { duration } => {
             if !store.wait(duration, &mut |waited| show(waited, duration)) {
@@ -504,8 +503,7 @@ fn advance(backend: &mut impl Backend, duration: Duration, progress: ProgressFn<
     simulator.advance_time(duration, &mut |now| {
         events += 1;
         if events.is_multiple_of(EVENTS_PER_REPORT) {
-            // A broken output is reported when the response is written.
-            let _ = progress(Milestone::Advanced(now.since(start), duration));
+            progress(Milestone::Advanced(now.since(start), duration));
         }
     });
 
@@ -523,8 +521,7 @@ fn check_invariants(
     lists: bool,
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
-    // A broken output is reported when the response is written.
-    match backend.simulator()?.check_invariants(&mut |percent| _ = progress(Milestone::Percent(percent))) {
+    match backend.simulator()?.check_invariants(&mut |percent| progress(Milestone::Percent(percent))) {
         Some(report) => Ok(Response::Checked { report, lists }),
         None => Err(CommandError::Stopped { command: "check", holds: ": it has no result".to_owned() }),
     }

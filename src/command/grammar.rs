@@ -5,6 +5,7 @@
 
 mod args;
 mod command;
+mod files;
 mod query;
 mod table;
 
@@ -13,7 +14,8 @@ use std::path::PathBuf;
 pub(super) use args::Args;
 pub use command::{BulkCommand, Command};
 pub(crate) use command::{
-    DataCommand, FaultCommand, InspectCommand, OperatorCommand, SessionCommand, TimeCommand, TransactionCommand,
+    DataCommand, FaultCommand, FileFormat, FileLayout, InspectCommand, OperatorCommand, SessionCommand, TimeCommand,
+    TransactionCommand,
 };
 pub(crate) use query::Query;
 pub use table::SPECS;
@@ -142,6 +144,8 @@ named_enum! {
         Level = "a consistency level (1 to 7, quorum, all, strong, eventual)",
         /// A file.
         Path = "a file name",
+        /// The format of a file of keys.
+        FileFormat = "one of csv, tsv, jsonl",
         /// The number of a lesson, or a file.
         Lesson = "the number of a lesson, or a file name",
         /// The ratio of reads to writes: `90/10`.
@@ -205,6 +209,7 @@ impl ArgKind {
             Self::Mix => as_typed(units::mix(text).is_some()),
             Self::Size => as_typed(units::size(text).is_some()),
             Self::Exponent => as_typed(units::exponent(text).is_some()),
+            Self::FileFormat => one_of(&FileFormat::ALL.map(FileFormat::name)),
             Self::Workload => one_of(&Ycsb::ALL.map(Ycsb::name)),
             Self::Percent => as_typed(units::percent(text).is_some()),
             Self::Factor => as_typed(units::factor(text).is_some()),
@@ -244,7 +249,7 @@ impl ArgKind {
             Self::RingChange | Self::Switch | Self::Sides | Self::Scope | Self::Percent | Self::Factor => vec![],
             Self::Offset | Self::DiskState | Self::Stage | Self::EventKind | Self::NodeOrKey => vec![],
             Self::Failover | Self::Integer | Self::Version | Self::Transaction => vec![],
-            Self::Size | Self::Exponent | Self::Workload | Self::Clients | Self::Setting => vec![],
+            Self::Size | Self::Exponent | Self::Workload | Self::Clients | Self::Setting | Self::FileFormat => vec![],
         }
     }
 }

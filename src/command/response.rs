@@ -52,7 +52,7 @@ pub enum Response {
     /// `fill`, with the total duration of its puts, and the text in front of its keys
     Filled { keys: u64, took: Duration, prefix: String },
     /// `load`, while it runs and at its end
-    Loaded(LoadProgress),
+    Loaded(LoadReport),
     /// `where`
     Where { key: Vec<u8>, placement: Placement, verbose: bool },
     /// `keys`, in byte order. The notes name the nodes that were not asked.
@@ -262,23 +262,24 @@ pub struct DumpSize {
     pub bytes: u64,
 }
 
-/// The progress of a `load`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
-pub struct LoadProgress {
-    /// The number of different keys in those lines.
+/// The result of a `load`.
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize)]
+pub struct LoadReport {
+    /// The number of different keys.
     pub keys: u64,
-    /// The number of lines that are acknowledged, from the start of the file.
+    /// The number of records.
     pub lines: u64,
-    /// The number of those lines that have a TTL.
+    /// The number of records that have a TTL.
     pub ttls: u64,
-    /// The bytes read so far, and the size of the file (0 if unknown).
+    /// The size of the file.
     #[serde(skip)]
-    pub bytes: (u64, u64),
+    pub bytes: u64,
     /// True if the file was written on Windows, and its byte order mark and carriage returns were left out.
     #[serde(skip)]
     pub is_cleaned: bool,
-    /// True if the whole file is loaded.
-    pub done: bool,
+    /// Sentences on how the file was understood.
+    #[serde(skip)]
+    pub notes: Vec<String>,
     /// The total duration of the puts.
     #[serde(rename = "virtual_us")]
     pub took: Duration,
@@ -325,6 +326,7 @@ impl Response {
             Response::Show(report) | Response::Stats(report) => &report.notes,
             Response::Members(report) => &report.notes,
             Response::Configured(change) | Response::Replayed { change, .. } => &change.notes,
+            Response::Loaded(load) => &load.notes,
             Response::Consistency { notes, .. } => notes,
             Response::Dumped { notes, .. } | Response::Judged { notes, .. } | Response::Travelled { notes, .. } => {
                 notes
@@ -336,14 +338,14 @@ impl Response {
     }
 }
 
-/// A callback that a long command calls now and then. An error from it stops a `load`.
-pub(crate) type ProgressFn<'a> = &'a mut dyn FnMut(Milestone) -> std::io::Result<()>;
+/// A callback that a long command calls now and then.
+pub(crate) type ProgressFn<'a> = &'a mut dyn FnMut(Milestone);
 
 /// The progress of a long command.
 #[derive(Clone, Copy, Debug)]
 pub enum Milestone {
-    /// A `load` has read this much.
-    Loaded(LoadProgress),
+    /// So many `records` are acknowledged, and `read` of `size` bytes are read. The size is 0 if it is unknown.
+    Loaded { records: u64, read: u64, size: u64 },
     /// A `fill` has written the first number of keys out of the second.
     Filled(u64, u64),
     /// A `dump` has read the first number of keys out of the second.

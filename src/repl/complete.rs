@@ -1,15 +1,17 @@
 //! Completion and hints for the word under the cursor. They come from the grammar, the nodes and the keys used last.
 //!
-//! Inside quotes nothing is offered.
+//! Inside quotes only files are offered.
 
 use std::collections::BTreeSet;
+use std::fs::DirEntry;
+use std::path::{self, Path};
 
 use kvsim_core::types::{Key, Level};
 use kvsim_sim::api::{DiskFault, HealScope, KillStage, SettingName, Ycsb};
 use kvsim_sim::cluster::EventKind;
 
-use crate::command::escape;
-use crate::command::grammar::{self, ArgKind, SPECS, Spec};
+use crate::command::grammar::{self, ArgKind, FileFormat, SPECS, Spec};
+use crate::command::{escape, paths};
 
 /// The number of keys that are remembered.
 const RECENT_KEYS: usize = 200;
@@ -98,14 +100,13 @@ pub fn word_at_end(text: &str) -> CursorWord<'_> {
 
     let start = start.unwrap_or(text.len());
     let word = &text[start..];
-    let role = if quote.is_some() {
-        WordRole::Nothing
-    } else if let Some((name, before)) = words.split_first() {
+    let role = if let Some((name, before)) = words.split_first() {
         grammar::find(name).map_or(WordRole::Nothing, |spec| role_in(spec, before, word))
     } else {
         WordRole::Command
     };
-    CursorWord { start, word, role }
+    let found = CursorWord { start, word, role };
+    if quote.is_some() && !found.is_file() { CursorWord { role: WordRole::Nothing, ..found } } else { found }
 }
 
 /// Returns the role of `word` in a command, after the arguments and flags `before` it.
@@ -140,6 +141,41 @@ impl CursorWord<'_> {
         }
     }
 
+    pub fn is_file(&self) -> bool {
+        matches!(self.kind(), Some(ArgKind::Path | ArgKind::Lesson))
+    }
+
+    /// Returns each file that begins with the word: its name, and its path as the prompt reads it.
+    pub fn files(&self) -> Vec<(String, String)> {
+        let typed = match self.word.as_bytes() {
+            [quote @ (b'"' | b'\''), rest @ ..] => {
+                let Some((path, _)) = escape::unquote(*quote, &[rest, &[*quote]].concat()) else { return Vec::new() };
+                String::from_utf8_lossy(&path).into_owned()
+            }
+            _ => self.word.to_owned(),
+        };
+        let (directory, start) = typed.split_at(typed.rfind(path::is_separator).map_or(0, |at| at + 1));
+        let entries = Path::new(".").join(paths::expand_home(directory)).read_dir().into_iter().flatten().flatten();
+        let name = |entry: DirEntry| {
+            Some(entry.file_name().into_string().ok()? + if entry.path().is_dir() { "/" } else { "" })
+        };
+        let names = BTreeSet::from_iter(entries.filter_map(name).filter(|name| name.starts_with(start)));
+
+        // TAB inserts the common prefix of the paths, so all of them are quoted or none is.
+        let path_of = |name: &String| format!("{directory}{name}");
+        let is_plain =
+            typed == self.word && names.iter().map(path_of).all(|path| escape::word(path.as_bytes()) == path);
+        let complete = |name: &String| {
+            let mut path = if is_plain { path_of(name) } else { escape::quoted(path_of(name).as_bytes()) };
+            // The quote stays open for a name inside the directory.
+            if !is_plain && name.ends_with('/') {
+                path.pop();
+            }
+            (escape::escaped(name.as_bytes()), path)
+        };
+        names.iter().map(complete).collect()
+    }
+
     /// Returns the completions of the word, in the order in which they are offered.
     pub fn candidates(&self, names: &KnownNames) -> Vec<String> {
         let commands = || SPECS.iter().flat_map(Spec::names).map(str::to_owned).collect();
@@ -159,6 +195,7 @@ impl CursorWord<'_> {
             (_, Some(ArgKind::Scope)) => HealScope::ALL.map(|scope| scope.name().to_owned()).into(),
             (_, Some(ArgKind::EventKind)) => EventKind::ALL.map(|kind| kind.name().to_owned()).into(),
             (_, Some(ArgKind::Stage)) => KillStage::ALL.map(|at| at.name().to_owned()).into(),
+            (_, Some(ArgKind::FileFormat)) => FileFormat::ALL.map(|format| format.name().to_owned()).into(),
             (_, Some(ArgKind::Workload)) => Ycsb::ALL.map(|ycsb| ycsb.name().to_owned()).into(),
             (_, Some(ArgKind::DiskState)) => {
                 DiskFault::ALL.map(DiskFault::name).into_iter().chain(["ok"]).map(str::to_owned).collect()

@@ -17,7 +17,6 @@ use super::session::Session;
 use super::{CtrlC, Flow, LineSource, OutputFormat, Printer, SessionOptions, benchmark};
 use crate::command::grammar::{BulkCommand, DataCommand, InspectCommand, OperatorCommand, SessionCommand};
 use crate::command::numbers::timespan;
-use crate::command::response::LoadProgress;
 use crate::command::{
     Command, CommandError, CommandResult, Effect, Milestone, ParsedCommand, Response, UsageError, paths,
 };
@@ -269,14 +268,6 @@ struct PrintedProgress<'a> {
 impl Progress for PrintedProgress<'_> {
     fn show(&mut self, milestone: Milestone) {
         self.output.bar(milestone);
-    }
-
-    fn acknowledge(&mut self, milestone: Milestone, answer: fn(LoadProgress) -> Response) -> io::Result<()> {
-        match (self.output.format, milestone) {
-            (OutputFormat::Json, Milestone::Loaded(loaded)) => self.output.answer("load", &answer(loaded))?,
-            _ => self.show(milestone),
-        }
-        Ok(())
     }
 
     fn report(&mut self, report: Report) -> io::Result<()> {

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io, mem};
 
 use anstyle::Style;
-use rustyline::completion::{Completer, FilenameCompleter, Pair};
+use rustyline::completion::{Completer, Pair};
 use rustyline::error::ReadlineError;
 use rustyline::highlight::Highlighter;
 use rustyline::hint::{Hint, Hinter};
@@ -16,7 +16,6 @@ use rustyline::{ColorMode, CompletionType, Config, Context, Editor};
 
 use super::complete::{self, KnownNames};
 use super::{CtrlC, is_on_terminal};
-use crate::command::grammar::ArgKind;
 use crate::command::{escape, files, split};
 
 pub const PROMPT: &str = "kvsim> ";
@@ -76,7 +75,7 @@ impl LineEditor {
 
     /// Reads a line of commands. TAB completes the grammar's words, files, and `names`.
     pub fn read_command(&mut self, prompt: &str, names: KnownNames) -> rustyline::Result<String> {
-        self.editor.set_helper(Some(Helper { names, files: FilenameCompleter::new(), has_color: self.has_color }));
+        self.editor.set_helper(Some(Helper { names, has_color: self.has_color }));
         self.editor.readline(prompt)
     }
 
@@ -222,7 +221,6 @@ fn make_utf8(path: &Path) -> io::Result<()> {
 /// The editor's source of completions and hints.
 struct Helper {
     names: KnownNames,
-    files: FilenameCompleter,
     /// Hints need colour, or they would look like typed text.
     has_color: bool,
 }
@@ -238,10 +236,11 @@ impl Validator for Helper {
 impl Completer for Helper {
     type Candidate = Pair;
 
-    fn complete(&self, line: &str, cursor: usize, context: &Context<'_>) -> rustyline::Result<(usize, Vec<Pair>)> {
+    fn complete(&self, line: &str, cursor: usize, _: &Context<'_>) -> rustyline::Result<(usize, Vec<Pair>)> {
         let word = complete::word_at_end(line.get(..cursor).unwrap_or_default());
-        if matches!(word.kind(), Some(ArgKind::Path | ArgKind::Lesson)) {
-            return self.files.complete(line, cursor, context);
+        if word.is_file() {
+            let pair = |(display, replacement)| Pair { display, replacement };
+            return Ok((word.start, word.files().into_iter().map(pair).collect()));
         }
 
         let pair = |word: String| Pair { replacement: format!("{word} "), display: word };

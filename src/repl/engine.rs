@@ -101,8 +101,7 @@ fn run_plain(
         _ => {}
     }
 
-    let loaded = |progress| Response::Live(Box::new(Response::Loaded(progress)));
-    let response = command::execute(cluster, command, &mut |milestone| progress.acknowledge(milestone, loaded));
+    let response = command::execute(cluster, command, &mut |milestone| progress.show(milestone));
     cluster.put_mode = PutMode::Plain;
     cluster.permit = None;
     match response? {
@@ -185,7 +184,8 @@ mod tests {
     #[test]
     fn stopped_fill_counts_its_keys() {
         let source = Error::WriteUnanswered { asked: "node a does not answer".to_owned() };
-        let error = stopped(find("fill").unwrap(), CommandError::Fill { number: 8, source });
+        let error =
+            stopped(find("fill").unwrap(), CommandError::Fill { number: 8, last_sent: 8, source: source.into() });
         assert_eq!(error.to_string(), "fill stopped after 7 keys");
     }
 }

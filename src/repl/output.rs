@@ -11,7 +11,6 @@ use super::interrupt::CtrlC;
 use super::spinner::Spinner;
 use crate::command::numbers::{bytes, grouped, seconds};
 use crate::command::render::{TextStyle, TextWriter, json, text, tip, with_prefix};
-use crate::command::response::LoadProgress;
 use crate::command::{CommandError, CommandResult, Milestone, Response, escape};
 
 /// The value of `--format`.
@@ -193,11 +192,16 @@ impl Printer {
         }
     }
 
-    /// Draws a progress bar on standard error, if that is a terminal.
+    /// Draws a progress bar on standard error, if that is a terminal. In JSON, a `load` writes an object there.
     pub(super) fn bar(&mut self, milestone: Milestone) {
         let of = |done: String, all: String| format!("{done} of {all}");
         let (done, total, text) = match milestone {
-            Milestone::Loaded(LoadProgress { bytes: (read, all), .. }) => (read, all, of(bytes(read), bytes(all))),
+            Milestone::Loaded { records, .. } if self.format == OutputFormat::Json => {
+                let progress =
+                    format!("{}\n", serde_json::json!({ "command": "load", "done": false, "lines": records }));
+                return drop(self.notes.write_all(progress.as_bytes()));
+            }
+            Milestone::Loaded { read, size: all, .. } => (read, all, of(bytes(read), bytes(all))),
             Milestone::Filled(done, all) | Milestone::Dumped(done, all) | Milestone::Checked(done, all) => {
                 (done, all, of(grouped(done), grouped(all)))
             }

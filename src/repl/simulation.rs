@@ -147,7 +147,7 @@ impl Simulation {
 
         let mut entry = Entry::new(typed, Action::Nothing);
         let hash = self.cluster().event_hash();
-        let mut on_progress = |milestone| progress.acknowledge(milestone, Response::Loaded);
+        let mut on_progress = |milestone| progress.show(milestone);
         let result = self.player.play_command(&mut entry, &command, effect, &mut on_progress);
         let has_played = self.cluster().event_hash() != hash || entry.outcome.ended != entry.outcome.began;
 
@@ -381,7 +381,7 @@ impl Simulation {
     /// Plays an entry that executes no command, and adds it to the journal.
     fn add(&mut self, mut entry: Entry) {
         self.stop_time();
-        self.player.play(&mut entry, &mut |_| Ok(()));
+        self.player.play(&mut entry, &mut |_| {});
         self.push(entry);
     }
 

@@ -250,13 +250,13 @@ fn assert_json_names(backend: &mut impl Backend, lines: &[&str]) {
 #[cfg(unix)]
 fn json(backend: &mut impl Backend, line: &str) -> serde_json::Value {
     let parsed = parse(statements(line.as_bytes()).unwrap().next().unwrap().unwrap()).unwrap();
-    let response = execute(backend, parsed.command, &mut |_| Ok(())).unwrap();
+    let response = execute(backend, parsed.command, &mut |_| {}).unwrap();
     serde_json::from_slice(&kvsim::command::render::json::render(parsed.spec.name, &response)).unwrap()
 }
 
 /// Executes one command, and returns its text.
 fn run(backend: &mut impl Backend, line: &str) -> Result<String, CommandError> {
     let statement = statements(line.as_bytes())?.next().unwrap()?;
-    let response = execute(backend, parse(statement)?.command, &mut |_| Ok(()))?;
+    let response = execute(backend, parse(statement)?.command, &mut |_| {})?;
     Ok(String::from_utf8(render_text(&response, TextStyle::default())).unwrap())
 }

@@ -1,9 +1,13 @@
 use std::fs;
 
+use kvsim_core::types::Key;
 use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
 use proptest::prelude::*;
 
+use super::input::BYTE_ORDER_MARK;
+use super::lines::{EXACT, LONE_RETURN_REMEDY, format_line, parse_line};
 use super::*;
+use crate::command::units;
 
 fn cluster() -> Cluster {
     let config = ClusterConfig { nodes: 1, replicas: 1, vnodes: 1, ..ClusterConfig::default() };
@@ -11,11 +15,16 @@ fn cluster() -> Cluster {
 }
 
 /// Loads a file with this content into a new cluster.
-fn loaded(content: &[u8]) -> (Cluster, Result<LoadProgress, CommandError>) {
+fn loaded(content: &[u8]) -> (Cluster, Result<LoadReport, CommandError>) {
+    loaded_as(None, content)
+}
+
+fn loaded_as(format: Option<FileFormat>, content: &[u8]) -> (Cluster, Result<LoadReport, CommandError>) {
+    let layout = FileLayout { format, ..FileLayout::default() };
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, content).unwrap();
     let mut cluster = cluster();
-    let result = load(&mut cluster, file.path(), &RequestOptions::default(), &mut |_| Ok(()));
+    let result = load(&mut cluster, file.path(), &layout, &RequestOptions::default(), &mut |_| {});
     (cluster, result)
 }
 
@@ -57,6 +66,25 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, cases: 200, ..ProptestConfig::default() })]
 
     #[test]
+    fn text_survives_every_format(
+        format in prop::sample::select(FileFormat::ALL.to_vec()),
+        keys in prop::collection::btree_map("[,\"\t\r\n \\\\#1é\0\u{feff}]{1,4}", "[,\"\t\r\n \\\\{}1é\0]{0,5}", 0..5),
+    ) {
+        let mut source = cluster();
+        for (key, value) in &keys {
+            put(&mut source, key.as_bytes(), value.as_bytes().into(), &RequestOptions::default()).unwrap();
+        }
+        let dumped = dump(&mut source, Path::new("-"), Some(format), &RequestOptions::default(), &mut |_| {});
+        let Ok(Response::Dumped { lines: Some(content), .. }) = dumped else { panic!("{dumped:?}") };
+
+        let (mut target, result) = loaded_as(Some(format), &content);
+        prop_assert_eq!(result.unwrap().keys, keys.len() as u64);
+        for (key, value) in &keys {
+            prop_assert_eq!(read(&mut target, key.as_bytes()).value, Some(value.as_bytes().into()));
+        }
+    }
+
+    #[test]
     fn keys_survive_dump_and_load(
         keys in prop::collection::btree_map(
             awkward_bytes(1),
@@ -73,7 +101,7 @@ proptest! {
         source.advance(waited);
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("keys.tsv");
-        dump(&mut source, &path, &RequestOptions::default(), &mut |_| Ok(())).unwrap();
+        dump(&mut source, &path, None, &RequestOptions::default(), &mut |_| {}).unwrap();
 
         let (mut target, result) = loaded(&fs::read(path).unwrap());
         prop_assert_eq!((result.unwrap().keys, target.count()), (keys.len() as u64, keys.len() as u64));
@@ -142,7 +170,9 @@ fn mixed_line_ends_are_reported() {
 
 #[test]
 fn other_formats_of_a_spreadsheet_are_named() {
-    assert_refused(b"name,age\nann,3\n", "save the file as tab-separated text");
+    assert_refused(b"name,age\nann,3\n", "--as csv");
+    assert_refused(b"[1,2]\n", "JSON array");
+    assert!(loaded(b"key\tvalue\n").1.unwrap().notes[0].contains("--as tsv"));
     assert_refused(b"PK\x03\x04\t1\n", "is a ZIP archive");
     assert_refused(b"\na\t1\n", "line 1 is empty");
 }
@@ -162,5 +192,22 @@ fn utf_16_is_refused() {
         for bytes in [u16::to_le_bytes, u16::to_be_bytes] {
             assert_refused(&Vec::from_iter(text.encode_utf16().flat_map(bytes)), "is UTF-16");
         }
+    }
+}
+
+#[test]
+fn bad_row_is_reported_with_its_line() {
+    let rows: [(&[u8], _); 6] = [
+        (b"b,\"2\r\nc,\"x y\"\r\n", "line 5 has a quote that does not end with its cell"),
+        (b"b,2\rc,3\r", "line 5 ends in a carriage return"),
+        (b"b,2,3", "line 5 has 3 columns, not 2"),
+        (b"b,\"2\r\nc,3\r\n", "line 5 has a quote that is not closed"),
+        (b"b,caf\xe9\r\n", "line 5 is not UTF-8"),
+        (b",2\r\n", "line 5 of "),
+    ];
+    for (row, problem) in rows {
+        let (cluster, result) = loaded_as(Some(FileFormat::Csv), &[b"k,v\r\n\r\na,\"one\r\ntwo\"\r\n", row].concat());
+        let error = result.unwrap_err().to_string();
+        assert!(error.contains(problem) && error.contains("first 4 lines are") && cluster.count() == 1, "{error}");
     }
 }

@@ -1,4 +1,4 @@
-//! Keeps several puts of a long `load` in flight on a simulated cluster, and sends them in batches to a real store.
+//! Keeps several puts of a `fill` or `load` in flight on a simulated cluster, and sends them in batches to a real store.
 //!
 //! One put at a time would take 15 minutes of virtual time for a million keys. Each put would need its own commit on
 //! every replica, and the real disk would be synced for every 100 ms of that time.
@@ -6,20 +6,20 @@
 use std::collections::{BTreeSet, HashSet, VecDeque};
 
 use kvsim_core::types::{ByToken, Duration, Key, Time};
-use kvsim_sim::api::{Backend, Error, KeyAction, KeyRequest, OpReport, RequestOptions};
+use kvsim_sim::api::{Backend, Error, KeyAction, KeyRequest, OpReport, RequestOptions, Setting, SettingName};
 use xxhash_rust::xxh3::xxh3_128;
 
-/// The puts in flight. They are numbered from 1, and count as acknowledged in that order.
+/// The puts in flight. They count as acknowledged in the order in which they were started.
 pub(super) struct PutWindow<B: Backend> {
     /// The oldest first.
     in_flight: VecDeque<PendingPut<B>>,
     /// The puts that wait for their batch to be full. A backend has either these or puts in flight.
-    batch: Vec<KeyRequest>,
+    batch: Vec<(u64, KeyRequest)>,
     keys: HashSet<Key, ByToken<0>>,
     /// The bytes of their values.
     bytes: usize,
-    /// The number of the last put that is acknowledged, as all before it are.
-    pub acknowledged: u64,
+    /// The number of acknowledged puts.
+    pub count: u64,
     /// The hashes of the acknowledged keys. They take less memory than the keys, and are too long to collide.
     written: BTreeSet<u128>,
     /// The acknowledged puts that have a TTL.
@@ -29,6 +29,7 @@ pub(super) struct PutWindow<B: Backend> {
 }
 
 struct PendingPut<B: Backend> {
+    number: u64,
     key: Key,
     bytes: usize,
     has_ttl: bool,
@@ -49,7 +50,7 @@ impl<B: Backend> PutWindow<B> {
             batch: Vec::new(),
             keys: HashSet::default(),
             bytes: 0,
-            acknowledged: 0,
+            count: 0,
             written: BTreeSet::new(),
             ttls: 0,
             took: Duration::ZERO,
@@ -57,15 +58,18 @@ impl<B: Backend> PutWindow<B> {
     }
 
     /// Starts a put, and waits until there is room for the next. After an error no put is in flight.
+    ///
+    /// An error names the put by its `number`, such as its line.
     pub fn put(
         &mut self,
         backend: &mut B,
+        number: u64,
         key: &[u8],
         value: &[u8],
         options: &RequestOptions,
     ) -> Result<(), FailedPut> {
         let started = match KeyRequest::new(key, KeyAction::Put(value.into()), options) {
-            Ok(request) if backend.max_batch() > 1 => return self.add_to_batch(backend, request, value.len()),
+            Ok(request) if backend.max_batch() > 1 => return self.add_to_batch(backend, number, request, value.len()),
             Ok(request) => {
                 // Of two concurrent puts of a key either may win, but the later line must.
                 while self.keys.contains(&request.key) {
@@ -73,7 +77,7 @@ impl<B: Backend> PutWindow<B> {
                 }
                 let key = request.key.clone();
                 let has_ttl = options.ttl.is_some();
-                backend.start(request).map(|pending| PendingPut { key, bytes: value.len(), has_ttl, pending })
+                backend.start(request).map(|pending| PendingPut { number, key, bytes: value.len(), has_ttl, pending })
             }
             Err(error) => Err(error),
         };
@@ -85,21 +89,14 @@ impl<B: Backend> PutWindow<B> {
             }
             Err(error) => {
                 self.finish(backend)?;
-                let number = self.acknowledged + 1;
                 return Err(FailedPut { number, last_sent: number, error: error.into() });
             }
         }
 
-        // Other backends have the answer when they return from `start`.
-        let max_puts = if self.acknowledged >= SEQUENTIAL_PUTS
-            && let Ok(simulator) = backend.simulator()
-        {
-            let affordable =
-                MAX_QUEUED.as_micros() / simulator.request_cost(key.len() + value.len()).as_micros().max(1);
-            (affordable as usize).clamp(1, MAX_PUTS)
-        } else {
-            1
-        };
+        // Other backends have the answer when they return from `start`. Nodes with a capacity would queue the puts, and
+        // might shed them or let them time out.
+        let overlaps = backend.simulator().is_ok_and(|it| it.setting(SettingName::Capacity) == Setting::Capacity(None));
+        let max_puts = if overlaps { MAX_PUTS } else { 1 };
         while self.in_flight.len() >= max_puts || self.bytes >= MAX_BYTES {
             self.wait_for_oldest(backend)?;
         }
@@ -119,14 +116,14 @@ impl<B: Backend> PutWindow<B> {
         self.send_batch(backend)
     }
 
-    fn add_to_batch(&mut self, backend: &mut B, put: KeyRequest, bytes: usize) -> Result<(), FailedPut> {
+    fn add_to_batch(&mut self, backend: &mut B, number: u64, put: KeyRequest, bytes: usize) -> Result<(), FailedPut> {
         // A large value goes alone, since a store limits the size of a request.
         if self.keys.contains(&put.key) || self.bytes + bytes > MAX_BYTES {
             self.send_batch(backend)?;
         }
         self.bytes += bytes;
         self.keys.insert(put.key.clone());
-        self.batch.push(put);
+        self.batch.push((number, put));
         if self.batch.len() >= backend.max_batch() { self.send_batch(backend) } else { Ok(()) }
     }
 
@@ -136,13 +133,13 @@ impl<B: Backend> PutWindow<B> {
         }
         self.bytes = 0;
         self.keys.clear();
-        let puts = Vec::from_iter(self.batch.iter().map(|put| (put.key.clone(), put.options.ttl.is_some())));
-        let replies = backend.put_batch(std::mem::take(&mut self.batch));
+        let (numbers, batch): (Vec<u64>, Vec<KeyRequest>) = self.batch.drain(..).unzip();
+        let puts = Vec::from_iter(batch.iter().map(|put| (put.key.clone(), put.options.ttl.is_some())));
+        let replies = backend.put_batch(batch);
 
         let may_be_written = |reply: &Result<OpReport, Error>| reply.as_ref().err().is_none_or(Error::is_indeterminate);
-        let last_sent = self.acknowledged + replies.iter().rposition(may_be_written).map_or(0, |at| at as u64 + 1);
-        for ((key, has_ttl), reply) in puts.iter().zip(replies) {
-            let number = self.acknowledged + 1;
+        let last_sent = replies.iter().rposition(may_be_written).map_or(0, |at| numbers[at]);
+        for (((key, has_ttl), number), reply) in puts.iter().zip(numbers).zip(replies) {
             let report =
                 reply.map_err(|error| FailedPut { number, last_sent: last_sent.max(number), error: error.into() })?;
             self.acknowledge(key, *has_ttl, report.into_written().took);
@@ -152,7 +149,7 @@ impl<B: Backend> PutWindow<B> {
 
     fn acknowledge(&mut self, key: &Key, has_ttl: bool, took: Duration) {
         self.took = self.took.plus(took);
-        self.acknowledged += 1;
+        self.count += 1;
         self.written.insert(xxh3_128(key.bytes()));
         self.ttls += u64::from(has_ttl);
     }
@@ -170,8 +167,8 @@ impl<B: Backend> PutWindow<B> {
                 Ok(())
             }
             Err(error) => {
-                let number = self.acknowledged + 1;
-                let last_sent = number + self.in_flight.len() as u64;
+                let number = oldest.number;
+                let last_sent = self.in_flight.back().map_or(number, |put| put.number);
                 self.keys.clear();
                 for mut put in self.in_flight.drain(..) {
                     // The backend keeps an answer until it is taken.
@@ -187,11 +184,7 @@ fn virtual_time(backend: &mut impl Backend) -> Option<Time> {
     backend.simulator().ok().map(|simulator| simulator.virtual_time())
 }
 
-/// The first puts go one at a time, so that those of a small file can be followed on the page.
-const SEQUENTIAL_PUTS: u64 = 10_000;
 /// Enough for many records in each commit. More would no longer fit into the processor's cache.
 const MAX_PUTS: usize = 128;
-/// The work that the puts may queue at a node. With much more, they would time out.
-const MAX_QUEUED: Duration = Duration::from_millis(50);
 /// It bounds the memory for large values.
 const MAX_BYTES: usize = 1 << 20;

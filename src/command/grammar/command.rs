@@ -50,13 +50,50 @@ pub enum BulkCommand {
     /// `fill N`
     Fill { keys: usize, options: RequestOptions },
     /// `load FILE [--overwrite]`. Only a cluster that kvsim has not started keeps its values unless it `overwrites`.
-    Load { path: PathBuf, options: RequestOptions, overwrites: bool },
+    Load { path: PathBuf, layout: FileLayout, options: RequestOptions, overwrites: bool },
     /// `dump FILE`
-    Dump { path: PathBuf, options: RequestOptions },
+    Dump { path: PathBuf, format: Option<FileFormat>, options: RequestOptions },
     /// `keys`
     Keys,
     /// `count`
     Count,
+}
+
+kvsim_core::types::named_enum! {
+    /// A format of `load` and `dump` other than kvsim's own lines.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    pub enum FileFormat {
+        /// Cells between commas, quoted as in RFC 4180.
+        Csv = "csv",
+        /// The same between tabs.
+        Tsv = "tsv",
+        /// One JSON object a line.
+        JsonLines = "jsonl",
+    }
+}
+
+impl FileFormat {
+    /// Returns the format that a file's extension stands for. `.tsv` stands for kvsim's own lines.
+    pub(crate) fn of(path: &Path) -> Option<FileFormat> {
+        match path.extension()?.to_ascii_lowercase().to_str()? {
+            "csv" => Some(FileFormat::Csv),
+            "jsonl" | "ndjson" => Some(FileFormat::JsonLines),
+            _ => None,
+        }
+    }
+}
+
+/// The flags that tell `load` where a file has its keys and values.
+#[derive(Clone, Debug, Default)]
+pub struct FileLayout {
+    /// `--as`
+    pub format: Option<FileFormat>,
+    /// `--key`
+    pub key: Option<String>,
+    /// `--value`
+    pub value: Option<String>,
+    /// `--no-header`
+    pub no_header: bool,
 }
 
 /// A command that begins or ends a transaction. Without a `name`, it acts on the current one.

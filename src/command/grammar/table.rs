@@ -9,6 +9,7 @@ use kvsim_sim::api::{
 
 use super::Effect::{self, Looks, Reads, Waits, Writes};
 use super::HelpGroup::{self, Break, Choose, Data, Learn, Look, Ring, Session, Time};
+use super::files::{dump, load};
 use super::{
     ArgKind, Args, Argument, BulkCommand, Command, DataCommand, FaultCommand, Flag, HelpSubject, InspectCommand, Need,
     OperatorCommand, SessionCommand, Spec, TimeCommand, TransactionCommand, USE_SIMULATOR, find, level,
@@ -71,7 +72,7 @@ pub static SPECS: &[Spec] = &[
         .build(|args| Ok(Command::Transaction(TransactionCommand::Switch { name: args.optional_text() }))),
     command(Data, "fill", Need::Data, Writes, "write N keys, to have data to look at", &[required("N", ArgKind::Count)])
         .flags(&[CONSISTENCY, VIA])
-        .summary("Writes the keys key1 to keyN, one after the other, with the values value1 to valueN. N is at most 1,000,000.")
+        .summary("Writes the keys key1 to keyN with the values value1 to valueN. N is at most 1,000,000.")
         .example("fill 1000")
         .build(|args| Ok(Command::Bulk(BulkCommand::Fill { keys: args.value(count)?, options: args.request() }))),
     command(Data, "exists", Need::Data, Reads, "tell whether a key has a value", &[KEY])
@@ -98,15 +99,23 @@ pub static SPECS: &[Spec] = &[
             Ok(Command::Data(DataCommand::GetMany { keys, options: args.request() }))
         }),
     command(Data, "load", Need::Data, Writes, "write the keys in a file", &[FILE])
-        .flags(&[switch("--overwrite", "with kvsim --connect: also replaces the values of keys that exist"), CONSISTENCY, VIA])
-        .summary("Writes the keys in a file. Each line has a key, a tab and a value. Stops at the first line that fails.")
-        .example("put apple 1; dump apples.tsv; load apples.tsv")
-        .build(|args| Ok(Command::Bulk(BulkCommand::Load { path: args.text()?.into(), options: args.request(), overwrites: args.has("--overwrite") }))),
+        .flags(&[
+            FILE_FORMAT,
+            option("--key", COLUMN, "the column or JSON field of the key (the first column, or the field key)"),
+            option("--value", COLUMN, "that of the value (the other column, the row as JSON, or the field value)"),
+            switch("--no-header", "the first row is data too; the columns are 1, 2 and so on"),
+            switch("--overwrite", "with kvsim --connect: also replaces the values of keys that exist"),
+            CONSISTENCY,
+            VIA,
+        ])
+        .summary("Writes the keys in a file: CSV, JSON Lines, or lines with a key, a tab and a value. Stops at the first record that fails.")
+        .example("put apple 1; dump apples.csv; load apples.csv")
+        .build(load),
     command(Data, "dump", Need::Data, Reads, "save all keys in a file", &[FILE])
-        .flags(&[CONSISTENCY, VIA])
-        .summary("Writes every key with its value and its TTL to a new file, in the form that load reads.")
+        .flags(&[FILE_FORMAT, CONSISTENCY, VIA])
+        .summary("Writes every key with its value to a new file that load reads. Only kvsim's own lines hold TTLs and binary data.")
         .example("dump fruits.tsv")
-        .build(|args| Ok(Command::Bulk(BulkCommand::Dump { path: args.text()?.into(), options: args.request() }))),
+        .build(dump),
     command(Data, "keys", Need::Data, Looks, "list all keys, or those of one node", &[optional("NODE", ArgKind::Node)])
         .on_engines(OMIT_ARGUMENT)
         .summary("Lists all keys, or those that one node holds.")
@@ -423,7 +432,7 @@ pub static SPECS: &[Spec] = &[
             option("--mix", required("R/W", ArgKind::Mix), "reads and writes in percent (50/50)"),
             option("--for", required("D", ArgKind::Lifetime), "how long; in virtual time on a simulated cluster (1s)"),
             CONSISTENCY,
-            option("--keys", required("N", ArgKind::Count), "the number of keys (1000)"),
+            option("--keys", required("N", ArgKind::Count), "the number of keys (1000), all under the reserved prefix kvsim:client:. Simulated clients that only read use the keys that exist"),
             option("--zipf", required("S", ArgKind::Exponent), "key number i gets a share of 1/i^S of the requests (try 0.99)"),
             option("--value-size", required("SIZE", ArgKind::Size), "the size of a value (about 12 bytes; 1000 with --workload)"),
             option("--workload", required("NAME", ArgKind::Workload), "a mix of YCSB with its skew: ycsb-a, b, c, d or f; ycsb-load writes each key once"),
@@ -607,6 +616,7 @@ fn clients(args: &mut Args) -> Result<Command, UsageError> {
         level: args.request().level,
         duration: args.flag("--for", units::duration).unwrap_or(usual.duration),
         keys: args.flag("--keys", whole_number).unwrap_or(usual.keys),
+        limits_keys: args.has("--keys"),
         zipf: args.flag("--zipf", units::exponent).unwrap_or(usual.zipf),
         value_size: args.flag("--value-size", size).unwrap_or(usual.value_size),
         retries: args.flag("--retries", count).unwrap_or(usual.retries),
@@ -735,6 +745,12 @@ const SAVE: Flag = option("--save", FILE, "saves the answer as a page (.html) or
 const SEED: Flag = setting("--seed", "N", "the seed of all random numbers (1, or the session's)");
 const THREADS: Flag = setting("--threads", "N", "threads to use (all cores); the figures do not depend on it");
 
+const COLUMN: Argument = required("COLUMN", ArgKind::Value);
+const FILE_FORMAT: Flag = option(
+    "--as",
+    required("FORMAT", ArgKind::FileFormat),
+    "csv, tsv or jsonl (by the extension; .tsv and any other mean kvsim's own lines)",
+);
 const FILE: Argument = required("FILE", ArgKind::Path);
 const LEVEL: Argument = required("L", ArgKind::Level);
 const PERCENT: Argument = required("P%", ArgKind::Percent);

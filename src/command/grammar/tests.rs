@@ -34,6 +34,7 @@ fn every_command_parses_with_all_arguments() {
         ArgKind::Version => "1004210.1.0",
         ArgKind::Weight | ArgKind::Exponent => "0.5",
         ArgKind::Size => "1KiB",
+        ArgKind::FileFormat => "CSV",
         ArgKind::Workload => "YCSB-A",
         ArgKind::Level => "ALL",
         ArgKind::Mix => "90/10",

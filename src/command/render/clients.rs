@@ -1,6 +1,7 @@
 //! The start and the report of `clients`.
 
 use kvsim_core::types::{Duration, Time};
+use kvsim_sim::api::workload::KEY_PREFIX;
 use kvsim_sim::api::{
     ClientsOptions, ClientsReport, FrequentError, Load, LoadInterval, MAX_RATE, NodeUtilisation, OperationMetrics,
     Stall, Ycsb,
@@ -154,7 +155,14 @@ fn rates(out: &mut TextWriter, report: &ClientsReport) {
     }
 
     let latency = if is_open { "latency of successes, from their arrival" } else { "latency at the client" };
-    out.dim(&format!("for {}; {latency}", out.base.timespan(total.to)));
+    let keys = match report.existing_keys {
+        Some(keys) => counted(keys, "existing key"),
+        None if report.options.reads == 1.0 && report.empty_reads == successful_reads(report).max(1) => {
+            "missing keys".to_owned()
+        }
+        None => format!("keys {KEY_PREFIX}N"),
+    };
+    out.dim(&format!("for {} on {keys}; {latency}", out.base.timespan(total.to)));
     // Only the clients of a simulated cluster count stale reads.
     if report.stale.is_some() && total.busiest.is_none() {
         out.dim("simulated nodes never get busy without a capacity: config capacity 1000");

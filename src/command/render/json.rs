@@ -27,7 +27,7 @@ use super::{TimeBase, findings};
 use crate::command::error::CommandError;
 use crate::command::escape;
 use crate::command::grammar::{HelpSubject, SPECS, Spec};
-use crate::command::response::{KeyResult, LoadProgress, Response, StoreResponse};
+use crate::command::response::{KeyResult, LoadReport, Response, StoreResponse};
 
 /// Returns the line for a command's response.
 pub fn render(command: &str, response: &Response) -> Vec<u8> {
@@ -324,8 +324,12 @@ fn removal(report: &RingChangeReport, base: TimeBase) -> Value {
     merge([ring_change(report, base), nodes, lost])
 }
 
-fn loaded(load: &LoadProgress, base: TimeBase) -> Value {
-    merge([timed(json!(load), base), optional("kept_returns", (load.kept_returns > 0).then_some(load.kept_returns))])
+fn loaded(load: &LoadReport, base: TimeBase) -> Value {
+    merge([
+        timed(json!(load), base),
+        json!({ "done": true }),
+        optional("kept_returns", (load.kept_returns > 0).then_some(load.kept_returns)),
+    ])
 }
 
 fn ring_plan(plan: &RingPlan) -> Value {

@@ -15,7 +15,7 @@ use super::{
 use crate::command::error::CommandError;
 use crate::command::grammar::HelpSubject;
 use crate::command::numbers::{bytes, clock, counted, grouped, precise_clock};
-use crate::command::response::{DumpSize, KeyResult, LoadProgress, PutResponse, Response};
+use crate::command::response::{DumpSize, KeyResult, LoadReport, PutResponse, Response};
 use crate::command::wrap::flow;
 use crate::command::{escape, help};
 
@@ -329,8 +329,8 @@ fn filled(out: &mut TextWriter, keys: u64, took: Duration, prefix: &str) {
     out.dim(&out.base.timespan(took));
 }
 
-fn loaded(out: &mut TextWriter, load: &LoadProgress) {
-    out.line(&format!("loaded {}, {}", counted(load.keys, "key"), bytes(load.bytes.0)));
+fn loaded(out: &mut TextWriter, load: &LoadReport) {
+    out.line(&format!("loaded {}, {}", counted(load.keys, "key"), bytes(load.bytes)));
     if load.lines > load.keys {
         let (repeats, lines) = (load.lines - load.keys, counted(load.lines, "line"));
         out.line(&format!("{} in {lines}: the last line of a key wins", counted(repeats, "repeat")));

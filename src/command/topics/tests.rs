@@ -40,7 +40,7 @@ fn examples_run_on_new_cluster() {
         let mut cluster = Cluster::open(config, Backing::Memory).unwrap().0;
         for statement in statements(topic.example.as_bytes()).unwrap() {
             let command = parse(statement.unwrap()).unwrap().command;
-            let answer = execute(&mut cluster, command, &mut |_| Ok(()));
+            let answer = execute(&mut cluster, command, &mut |_| {});
             // These show a write that has no quorum.
             assert!(
                 answer.is_ok() || ["partition", "sloppy"].contains(&topic.names[0]),

@@ -15,7 +15,9 @@ impl EngineCluster {
             ..Request::new(&put.key, &put.action, put.options.level.unwrap_or(self.levels.write))
         }));
         let has_via = puts.iter().any(|put| put.options.via.is_some());
-        if has_via || requests.iter().any(|request| self.engine.check(request).is_err()) {
+        // Only a single put moves its key under the guest's prefix.
+        let needs_prefix = self.put_mode == PutMode::Scratch && self.is_guest();
+        if has_via || needs_prefix || requests.iter().any(|request| self.engine.check(request).is_err()) {
             return self.send_each(puts);
         }
 

@@ -85,3 +85,18 @@ fn recent_keys_are_capped() {
     assert_eq!([&words[0], &words[1], &words[RECENT_KEYS - 1]], ["hot", "key4999", "key4801"]);
     assert!(words.len() == RECENT_KEYS && used.0.len() <= 10 * RECENT_KEYS);
 }
+
+#[test]
+fn completed_file_name_parses() {
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::create_dir(folder.path().join("my files")).unwrap();
+    let file = folder.path().join("my files/it's; #1.csv");
+    std::fs::write(&file, "").unwrap();
+
+    let mut line = format!("load '{}", folder.path().join("my").display());
+    for _ in 0..2 {
+        line = format!("load {}", word_at_end(&line).files()[0].1);
+    }
+    let statement = crate::command::split::statements(line.as_bytes()).unwrap().next().unwrap().unwrap();
+    assert_eq!(crate::command::parse(statement).unwrap().files, [file]);
+}

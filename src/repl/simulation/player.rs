@@ -12,6 +12,7 @@ use xxhash_rust::xxh3::Xxh3;
 use super::journal::{Action, Entry, Impact, ResultDigest, RingShape, Stop};
 use super::narration::{self, Narration, Picture};
 use crate::command::grammar::{BulkCommand, DataCommand, SessionCommand};
+use crate::command::numbers::plural;
 use crate::command::response::TransactionResponse;
 use crate::command::{self, Command, CommandError, CommandResult, Effect, ProgressFn, Response, UsageError};
 use crate::repl::input::LostStep;
@@ -150,6 +151,14 @@ impl Player {
     /// Takes a report on all work that has outlived its command, and has ended since.
     pub fn take_ended(&mut self) -> Vec<Report> {
         let mut ended = Vec::from_iter(iter::from_fn(|| command::take_ended(&mut self.cluster)));
+        // A `fill` or a `load` leaves a whole window of puts.
+        let more = Vec::from_iter(ended.extract_if(MAX_SHOWN_REQUESTS.min(ended.len()).., |(name, _)| *name == "put"));
+        let mut notes = self.cluster.take_restores();
+        if !more.is_empty() {
+            let acknowledged = more.iter().filter(|(_, result)| result.is_ok()).count();
+            notes.push(format!("{} ended, {acknowledged} acknowledged", plural(more.len(), "more put")));
+        }
+
         if let Some((command, result)) = self.cluster.take_ring_change() {
             ended.push((command::admin_name(&command), result.map(Response::Admin).map_err(CommandError::from)));
         }
@@ -157,7 +166,7 @@ impl Player {
             ended.push(("clients", Ok(Response::ClientsEnded(Box::new(report)))));
         }
         let ended = ended.into_iter().map(|(name, result)| Report::Ended(name, Box::new(result)));
-        ended.chain(self.cluster.take_restores().into_iter().map(Report::Note)).collect()
+        ended.chain(notes.into_iter().map(Report::Note)).collect()
     }
 
     /// Records such reports, and keeps them for the driver.
@@ -244,3 +253,6 @@ fn digest(result: &CommandResult) -> ResultDigest {
     values.hash(&mut hasher);
     ResultDigest { has_failed: !response.ok(), code: None, values: hasher.finish() }
 }
+
+/// Further puts that end during the same command are only counted.
+const MAX_SHOWN_REQUESTS: usize = 3;

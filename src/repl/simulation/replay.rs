@@ -49,10 +49,7 @@ pub fn replay(
         if is_same_ring && entry.outcome.impact == Impact::None && !records {
             continue;
         }
-        player.play(entry, &mut |milestone| {
-            progress.show(milestone);
-            Ok(())
-        });
+        player.play(entry, &mut |milestone| progress.show(milestone));
         // These were reported when they first happened.
         player.reports.clear();
         check_interrupt(interrupt)?;

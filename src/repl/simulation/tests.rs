@@ -214,7 +214,7 @@ fn stopped_request_answers_for_its_command() {
         ("get a -q", "get", "1\n\n"),
         ("mget a b", "get", "get a, a request of the stopped command, has ended:\n1\n"),
         ("dump -", "get", "get a, a request of the stopped command, has ended:\n1\n"),
-        ("fill 2", "put", "put key1, a request of the stopped command, has ended:\n"),
+        ("fill 1", "put", "put key1, a request of the stopped command, has ended:\n"),
     ] {
         let mut world = World::new();
         world.run_all(&["put a 1", line]);

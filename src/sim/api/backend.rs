@@ -292,9 +292,6 @@ pub trait Simulator<Pending> {
     /// Takes the oldest of those requests that have ended since, with its reply.
     fn take_ended_request(&mut self) -> Option<(StoppedRequest, Result<OpReport, Error>)>;
 
-    /// Returns the mean time for which a request with so many bytes keeps a node busy. It is 0 without a capacity.
-    fn request_cost(&self, bytes: usize) -> Duration;
-
     /// Starts clients that work while virtual time passes.
     fn start_workload(&mut self, options: ClientsOptions) -> Result<(), Error>;
 

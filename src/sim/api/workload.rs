@@ -4,9 +4,9 @@
 //! [answer](Workload::on_answer). That says whether another attempt follows. All times count from the start of the
 //! run, so they are durations.
 //!
-//! Clients use the keys `client:0`, `client:1` and so on, and every attempt to write has a new value. So each key of
-//! their history can be judged by the fast check for unique values. [Probes](ClientsOptions::has_probes) go to the keys
-//! `client:once:..` and `client:counter:..`.
+//! Clients write only under [`KEY_PREFIX`]: to the keys `0`, `1` and so on, and their
+//! [probes](ClientsOptions::has_probes) to `once:..` and `counter:..`. Every attempt to write has a new value, so each
+//! key of their history can be judged by the fast check for unique values.
 //!
 //! A latency runs from the start of a request to its end, over all attempts. No sample is invented. In a closed loop a
 //! request that timed out counts with the time that its client waited. A waiting client sends nothing, so a long pause is
@@ -36,8 +36,8 @@ use super::stats::{OpStats, OpStatus};
 use crate::api::OperationKind;
 use crate::api::latency::exponential;
 
-/// The start of all keys of the clients.
-pub const KEY_PREFIX: &str = "client:";
+/// The reserved prefix of all keys that the clients write.
+pub const KEY_PREFIX: &str = "kvsim:client:";
 /// The largest number of clients.
 pub const MAX_CLIENTS: usize = 1_000;
 
@@ -65,7 +65,8 @@ pub struct Workload {
 /// A request that has not ended.
 #[derive(Debug)]
 pub struct WorkloadRequest {
-    key: u64,
+    /// The number of its key, from 0.
+    pub(crate) key: u64,
     is_write: bool,
     probe: Option<Probe>,
     /// True while its next attempt is a get. A write of [`Ycsb::F`] begins with one.
@@ -331,6 +332,7 @@ impl Workload {
             stall: (is_closed && requests > 0).then_some(Stall { requests, threshold, waited }),
             stale: None,
             write_backs: None,
+            existing_keys: None,
             empty_reads: self.empty_reads,
             unsent: self.unsent,
             stopped_by: None,

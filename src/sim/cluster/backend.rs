@@ -222,10 +222,6 @@ impl Simulator<OperationId> for Cluster {
         self.stopped_requests.ended.pop_front()
     }
 
-    fn request_cost(&self, bytes: usize) -> Duration {
-        self.world.config.capacity.map_or(Duration::ZERO, |capacity| capacity.mean_cost(bytes))
-    }
-
     fn start_workload(&mut self, options: ClientsOptions) -> Result<(), Error> {
         self.start_clients(options)
     }

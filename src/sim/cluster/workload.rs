@@ -66,6 +66,8 @@ impl WorkloadState {
 #[derive(Debug)]
 pub(super) struct SimulatedClients {
     workload: Workload,
+    /// The keys of the cluster, if the clients read these instead of their own.
+    existing_keys: Vec<Vec<u8>>,
     rng: Rng,
     waiting: BTreeMap<OperationId, Attempt>,
     /// The number of turns that are scheduled. The run ends when there is none, and no attempt waits.
@@ -177,7 +179,7 @@ impl Cluster {
     /// E135 without nodes, E401 for a setting out of range, such as more than [`MAX_CLIENTS`](super::MAX_CLIENTS), E131 for
     /// values that are too large, E203 while other clients run.
     #[doc(hidden)]
-    pub fn start_clients(&mut self, options: ClientsOptions) -> Result<(), Error> {
+    pub fn start_clients(&mut self, mut options: ClientsOptions) -> Result<(), Error> {
         let world = &mut self.world;
         if world.nodes.is_empty() {
             return Err(Error::NoNodes);
@@ -187,10 +189,19 @@ impl Cluster {
             return Err(Error::ClientsRunning { clients: others.turns + others.waiting.len() });
         }
 
+        let mut existing_keys = if options.reads < 1.0 { Vec::new() } else { world.keys(None)? };
+        if options.limits_keys {
+            existing_keys.truncate(options.keys as usize);
+        }
+        if !existing_keys.is_empty() {
+            options.keys = existing_keys.len() as u64;
+        }
+
         self.workload.runs += 1;
         let clients = self.workload.running.insert(SimulatedClients {
             workload: Workload::new(options, world.now),
             rng: world.streams.stream(&format!("clients {}", self.workload.runs)),
+            existing_keys,
             waiting: BTreeMap::new(),
             turns: 0,
             stale: 0,
@@ -283,6 +294,7 @@ impl Cluster {
     fn send_attempt(&mut self, request: WorkloadRequest) {
         let Some(clients) = &mut self.workload.running else { return };
         let (key, action) = clients.workload.attempt(&request);
+        let key = clients.existing_keys.get(request.key as usize).map_or_else(|| Key::new(key), Key::new);
         let is_read = matches!(action, KeyAction::Get);
 
         let mut serving = self.world.ids_where(|_, host| host.is_serving() && !host.is_retiring);
@@ -294,7 +306,6 @@ impl Cluster {
         let via = node.map(|node| self.world.label(node));
         let options = RequestOptions { level: clients.workload.options.level, via, ttl: None, cache: CacheMode::Fill };
 
-        let key = Key::new(key);
         let due = key.clone().ok().filter(|_| is_read);
         let due = due.and_then(|key| self.observers.checkers.acks.due(&key).map(|newest| (key, newest)));
         let started = key.map_err(Error::from).and_then(|key| self.start_recorded(key, action, &options));
@@ -355,6 +366,7 @@ impl Cluster {
         let mut report = clients.workload.report(self.world.now.since(clients.workload.started));
         report.stale = Some(clients.stale);
         report.write_backs = self.world.config.capacity.map(|_| clients.write_backs);
+        report.existing_keys = (!clients.existing_keys.is_empty()).then_some(report.options.keys);
         report.total.busiest = clients.busiest;
         if let (Some(faults), Some(last)) = (self.observers.faults.take(), report.intervals.last()) {
             report.faults = faults.until(last.to);

@@ -222,19 +222,20 @@ fn reported_load_progress_survives_kill() {
         let mut child = Command::new(env!("CARGO_BIN_EXE_kvsim"))
             .args(["-c", "load data.tsv", "--data-dir", "d", "--format", "json"])
             .current_dir(folder.path())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(Stdio::piped())
             .spawn()
             .expect("the program");
-        let mut output = BufReader::new(child.stdout.take().expect("its output"));
+        let mut output = BufReader::new(child.stderr.take().expect("its notes"));
         let mut line = String::new();
-        for _ in 0..reports {
+        // The first line describes the cluster.
+        for _ in 0..=reports {
             line.clear();
             output.read_line(&mut line).expect("a report");
         }
         child.kill().expect("a program that can be killed");
         child.wait().expect("its end");
-        let keys = objects(line.as_bytes())[0]["keys"].as_u64().expect("a number");
+        let keys = objects(line.as_bytes())[0]["lines"].as_u64().expect("a number");
         let all: String = (0..keys).map(|n| format!("get key{n}\n")).collect();
         let (code, out, said) = on_directory(folder.path(), &(all + "check"), &["--format", "json"]);
         assert_eq!(code, Some(0), "{said}");
@@ -386,7 +387,7 @@ fn undo_on_full_disk_loses_nothing() {
     let lines: String = (0..240).map(|key| format!("{key}\t{}\n", "x".repeat(1_000))).collect();
     fs::write(folder.path().join("in.tsv"), lines).expect("a file");
     let run = |commands| kvsim(folder.path()).args(["-c", commands, "--data-dir"]).arg(small.directory()).output();
-    let output = run("load in.tsv; goto 180ms; put a 1; back").expect("the program");
+    let output = run("load in.tsv; advance 1s; goto 180ms; put a 1; back").expect("the program");
     assert_eq!(text(&output.stderr).matches("KV-E142").count(), 2, "{output:?}");
     assert_eq!(text(&run("count").expect("the program").stdout), "241 keys\n");
 }

@@ -293,3 +293,20 @@ fn dash_is_refused_where_it_cannot_work() {
     assert_eq!(home.run(&["-c", others], "").matches("'-' is not a file name").count(), 6);
     assert!(!home.path("work/-").exists());
 }
+
+#[test]
+fn failed_load_prints_no_answer() {
+    let folder = tempfile::tempdir().unwrap();
+    let lines: String = (0..1_200).map(|number| format!("k{number}\tv\n")).collect();
+    fs::write(folder.path().join("rows.tsv"), lines + "no tab\n").unwrap();
+    let output = kvsim(folder.path()).args(["--format", "json", "-c", "load rows.tsv"]).output().unwrap();
+    assert!(output.stdout.is_empty() && text(&output.stderr).contains(r#""lines":1000"#), "{output:?}");
+}
+
+#[test]
+fn dump_with_the_name_of_a_csv_file_is_not_misread() {
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join("old.csv"), "a\t1,2\nb\t3,4\n").unwrap();
+    let output = kvsim(folder.path()).args(["-c", "load old.csv"]).output().unwrap();
+    assert!(text(&output.stderr).contains("line 1 has tabs: nothing was changed"), "{output:?}");
+}

@@ -38,22 +38,19 @@ fn interrupted_load_keeps_acknowledged_lines() {
     fs::write(folder.path().join("data.tsv"), lines).expect("a file");
     let commands = "load data.tsv; put after 1";
     let mut child = spawn(folder.path(), &["-c", commands, "--data-dir", "d", "--format", "json"]);
-    let mut output = BufReader::new(child.stdout.take().expect("its output"));
-    let mut line = String::new();
-    output.read_line(&mut line).expect("a report");
-    // Whoever is not read must not keep it from ending.
-    let reading = std::thread::spawn(move || output.lines().map_while(Result::ok).last());
+    // Without a buffer, the rest stays in the pipe.
+    let notes = BufReader::with_capacity(1, child.stderr.as_mut().expect("its notes"));
+    let report = notes.lines().map_while(Result::ok).find(|line| line.starts_with('{')).expect("a report");
     let (code, said) = interrupt(child);
-    let last = reading.join().expect("its output").unwrap_or(line);
     assert_eq!(code, Some(130), "{said}");
     assert!(said.ends_with("3 logs synced in d\n"), "{said}");
-    let stopped = said.lines().find(|line| line.starts_with('{')).map(parsed).expect("an error");
+    let stopped = said.lines().rfind(|line| line.starts_with('{')).map(parsed).expect("an error");
     let message = stopped["message"].as_str().expect("a message");
     let keys: u64 = message
         .strip_prefix("load stopped: the first ")
         .and_then(|rest| rest.strip_suffix(" lines are acknowledged")?.parse().ok())
         .unwrap_or_else(|| panic!("{message}"));
-    assert!(keys >= parsed(&last)["keys"].as_u64().expect("a count") && keys < 200_000, "{message}");
+    assert!(keys >= parsed(&report)["lines"].as_u64().expect("a count") && keys < 200_000, "{message}");
     let found = kvsim(folder.path())
         .args(["-c", "count; get after; check", "--data-dir", "d", "--format", "json"])
         .output()

@@ -182,12 +182,10 @@ fn load_reports_progress_every_500_keys() {
     let lines: String = (0..1_200).map(|n| format!("key{n}\tvalue {n}\n")).collect();
     let path = folder.path().join("data.tsv");
     std::fs::write(&path, lines).unwrap();
-    let (objects, errors) = json(&format!("load '{}'; count", path.display()), &[]);
-    assert_eq!(errors, Vec::<Value>::new());
-    let keys: Vec<u64> = objects.iter().filter_map(|object| object["keys"].as_u64()).collect();
-    assert_eq!(keys, [500, 1_000, 1_200]);
-    assert_fields(&objects[2], "command ok keys lines ttls done virtual_us");
-    assert_eq!(objects[3]["count"], 1_200);
+    let (objects, progress) = json(&format!("load '{}'; count", path.display()), &[]);
+    assert_eq!(Vec::from_iter(progress.iter().map(|object| &object["lines"])), [500, 1_000]);
+    assert_fields(&objects[0], "command ok keys lines ttls done virtual_us");
+    assert_eq!(objects[1]["count"], 1_200);
 }
 
 #[test]

@@ -97,14 +97,15 @@ fn load_and_kill(folder: &Path, lines: usize, turns: u64) -> usize {
     let mut child = Command::new(env!("CARGO_BIN_EXE_kvsim"))
         .current_dir(folder)
         .args(["-c", "load next.tsv", "--data-dir", "d", "--format", "json", "--max-value", "2MiB"])
-        .stdout(Stdio::piped())
-        .stderr(Stdio::null())
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
         .spawn()
         .expect("the program");
-    let mut output = BufReader::new(child.stdout.take().expect("its output")).lines();
+    let notes = BufReader::new(child.stderr.take().expect("its notes")).lines().map_while(Result::ok);
+    let mut output = notes.filter(|line| line.ends_with('}'));
     let mut acknowledged = 0;
     for line in output.by_ref().take(lines) {
-        acknowledged = keys(&line.expect("a line"));
+        acknowledged = keys(&line);
     }
     for turn in 0..turns {
         std::hint::black_box(turn);
@@ -112,7 +113,7 @@ fn load_and_kill(folder: &Path, lines: usize, turns: u64) -> usize {
     child.kill().expect("a kill");
     child.wait().expect("an end");
     // What it had said before it was killed counts too, up to a line it did not finish.
-    for line in output.map_while(Result::ok).filter(|line| line.ends_with('}')) {
+    for line in output {
         acknowledged = keys(&line);
     }
     acknowledged
@@ -120,7 +121,7 @@ fn load_and_kill(folder: &Path, lines: usize, turns: u64) -> usize {
 
 fn keys(line: &str) -> usize {
     let loaded = parsed(line);
-    assert_eq!(loaded["ok"], true, "{line}");
+    assert_eq!(loaded["done"], false, "{line}");
     usize::try_from(loaded["lines"].as_u64().expect("a count")).expect("a small count")
 }
 

@@ -5,7 +5,7 @@ use kvsim::command::grammar::{HelpSubject, SPECS};
 use kvsim::command::render::TextStyle;
 use kvsim::command::render::json::render as render_json;
 use kvsim::command::render::text::render as render_text;
-use kvsim::command::response::{KeyResult, LoadProgress, PutResponse};
+use kvsim::command::response::{KeyResult, LoadReport, PutResponse};
 use kvsim::simulator::{
     Absence, CheckReport, DiskFault, Error, Invariant, NewPrimaries, PairReport, Placement, ReadReport, RepairReport,
     RepairStats, RestartReport, RingChangeReport, Violation, WriteReport,
@@ -274,14 +274,14 @@ fn answers() -> Vec<(&'static str, Response)> {
         ),
         (
             "load",
-            Response::Loaded(LoadProgress {
+            Response::Loaded(LoadReport {
                 lines: 5_000,
                 keys: 5_000,
                 ttls: 0,
-                bytes: (204_800, 204_800),
+                bytes: 204_800,
                 is_cleaned: false,
                 kept_returns: 0,
-                done: true,
+                notes: Vec::new(),
                 took: Duration::from_micros(6_512_345),
             }),
         ),
@@ -395,14 +395,14 @@ fn live_answers() -> Vec<(&'static str, Response)> {
         ("mput", Response::PutMany(vec![KeyResult { key: b"a".to_vec(), result: Ok(put(b"a")) }])),
         (
             "load",
-            Response::Loaded(LoadProgress {
+            Response::Loaded(LoadReport {
                 lines: 5,
                 keys: 5,
                 ttls: 0,
-                bytes: (20, 20),
+                bytes: 20,
                 is_cleaned: true,
                 kept_returns: 0,
-                done: true,
+                notes: Vec::new(),
                 took: Duration::from_micros(6_512),
             }),
         ),

@@ -117,7 +117,7 @@ fn bytes_of_requests_and_replies_take_time() {
     let puts = ClientsOptions { keys: 10, value_size: 100_000, ..puts_at_all(10, Duration::from_millis(500)) };
     assert_near(run(&mut cluster, puts).total.goodput(), 500.0, 6.0);
 
-    let get = cluster.get(b"client:1", &at(Level::One)).unwrap();
+    let get = cluster.get(b"kvsim:client:1", &at(Level::One)).unwrap();
     assert_near(ms(get.took), 2.0, 1.0);
 }
 
@@ -334,13 +334,13 @@ fn forced_removal_uses_all_donors_at_once() {
     assert!(report.copied > 100 && report.took < one_by_one.divided_by(2), "{report:?}");
 }
 
-/// Clients keep the old owners 80 % busy. At full speed, the pages would take the rest and fill the queues.
+/// Clients keep the busiest owner 86 % busy. At full speed, the pages would take the rest and fill the queues.
 #[test]
 #[ignore = "slow"]
 fn join_yields_to_clients() {
     let mut cluster = busy(4, Capacity { bandwidth: Some(3_000_000), ..Capacity::new(500) });
     run(&mut cluster, ClientsOptions { keys: 10_000, ..ClientsOptions::of_ycsb(Load::Clients(8), Ycsb::Load) });
-    let load = ClientsOptions::of_ycsb(Load::Rate(720), Ycsb::B);
+    let load = ClientsOptions::of_ycsb(Load::Rate(660), Ycsb::B);
     cluster.start_workload(ClientsOptions { keys: 10_000, duration: seconds(16), ..load }).unwrap();
     cluster.advance(Duration::SECOND);
     let before = cluster.now();

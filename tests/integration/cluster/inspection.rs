@@ -207,7 +207,7 @@ fn coordinator_metrics_sum_to_totals() {
 
 fn explain(cluster: &mut Cluster, line: &str) -> Explanation {
     let statement = statements(line.as_bytes()).unwrap().next().unwrap().unwrap();
-    match execute(cluster, parse(statement).unwrap().command, &mut |_| Ok(())).unwrap() {
+    match execute(cluster, parse(statement).unwrap().command, &mut |_| {}).unwrap() {
         Response::Explained { explanation, .. } => *explanation,
         other => panic!("{other:?}"),
     }

@@ -149,7 +149,7 @@ impl Prompt {
     fn run(&mut self, commands: &str) -> Result<Response, Diagnostic> {
         let mut last = None;
         for statement in statements(commands.as_bytes()).unwrap() {
-            let response = execute(self, parse(statement.unwrap()).unwrap().command, &mut |_| Ok(()));
+            let response = execute(self, parse(statement.unwrap()).unwrap().command, &mut |_| {});
             last = Some(response.map_err(|error| error.diagnostic())?);
         }
         Ok(last.unwrap())

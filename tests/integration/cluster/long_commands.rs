@@ -39,7 +39,6 @@ fn run(cluster: &mut Cluster, command: Command, on_report: impl Fn()) -> (Result
             other => panic!("{other:?}"),
         });
         on_report();
-        Ok(())
     });
     (result, reports)
 }
@@ -66,8 +65,11 @@ fn join_and_dump_report_progress() {
     assert!(result.is_ok() && reports.is_sorted() && reports.first() < reports.last(), "{reports:?}");
 
     let directory = tempfile::tempdir().unwrap();
-    let dump =
-        Command::Bulk(BulkCommand::Dump { path: directory.path().join("all.tsv"), options: RequestOptions::default() });
+    let dump = Command::Bulk(BulkCommand::Dump {
+        path: directory.path().join("all.tsv"),
+        format: None,
+        options: RequestOptions::default(),
+    });
     assert_eq!(run(&mut cluster, dump, || {}).1, [80]);
 }
 
@@ -99,7 +101,7 @@ fn commands_that_list_all_keys_stop() {
 fn stopped_restart_changes_nothing() {
     let mut cluster = cluster_of(1, ClusterConfig::default());
     cluster.watch(false);
-    execute(&mut cluster, command("fill 10100"), &mut |_| Ok(())).unwrap();
+    execute(&mut cluster, command("fill 10100"), &mut |_| {}).unwrap();
     cluster.kill("node1").unwrap();
     let hash = cluster.trace_hash();
 

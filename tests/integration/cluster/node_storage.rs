@@ -22,7 +22,7 @@ fn open(nodes: usize, config: ClusterConfig) -> Cluster {
 /// Runs commands, and returns the response of the last.
 fn run(cluster: &mut Cluster, line: &str) -> Response {
     let commands = statements(line.as_bytes()).unwrap().map(|statement| parse(statement.unwrap()).unwrap().command);
-    commands.map(|command| execute(cluster, command, &mut |_| Ok(())).unwrap()).last().unwrap()
+    commands.map(|command| execute(cluster, command, &mut |_| {}).unwrap()).last().unwrap()
 }
 
 fn whole_log(cluster: &Cluster) -> LogReport {

@@ -26,7 +26,7 @@ fn redis_keeps_its_keys() {
 }
 
 fn keeps_its_keys(server: &Server) {
-    server.run("put key1 mine; put client:1 mine; dump before.tsv");
+    server.run("put key1 mine; put kvsim:client:1 mine; dump before.tsv");
     let run = server.run("fill 5; clients 2 --for 300ms; check; benchmark 20");
     assert_eq!((run.codes(), &run.last("check")["linearizable"]), (vec![], &json!(true)));
     assert!(run.last("check")["keys"].as_u64().unwrap() > 5);

@@ -33,7 +33,7 @@ fn lost_writes_match_the_logs(engine: &str) {
     command.current_dir(&directory).env("TMPDIR", directory.path());
     let mut session = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     let clients = "clients --rate 1000 --for 14s --keys 30 --mix 0/100";
-    let faults = "advance 1s; partition @primary:client:0; wait failover; heal";
+    let faults = "advance 1s; partition @primary:kvsim:client:0; wait failover; heal";
     writeln!(session.stdin.as_ref().unwrap(), "{clients}; {faults}; check; save h.history.jsonl; nodes").unwrap();
 
     let mut lines = BufReader::new(session.stdout.take().unwrap()).lines();
@@ -50,7 +50,7 @@ fn lost_writes_match_the_logs(engine: &str) {
     let events = cli::objects(&fs::read(directory.path().join("h.history.jsonl")).unwrap());
     let text = |event: &Value, field: &str| event[field].as_str().unwrap().to_owned();
     let writes = || events.iter().filter(|event| event["type"] == "ok" && event["f"] == "write");
-    let once = || writes().map(|event| text(event, "key")).filter(|key| key.starts_with("client:once:"));
+    let once = || writes().map(|event| text(event, "key")).filter(|key| key.starts_with("kvsim:client:once:"));
     let lost = once().filter(|key| !logged.contains(key)).count();
     let all_lost = writes().filter(|event| !logged.contains(&text(event, "value"))).count() as u64;
     println!("{engine}: the logs lack {lost} of {} keys written once, and {all_lost} writes in all", once().count());
@@ -60,7 +60,10 @@ fn lost_writes_match_the_logs(engine: &str) {
     let figure = |name: &str| verdict[name].as_u64().unwrap();
     assert!(all_lost <= figure("lost_writes") + figure("unchecked_writes"));
     let violated = verdict["violated_keys"].as_array().unwrap();
-    assert!(violated.iter().any(|key| key.as_str().unwrap().starts_with("client:counter:")), "no increment is lost");
+    assert!(
+        violated.iter().any(|key| key.as_str().unwrap().starts_with("kvsim:client:counter:")),
+        "no increment is lost"
+    );
 }
 
 /// Returns the words in the append-only files of a node. The session's files are in `directory`.

@@ -118,7 +118,7 @@ fn filled(word: &str, supply: &mut Supply<'_>) -> String {
     let choices: &[&str] = match word {
         "NODE" => &["node1", "node2", "node3", "node4", "node5", "nobody"],
         "NEW" => &["node4", "node5", "node6", "Node1", "-x", "a/b"],
-        "KEY" => &["k1", "k2", "k3", "k4", "client:1", "\"\\x00\\xff\"", "\"\""],
+        "KEY" => &["k1", "k2", "k3", "k4", "kvsim:client:1", "\"\\x00\\xff\"", "\"\""],
         "VALUE" => &["1", "two", "''", "\"\\x1b[2J\"", "--ttl"],
         "GOOD_KEY" => &["k1", "k2", "k3", "k4"],
         "NAME" => &["ann", "bob", "t1"],

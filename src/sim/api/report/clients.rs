@@ -23,6 +23,8 @@ pub struct ClientsOptions {
     pub duration: Duration,
     /// The number of keys, at least 1.
     pub keys: u64,
+    /// True if the user has set `keys`. Otherwise simulated clients that only read use all keys that exist.
+    pub limits_keys: bool,
     /// Key number i gets a share of 1/i^`zipf` of the requests. With 0, all keys are equally popular.
     pub zipf: f64,
     /// The size of a value in bytes. A value is longer if it could not be unique otherwise.
@@ -87,6 +89,7 @@ impl ClientsOptions {
             backoff: Duration::ZERO,
             retry_budget: None,
             every: None,
+            limits_keys: false,
             has_probes: false,
         }
     }
@@ -122,6 +125,9 @@ pub struct ClientsReport {
     /// The requests with which reads wrote a value back to a replica, if simulated nodes have a capacity.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub write_backs: Option<u64>,
+    /// The number of keys, if the clients have read those of the cluster instead of their own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub existing_keys: Option<u64>,
     /// The time until the last request had ended.
     #[serde(rename = "virtual_us")]
     pub took: Duration,

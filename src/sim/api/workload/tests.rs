@@ -23,7 +23,7 @@ fn play(options: ClientsOptions, requests: u64) -> Vec<Vec<(u64, Option<usize>)>
         let mut next = Some((workload.begin(Duration::ZERO, rng), Duration::ZERO));
         while let Some((request, _)) = next {
             let (key, action) = workload.attempt(&request);
-            attempts.push((key["client:".len()..].parse().unwrap(), action.value().map(|value| value.len())));
+            attempts.push((key["kvsim:client:".len()..].parse().unwrap(), action.value().map(|value| value.len())));
             next = workload.on_answer(request, Ok(&success()), Duration::ZERO, rng);
         }
         played.push(attempts);
@@ -225,7 +225,7 @@ fn probes_are_never_overwritten() {
     for _ in 0..DRAWS {
         let request = workload.begin(Duration::ZERO, rng);
         let (key, _) = workload.attempt(&request);
-        if key.starts_with("client:once:") {
+        if key.starts_with("kvsim:client:once:") {
             assert_ne!(workload.attempt(&request).0, key, "a retry must not write the key again");
             assert!(new_keys.insert(key));
         }

@@ -98,7 +98,7 @@ impl Session {
 
 /// Simulated clients use the same keys.
 fn key(number: usize) -> Vec<u8> {
-    format!("client:{number}").into_bytes()
+    format!("kvsim:client:{number}").into_bytes()
 }
 
 fn put(cluster: &mut Cluster, mut numbers: Range<usize>, ttl: Option<Duration>) -> Result<(), Error> {

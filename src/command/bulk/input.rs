@@ -1,0 +1,109 @@
+//! The lines of a file that is being loaded, and what the readers of all formats make of them.
+
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, ErrorKind, Read};
+use std::path::Path;
+
+use kvsim_core::types::Duration;
+
+use crate::command::paths;
+use crate::command::response::LoadReport;
+
+/// A reader of one format.
+pub trait Records {
+    /// Returns the next record with the line on which it begins, or `None` at the end of the file.
+    fn next(&mut self) -> Result<Option<(u64, Pair)>, FileProblem>;
+
+    fn input(&self) -> &Input;
+
+    /// Tells the user how the file was understood.
+    fn describe(&self, report: &mut LoadReport);
+}
+
+/// A key and its value, with the time that it has left.
+pub struct Pair {
+    pub key: Vec<u8>,
+    pub value: Vec<u8>,
+    pub ttl: Option<Duration>,
+}
+
+/// A problem with a file, and its remedy.
+pub type FileProblem = (String, &'static str);
+
+/// A file or standard input. Holds one line in memory at a time.
+pub struct Input {
+    reader: Box<dyn BufRead>,
+    pub max_line: usize,
+    /// The current line, with its line end.
+    pub line: Vec<u8>,
+    /// Its number, from 1.
+    pub number: u64,
+    pub bytes_read: u64,
+    /// The size of the file, or 0 if that is unknown.
+    pub size: u64,
+}
+
+impl Input {
+    pub fn open(path: &Path, max_line: usize) -> Result<Input, FileProblem> {
+        let (reader, size) = open(path).map_err(|error| unreadable(&error))?;
+        Ok(Input { reader, max_line, line: Vec::new(), number: 0, bytes_read: 0, size })
+    }
+
+    /// Reads the next line. Returns false at the end of the file.
+    pub fn advance(&mut self) -> Result<bool, FileProblem> {
+        self.line.clear();
+        // Without a limit, a file without line ends would be read into memory whole.
+        let mut limited = self.reader.by_ref().take(self.max_line as u64 + 1);
+        if limited.read_until(b'\n', &mut self.line).map_err(|error| unreadable(&error))? == 0 {
+            return Ok(false);
+        }
+        self.bytes_read += self.line.len() as u64;
+        self.number += 1;
+
+        if self.number == 1 && self.line.starts_with(ZIP_MARK) {
+            return Err(("is a ZIP archive, such as .xlsx".to_owned(), "save it as CSV"));
+        }
+        if self.number == 1 && is_utf_16(&self.line) {
+            return Err(("is UTF-16".to_owned(), SAVE_AS_UTF_8));
+        }
+        if self.line.len() > self.max_line {
+            return Err(bad_line(self.number, TOO_LONG));
+        }
+        Ok(true)
+    }
+}
+
+pub fn bad_line(number: u64, what: &str) -> FileProblem {
+    (format!("line {number} {what}"), "fix the line and load again")
+}
+
+fn unreadable(error: &io::Error) -> FileProblem {
+    (error.to_string(), "check the name and the permissions")
+}
+
+/// Opens a file or standard input. Returns its size too, or 0 if that is unknown.
+fn open(path: &Path) -> io::Result<(Box<dyn BufRead>, u64)> {
+    if paths::is_stream(path) {
+        return Ok((Box::new(io::stdin().lock()), 0));
+    }
+    let file = File::open(path)?;
+    let metadata = file.metadata()?;
+    // Some systems open a directory and fail at the first read, with a stranger message.
+    if metadata.is_dir() {
+        return Err(io::Error::new(ErrorKind::IsADirectory, "is a directory"));
+    }
+    Ok((Box::new(BufReader::new(file)), metadata.len()))
+}
+
+/// Returns true if a file's first line has the byte order mark of UTF-16, or a zero as every other byte.
+pub fn is_utf_16(line: &[u8]) -> bool {
+    let has_zeros = |first: usize| line.iter().skip(first).step_by(2).all(|byte| *byte == 0);
+    // A key, a tab and a line feed take at least five bytes.
+    UTF_16_MARKS.iter().any(|mark| line.starts_with(mark)) || line.len() >= 5 && (has_zeros(0) || has_zeros(1))
+}
+
+pub const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+const UTF_16_MARKS: [&[u8]; 2] = [b"\xff\xfe", b"\xfe\xff"];
+pub const ZIP_MARK: &[u8] = b"PK\x03\x04";
+pub const TOO_LONG: &str = "is longer than the largest key and value";
+pub const SAVE_AS_UTF_8: &str = "save it as UTF-8 and load again";

@@ -1,0 +1,76 @@
+//! JSON Lines: one object a line. A string is stored as its text, and any other value as it is written.
+
+use std::collections::BTreeMap;
+
+use serde_json::value::RawValue;
+
+use super::input::{BYTE_ORDER_MARK, FileProblem, Input, Pair, Records, bad_line};
+use crate::command::escape;
+use crate::command::grammar::FileLayout;
+use crate::command::response::LoadReport;
+
+pub struct JsonReader {
+    input: Input,
+    key: String,
+    /// `None` if the value is the whole line.
+    value: Option<String>,
+}
+
+impl JsonReader {
+    pub fn new(input: Input, FileLayout { key, value, .. }: &FileLayout) -> JsonReader {
+        let value = value.clone().or_else(|| key.is_none().then(|| "value".to_owned()));
+        JsonReader { input, key: key.clone().unwrap_or_else(|| "key".to_owned()), value }
+    }
+
+    fn parse(&self, line: &[u8]) -> Result<Pair, FileProblem> {
+        let number = self.input.number;
+        let invalid = |_| {
+            (
+                format!("line {number} is not a valid JSON object"),
+                "fix the line; if it is a key, a tab and a value, rename the file to end in .tsv",
+            )
+        };
+        let object: BTreeMap<String, &RawValue> = serde_json::from_slice(line).map_err(invalid)?;
+        let text_of = |name: &String| match object.get(name).map(|value| value.get()) {
+            Some(json) if json.starts_with('"') => serde_json::from_str(json).map(String::into_bytes).map_err(invalid),
+            // All such records would share one key.
+            Some("null") if *name == self.key => Err(bad_line(number, "has null as its key")),
+            Some(json) => Ok(json.into()),
+            None => {
+                Err((format!("line {number} has no {}", field(name)), "name top-level fields with --key and --value"))
+            }
+        };
+        let key = text_of(&self.key)?;
+        Ok(Pair { key, value: self.value.as_ref().map_or_else(|| Ok(line.into()), text_of)?, ttl: None })
+    }
+}
+
+impl Records for JsonReader {
+    fn next(&mut self) -> Result<Option<(u64, Pair)>, FileProblem> {
+        while self.input.advance()? {
+            let line = &self.input.line;
+            let line = line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line).trim_ascii();
+            if !line.is_empty() {
+                return Ok(Some((self.input.number, self.parse(line)?)));
+            }
+        }
+        Ok(None)
+    }
+
+    fn input(&self) -> &Input {
+        &self.input
+    }
+
+    fn describe(&self, report: &mut LoadReport) {
+        let value = self.value.as_deref().map_or("the whole line".to_owned(), field);
+        report.notes.push(format!("the key is {}, and the value is {value}", field(&self.key)));
+    }
+}
+
+pub fn format_object(key: &str, value: &str) -> Vec<u8> {
+    format!("{}\n", serde_json::json!({ "key": key, "value": value })).into_bytes()
+}
+
+fn field(name: &str) -> String {
+    format!("field '{}'", escape::abbreviated(name.as_bytes()))
+}

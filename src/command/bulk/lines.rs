@@ -1,0 +1,181 @@
+//! kvsim's own format: one `key<TAB>value` a line. It holds any bytes, and TTLs.
+//!
+//! The value is everything after the first tab, byte for byte. A line ends with `\n`.
+//!
+//! A key with a tab or a line end, or a value with a line end, does not fit on such a line. It is written as
+//! `<TAB>"key"<TAB>"value"`, quoted as at the prompt. No plain line begins with a tab, because no key is empty.
+//!
+//! A key with a TTL is quoted too, and followed by the time that it has left: `<TAB>ttl=90s`. A plain line has no room
+//! for that, because a further column is part of its value.
+//!
+//! A spreadsheet on Windows writes a byte order mark and ends lines with `\r\n`. If the first line has these marks,
+//! `load` leaves them out and says so. It refuses UTF-16, archives, and lines that end in a lone `\r`. `dump` quotes a line that
+//! could be mistaken for any of these. A file that begins with `EXACT` is taken as it is. That line has no tab, so it
+//! cannot be taken for a key.
+
+use kvsim_core::types::{Duration, Key};
+
+use super::input::{BYTE_ORDER_MARK, FileProblem, Input, Pair, Records, TOO_LONG, ZIP_MARK, bad_line, is_utf_16};
+use crate::command::numbers::{counted, duration_literal};
+use crate::command::response::LoadReport;
+use crate::command::{escape, units};
+
+/// The first line of a file in which a carriage return or a byte order mark is data.
+pub const EXACT: &[u8] = b"# kvsim: every byte counts\n";
+/// The text in front of a TTL.
+const TTL_FIELD: &str = "\tttl=";
+/// The length of the longest TTL that `dump` writes: 100 years in microseconds, with the unit.
+const MAX_TTL_LEN: usize = 18;
+pub const LONE_RETURN_REMEDY: &str = "save the file with LF line ends; or, if the CR is part of a value, begin the file with \
+                                  the line '# kvsim: every byte counts'";
+
+pub struct LineReader {
+    input: Input,
+    max_value: usize,
+    found: Peculiarities,
+}
+
+#[derive(Default)]
+struct Peculiarities {
+    /// True if the first line has a mark of Windows, and if that is a carriage return.
+    is_cleaned: bool,
+    has_returns: bool,
+    /// True if the file begins with [`EXACT`].
+    is_exact: bool,
+    /// The plain lines whose value ends in a carriage return.
+    kept_returns: u64,
+    /// The plain lines with a cell in double quotes.
+    quoted_cells: u64,
+    /// True if the first line is the header of `dump --as tsv`.
+    has_header: bool,
+}
+
+impl LineReader {
+    pub fn new(input: Input, max_value: usize) -> LineReader {
+        LineReader { input, max_value, found: Peculiarities::default() }
+    }
+}
+
+impl Records for LineReader {
+    fn next(&mut self) -> Result<Option<(u64, Pair)>, FileProblem> {
+        if !self.input.advance()? {
+            return Ok(None);
+        }
+        let (number, found) = (self.input.number, &mut self.found);
+        let mut text = self.input.line.as_slice();
+        if number == 1 {
+            if text == EXACT {
+                found.is_exact = true;
+                return self.next();
+            }
+            found.has_header = text == b"key\tvalue\n";
+            // The first line decides for the whole file. In any other file, a final `\r` belongs to the value.
+            found.has_returns = text.ends_with(b"\r\n");
+            found.is_cleaned = found.has_returns || text.starts_with(BYTE_ORDER_MARK);
+            text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text);
+        }
+        if !found.is_exact && has_lone_return(text) {
+            let problem = format!("line {number} ends in a carriage return (CR) without a line feed");
+            return Err((problem, LONE_RETURN_REMEDY));
+        }
+        if found.has_returns {
+            text = text.strip_suffix(b"\r\n").unwrap_or(text);
+        }
+
+        // A quoted line begins with a tab, and its value ends at its quote.
+        if !found.is_exact && !text.starts_with(b"\t") {
+            found.kept_returns += u64::from(text.ends_with(b"\r\n") || text.ends_with(b"\r"));
+            found.quoted_cells += u64::from(text.split(|byte| *byte == b'\t').any(|cell| cell.starts_with(b"\"")));
+        }
+        match parse_line(text, self.max_value).map_err(|what| bad_line(number, what)) {
+            Ok(pair) => Ok(Some((number, pair))),
+            Err((problem, _)) if number == 1 && text.starts_with(b"{") => {
+                Err((problem, "for JSON Lines, add --as jsonl"))
+            }
+            Err((problem, _)) if number == 1 && text.starts_with(b"[") => {
+                Err((problem, "convert a JSON array to JSON Lines first: jq -c '.[]'"))
+            }
+            Err((problem, _)) if number == 1 && text.contains(&b',') => Err((problem, "for CSV, add --as csv")),
+            Err((problem, _)) if found.quoted_cells > 0 => Err((problem, "if a spreadsheet wrote it, add --as tsv")),
+            Err(problem) => Err(problem),
+        }
+    }
+
+    fn input(&self) -> &Input {
+        &self.input
+    }
+
+    fn describe(&self, report: &mut LoadReport) {
+        report.is_cleaned = self.found.is_cleaned;
+        report.kept_returns = self.found.kept_returns;
+        if self.found.has_header {
+            report.notes.push("line 1 was stored as a key; if it is a header, load with --as tsv".to_owned());
+        }
+        if self.found.quoted_cells > 0 {
+            let lines = counted(self.found.quoted_cells, "line");
+            report.notes.push(format!("kept the quotes in {lines}; if a spreadsheet added them, load with --as tsv"));
+        }
+    }
+}
+
+/// Returns the length of the longest line: a quoted one with each byte written `\xHH`, a TTL, and the marks of Windows.
+pub(crate) const fn max_line(max_value: usize) -> usize {
+    BYTE_ORDER_MARK.len() + 4 * (Key::MAX_LEN + max_value) + "\t\"\"\t\"\"\r\n".len() + TTL_FIELD.len() + MAX_TTL_LEN
+}
+
+/// Returns the key and the value of a line, or what is wrong with the line.
+pub fn parse_line(line: &[u8], max_value: usize) -> Result<Pair, &'static str> {
+    let line = line.strip_suffix(b"\n").unwrap_or(line);
+    if let Some((key, rest)) = quoted_field(line)
+        && let Some((value, rest)) = quoted_field(rest)
+    {
+        return Ok(Pair { key, value, ttl: parse_ttl(rest)? });
+    }
+    if line.is_empty() {
+        return Err("is empty");
+    }
+    if line.len() > Key::MAX_LEN + 1 + max_value {
+        return Err(TOO_LONG);
+    }
+    let mut parts = line.splitn(2, |byte| *byte == b'\t').map(<[u8]>::to_vec);
+    match (parts.next(), parts.next()) {
+        (Some(key), Some(value)) => Ok(Pair { key, value, ttl: None }),
+        _ => Err("has no tab between key and value"),
+    }
+}
+
+/// Returns the first field of a line in the quoted form, and the bytes after it. Returns `None` for any other line.
+pub(crate) fn quoted_field(line: &[u8]) -> Option<(Vec<u8>, &[u8])> {
+    escape::unquote(b'"', line.strip_prefix(b"\t\"")?)
+}
+
+/// Returns the TTL in the text after a quoted value, if it has one.
+fn parse_ttl(rest: &[u8]) -> Result<Option<Duration>, &'static str> {
+    let rest = rest.trim_ascii_end();
+    if rest.is_empty() {
+        return Ok(None);
+    }
+    let text = str::from_utf8(rest).ok().and_then(|rest| rest.strip_prefix(TTL_FIELD));
+    let ttl = text.and_then(units::duration).filter(|ttl| *ttl > Duration::ZERO);
+    ttl.map(Some).ok_or("has text after its value that is not a TTL above zero, such as ttl=90s")
+}
+
+/// Returns the line for a key and its value. It is quoted only if `load` could misread the plain form.
+pub fn format_line(key: &[u8], value: &[u8], ttl: Option<Duration>) -> Vec<u8> {
+    let plain = [key, b"\t", value, b"\n"].concat();
+    let has_line_end = key.iter().chain(value).any(|byte| matches!(byte, b'\n' | b'\r'));
+    let has_mark = plain.starts_with(BYTE_ORDER_MARK) || plain.starts_with(ZIP_MARK) || is_utf_16(&plain);
+    if ttl.is_none() && !key.contains(&b'\t') && !has_line_end && !has_mark {
+        return plain;
+    }
+
+    // A real engine may have a longer TTL than `load` takes.
+    let field = |ttl: Duration| TTL_FIELD.to_owned() + &duration_literal(ttl.min(units::MAX_DURATION));
+    let ttl = ttl.map(field).unwrap_or_default();
+    format!("\t{}\t{}{ttl}\n", escape::quoted(key), escape::quoted(value)).into_bytes()
+}
+
+/// Returns true if a carriage return in `line` ends the file, or is followed by a tab, as it is by another row.
+fn has_lone_return(line: &[u8]) -> bool {
+    line.ends_with(b"\r") || line.iter().skip_while(|byte| **byte != b'\r').any(|byte| *byte == b'\t')
+}

@@ -1,0 +1,196 @@
+//! CSV, and TSV as spreadsheets write it: rows of cells that are quoted as in RFC 4180.
+
+use std::collections::BTreeSet;
+use std::io::{self, Read};
+
+use csv::{ByteRecord, StringRecord};
+use kvsim_core::error::first_names;
+
+use super::input::{FileProblem, Input, Pair, Records, SAVE_AS_UTF_8, bad_line};
+use crate::command::escape;
+use crate::command::grammar::FileLayout;
+use crate::command::numbers::plural;
+use crate::command::response::LoadReport;
+
+pub struct TableReader {
+    rows: csv::Reader<LineFeed>,
+    layout: FileLayout,
+    /// Known from the first row on.
+    columns: Option<Columns>,
+}
+
+struct Columns {
+    /// Without a header, these are numbers from 1.
+    names: Vec<String>,
+    header_line: Option<u64>,
+    key: usize,
+    /// `None` if the value is the whole row, as a JSON object.
+    value: Option<usize>,
+}
+
+/// Gives the parser one line at a time. By itself it would take the rest of the file for a cell whose quote is not
+/// closed, and its line numbers are wrong after CRLF.
+struct LineFeed {
+    input: Input,
+    /// The bytes of the current line that the parser has.
+    taken: usize,
+    /// The first line of the current row and its bytes so far, once it has begun.
+    row: Option<(u64, Vec<u8>)>,
+    problem: Option<FileProblem>,
+}
+
+impl TableReader {
+    pub fn new(input: Input, delimiter: u8, layout: &FileLayout) -> TableReader {
+        let feed = LineFeed { input, taken: 0, row: None, problem: None };
+        let rows = csv::ReaderBuilder::new().delimiter(delimiter).has_headers(false).flexible(true).from_reader(feed);
+        TableReader { rows, layout: layout.clone(), columns: None }
+    }
+
+    fn next_row(&mut self) -> Result<Option<(u64, StringRecord)>, FileProblem> {
+        let mut row = ByteRecord::new();
+        // With these settings only the feed can fail.
+        let has_row = self.rows.read_byte_record(&mut row).unwrap_or(false);
+        let feed = self.rows.get_mut();
+        if !has_row {
+            return feed.problem.take().map_or(Ok(None), Err);
+        }
+        let (line, written) = feed.row.take().unwrap_or_default();
+        let row =
+            StringRecord::from_byte_record(row).map_err(|_| (format!("line {line} is not UTF-8"), SAVE_AS_UTF_8))?;
+        check_quotes(&row, &String::from_utf8_lossy(&written), line)?;
+        Ok(Some((line, row)))
+    }
+}
+
+impl Records for TableReader {
+    fn next(&mut self) -> Result<Option<(u64, Pair)>, FileProblem> {
+        let Some((line, row)) = self.next_row()? else { return Ok(None) };
+        let is_first = self.columns.is_none();
+        let Columns { names, key, value, .. } = match &self.columns {
+            Some(columns) => columns,
+            None => &*self.columns.insert(Columns::choose(line, &row, &self.layout)?),
+        };
+        if is_first && !self.layout.no_header {
+            return self.next();
+        }
+        if row.len() != names.len() {
+            return Err(bad_line(line, &format!("has {}, not {}", plural(row.len(), "column"), names.len())));
+        }
+
+        let value = match value {
+            Some(column) => row[*column].to_owned(),
+            None => serde_json::Value::from_iter(names.iter().zip(&row)).to_string(),
+        };
+        Ok(Some((line, Pair { key: row[*key].into(), value: value.into(), ttl: None })))
+    }
+
+    fn input(&self) -> &Input {
+        &self.rows.get_ref().input
+    }
+
+    fn describe(&self, report: &mut LoadReport) {
+        let Some(Columns { names, header_line, key, value }) = &self.columns else { return };
+        let column = |at: usize| format!("column {}", escape::abbreviated(names[at].as_bytes()));
+        let value = value.map_or("the row as a JSON object".to_owned(), column);
+        report.notes.push(format!("the key is {}, and the value is {value}", column(*key)));
+        if let Some(line) = header_line {
+            report.notes.push(format!("line {line} is the header ({}); --no-header loads it", listed(names)));
+        }
+    }
+}
+
+impl Columns {
+    fn choose(line: u64, first: &StringRecord, layout: &FileLayout) -> Result<Columns, FileProblem> {
+        // It may be a dump that only has the name of a CSV file.
+        if layout.format.is_none() && first.as_slice().contains('\t') {
+            let remedy = "add --as tsv or --as csv; if kvsim wrote the file, rename it to end in .tsv";
+            return Err((format!("line {line} has tabs"), remedy));
+        }
+        if first.len() < 2 && layout.value.is_none() {
+            let remedy = "CSV needs commas, not semicolons, and TSV tabs; for a list of keys, add --value 1";
+            return Err((format!("line {line} has only one column"), remedy));
+        }
+
+        let name = |(number, cell): (usize, &str)| if layout.no_header { number.to_string() } else { cell.to_owned() };
+        let names = Vec::from_iter((1..).zip(first).map(name));
+        let find = |wanted: &String| {
+            let by_number = || wanted.parse::<usize>().ok()?.checked_sub(1).filter(|at| *at < names.len());
+            names.iter().position(|name| name == wanted).or_else(by_number).ok_or_else(|| {
+                let problem =
+                    format!("has no column '{}', only {}", escape::abbreviated(wanted.as_bytes()), listed(&names));
+                (problem, "give the name of a column, or its number from 1")
+            })
+        };
+        let key = layout.key.as_ref().map_or(Ok(0), find)?;
+        let value = layout.value.as_ref().map(find).transpose()?.or_else(|| (names.len() == 2).then(|| 1 - key));
+        if value.is_none() && BTreeSet::from_iter(&names).len() < names.len() {
+            let remedy = "rename one, choose a --value, or add --no-header";
+            return Err((format!("the header on line {line} has two columns of the same name"), remedy));
+        }
+        Ok(Columns { names, header_line: (!layout.no_header).then_some(line), key, value })
+    }
+}
+
+impl LineFeed {
+    fn advance(&mut self) -> Result<(), FileProblem> {
+        self.taken = 0;
+        let has_line = self.input.advance()?;
+        let Input { line, number, max_line, .. } = &mut self.input;
+        match &mut self.row {
+            Some((_, bytes)) if has_line && bytes.len() <= *max_line => bytes.extend_from_slice(line),
+            Some((first, _)) => return Err(bad_line(*first, "has a quote that is not closed")),
+            // The parser skips empty lines.
+            None if line.iter().all(|byte| b"\r\n".contains(byte)) => {}
+            None => self.row = Some((*number, line.clone())),
+        }
+        // Otherwise the parser could not tell that the last row has ended.
+        if has_line && !line.ends_with(b"\n") {
+            line.push(b'\n');
+        }
+        Ok(())
+    }
+}
+
+impl Read for LineFeed {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.taken == self.input.line.len()
+            && let Err(problem) = self.advance()
+        {
+            self.problem = Some(problem);
+            return Err(io::ErrorKind::InvalidData.into());
+        }
+        let count = (&self.input.line[self.taken..]).read(buffer)?;
+        self.taken += count;
+        Ok(count)
+    }
+}
+
+/// Checks that the cells are all that was `written`. The parser forgives a stray quote, and joins rows because of it.
+fn check_quotes(row: &StringRecord, written: &str, line: u64) -> Result<(), FileProblem> {
+    let mut rest = if line == 1 { written.strip_prefix('\u{feff}').unwrap_or(written) } else { written };
+    for cell in row {
+        let cell = if rest.starts_with('"') { &format!("\"{}\"", cell.replace('"', "\"\"")) } else { cell };
+        let after =
+            rest.strip_prefix(cell).ok_or_else(|| bad_line(line, "has a quote that does not end with its cell"))?;
+        // A delimiter or the line end follows.
+        rest = after.get(1..).unwrap_or_default();
+    }
+    if rest.trim_matches(['\r', '\n']).is_empty() {
+        return Ok(());
+    }
+    Err((format!("line {line} ends in a carriage return (CR) without a line feed"), "save it with LF or CRLF"))
+}
+
+pub fn format_row(delimiter: u8, cells: [&str; 2]) -> Vec<u8> {
+    let mut row = Vec::new();
+    // Writing to memory cannot fail, and dropping the writer flushes it.
+    let _ = csv::WriterBuilder::new().delimiter(delimiter).from_writer(&mut row).write_record(cells);
+    row
+}
+
+fn listed(names: &[String]) -> String {
+    first_names(&Vec::from_iter(names.iter().map(|name| escape::abbreviated(name.as_bytes()))), NAMED_COLUMNS)
+}
+
+/// The most columns that a message names.
+const NAMED_COLUMNS: usize = 8;

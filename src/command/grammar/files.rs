@@ -1,0 +1,36 @@
+//! Builds `load` and `dump` from their arguments.
+
+use std::path::PathBuf;
+
+use super::args::Args;
+use super::command::{BulkCommand, Command, FileFormat, FileLayout};
+use crate::command::UsageError;
+
+pub(super) fn load(args: &mut Args) -> Result<Command, UsageError> {
+    let path = PathBuf::from(args.text()?);
+    let layout = FileLayout {
+        format: named_format(args),
+        key: args.flag_text("--key"),
+        value: args.flag_text("--value"),
+        no_header: args.has("--no-header"),
+    };
+    let ignored: &[_] = match layout.format.or(FileFormat::of(&path)) {
+        None => &["--key", "--value", "--no-header"],
+        Some(FileFormat::JsonLines) => &["--no-header"],
+        Some(FileFormat::Csv | FileFormat::Tsv) => &[],
+    };
+    if let Some(flag) = ignored.iter().find(|flag| args.has(flag)) {
+        return Err(args.bad_flag(flag, "needs a format with columns, such as --as tsv"));
+    }
+    Ok(Command::Bulk(BulkCommand::Load { path, layout, options: args.request(), overwrites: args.has("--overwrite") }))
+}
+
+pub(super) fn dump(args: &mut Args) -> Result<Command, UsageError> {
+    let path = PathBuf::from(args.text()?);
+    let format = named_format(args).or(FileFormat::of(&path));
+    Ok(Command::Bulk(BulkCommand::Dump { path, format, options: args.request() }))
+}
+
+fn named_format(args: &Args) -> Option<FileFormat> {
+    args.flag("--as", |name| FileFormat::ALL.into_iter().find(|format| format.name() == name))
+}
