@@ -35,7 +35,7 @@ export function Scenarios() {
     "A write reaches its replicas": "put apple red; get apple",
     ...(hasSpare && {
       "A node dies and comes back": `kill ${first}; put apple red; restart ${first}; advance 5s`,
-      "A partition loses a write": `${partitionCommand([first])}; put apple left --via ${first} --consistency one; put apple right --via ${second} --consistency one; heal; get apple --consistency all; advance 10ms`,
+      "A partition loses a write": `${partitionCommand([first])}; put apple left --via ${first} --consistency one; put apple right --via ${second} --consistency one; heal; get apple --consistency all`,
     }),
   };
   return (
