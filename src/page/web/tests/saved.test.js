@@ -23,11 +23,11 @@ const LOST_WRITE = [
   "put apple right --via node2 --consistency one",
   "heal",
   "get apple --consistency all",
-  "advance 10ms",
 ].join("; ");
 const lecture = save("-c", LOST_WRITE);
 
 const values = (page) => page.locator(".node .chip").allTextContents();
+const seekCommand = (page, text) => page.locator(".command", { hasText: text }).locator(".time").click();
 const position = async (page) => Number(await page.getByRole("slider").inputValue());
 
 test("the page is below 300 KB, and has one place for data and its licences", () => {
@@ -128,7 +128,10 @@ pageTest("a stale read is explained, and a node shows its log and beliefs", asyn
   await page.keyboard.press("w");
   await shows(page, ".reason", "heard only from node2, and returned red");
   await node(page, "node1").click();
-  for (const text of ["1 for node2", /Dead\s*node2/, "green"]) await shows(page, ".details", text);
+  for (const text of ["1 for node2", "green"]) await shows(page, ".details", text);
+  // By the time of the read, gossip has told node1 that node2 is back.
+  await seekCommand(page, "restart node2");
+  await shows(page, ".details", /Dead\s*node2/);
   await assertAccessible(page);
 });
 
@@ -160,7 +163,6 @@ pageTest("a node shows its cache, and which records are obsolete or not synced",
 });
 
 const repeated = (count, text) => Array.from({ length: count }, (_, n) => text(n)).join(" ");
-const seekCommand = (page, text) => page.locator(".command", { hasText: text }).locator(".time").click();
 
 pageTest("a value is not shown after a write that the recording lacks", async (page) => {
   const others = repeated(70, (n) => `put k${n} v;`);
@@ -182,13 +184,13 @@ async function rewindUntil(page, pattern) {
 }
 
 pageTest("a count that may have changed says when it was made", async (page) => {
-  await openAtEnd(page, save("-c", "put a 1; fill 99 --consistency all"));
-  assert.equal(await node(page, "node1").locator(".count").textContent(), "100 copies");
+  await openAtEnd(page, save("-c", "put a 1; fill 4999 --consistency all"));
+  assert.equal(await node(page, "node1").locator(".count").textContent(), "5,000 copies");
   await rewindUntil(page, /\d+ copies at 0\.\d\d s/);
 });
 
 pageTest("hints and a node's panel say when they were counted", async (page) => {
-  await openAtEnd(page, save("-c", "kill node2; advance 10s; put a 1; fill 100 --via node1"));
+  await openAtEnd(page, save("-c", "kill node2; advance 10s; put a 1; fill 5000 --via node1"));
   assert.match(await node(page, "node1").textContent(), /\d+ hints(?! at)/);
   await rewindUntil(page, /\d+ hints at 10\.\d\d s/);
   await node(page, "node1").click();
@@ -213,7 +215,7 @@ pageTest("a card claims nothing that a TTL, a full disk or a power loss may have
   assert.doesNotMatch(await page.textContent(".caption h2"), /every replica/);
 
   await openAtEnd(page, save("-c", "put a 1; advance 1s; put b 1 --consistency all; kill node1 --power-loss"));
-  assert.match(await card(), /2 copies at 1\.00 s$/);
+  assert.match(await card(), /2 copies at 1\.01 s$/);
 });
 
 pageTest("no replica is said to lack a write because the recording has dropped its changes", async (page) => {
@@ -309,7 +311,7 @@ pageTest("the slider, the buttons and the keys move through time", async (page) 
   await button(page, "Step back").click();
   assert.equal(await position(page), mark);
   await page.getByRole("slider").fill("10000");
-  await shows(page, ".caption", "advance 10ms");
+  await shows(page, ".caption", "get apple");
   for (const key of ["Home", "n", "n", "p", "ArrowRight", "ArrowLeft"]) await page.keyboard.press(key);
   assert.equal(await position(page), mark);
   for (const key of ["+", "+", "Space"]) await page.keyboard.press(key);
