@@ -334,13 +334,13 @@ fn forced_removal_uses_all_donors_at_once() {
     assert!(report.copied > 100 && report.took < one_by_one.divided_by(2), "{report:?}");
 }
 
-/// Clients keep the busiest owner 86 % busy. At full speed, the pages would take the rest and fill the queues.
+/// Clients keep the busiest owner about 90 % busy. At full speed, the pages would take the rest and fill the queues.
 #[test]
 #[ignore = "slow"]
 fn join_yields_to_clients() {
     let mut cluster = busy(4, Capacity { bandwidth: Some(3_000_000), ..Capacity::new(500) });
     run(&mut cluster, ClientsOptions { keys: 10_000, ..ClientsOptions::of_ycsb(Load::Clients(8), Ycsb::Load) });
-    let load = ClientsOptions::of_ycsb(Load::Rate(660), Ycsb::B);
+    let load = ClientsOptions::of_ycsb(Load::Rate(690), Ycsb::B);
     cluster.start_workload(ClientsOptions { keys: 10_000, duration: seconds(16), ..load }).unwrap();
     cluster.advance(Duration::SECOND);
     let before = cluster.now();
