@@ -282,10 +282,13 @@ impl Repl {
 
     /// Tells the user if the current transaction is spoiled. The hint of the step's own error does not know that.
     fn note_if_spoiled(&mut self) {
-        let remedy = match (&self.lesson, &self.session) {
-            (Some(lesson), _) if lesson.refuses("abort") => "undo that step with back",
-            (_, Session::Simulated(_)) => "abort it, or undo that step with back",
-            (_, Session::Real { .. }) => "abort it",
+        let may_undo = matches!(self.current(), Session::Simulated(simulation) if simulation.may_travel());
+        let may_abort = !self.lesson.as_ref().is_some_and(|lesson| lesson.refuses("abort"));
+        let remedy = match (may_abort, may_undo) {
+            (true, true) => "abort it, or undo that step with back",
+            (true, false) => "abort it",
+            (false, true) => "undo that step with back",
+            (false, false) => "type again to start over",
         };
         let spoiled = self.current().transactions().filter(|open| open.failed_step().is_some());
         if let Some(name) = spoiled.and_then(|open| open.current()).map(str::to_owned) {

@@ -127,7 +127,7 @@ impl LostStep {
 }
 
 /// Guesses whether a line that may be invalid ends inside a transaction, after a `begin` or a `switch NAME`.
-fn entered_by(line: &str) -> Option<Spoils> {
+pub fn entered_by(line: &str) -> Option<Spoils> {
     for statement in line.rsplit([';', '\n']) {
         let mut words = statement.split_whitespace();
         let Some(typed) = words.next() else { continue };

@@ -23,7 +23,7 @@ use xxhash_rust::xxh3::Xxh3;
 use super::narration::Narration;
 use crate::command::numbers::counted;
 use crate::command::{Command, Effect, escape, paths};
-use crate::repl::input::{LostStep, Typed};
+use crate::repl::input::{LostStep, Typed, entered_by};
 
 /// The commands of a session.
 #[derive(Default)]
@@ -177,6 +177,11 @@ impl Journal {
             0 => format!("the rest of '{}'", first.short_text()),
             count => counted(count as u64, "undone command"),
         })
+    }
+
+    /// Returns the last `begin` or `switch` of the detour that has failed.
+    pub fn failed_begin(&self) -> Option<&Entry> {
+        self.detour.iter().rfind(|entry| entry.outcome.spoiled.is_some() && entered_by(entry.text()).is_some())
     }
 
     /// Makes the past the only course of the session.

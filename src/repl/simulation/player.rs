@@ -11,7 +11,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::journal::{Action, Entry, Impact, ResultDigest, RingShape, Stop};
 use super::narration::{self, Narration, Picture};
-use crate::command::grammar::{BulkCommand, DataCommand, SessionCommand};
+use crate::command::grammar::{BulkCommand, DataCommand, SessionCommand, TransactionCommand};
 use crate::command::numbers::plural;
 use crate::command::response::TransactionResponse;
 use crate::command::{self, Command, CommandError, CommandResult, Effect, ProgressFn, Response, UsageError};
@@ -90,6 +90,7 @@ impl Player {
         self.begin(entry, !is_step);
         let hash = self.cluster.event_hash();
         let changes = self.cluster.transactions().changes();
+        let was_spoiled = self.cluster.transactions().failed_step().is_some();
 
         let (result, effect) = match command {
             Command::Session(SessionCommand::CheckHistory) => (self.check_history(progress), Effect::Reads),
@@ -106,6 +107,10 @@ impl Player {
         entry.outcome.impact = impact(effect, &result, has_played);
         if self.cluster.transactions().changes() != changes {
             entry.outcome.impact = entry.outcome.impact.max(Impact::Attempt);
+        }
+        // Cleaning up after a refused command must not discard more than that command did.
+        if was_spoiled && matches!(command, Command::Transaction(TransactionCommand::Abort { .. })) {
+            entry.outcome.impact = entry.outcome.impact.min(Impact::Attempt);
         }
 
         // A dump may have ended early because of its file, which a replay does not write.

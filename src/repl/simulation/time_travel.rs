@@ -52,11 +52,29 @@ impl Simulation {
             return Err(UsageError::NothingToRedo { asked, there }.into());
         }
 
+        self.check_may_travel().map_err(|error| error.trying_to("redo"))?;
+
         let redone = &undone[..changes.get(asked).copied().unwrap_or(undone.len())];
         let commands = missing_commands(redone, []);
         let past = [self.journal.done(), redone].concat();
         self.rebuild(self.config_for(&past), past.len(), past, progress).map_err(|error| error.trying_to("redo"))?;
         Ok(self.travelled(Direction::Forward, commands))
+    }
+
+    /// Refuses to leave a transaction whose `begin` has failed since the last undo. No `redo` could bring that
+    /// transaction back, so its remaining steps would run one by one.
+    fn check_may_travel(&self) -> Result<(), ReplayError> {
+        match self.journal.failed_begin() {
+            Some(begin) if self.cluster().transactions().failed_step().is_some() => {
+                let why = format!("'{}' has failed, and its transaction is still open", begin.short_text());
+                Err(ReplayError::impossible(why, "type abort first; that keeps the undone commands"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub fn may_travel(&self) -> bool {
+        self.check_may_travel().is_ok()
     }
 
     pub fn can_redo(&self) -> bool {
@@ -196,6 +214,7 @@ impl Simulation {
         detour: impl IntoIterator<Item = Entry>,
         progress: &mut dyn Progress,
     ) -> Result<(), ReplayError> {
+        self.check_may_travel()?;
         check_files(&past[count..])?;
         if let Some(error) = self.directory.as_ref().and_then(|directory| directory.disk.error()) {
             let why = format!("the disk has failed during this session ({error}), and a replay cannot repeat that");

@@ -159,9 +159,7 @@ pub fn judge_bank(bytes: &[u8]) {
     let mut script = String::new();
     while !supply.is_empty() {
         let between = supply.one_of(BETWEEN);
-        // `redo` drops a refused `begin`. Like `abort`, that ends the transaction: see the golden script `redo`.
-        let begin =
-            if between.contains("redo") { "begin" } else { supply.one_of(&["begin", "begin", "begin t", "multi"]) };
+        let begin = supply.one_of(&["begin", "begin", "begin t", "multi"]);
         let form = format!("{begin}; incr a -10; {between} incr b 10; commit");
         for form in [form.as_str(), supply.one_of(AROUND), supply.one_of(AROUND)] {
             script += &(command(form, &mut supply) + "\n");
