@@ -9,7 +9,7 @@ use std::sync::Arc;
 use kvsim_core::ring::RangeMove;
 use kvsim_core::ring::topology::{Stage, Topology};
 use kvsim_core::storage::store::Lookup;
-use kvsim_core::types::{Key, Level, NodeId, Version};
+use kvsim_core::types::{Key, Level, NodeId, TokenRange, Version};
 
 use super::Checkers;
 use super::ack_history::UnsyncedLoss;
@@ -96,13 +96,33 @@ impl Checkers {
     /// Gives up the data of nodes that are removed by force. Returns the keys whose newest version is lost, sorted.
     pub fn write_off(&mut self, world: &World, nodes: &[NodeId]) -> Vec<Key> {
         self.removed_by_force.clear();
-        let remaining = world.newest_versions(nodes);
+        let mut remaining = world.newest_versions(nodes);
+        for &node in world.nodes.keys().filter(|node| !nodes.contains(node) && world.store(**node).is_none()) {
+            for (key, version) in self.versions_while_down(world, node) {
+                let newest = remaining.entry(key).or_insert(version);
+                *newest = version.max(*newest);
+            }
+        }
+
         let mut lost: Vec<Key> =
             nodes.iter().flat_map(|node| self.acks.destroyed(*node, &remaining, world.now)).collect();
         lost.sort_unstable();
         self.lost_by_force += lost.len();
         self.forget_lost_writes();
         lost
+    }
+
+    /// Returns the versions on the disk of a node that is down, and the writes that it confirmed before a power loss.
+    /// Its restart accounts for those writes.
+    fn versions_while_down(&self, world: &World, node: NodeId) -> Vec<(Key, Version)> {
+        let store = world.dir.after_restart(&world.label(node), &world.config);
+        let (mut versions, _) =
+            store.map(|store| store.versions(&[TokenRange::ALL], None, usize::MAX)).unwrap_or_default();
+
+        let held = self.acks.held_at_power_loss.get(&node).into_iter().flat_map(|(_, held)| held);
+        let has_confirmed = |key| self.acks.newest(key).is_some_and(|write| write.confirmed().contains(node));
+        versions.extend(held.filter(|(key, _)| has_confirmed(key)).map(|(key, version)| (key.clone(), *version)));
+        versions
     }
 
     /// Keeps KV-3 from asking for the writes that the ack history has just given up.

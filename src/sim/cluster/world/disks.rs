@@ -154,7 +154,17 @@ impl ClusterDir {
 
     /// Returns the store that a node would recover if it lost power now, or `None` if it would refuse to start.
     pub(crate) fn after_power_loss(&self, label: &str, config: &ClusterConfig) -> Option<(Store, RecoveredState)> {
-        let image = self.disks.get(label)?.durable_image(label).ok()?;
+        self.recover_image(self.disks.get(label)?, label, config)
+    }
+
+    /// Returns the store that a node that is down would recover, or `None` if it would refuse to start.
+    pub(crate) fn after_restart(&self, label: &str, config: &ClusterConfig) -> Option<Store> {
+        // A new wrapper counts all bytes as synced.
+        self.recover_image(&FaultyDisk::new(self.disk()), label, config).map(|(store, _)| store)
+    }
+
+    fn recover_image(&self, disk: &FaultyDisk, label: &str, config: &ClusterConfig) -> Option<(Store, RecoveredState)> {
+        let image = disk.durable_image(label).ok()?;
         let identity = self.directory.log_identity(label);
         // The store is read once, so more shards would be wasted.
         Store::open(Arc::new(image), identity, StoreOptions { shards: 1, ..config.store_options() }).ok()
