@@ -348,7 +348,7 @@ fn ring_plan(plan: &RingPlan) -> Value {
     ])
 }
 
-fn repair(RepairReport { pairs, left_out, compared, took }: &RepairReport, base: TimeBase) -> Value {
+fn repair(RepairReport { pairs, left_out, compared, took, .. }: &RepairReport, base: TimeBase) -> Value {
     let repaired: u64 = pairs.iter().map(|pair| pair.keys).sum();
     let groups = optional("groups", (base == TimeBase::Virtual).then_some(compared.groups));
     let counts = json!({

@@ -66,6 +66,9 @@ pub(super) fn repaired(out: &mut TextWriter, report: &RepairReport) {
         out.line(&format!("purged {}", counted(tombstones, "tombstone")));
     }
     out.dim(&format!("compared {}; {}", counted(digests, "digest"), out.base.timespan(report.took)));
+    if let Some(remedy) = &report.remedy {
+        out.dim(&format!("hint: include the skipped nodes (at the prompt: {remedy}; repair)"));
+    }
 }
 
 /// Shows the data that a change moves. The verbs are in the past tense, or in the conditional for a plan.

@@ -82,7 +82,7 @@ impl LiveClient {
 
         let compared = RepairStats { groups: 0, digests, tombstones, dropped };
         let took = self.http.now().since(started);
-        Ok(AdminResult::Repaired(RepairReport { pairs, left_out, compared, took }))
+        Ok(AdminResult::Repaired(RepairReport { pairs, left_out, remedy: None, compared, took }))
     }
 
     /// Deletes every key. The peers of a static ring are cleared one by one.

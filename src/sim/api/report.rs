@@ -522,6 +522,8 @@ pub struct RepairReport {
     pub pairs: Vec<PairReport>,
     /// The nodes that did not answer.
     pub left_out: Vec<String>,
+    /// The commands of the prompt that bring those nodes back, in a simulated cluster.
+    pub remedy: Option<String>,
     /// The cost of comparing the replicas, and the number of tombstones that may now be dropped.
     pub compared: RepairStats,
     /// The duration of the repair.

@@ -293,7 +293,8 @@ impl Cluster {
                 return AdminResult::Cleared(waiter.cleared_keys);
             }
             let took = self.world.now.since(change.started);
-            return AdminResult::Repaired(RepairReport::of(moved, |node| self.world.label(node), took));
+            let report = RepairReport::of(moved, |node| self.world.label(node), took);
+            return AdminResult::Repaired(RepairReport { remedy: self.world.repair_remedy(&moved.left_out), ..report });
         };
 
         let joins = matches!(asked, Change::Add(_));

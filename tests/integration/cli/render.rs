@@ -382,6 +382,7 @@ fn live_answers() -> Vec<(&'static str, Response)> {
     let repair = RepairReport {
         pairs: ring_change().pairs,
         left_out: labels("8083"),
+        remedy: None,
         compared: RepairStats { groups: 0, digests: 12, tombstones: 1, dropped: 0 },
         took: Duration::from_micros(12_345),
     };

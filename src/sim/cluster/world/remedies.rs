@@ -1,6 +1,8 @@
 //! The commands that a hint names. Virtual time stands still at the prompt, and simulated disks cannot be repaired, so
 //! the advice for real nodes ("wait", "check the disk") would lead nowhere.
 
+use std::collections::BTreeSet;
+
 use kvsim_core::types::{Duration, NodeId};
 
 use super::World;
@@ -47,6 +49,17 @@ impl World {
             _ => ("let the nodes catch up", "advance 5s".to_owned()),
         };
         Some(format!("{advice} (at the prompt: {commands})"))
+    }
+
+    /// Returns the commands after which a repair reaches the nodes that it has `skipped`.
+    pub(crate) fn repair_remedy(&self, skipped: &BTreeSet<NodeId>) -> Option<String> {
+        let nodes = Vec::from_iter(skipped.iter().copied());
+        if nodes.is_empty() || nodes.iter().any(|id| self.has_real_disk_failure(*id)) {
+            return None;
+        }
+        let peer = self.nodes.keys().copied().find(|peer| nodes.iter().any(|id| self.are_partitioned(*peer, *id)));
+        let commands = self.commands_to_reach(&nodes, peer);
+        Some(if commands.is_empty() { "heal; advance 5s".to_owned() } else { commands })
     }
 
     /// Returns a line of commands that ends the faults of `nodes`, and their partitions from `peer`. It may be empty.
