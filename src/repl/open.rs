@@ -43,7 +43,7 @@ pub fn simulated(options: &SessionOptions, mut output: Printer, has_page: bool) 
         return Err(ReplError::Members(format!("--nodes {asked} contradicts {found}")));
     }
 
-    let place = place(&opened, directory);
+    let place = place(cluster, &opened, directory);
     if options.is_interactive() {
         output.greet(&banner(cluster, &ids, &place), &opened.notes, Some(suggestions(&ids)));
     } else {
@@ -103,12 +103,11 @@ fn replicas(cluster: &Cluster) -> usize {
 }
 
 /// Says where the data is.
-fn place(opened: &OpenReport, directory: Option<&Path>) -> String {
-    let records = counted(opened.recovered.iter().map(|(_, records)| records).sum(), "record");
+fn place(cluster: &Cluster, opened: &OpenReport, directory: Option<&Path>) -> String {
     match directory.map(escape::path) {
         None => "in memory".to_owned(),
         Some(path) if opened.is_new => format!("{path} (new)"),
-        Some(path) => format!("{path} (recovered: {records} in {})", plural(opened.recovered.len(), "log")),
+        Some(path) => format!("{path} (recovered: {})", counted(cluster.count(), "key")),
     }
 }
 

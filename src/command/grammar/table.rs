@@ -188,7 +188,7 @@ pub static SPECS: &[Spec] = &[
         .example("explain put apple 1")
         .build(build_explain),
     command(Look, "nodes", Need::Inspection, Looks, "show which nodes are up", &[])
-        .summary("Lists the nodes: their state and faults, their virtual nodes, the share of the ring that each stores, and their host IDs.")
+        .summary("Lists the nodes: their state and faults, their virtual nodes, and the share of the ring that each stores.")
         .build(|_| Ok(Command::Inspect(InspectCommand::Nodes))),
     command(Look, "show", Need::Inspection, Looks, "show where the data is", &[optional("NODE|KEY", ArgKind::NodeOrKey)])
         .on_engines(OMIT_ARGUMENT)

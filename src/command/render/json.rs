@@ -358,7 +358,7 @@ fn repair(RepairReport { pairs, left_out, compared, took, .. }: &RepairReport, b
     merge([json!({ "repaired": repaired, "pairs": pairs, "left_out": left_out }), groups, counts])
 }
 
-fn node_state(StatusReport { node, owns, host_id }: &StatusReport) -> Value {
+fn node_state(StatusReport { node, owns, host_id, .. }: &StatusReport) -> Value {
     json!({
         "id": node.id, "state": node.state, "tokens": node.tokens, "faults": node.faults,
         "owns": owns, "host_id": Hex(*host_id),

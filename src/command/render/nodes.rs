@@ -8,12 +8,12 @@ use super::{TextWriter, TimeBase};
 use crate::command::numbers::{bytes, counted, grouped, percent, share};
 
 pub(super) fn nodes(out: &mut TextWriter, nodes: &[StatusReport], change: Option<&ChangeUnderWay>) {
-    let rows = nodes.iter().map(|StatusReport { node, owns, host_id }| {
-        [node.id.clone(), state(node), grouped(node.tokens.into()), percent(*owns), format!("{host_id:016x}")]
+    let rows = nodes.iter().map(|StatusReport { node, primary, owns, .. }| {
+        [node.id.clone(), state(node), grouped(node.tokens.into()), percent(*primary), percent(*owns)]
     });
     // A state with faults is wide, so a narrow window may have room for only one more column.
-    out.table_keeping(3, ["node", "state", "virtual nodes", "owns", "host ID"], 2, rows);
-    out.dim("owns: the share of the ring for which the node is a replica");
+    out.table_keeping(3, ["node", "state", "virtual nodes", "primary for", "replica for"], 2, rows);
+    out.dim("the percentages are shares of the ring; a key's primary is its first replica");
     running_change(out, change);
 }
 
@@ -52,7 +52,7 @@ pub(super) fn stats(out: &mut TextWriter, stats: &StatsReport) {
     let hits: u64 = stats.nodes.iter().map(|node| node.cache_hits).sum();
     let reads = hits + stats.nodes.iter().map(|node| node.cache_misses).sum::<u64>();
     if reads > 0 {
-        out.line(&format!("cache hit rate {}, in {} at replicas", share(hits, reads), counted(reads, "lookup")));
+        out.line(&format!("cache hit rate {} ({} of {})", share(hits, reads), grouped(hits), counted(reads, "lookup")));
     }
 }
 

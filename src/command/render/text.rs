@@ -4,7 +4,7 @@
 
 use std::fmt::{self, Display, Write};
 
-use kvsim_core::types::{Duration, Time};
+use kvsim_core::types::{Duration, Level, Time};
 use kvsim_sim::api::{AdminResult, CheckReport, EventReport, InFlightReport, PowerLossReport, ReadReport, WriteReport};
 
 use super::writer::TEXT_WIDTH;
@@ -228,25 +228,25 @@ fn write_heading(operation: &str, report: &WriteReport) -> String {
     heading
 }
 
-/// Writes a line such as `stored on node1 node3 (2 of 3 needed); node2 is down, hint kept; 1.2 ms virtual`.
-///
-/// A replica that is merely slower than the quorum is not named.
+/// Writes a line such as `stored on node1 node3; node2 is down, hint kept; quorum 2; 1.2 ms virtual`.
 fn write_details(out: &mut TextWriter, verb: &str, report: &WriteReport) {
     let mut line = String::with_capacity(LINE_BYTES);
-    line.extend([verb, " on ", &report.stored_on().join(" ")]);
+    let stored_on = report.stored_on();
+    line.extend([verb, " on ", &stored_on.join(" ")]);
     let unnamed = report.needed.saturating_sub(report.acks.len());
     if unnamed > 0 {
         let _ = write!(line, " and {unnamed} more");
     }
-    let _ = write!(line, " {}", needed(report.needed, &report.replicas));
 
     let mut faulty = Vec::new();
-    for node in report.replicas.iter().filter(|node| !report.acks.contains(node)) {
+    for node in report.replicas.iter().filter(|node| !stored_on.contains(&node.as_str())) {
         let is_hinted = report.hinted.contains(node);
         let why = match report.unreachable.iter().find(|(unreachable, _)| unreachable == node) {
             Some((_, why)) => why.to_string(),
             None if is_hinted => "believed to be down".to_owned(),
-            None => continue,
+            // It may be one of the unnamed replicas.
+            None if unnamed > 0 => continue,
+            None => "not confirmed".to_owned(),
         };
         let hint = if is_hinted { ", hint kept" } else { "" };
         faulty.push(((why, hint), node.as_str()));
@@ -255,7 +255,7 @@ fn write_details(out: &mut TextWriter, verb: &str, report: &WriteReport) {
         let _ = write!(line, "; {} {} {why}{hint}", nodes.join(" "), if nodes.len() == 1 { "is" } else { "are" });
     }
 
-    line.extend(["; ", &out.base.timespan(report.took)]);
+    let _ = write!(line, "; {}; {}", needed(report.needed, &report.replicas), out.base.timespan(report.took));
     if report.newer.is_some() {
         line += "; a newer version hides it";
     }
@@ -263,7 +263,8 @@ fn write_details(out: &mut TextWriter, verb: &str, report: &WriteReport) {
 }
 
 fn needed(needed: usize, replicas: &[String]) -> impl Display {
-    fmt::from_fn(move |f| write!(f, "({needed} of {} needed)", replicas.len()))
+    let words = if needed == Level::Quorum.need(replicas.len()) { "quorum" } else { "waited for" };
+    fmt::from_fn(move |f| write!(f, "{words} {needed}"))
 }
 
 fn get(out: &mut TextWriter, read: &ReadReport, quiet: bool) {
@@ -286,12 +287,12 @@ fn get_line(out: &mut TextWriter, read: &ReadReport) -> Duration {
     read.took
 }
 
-/// Writes a line such as `read from node2 node1 (2 of 3 needed); 1.1 ms virtual`. The first node had the value.
+/// Writes a line such as `read from node2 node1; quorum 2; 1.1 ms virtual`. The first node had the value.
 fn read_details(out: &mut TextWriter, read: &ReadReport) {
     metrics::read_anomalies(out, read);
     let from = read.acks.join(" ");
     let mut line =
-        format!("read from {from} {}; {}", needed(read.needed, &read.replicas), out.base.timespan(read.took));
+        format!("read from {from}; {}; {}", needed(read.needed, &read.replicas), out.base.timespan(read.took));
     if !read.repaired.is_empty() {
         line += &format!("; repaired {}", read.repaired.join(" "));
     }

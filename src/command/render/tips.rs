@@ -54,7 +54,7 @@ pub(crate) fn tip(response: &Response) -> Option<Tip> {
     Some(Tip { subject, text })
 }
 
-/// Explains the node in brackets, and why a put on a healthy cluster names fewer nodes than the key has replicas.
+/// Explains the node in brackets, and the quorum.
 fn of_put(report: &WriteReport) -> Option<Tip> {
     let primary = report.replicas.first()?;
     let is_healthy = report.unreachable.is_empty() && report.hinted.is_empty() && report.acks.contains(primary);
@@ -63,7 +63,7 @@ fn of_put(report: &WriteReport) -> Option<Tip> {
     }
 
     let text = format!(
-        "{primary} is the first of this key's {} replicas. The put was sent to all of them, and returned when {} had \
+        "{primary} is the first of this key's {} replicas. The put was sent to all of them, and was acknowledged when {} had \
          stored it.",
         report.replicas.len(),
         report.acks.len(),

@@ -13,7 +13,7 @@ use super::journal::{Action, Entry, Impact, ResultDigest, RingShape, Stop};
 use super::narration::{self, Narration, Picture};
 use crate::command::grammar::{BulkCommand, DataCommand, SessionCommand, TransactionCommand};
 use crate::command::numbers::plural;
-use crate::command::response::TransactionResponse;
+use crate::command::response::{PutResponse, TransactionResponse};
 use crate::command::{self, Command, CommandError, CommandResult, Effect, ProgressFn, Response, UsageError};
 use crate::repl::input::LostStep;
 use crate::repl::progress::Report;
@@ -92,12 +92,15 @@ impl Player {
         let changes = self.cluster.transactions().changes();
         let was_spoiled = self.cluster.transactions().failed_step().is_some();
 
-        let (result, effect) = match command {
+        let (mut result, effect) = match command {
             Command::Session(SessionCommand::CheckHistory) => (self.check_history(progress), Effect::Reads),
             command => (command::execute(&mut self.cluster, command.clone(), progress), effect),
         };
         let is_cut_off = entry.stop == Some(Stop::After(self.cluster.now().since(entry.outcome.began)));
         self.cluster.await_effects();
+        if let Ok(Response::Put(PutResponse { report, .. }) | Response::Deleted(report)) = &mut result {
+            self.cluster.add_late_replicas(report);
+        }
 
         let lost = result.as_ref().err().and_then(|error| LostStep::of_command(command, entry.text(), error));
         entry.outcome.spoiled = lost.and_then(|step| self.spoil(&step));

@@ -51,6 +51,8 @@ pub struct WriteReport {
     pub replicas: Vec<String>,
     /// The replicas that acknowledged before the answer, in order of arrival. A real engine may name fewer than `needed`.
     pub acks: Vec<String>,
+    /// The other replicas that stored the write before its command ended. Only a simulated session knows them.
+    pub late: Vec<String>,
     /// The replicas that could not acknowledge, each with the reason.
     pub unreachable: Vec<(String, Absence)>,
     /// The number of acknowledgements needed.
@@ -77,6 +79,7 @@ impl WriteReport {
             key: key.bytes().to_vec(),
             replicas: Vec::new(),
             acks: Vec::new(),
+            late: Vec::new(),
             unreachable: Vec::new(),
             needed: 0,
             version,
@@ -101,9 +104,9 @@ impl WriteReport {
         }
     }
 
-    /// Returns the nodes that acknowledged the write, in preference order.
+    /// Returns the nodes that are known to have stored the write, in preference order.
     pub fn stored_on(&self) -> Vec<&str> {
-        let replicas = self.replicas.iter().filter(|node| self.acks.contains(node));
+        let replicas = self.replicas.iter().filter(|node| self.acks.contains(node) || self.late.contains(node));
         // While the ring changes, a new owner as well.
         let others = self.acks.iter().filter(|node| !self.replicas.contains(node));
         replicas.chain(others).map(String::as_str).collect()
@@ -420,6 +423,8 @@ serde_by_name!(PlannedStatus);
 pub struct StatusReport {
     /// Its label, state, faults and tokens.
     pub node: NodeReport,
+    /// The share of the hash space for which it is the primary, from 0 to 1.
+    pub primary: f64,
     /// The share of the hash space that it replicates, from 0 to 1. The shares add up to the number of copies.
     pub owns: f64,
     /// The identifier in the headers of its log.

@@ -109,8 +109,9 @@ impl ReplicaCopy {
 impl StatusReport {
     /// Reports a node with its share of `ring`. A node that is still joining has none.
     pub fn of(host_id: u64, node: NodeReport, ring: &RingReport) -> StatusReport {
-        let owns = ring.owners.iter().find(|owner| owner.id == node.id).map_or(0.0, |owner| owner.effective);
-        StatusReport { node, owns, host_id }
+        let owner = ring.owners.iter().find(|owner| owner.id == node.id);
+        let (primary, owns) = owner.map_or((0.0, 0.0), |owner| (owner.primary, owner.effective));
+        StatusReport { node, primary, owns, host_id }
     }
 }
 

@@ -15,12 +15,12 @@ use std::collections::{BTreeSet, VecDeque};
 
 use kvsim_core::protocol::agent::Agent;
 use kvsim_core::protocol::envelope::{Body, Envelope, OperationId, RequestId};
-use kvsim_core::types::{Duration, NodeId, Time};
+use kvsim_core::types::{Duration, Key, NodeId, Time};
 
 use super::world::World;
 use super::world::observation::Observation;
 use super::{Cluster, MAX_IN_FLIGHT, push_bounded};
-use crate::api::Absence;
+use crate::api::{Absence, WriteReport};
 
 /// The longest wait. Gossip and an election together need less, unless faults disturb them.
 pub(super) const MAX_WAIT: Duration = Duration::from_secs(10);
@@ -83,6 +83,19 @@ impl Cluster {
                 }
             }
         }
+    }
+
+    /// Adds the replicas that have stored a write since it was acknowledged to its report.
+    #[doc(hidden)]
+    pub fn add_late_replicas(&self, report: &mut WriteReport) {
+        let Ok(key) = Key::new(&report.key) else { return };
+        let has_write = |node| match self.world.held_of(node, &key) {
+            Some((version, is_written)) if version == report.version => is_written,
+            // An update that was retried keeps its id under a newer version.
+            _ => self.world.entry_at(node, &key).flatten().is_some_and(|entry| entry.id() == report.version),
+        };
+        let others = report.replicas.iter().filter(|node| !report.acks.contains(node));
+        report.late = others.filter(|node| self.world.find(node).is_ok_and(has_write)).cloned().collect();
     }
 
     /// Notes that the next request belongs to the command.

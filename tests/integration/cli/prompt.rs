@@ -106,13 +106,13 @@ fn tab_completes_commands_nodes_and_keys() {
     see(&mut terminal, "PUT banana = 1");
     see(&mut terminal, PROMPT);
     terminal.send("get b\t\r").expect("keys");
-    see(&mut terminal, "(2 of 3 needed)");
+    see(&mut terminal, "; quorum 2;");
     see(&mut terminal, PROMPT);
     terminal.send("addn\t\t\r").expect("keys");
     see(&mut terminal, "Node added: node4");
     see(&mut terminal, PROMPT);
     terminal.send("get banana --cons\tal\t\r").expect("keys");
-    see(&mut terminal, "(3 of 3 needed)");
+    see(&mut terminal, "; waited for 3;");
     see(&mut terminal, PROMPT);
     assert_eq!(leave(terminal), 0);
 }

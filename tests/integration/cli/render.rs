@@ -38,6 +38,7 @@ fn write(key: &[u8]) -> WriteReport {
         key: key.to_vec(),
         replicas: labels("node2 node3 node1"),
         acks: labels("node3 node2"),
+        late: Vec::new(),
         unreachable: Vec::new(),
         needed: 2,
         version: version(),
@@ -202,7 +203,7 @@ fn joining() -> ChangeUnderWay {
 }
 
 fn status() -> Vec<StatusReport> {
-    stats().nodes.into_iter().map(|node| StatusReport { node, owns: 0.75, host_id: 0xabcd }).collect()
+    stats().nodes.into_iter().map(|node| StatusReport { node, primary: 0.25, owns: 0.75, host_id: 0xabcd }).collect()
 }
 
 fn event(at: u64, node: Option<&str>, kind: &'static str, detail: &str) -> EventReport {
@@ -500,7 +501,7 @@ fn narrow_windows_shorten_the_bars() {
 #[test]
 fn nodes_fit_40_columns() {
     let listed = |state| {
-        let status = StatusReport { node: node("node1", state, 0, 0, 0.0), owns: 1.0, host_id: 0xabcd };
+        let status = StatusReport { node: node("node1", state, 0, 0, 0.0), primary: 0.25, owns: 1.0, host_id: 0xabcd };
         let response = Response::Nodes { nodes: vec![status], change: None };
         String::from_utf8(render_text(&response, TextStyle { width: 40, ..TERMINAL })).expect("text")
     };

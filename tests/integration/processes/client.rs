@@ -179,10 +179,10 @@ fn requests_are_routed_to_primary() {
     let said = cli::text(&output.stdout);
     let lines: Vec<&str> = said.lines().collect();
     assert_eq!(lines[0], format!("[{node}] PUT username = Alice"));
-    assert!(lines[1].starts_with(&format!("stored on {node} ")) && lines[1].contains(" (2 of 3 needed); "), "{said}");
+    assert!(lines[1].starts_with(&format!("stored on {node} ")) && lines[1].contains("; quorum 2; "), "{said}");
     assert!(!said.contains("virtual"), "{said}");
     assert_eq!(lines[2], "Alice");
-    assert!(lines[3].starts_with(&format!("read from {node} ")) && lines[3].contains(" (2 of 3 needed); "), "{said}");
+    assert!(lines[3].starts_with(&format!("read from {node} ")) && lines[3].contains("; quorum 2; "), "{said}");
     assert_eq!((lines[4], lines[6]), ("(nil)", "Alice"));
     assert_eq!((lines[7], lines.len()), (&*format!("[{node}] DEL username"), 9));
     let opening = cli::text(&output.stderr);
