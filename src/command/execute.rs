@@ -304,7 +304,7 @@ fn simulate(
         TimeCommand::Events { limit, node, kind } => {
             Response::Events(simulator.last_events(limit, node.as_deref(), kind.as_deref())?)
         }
-        TimeCommand::Log { node, limit } => Response::Log(Box::new(simulator.log_report(&node, limit)?)),
+        TimeCommand::Log { node, limit, all } => Response::Log(Box::new(simulator.log_report(&node, limit, all)?)),
         TimeCommand::Cache { node, limit } => Response::Cache(simulator.cache_report(&node, limit)?),
         TimeCommand::Check { lists } => check_invariants(backend, lists, progress)?,
         TimeCommand::Explain { operation, key, action, options, verbose } => {

@@ -6,6 +6,7 @@
 mod args;
 mod command;
 mod files;
+mod listings;
 mod query;
 mod table;
 

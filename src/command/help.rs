@@ -11,7 +11,7 @@ const WIDTH: usize = 79;
 const USAGE_WIDTH: usize = 21;
 
 /// The commands of the first screen. A new one has to replace another.
-const BASICS: [&str; 15] = [
+const BASICS: [&str; 18] = [
     "put",
     "get",
     "del",
@@ -19,6 +19,9 @@ const BASICS: [&str; 15] = [
     "nodes",
     "show",
     "stats",
+    "ring",
+    "cache",
+    "log",
     "addnode",
     "removenode",
     "kill",

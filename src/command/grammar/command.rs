@@ -208,7 +208,7 @@ pub enum TimeCommand {
     /// `events [N] [--node ID] [--kind K]`: the latest `limit` events that match.
     Events { limit: usize, node: Option<String>, kind: Option<String> },
     /// `log NODE [N]`: the last `limit` records.
-    Log { node: String, limit: usize },
+    Log { node: String, limit: usize, all: bool },
     /// `cache NODE [N]`: the `limit` values that were used last.
     Cache { node: String, limit: usize },
     /// `check [--all]`. With `lists` every invariant is listed.

@@ -10,6 +10,7 @@ use kvsim_sim::api::{
 use super::Effect::{self, Looks, Reads, Waits, Writes};
 use super::HelpGroup::{self, Break, Choose, Data, Learn, Look, Ring, Session, Time};
 use super::files::{dump, load};
+use super::listings;
 use super::{
     ArgKind, Args, Argument, BulkCommand, Command, DataCommand, FaultCommand, Flag, HelpSubject, InspectCommand, Need,
     OperatorCommand, SessionCommand, Spec, TimeCommand, TransactionCommand, USE_SIMULATOR, find, level,
@@ -120,10 +121,7 @@ pub static SPECS: &[Spec] = &[
         .on_engines(OMIT_ARGUMENT)
         .summary("Lists all keys, or those that one node holds.")
         .example("keys node1")
-        .build(|args| match args.optional_text() {
-            Some(node) => Ok(Command::Inspect(InspectCommand::KeysOn { node })),
-            None => Ok(Command::Bulk(BulkCommand::Keys)),
-        }),
+        .build(listings::keys),
     command(Data, "count", Need::Data, Looks, "count the keys", &[])
         .summary("Counts the keys.")
         .build(|_| Ok(Command::Bulk(BulkCommand::Count))),
@@ -207,11 +205,12 @@ pub static SPECS: &[Spec] = &[
     command(Look, "stats", Need::Inspection, Looks, "show what has happened", &[])
         .summary("Shows how many operations succeeded, and each node's cache and log.")
         .build(|_| Ok(Command::Inspect(InspectCommand::Stats))),
-    command(Look, "log", Need::Time, Looks, "show the end of a node's write-ahead log", &[NAMED_NODE, OPTIONAL_COUNT])
+    command(Look, "log", Need::Time, Looks, "show the last writes in a node's write-ahead log", &[NAMED_NODE, OPTIONAL_COUNT])
         .on_nodes(INSIDE_NODES)
-        .summary("Shows the last records of a node's log (10 by default): which are obsolete, which are not synced, and which its last crash took. The node may be down.")
+        .flags(&[switch("--all", "also lists internal records, such as votes and ring changes; without N, the last 5,000")])
+        .summary("Shows the last writes in a node's log (10 by default): which are obsolete, which are not synced, and which its last crash took. The node may be down. help explains each word in it: try help obsolete.")
         .example("put apple red; put apple green; log node2")
-        .build(|args| Ok(Command::Time(TimeCommand::Log { node: args.text()?, limit: args.optional(count).unwrap_or(10) }))),
+        .build(listings::log),
     command(Look, "cache", Need::Time, Looks, "show a node's cache, and what it evicts next", &[NAMED_NODE, OPTIONAL_COUNT])
         .on_nodes(INSIDE_NODES)
         .summary("Shows a node's cached values, the most recently used first (10 by default), and the one that is evicted next.")

@@ -28,7 +28,7 @@ pub(super) fn log(out: &mut TextWriter, report: &LogReport) {
     let synced = match progress.synced {
         _ if report.records == 0 => String::new(),
         0 => "; none is synced".to_owned(),
-        synced if synced >= progress.appended => "; these are synced".to_owned(),
+        synced if synced >= progress.appended => "; all are synced".to_owned(),
         synced => format!("; synced through record {}", grouped(synced)),
     };
     let state = if report.state == NodeState::Down { " (down)" } else { "" };
@@ -45,6 +45,9 @@ pub(super) fn log(out: &mut TextWriter, report: &LogReport) {
         record_row(record, remarks.join(", "))
     };
     list(out, report.tail.iter().map(row).collect());
+    if report.hidden > 0 {
+        out.dim(&format!("{} not shown: see log {node} --all", counted(report.hidden, "internal record")));
+    }
 
     at_risk(out, report);
     if let Some(loss) = &report.loss {
@@ -54,7 +57,11 @@ pub(super) fn log(out: &mut TextWriter, report: &LogReport) {
         out.dim(&format!("the files end in {} without a valid record", bytes(size.invalid_bytes)));
     }
     if let Some(torn) = report.torn {
-        out.dim(&format!("the start cut off a torn end: {} after record {}", bytes(torn.bytes), grouped(torn.after)));
+        out.dim(&format!(
+            "recovery truncated a torn write: {} after record {}",
+            bytes(torn.bytes),
+            grouped(torn.after)
+        ));
     }
     garbage(out, report);
 }
@@ -130,12 +137,12 @@ fn garbage(out: &mut TextWriter, report: &LogReport) {
     let mut parts = Vec::new();
     if report.obsolete > 0 {
         let records = counted(report.obsolete, "obsolete record");
-        parts.push(format!("a merge can free {records}, {}", bytes(report.obsolete_bytes)));
+        parts.push(format!("compaction can free {records}, {}", bytes(report.obsolete_bytes)));
     }
     // The records that a merge keeps have their old numbers.
     let merged = report.progress.appended.saturating_sub(report.records);
     if merged > 0 {
-        parts.push(format!("merges have freed {}", counted(merged, "record")));
+        parts.push(format!("compaction has freed {}", counted(merged, "record")));
     }
     if !parts.is_empty() {
         out.dim(&parts.join("; "));

@@ -1,10 +1,13 @@
 use std::collections::BTreeSet;
 
+use kvsim_sim::api::LogRecord;
+use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
+
 use super::*;
 use crate::command::grammar::{self, HelpSubject, SPECS};
 use crate::command::help;
 use crate::command::split::statements;
-use crate::command::{execute, parse};
+use crate::command::{Response, execute, parse};
 
 #[test]
 fn topics_are_short_and_found_by_name() {
@@ -32,9 +35,27 @@ fn command_help_includes_matching_topic() {
 }
 
 #[test]
+fn help_explains_every_kind_of_record() {
+    let mut cluster = Cluster::open(ClusterConfig { nodes: 3, ..ClusterConfig::default() }, Backing::Memory).unwrap().0;
+    let script = "fill 9; incr n; begin; mput a 1 b 2; commit; del a; advance 5s; repair; addnode x; put a 1; \
+                  kill node2 --power-loss; restart node2; advance 5s; log node2 --all";
+    let run = |statement: Result<_, _>| execute(&mut cluster, parse(statement.unwrap()).unwrap().command, &mut |_| {});
+    let mut responses = Vec::from_iter(statements(script.as_bytes()).unwrap().map(run));
+    let Some(Ok(Response::Log(log))) = responses.pop() else { panic!("{responses:?}") };
+
+    let kinds = BTreeSet::from_iter(
+        log.tail.iter().map(|(LogRecord::Write(_, kind, ..) | LogRecord::Control(_, kind, _), _)| *kind),
+    );
+    assert_eq!(kinds.len(), 13, "{kinds:?}");
+    let others = "segment obsolete compaction synced written lost torn internal term vote epoch marker version";
+    for word in kinds.into_iter().chain(others.split(' ')) {
+        assert!(find(word).is_some() || grammar::find(word).is_some(), "{word}");
+    }
+}
+
+#[test]
 #[ignore = "slow"]
 fn examples_run_on_new_cluster() {
-    use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
     for topic in TOPICS.iter() {
         let config = ClusterConfig { nodes: 3, ..ClusterConfig::default() };
         let mut cluster = Cluster::open(config, Backing::Memory).unwrap().0;

@@ -314,8 +314,8 @@ pub trait Simulator<Pending> {
     /// Returns the last events, of one `node` and one `kind` if these are given.
     fn last_events(&self, limit: usize, node: Option<&str>, kind: Option<&str>) -> Result<Vec<EventReport>, Error>;
 
-    /// Returns the state of a node's log, with its last `limit` records. The node may be down.
-    fn log_report(&self, node: &str, limit: usize) -> Result<LogReport, Error>;
+    /// Returns the state of a node's log, with its last `limit` writes, or records of `all` kinds. The node may be down.
+    fn log_report(&self, node: &str, limit: usize, all: bool) -> Result<LogReport, Error>;
 
     /// Returns the state of a node's cache, with the `limit` values that were used last.
     fn cache_report(&self, node: &str, limit: usize) -> Result<CacheReport, Error>;

@@ -250,8 +250,8 @@ impl Simulator<OperationId> for Cluster {
         self.events(limit, node, kind)
     }
 
-    fn log_report(&self, node: &str, limit: usize) -> Result<LogReport, Error> {
-        self.log_of(node, limit)
+    fn log_report(&self, node: &str, limit: usize, all: bool) -> Result<LogReport, Error> {
+        self.log_of(node, limit, all)
     }
 
     fn cache_report(&self, node: &str, limit: usize) -> Result<CacheReport, Error> {

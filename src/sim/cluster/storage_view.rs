@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use kvsim_core::storage::log::{LogFollower, LogProgress};
-use kvsim_core::storage::record::Record;
+use kvsim_core::storage::record::{Record, RecordBody};
 use kvsim_core::storage::store::{ObsoleteRecords, Store};
 
 use super::Cluster;
@@ -11,11 +11,12 @@ use super::record::recorder::logs::{describe, describe_loss};
 use crate::api::{CacheReport, CachedValue, Error, LogReport};
 
 impl Cluster {
-    /// Returns the state of a node's log, with its last `limit` records. It replays the whole log.
+    /// Returns the state of a node's log, with its last `limit` writes, or records of `all` kinds. It reads the whole
+    /// log.
     ///
     /// # Errors
     /// E133 for an unknown node. An [interrupt](Cluster::set_interrupt) ends it.
-    pub(crate) fn log_of(&self, label: &str, limit: usize) -> Result<LogReport, Error> {
+    pub(crate) fn log_of(&self, label: &str, limit: usize, all: bool) -> Result<LogReport, Error> {
         let world = &self.world;
         let id = world.find(label)?;
         let Some(host) = world.nodes.get(&id) else {
@@ -26,10 +27,17 @@ impl Cluster {
         let mut obsolete = ObsoleteRecords::default();
         let mut tail = VecDeque::new();
         let mut last = 0;
+        let mut position: usize = 0;
+        let mut hidden = 0;
         let mut add = |record: Record| {
             obsolete.push(&record.body);
             last = record.sequence;
-            tail.push_back(record);
+            if all || matches!(&record.body, RecordBody::Version { key, .. } if !key.is_ballot()) {
+                tail.push_back((position, record));
+            } else {
+                hidden += 1;
+            }
+            position += 1;
             if tail.len() > limit {
                 tail.pop_front();
             }
@@ -45,7 +53,6 @@ impl Cluster {
         staged.into_iter().for_each(add);
 
         let obsolete = obsolete.finish();
-        let of_tail = &obsolete[obsolete.len() - tail.len()..];
         let written = last - unwritten;
         Ok(LogReport {
             node: label.to_owned(),
@@ -56,7 +63,8 @@ impl Cluster {
             records: obsolete.len() as u64,
             obsolete: obsolete.iter().flatten().count() as u64,
             obsolete_bytes: obsolete.iter().flatten().map(|length| u64::from(*length)).sum(),
-            tail: tail.iter().zip(of_tail).map(|(record, bytes)| (describe(world, record), bytes.is_some())).collect(),
+            tail: tail.iter().map(|(at, record)| (describe(world, record), obsolete[*at].is_some())).collect(),
+            hidden,
             // They share the screen with the tail.
             loss: describe_loss(world, host, written, limit.div_ceil(2)),
             torn: host.torn,

@@ -26,7 +26,7 @@ fn run(cluster: &mut Cluster, line: &str) -> Response {
 }
 
 fn whole_log(cluster: &Cluster) -> LogReport {
-    cluster.log_report("node1", usize::MAX).unwrap()
+    cluster.log_report("node1", usize::MAX, true).unwrap()
 }
 
 fn records(log: &LogReport) -> Vec<LogRecord> {
@@ -228,7 +228,7 @@ fn explained_appends_are_in_the_logs() {
         let Response::Explained { explanation, .. } = run(&mut cluster, commands) else { panic!("no explanation") };
         assert_eq!(explanation.storage.appends.len(), 3);
         for append in &explanation.storage.appends {
-            let log = records(&cluster.log_report(&append.node, usize::MAX).unwrap());
+            let log = records(&cluster.log_report(&append.node, usize::MAX, true).unwrap());
             let record = log.iter().find(|record| record.sequence() == append.sequence).unwrap();
             assert!(matches!(record, LogRecord::Write(_, "put", value, key, _) if key == "apple" && value == "red"));
             assert!(append.written > Some(append.appended), "{append:?}");
@@ -246,7 +246,7 @@ fn looking_inside_changes_nothing() {
             run(&mut cluster, &format!("step 7; {looks}"));
         }
         cluster.power_loss("node2").unwrap();
-        let logs = ["node1", "node2"].map(|node| cluster.log_report(node, 100).unwrap());
+        let logs = ["node1", "node2"].map(|node| cluster.log_report(node, 100, true).unwrap());
         (cluster.trace_hash(), logs, cluster.cache_report("node1", 3).unwrap())
     };
     assert_eq!(play("log node1; log node2; cache node1"), play(""));

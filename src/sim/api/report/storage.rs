@@ -26,6 +26,8 @@ pub struct LogReport {
     pub obsolete_bytes: u64,
     /// The last records, oldest first, each with `true` if it is obsolete.
     pub tail: Vec<(LogRecord, bool)>,
+    /// The number of internal records, such as votes and ring changes, if the tail has only writes.
+    pub hidden: u64,
     /// The records that the node's last crash took.
     pub loss: Option<LogLoss>,
     /// The bytes that the node's last start cut off, if it is still up.
