@@ -51,6 +51,10 @@ fn unknown_command(typed: &Word, arguments: &[Word]) -> UsageError {
     if typed == "kvsim" || SUBCOMMANDS.contains(&typed.as_str()) {
         return shell_command(typed, arguments);
     }
+    let words = arguments.chunks(1).map(joined).take_while(|word| word.len() <= MAX_REPEATED);
+    if let Some(line) = suggest::from_redis(&typed, &Vec::from_iter(words)) {
+        return UsageError::UnknownCommand { typed, meant: Some(line) };
+    }
     if suggest::synonym(&typed).is_none() && topics::find(&typed).is_some() {
         return UsageError::UnknownCommand { meant: Some(format!("help {typed}")), typed };
     }

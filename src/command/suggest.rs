@@ -16,15 +16,18 @@ pub(crate) fn synonym(typed: &str) -> Option<&'static str> {
 const SYNONYMS: &[(&str, &[&str])] = &[
     ("get", &["read", "fetch", "cat"]),
     ("put", &["write", "insert", "store", "update", "save"]),
-    ("del", &["delete", "rm", "unset"]),
-    ("incr", &["decr", "incrby", "increment"]),
+    ("del", &["delete", "rm", "unset", "unlink"]),
+    ("incr", &["incrby", "increment"]),
     ("begin", &["multi", "transaction", "txn"]),
     ("commit", &["exec", "end"]),
     ("abort", &["discard"]),
-    ("keys", &["ls", "list", "scan"]),
+    ("keys", &["ls", "list"]),
+    ("mput", &["mset"]),
+    ("count", &["dbsize"]),
+    ("stats", &["info"]),
     ("addnode", &["add", "join", "create", "bootstrap"]),
     ("removenode", &["leave", "decommission", "drain", "forget"]),
-    ("nodes", &["cluster", "servers", "status"]),
+    ("nodes", &["cluster", "servers", "status", "ping"]),
     ("where", &["find", "locate", "getendpoints"]),
     ("explain", &["trace", "tracing", "why"]),
     ("compare", &["advise", "choose"]),
@@ -38,6 +41,27 @@ const SYNONYMS: &[(&str, &[&str])] = &[
     ("demo", &["tutorial", "tour"]),
     ("help", &["man"]),
     ("clock", &["time", "now"]),
+];
+
+/// Translates a Redis command whose counterpart takes other arguments. Missing arguments stay as placeholders.
+pub(crate) fn from_redis(typed: &str, arguments: &[String]) -> Option<String> {
+    let (_, names, template) = REDIS.iter().find(|(command, ..)| command.eq_ignore_ascii_case(typed))?;
+    let fill_in = |word: &str| match names.iter().zip(arguments).find(|(name, _)| word.contains(**name)) {
+        Some((name, argument)) => word.replace(name, argument),
+        None => word.to_owned(),
+    };
+    Some(Vec::from_iter(template.split(' ').map(fill_in)).join(" "))
+}
+
+/// Redis commands, their arguments, and the line that does the same here. The nearest name would do something else.
+const REDIS: &[(&str, &[&str], &str)] = &[
+    ("decr", &["KEY"], "incr KEY -1"),
+    ("decrby", &["KEY", "N"], "incr KEY -N"),
+    ("setnx", &["KEY", "VALUE"], "put KEY VALUE --if-absent"),
+    ("setex", &["KEY", "N", "VALUE"], "put KEY VALUE --ttl Ns"),
+    ("scan", &[], "keys"),
+    ("flushall", &[], "clear --data"),
+    ("flushdb", &[], "clear --data"),
 ];
 
 /// Returns the candidate nearest to `typed`, ignoring case, if one is near. The first wins a tie.

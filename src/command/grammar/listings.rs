@@ -5,7 +5,12 @@ use crate::command::UsageError;
 use crate::command::units::count;
 
 pub(super) fn keys(args: &mut Args) -> Result<Command, UsageError> {
-    match args.optional_text() {
+    // In redis-cli, `keys *` lists all keys. No node can have such a name.
+    match args.optional_text().filter(|word| word != "*") {
+        Some(pattern) if pattern.contains(['*', '?']) => {
+            let instead = "keys lists all keys; in your shell, pipe it to grep".to_owned();
+            Err(UsageError::NotHere { command: "keys PATTERN", place: "kvsim", instead })
+        }
         Some(node) => Ok(Command::Inspect(InspectCommand::KeysOn { node })),
         None => Ok(Command::Bulk(BulkCommand::Keys)),
     }
