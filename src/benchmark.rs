@@ -36,11 +36,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 pub use flags::{BenchWorkload, Curve, Flags, Format, Settings, Target};
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::ProgressBar;
 use kvsim_sim::api::Error;
 use tempfile::TempDir;
 
 use crate::command::numbers::counted;
+use crate::command::progress_bar;
 use crate::command::render::TextStyle;
 use crate::command::{CommandError, escape};
 use dataset::Dataset;
@@ -142,8 +143,7 @@ struct WorkloadRun<'a> {
 
 impl<'a> WorkloadRun<'a> {
     fn new(workload: BenchWorkload, settings: &'a Settings, stop: &'a Arc<AtomicBool>, directory: PathBuf) -> Self {
-        let style = ProgressStyle::with_template("{prefix} {msg:27} {wide_bar}");
-        let progress = ProgressBar::new(BAR_STEPS).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()));
+        let progress = progress_bar::new(BAR_STEPS, "{prefix} {msg:27} {wide_bar}");
         WorkloadRun { workload, settings, stop, data: Dataset::new(settings), progress, directory }
     }
 

@@ -30,6 +30,7 @@ pub mod latency;
 pub mod numbers;
 pub mod parse;
 pub(crate) mod paths;
+pub(crate) mod progress_bar;
 pub mod render;
 pub mod response;
 pub(crate) mod script_header;

@@ -15,6 +15,7 @@ use super::flags::{Curve, Settings};
 use crate::command::capacity_flags::CapacityFlags;
 use crate::command::findings::{Figure, FigureTable, Findings, Plot, Scale};
 use crate::command::numbers::{counted, grouped, percent, plural, timespan};
+use crate::command::progress_bar;
 
 impl Curve {
     /// The default of `--capacity`.
@@ -27,7 +28,7 @@ impl Curve {
     /// Measures the curve on clusters like that of `settings`, which must have a capacity.
     /// Setting `stop` ends it with an [interrupt](Error::is_interrupt).
     pub fn measure(self, settings: &Settings, stop: &AtomicBool) -> Result<Findings, Error> {
-        let experiment = Experiment { settings, stop, progress: ProgressBar::new(0) };
+        let experiment = Experiment { settings, stop, progress: progress_bar::new(0, "{wide_bar} {pos}/{len}") };
         let findings = match self {
             Curve::Nodes => experiment.throughput_by_nodes(),
             Curve::Load => experiment.latency_by_load(),

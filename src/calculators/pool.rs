@@ -4,10 +4,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use indicatif::ProgressDrawTarget;
 use rayon::prelude::*;
 
-use crate::command::{CommandError, Query};
+use crate::command::{CommandError, Query, progress_bar};
 
 /// The threads of one command.
 pub struct Pool {
@@ -33,9 +33,8 @@ impl Pool {
         count: usize,
         part: impl Fn(usize) -> T + Sync,
     ) -> Result<Vec<T>, CommandError> {
-        let style = ProgressStyle::with_template("{wide_bar} {msg}").unwrap_or_else(|_| ProgressStyle::default_bar());
-        let bar = ProgressBar::with_draw_target(Some(count as u64), ProgressDrawTarget::hidden());
-        let bar = bar.with_style(style).with_message(label.to_owned());
+        let bar = progress_bar::new(count as u64, "{wide_bar} {msg}").with_message(label.to_owned());
+        bar.set_draw_target(ProgressDrawTarget::hidden());
         let shown = OnceLock::new();
 
         let run = |index| {
@@ -43,7 +42,7 @@ impl Pool {
             self.check().ok()?;
             let result = part(index);
             if bar.elapsed() > BAR_DELAY {
-                shown.get_or_init(|| bar.set_draw_target(ProgressDrawTarget::stderr()));
+                shown.get_or_init(|| bar.set_draw_target(progress_bar::target()));
             }
             bar.inc(1);
             Some(result)

@@ -5,13 +5,13 @@ use std::io::{self, IsTerminal, Write};
 
 use anstream::{AutoStream, ColorChoice};
 use console::Term;
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::ProgressBar;
 
 use super::interrupt::CtrlC;
 use super::spinner::Spinner;
 use crate::command::numbers::{bytes, grouped, seconds};
 use crate::command::render::{TextStyle, TextWriter, json, text, tip, with_prefix};
-use crate::command::{CommandError, CommandResult, Milestone, Response, escape};
+use crate::command::{CommandError, CommandResult, Milestone, Response, escape, progress_bar};
 
 /// The value of `--format`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -212,8 +212,7 @@ impl Printer {
         };
         self.spinner = None;
 
-        let style = || ProgressStyle::with_template("{wide_bar} {msg}").unwrap_or(ProgressStyle::default_bar());
-        let bar = self.progress.get_or_insert_with(|| ProgressBar::new(total).with_style(style()));
+        let bar = self.progress.get_or_insert_with(|| progress_bar::new(total, "{wide_bar} {msg}"));
         bar.set_message(text);
         bar.set_length(total);
         bar.set_position(done);

@@ -3,9 +3,8 @@
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
-use indicatif::{ProgressBar, ProgressStyle};
-
 use super::side_thread::{SideThread, ThreadOwner};
+use crate::command::progress_bar;
 
 /// A line on standard error with the name of the work and its seconds so far. It goes when it is dropped.
 pub struct Spinner {
@@ -19,8 +18,7 @@ impl Spinner {
             if !command.outlasts(SPINNER_DELAY) {
                 return;
             }
-            let style = ProgressStyle::default_spinner().tick_chars("|/-\\ ");
-            let spinner = ProgressBar::new_spinner().with_style(style);
+            let spinner = progress_bar::new(0, "{spinner} {msg}");
             loop {
                 spinner.set_message(format!("{work}: {} s", (SPINNER_DELAY + spinner.elapsed()).as_secs()));
                 spinner.tick();

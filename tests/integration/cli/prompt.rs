@@ -124,6 +124,9 @@ fn long_advance_shows_progress() {
     let mut terminal = start(folder.path(), &["--ephemeral"]);
     terminal.send("advance 100h\r").expect("keys");
     see(&mut terminal, " s of 360,000.000 s");
+    // In the last column, the echo of Ctrl-C would wrap, and the bar would stay on the screen.
+    let rest_of_bar = terminal.expect("\x1b[2K").expect("the next bar");
+    assert!(rest_of_bar.before().ends_with(b"\r\r"), "{rest_of_bar:?}");
     terminal.send(CTRL_C).expect("a key");
     see(&mut terminal, "advance stopped");
     see(&mut terminal, PROMPT);
