@@ -508,7 +508,7 @@ fn nodes_fit_40_columns() {
     for text in [NodeState::Up, NodeState::Recovering].map(listed) {
         assert!(text.lines().all(|line| line.chars().count() <= 40), "{text}");
     }
-    assert!(listed(NodeState::Up).contains("100.0 %"));
+    assert!(listed(NodeState::Up).contains("25.0 %"));
 }
 
 /// Long lines are wrapped between words, or omit what does not fit.

@@ -234,7 +234,7 @@ fn simulator_only_commands_suggest_alternatives() {
     assert!(said.contains("kill -9") && said.contains("KV-E401"), "{said}");
     let answers = cli::text(&output.stdout);
     assert!(answers.contains("Simulated only: kill the node's process: kill -9 PID"), "{answers}");
-    assert!(answers.contains("Simulated only: addnode, kill, restart, "), "{answers}");
+    assert!(answers.contains("Simulated only: cache, log, addnode, kill, restart, "), "{answers}");
     assert!(cli::text(&output.stdout).contains("] PUT a = "));
     assert_eq!(output.status.code(), Some(1));
     let output = run(&nodes, "frobnicate; put a 1", &["--bail", "--format", "json"]);
@@ -355,7 +355,7 @@ fn static_mode_shards_over_standalone_nodes() {
     world.kill(nodes[1]);
     let output = run(&nodes, &format!("put {} w; get {1}; put {0} x; get {2}", keys[0], keys[1], keys[2]), &flags);
     let (answers, said) = (cli::text(&output.stdout), cli::text(&output.stderr));
-    assert_eq!(answers.matches(" needed)").count(), 3, "{answers}");
+    assert_eq!(answers.matches("; quorum 1;").count(), 3, "{answers}");
     assert!(
         said.contains(&format!("KV-E145 line 1: node {} ({}) does not answer", nodes[1].port, nodes[1].address())),
         "{said}"
