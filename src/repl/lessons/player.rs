@@ -193,7 +193,8 @@ impl Lesson {
 
         self.reset_attempt();
         let missing = missing.join(", and ");
-        self.say(&format!("Not solved yet: {missing}. Go on, or type hint, or again to start over."), console)
+        let back = if self.simulation().can_go_back() { "back to undo the last change, or " } else { "" };
+        self.say(&format!("Not solved yet: {missing}. If you are stuck, use {back}again to start over."), console)
     }
 
     /// Goes on with the lesson if its exercise is solved.
@@ -406,7 +407,7 @@ impl Lesson {
         match self.step() {
             _ if self.course.is_demo => "",
             Some(Step::Question(_)) => "[type a letter; or next, leave]",
-            Some(_) => "[type commands; or hint, again, solution, next, leave]",
+            Some(_) => "[type commands; or hint, back, again, solution, next, leave]",
             None if self.has_next_chapter() => "[end of the lesson: try more commands; or next, again, leave]",
             None => "[end of the last lesson: try more commands; or again, leave]",
         }

@@ -77,6 +77,11 @@ impl Simulation {
         self.check_may_travel().is_ok()
     }
 
+    /// Returns true if `back` has a change to undo. Reads do not count.
+    pub fn can_go_back(&self) -> bool {
+        self.journal.past().skip(self.journal.checkpoint()).any(is_change)
+    }
+
     pub fn can_redo(&self) -> bool {
         !self.journal.undone().is_empty()
     }
@@ -276,7 +281,11 @@ impl Simulation {
 
 /// Returns the indices of the entries that `back` and `redo` count, from `first` on.
 fn changes(entries: &[Entry], first: usize) -> Vec<usize> {
-    (first..entries.len()).filter(|at| entries[*at].outcome.impact >= Impact::Attempt).collect()
+    (first..entries.len()).filter(|at| is_change(&entries[*at])).collect()
+}
+
+fn is_change(entry: &Entry) -> bool {
+    entry.outcome.impact >= Impact::Attempt
 }
 
 /// Describes how the result of an entry differs from its `old` one.

@@ -162,7 +162,10 @@ fn unsolved_exercise_reports_its_goals() {
         text(&output.stdout).replace('\n', " ")
     };
     let overshot = reports("mput a 1 b 2\n");
-    assert!(overshot.contains("must be 1 (now: 2). Go on, or type hint, or again to start over."), "{overshot}");
+    let ways_out = "If you are stuck, use back to undo the last change, or again to start over.";
+    assert!(overshot.contains(&format!("must be 1 (now: 2). {ways_out}")), "{overshot}");
+    let only_read = reports("get a\nget a\nget a\n");
+    assert!(only_read.contains("use again to start over"), "back does not undo a read: {only_read}");
 
     for (lines, count) in [
         ("nodes\nring\nshow\nstats\n", 0),
