@@ -103,7 +103,9 @@ impl Exercise {
 
     /// Returns the allowed commands, separated by commas.
     pub(crate) fn allowed_commands(&self) -> String {
-        self.allowed.iter().map(AllowedCommand::text).collect::<Vec<_>>().join(", ")
+        // Beside the bare name, a whole command allows nothing more. It is there to be a button on the page.
+        let needed = self.allowed.iter().filter(|it| it.arguments.is_empty() || !self.allows(it.name, &[]));
+        needed.map(AllowedCommand::text).collect::<Vec<_>>().join(", ")
     }
 
     /// Returns the task with the commands that it allows.

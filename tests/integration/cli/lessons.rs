@@ -15,7 +15,10 @@ pub(crate) const SOLUTIONS: [(&str, &str); 19] = [
     ("config vnodes 32", "config vnodes 4"),
     ("addnode small --weight 0.1", "addnode node4"),
     ("mget c a; get d", "get d; get a"),
-    ("config sync never; config sync always", "config sync never"),
+    (
+        "get apple; kill node1 --power-loss; restart node1; config sync never; config sync always",
+        "kill node1; restart node1",
+    ),
     ("consistency one; put pear 1", "restart node1; put apple green"),
     ("kill node4; kill node3", "kill node4; kill node1"),
     (
@@ -54,8 +57,8 @@ const LAZY_SOLUTIONS: [(usize, &str); 22] = [
     (3, "config vnodes 1; addnode node4"),
     (4, "config cache-entries 9; get d"),
     (4, "mget a b c d; mget a d"),
-    (5, "put apple blue; advance 1s"),
-    (5, "put apple blue; config sync never"),
+    (5, "put apple red"),
+    (5, "config sync always"),
     (6, "put apple green"),
     (8, "skew node2 -1s; get apple --via node2 --consistency one"),
     (9, "put apple 1 --via node1 --consistency one; put apple 2 --via node3 --consistency one; advance 1s"),
@@ -93,17 +96,31 @@ fn played(commands: &str) -> String {
     text(&output.stdout) + &text(&output.stderr)
 }
 
+/// Returns the number of exercises in a lesson.
+pub(crate) fn exercises(number: usize) -> usize {
+    lessons()[number - 1].steps.iter().filter(|step| matches!(step, ChapterStep::Exercise(_))).count()
+}
+
+/// Returns the line that plays a lesson to its end, with the right answers and its own solutions.
+fn walkthrough(number: usize) -> String {
+    let word = |step: &ChapterStep| match step {
+        ChapterStep::Question(question) => ('a'..).nth(question.correct).map(String::from),
+        ChapterStep::Exercise(_) => Some("solution".to_owned()),
+        _ => None,
+    };
+    let words = Vec::from_iter(lessons()[number - 1].steps.iter().filter_map(word));
+    format!("lesson {number}; {}", words.join("; "))
+}
+
 #[test]
 #[ignore = "slow"]
 fn exercises_accept_only_correct_solutions() {
     assert_eq!(lessons().len(), SOLUTIONS.len());
     for (number, (right, wrong)) in (1..).zip(SOLUTIONS) {
-        for (answer, code) in [(right, 0), (wrong, 1), ("nodes; solution; next", 1)] {
+        let all = exercises(number);
+        for (answer, code, solved) in [(right, 0, all), (wrong, 1, 0), ("nodes; solution; next", 1, 0)] {
             let (ended, output) = mark(&number.to_string(), answer);
-            assert!(
-                ended == code && output.starts_with(&format!("{} of 1 exercise solved", 1 - code)),
-                "{answer}: {output}"
-            );
+            assert!(ended == code && output.starts_with(&format!("{solved} of {all} exercise")), "{answer}: {output}");
         }
     }
 }
@@ -111,12 +128,8 @@ fn exercises_accept_only_correct_solutions() {
 #[test]
 #[ignore = "slow"]
 fn builtin_solutions_complete_lessons() {
-    for ((number, lesson), (_, wrong)) in (1..).zip(lessons()).zip(SOLUTIONS) {
-        let correct = |step: &ChapterStep| {
-            if let ChapterStep::Question(question) = step { ('a'..).nth(question.correct) } else { None }
-        };
-        let letter = lesson.steps.iter().find_map(correct).unwrap();
-        let output = played(&format!("lesson {number}; {letter}; {wrong}; hint; solution"));
+    for (number, (_, wrong)) in (1..).zip(SOLUTIONS) {
+        let output = played(&walkthrough(number).replacen("solution", &format!("{wrong}; hint; solution"), 1));
         let places = ["=> Right.", "(now:", "=> Solved.", "[end of the"].map(|part| output.find(part));
         assert!(places[0].is_some() && places.is_sorted() && !output.contains("warning:"), "{output}");
     }
@@ -127,7 +140,7 @@ fn builtin_solutions_complete_lessons() {
 fn exercises_reject_lazy_solutions() {
     for (number, answer) in LAZY_SOLUTIONS {
         let (code, output) = mark(&number.to_string(), answer);
-        assert!(code == 1 && output.starts_with("0 of 1 exercise solved"), "{number} {answer}: {output}");
+        assert!(code == 1 && output.starts_with("0 of "), "{number} {answer}: {output}");
     }
 }
 
@@ -136,8 +149,10 @@ fn exercises_reject_lazy_solutions() {
 #[ignore = "slow"]
 fn lessons_wait_after_each_screen() {
     for number in 1..=lessons().len() {
+        // At a question, `solution` prints a longer reply than the right letter does.
+        let waits = walkthrough(number).matches(';').count();
         let output = kvsim(tempfile::tempdir().unwrap().path())
-            .args(["-c", &format!("lesson {number}; next; solution")])
+            .args(["-c", &format!("lesson {number}{}", "; solution".repeat(waits))])
             .output()
             .unwrap();
         let output = text(&output.stdout);
@@ -255,6 +270,28 @@ fn virtual_nodes_conclusion_needs_virtual_nodes() {
     assert!(output.matches("is not allowed").count() == 2 && !output.contains("Solved"), "{output}");
     let output = played("lesson 2; a; config vnodes 64");
     assert!(output.contains("5 nodes, 64 virtual nodes each") && !output.contains("0 commands"), "{output}");
+}
+
+#[test]
+fn hinted_weight_solves_ring_changes() {
+    let output = played("lesson 3; a; hint").replace('\n', " ");
+    assert!(output.contains("(Commands: addnode. "), "buttons are not listed: {output}");
+    let hinted = output.split('`').rfind(|part| part.starts_with("addnode")).unwrap();
+    assert_eq!(mark("3", hinted).0, 0, "{hinted}");
+}
+
+#[test]
+fn cache_lesson_names_an_eviction_before_its_workload() {
+    assert!(played("lesson 4; cache node1").contains("x is evicted next"));
+    let output = played(&walkthrough(4));
+    let places = ["a is evicted next", "c has evicted x", "kvsim> clients"].map(|part| output.find(part));
+    assert!(places[0].is_some() && places.is_sorted(), "{output}");
+}
+
+#[test]
+fn log_lesson_needs_a_loss_and_then_its_cure() {
+    let (_, output) = mark("5", "kill node1 --power-loss; restart node1; config sync never");
+    assert!(output.starts_with("1 of 2 exercises solved"), "{output}");
 }
 
 #[test]

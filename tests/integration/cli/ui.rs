@@ -14,7 +14,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::lessons::SOLUTIONS;
+use super::lessons::{SOLUTIONS, exercises};
 use crate::cli::{kvsim, parsed};
 
 struct Ui {
@@ -321,8 +321,9 @@ fn lessons_accept_only_correct_solutions() {
     for (number, (right, wrong)) in (1..).zip(SOLUTIONS) {
         assert_eq!(ui.run(&format!("lesson {number}"))["lesson"], "question");
         assert_eq!(ui.run(&format!("a; {wrong}"))["lesson"], "exercise", "{wrong}");
-        assert_eq!(ui.run(&format!("again; {right}"))["lesson"], "end", "{right}");
-        assert_eq!(ui.count("Solved."), 1);
+        // The letter answers a closing question, if there is one.
+        assert_eq!(ui.run(&format!("again; {right}; a"))["lesson"], "end", "{right}");
+        assert_eq!(ui.count("Solved."), exercises(number));
     }
     assert_eq!(ui.run("leave")["lesson"], Value::Null);
 }
