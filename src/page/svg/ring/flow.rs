@@ -82,6 +82,10 @@ impl<'a> Flow<'a> {
             drawing.rectangle((x, y - 5.0), (16.0, 10.0), 0.0, class);
             drawing.text((x + 21.0, y), "minor dim", word);
         }
+        // The answer of `addnode` lists the same pairs of nodes with larger numbers: those of the copies.
+        if !has_one_replica {
+            drawing.text((CARD_WIDTH, y), "minor bold ink", "arrows count primaries");
+        }
         drawing
     }
 

@@ -77,6 +77,8 @@ for (const vnodes of ["1", "8", "128"]) {
       await shows(page, ".movement h3", `With hash mod N: ${by_modulo} of`);
 
       const [ring, modulo] = await page.locator(".movement section").all();
+      const flow = await ring.locator(".flow").textContent();
+      assert.ok(flow.includes("arrows count primaries"));
       const primaries = (stats, id) => stats.nodes.find((node) => node.id === id)?.primaries ?? 0;
       for (const id of new Set([...before.nodes, ...after.nodes].map(({ id }) => id))) {
         const shown = await ring.locator(`[data-node=${id}] .counts`).textContent();
