@@ -161,16 +161,20 @@ pub struct Controls {
     /// The step at which an open lesson waits: `question`, `exercise` or `end`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lesson: Option<&'static str>,
+    /// The words of each command in the `# allowed:` of an open exercise.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub allowed: Vec<Vec<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub settings: Option<RingSettings>,
-    /// The reason why the session cannot be replayed with other settings.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub only_previews: Option<&'static str>,
+    /// True if the cluster on the page is in a data directory, which sliders and scenarios must not overwrite.
+    pub keeps_data: bool,
     /// The result of the last input that was no command.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub notice: Option<String>,
     /// True if dropped commands can be brought back.
     pub can_undo: bool,
+    /// True if `back` has a change to undo.
+    pub can_go_back: bool,
 }
 
 impl LiveState {

@@ -144,28 +144,31 @@ impl Driver for Panel {
 
 fn live_state(repl: &mut Repl, Panel { speed, notice }: &Panel) -> LiveState {
     let lesson = repl.lesson.as_ref().map(|lesson| lesson.waits_for());
-    let only_previews = fixed_ring(repl);
+    let allowed = repl.lesson.as_ref().map(|lesson| lesson.allowed()).unwrap_or_default();
+    let keeps_data = repl.current().keeps_data();
     let Some(simulation) = repl.current().simulation() else { return LiveState::default() };
     let config = simulation.cluster().config();
     let settings = Some(RingSettings::of(simulation.cluster(), config.vnodes, config.replicas));
     let can_undo = simulation.can_redo();
-    let controls = Controls { speed: *speed, lesson, settings, only_previews, notice: notice.clone(), can_undo };
+    let can_go_back = simulation.can_go_back();
+    let controls = Controls {
+        speed: *speed,
+        lesson,
+        allowed,
+        settings,
+        keeps_data,
+        notice: notice.clone(),
+        can_undo,
+        can_go_back,
+    };
     LiveState { recording: simulation.recording(), controls }
-}
-
-/// Returns the reason why the session cannot be replayed with another ring, if there is one.
-fn fixed_ring(repl: &Repl) -> Option<&'static str> {
-    if repl.lesson.is_some() {
-        Some("a lesson keeps its ring")
-    } else {
-        repl.session.keeps_data().then_some("sliders do not change a data directory")
-    }
 }
 
 /// Handles an input of the page.
 fn on_input(repl: &mut Repl, input: PageInput, panel: &mut Panel) -> io::Result<()> {
     repl.console.interrupt.set(false);
-    let fixed_ring = fixed_ring(repl);
+    // A lesson has to judge each change, so there the slider sends a command.
+    let can_replay = repl.lesson.is_none() && !repl.session.keeps_data();
     let Some(simulation) = repl.current().simulation() else { return Ok(()) };
     simulation.stop_time();
 
@@ -189,7 +192,7 @@ fn on_input(repl: &mut Repl, input: PageInput, panel: &mut Panel) -> io::Result<
             (simulation.continue_from(commands, virtual_us), line)
         }
         PageInput::Undo => (simulation.redo(None, &mut NoProgress).map(|_| Some(RESTORED.to_owned())), None),
-        PageInput::Replay(OtherRing { vnodes, replicas, .. }) if fixed_ring.is_none() => {
+        PageInput::Replay(OtherRing { vnodes, replicas, .. }) if can_replay => {
             let start = format!("Replayed on a new cluster: kvsim ui --vnodes {vnodes} --replicas {replicas}");
             (
                 simulation.restart_with(vnodes, replicas).map(|notes| Some([vec![start], notes].concat().join("; "))),

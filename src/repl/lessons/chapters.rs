@@ -87,6 +87,11 @@ impl AllowedCommand {
         self.name == name && (self.arguments.is_empty() || has_form)
     }
 
+    /// Returns the name and the arguments.
+    pub(super) fn words(&self) -> Vec<String> {
+        [self.name.to_owned()].into_iter().chain(self.arguments.iter().cloned()).collect()
+    }
+
     fn text(&self) -> String {
         if self.arguments.is_empty() {
             return self.name.to_owned();

@@ -8,7 +8,7 @@ use std::{io, mem};
 
 use kvsim_sim::api::recording::{QuizQuestion, RecordedEvent};
 
-use super::chapters::{self, Chapter, ChapterStep as Step, Exercise};
+use super::chapters::{self, AllowedCommand, Chapter, ChapterStep as Step, Exercise};
 use super::goal::Baseline;
 use super::{LESSON_SEED, MAX_WIDTH};
 use crate::command::grammar::{self, HelpSubject, SessionCommand, TimeCommand, TransactionCommand};
@@ -213,6 +213,11 @@ impl Lesson {
         let (Some(exercise), Some(spec)) = (self.exercise(), spec) else { return false };
         let is_listed = exercise.allowed.is_empty() || exercise.allowed.iter().any(|allowed| allowed.name == spec.name);
         !is_listed && matches!(spec.effect, Effect::Reads | Effect::Writes)
+    }
+
+    /// Returns the words of each command that the open exercise allows. Without any, all commands are allowed.
+    pub fn allowed(&self) -> Vec<Vec<String>> {
+        self.exercise().iter().flat_map(|exercise| &exercise.allowed).map(AllowedCommand::words).collect()
     }
 
     /// Returns `question`, `exercise` or `end`.

@@ -14,7 +14,7 @@ import { Notice, Timeline } from "./panels/Timeline";
 import { LastEntry, Transcript } from "./panels/Transcript";
 import { Picture } from "./picture/Picture";
 import { data, heading } from "./player";
-import { connect } from "./server";
+import { connect, lesson } from "./server";
 import { chapters, openChapter, panel } from "./view";
 import "../../svg/ring/ring.css";
 import "./styles/page.css";
@@ -36,6 +36,8 @@ function OpenPanel() {
 }
 
 function Page() {
+  // The controls of an exercise are in the dock, which a phone keeps in sight.
+  const isFreePlay = data.mode === "live" && (!lesson.value || lesson.value === "end");
   return (
     <>
       <Header />
@@ -44,19 +46,16 @@ function Page() {
           <LastEntry />
           <Caption />
           <Picture />
-          {data.mode === "live" && <Sliders />}
+          {isFreePlay && <Sliders />}
         </section>
         <div class="side">
           <OpenPanel />
           {recorded ? <Transcript /> : <NodeList />}
         </div>
-        {data.mode === "live" && (
-          <section class="actions" aria-label="Commands">
-            <Actions />
-          </section>
-        )}
+        {isFreePlay && <Actions />}
         <div class="dock">
           {recorded && <Timeline />}
+          {lesson.value === "exercise" && <Actions />}
           {data.mode === "live" && (
             <section class="console" aria-label="Prompt">
               <LessonButtons />

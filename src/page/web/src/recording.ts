@@ -46,18 +46,24 @@ export interface Recording {
 }
 
 /** A server-sent event: the first `keep` events stay, and `events` replaces the rest. */
-export interface Update extends Recording {
+export interface Update extends Recording, Controls {
   keep: number;
   /** Virtual seconds for each real second; 0 while time stands still. */
   speed?: number;
+}
+
+export interface Controls {
   /** The thing that an open lesson waits for. It is the last event of that type. */
   lesson?: "question" | "exercise" | "end";
+  /** The words of each command that an open exercise allows. A word in capitals stands for any word. */
+  allowed?: string[][];
   settings?: Settings;
-  /** The reason why the session cannot be replayed with another ring. */
-  only_previews?: string;
+  /** True in a data directory. */
+  keeps_data?: boolean;
   /** The result of the last input that was no command. */
   notice?: string;
   can_undo?: boolean;
+  can_go_back?: boolean;
 }
 
 /** The values of the sliders. `read` and `write` are numbers of replicas. */

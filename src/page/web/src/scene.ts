@@ -8,7 +8,7 @@ import type { Layers } from "./recording";
 import { chosenKey, closedScene, draft, preview, stable } from "./view";
 
 /** A computed signal that keeps its value while the next one is loading, so that nothing flickers. */
-function loaded<T>(compute: () => T | undefined | typeof LOADING) {
+export function loaded<T>(compute: () => T | undefined | typeof LOADING) {
   let last: T | undefined;
   return computed(() => {
     const next = compute();

@@ -18,7 +18,7 @@ import {
   speed,
   toEnd,
 } from "./player";
-import type { Preview, Update } from "./recording";
+import type { Controls, Preview, Update } from "./recording";
 import { chosenKey, closedScene, draft, preview, resetView, side } from "./view";
 
 export interface Completion {
@@ -32,7 +32,7 @@ export const gone = signal(false);
 export const running = signal(false);
 /** The reason why the server refused the last request. */
 export const refusal = signal("");
-export const controls = signal<Pick<Update, "lesson" | "settings" | "only_previews" | "notice" | "can_undo">>({});
+export const controls = signal<Controls>({});
 export const lesson = computed(() => controls.value.lesson);
 /** The step that follows the next update, while kvsim is changing the past. */
 const afterUpdate = signal<() => void>();
@@ -48,11 +48,10 @@ export function connect() {
   };
   source.onmessage = (message) => {
     const update: Update = JSON.parse(message.data);
-    const { lesson, settings, only_previews, notice, can_undo } = update;
     batch(() => {
       if (update.title !== run.value.recording.title) resetView();
       running.value = false;
-      controls.value = { lesson, settings, only_previews, notice, can_undo };
+      controls.value = update;
       receive(update);
       afterUpdate.value?.();
       afterUpdate.value = undefined;

@@ -190,7 +190,7 @@ pageTest("every lesson judges its questions and its exercises", async (page, t) 
       if (event.type === "question") {
         await skipTo(page, ".question", event.text);
         await page.locator(".question .choice:enabled").nth(event.correct).click();
-        await skipTo(page, ".conclusion", /^Right/);
+        await skipTo(page, ".conclusion", `Right. ${event.why.replaceAll("`", "")}`);
       } else if (event.type === "exercise") {
         await button(page, "hint").click();
         await skipTo(page, ".transcript", event.hint.replaceAll("`", ""));
@@ -198,6 +198,7 @@ pageTest("every lesson judges its questions and its exercises", async (page, t) 
         await skipTo(page, ".conclusion", /^Solved/);
       }
     }
+    await skipTo(page, ".conclusion", events.findLast(({ type }) => type === "say").text.replaceAll("`", ""));
   }
 });
 
@@ -234,9 +235,17 @@ pageTest("the page opens on keys and arcs that can be counted, and its first sce
   await shows(page, ".caption h2", /^node4 joins: \d+ of 1,000 keys/);
 });
 
-pageTest("an empty session offers scenarios", async (page, t) => {
+pageTest("the scenarios stay, and follow their key to its new replicas", async (page, t) => {
   await openUi(page, t);
   await page.getByText("A partition loses a write").click();
   await shows(page, ".caption h2", "left is hidden by right");
-  assert.equal(await page.locator(".scenarios").count(), 0);
+  await type(page, "addnode node4; addnode node5; removenode node1");
+  await skipTo(page, ".scenarios", /partition node[2-5]/);
+  await timeLine(page).press("End");
+  await page.getByText("A partition loses a write").click();
+  await page.locator(".command", { hasText: "put apple right" }).nth(1).waitFor();
+  await shows(page, ".caption h2", "left is hidden by right");
+
+  await type(page, "kill node2");
+  await shows(page, ".scenarios :disabled", "A node dies");
 });

@@ -267,6 +267,7 @@ pageTest("with a data directory the ring's sliders only preview, but R and W app
   await type(page, "get apple");
   await skipTo(page, ".quorum", "1 needed");
   await shows(page, ".overlap", "W + R ≤ 3");
+  assert.equal(await page.locator(".scenarios").count(), 0, "a scenario would overwrite keys");
 });
 
 pageTest("kvsim ui finds any key among 100 nodes, and draws a sample of many keys", async (page, t) => {

@@ -1,15 +1,19 @@
 // Commands by mouse.
 import { computed, useSignal } from "@preact/signals";
+import { layer, LOADING } from "../layers";
+import { isDown } from "../model/cluster";
 import { quoted } from "../model/text";
+import { isOffered, spelledOut } from "../offers";
 import { cluster, data, run } from "../player";
-import { gone, lesson, send, sendInPresent } from "../server";
-import { focus } from "../scene";
+import { controls, gone, lesson, past, send, sendInPresent } from "../server";
+import { focus, loaded } from "../scene";
 import { side, stable } from "../view";
 import { CommandButton, words } from "./parts";
+import { Sliders } from "./Sliders";
 
 const LESSON_COMMANDS = {
   question: ["next", "again", "leave"],
-  exercise: ["hint", "solution", "next", "again", "leave"],
+  exercise: ["hint", "back", "again", "solution", "next", "leave"],
   end: ["next", "again", "leave"],
 };
 const LATENCIES_MS = [1, 10, 50, 200, 1000];
@@ -25,24 +29,37 @@ export const isUntouched = computed(() => {
   return !run.value.all("figures").some(({ keys }) => keys > 0);
 });
 
-/** Gives a new session something to watch with one click, from easy to hard. */
+/** The replicas of apple in the ring that the next command meets. Playback may still show an earlier one. */
+const holders = loaded(() => {
+  const ring = past.value ? cluster.value.ring : run.value.all("ring").at(-1);
+  const walk = ring && layer("walk", ring.id, "apple");
+  return walk === LOADING ? walk : walk?.replicas.map(([name]) => name).sort();
+});
+
+/** Gives a session something to watch with one click, from easy to hard. */
 export function Scenarios() {
-  const [first, second] = names.value;
-  // The faults need a replica on every node, and a quorum without one of them.
-  const hasSpare = names.value.length >= 3 && cluster.value.ring?.replicas === names.value.length;
+  // The faults need a quorum without one of the replicas.
+  const [first, second, spare] = holders.value ?? [];
+  // Another fault would change the outcome that a title promises.
+  const { nodes, network } = cluster.value;
+  const hasFault = nodes.some((node) => isDown(node) || node.state === "paused") || !!network?.partitions.length;
   const scenarios = {
     "A node joins, and keys move": `fill 1000; addnode ${unusedName()}`,
     "A write reaches its replicas": "put apple red; get apple",
-    ...(hasSpare && {
+    ...(spare && {
       "A node dies and comes back": `kill ${first}; put apple red; restart ${first}; advance 5s`,
-      "A partition loses a write": `${partitionCommand([first])}; put apple left --via ${first} --consistency one; put apple right --via ${second} --consistency one; heal; get apple --consistency all`,
+      "A partition loses a write": `partition ${first}; put apple left --via ${first} --consistency one; put apple right --via ${second} --consistency one; heal; get apple --consistency all`,
     }),
   };
   return (
-    <div class="scenarios">
+    <div class="scenarios" role="group" aria-label="Scenarios">
       <p>Choose a scenario to begin with:</p>
       {Object.entries(scenarios).map(([title, line]) => (
-        <button disabled={gone.value} onClick={() => send(line)}>
+        <button
+          disabled={gone.value || hasFault}
+          title={hasFault ? "A scenario needs all nodes up and connected" : line}
+          onClick={() => send(line)}
+        >
           <b>{title}</b> <code>{words(line)}</code>
         </button>
       ))}
@@ -70,23 +87,52 @@ export const LessonButtons = () =>
     </div>
   ) : null;
 
-export function Actions() {
-  const latency = useSignal(false);
+/** A node cannot join twice, or die twice. */
+function isPossible(line: string): boolean {
+  const [command, name] = line.split(" ");
+  const node = cluster.value.nodes.find((node) => node.name === name);
+  if (!node) return true;
+  return command === "kill" ? !isDown(node) : command !== "addnode";
+}
+
+/** Returns the commands that need only one click. */
+function commandLines(): string[] {
   // The text of a long key is cut.
   const key = focus.value && !focus.value.key.endsWith("..") ? focus.value.key : "apple";
   const nextValue = `v${(run.value.keys.get(key)?.values.size ?? 0) + 1}`;
-  const buttons = (lines: string[]) => lines.map((line) => <CommandButton line={line} />);
+  const lines = [`put ${quoted(key)} ${nextValue}`, `get ${quoted(key)}`, "advance 1s", `addnode ${unusedName()}`];
+  // An exercise leaves room for these, and a student should not have to find them in a node's panel.
+  if (controls.value.allowed) {
+    for (const node of cluster.value.nodes)
+      lines.push(`${isDown(node) ? "restart" : "kill"} ${node.name}`, `removenode ${node.name}`);
+  }
+
+  const nameOf = (line: string) => line.split(" ")[0];
+  const replaced = spelledOut.value.map(nameOf);
+  return [
+    ...spelledOut.value.filter(isPossible),
+    ...lines.filter((line) => isOffered(line) && !replaced.includes(nameOf(line))),
+  ];
+}
+
+export function Actions() {
+  const latency = useSignal(false);
+  const buttons = (lines: string[]) => lines.map((line) => <CommandButton key={line} line={line} />);
   return (
-    <>
+    <section class="actions" aria-label="Commands">
       <div class="buttons">
-        {buttons([`put ${quoted(key)} ${nextValue}`, `get ${quoted(key)}`, "advance 1s", `addnode ${unusedName()}`])}
-        <button class="send" aria-expanded={!!side.value} onClick={() => (side.value = side.value ? undefined : [])}>
-          partition…
-        </button>
-        <button class="send" aria-expanded={latency.value} onClick={() => (latency.value = !latency.value)}>
-          latency…
-        </button>
-        <CommandButton line="heal" />
+        {buttons(commandLines())}
+        {isOffered("partition") && (
+          <button class="send" aria-expanded={!!side.value} onClick={() => (side.value = side.value ? undefined : [])}>
+            partition…
+          </button>
+        )}
+        {isOffered("latency") && (
+          <button class="send" aria-expanded={latency.value} onClick={() => (latency.value = !latency.value)}>
+            latency…
+          </button>
+        )}
+        {isOffered("heal") && <CommandButton line="heal" />}
       </div>
       {side.value && (
         <div class="buttons options">
@@ -102,6 +148,8 @@ export function Actions() {
           {buttons(LATENCIES_MS.map((ms) => `latency ${ms}ms`))}
         </div>
       )}
-    </>
+      {lesson.value === "exercise" && <Sliders />}
+      {!lesson.value && !isUntouched.value && !controls.value.keeps_data && <Scenarios />}
+    </section>
   );
 }

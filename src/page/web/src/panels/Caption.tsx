@@ -64,7 +64,7 @@ function Details() {
 
 function shares() {
   const sorted = arcs.value?.shares.map(([, share]) => share).sort((a, b) => parseFloat(a) - parseFloat(b)) ?? [];
-  return sorted.length > 1 && `The smallest share is ${sorted[0]}, the largest ${sorted.at(-1)}.`;
+  return sorted.length > 1 && words(`The smallest share is ${sorted[0]}, the largest ${sorted.at(-1)}.`);
 }
 
 const Show = ({ name, closes }: { name: string; closes?: string }) => (

@@ -1,5 +1,6 @@
 import { atMost, isDown, type Node } from "../model/cluster";
 import { counted, number, quoted, seconds } from "../model/text";
+import { isOffered } from "../offers";
 import { cluster, data, index, run } from "../player";
 import { arcs, focus } from "../scene";
 import { panel } from "../view";
@@ -19,9 +20,11 @@ export function NodeDetails({ name }: { name: string }) {
         {!node && <p>{name} is not in the ring at this time.</p>}
         {node && data.mode === "live" && (
           <div class="buttons">
-            {commandsFor(node).map((line) => (
-              <CommandButton line={line} />
-            ))}
+            {commandsFor(node)
+              .filter(isOffered)
+              .map((line) => (
+                <CommandButton line={line} />
+              ))}
           </div>
         )}
         {node && <Figures node={node} />}
@@ -38,7 +41,7 @@ function commandsFor(node: Node): string[] {
   const { name, state } = node;
   if (isDown(node)) return [`restart ${name}`];
   const lines = [`kill ${name}`, `${state === "paused" ? "resume" : "pause"} ${name}`];
-  if (cluster.value.nodes.length > 1) lines.push(partitionCommand([name]));
+  if (cluster.value.nodes.length > 1) lines.push(partitionCommand([name]), `removenode ${name}`);
   if (focus.value) lines.push(`get ${quoted(focus.value.key)} --via ${name} --consistency one`);
   return lines;
 }

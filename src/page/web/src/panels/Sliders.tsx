@@ -1,9 +1,10 @@
 // The settings that can be dragged. The picture answers at once; kvsim gets them when the slider is let go.
 import { signal } from "@preact/signals";
+import { isOffered } from "../offers";
 import { cluster } from "../player";
 import type { Settings } from "../recording";
 import { isQuorumDraft, wantedKey } from "../scene";
-import { controls, gone, replay, send, updatePreview } from "../server";
+import { controls, gone, lesson, replay, send, updatePreview } from "../server";
 import { draft, preview, resetView } from "../view";
 import { words } from "./parts";
 
@@ -22,15 +23,24 @@ export function Sliders() {
   const { read, write } = preview.value?.settings ?? draft.value ?? actual;
   const shown = { ...(draft.value ?? actual), read, write };
   const count = holders(shown);
+  const hasVnodes = isOffered("config vnodes N");
+  const hasQuorums = isOffered("consistency");
+  if (!hasVnodes && !hasQuorums) return null;
   return (
     <div class="settings" role="group" aria-label="Settings">
-      <Slider name="vnodes" label="virtual nodes" stops={VNODES} shown={shown} />
-      <Slider name="replicas" label="replicas" stops={upTo(Math.min(MAX_REPLICAS, nodes()))} shown={shown} />
-      <Slider name="write" label="W" stops={upTo(count)} shown={shown} />
-      <Slider name="read" label="R" stops={upTo(count)} shown={shown} />
-      <span class="overlap">
-        W + R {write + read > count ? ">" : "≤"} {count}
-      </span>
+      {hasVnodes && <Slider name="vnodes" label="virtual nodes" stops={VNODES} shown={shown} />}
+      {!lesson.value && (
+        <Slider name="replicas" label="replicas" stops={upTo(Math.min(MAX_REPLICAS, nodes()))} shown={shown} />
+      )}
+      {hasQuorums && (
+        <>
+          <Slider name="write" label="W" stops={upTo(count)} shown={shown} />
+          <Slider name="read" label="R" stops={upTo(count)} shown={shown} />
+          <span class="overlap">
+            W + R {write + read > count ? ">" : "≤"} {count}
+          </span>
+        </>
+      )}
     </div>
   );
 }
@@ -81,7 +91,7 @@ function Slider({
 const released = signal<Settings>();
 
 function release() {
-  const { settings, only_previews } = controls.value;
+  const { settings, keeps_data } = controls.value;
   if (!draft.value || !settings || draft.value === released.value) return;
   released.value = draft.value;
   const { vnodes, replicas, dragged } = draft.value;
@@ -89,13 +99,14 @@ function release() {
     ? draft.value[dragged] === settings[dragged]
     : vnodes === settings.vnodes && replicas === settings.replicas;
   if (isSame) draft.value = preview.value = undefined;
-  else if (isQuorumDraft.value) send(command());
-  else if (!only_previews) replay(vnodes, replicas, wantedKey.value);
+  else if (isQuorumDraft.value || lesson.value) send(command());
+  else if (!keeps_data) replay(vnodes, replicas, wantedKey.value);
 }
 
 /** Returns the command that the sliders stand for. */
 function command(): string {
   const settings = draft.value!;
+  if (!isQuorumDraft.value && lesson.value) return `config vnodes ${settings.vnodes}`;
   if (!isQuorumDraft.value) return `kvsim ui --vnodes ${settings.vnodes} --replicas ${settings.replicas}`;
   // A named level follows the number of replicas.
   const [value, count] = [settings[settings.dragged], holders(settings)];
@@ -104,15 +115,14 @@ function command(): string {
 }
 
 export function DraftCommand() {
-  const { only_previews } = controls.value;
   return (
     <>
       <code>{words(command())}</code>{" "}
       {isQuorumDraft.value ? (
         <span>A write waits for W replicas, and a read for R.</span>
-      ) : only_previews ? (
+      ) : controls.value.keeps_data ? (
         <span>
-          Only a preview: {only_previews}.{" "}
+          Only a preview: sliders do not change a data directory.{" "}
           <button class="link" onClick={resetView}>
             End the preview
           </button>

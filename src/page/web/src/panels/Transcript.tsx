@@ -1,5 +1,5 @@
 // The commands, their answers and the text of a lesson, in step with the position.
-import { computed } from "@preact/signals";
+import { computed, effect } from "@preact/signals";
 import { countWhile } from "../model/numbers";
 import type { Entry } from "../model/run";
 import { seconds } from "../model/text";
@@ -59,6 +59,15 @@ const raised = computed(() => {
       : ["command", "mark", "chapter"].includes(last.type);
   const isText = ["say", "question", "exercise"].includes(last.type);
   return [...context.value.slice(isText ? -MAX_RAISED : -1), ...(isInPicture ? [] : [last])];
+});
+
+const latestText = computed(
+  () => raised.value.findLast(({ type }) => ["say", "question", "exercise"].includes(type))?.index,
+);
+
+// A student who has scrolled down to the picture would miss the lesson's reply.
+effect(() => {
+  if (lesson.value && latestText.value !== undefined) scrollTo(0, 0);
 });
 
 export const LastEntry = () =>

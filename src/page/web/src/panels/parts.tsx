@@ -5,7 +5,7 @@ import { useLayoutEffect, useRef } from "preact/hooks";
 import { MARKS } from "../model/describe";
 import type { Entry, Value } from "../model/run";
 import { initials } from "../model/text";
-import { gone, send } from "../server";
+import { controls, gone, send } from "../server";
 import { chosenKey, explain, resetView } from "../view";
 
 export const classes = (flags: Record<string, unknown>) =>
@@ -87,9 +87,9 @@ export function Prose({ text }: { text: string }) {
   );
 }
 
-/** Keeps a line from breaking inside a flag. */
+/** Keeps a line from breaking inside a flag or a percentage. */
 export const words = (text: string) =>
-  text.split(/(--[a-z-]+)/).map((part, i) => (i % 2 ? <span class="flag">{part}</span> : part));
+  text.split(/(--[a-z-]+|\d %)/).map((part, i) => (i % 2 ? <span class="flag">{part}</span> : part));
 
 export const MarkSymbol = ({ kind }: Pick<Entry<"mark">, "kind">) => (
   <span class={`symbol ${kind}`} data-symbol={MARKS[kind].symbol} aria-hidden="true" />
@@ -110,7 +110,11 @@ export const WhyButton = ({ mark }: { mark: Entry<"mark"> }) =>
 
 /** A button whose label is the command that it sends. */
 export const CommandButton = ({ line, run = send }: { line: string; run?: (line: string) => void }) => (
-  <button class="send" disabled={gone.value} onClick={() => run(line)}>
+  <button
+    class="send"
+    disabled={gone.value || (line === "back" && !controls.value.can_go_back)}
+    onClick={() => run(line)}
+  >
     {line}
   </button>
 );

@@ -1,0 +1,22 @@
+// The commands that get a control. A lesson hides those that it would refuse or undo.
+import { computed } from "@preact/signals";
+import { controls, lesson } from "./server";
+
+const isPlaceholder = (word: string) => /^[A-Z]+$/.test(word);
+
+/** The commands that the open exercise spells out. */
+export const spelledOut = computed(() =>
+  (controls.value.allowed ?? [])
+    .filter((form) => form.length > 1 && !form.some(isPlaceholder))
+    .map((form) => form.join(" ")),
+);
+
+export function isOffered(line: string): boolean {
+  // The answer to a question undoes the commands before it.
+  if (lesson.value === "question") return false;
+  const words = line.split(" ");
+  const fits = (form: string[]) =>
+    (form.length === 1 || form.length === words.length) &&
+    form.every((word, i) => word === words[i] || isPlaceholder(word));
+  return controls.value.allowed?.some(fits) ?? true;
+}
