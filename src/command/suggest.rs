@@ -59,6 +59,7 @@ const REDIS: &[(&str, &[&str], &str)] = &[
     ("decrby", &["KEY", "N"], "incr KEY -N"),
     ("setnx", &["KEY", "VALUE"], "put KEY VALUE --if-absent"),
     ("setex", &["KEY", "N", "VALUE"], "put KEY VALUE --ttl Ns"),
+    ("expire", &["KEY", "N"], "put KEY VALUE --ttl Ns"),
     ("scan", &[], "keys"),
     ("flushall", &[], "clear --data"),
     ("flushdb", &[], "clear --data"),

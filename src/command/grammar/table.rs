@@ -451,7 +451,7 @@ pub static SPECS: &[Spec] = &[
         .build(config),
     command(Time, "clock", Need::Time, Looks, "show the virtual time", &[])
         .on_engines(REAL_TIME)
-        .summary("Shows virtual time, and a hash of all events: the same commands and seed give the same hash.")
+        .summary("Shows virtual time, and a hash of all events: the same commands and seed give the same hash. In a log, a clock record saves that time for the next session.")
         .build(|_| Ok(Command::Time(TimeCommand::Clock))),
     command(Data, "consistency", Need::Administration, Writes, "set how many replicas must answer", &[optional("L", ArgKind::Level)])
         .flags(&[option("--read", LEVEL, "for reads only"), option("--write", LEVEL, "for writes and deletes only")])
