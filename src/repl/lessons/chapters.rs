@@ -118,7 +118,7 @@ impl Exercise {
         if self.allowed.is_empty() {
             return self.text.clone();
         }
-        format!("{} (Commands: {}. You can always look, advance and go back.)", self.text, self.allowed_commands())
+        format!("{} (Commands: {}; show, advance and back always work.)", self.text, self.allowed_commands())
     }
 }
 
