@@ -9,15 +9,15 @@ use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_mai
 use kvsim::Time;
 use kvsim_core::storage::cache::CacheLimit;
 use kvsim_core::storage::disk::MemoryDisk;
-use kvsim_core::storage::log::{LogIdentity, LogOptions};
 use kvsim_core::storage::store::{PutResult, Store, StoreOptions};
+use kvsim_core::storage::wal::{WalIdentity, WalOptions};
 use kvsim_core::types::{CacheMode, Entry, Epoch, Key, NodeId, Token, TokenRange, Version};
 
 const KEYS: u64 = 100_000;
 
 fn open(cache_entries: usize) -> Store {
-    let identity = LogIdentity { directory: "node1".to_owned(), uid: 1 };
-    let options = StoreOptions { log: LogOptions::default(), cache: CacheLimit::Entries(cache_entries), shards: 1_024 };
+    let identity = WalIdentity { directory: "node1".to_owned(), uid: 1 };
+    let options = StoreOptions { wal: WalOptions::default(), cache: CacheLimit::Entries(cache_entries), shards: 1_024 };
     Store::open(Arc::new(MemoryDisk::new()), identity, options).expect("an empty disk opens").0
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kvsim_core::embedded::{KeyValueStore, Txn};
 use kvsim_core::storage::directory::{ClockKind, Directory, Manifest};
-use kvsim_core::storage::log::{Log, LogOptions};
+use kvsim_core::storage::wal::{Wal, WalOptions};
 use kvsim_core::types::rng::Rng;
 use kvsim_sim::api::Error;
 
@@ -109,9 +109,9 @@ fn count_records(run: &WorkloadRun<'_>) -> Result<u64, Error> {
 
     let mut records = 0;
     for label in labels {
-        let identity = directory.log_identity(&label);
+        let identity = directory.wal_identity(&label);
         let (_, recovered) =
-            Log::open(Arc::clone(&directory.disk) as _, identity, LogOptions::default(), &mut |_, _| {})?;
+            Wal::open(Arc::clone(&directory.disk) as _, identity, WalOptions::default(), &mut |_, _| {})?;
         records += recovered.records;
     }
     Ok(records)

@@ -185,7 +185,7 @@ fn in_memory_run_needs_no_directory() {
 
 #[test]
 fn workloads_run_with_edge_case_settings() {
-    use kvsim_core::storage::log::SyncPolicy;
+    use kvsim_core::storage::wal::SyncPolicy;
     let folder = tempfile::tempdir().unwrap();
     let all = settings().workloads;
     for (sync, value_bytes, nodes) in [(SyncPolicy::Always, 0, 1), (SyncPolicy::Never, 5, 2)] {

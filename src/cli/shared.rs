@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use clap::builder::{PathBufValueParser, PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueHint};
-use kvsim_core::storage::log::SyncPolicy;
+use kvsim_core::storage::wal::SyncPolicy;
 use kvsim_core::types::{Duration, Level, Levels, MAX_VALUE_CAP};
 use kvsim_sim::api::SettingName;
 use kvsim_sim::cluster::ClusterConfig;

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Args, Command, FromArgMatches};
-use kvsim_core::storage::log::SyncPolicy;
+use kvsim_core::storage::wal::SyncPolicy;
 use kvsim_sim::cluster::ClusterConfig;
 
 use super::cluster_flags::{ClusterFlags, parse_latency};

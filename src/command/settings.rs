@@ -1,6 +1,6 @@
 //! The values of the settings that both `config` and the program's flags take, as they are typed.
 
-use kvsim_core::storage::log::SyncPolicy;
+use kvsim_core::storage::wal::SyncPolicy;
 use kvsim_core::types::{Duration, MAX_VNODES};
 use kvsim_sim::api::{Setting, SettingName};
 

@@ -32,5 +32,5 @@ pub mod types;
 
 pub use embedded::{Builder, Error, ErrorKind, Iter, KeyValueStore, ServerStats, Stats, Txn};
 pub use ring::Ring;
-pub use storage::log::SyncPolicy;
+pub use storage::wal::SyncPolicy;
 pub use types::{Duration, Level, Time, Value};

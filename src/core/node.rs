@@ -63,13 +63,13 @@ use crate::protocol::message::{Refusal, Reply, Request};
 use crate::protocol::operation::{NodeList, Operation};
 use crate::protocol::resends::{ResendBudget, ResendOptions};
 use crate::protocol::transaction::{Conclusion, Phase};
-use crate::protocol::witness::{LogClaim, Witness};
+use crate::protocol::witness::{WalClaim, Witness};
 use crate::ring::topology::{Topology, TopologyCache};
 use crate::storage::StorageError;
 use crate::storage::cache::CacheLimit;
 use crate::storage::disk::Disk;
-use crate::storage::log::SyncPolicy;
 use crate::storage::store::{RecoveredState, Store, StoreOptions};
+use crate::storage::wal::SyncPolicy;
 use crate::types::rng::Rng;
 use crate::types::sync::Arc;
 use crate::types::{Duration, Entry, Epoch, Key, Limits, NodeId, RunId, Time, Version};
@@ -193,7 +193,7 @@ pub struct Node {
     /// The nodes that have just left the ring, each with the monotonic time until which its messages still count.
     lingering: BTreeMap<NodeId, Time>,
     /// The state of the log that the node's messages name.
-    claim: Option<LogClaim>,
+    claim: Option<WalClaim>,
     clock: HybridClock,
     clock_watch: ClockWatch,
     hints: Hints,
@@ -237,7 +237,7 @@ impl Node {
         cache: &mut TopologyCache,
     ) -> Result<(Node, RecoveredState), StorageError> {
         let NodeConfig { disk, id, label, uid, store, topology, contact, mut witness, mut rng, .. } = config;
-        let acks_unsynced = store.log.sync != SyncPolicy::Always;
+        let acks_unsynced = store.wal.sync != SyncPolicy::Always;
         let (replica, mut recovered) = match config.opened {
             Some(opened) => Replica::start(id, opened, topology, cache)?,
             None => Replica::open_with(disk, id, &label, uid, store, topology, cache)?,
@@ -276,7 +276,7 @@ impl Node {
             clock.restart(run.0 as u16);
         }
 
-        let ballot = HardState::from_log(recovered.ballot.as_deref());
+        let ballot = HardState::from_wal(recovered.ballot.as_deref());
         let durable = DurableState { ballot, incarnation: recovered.incarnation };
         let random = &mut || rng.next_u64();
         let mut agent = Agent::new(id, label, durable, adopted, contact, config.agent, now.monotonic, random);
@@ -473,8 +473,8 @@ impl Node {
             return self.turn_away(now, *envelope);
         }
 
-        let Envelope { from, run, log, future, request_id, body, .. } = *envelope;
-        if !is_distrusted && let Some(claim) = log {
+        let Envelope { from, run, wal, future, request_id, body, .. } = *envelope;
+        if !is_distrusted && let Some(claim) = wal {
             self.witness.observe(from, run, claim.synced);
         }
 
@@ -559,7 +559,7 @@ impl Node {
         self.outputs.push(NodeOutput::Send(Box::new(Envelope {
             from: self.id(),
             run: self.run,
-            log: self.claim,
+            wal: self.claim,
             future: self.clock.future(),
             to,
             request_id,

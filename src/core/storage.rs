@@ -1,12 +1,12 @@
 //! The storage engine of one node. The log is the data, as in Bitcask (Sheehy and Smith, 2010).
 //!
-//! Every write is a [`record`] in the node's [`log`]. An in-memory table maps each key to its newest record, and a
+//! Every write is a [`record`] in the node's [`wal`]. An in-memory table maps each key to its newest record, and a
 //! [`cache`] holds recently read values. A cache miss costs one positioned read, and recovery is one scan of the log.
 //! [`store::Store`] joins the three. [`disk`] abstracts the file system, and [`directory`] manages the data directory.
 //!
 //! Code belongs here if it decides which bytes are on disk, and when. It knows ranges of tokens but not their owners.
 //!
-//! Tests: each part has a `tests.rs` in its folder. `log/tests/crash.rs`, `log/recovery/tests/` and
+//! Tests: each part has a `tests.rs` in its folder. `wal/tests/crash.rs`, `wal/recovery/tests/` and
 //! `store/tests/crash.rs` crash at every step; `store/tests/model.rs` and `table/tests.rs` compare with naive models;
 //! `tests/stress/` and `tests/shuttle/main.rs` run more damage and thread schedules.
 
@@ -15,10 +15,10 @@ pub mod directory;
 pub mod disk;
 mod error;
 pub mod key_map;
-pub mod log;
 pub mod record;
 pub mod store;
 mod table;
+pub mod wal;
 
 pub use error::StorageError;
 

@@ -20,7 +20,7 @@ use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use kvsim_core::storage::log::SyncPolicy;
+use kvsim_core::storage::wal::SyncPolicy;
 use kvsim_core::types::{Duration, ErrorCode};
 use kvsim_sim::api::recording::{RecordedEvent, Recording};
 use kvsim_sim::api::{Error, OpenReport};

@@ -69,7 +69,7 @@ use kvsim_core::protocol::envelope::OperationId;
 use kvsim_core::protocol::hints::HintOptions;
 use kvsim_core::storage::directory::LockedDir;
 use kvsim_core::storage::disk::Disk;
-use kvsim_core::storage::log::SyncPolicy;
+use kvsim_core::storage::wal::SyncPolicy;
 use kvsim_core::types::{Duration, Levels, Limits, MAX_COPIES, MAX_VNODES, Time};
 
 use self::observers::Observers;

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use kvsim_core::storage::log::SyncPolicy;
+use kvsim_core::storage::wal::SyncPolicy;
 use kvsim_core::types::rng::{Rng, RngStreams};
 use kvsim_core::types::{Duration, Level, Limits};
 use kvsim_sim::api::latency::Latency;
@@ -59,7 +59,7 @@ impl SeedPlan {
             repair_versions: tiny(rng) as u64,
             // A node owns about three ranges for each of its tokens.
             digest_ranges: tiny(rng) * usize::from(config.vnodes),
-            merge_records: tiny(rng),
+            compaction_records: tiny(rng),
         };
         config.rare_branches = rng.below(4) == 0;
 

@@ -11,9 +11,9 @@ use kvsim_core::ring::Member;
 use kvsim_core::ring::topology::{Topology, TopologyRecord};
 use kvsim_core::storage::cache::CacheLimit;
 use kvsim_core::storage::disk::{Disk, MemoryDisk};
-use kvsim_core::storage::log::{Log, LogIdentity, LogOptions};
 use kvsim_core::storage::record::{Record, RecordBody};
 use kvsim_core::storage::store::{PutResult, Store, StoreOptions, StoreRefusal};
+use kvsim_core::storage::wal::{Wal, WalIdentity, WalOptions};
 use kvsim_core::types::{CacheMode, Entry, Epoch, Key, NodeId, TokenRange, Version};
 use kvsim_core::{Level, SyncPolicy, Time, Value};
 use shuttle::rand::{Rng, thread_rng};
@@ -33,23 +33,23 @@ fn committed_records_survive_kill() {
 
 fn log_keeps_what_it_acknowledged(policy: SyncPolicy, crashed: fn(&MemoryDisk) -> MemoryDisk) {
     let disk = MemoryDisk::new();
-    let log = Arc::new(open_log(&disk, policy).0);
+    let wal = Arc::new(open_log(&disk, policy).0);
     let writers: Vec<_> = (0..3_u64)
         .map(|writer| {
-            let (log, disk) = (Arc::clone(&log), disk.clone());
+            let (wal, disk) = (Arc::clone(&wal), disk.clone());
             thread::spawn(move || {
                 let images = (0..3).map(|number| {
                     let body = RecordBody::Clock { time: Time(writer << 32 | number) };
-                    let at = log.append(Epoch(writer), &body).unwrap();
-                    log.commit(at.into()).unwrap();
-                    assert!(!log.is_staged(at));
+                    let at = wal.append(Epoch(writer), &body).unwrap();
+                    wal.commit(at.into()).unwrap();
+                    assert!(!wal.is_staged(at));
                     crashed(&disk)
                 });
                 images.collect::<Vec<_>>()
             })
         })
         .collect();
-    log.sync().unwrap();
+    wal.sync().unwrap();
     let images: Vec<_> = writers.into_iter().map(|writer| writer.join().unwrap()).collect();
     let of_writer = |image: &MemoryDisk, writer: u64| -> Vec<RecordBody> {
         let records = open_log(image, policy).1.into_iter();
@@ -234,15 +234,15 @@ impl Node {
 const KEYS: usize = 3;
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
-fn open_log(disk: &MemoryDisk, sync: SyncPolicy) -> (Log, Vec<Record>) {
+fn open_log(disk: &MemoryDisk, sync: SyncPolicy) -> (Wal, Vec<Record>) {
     let mut records = Vec::new();
-    let identity = LogIdentity { directory: "node1".to_owned(), uid: 1 };
-    let (log, _) = Log::open(on(disk), identity, log_options(sync), &mut |_, record| records.push(record)).unwrap();
-    (log, records)
+    let identity = WalIdentity { directory: "node1".to_owned(), uid: 1 };
+    let (wal, _) = Wal::open(on(disk), identity, log_options(sync), &mut |_, record| records.push(record)).unwrap();
+    (wal, records)
 }
 
 fn open_store(disk: &MemoryDisk) -> Store {
-    let identity = LogIdentity { directory: "node1".to_owned(), uid: 1 };
+    let identity = WalIdentity { directory: "node1".to_owned(), uid: 1 };
     Store::open(on(disk), identity, store_options(SyncPolicy::Always)).unwrap().0
 }
 
@@ -252,12 +252,12 @@ fn open_replica(disk: &MemoryDisk, node: NodeId, sync: SyncPolicy, topology: &Ar
 }
 
 fn store_options(sync: SyncPolicy) -> StoreOptions {
-    StoreOptions { log: log_options(sync), cache: CacheLimit::Entries(2), shards: 2 }
+    StoreOptions { wal: log_options(sync), cache: CacheLimit::Entries(2), shards: 2 }
 }
 
 /// A segment takes three records or so.
-fn log_options(sync: SyncPolicy) -> LogOptions {
-    LogOptions { sync, segment_bytes: 300, ..LogOptions::default() }
+fn log_options(sync: SyncPolicy) -> WalOptions {
+    WalOptions { sync, segment_bytes: 300, ..WalOptions::default() }
 }
 
 fn on(disk: &MemoryDisk) -> Arc<dyn Disk> {

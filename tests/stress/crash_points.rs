@@ -10,9 +10,9 @@ use kvsim::simulator::StorageError;
 use kvsim::{SyncPolicy, Time};
 use kvsim_core::storage::cache::CacheLimit;
 use kvsim_core::storage::disk::{Disk, FaultyDisk, MemoryDisk};
-use kvsim_core::storage::log::{Location, Log, LogIdentity, LogOptions, LogPosition};
 use kvsim_core::storage::record::{HEADER_BYTES, Record};
 use kvsim_core::storage::store::{PutResult, RecoveredState, Store, StoreOptions, StoreRefusal};
+use kvsim_core::storage::wal::{Location, Wal, WalIdentity, WalOptions, WalPosition};
 use kvsim_core::types::{Entry, Epoch, Key, NodeId, RangeFloor, Token, TokenRange, Version};
 
 use crate::Row;
@@ -156,15 +156,15 @@ impl Work {
         }
         store.sync().unwrap();
         let start = disk.after_power_loss();
-        let logs: Vec<(String, Vec<u8>)> =
+        let wals: Vec<(String, Vec<u8>)> =
             start.dump().into_iter().filter(|(name, _)| name.ends_with(".wal")).collect();
         let damaged = match self.damage {
             Damage::None => None,
             Damage::Torn => {
                 start.plant("node1/00000000000000000001.tmp", b"kvsim");
-                logs.last().map(|(name, bytes)| (name, bytes[..bytes.len() - 5].to_vec()))
+                wals.last().map(|(name, bytes)| (name, bytes[..bytes.len() - 5].to_vec()))
             }
-            Damage::Rotten => logs.get(logs.len() / 3).map(|(name, bytes)| {
+            Damage::Rotten => wals.get(wals.len() / 3).map(|(name, bytes)| {
                 let mut bytes = bytes.clone();
                 let end = bytes.len() - 1;
                 bytes[end] ^= 1;
@@ -199,7 +199,7 @@ impl Work {
         });
         let mut states: Vec<State> = states.collect();
         // The last step of a merge adds one record, which changes nothing. The other steps add none.
-        for (number, is_last) in self.merge_steps() {
+        for (number, is_last) in self.compaction_steps() {
             let count = counts[number];
             counts.insert(number + 1, count);
             if is_last {
@@ -211,7 +211,7 @@ impl Work {
     }
 
     /// The numbers of the deeds that are steps of a merge, and whether each one finishes its merge.
-    fn merge_steps(&self) -> Vec<(usize, bool)> {
+    fn compaction_steps(&self) -> Vec<(usize, bool)> {
         let disk = self.start();
         let (store, _) = open(Arc::new(disk.clone()), self.options()).unwrap();
         let segments = || disk.dump().into_iter().filter(|(name, _)| name.ends_with(".wal"));
@@ -260,7 +260,7 @@ impl Expected {
         let replay = &mut |_, record: Record| last = record.sequence;
         // Refused in the end, where something is rotten.
         let _ =
-            Log::open(Arc::new(start.after_kill()), identity(), options(SyncPolicy::Never, LARGE, false).log, replay);
+            Wal::open(Arc::new(start.after_kill()), identity(), options(SyncPolicy::Never, LARGE, false).wal, replay);
         last
     }
 
@@ -269,7 +269,7 @@ impl Expected {
         let disk = disk.after_kill();
         let (store, restored) =
             open(Arc::new(disk.clone()), options.clone()).unwrap_or_else(|error| panic!("{story}: {error}"));
-        let last = restored.log.last_sequence;
+        let last = restored.wal.last_sequence;
         assert!(range.contains(&last), "{story}: {last} records, should be {range:?}");
         let expected = &self.states[last as usize];
         assert_eq!(State::of(&store, restored), *expected, "{story}: {last} records");
@@ -277,7 +277,7 @@ impl Expected {
         // What was found can be served: nothing takes it away any more. And the store goes on.
         let later = disk.after_power_loss();
         let (store, restored) = open(Arc::new(later), options.clone()).unwrap();
-        assert_eq!((restored.log.last_sequence, restored.log.torn), (last, None), "{story}");
+        assert_eq!((restored.wal.last_sequence, restored.wal.torn), (last, None), "{story}");
         assert_eq!(State::of(&store, restored), *expected, "{story}: found, and lost again");
         assert!(do_to(&store, Deed::Put(99, 99)).is_ok() && store.sync().is_ok(), "{story}");
         assert_eq!(store.peek(&key(99)).unwrap(), Some(entry(99)), "{story}");
@@ -340,7 +340,7 @@ fn do_to(store: &Store, deed: Deed) -> Result<bool, StoreRefusal> {
 }
 
 fn take(store: &Store, applied: Result<PutResult, StoreRefusal>) -> Result<bool, StoreRefusal> {
-    let staged: Option<LogPosition> = match applied? {
+    let staged: Option<WalPosition> = match applied? {
         PutResult::Applied { position, .. } => Some(position),
         PutResult::Superseded { staged, .. } => staged,
     };
@@ -356,17 +356,17 @@ fn open(disk: Arc<dyn Disk>, options: StoreOptions) -> Result<(Store, RecoveredS
 fn ends(disk: &MemoryDisk) -> Vec<usize> {
     let mut ends = Vec::new();
     let replay = &mut |at: Location, _| ends.push((at.offset + at.length) as usize);
-    Log::open(Arc::new(disk.after_kill()), identity(), options(SyncPolicy::Never, LARGE, false).log, replay).unwrap();
+    Wal::open(Arc::new(disk.after_kill()), identity(), options(SyncPolicy::Never, LARGE, false).wal, replay).unwrap();
     ends
 }
 
-fn identity() -> LogIdentity {
-    LogIdentity { directory: "node1".to_owned(), uid: 7 }
+fn identity() -> WalIdentity {
+    WalIdentity { directory: "node1".to_owned(), uid: 7 }
 }
 
 fn options(sync: SyncPolicy, segment_bytes: u32, recover_prefix: bool) -> StoreOptions {
     StoreOptions {
-        log: LogOptions { sync, segment_bytes, recover_prefix, ..LogOptions::default() },
+        wal: WalOptions { sync, segment_bytes, recover_prefix, ..WalOptions::default() },
         cache: CacheLimit::Entries(4),
         shards: 4,
     }

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use kvsim::simulator::StorageError;
 use kvsim::{SyncPolicy, Time};
 use kvsim_core::storage::disk::MemoryDisk;
-use kvsim_core::storage::log::{Location, Log, LogIdentity, LogOptions};
 use kvsim_core::storage::record::{HEADER_BYTES, Record, RecordBody, SegmentHeader};
+use kvsim_core::storage::wal::{Location, Wal, WalIdentity, WalOptions};
 use kvsim_core::types::rng::Rng;
 use kvsim_core::types::{Entry, Epoch, Key, NodeId, Token, TokenRange, Version};
 
@@ -16,11 +16,11 @@ use crate::{Row, grouped, is_hour, on_all_cores};
 
 #[test]
 fn damaged_log_is_refused_or_truncated() {
-    let (logs, least) = if is_hour() { (1_500, 10_000_000) } else { (6, 39_000) };
+    let (wals, least) = if is_hour() { (1_500, 10_000_000) } else { (6, 39_000) };
     let row = Row::begin("log damage");
     let mut all = Tally::default();
-    on_all_cores(logs, damage_everywhere).iter().for_each(|tally| all.add(tally));
-    assert!(all.refused > 0 && all.cut > 0 && all.merged_cuts > 0);
+    on_all_cores(wals, damage_everywhere).iter().for_each(|tally| all.add(tally));
+    assert!(all.refused > 0 && all.cut > 0 && all.compacted_cuts > 0);
     let told = format!(
         "truncations, bit flips and overwritten headers: {} refused, {} cut as they should be, {} that a short log cannot tell",
         grouped(all.refused),
@@ -38,7 +38,7 @@ struct Tally {
     /// Cut between two records, where the log may have ended.
     untold: u64,
     /// The truncations of a merged segment, which are among the refused.
-    merged_cuts: u64,
+    compacted_cuts: u64,
 }
 
 impl Tally {
@@ -46,7 +46,7 @@ impl Tally {
         self.refused += other.refused;
         self.cut += other.cut;
         self.untold += other.untold;
-        self.merged_cuts += other.merged_cuts;
+        self.compacted_cuts += other.compacted_cuts;
     }
 }
 
@@ -54,7 +54,7 @@ impl Tally {
 struct Segment {
     name: String,
     bytes: Vec<u8>,
-    is_merged: bool,
+    is_compacted: bool,
     is_last: bool,
     /// How many records precede it in the log.
     before: usize,
@@ -79,9 +79,9 @@ fn damage_everywhere(seed: u64) -> Tally {
         for cut in 0..segment.bytes.len() {
             let expected = segment.cut_at(cut, &all);
             judge(&disk, segment, &segment.bytes[..cut], &all, &expected, &mut tally);
-            if segment.is_merged {
+            if segment.is_compacted {
                 is_set_aside(&disk, segment, &segment.bytes[..cut], &all[..segment.before + segment.good(cut)]);
-                tally.merged_cuts += 1;
+                tally.compacted_cuts += 1;
             }
         }
         let mut flipped = segment.bytes.clone();
@@ -119,8 +119,8 @@ pub(crate) fn overwritten_headers(intact: &[u8], rng: &mut Rng) -> Vec<Vec<u8>> 
 fn is_set_aside(disk: &MemoryDisk, segment: &Segment, bytes: &[u8], intact: &[Record]) {
     let image = disk.after_kill();
     image.plant(&segment.name, bytes);
-    let options = LogOptions { recover_prefix: true, ..options(1 << 20) };
-    Log::open(Arc::new(image.clone()), identity(), options, &mut |_, _| {}).unwrap();
+    let options = WalOptions { recover_prefix: true, ..options(1 << 20) };
+    Wal::open(Arc::new(image.clone()), identity(), options, &mut |_, _| {}).unwrap();
     assert_eq!(image.dump()[&format!("{}.damaged-1", segment.name)], bytes);
 
     let (records, _) = open(&image).unwrap();
@@ -139,7 +139,7 @@ impl Segment {
         if at < HEADER_BYTES {
             return Expected::Refused(&["KV-E101"]);
         }
-        if self.is_merged {
+        if self.is_compacted {
             return Expected::Refused(&["KV-E107"]);
         }
         let good = self.good(at);
@@ -156,7 +156,7 @@ impl Segment {
         let is_between = at == good.checked_sub(1).map_or(HEADER_BYTES, |last| self.records[last].0);
         match (at < HEADER_BYTES, is_between) {
             (true, _) => Expected::Refused(&["KV-E101"]),
-            (false, _) if self.is_merged => Expected::Refused(&["KV-E107"]),
+            (false, _) if self.is_compacted => Expected::Refused(&["KV-E107"]),
             // The next segment says how far this one went.
             (false, true) if !self.is_last => Expected::Refused(&["KV-E102"]),
             (false, true) => Expected::Kept(self.before + good, false),
@@ -198,7 +198,7 @@ type Opened = (Vec<(Location, Record)>, bool);
 fn open(disk: &MemoryDisk) -> Result<Opened, StorageError> {
     let mut records = Vec::new();
     let replay = &mut |at, record| records.push((at, record));
-    let (_, recovered) = Log::open(Arc::new(disk.clone()), identity(), options(1 << 20), replay)?;
+    let (_, recovered) = Wal::open(Arc::new(disk.clone()), identity(), options(1 << 20), replay)?;
     Ok((records, recovered.torn.is_some()))
 }
 
@@ -220,7 +220,7 @@ fn segments(disk: &MemoryDisk) -> (Vec<Record>, Vec<Segment>) {
         segments.push(Segment {
             name: name.clone(),
             bytes: bytes.clone(),
-            is_merged: header.merged_upto.is_some(),
+            is_compacted: header.compacted_upto.is_some(),
             is_last: next == u64::MAX,
             before: replayed(&records).take_while(|record| record.sequence < header.first_sequence).count(),
             records: here.map(|(at, record)| ((at.offset + at.length) as usize, record.synced)).collect(),
@@ -233,22 +233,22 @@ fn segments(disk: &MemoryDisk) -> (Vec<Record>, Vec<Segment>) {
 fn written(rng: &mut Rng) -> MemoryDisk {
     let disk = MemoryDisk::new();
     let segment_bytes = 250 + rng.below(900) as u32;
-    let (log, _) = Log::open(Arc::new(disk.clone()), identity(), options(segment_bytes), &mut |_, _| {}).unwrap();
+    let (wal, _) = Wal::open(Arc::new(disk.clone()), identity(), options(segment_bytes), &mut |_, _| {}).unwrap();
     for number in 1..=6 + rng.below(9) {
-        let at = log.append(Epoch(number / 5), &body(rng)).unwrap();
-        log.commit(at.into()).unwrap();
+        let at = wal.append(Epoch(number / 5), &body(rng)).unwrap();
+        wal.commit(at.into()).unwrap();
         if rng.below(4) == 0 {
-            log.sync().unwrap();
+            wal.sync().unwrap();
         }
     }
-    let closed: Vec<u32> = log.segments().iter().filter(|segment| segment.closed).map(|one| one.segment).collect();
+    let closed: Vec<u32> = wal.segments().iter().filter(|segment| segment.closed).map(|one| one.segment).collect();
     if closed.len() > 1 && rng.below(2) == 0 {
         let mut places = Vec::new();
-        log.scan(&mut |at, _| places.push(at)).unwrap();
+        wal.scan(&mut |at, _| places.push(at)).unwrap();
         places.retain(|at| closed[..2].contains(&at.segment) && rng.below(3) > 0);
-        let mut merge = log.start_merge(&closed[..2]).unwrap();
-        places.into_iter().for_each(|at| merge.keep(at).unwrap());
-        log.finish_merge(merge, &mut |_, _| {}).unwrap();
+        let mut compaction = wal.start_compaction(&closed[..2]).unwrap();
+        places.into_iter().for_each(|at| compaction.keep(at).unwrap());
+        wal.finish_compaction(compaction, &mut |_, _| {}).unwrap();
     }
     disk
 }
@@ -277,10 +277,10 @@ fn bytes(rng: &mut Rng) -> Vec<u8> {
     (0..rng.below(60)).map(|_| rng.next_u64() as u8).collect()
 }
 
-fn identity() -> LogIdentity {
-    LogIdentity { directory: "node1".to_owned(), uid: 7 }
+fn identity() -> WalIdentity {
+    WalIdentity { directory: "node1".to_owned(), uid: 7 }
 }
 
-fn options(segment_bytes: u32) -> LogOptions {
-    LogOptions { sync: SyncPolicy::Never, segment_bytes, ..LogOptions::default() }
+fn options(segment_bytes: u32) -> WalOptions {
+    WalOptions { sync: SyncPolicy::Never, segment_bytes, ..WalOptions::default() }
 }

@@ -1,6 +1,6 @@
 //! The answers of `config`.
 
-use kvsim_core::storage::log::{SYNC_INTERVAL, SyncPolicy};
+use kvsim_core::storage::wal::{SYNC_INTERVAL, SyncPolicy};
 use kvsim_sim::api::{Setting, SettingChange};
 
 use super::TextWriter;

@@ -3,7 +3,7 @@
 use anstyle::Style;
 use console::{Alignment, pad_str};
 use kvsim_core::storage::cache::CacheStats;
-use kvsim_core::storage::log::{LogProgress, SYNC_INTERVAL, SyncPolicy};
+use kvsim_core::storage::wal::{SYNC_INTERVAL, SyncPolicy, WalProgress};
 use kvsim_core::types::{Key, Time};
 use kvsim_sim::api::{
     CacheReport, CacheResult, CachedValue, LogLoss, LogRecord, LogReport, NodeState, TracedAppend, TracedLookup,
@@ -67,7 +67,7 @@ pub(super) fn log(out: &mut TextWriter, report: &LogReport) {
 }
 
 /// Returns how far the record number `sequence` has got on its way to the disk.
-pub(super) fn durability(progress: &LogProgress, sequence: u64) -> &'static str {
+pub(super) fn durability(progress: &WalProgress, sequence: u64) -> &'static str {
     if sequence <= progress.synced {
         "synced"
     } else if sequence <= progress.written {
@@ -96,7 +96,7 @@ fn record_row(record: &LogRecord, remark: String) -> Row {
 
 /// Says which records a crash can take.
 fn at_risk(out: &mut TextWriter, report: &LogReport) {
-    let LogProgress { appended, written, synced } = report.progress;
+    let WalProgress { appended, written, synced } = report.progress;
     if synced >= appended {
         return;
     }

@@ -6,7 +6,7 @@ use super::settings::StoreSettings;
 use super::{Error, KeyValueStore, open};
 use crate::error::Error as ClusterError;
 use crate::storage::cache::CacheLimit;
-use crate::storage::log::SyncPolicy;
+use crate::storage::wal::SyncPolicy;
 use crate::types::{Level, MAX_COPIES, MAX_VALUE_CAP, MAX_VNODES};
 
 /// The settings for a [`KeyValueStore`]. [`Builder::build`] opens the store.

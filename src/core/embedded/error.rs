@@ -130,9 +130,9 @@ impl Error {
             | ErrorCode::MissingFiles
             | ErrorCode::ForeignFile
             | ErrorCode::UnsupportedFormat
-            | ErrorCode::WrongLog
+            | ErrorCode::WrongWal
             | ErrorCode::WrongDirectoryKind
-            | ErrorCode::DamagedMerge => ErrorKind::Damaged,
+            | ErrorCode::DamagedCompaction => ErrorKind::Damaged,
             _ => ErrorKind::ServerFailed,
         }
     }
@@ -258,7 +258,7 @@ fn library_text(error: &ClusterError) -> Option<String> {
 /// Like [`library_text`], for the errors of files.
 fn storage_text(error: &StorageError) -> Option<String> {
     Some(match error {
-        StorageError::Damaged { file, offset, why } | StorageError::BadMerge { file, offset, why } => format!(
+        StorageError::Damaged { file, offset, why } | StorageError::BadCompaction { file, offset, why } => format!(
             "{file} is damaged at byte {offset} ({why}); use recover_prefix(true) to keep the intact part and restore \
              the rest from the other servers"
         ),
@@ -269,7 +269,7 @@ fn storage_text(error: &StorageError) -> Option<String> {
             "files of {directory} are missing; put them back, or restore the server from the others with \
              recover_prefix(true)"
         ),
-        StorageError::AllLogsGone { directory } => {
+        StorageError::AllWalsGone { directory } => {
             format!("the files of all servers in {directory} are missing; put them back, or choose another directory")
         }
         StorageError::NothingIntact { label } => format!(

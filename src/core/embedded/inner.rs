@@ -13,7 +13,7 @@ use crate::ring::topology::{NoPlan, Topology};
 use crate::storage::StorageError;
 use crate::storage::directory::Directory;
 use crate::storage::disk::Disk;
-use crate::storage::log::SyncPolicy;
+use crate::storage::wal::SyncPolicy;
 use crate::types::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use crate::types::sync::process::OwnerProcess;
 use crate::types::sync::{Arc, RwLock};

@@ -29,7 +29,7 @@ impl StoreHandle {
     pub fn start(inner: StoreInner) -> StoreHandle {
         let mut handle = StoreHandle::without_threads(inner);
         let mut schedule = GcSchedule::default();
-        handle.spawn(maintain_logs);
+        handle.spawn(maintain_wals);
         handle.spawn(move |inner| schedule.step(inner));
         handle
     }
@@ -80,12 +80,12 @@ impl Drop for StoreHandle {
 }
 
 /// Syncs, merges and expires on every server. A log that fails here reports it to the next writer.
-fn maintain_logs(inner: &StoreInner) {
+fn maintain_wals(inner: &StoreInner) {
     let now = inner.now();
     for replica in inner.driver.nodes().iter() {
         for _ in 0..MAINTENANCE_STEPS {
             // A search for work locks every shard, so it is not repeated.
-            if replica.store().maintain(now).is_err() || !replica.store().is_merging() {
+            if replica.store().maintain(now).is_err() || !replica.store().is_compacting() {
                 break;
             }
         }

@@ -19,11 +19,11 @@ use crate::ring::Member;
 use crate::ring::topology::{Topology, TopologyCache};
 use crate::storage::StorageError;
 use crate::storage::directory::{
-    self, ClockKind, ClosedLogs, Directory, IncompleteLogs, LogState, LogSummary, Manifest, Note,
+    self, ClockKind, ClosedWals, Directory, IncompleteWals, Manifest, Note, WalState, WalSummary,
 };
 use crate::storage::disk::MemoryDisk;
-use crate::storage::log::{Log, LogIdentity, SyncPolicy};
 use crate::storage::store::RecoveredState;
+use crate::storage::wal::{SyncPolicy, Wal, WalIdentity};
 use crate::types::clock::boot_id;
 use crate::types::sync::Arc;
 use crate::types::{Epoch, NodeId, RunId, Time, Version};
@@ -68,9 +68,9 @@ pub fn recover(mut inner: StoreInner, labels: &[String]) -> Result<StoreInner, E
     let mut found = StoreRecovery::default();
     if let Some(directory) = &inner.directory {
         found.marks = Witness::from_text(&directory.read_note(Note::Marks)?);
-        found.closed = directory.closed_logs()?;
+        found.closed = directory.closed_wals()?;
     }
-    let mut incomplete = IncompleteLogs::default();
+    let mut incomplete = IncompleteWals::default();
     for label in labels {
         if let Err(error) = found.open(&mut inner, label) {
             incomplete.defer(label, error)?;
@@ -126,7 +126,7 @@ impl StoreInner {
     pub fn vacate(&self, label: &str) -> Result<(), StorageError> {
         match &self.directory {
             Some(directory) => directory.vacate(label).map(drop),
-            None => Log::remove(&*self.disk, label),
+            None => Wal::remove(&*self.disk, label),
         }
     }
 
@@ -138,9 +138,9 @@ impl StoreInner {
     }
 
     /// Returns the identity in every header of a server's log.
-    pub fn log_identity(&self, label: &str) -> LogIdentity {
+    pub fn wal_identity(&self, label: &str) -> WalIdentity {
         let cluster_uid = self.directory.as_ref().map_or(0, |directory| directory.format.cluster_uid);
-        directory::log_identity(cluster_uid, label)
+        directory::wal_identity(cluster_uid, label)
     }
 
     /// Saves how far each log is synced. A failure is no error: older marks only miss more rollbacks.
@@ -161,17 +161,17 @@ impl StoreInner {
         let Some(directory) = &self.directory else { return };
         let topology = self.topology();
         let nodes = self.driver.nodes();
-        let logs = nodes.iter().filter_map(|replica| {
+        let wals = nodes.iter().filter_map(|replica| {
             let label = topology.label(replica.id())?.to_string();
             Some((label, replica.synced_state()?))
         });
-        directory.note_closed(&logs.collect());
+        directory.note_closed(&wals.collect());
     }
 
     /// Opens a replica at the store's topology. During recovery that is the empty one, which changes nothing.
     fn open_replica(&self, node: NodeId, label: &str, cache: &mut TopologyCache) -> OpenedReplica {
         let disk = Arc::clone(&self.disk);
-        let uid = self.log_identity(label).uid;
+        let uid = self.wal_identity(label).uid;
         Replica::open_with(disk, node, label, uid, self.settings.store(), self.topology(), cache)
     }
 
@@ -266,7 +266,7 @@ struct StoreRecovery {
     cache: TopologyCache,
     /// The synced end that each log is known to have reached.
     marks: Witness,
-    closed: ClosedLogs,
+    closed: ClosedWals,
     /// The newest clear in any log.
     cleared_before: Option<Version>,
     opened: Vec<(String, Replica)>,
@@ -281,22 +281,22 @@ struct StoreRecovery {
 impl StoreRecovery {
     /// Opens the log in the directory `label`, if it is a server's.
     fn open(&mut self, inner: &mut StoreInner, label: &str) -> Result<(), StorageError> {
-        if Log::is_removed(&*inner.disk, label)? {
+        if Wal::is_removed(&*inner.disk, label)? {
             self.removed.push(label.to_owned());
             return Ok(());
         }
 
         // Opening a directory without a log would begin a new one, which would pass for sound.
-        let number = if Log::exists(&*inner.disk, label)? { self.number(inner, label)? } else { None };
+        let number = if Wal::exists(&*inner.disk, label)? { self.number(inner, label)? } else { None };
         let Some(node) = number else {
             self.orphans.push(label.to_owned());
             return Ok(());
         };
 
         let (replica, mut recovered) = inner.open_replica(node, label, &mut self.cache)?;
-        self.check_origin(label, &replica.topology(), recovered.log.last_sequence, replica.is_recovering())?;
+        self.check_origin(label, &replica.topology(), recovered.wal.last_sequence, replica.is_recovering())?;
         replica.check_mark(&self.marks, &mut recovered)?;
-        inner.notes.extend(recovered.log.note(label).into_iter().chain(recovered.rollback_note(label)));
+        inner.notes.extend(recovered.wal.note(label).into_iter().chain(recovered.rollback_note(label)));
 
         // New versions must be above those in the log, even if the machine's clock was set back since.
         let clock = Version { time: recovered.clock, ..Version::ZERO };
@@ -315,15 +315,15 @@ impl StoreRecovery {
         }
 
         // A replica cannot be opened without its number, so the log is first read on its own.
-        let log = LogSummary::read(Arc::clone(&inner.disk), inner.log_identity(label), inner.settings.store().log)?;
-        inner.notes.extend(log.recovery.note(label));
+        let wal = WalSummary::read(Arc::clone(&inner.disk), inner.wal_identity(label), inner.settings.store().wal)?;
+        inner.notes.extend(wal.recovery.note(label));
 
-        if let Some(topology) = log.topology.and_then(|encoded| self.cache.decode(&encoded)) {
-            self.check_origin(label, &topology, log.recovery.last_sequence, log.is_recovering)?;
+        if let Some(topology) = wal.topology.and_then(|encoded| self.cache.decode(&encoded)) {
+            self.check_origin(label, &topology, wal.recovery.last_sequence, wal.is_recovering)?;
             self.topologies.push(topology);
         }
         let number = self.find(label);
-        if number.is_none() && log.is_recovering {
+        if number.is_none() && wal.is_recovering {
             self.emptied.push(label.to_owned());
         }
         Ok(number)
@@ -337,7 +337,7 @@ impl StoreRecovery {
         sequence: u64,
         is_recovering: bool,
     ) -> Result<(), StorageError> {
-        self.closed.check(label, LogState::new(topology.epoch(), &topology.encode(), sequence), is_recovering)
+        self.closed.check(label, WalState::new(topology.epoch(), &topology.encode(), sequence), is_recovering)
     }
 
     fn find(&self, label: &str) -> Option<NodeId> {
@@ -377,7 +377,7 @@ impl StoreRecovery {
                 continue;
             }
             if !inner.settings.recover_prefix {
-                return Err(StorageError::missing_log(label));
+                return Err(StorageError::missing_wal(label));
             }
 
             match found {
@@ -394,7 +394,7 @@ impl StoreRecovery {
                     self.orphans.retain(|orphan| **orphan != **label);
                 }
             }
-            inner.notes.push(directory::missing_log_note(label));
+            inner.notes.push(directory::missing_wal_note(label));
         }
         Ok(())
     }

@@ -11,7 +11,7 @@ use crate::node::{self, MemberHealth, Rejection, Replica};
 use crate::protocol::ring_change::{Change, ChangeOutcome, RingChange, TransferStats};
 use crate::ring::topology::{Topology, TopologyRecord};
 use crate::ring::{Member, weighted_vnodes};
-use crate::storage::log::Log;
+use crate::storage::wal::Wal;
 use crate::types::sync::atomic::Ordering;
 use crate::types::sync::{Arc, PoisonError, thread};
 use crate::types::{Key, MAX_NODES, MAX_VNODES, NodeId, check_label};
@@ -455,7 +455,7 @@ impl StoreInner {
         if self.update_manifest() {
             let _ = match &self.directory {
                 Some(directory) => directory.remove_node(label),
-                None => Log::remove(&*self.disk, label),
+                None => Wal::remove(&*self.disk, label),
             };
         }
     }

@@ -1,8 +1,8 @@
 //! The settings of an open store, and their defaults.
 
 use crate::storage::cache::CacheLimit;
-use crate::storage::log::{LogOptions, SyncPolicy};
 use crate::storage::store::StoreOptions;
+use crate::storage::wal::{SyncPolicy, WalOptions};
 use crate::types::{DEFAULT_COPIES, DEFAULT_MAX_VALUE, Level};
 
 /// The settings in force.
@@ -43,11 +43,11 @@ impl StoreSettings {
     /// Returns the options of each server's storage.
     pub fn store(&self) -> StoreOptions {
         StoreOptions {
-            log: LogOptions {
+            wal: WalOptions {
                 sync: self.sync,
                 segment_bytes: self.segment_bytes,
                 recover_prefix: self.recover_prefix,
-                ..LogOptions::default()
+                ..WalOptions::default()
             },
             cache: self.cache,
             shards: SHARDS,

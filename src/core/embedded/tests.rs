@@ -26,7 +26,7 @@ use super::settings::StoreSettings;
 use super::{Error, KeyValueStore, open};
 use crate::storage::directory::{ClockKind, Directory, Manifest};
 use crate::storage::disk::{Disk, FaultyDisk, MemoryDisk};
-use crate::storage::log::SyncPolicy;
+use crate::storage::wal::SyncPolicy;
 use crate::types::rng::Rng;
 use crate::types::sync::Arc;
 use model::{Answer, Item, Model};
@@ -234,9 +234,9 @@ impl Process {
                 self.equal = inner.collect_garbage(&inner.ring_lock.wait(), self.equal.take())?;
                 Ok(Answer::Done)
             }
-            Call::Maintain { merge_steps, ends_interval } => {
+            Call::Maintain { compaction_steps, ends_interval } => {
                 for replica in inner.driver.nodes().iter() {
-                    for _ in 0..*merge_steps {
+                    for _ in 0..*compaction_steps {
                         replica.store().maintain_by_timer(*ends_interval)?;
                     }
                 }
@@ -283,8 +283,8 @@ impl Process {
 
         let names = store.inner().disk.list("").unwrap();
         let directories = names.iter().filter_map(|name| name.strip_suffix('/'));
-        let logs: Vec<&str> = directories.filter(|name| !name.starts_with("_ASIDE.")).collect();
-        assert_eq!(logs, store.servers(), "only servers have a directory");
+        let wals: Vec<&str> = directories.filter(|name| !name.starts_with("_ASIDE.")).collect();
+        assert_eq!(wals, store.servers(), "only servers have a directory");
     }
 
     /// Checks that each key is on exactly its replicas, and that the statistics say so.

@@ -5,7 +5,7 @@ use super::{Durability, Node, NodeEvent, Now};
 use crate::protocol::agent::DurableWrite;
 use crate::protocol::envelope::RequestId;
 use crate::protocol::message::{Refusal, Reply};
-use crate::storage::log::SYNC_INTERVAL;
+use crate::storage::wal::SYNC_INTERVAL;
 use crate::types::{Duration, ErrorCode, NodeId, Time};
 
 /// The pause between two merge steps of a thousand records each. The merge keeps up with the fastest writers, and no
@@ -138,16 +138,17 @@ impl Node {
         }
 
         let store = self.replica.store();
-        let was_merging = store.is_merging();
+        let was_compacting = store.is_compacting();
         let is_sync_due = self.commits.sync_at.take_if(|at| *at <= now.monotonic).is_some();
         let maintained = store.maintain_by_timer(is_sync_due);
         let is_done = maintained.is_ok();
 
-        let merge_at = if was_merging || store.is_merging() { now.monotonic.plus(MERGE_EVERY) } else { Time::NEVER };
+        let merge_at =
+            if was_compacting || store.is_compacting() { now.monotonic.plus(MERGE_EVERY) } else { Time::NEVER };
         self.maintenance_at = merge_at.min(self.commits.sync_at.unwrap_or(Time::NEVER));
         // A failed log refuses every later request. On a full disk, another try would only fill it again.
         if maintained.is_err_and(|error| error.code() != ErrorCode::DiskFull) && store.failure().is_none() {
-            store.retry_merge();
+            store.retry_compaction();
             self.maintenance_at = self.commits.sync_at.unwrap_or(now.monotonic.plus(DISK_RETRY_AFTER));
         }
         self.update_claim();

@@ -14,7 +14,7 @@ use crate::types::{Diagnostic, ErrorCode, NodeId, error_with_diagnostic};
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum NodeOutage {
     /// Its log takes no more writes. It may still answer reads.
-    Log(StorageError),
+    Wal(StorageError),
     /// Its join has not begun, or can still be aborted.
     Joining,
     /// It may have lost unsynced writes, and no leader has restored it yet. Its replica takes writes, but no reads.
@@ -41,14 +41,14 @@ error_with_diagnostic!(NodeOutage);
 impl NodeOutage {
     /// Returns the code of the error.
     pub fn code(&self) -> ErrorCode {
-        if let NodeOutage::Log(error) = self { error.code() } else { ErrorCode::Unavailable }
+        if let NodeOutage::Wal(error) = self { error.code() } else { ErrorCode::Unavailable }
     }
 
     /// Describes the error for a user.
     pub fn diagnostic(&self) -> Diagnostic {
         let error = |message: String| Diagnostic::new(self.code(), message);
         match self {
-            Self::Log(inner) => inner.diagnostic(),
+            Self::Wal(inner) => inner.diagnostic(),
             Self::Joining => error("the node is not in the ring yet".to_owned())
                 .hint("wait until it has joined, or ask another node"),
             Self::Recovering(wait) => {
@@ -125,7 +125,7 @@ impl Node {
     /// Only the node's own state counts. Whether enough replicas are up depends on the key and the consistency level.
     pub fn outage(&self) -> Option<NodeOutage> {
         if let Some(failure) = self.replica.store().failure() {
-            Some(NodeOutage::Log(failure))
+            Some(NodeOutage::Wal(failure))
         } else if self.is_removed() {
             Some(NodeOutage::Removed)
         } else if self.agent.election().has_lost_vote() {

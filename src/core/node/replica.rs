@@ -16,13 +16,13 @@ use self::foreign_ranges::{dropped_ranges, has_missed};
 use crate::protocol::election::{HardState, LOST_VOTE};
 use crate::protocol::membership::DataHealth;
 use crate::protocol::message::{Origin, Refusal, Reply, Request};
-use crate::protocol::witness::{LogMark, Witness};
+use crate::protocol::witness::{WalMark, Witness};
 use crate::ring::topology::{Topology, TopologyCache};
 use crate::storage::StorageError;
 use crate::storage::cache::CacheLimit;
 use crate::storage::disk::Disk;
-use crate::storage::log::{LogIdentity, LogPosition, SyncPolicy};
 use crate::storage::store::{Lookup, PutResult, RecoveredState, Store, StoreOptions, StoreRefusal};
+use crate::storage::wal::{SyncPolicy, WalIdentity, WalPosition};
 use crate::types::ErrorCode;
 use crate::types::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use crate::types::sync::{Arc, ArcSwap, Mutex, PoisonError};
@@ -37,7 +37,7 @@ pub struct Staged {
 
 impl Staged {
     /// Returns a reply that depends on the log up to `position`, if there is one.
-    fn after(position: Option<LogPosition>, reply: Reply) -> Staged {
+    fn after(position: Option<WalPosition>, reply: Reply) -> Staged {
         Staged { reply, durability: position.map_or(Durability::None, Durability::Policy) }
     }
 }
@@ -48,7 +48,7 @@ pub enum Durability {
     /// Nothing: the reply was read from committed data.
     None,
     /// The log up to this position, as durable as the sync policy promises.
-    Policy(LogPosition),
+    Policy(WalPosition),
     /// The whole log, synced under every policy.
     Synced,
 }
@@ -95,7 +95,7 @@ impl Replica {
         topology: Arc<Topology>,
         cache: &mut TopologyCache,
     ) -> Result<(Replica, RecoveredState), StorageError> {
-        let opened = Store::open(disk, LogIdentity { directory: label.to_owned(), uid }, options)?;
+        let opened = Store::open(disk, WalIdentity { directory: label.to_owned(), uid }, options)?;
         Replica::start(id, opened, topology, cache)
     }
 
@@ -129,7 +129,7 @@ impl Replica {
     /// Adopts a topology and waits for the disk. It is for a node that is starting.
     pub(super) fn adopt_durably(&self, topology: &Arc<Topology>) -> Result<(), StorageError> {
         self.adopt(topology).map_err(storage_error)?;
-        self.sync_log()
+        self.sync_wal()
     }
 
     /// Lets a node that has lost its vote take part in elections again, after `term`. Safe only if none of its votes
@@ -150,7 +150,7 @@ impl Replica {
 
     pub(super) fn set_limits(&mut self, limits: Limits) {
         self.limits = limits;
-        self.store.set_merge_step(limits.merge_records);
+        self.store.set_compaction_step(limits.compaction_records);
     }
 
     pub fn id(&self) -> NodeId {
@@ -190,9 +190,9 @@ impl Replica {
     }
 
     /// Returns the synced end of the log; `None` while the replica is recovering, or its topology is not synced.
-    pub fn mark(&self) -> Option<LogMark> {
+    pub fn mark(&self) -> Option<WalMark> {
         let is_sound = !self.is_recovering() && self.has_synced_epoch();
-        is_sound.then(|| LogMark { epoch: self.store.epoch(), sequence: self.store.synced_sequence() })
+        is_sound.then(|| WalMark { epoch: self.store.epoch(), sequence: self.store.synced_sequence() })
     }
 
     /// Compares a log that was just opened with the mark that `witness` has of it. If the log ends earlier, it records
@@ -299,7 +299,7 @@ impl Replica {
         match durability {
             Durability::None => Ok(()),
             Durability::Policy(position) => Ok(self.store.commit(position)?),
-            Durability::Synced => Ok(self.sync_log()?),
+            Durability::Synced => Ok(self.sync_wal()?),
         }
     }
 
@@ -309,7 +309,7 @@ impl Replica {
         Some(self.store.try_commit(position)?.map_err(Refusal::from))
     }
 
-    fn sync_log(&self) -> Result<(), StorageError> {
+    fn sync_wal(&self) -> Result<(), StorageError> {
         let raised = self.unsynced_raise.load(Ordering::Acquire);
         self.store.sync()?;
         // With an even value the raise was not staged yet, so this sync may have missed it.
@@ -455,7 +455,7 @@ impl From<StoreRefusal> for Refusal {
         match refusal {
             StoreRefusal::Epoch(epoch) => Refusal::Behind { epoch },
             StoreRefusal::BelowFloor(floor) => Refusal::BelowFloor { floor },
-            StoreRefusal::Log(error) => error.into(),
+            StoreRefusal::Wal(error) => error.into(),
         }
     }
 }
@@ -467,7 +467,7 @@ impl From<StorageError> for Refusal {
 }
 
 fn storage_error(refusal: StoreRefusal) -> StorageError {
-    let StoreRefusal::Log(error) = refusal else { unreachable!("control records have no epoch and no floor") };
+    let StoreRefusal::Wal(error) = refusal else { unreachable!("control records have no epoch and no floor") };
     error
 }
 

@@ -2,7 +2,7 @@
 
 use super::{Durability, Node, NodeEvent, Now};
 use crate::protocol::envelope::Envelope;
-use crate::protocol::witness::{LogClaim, Witness};
+use crate::protocol::witness::{WalClaim, Witness};
 use crate::types::{NodeId, RunId};
 
 impl Node {
@@ -18,7 +18,7 @@ impl Node {
     /// Returns `true` if the sender has lost synced records and does not know it. Its messages are ignored.
     pub(super) fn distrusts(&self, envelope: &Envelope) -> bool {
         let is_disproved = |claim| self.witness.disproves(envelope.from, envelope.run, claim);
-        envelope.from != self.id() && envelope.log.as_ref().is_some_and(is_disproved)
+        envelope.from != self.id() && envelope.wal.as_ref().is_some_and(is_disproved)
     }
 
     /// Brings the claim in this node's messages up to date with its log.
@@ -28,7 +28,7 @@ impl Node {
             Some(claim) => claim.synced = synced,
             // The number of a node that no ring has named may be given to another node, with another log.
             None if self.agent.adopted().label(self.replica.id()).is_none() => {}
-            None => self.claim = Some(LogClaim { first: synced, synced }),
+            None => self.claim = Some(WalClaim { first: synced, synced }),
         }
     }
 

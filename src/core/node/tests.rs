@@ -16,7 +16,7 @@ use crate::ring::Member;
 use crate::ring::topology::{Need, TopologyCache, founding_voters};
 use crate::storage::cache::CacheLimit;
 use crate::storage::disk::{CrashEffect, FaultyDisk, MemoryDisk};
-use crate::storage::log::{LogOptions, SyncPolicy};
+use crate::storage::wal::{SyncPolicy, WalOptions};
 use crate::types::rng::Rng;
 use crate::types::{CacheMode, Epoch, Key, Level, TokenRange};
 
@@ -111,13 +111,13 @@ impl Net {
 
     /// Returns the settings of a first start.
     fn config(&mut self, id: u32, disk: Arc<dyn Disk>, topology: Arc<Topology>) -> NodeConfig {
-        let log = LogOptions { sync: SyncPolicy::Interval, segment_bytes: SEGMENT, ..LogOptions::default() };
+        let wal = WalOptions { sync: SyncPolicy::Interval, segment_bytes: SEGMENT, ..WalOptions::default() };
         NodeConfig {
             disk,
             id: NodeId(id),
             label: format!("node{id}").into(),
             uid: 1,
-            store: StoreOptions { log, cache: CacheLimit::Entries(10), shards: 4 },
+            store: StoreOptions { wal, cache: CacheLimit::Entries(10), shards: 4 },
             opened: None,
             topology,
             contact: None,
@@ -544,7 +544,7 @@ fn lagging_clock_still_exceeds_floor() {
     node.request(&slow, OperationId(1), ClientRequest { key, op, level: Level::All, cache: CacheMode::Fill, deadline });
     for Envelope { from, run, to, request_id, .. } in take_messages(node) {
         let body = Body::Answer(Err(Refusal::BelowFloor { floor }));
-        node.receive(&slow, Box::new(Envelope { from: to, run, log: None, future: None, to: from, request_id, body }));
+        node.receive(&slow, Box::new(Envelope { from: to, run, wal: None, future: None, to: from, request_id, body }));
     }
     assert!(node.tasks().find_map(Task::write).is_some_and(|(_, version)| version > floor));
 }

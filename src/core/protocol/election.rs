@@ -164,7 +164,7 @@ struct Leadership {
 }
 
 impl Election {
-    /// Starts or restarts the election state of `me`. `state` comes from [`HardState::from_log`]. `committed` is the
+    /// Starts or restarts the election state of `me`. `state` comes from [`HardState::from_wal`]. `committed` is the
     /// newest topology that the node knows to be committed. `rng` returns 64 random bits per call.
     pub fn new(
         me: NodeId,

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub use self::kind::MessageKind;
 use super::agent::{AgentMessage, ChangeId};
 use super::message::{Refusal, Reply, Request};
-use super::witness::LogClaim;
+use super::witness::WalClaim;
 use crate::types::{Entry, Key, NodeId, RunId, Time, Version};
 
 /// A message from one node to another.
@@ -20,7 +20,7 @@ pub struct Envelope {
     /// The run of the sender.
     pub run: RunId,
     /// The state of the sender's log; `None` while it is recovering or in no ring.
-    pub log: Option<LogClaim>,
+    pub wal: Option<WalClaim>,
     /// The latest time from the future that the sender knows: see [`HybridClock::future`](super::hlc::HybridClock::future).
     pub future: Option<Time>,
     pub to: NodeId,

@@ -19,7 +19,7 @@ use crate::types::{Epoch, NodeId, RunId};
 
 /// The synced end of a log. It never falls, unless the log loses synced records.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub struct LogMark {
+pub struct WalMark {
     /// The epoch of the last topology. It comes first, because sequence numbers start lower in a rebuilt log.
     pub epoch: Epoch,
     /// The last sequence number.
@@ -28,25 +28,25 @@ pub struct LogMark {
 
 /// A node's statement about its own log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct LogClaim {
+pub struct WalClaim {
     /// The mark at the start of this run, or at the end of its restore.
-    pub first: LogMark,
+    pub first: WalMark,
     /// The present mark.
-    pub synced: LogMark,
+    pub synced: WalMark,
 }
 
 /// The highest mark that each node has claimed, with the run that claimed it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Witness(BTreeMap<NodeId, (RunId, LogMark)>);
+pub struct Witness(BTreeMap<NodeId, (RunId, WalMark)>);
 
 impl Witness {
     /// Returns `true` if an earlier run of `node` had got further than where `run` began.
-    pub(crate) fn disproves(&self, node: NodeId, run: RunId, claim: &LogClaim) -> bool {
+    pub(crate) fn disproves(&self, node: NodeId, run: RunId, claim: &WalClaim) -> bool {
         self.0.get(&node).is_some_and(|(seen_in, seen)| *seen_in != run && claim.first < *seen)
     }
 
     /// Remembers that the log of `node` has reached `mark` in `run`.
-    pub fn observe(&mut self, node: NodeId, run: RunId, mark: LogMark) {
+    pub fn observe(&mut self, node: NodeId, run: RunId, mark: WalMark) {
         let (seen_in, seen) = self.0.entry(node).or_insert((run, mark));
         // An older mark is that of a late message.
         if mark >= *seen {
@@ -56,7 +56,7 @@ impl Witness {
     }
 
     /// Returns the highest mark of `node`.
-    pub(crate) fn mark(&self, node: NodeId) -> Option<LogMark> {
+    pub(crate) fn mark(&self, node: NodeId) -> Option<WalMark> {
         self.0.get(&node).map(|(_, mark)| *mark)
     }
 
@@ -67,7 +67,7 @@ impl Witness {
 
     /// Returns the form in which it is saved: one line per node, with number, run, epoch and sequence number.
     pub fn to_text(&self) -> String {
-        let line = |(node, (run, mark)): (&NodeId, &(RunId, LogMark))| {
+        let line = |(node, (run, mark)): (&NodeId, &(RunId, WalMark))| {
             format!("{} {} {} {}\n", node.0, run.0, mark.epoch.0, mark.sequence)
         };
         self.0.iter().map(line).collect()
@@ -79,7 +79,7 @@ impl Witness {
             let numbers: Vec<u64> = line.split(' ').map(|word| word.parse().ok()).collect::<Option<_>>()?;
             let [node, run, epoch, sequence] = numbers[..] else { return None };
             let node = NodeId(node.try_into().ok()?);
-            let mark = LogMark { epoch: Epoch(epoch), sequence };
+            let mark = WalMark { epoch: Epoch(epoch), sequence };
             Some((node, (RunId(run), mark)))
         };
         Witness(text.lines().filter_map(parse).collect())
@@ -92,12 +92,12 @@ mod tests {
 
     const NODE: NodeId = NodeId(2);
 
-    fn mark(epoch: u64, sequence: u64) -> LogMark {
-        LogMark { epoch: Epoch(epoch), sequence }
+    fn mark(epoch: u64, sequence: u64) -> WalMark {
+        WalMark { epoch: Epoch(epoch), sequence }
     }
 
-    fn disproves(witness: &Witness, run: u64, first: LogMark) -> bool {
-        witness.disproves(NODE, RunId(run), &LogClaim { first, synced: mark(9, 999) })
+    fn disproves(witness: &Witness, run: u64, first: WalMark) -> bool {
+        witness.disproves(NODE, RunId(run), &WalClaim { first, synced: mark(9, 999) })
     }
 
     #[test]

@@ -41,8 +41,8 @@
 mod aside;
 mod closing;
 mod locking;
-mod logs;
 pub mod rewrite;
+mod wals;
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -51,12 +51,12 @@ use std::path::{Path, PathBuf};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use self::aside::AsideState;
-pub use self::closing::{ClosedLogs, LogState};
+pub use self::closing::{ClosedWals, WalState};
 use self::locking::DirLock;
-pub use self::logs::{IncompleteLogs, LogSummary, expect_empty_cluster, log_identity, missing_log_note};
+pub use self::wals::{IncompleteWals, WalSummary, expect_empty_cluster, missing_wal_note, wal_identity};
 use super::disk::{Disk, RealDisk, if_found};
-use super::log::files::LogFiles;
 use super::record::{HEADER_BYTES, HeaderError, SegmentHeader};
+use super::wal::files::WalFiles;
 use super::{StorageError, lock};
 use crate::types::sync::{Arc, Mutex};
 use crate::types::{NodeId, check_label, named_enum};
@@ -261,7 +261,7 @@ impl Directory {
 
     /// Fails with E102 if FORMAT says that there are nodes. Call it when no log was found.
     pub fn expect_no_nodes(&self) -> Result<(), StorageError> {
-        if self.has_nodes() { Err(StorageError::AllLogsGone { directory: shown(&self.path) }) } else { Ok(()) }
+        if self.has_nodes() { Err(StorageError::AllWalsGone { directory: shown(&self.path) }) } else { Ok(()) }
     }
 
     /// Fails with E106 if the directory is that of a live node. A store would take the other members' logs for lost.
@@ -402,7 +402,7 @@ impl DirListing {
 
         // The directory is refused either way. A segment shows that it is a data directory that has lost its FORMAT.
         for label in &listing.labels {
-            if !LogFiles::list(disk, label)?.segments.is_empty() {
+            if !WalFiles::list(disk, label)?.segments.is_empty() {
                 return Err(StorageError::NoFormat { directory: shown(path) });
             }
         }

@@ -16,7 +16,7 @@ pub enum StorageError {
     /// A segment file is missing or has lost its end.
     MissingSegment { directory: String, after: u64 },
     /// FORMAT says that there are nodes, but none of their logs is left.
-    AllLogsGone { directory: String },
+    AllWalsGone { directory: String },
     /// `--recover prefix` has set the log of `label` aside from before its first topology, and no other log has one.
     NothingIntact { label: String },
     /// A merge has moved the record. Users never see this error: look the key up again to get its new location.
@@ -42,7 +42,7 @@ pub enum StorageError {
     /// The directory is that of one process in a cluster, and was to be opened as a whole store. Nothing was changed.
     OfLiveNode { directory: String },
     /// A merged segment is damaged, or does not hold what its header says.
-    BadMerge { file: String, offset: u64, why: String },
+    BadCompaction { file: String, offset: u64, why: String },
     /// Another process has locked the data directory. Nothing was changed, and a later retry may succeed.
     InUse { directory: String, pid: Option<u32> },
     /// An append found the disk full. The log accepts no more writes in this process, but can still be read.
@@ -75,14 +75,14 @@ impl StorageError {
         match self {
             Self::Damaged { .. } | Self::DamagedFormat { .. } => ErrorCode::Damaged,
             Self::MissingSegment { .. }
-            | Self::AllLogsGone { .. }
+            | Self::AllWalsGone { .. }
             | Self::NothingIntact { .. }
             | Self::SegmentReplaced { .. } => ErrorCode::MissingFiles,
             Self::Foreign { .. } | Self::NotPlain { .. } | Self::NoFormat { .. } => ErrorCode::ForeignFile,
             Self::Newer { .. } | Self::Older { .. } | Self::DeferredSync { .. } => ErrorCode::UnsupportedFormat,
-            Self::OtherNode { .. } | Self::FromCopy { .. } => ErrorCode::WrongLog,
+            Self::OtherNode { .. } | Self::FromCopy { .. } => ErrorCode::WrongWal,
             Self::OtherClock { .. } | Self::OfLiveNode { .. } => ErrorCode::WrongDirectoryKind,
-            Self::BadMerge { .. } => ErrorCode::DamagedMerge,
+            Self::BadCompaction { .. } => ErrorCode::DamagedCompaction,
             Self::InUse { .. } => ErrorCode::InUse,
             Self::DiskFull { .. } | Self::NoRoom { .. } => ErrorCode::DiskFull,
             Self::FlushFailed { .. } => ErrorCode::WriteFailed,
@@ -101,8 +101,8 @@ impl StorageError {
                 | ErrorCode::MissingFiles
                 | ErrorCode::ForeignFile
                 | ErrorCode::UnsupportedFormat
-                | ErrorCode::WrongLog
-                | ErrorCode::DamagedMerge
+                | ErrorCode::WrongWal
+                | ErrorCode::DamagedCompaction
         )
     }
 
@@ -117,7 +117,7 @@ impl StorageError {
     }
 
     /// Creates the error for a member whose whole log is gone.
-    pub(crate) fn missing_log(label: &str) -> Self {
+    pub(crate) fn missing_wal(label: &str) -> Self {
         Self::MissingSegment { directory: label.to_owned(), after: 0 }
     }
 
@@ -175,7 +175,7 @@ impl StorageError {
                     .unchanged()
                     .hint("put the file back, or get its data from the other replicas with --recover prefix")
             }
-            Self::AllLogsGone { directory } => error(format!("all node logs in {directory} are missing"))
+            Self::AllWalsGone { directory } => error(format!("all node logs in {directory} are missing"))
                 .unchanged()
                 .hint("put the node directories back, or choose another --data-dir"),
             Self::NothingIntact { label } => error(format!(
@@ -234,7 +234,7 @@ impl StorageError {
             }
             Self::OfLiveNode { directory } => error(format!("{directory} belongs to a single live node"))
                 .hint("start it with kvsim node, or choose another directory"),
-            Self::BadMerge { file, offset, why } => {
+            Self::BadCompaction { file, offset, why } => {
                 error(format!("the merged segment {file} is damaged at byte {offset} ({why})"))
                     .unchanged()
                     .hint("use --recover prefix to keep the intact part and restore the rest from the other replicas")

@@ -410,7 +410,7 @@ pub struct SegmentHeader {
     /// The last sequence number of the segment before; 0 in the first segment.
     pub previous_last: u64,
     /// In a merged segment, the last sequence number that it covers. Records up to there may have been left out.
-    pub merged_upto: Option<u64>,
+    pub compacted_upto: Option<u64>,
 }
 
 /// The reason why bytes are not a valid segment header.
@@ -430,22 +430,22 @@ impl SegmentHeader {
     /// Returns the header of a new segment that follows the record `previous_last`.
     pub(super) fn after(uid: u64, previous_last: u64, epoch: Epoch) -> SegmentHeader {
         let first_sequence = previous_last + 1;
-        SegmentHeader { uid, first_sequence, epoch, previous_last, merged_upto: None }
+        SegmentHeader { uid, first_sequence, epoch, previous_last, compacted_upto: None }
     }
 
     /// Returns `true` if the file ends with a [`trailer`], as every merged segment does.
     pub fn has_trailer(&self) -> bool {
-        self.merged_upto.is_some()
+        self.compacted_upto.is_some()
     }
 
     fn version(&self) -> u32 {
-        if self.has_trailer() { FORMAT_VERSION } else { UNMERGED_VERSION }
+        if self.has_trailer() { FORMAT_VERSION } else { UNCOMPACTED_VERSION }
     }
 
     /// Returns the header's bytes. The format version takes eight, of which the upper four are reserved.
     pub fn encode(&self) -> [u8; HEADER_BYTES] {
-        let SegmentHeader { uid, first_sequence, epoch, previous_last, merged_upto } = *self;
-        let fields = [self.version().into(), uid, first_sequence, epoch.0, previous_last, merged_upto.unwrap_or(0)];
+        let SegmentHeader { uid, first_sequence, epoch, previous_last, compacted_upto } = *self;
+        let fields = [self.version().into(), uid, first_sequence, epoch.0, previous_last, compacted_upto.unwrap_or(0)];
         let mut bytes = MAGIC.to_vec();
         for field in fields {
             bytes.put_u64_le(field);
@@ -477,11 +477,11 @@ impl SegmentHeader {
         rest.advance(size_of::<u32>());
 
         let [uid, first_sequence, epoch, previous_last, upto, checksum] = std::array::from_fn(|_| rest.get_u64_le());
-        let merged_upto = Some(upto).filter(|upto| *upto != 0);
+        let compacted_upto = Some(upto).filter(|upto| *upto != 0);
         let is_valid = checksum == header_checksum(bytes)
             && previous_last.checked_add(1) == Some(first_sequence)
-            && (first_sequence..=MAX_SEQUENCE).contains(&merged_upto.unwrap_or(first_sequence));
-        let header = SegmentHeader { uid, first_sequence, epoch: Epoch(epoch), previous_last, merged_upto };
+            && (first_sequence..=MAX_SEQUENCE).contains(&compacted_upto.unwrap_or(first_sequence));
+        let header = SegmentHeader { uid, first_sequence, epoch: Epoch(epoch), previous_last, compacted_upto };
         if !is_valid || version > header.version() {
             return Err(HeaderError::Damaged);
         }
@@ -500,7 +500,7 @@ fn has_damaged_signature(bytes: &[u8]) -> bool {
     if header_checksum(header) == checksum {
         return false;
     }
-    [UNMERGED_VERSION, FORMAT_VERSION].into_iter().any(|version| {
+    [UNCOMPACTED_VERSION, FORMAT_VERSION].into_iter().any(|version| {
         let mut written = MAGIC.to_vec();
         written.put_u32_le(version);
         written.put_slice(&header[written.len()..]);
@@ -516,7 +516,7 @@ fn header_checksum(header: &[u8]) -> u64 {
 /// The first bytes of every segment.
 const MAGIC: [u8; 8] = *b"kvsimlog";
 /// The format version of a segment that is not merged.
-const UNMERGED_VERSION: u32 = 4;
+const UNCOMPACTED_VERSION: u32 = 4;
 /// No kvsim will have a higher format version. A higher number is garbage, and must not ask for a newer kvsim.
 const MAX_FORMAT_VERSION: u32 = 255;
 /// No log gets this far, and counting on from here cannot overflow.

@@ -29,24 +29,24 @@
 
 use super::cache::{Cache, CacheLimit};
 use super::disk::Disk;
-use super::log::{Location, Log, LogIdentity, LogOptions, LogPosition, LogRecovery, SegmentInfo, SyncPolicy};
 use super::record::{HEADER_BYTES, LostData, Record, RecordBody};
 use super::table::{Shard, ShardGuard, Slot, Table};
+use super::wal::{Location, SegmentInfo, SyncPolicy, Wal, WalIdentity, WalOptions, WalPosition, WalRecovery};
 use super::{StorageError, lock, try_lock};
 use crate::types::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use crate::types::sync::{Arc, Mutex, MutexGuard};
 use crate::types::{CacheMode, Entry, Epoch, Key, Limits, RangeDigest, RangeFloor, Time, TokenRange, Value, Version};
+use compaction::CompactionState;
 use control::{ControlRecords, LatestRecords};
 pub use inspect::ObsoleteRecords;
-use merge::MergeState;
 use read_ahead::ReadAhead;
 pub use recover::RecoveredState;
 
 mod ballots;
+mod compaction;
 mod control;
 mod inspect;
 mod intents;
-mod merge;
 mod ranges;
 mod read_ahead;
 mod recover;
@@ -60,14 +60,14 @@ mod tests;
 #[derive(Clone, Debug)]
 pub struct StoreOptions {
     /// The settings of its log.
-    pub log: LogOptions,
+    pub wal: WalOptions,
     /// The size of the cache.
     pub cache: CacheLimit,
     /// The number of the table's shards, a power of two: 256 if many threads write, 16 if one does.
     pub shards: usize,
 }
 
-/// The reason why the store refused a request. Except after `Log`, nothing was applied.
+/// The reason why the store refused a request. Except after `Wal`, nothing was applied.
 #[derive(Debug)]
 pub enum StoreRefusal {
     /// The request has another epoch than the store, which has this one.
@@ -75,12 +75,12 @@ pub enum StoreRefusal {
     /// The entry is at or below this floor or promise.
     BelowFloor(Version),
     /// The log has failed.
-    Log(StorageError),
+    Wal(StorageError),
 }
 
 impl From<StorageError> for StoreRefusal {
     fn from(error: StorageError) -> StoreRefusal {
-        StoreRefusal::Log(error)
+        StoreRefusal::Wal(error)
     }
 }
 
@@ -92,7 +92,7 @@ pub struct Lookup<T> {
     /// The answer.
     pub found: T,
     /// The position to commit before answering, if the key's record is only staged.
-    pub staged: Option<LogPosition>,
+    pub staged: Option<WalPosition>,
     /// The floor, if the key is missing: any replica's entry at or below it was deleted. Otherwise zero.
     pub floor: Version,
 }
@@ -102,9 +102,9 @@ pub struct Lookup<T> {
 pub enum PutResult {
     /// The entry is applied and staged: commit `position` before answering. `known` is `true` if the key had a value or
     /// a tombstone above the floor.
-    Applied { position: LogPosition, known: bool },
+    Applied { position: WalPosition, known: bool },
     /// The store has the version `held`, which is the same or newer. Commit `staged` before answering.
-    Superseded { held: Version, staged: Option<LogPosition> },
+    Superseded { held: Version, staged: Option<WalPosition> },
 }
 
 /// The counters of a store since it was opened, and its current sizes.
@@ -158,7 +158,7 @@ impl KeyListing {
 /// - Every client read counts as one hit or one miss (STAT-1).
 #[derive(Debug)]
 pub struct Store {
-    log: Log,
+    wal: Wal,
     table: Table,
     cache: Mutex<Cache>,
     /// It changes only while all shards are locked, so it is stable under the lock of any one.
@@ -166,10 +166,10 @@ pub struct Store {
     /// `true` once the store has had a hidden key or a lineage. Until then, no request looks for a ballot.
     has_updates: AtomicBool,
     control: Mutex<ControlRecords>,
-    merging: Mutex<MergeState>,
+    compacting: Mutex<CompactionState>,
     read_ahead: Mutex<ReadAhead>,
     /// The number of records that one step of a merge copies.
-    merge_records: usize,
+    compaction_records: usize,
 }
 
 impl Store {
@@ -236,7 +236,7 @@ impl Store {
             self.has_updates.store(true, Ordering::Release);
         }
         // The append comes first, so that its failure leaves the cache and the table as they were.
-        let at = self.log.append(epoch, &RecordBody::Version { key: key.clone(), entry: entry.clone() })?;
+        let at = self.wal.append(epoch, &RecordBody::Version { key: key.clone(), entry: entry.clone() })?;
         if old.is_some() {
             self.update_cache(key, entry);
         }
@@ -282,7 +282,7 @@ impl Store {
     /// Returns the newest entry of `key`, and changes nothing: not the cache, not a counter, not what the log has written.
     pub fn peek(&self, key: &Key) -> Result<Option<Entry>, StorageError> {
         let shard = self.table.lock(key.token());
-        shard.current(key).map(|slot| entry_in(key, slot, |at| self.log.peek(at))).transpose()
+        shard.current(key).map(|slot| entry_in(key, slot, |at| self.wal.peek(at))).transpose()
     }
 
     /// Returns the newest entry of `key`, bypassing the cache and the counters. A staged entry is written first, so that
@@ -297,24 +297,24 @@ impl Store {
         self.cache().peek(key).cloned()
     }
 
-    /// Commits the log up to `position`: see [`Log::commit`].
-    pub fn commit(&self, position: LogPosition) -> Result<(), StorageError> {
-        self.log.commit(position)
+    /// Commits the log up to `position`: see [`Wal::commit`].
+    pub fn commit(&self, position: WalPosition) -> Result<(), StorageError> {
+        self.wal.commit(position)
     }
 
     /// Like [`Store::commit`], but returns `None` instead of waiting for another writer.
-    pub(crate) fn try_commit(&self, position: LogPosition) -> Option<Result<(), StorageError>> {
-        self.log.try_commit(position)
+    pub(crate) fn try_commit(&self, position: WalPosition) -> Option<Result<(), StorageError>> {
+        self.wal.try_commit(position)
     }
 
     /// Writes and syncs all staged records, under every policy.
     pub fn sync(&self) -> Result<(), StorageError> {
-        self.log.sync()
+        self.wal.sync()
     }
 
-    /// See [`Log::set_sync`].
+    /// See [`Wal::set_sync`].
     pub(crate) fn set_sync(&mut self, policy: SyncPolicy) {
-        self.log.set_sync(policy);
+        self.wal.set_sync(policy);
     }
 
     /// See [`Cache::resize`].
@@ -324,7 +324,7 @@ impl Store {
 
     /// Returns the last sequence number that is certain to survive a power loss.
     pub fn synced_sequence(&self) -> u64 {
-        self.log.synced_sequence()
+        self.wal.synced_sequence()
     }
 
     /// Does one bounded step of maintenance: the periodic sync if it is due, and a part of a merge.
@@ -333,33 +333,33 @@ impl Store {
     /// If only the merge fails, for example on a full disk, nothing has changed, and it is not tried again until the log
     /// has. [`Store::failure`] tells whether the log has stopped.
     pub fn maintain(&self, now: Time) -> Result<(), StorageError> {
-        self.log.maintain(now)?;
-        self.merge_step()
+        self.wal.maintain(now)?;
+        self.compaction_step()
     }
 
     /// Like [`Store::maintain`], for a caller that knows when the periodic sync `is_due`.
     pub(crate) fn maintain_by_timer(&self, is_due: bool) -> Result<(), StorageError> {
         if is_due {
-            self.log.end_interval()?;
+            self.wal.end_interval()?;
         } else {
-            self.log.check()?;
+            self.wal.check()?;
         }
-        self.merge_step()
+        self.compaction_step()
     }
 
-    /// Stops the log: see [`Log::stop`].
+    /// Stops the log: see [`Wal::stop`].
     pub fn stop(&self, name: &str, error: &std::io::Error) -> StorageError {
-        self.log.stop(name, error)
+        self.wal.stop(name, error)
     }
 
-    /// Stops the log after a failed sync: see [`Log::stop_unsynced`].
+    /// Stops the log after a failed sync: see [`Wal::stop_unsynced`].
     pub fn stop_unsynced(&self, name: &str, error: &std::io::Error) -> StorageError {
-        self.log.stop_unsynced(name, error)
+        self.wal.stop_unsynced(name, error)
     }
 
     /// Returns the error that stopped the log.
     pub fn failure(&self) -> Option<StorageError> {
-        self.log.failure()
+        self.wal.failure()
     }
 
     /// Returns a consistent snapshot of counters and sizes. It locks all shards at once.
@@ -367,7 +367,7 @@ impl Store {
         // A read is counted in its shard and in the cache under the shard's lock. With all locks held, the sums agree.
         let shards: Vec<_> = self.table.lock_each().collect();
         let cache = self.cache().stats();
-        let log_bytes = self.log.bytes();
+        let log_bytes = self.wal.bytes();
 
         let mut stats = StoreStats { hits: cache.hits, misses: cache.misses, log_bytes, ..StoreStats::default() };
         for shard in &shards {
@@ -381,7 +381,7 @@ impl Store {
 
     /// Returns [`StoreStats::log_bytes`], without locking the table.
     pub fn log_bytes(&self) -> u64 {
-        self.log.bytes()
+        self.wal.bytes()
     }
 
     /// Returns the number of all entries, and of those that a higher floor can free: tombstones and values that expire.
@@ -480,12 +480,12 @@ impl Store {
 
     #[inline]
     fn read_record(&self, at: Location) -> Result<Record, StorageError> {
-        self.log.read(at).inspect_err(|error| self.log.stop_if_damaged(error))
+        self.wal.read(at).inspect_err(|error| self.wal.stop_if_damaged(error))
     }
 
     /// Returns the position to commit before an answer may depend on the record at `at`.
-    fn staged(&self, at: Location) -> Option<LogPosition> {
-        self.log.is_staged(at).then(|| at.into())
+    fn staged(&self, at: Location) -> Option<WalPosition> {
+        self.wal.is_staged(at).then(|| at.into())
     }
 }
 

@@ -14,7 +14,7 @@
 use std::collections::BTreeMap;
 
 use super::lock;
-use super::log::Location;
+use super::wal::Location;
 use crate::types::sync::{Mutex, MutexGuard};
 use crate::types::{Entry, Key, RangeFloor, Time, Token, TokenRange, Value, Version};
 pub use counts::{Usage, UsageBySegment, digest_of, total_usage};

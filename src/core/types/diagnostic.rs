@@ -22,11 +22,11 @@ named_enum! {
         /// E104: a newer or an older kvsim wrote the files.
         UnsupportedFormat = "KV-E104",
         /// E105: a log belongs to another node or cluster.
-        WrongLog = "KV-E105",
+        WrongWal = "KV-E105",
         /// E106: the directory belongs to another kind of cluster.
         WrongDirectoryKind = "KV-E106",
         /// E107: a merged segment is damaged.
-        DamagedMerge = "KV-E107",
+        DamagedCompaction = "KV-E107",
         /// E110: another process has the directory open.
         InUse = "KV-E110",
         /// E111: the store was opened before the process forked.

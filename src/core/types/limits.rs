@@ -115,7 +115,7 @@ pub struct Limits {
     /// Ranges in one request for digests, at least 1. Each takes 16 bytes.
     pub digest_ranges: usize,
     /// Records that one step of a log merge copies, at least 1. A thousand take less than a millisecond.
-    pub merge_records: usize,
+    pub compaction_records: usize,
 }
 
 impl Limits {
@@ -135,6 +135,6 @@ impl Limits {
         repair_parts: 16,
         repair_versions: 64,
         digest_ranges: 1_024,
-        merge_records: 1_000,
+        compaction_records: 1_000,
     };
 }

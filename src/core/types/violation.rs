@@ -7,7 +7,7 @@ use serde::{Serialize, Serializer};
 use super::{NodeId, Time, named_enum};
 
 /// A violation of an invariant. It is displayed as one sentence, which begins with the invariant's name:
-/// `WAL-6 node1: had no disk fault: found a stopped log, expected a working one`.
+/// `WAL-6 node1: had no disk fault: found a stopped wal, expected a working one`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Violation {
     /// The invariant.

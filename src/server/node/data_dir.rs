@@ -22,10 +22,10 @@ use kvsim_core::ring::Member;
 use kvsim_core::ring::topology::{Topology, TopologyCache, TopologyRecord};
 use kvsim_core::storage::StorageError;
 use kvsim_core::storage::cache::CacheLimit;
-use kvsim_core::storage::directory::{ClockKind, Directory, LogSummary, Manifest, Note};
+use kvsim_core::storage::directory::{ClockKind, Directory, Manifest, Note, WalSummary};
 use kvsim_core::storage::disk::MemoryDisk;
-use kvsim_core::storage::log::{Log, LogOptions};
 use kvsim_core::storage::store::StoreOptions;
+use kvsim_core::storage::wal::{Wal, WalOptions};
 use kvsim_core::types::clock::boot_id;
 use kvsim_core::types::rng::RngStreams;
 use kvsim_core::types::{Duration, Epoch, Limits, NodeId, check_label};
@@ -71,7 +71,7 @@ impl NodeDir {
             [kept] => return Err(NodeError::OtherId { given, kept: kept.clone(), directory: settings.place() }),
             _ => return Err(NodeError::SeveralNodes { labels: labels.join(", "), directory: settings.place() }),
         };
-        let has_log = Log::exists(&*directory.disk, &label)?;
+        let has_log = Wal::exists(&*directory.disk, &label)?;
         let mut dir = NodeDir {
             directory,
             settings: settings.clone(),
@@ -84,7 +84,7 @@ impl NodeDir {
 
         let was_member = dir.directory.has_nodes();
         if was_member && !has_log {
-            dir.directory.replace_missing_log(&dir.label, dir.settings.config.recover_prefix)?;
+            dir.directory.replace_missing_wal(&dir.label, dir.settings.config.recover_prefix)?;
             dir.has_log = true;
         } else {
             dir.directory.vacate_if_removed(&dir.label)?;
@@ -122,7 +122,7 @@ impl NodeDir {
 
     /// Makes a new directory that of a member which has lost all its files. `addresses` has the member's number.
     pub fn become_lost_member(self, addresses: &AddressBook) -> Result<(), StorageError> {
-        Log::mark_lost(&*self.directory.disk, &self.label)?;
+        Wal::mark_lost(&*self.directory.disk, &self.label)?;
         self.save_addresses(addresses)?;
         self.directory.finish_creation()?;
         self.directory.set_has_nodes(true)
@@ -130,11 +130,11 @@ impl NodeDir {
 
     /// Returns the last topology in the log, and `true` if the log says that it has lost synced records.
     fn read_log(&mut self) -> Result<(Option<Topology>, bool), StorageError> {
-        let identity = self.directory.log_identity(&self.label);
-        let log = LogSummary::read(Arc::clone(&self.directory.disk), identity, self.log_options())?;
-        self.recovery_note = log.recovery.note(&self.label);
-        let is_rolled_back = log.ballot.as_deref() == Some(LOST_VOTE);
-        Ok((log.topology.and_then(|encoded| Topology::decode(&encoded)), is_rolled_back))
+        let identity = self.directory.wal_identity(&self.label);
+        let wal = WalSummary::read(Arc::clone(&self.directory.disk), identity, self.log_options())?;
+        self.recovery_note = wal.recovery.note(&self.label);
+        let is_rolled_back = wal.ballot.as_deref() == Some(LOST_VOTE);
+        Ok((wal.topology.and_then(|encoded| Topology::decode(&encoded)), is_rolled_back))
     }
 
     /// Returns the number of the cluster.
@@ -142,9 +142,9 @@ impl NodeDir {
         self.directory.format.cluster_uid
     }
 
-    fn log_options(&self) -> LogOptions {
+    fn log_options(&self) -> WalOptions {
         let config = &self.settings.config;
-        LogOptions { sync: config.sync, recover_prefix: config.recover_prefix, ..LogOptions::default() }
+        WalOptions { sync: config.sync, recover_prefix: config.recover_prefix, ..WalOptions::default() }
     }
 
     pub fn load_addresses(&self) -> Result<AddressBook, StorageError> {
@@ -173,8 +173,8 @@ impl NodeDir {
             disk: Arc::clone(&self.directory.disk),
             id,
             label: Arc::clone(&self.label),
-            uid: self.directory.log_identity(&self.label).uid,
-            store: StoreOptions { log: self.log_options(), cache: CacheLimit::Entries(cache_entries), shards: SHARDS },
+            uid: self.directory.wal_identity(&self.label).uid,
+            store: StoreOptions { wal: self.log_options(), cache: CacheLimit::Entries(cache_entries), shards: SHARDS },
             opened: None,
             topology: Arc::new(Topology::new(self.first_topology(id, is_founder))),
             contact,

@@ -225,7 +225,7 @@ impl NodeLoop {
                 self.send_all(&[Envelope {
                     from: me,
                     run: self.node.run(),
-                    log: None,
+                    wal: None,
                     future: None,
                     to,
                     request_id: RequestId::Agent,

@@ -2,7 +2,7 @@
 
 use kvsim_core::protocol::hints::HintOptions;
 use kvsim_core::protocol::resends::ResendOptions;
-use kvsim_core::storage::log::SyncPolicy;
+use kvsim_core::storage::wal::SyncPolicy;
 use kvsim_core::types::{DEFAULT_COPIES, DEFAULT_MAX_VALUE, DEFAULT_VNODES, Duration, Level, Levels, named_enum};
 
 /// The settings of a live node, or of a client of live nodes. A simulated cluster has the same defaults.

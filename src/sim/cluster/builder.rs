@@ -1,6 +1,6 @@
 //! The settings of a cluster that a user of the library can choose.
 
-use kvsim_core::storage::log::SyncPolicy;
+use kvsim_core::storage::wal::SyncPolicy;
 
 use super::{Backing, Cluster, ClusterConfig};
 use crate::api::Error;

@@ -17,10 +17,10 @@ use kvsim_core::protocol::witness::Witness;
 use kvsim_core::ring::Member;
 use kvsim_core::ring::topology::{Stage, Topology, TopologyCache, TopologyRecord, founding_voters};
 use kvsim_core::storage::StorageError;
-use kvsim_core::storage::directory::{self, ClosedLogs, IncompleteLogs, LogState, Note};
+use kvsim_core::storage::directory::{self, ClosedWals, IncompleteWals, Note, WalState};
 use kvsim_core::storage::disk::FaultyDisk;
-use kvsim_core::storage::log::{Log, LogIdentity, LogRecovery};
 use kvsim_core::storage::store::{RecoveredState, Store, StoreOptions};
+use kvsim_core::storage::wal::{Wal, WalIdentity, WalRecovery};
 use kvsim_core::types::{Duration, MAX_NODES, NodeId, Time};
 use rayon::prelude::*;
 
@@ -48,8 +48,8 @@ struct ClusterScan {
     /// The newest clock record in any log. A skewed clock has no effect on it.
     clock: Time,
     cache: TopologyCache,
-    closed: ClosedLogs,
-    logs: BTreeMap<String, LogRecovery>,
+    closed: ClosedWals,
+    logs: BTreeMap<String, WalRecovery>,
     /// The stores of the logs that have any record, until their nodes start.
     stores: BTreeMap<String, (Store, RecoveredState)>,
     /// A node whose log has lost data, and every topology with it.
@@ -61,19 +61,19 @@ struct ClusterScan {
 impl ClusterDir {
     /// Reads every log once. An incomplete log is an error, unless it is left over from a removal.
     fn scan(&mut self, labels: &[String], options: &StoreOptions) -> Result<ClusterScan, StorageError> {
-        let mut scan = ClusterScan { closed: self.directory.closed_logs()?, ..ClusterScan::default() };
-        let mut incomplete = IncompleteLogs::default();
-        let mut without_log = Vec::new();
+        let mut scan = ClusterScan { closed: self.directory.closed_wals()?, ..ClusterScan::default() };
+        let mut incomplete = IncompleteWals::default();
+        let mut without_wal = Vec::new();
         let mut logs = Vec::new();
         for label in labels {
-            if Log::exists(&*self.disk(), label)? {
-                logs.push((self.disk_of(label), self.directory.log_identity(label)));
+            if Wal::exists(&*self.disk(), label)? {
+                logs.push((self.disk_of(label), self.directory.wal_identity(label)));
             } else {
-                without_log.push(label.clone());
+                without_wal.push(label.clone());
             }
         }
 
-        let open = |(disk, identity): (Arc<FaultyDisk>, LogIdentity)| {
+        let open = |(disk, identity): (Arc<FaultyDisk>, WalIdentity)| {
             (identity.directory.clone(), Store::open(disk, identity, options.clone()))
         };
         // Real logs are replayed side by side. A simulated disk numbers its steps, so there the order must be fixed.
@@ -94,7 +94,7 @@ impl ClusterDir {
             if let Some(label) = scan.emptied.take().filter(|_| self.directory.has_nodes()) {
                 return Err(StorageError::NothingIntact { label });
             }
-            directory::expect_empty_cluster(Some(&self.directory), &without_log)?;
+            directory::expect_empty_cluster(Some(&self.directory), &without_wal)?;
         }
 
         scan.leftovers = labels.iter().filter(|label| !members.contains(&label.as_str())).cloned().collect();
@@ -114,7 +114,7 @@ impl ClusterScan {
 
         let topology = state.topology.as_deref().and_then(|encoded| self.cache.decode(encoded));
         if let Some(topology) = &topology {
-            let end = LogState::new(topology.epoch(), &topology.encode(), state.log.last_sequence);
+            let end = WalState::new(topology.epoch(), &topology.encode(), state.wal.last_sequence);
             self.closed.check(label, end, state.recovering)?;
             let appointment = vote.as_ref().and_then(|vote| vote.appointment_after(topology.epoch())).cloned();
             self.appointment = self.appointment.take().into_iter().chain(appointment).max_by_key(|it| it.epoch());
@@ -126,9 +126,9 @@ impl ClusterScan {
         if self.newest.as_ref().map(|newest| newest.epoch()) < topology.as_ref().map(|topology| topology.epoch()) {
             self.newest = topology;
         }
-        self.logs.insert(label.to_owned(), state.log.clone());
+        self.logs.insert(label.to_owned(), state.wal.clone());
         // An empty log may yet be marked as lost, which only the next opening sees.
-        if state.log.records > 0 {
+        if state.wal.records > 0 {
             self.stores.insert(label.to_owned(), (store, state));
         }
         Ok(())
@@ -174,7 +174,7 @@ pub(super) fn create(cluster: &mut Cluster) -> Result<(), Error> {
 /// Restarts the cluster from the node directories `labels`, and waits until it has settled.
 pub(super) fn recover(cluster: &mut Cluster, labels: &[String], report: &mut OpenReport) -> Result<(), Error> {
     let mut options = cluster.world.config.store_options();
-    options.log.interrupt = Arc::clone(&cluster.world.interrupt);
+    options.wal.interrupt = Arc::clone(&cluster.world.interrupt);
     let mut scan = cluster.world.dir.scan(labels, &options)?;
     find_logs(&cluster.world, &scan, report)?;
 
@@ -297,7 +297,7 @@ fn start_recovered(cluster: &mut Cluster, scan: &mut ClusterScan, report: &mut O
 
         let recovered = cluster.start_process(config, &mut scan.cache)?;
         report.notes.extend(recovered.rollback_note(label));
-        cluster.observers.observe(&cluster.world, Observation::Recovered { node: member.id, log: &recovered.log });
+        cluster.observers.observe(&cluster.world, Observation::Recovered { node: member.id, log: &recovered.wal });
     }
 
     cluster.observers.checkers.recover_ack_history(&cluster.world)?;
@@ -316,7 +316,7 @@ fn fence(cluster: &mut Cluster, id: NodeId, topology: &Arc<Topology>) -> Result<
         return Ok(());
     }
 
-    match cluster.world.log_error(id) {
+    match cluster.world.wal_error(id) {
         Some(StorageError::DiskFull { .. }) => Ok(()),
         Some(failure) => Err(Error::Storage(failure)),
         None => Err(Error::NodeDown { label: cluster.world.label(id) }),

@@ -142,6 +142,6 @@ fn find_misjudged(world: &World) -> Option<(NodeId, NodeId)> {
 
 /// Returns true if `observer` believes `node` dead, although both run and reach each other.
 fn is_misjudged(world: &World, observer: NodeId, node: NodeId) -> bool {
-    let runs = |id| world.is_responsive(id) && world.log_absence(id) != Some(Absence::Stopped);
+    let runs = |id| world.is_responsive(id) && world.wal_absence(id) != Some(Absence::Stopped);
     !world.is_believed_alive(observer, node) && runs(observer) && runs(node) && !world.are_partitioned(observer, node)
 }

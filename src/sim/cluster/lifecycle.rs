@@ -47,7 +47,7 @@ impl Cluster {
             return Err(Error::NodePaused { label: label.to_owned() });
         }
         let was_down = self.world.is_down(id);
-        if self.world.log_error(id).is_some() {
+        if self.world.wal_error(id).is_some() {
             // A failed log stays stopped for the life of its process, so that process has to end first.
             self.kill(label)?;
         } else if !was_down {
@@ -60,9 +60,9 @@ impl Cluster {
             config.is_alone = self.world.nodes.len() == 1;
             // An interrupted restart must have changed nothing, so one that has killed a process goes on.
             if was_down {
-                config.store.log.interrupt = Arc::clone(&self.world.interrupt);
+                config.store.wal.interrupt = Arc::clone(&self.world.interrupt);
             }
-            Ok((missing, self.start_process(config, &mut TopologyCache::default())?.log))
+            Ok((missing, self.start_process(config, &mut TopologyCache::default())?.wal))
         });
         let (missing, log) = started.inspect_err(|error| {
             if !error.is_interrupt() {

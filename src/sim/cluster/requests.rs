@@ -192,7 +192,7 @@ impl Cluster {
                 let silent = replicas.iter().copied().filter(|id| !acks.contains(*id));
                 // A replica of which nothing is known to be wrong may just be late.
                 let unreachable = silent.filter_map(|id| {
-                    let why = why_silent(&self.world, id, Some(node)).or_else(|| self.world.log_absence(id))?;
+                    let why = why_silent(&self.world, id, Some(node)).or_else(|| self.world.wal_absence(id))?;
                     Some((self.world.label(id), why))
                 });
                 let report = WriteReport {

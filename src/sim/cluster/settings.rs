@@ -4,7 +4,7 @@
 //! is paused. It takes no virtual time. Requests that are under way keep their timeout and their hedge, and queued ones
 //! stay in their queue.
 
-use kvsim_core::storage::log::SyncPolicy;
+use kvsim_core::storage::wal::SyncPolicy;
 
 use super::world::World;
 use super::{Capacity, Cluster};

@@ -28,12 +28,12 @@ impl Cluster {
         self.heal(HealScope::Disk);
         for store in healthy.iter().filter_map(|id| self.world.store(*id)) {
             // A failed compaction leaves the log as it was, or stops it.
-            let _ = store.finish_merges(|| self.is_interrupted());
+            let _ = store.finish_compactions(|| self.is_interrupted());
         }
 
         // A log on a full disk has synced what it acknowledged.
         let failed = healthy.into_iter().filter(|id| self.world.has_real_disk_failure(*id));
-        let error = failed.filter_map(|id| self.world.log_error(id)).find(|it| it.code() != ErrorCode::DiskFull);
+        let error = failed.filter_map(|id| self.world.wal_error(id)).find(|it| it.code() != ErrorCode::DiskFull);
         error.map_or(Ok(()), |error| Err(error.into()))
     }
 

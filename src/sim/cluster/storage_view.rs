@@ -2,9 +2,9 @@
 
 use std::collections::VecDeque;
 
-use kvsim_core::storage::log::{LogFollower, LogProgress};
 use kvsim_core::storage::record::{Record, RecordBody};
 use kvsim_core::storage::store::{ObsoleteRecords, Store};
+use kvsim_core::storage::wal::{WalFollower, WalProgress};
 
 use super::Cluster;
 use super::record::recorder::logs::{describe, describe_loss};
@@ -42,8 +42,8 @@ impl Cluster {
                 tail.pop_front();
             }
         };
-        let mut follower = LogFollower::default();
-        follower.read_each(&*world.dir.disk(), &world.log_identity(host), usize::MAX, &mut |record| {
+        let mut follower = WalFollower::default();
+        follower.read_each(&*world.dir.disk(), &world.wal_identity(host), usize::MAX, &mut |record| {
             add(record);
             world.check_interrupt().is_ok()
         });
@@ -59,7 +59,7 @@ impl Cluster {
             state: world.state(id),
             sync: world.config.sync,
             size: follower.size(),
-            progress: LogProgress { appended: last, written, synced: world.synced_sequence(host, &follower) },
+            progress: WalProgress { appended: last, written, synced: world.synced_sequence(host, &follower) },
             records: obsolete.len() as u64,
             obsolete: obsolete.iter().flatten().count() as u64,
             obsolete_bytes: obsolete.iter().flatten().map(|length| u64::from(*length)).sum(),

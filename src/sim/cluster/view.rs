@@ -295,8 +295,8 @@ impl<'a> WorldView<'a> {
     }
 
     /// Returns the error that has stopped the log of a node that is up.
-    pub fn log_error(&self, node: NodeId) -> Option<StorageError> {
-        self.world.log_error(node)
+    pub fn wal_error(&self, node: NodeId) -> Option<StorageError> {
+        self.world.wal_error(node)
     }
 
     /// Returns the data, the promises and the incarnation that a node would find if its power failed now. It is slow.

@@ -219,7 +219,7 @@ impl World {
     }
 
     /// Returns the error that has stopped the log of a node that is up.
-    pub(crate) fn log_error(&self, id: NodeId) -> Option<StorageError> {
+    pub(crate) fn wal_error(&self, id: NodeId) -> Option<StorageError> {
         self.store(id)?.failure()
     }
 
@@ -305,8 +305,8 @@ impl World {
     }
 
     /// Returns the reason why the log of a node takes no writes, if there is one.
-    pub(crate) fn log_absence(&self, id: NodeId) -> Option<Absence> {
-        let is_full = self.log_error(id)?.code() == ErrorCode::DiskFull;
+    pub(crate) fn wal_absence(&self, id: NodeId) -> Option<Absence> {
+        let is_full = self.wal_error(id)?.code() == ErrorCode::DiskFull;
         Some(if is_full { Absence::ReadOnly } else { Absence::Stopped })
     }
 

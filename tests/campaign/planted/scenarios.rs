@@ -4,7 +4,7 @@
 //! Caveat: what is refused in a scene is part of it; only the checks judge.
 
 use kvsim_campaign::watcher::Watch;
-use kvsim_core::storage::log::SyncPolicy;
+use kvsim_core::storage::wal::SyncPolicy;
 use kvsim_core::types::{Duration, Level, Violation};
 use kvsim_sim::api::{DiskFault, HealScope, RequestOptions};
 use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};

@@ -9,7 +9,7 @@ use std::fmt::Display;
 use std::io;
 use std::sync::Arc;
 
-use kvsim_core::storage::StorageError::{AllLogsGone, NothingIntact};
+use kvsim_core::storage::StorageError::{AllWalsGone, NothingIntact};
 use kvsim_core::storage::disk::Disk;
 use kvsim_core::types::{Invariant, Level, Violation};
 use kvsim_sim::api::{Error, RequestOptions};
@@ -55,7 +55,7 @@ impl SeedRun<'_> {
             // The recovery aborts the join, and so drops the values that the damage has left only on the joiner.
             Ok(Some(found)) if found.invariant == Invariant::Kv1 && is_all_damaged && has_joiner => Ok(()),
             Ok(found) => ensure_none(found),
-            Err(Error::Storage(NothingIntact { .. } | AllLogsGone { .. })) if is_all_damaged => Ok(()),
+            Err(Error::Storage(NothingIntact { .. } | AllWalsGone { .. })) if is_all_damaged => Ok(()),
             Err(error) => Err(failed_recovery(error)),
         }
     }

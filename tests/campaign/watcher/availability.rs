@@ -218,7 +218,7 @@ impl Impairments {
             let disk = Impairment::Disk(node);
             add_if(world.is_down(node), Impairment::Absent(node));
             // Healing the disk does not revive a log that has failed, so then this lasts until the process ends.
-            add_if(world.log_error(node).is_some() && self.ended(&[disk]) == Time::NEVER, disk);
+            add_if(world.wal_error(node).is_some() && self.ended(&[disk]) == Time::NEVER, disk);
             add_if(world.has_rotten_record(node), disk);
             add_if(world.has_lost_vote(node), Impairment::RolledBack(node));
             add_if(world.is_recovering(node), Impairment::Recovering(node));

@@ -1,7 +1,7 @@
 //! Notes the faults and commands that may take writes, votes or incarnations, so that no check asks for those.
 
 use kvsim_core::ring::topology::Topology;
-use kvsim_core::storage::log::SyncPolicy;
+use kvsim_core::storage::wal::SyncPolicy;
 use kvsim_core::types::{NodeId, Time};
 use kvsim_sim::cluster::view::WorldView;
 use kvsim_sim::cluster::world::observation::Crash;

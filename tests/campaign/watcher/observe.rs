@@ -276,7 +276,7 @@ impl Watcher {
     }
 
     fn before_process_end(&mut self, world: &WorldView, node: NodeId) {
-        if world.log_error(node).is_some_and(|error| error.code() == ErrorCode::DiskFull) {
+        if world.wal_error(node).is_some_and(|error| error.code() == ErrorCode::DiskFull) {
             // Its incarnation is not durable, so the next process may gossip the same one.
             self.gossip.on_created(node);
         }

@@ -15,7 +15,7 @@ use kvsim_core::protocol::agent::{AgentEvent, AgentMessage, LeaderTask};
 use kvsim_core::protocol::election::ElectionMessage;
 use kvsim_core::protocol::envelope::{Body, Envelope};
 use kvsim_core::protocol::membership::{MemberState, MembershipEvent};
-use kvsim_core::protocol::witness::LogMark;
+use kvsim_core::protocol::witness::WalMark;
 use kvsim_core::types::{Epoch, Invariant, NodeId, RunId, Time, Violation};
 use kvsim_sim::cluster::view::WorldView;
 
@@ -27,7 +27,7 @@ pub(super) struct PeerKnowledge {
     /// The last state that it has reported of each member, and the time.
     states: BTreeMap<NodeId, (MemberState, Time)>,
     /// The longest log that each node has shown to it, and the run that did.
-    marks: BTreeMap<NodeId, (RunId, LogMark)>,
+    marks: BTreeMap<NodeId, (RunId, WalMark)>,
     /// The time of the last answer of each voter to its heartbeats and proposals.
     progress_at: BTreeMap<NodeId, Time>,
     /// The term and the epoch of its last proposal, and the time at which it was first sent.
@@ -37,7 +37,7 @@ pub(super) struct PeerKnowledge {
 impl PeerKnowledge {
     /// Checks a message that the node is about to trust.
     pub fn on_receiving(&mut self, world: &WorldView, envelope: &Envelope) -> Option<Violation> {
-        let Envelope { from, to, run, log, .. } = *envelope;
+        let Envelope { from, to, run, wal, .. } = *envelope;
         if matches!(envelope.body, Body::Agent(AgentMessage::Election(ElectionMessage::Progress { .. }))) {
             self.progress_at.insert(from, world.now);
         }
@@ -46,7 +46,7 @@ impl PeerKnowledge {
         if from == to {
             return None;
         }
-        let claim = log?;
+        let claim = wal?;
         let (seen_in, seen) = *self.marks.entry(from).or_insert((run, claim.synced));
         if claim.synced >= seen {
             self.marks.insert(from, (run, claim.synced));

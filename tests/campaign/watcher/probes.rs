@@ -152,7 +152,7 @@ impl Watcher {
     pub fn probe_crash(&mut self, world: &WorldView, node: NodeId) {
         let Some(process) = world.process(node) else { return };
         self.hit(Probe::CrashInRecovery, u64::from(process.replica().is_recovering()));
-        if let Some(error) = world.log_error(node) {
+        if let Some(error) = world.wal_error(node) {
             let lies = matches!(world.disk_failure(node), Some(DiskFailure::OneSync { .. }));
             self.hit(Probe::LyingSync, u64::from(lies && error.code() == ErrorCode::WriteFailed));
             self.hit(Probe::RotNoticed, u64::from(error.is_damage()));

@@ -219,7 +219,7 @@ impl Watcher {
 fn fails_reads(world: &WorldView, node: NodeId) -> bool {
     let is_injected = matches!(world.disk_failure(node), Some(DiskFailure::OneRead { .. } | DiskFailure::Reads));
     // A full log can still be read. It keeps its first error, also if a read then finds a rotten record.
-    match world.log_error(node) {
+    match world.wal_error(node) {
         Some(error) => error.code() == ErrorCode::DiskFull && (is_injected || world.has_rotten_record(node)),
         None => is_injected,
     }
@@ -227,7 +227,7 @@ fn fails_reads(world: &WorldView, node: NodeId) -> bool {
 
 fn check_log_refusal(world: &WorldView, node: NodeId, refusal: &Refusal) -> Option<Violation> {
     let describe = |is_full| if is_full { "a full disk" } else { "a stopped log" };
-    let failure = world.log_error(node).map(|error| error.code() == ErrorCode::DiskFull);
+    let failure = world.wal_error(node).map(|error| error.code() == ErrorCode::DiskFull);
     let found = failure.map_or("a sound log", describe);
     let named = describe(matches!(refusal, Refusal::ReadOnly));
     (found != named).then(|| Violation::new(Invariant::Av1, "refuses a request", found, named).by(&[node]))

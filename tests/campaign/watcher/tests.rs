@@ -16,7 +16,7 @@ use kvsim_core::protocol::envelope::{Body, Envelope, RequestId};
 use kvsim_core::protocol::message::{Origin, Request};
 use kvsim_core::ring::topology::{Stage, Topology};
 use kvsim_core::storage::disk::{Disk, MemoryDisk};
-use kvsim_core::storage::log::SyncPolicy;
+use kvsim_core::storage::wal::SyncPolicy;
 use kvsim_core::types::{Duration, Entry, Invariant, Level, RunId, TokenRange};
 use kvsim_sim::api::RequestOptions;
 use kvsim_sim::cluster::check::ack_history::{AckHistory, UnsyncedLoss};
@@ -74,7 +74,7 @@ fn take_findings(watcher: &mut Watcher, world: &WorldView) -> Vec<String> {
 }
 
 fn envelope(from: NodeId, to: NodeId, body: Body) -> Envelope {
-    Envelope { from, run: RunId(0), log: None, future: None, to, request_id: RequestId::Agent, body }
+    Envelope { from, run: RunId(0), wal: None, future: None, to, request_id: RequestId::Agent, body }
 }
 
 fn sent(cluster: &mut Cluster, from: NodeId, message: ElectionMessage) {

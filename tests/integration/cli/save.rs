@@ -103,16 +103,16 @@ fn recording_matches_command_output() {
 
 /// Returns the number of records in the log of node1, and the last ones.
 fn log_of(events: &[Value]) -> (u64, Vec<Value>) {
-    let (mut total, mut records, mut is_merged) = (0, Vec::new(), false);
+    let (mut total, mut records, mut is_compacted) = (0, Vec::new(), false);
     for log in of(events, "log").filter(|log| log["node"] == "node1") {
         records.retain(|_| log["continues"] == true);
         records.extend_from_slice(log["records"].as_array().unwrap());
         let before = std::mem::replace(&mut total, log["total"].as_u64().unwrap());
-        is_merged |= total < before;
+        is_compacted |= total < before;
         // A merge drops records, and the others keep their numbers.
         let numbers = Vec::from_iter(records.iter().map(|record| record[0].as_u64().unwrap()));
         if numbers.last().is_some_and(|last| *last > total) {
-            assert!(is_merged && numbers.is_sorted_by(|a, b| a < b), "{records:?}");
+            assert!(is_compacted && numbers.is_sorted_by(|a, b| a < b), "{records:?}");
         } else {
             assert!(numbers.iter().rev().zip(0..).all(|(number, back)| *number == total - back), "{records:?}");
         }

@@ -17,8 +17,8 @@ use kvsim_core::ring::naive::NaiveRing;
 use kvsim_core::ring::topology::{Stage, Topology, TopologyRecord};
 use kvsim_core::storage::cache::CacheLimit;
 use kvsim_core::storage::disk::{Disk, MemoryDisk};
-use kvsim_core::storage::log::LogOptions;
 use kvsim_core::storage::store::StoreOptions;
+use kvsim_core::storage::wal::WalOptions;
 use kvsim_core::types::rng::Rng;
 use kvsim_core::types::{CacheMode, Entry, Epoch, Key, Limits, NodeId, TokenRange, Version};
 
@@ -68,8 +68,8 @@ impl World {
     }
 
     fn open(&mut self, node: NodeId, topology: Arc<Topology>) {
-        let log = LogOptions { sync: SyncPolicy::Interval, segment_bytes: 1 << 20, ..LogOptions::default() };
-        let options = StoreOptions { log, cache: CacheLimit::Entries(100), shards: 16 };
+        let wal = WalOptions { sync: SyncPolicy::Interval, segment_bytes: 1 << 20, ..WalOptions::default() };
+        let options = StoreOptions { wal, cache: CacheLimit::Entries(100), shards: 16 };
         let label = format!("n{}", node.0);
         self.disk.create_dir(&label).unwrap();
         let opened = Replica::open(Arc::clone(&self.disk), node, &label, u64::from(node.0), options, topology);

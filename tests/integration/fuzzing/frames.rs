@@ -87,7 +87,7 @@ fn frame(supply: &mut Supply<'_>) -> Vec<u8> {
     let envelope = Envelope {
         from: NodeId(supply.byte().into()),
         run: RunId(1),
-        log: None,
+        wal: None,
         future: None,
         to: NodeId(1),
         request_id: about,

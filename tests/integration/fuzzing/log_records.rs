@@ -6,12 +6,12 @@ use kvsim::simulator::StorageError;
 use kvsim::{SyncPolicy, Time};
 use kvsim_core::storage::cache::CacheLimit;
 use kvsim_core::storage::disk::MemoryDisk;
-use kvsim_core::storage::log::{Log, LogIdentity, LogOptions, LogRecovery};
 use kvsim_core::storage::record::{
     FRAME_BYTES, HEADER_BYTES, LostData, Record, RecordBody, SegmentHeader, decode as decode_record,
     encode as encode_record, seed as record_seed,
 };
 use kvsim_core::storage::store::{PutResult, Store, StoreOptions};
+use kvsim_core::storage::wal::{Wal, WalIdentity, WalOptions, WalRecovery};
 use kvsim_core::types::{Entry, Epoch, Key, NodeId, Token, TokenRange, Version};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -172,9 +172,9 @@ fn range(supply: &mut Supply<'_>) -> TokenRange {
 }
 
 fn header(supply: &mut Supply<'_>) -> SegmentHeader {
-    let merged_upto = supply.flag().then(|| supply.number());
+    let compacted_upto = supply.flag().then(|| supply.number());
     let epoch = Epoch(supply.number());
-    SegmentHeader { uid: UID, first_sequence: 1, epoch, previous_last: 0, merged_upto }
+    SegmentHeader { uid: UID, first_sequence: 1, epoch, previous_last: 0, compacted_upto }
 }
 
 /// A segment of records that nobody wrote, with right checksums.
@@ -204,23 +204,23 @@ fn forged(supply: &mut Supply<'_>) -> Vec<u8> {
     bytes
 }
 
-fn identity() -> LogIdentity {
-    LogIdentity { directory: NODE.to_owned(), uid: UID }
+fn identity() -> WalIdentity {
+    WalIdentity { directory: NODE.to_owned(), uid: UID }
 }
 
 /// Segments of a few records.
-fn options(recover_prefix: bool) -> LogOptions {
-    LogOptions { sync: SyncPolicy::Never, segment_bytes: 600, recover_prefix, ..LogOptions::default() }
+fn options(recover_prefix: bool) -> WalOptions {
+    WalOptions { sync: SyncPolicy::Never, segment_bytes: 600, recover_prefix, ..WalOptions::default() }
 }
 
-fn open(disk: &MemoryDisk, recover_prefix: bool) -> Result<(LogRecovery, Vec<Record>), StorageError> {
+fn open(disk: &MemoryDisk, recover_prefix: bool) -> Result<(WalRecovery, Vec<Record>), StorageError> {
     let mut records = Vec::new();
     let replay = &mut |_, record| records.push(record);
-    let (_, recovered) = Log::open(Arc::new(disk.clone()), identity(), options(recover_prefix), replay)?;
+    let (_, recovered) = Wal::open(Arc::new(disk.clone()), identity(), options(recover_prefix), replay)?;
     Ok((recovered, records))
 }
 
 fn store(disk: &MemoryDisk) -> Store {
-    let options = StoreOptions { log: options(false), cache: CacheLimit::Entries(4), shards: 4 };
+    let options = StoreOptions { wal: options(false), cache: CacheLimit::Entries(4), shards: 4 };
     Store::open(Arc::new(disk.clone()), identity(), options).expect("a log that was opened").0
 }

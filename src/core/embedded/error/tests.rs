@@ -12,7 +12,7 @@ use crate::embedded::settings::StoreSettings;
 use crate::storage::cache::CacheLimit;
 use crate::storage::directory::{ClockKind, Directory, Manifest};
 use crate::storage::disk::{Disk, FaultyDisk, MemoryDisk, ReadFault, SyncFault};
-use crate::storage::log::SyncPolicy;
+use crate::storage::wal::SyncPolicy;
 use crate::types::Level;
 use crate::types::sync::Arc;
 
@@ -159,7 +159,7 @@ fn others() -> Vec<Error> {
     let (file, why) = (|| "ann/1.wal".to_owned(), || "Permission denied".to_owned());
     vec![
         StorageError::Newer { file: file(), found: 2, known: 1 }.into(),
-        StorageError::BadMerge { file: file(), offset: 64, why: why() }.into(),
+        StorageError::BadCompaction { file: file(), offset: 64, why: why() }.into(),
         StorageError::Permission { path: file(), why: why() }.into(),
         StorageError::FromCopy { label: "ann".to_owned() }.into(),
         ClusterError::Forked.into(),

@@ -18,12 +18,12 @@ pub struct CommitRound<'a, T> {
     /// The replies that are held back, with their tags and senders.
     held: Vec<(T, NodeId, Result<Reply, Refusal>)>,
     /// Each touched log, and how far it must be committed. There are few, so they are searched in order.
-    logs: Vec<(NodeId, Durability)>,
+    wals: Vec<(NodeId, Durability)>,
 }
 
 impl<'a, T> CommitRound<'a, T> {
     pub fn new(driver: &'a InlineDriver) -> Self {
-        CommitRound { driver, nodes: driver.nodes(), earlier: Vec::new(), held: Vec::new(), logs: Vec::new() }
+        CommitRound { driver, nodes: driver.nodes(), earlier: Vec::new(), held: Vec::new(), wals: Vec::new() }
     }
 
     /// Switches to the driver's current table of nodes.
@@ -72,9 +72,9 @@ impl<'a, T> CommitRound<'a, T> {
     }
 
     fn commit_later(&mut self, from: NodeId, durability: Durability) {
-        match self.logs.iter_mut().find(|(node, _)| *node == from) {
+        match self.wals.iter_mut().find(|(node, _)| *node == from) {
             Some((_, deepest)) => *deepest = durability.max(*deepest),
-            None => self.logs.push((from, durability)),
+            None => self.wals.push((from, durability)),
         }
     }
 
@@ -89,14 +89,14 @@ impl<'a, T> CommitRound<'a, T> {
         let replica = |node| iter::once(&self.nodes).chain(&self.earlier).find_map(|nodes| nodes.get(node));
 
         // Logs that another thread is writing come last: by then it has often written this round's records too.
-        self.logs.retain(|&(node, durability)| {
+        self.wals.retain(|&(node, durability)| {
             let Some(committed) = replica(node).and_then(|replica| replica.try_commit(durability)) else { return true };
             if let Err(refusal) = committed {
                 failed.push((node, refusal));
             }
             false
         });
-        for (node, durability) in self.logs.drain(..) {
+        for (node, durability) in self.wals.drain(..) {
             let committed = replica(node).map_or(Err(Refusal::Stopped), |replica| replica.commit(durability));
             if let Err(refusal) = committed {
                 failed.push((node, refusal));

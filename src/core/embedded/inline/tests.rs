@@ -10,8 +10,8 @@ use crate::ring::Member;
 use crate::ring::topology::{Stage, TopologyRecord};
 use crate::storage::cache::CacheLimit;
 use crate::storage::disk::{FaultyDisk, MemoryDisk};
-use crate::storage::log::{LogOptions, SyncPolicy};
 use crate::storage::store::StoreOptions;
+use crate::storage::wal::{SyncPolicy, WalOptions};
 use crate::types::{CacheMode, Duration, Entry, Key, Level, Time, Value, Version};
 
 /// Nodes 1, 2 and so on, each on a disk of its own.
@@ -39,8 +39,8 @@ impl Cluster {
         let topology = self.driver.topology().clone();
         let id = topology.record().next_node;
         let disk = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
-        let log = LogOptions { sync: SyncPolicy::Never, ..LogOptions::default() };
-        let options = StoreOptions { log, cache: CacheLimit::Entries(100), shards: 4 };
+        let wal = WalOptions { sync: SyncPolicy::Never, ..WalOptions::default() };
+        let options = StoreOptions { wal, cache: CacheLimit::Entries(100), shards: 4 };
         let label = format!("node{}", id.0);
         let home = Arc::clone(&disk) as Arc<dyn crate::storage::disk::Disk>;
         let (replica, _) = Replica::open(home, id, &label, 1, options, Arc::clone(&topology)).unwrap();

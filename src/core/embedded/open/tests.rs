@@ -473,7 +473,7 @@ fn reopen_completes_interrupted_write() {
 /// A killed process, synced writes and a clean shutdown need no merge.
 #[test]
 fn merge_only_after_possible_data_loss() {
-    for (sync, boot, is_clean, is_merged) in [
+    for (sync, boot, is_clean, is_compacted) in [
         (SyncPolicy::Never, 1, false, false),
         (SyncPolicy::Interval, 1, false, false),
         (SyncPolicy::Always, 2, false, false),
@@ -490,7 +490,7 @@ fn merge_only_after_possible_data_loss() {
         drop(store);
         let left = if is_clean { memory.after_kill() } else { killed };
         let store = reopen_with(Arc::new(left), StoreSettings { boot: Some(boot), ..options(sync) }).unwrap();
-        assert_eq!(!store.recovery_notes().is_empty(), is_merged, "{sync:?}, boot {boot}, clean {is_clean}");
+        assert_eq!(!store.recovery_notes().is_empty(), is_compacted, "{sync:?}, boot {boot}, clean {is_clean}");
         assert_eq!(store.get("key").unwrap().as_deref(), Some(&b"x"[..]));
     }
 }
@@ -701,7 +701,7 @@ fn emptied_directories_count_as_missing_logs() {
         disk.create_dir(label).unwrap();
     }
     let error = open_directory(Arc::new(disk)).unwrap_err();
-    assert!(matches!(error, Error::Storage(StorageError::AllLogsGone { .. })), "{error}");
+    assert!(matches!(error, Error::Storage(StorageError::AllWalsGone { .. })), "{error}");
 }
 
 #[test]

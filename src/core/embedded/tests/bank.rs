@@ -11,7 +11,7 @@ use crate::embedded::settings::StoreSettings;
 use crate::embedded::{Error, KeyValueStore, Txn};
 use crate::storage::cache::CacheLimit;
 use crate::storage::disk::{MemoryDisk, ReadFault, SyncFault};
-use crate::storage::log::SyncPolicy;
+use crate::storage::wal::SyncPolicy;
 use crate::types::rng::Rng;
 
 const ACCOUNTS: u64 = 5;

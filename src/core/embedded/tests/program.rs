@@ -8,7 +8,7 @@ use proptest::sample::select;
 use crate::embedded::settings::StoreSettings;
 use crate::storage::cache::CacheLimit;
 use crate::storage::disk::CrashEffect;
-use crate::storage::log::SyncPolicy;
+use crate::storage::wal::SyncPolicy;
 use crate::types::Level;
 
 /// One step of a program.
@@ -61,7 +61,7 @@ pub enum Call {
     CollectGarbage,
     /// Compacts the logs. Few steps leave a merge unfinished.
     Maintain {
-        merge_steps: usize,
+        compaction_steps: usize,
         ends_interval: bool,
     },
 }
@@ -200,7 +200,7 @@ fn admin() -> impl Strategy<Value = Call> {
         3 => Just(Call::Sync),
         2 => Just(Call::Repair),
         5 => Just(Call::CollectGarbage),
-        8 => maintain.prop_map(|(merge_steps, ends_interval)| Call::Maintain { merge_steps, ends_interval }),
+        8 => maintain.prop_map(|(compaction_steps, ends_interval)| Call::Maintain { compaction_steps, ends_interval }),
     ]
 }
 

@@ -3,7 +3,7 @@ use crate::ring::Member;
 use crate::ring::topology::Stage;
 use crate::storage::cache::CacheLimit;
 use crate::storage::disk::MemoryDisk;
-use crate::storage::log::LogOptions;
+use crate::storage::wal::WalOptions;
 use crate::types::{CacheMode, RangeFloor, TokenRange, Version};
 
 fn replica() -> Replica {
@@ -11,7 +11,7 @@ fn replica() -> Replica {
 }
 
 fn open(disk: &MemoryDisk) -> (Replica, RecoveredState) {
-    let options = StoreOptions { log: LogOptions::default(), cache: CacheLimit::Entries(8), shards: 1 };
+    let options = StoreOptions { wal: WalOptions::default(), cache: CacheLimit::Entries(8), shards: 1 };
     let topology = Arc::new(Topology::empty(3, 8));
     Replica::open(Arc::new(disk.clone()), NodeId(1), "node1", 1, options, topology).unwrap()
 }

@@ -17,7 +17,7 @@ fn topology_of(members: u32) -> Topology {
 }
 
 fn message(from: u32, to: u32, request_id: RequestId, body: Body) -> Box<Envelope> {
-    Box::new(Envelope { from: NodeId(from), run: RunId(0), log: None, future: None, to: NodeId(to), request_id, body })
+    Box::new(Envelope { from: NodeId(from), run: RunId(0), wal: None, future: None, to: NodeId(to), request_id, body })
 }
 
 #[test]

@@ -87,7 +87,7 @@ impl HardState {
 
     /// Returns the hard state for a log's last record of it: the default if there is no record, and `None` if the vote
     /// is [lost](LOST_VOTE).
-    pub(crate) fn from_log(record: Option<&[u8]>) -> Option<HardState> {
+    pub(crate) fn from_wal(record: Option<&[u8]>) -> Option<HardState> {
         match record {
             Some(bytes) => HardState::decode(bytes),
             None => Some(HardState::default()),

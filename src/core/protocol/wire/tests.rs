@@ -85,7 +85,7 @@ fn wire_encoding_is_pinned() {
     let short = encoded(&Envelope {
         from: NodeId(1),
         run: RunId(1),
-        log: None,
+        wal: None,
         future: None,
         to: NodeId(300),
         request_id: RequestId::Agent,
@@ -212,7 +212,7 @@ fn size_limit_allows_largest_page() {
         Envelope {
             from: NodeId(1),
             run: RunId(1),
-            log: None,
+            wal: None,
             future: None,
             to: NodeId(2),
             request_id: RequestId::Hint { run: RunId(1), id: 1, sent: crate::types::Time(1) },
@@ -271,7 +271,7 @@ fn invalid_messages_fail_encode_and_decode() {
         let envelope = Envelope {
             from: NodeId(1),
             run: RunId(1),
-            log: None,
+            wal: None,
             future: None,
             to: NodeId(2),
             request_id: RequestId::Hint { run: RunId(1), id: 1, sent: crate::types::Time(1) },

@@ -6,8 +6,8 @@
 
 use super::{Directory, rewrite, shown};
 use crate::storage::disk::if_found;
-use crate::storage::log::Log;
-use crate::storage::log::files::FileName;
+use crate::storage::wal::Wal;
+use crate::storage::wal::files::FileName;
 use crate::storage::{StorageError, lock};
 
 /// The state of moving directories aside.
@@ -26,7 +26,7 @@ impl Directory {
         // After the recovery, the caller has run this node itself and has seen it leave.
         let is_recovered = lock(&self.aside).is_recovered;
         if is_recovered && !self.has_foreign_files(label) {
-            return Log::remove(&*self.disk, label);
+            return Wal::remove(&*self.disk, label);
         }
         self.vacate(label)?;
         Ok(())
@@ -41,7 +41,7 @@ impl Directory {
     ///
     /// The marker proves nothing: it names no cluster, and anybody may have put it there.
     pub fn vacate_if_removed(&self, label: &str) -> Result<(), StorageError> {
-        if Log::is_removed(&*self.disk, label)? {
+        if Wal::is_removed(&*self.disk, label)? {
             self.move_with_note(label, "is marked as removed")?;
         }
         Ok(())
@@ -77,7 +77,7 @@ impl Directory {
         let has = |name: &str| self.disk.contains(name).map_err(|error| StorageError::reading(label, 0, &error));
         // An undo repeats the session on a copy of the files. The first run has kept the original.
         if has(rewrite::BEGUN)? && has(&format!("{}/", aside_name(label, 1)))? && !self.has_foreign_files(label) {
-            Log::remove(&*self.disk, label)?;
+            Wal::remove(&*self.disk, label)?;
             return Ok(true);
         }
 

@@ -18,25 +18,25 @@ use crate::types::Epoch;
 
 /// The state of a log: its last topology and its length.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct LogState {
+pub struct WalState {
     epoch: Epoch,
     sequence: u64,
     /// A hash of the topology, because two copies can reach the same epoch by different changes.
     topology: u64,
 }
 
-impl LogState {
+impl WalState {
     /// Describes a log whose last record has the number `sequence`, and whose last `topology` has this `epoch`.
-    pub fn new(epoch: Epoch, topology: &[u8], sequence: u64) -> LogState {
-        LogState { epoch, sequence, topology: xxh3_64(topology) }
+    pub fn new(epoch: Epoch, topology: &[u8], sequence: u64) -> WalState {
+        WalState { epoch, sequence, topology: xxh3_64(topology) }
     }
 }
 
 /// The state of each node's log at the last clean close. It is empty if that is unknown.
 #[derive(Debug, Default)]
-pub struct ClosedLogs(BTreeMap<String, LogState>);
+pub struct ClosedWals(BTreeMap<String, WalState>);
 
-impl ClosedLogs {
+impl ClosedWals {
     /// Returns `true` if the directory was closed cleanly, with all logs working and synced.
     pub fn is_known(&self) -> bool {
         !self.0.is_empty()
@@ -45,9 +45,9 @@ impl ClosedLogs {
     /// Fails with E105 if the log of `label` has records that it lacked at the close.
     ///
     /// The length of a log that `is_recovering` does not count: opening it may just have appended the record of a loss.
-    pub fn check(&self, label: &str, found: LogState, is_recovering: bool) -> Result<(), StorageError> {
+    pub fn check(&self, label: &str, found: WalState, is_recovering: bool) -> Result<(), StorageError> {
         // An older topology cannot be checked: the note has only the last one of each log.
-        let explains = |closed: &LogState| closed.epoch > found.epoch || closed.topology == found.topology;
+        let explains = |closed: &WalState| closed.epoch > found.epoch || closed.topology == found.topology;
         let has_foreign_topology = !self.0.is_empty() && !self.0.values().any(explains);
         let has_grown = self.0.get(label).is_some_and(|own| (found.epoch, found.sequence) > (own.epoch, own.sequence));
         if has_foreign_topology || has_grown && !is_recovering {
@@ -58,27 +58,27 @@ impl ClosedLogs {
 }
 
 impl Directory {
-    /// Notes the state of the `logs`, which are synced and get no more records.
+    /// Notes the state of the `wals`, which are synced and get no more records.
     ///
     /// It does nothing if some node's directory is not among them, because that log may hold anything. A failure is no
     /// error: without the note, the next opening only checks less.
-    pub fn note_closed(&self, logs: &BTreeMap<String, LogState>) {
+    pub fn note_closed(&self, wals: &BTreeMap<String, WalState>) {
         let Ok(listing) = DirListing::read(&*self.disk, &self.path) else { return };
-        let has_all_logs = listing.labels.iter().all(|label| logs.contains_key(label));
-        if logs.is_empty() || !has_all_logs {
+        let has_all_wals = listing.labels.iter().all(|label| wals.contains_key(label));
+        if wals.is_empty() || !has_all_wals {
             return;
         }
 
         let line =
-            |(label, log): (&String, &LogState)| format!("{label} {} {} {}\n", log.epoch.0, log.sequence, log.topology);
-        let lines: String = logs.iter().map(line).collect();
+            |(label, wal): (&String, &WalState)| format!("{label} {} {} {}\n", wal.epoch.0, wal.sequence, wal.topology);
+        let lines: String = wals.iter().map(line).collect();
         let _ = self.write_checked_note(Note::Closed, &lines);
     }
 
     /// Reads what [`Directory::note_closed`] has written. A damaged note counts as none: it would accuse a sound log.
-    pub fn closed_logs(&self) -> Result<ClosedLogs, StorageError> {
-        let logs = self.read_checked_note(Note::Closed)?.and_then(|lines| lines.lines().map(parse_line).collect());
-        Ok(ClosedLogs(logs.unwrap_or_default()))
+    pub fn closed_wals(&self) -> Result<ClosedWals, StorageError> {
+        let wals = self.read_checked_note(Note::Closed)?.and_then(|lines| lines.lines().map(parse_line).collect());
+        Ok(ClosedWals(wals.unwrap_or_default()))
     }
 
     /// Removes the note of the last close, durably. Call it before any log grows, or a crash would make that log foreign.
@@ -95,11 +95,11 @@ impl Directory {
 }
 
 /// Parses the line of one log in the note. Returns the node's label and the log's state.
-fn parse_line(line: &str) -> Option<(String, LogState)> {
+fn parse_line(line: &str) -> Option<(String, WalState)> {
     let (label, numbers) = line.split_once(' ')?;
     let numbers: Vec<u64> = numbers.split(' ').map(|word| word.parse().ok()).collect::<Option<_>>()?;
     let [epoch, sequence, topology] = numbers[..] else { return None };
-    Some((label.to_owned(), LogState { epoch: Epoch(epoch), sequence, topology }))
+    Some((label.to_owned(), WalState { epoch: Epoch(epoch), sequence, topology }))
 }
 
 #[cfg(test)]
@@ -109,36 +109,36 @@ mod tests {
     use crate::storage::disk::MemoryDisk;
     use crate::types::sync::Arc;
 
-    fn log(epoch: u64, topology: &str, sequence: u64) -> LogState {
-        LogState::new(Epoch(epoch), topology.as_bytes(), sequence)
+    fn wal(epoch: u64, topology: &str, sequence: u64) -> WalState {
+        WalState::new(Epoch(epoch), topology.as_bytes(), sequence)
     }
 
     #[test]
     fn incomplete_or_damaged_note_is_ignored() {
         let fresh = Manifest { clock: ClockKind::Virtual, copies: 3, vnodes: 8, cluster_uid: 1 };
         let (directory, _) = Directory::on_disk(Arc::new(MemoryDisk::new()), &fresh).unwrap();
-        let logs = BTreeMap::from([("a".to_owned(), log(5, "five", 50))]);
-        directory.note_closed(&logs);
-        assert_eq!(directory.closed_logs().unwrap().0, logs);
+        let wals = BTreeMap::from([("a".to_owned(), wal(5, "five", 50))]);
+        directory.note_closed(&wals);
+        assert_eq!(directory.closed_wals().unwrap().0, wals);
         let damaged = directory.read_note(Note::Closed).unwrap().replace(" 50 ", " 40 ");
         directory.write_note(Note::Closed, &damaged).unwrap();
-        assert!(directory.closed_logs().unwrap().0.is_empty());
+        assert!(directory.closed_wals().unwrap().0.is_empty());
         directory.disk.create_dir("down").unwrap();
-        directory.note_closed(&logs);
-        assert!(directory.closed_logs().unwrap().0.is_empty());
+        directory.note_closed(&wals);
+        assert!(directory.closed_wals().unwrap().0.is_empty());
     }
 
     #[test]
     fn grown_or_foreign_log_is_refused() {
-        let closed = ClosedLogs([("a".to_owned(), log(5, "five", 50)), ("b".to_owned(), log(4, "four", 40))].into());
+        let closed = ClosedWals([("a".to_owned(), wal(5, "five", 50)), ("b".to_owned(), wal(4, "four", 40))].into());
         let accepts = |label, found| closed.check(label, found, false).is_ok();
-        assert!(accepts("a", log(5, "five", 50)) && accepts("b", log(4, "four", 40)));
-        assert!(accepts("a", log(5, "five", 49)) && accepts("a", log(3, "three", 90)), "backups");
-        assert!(accepts("left", log(3, "three", 90)), "a backup of a node that has left");
-        assert!(!accepts("a", log(5, "five", 51)) && !accepts("b", log(5, "five", 1)), "it has grown");
-        assert!(!accepts("a", log(5, "other", 1)) && !accepts("new", log(6, "six", 1)), "a foreign topology");
-        assert!(closed.check("a", log(5, "five", 51), true).is_ok());
-        assert!(closed.check("a", log(6, "six", 1), true).is_err());
-        assert!(ClosedLogs::default().check("a", log(6, "six", 1), false).is_ok());
+        assert!(accepts("a", wal(5, "five", 50)) && accepts("b", wal(4, "four", 40)));
+        assert!(accepts("a", wal(5, "five", 49)) && accepts("a", wal(3, "three", 90)), "backups");
+        assert!(accepts("left", wal(3, "three", 90)), "a backup of a node that has left");
+        assert!(!accepts("a", wal(5, "five", 51)) && !accepts("b", wal(5, "five", 1)), "it has grown");
+        assert!(!accepts("a", wal(5, "other", 1)) && !accepts("new", wal(6, "six", 1)), "a foreign topology");
+        assert!(closed.check("a", wal(5, "five", 51), true).is_ok());
+        assert!(closed.check("a", wal(6, "six", 1), true).is_err());
+        assert!(ClosedWals::default().check("a", wal(6, "six", 1), false).is_ok());
     }
 }

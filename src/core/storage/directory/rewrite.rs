@@ -15,7 +15,7 @@ use std::io;
 
 use super::{FORMAT, LOCK, TEMPORARY, is_note};
 use crate::storage::disk::{Disk, if_found};
-use crate::storage::log::files::FileName;
+use crate::storage::wal::files::FileName;
 use crate::types::check_label;
 
 /// Lists the files that hold the cluster: FORMAT, notes and logs.
@@ -23,8 +23,8 @@ pub fn files(disk: &dyn Disk) -> io::Result<Vec<String>> {
     let mut files = disk.list("")?;
     files.retain(|name| is_cluster_file(name));
     for node in node_dirs(disk)? {
-        let logs = disk.list(&node)?.into_iter().filter(|name| FileName::parse(name).is_some());
-        files.extend(logs.map(|name| format!("{node}/{name}")));
+        let wals = disk.list(&node)?.into_iter().filter(|name| FileName::parse(name).is_some());
+        files.extend(wals.map(|name| format!("{node}/{name}")));
     }
     Ok(files)
 }
@@ -132,8 +132,8 @@ pub(super) fn is_unfinished(disk: &dyn Disk) -> io::Result<bool> {
 pub(super) fn original_name(old: &str) -> Option<String> {
     match old.split_once(SEPARATOR) {
         Some((node, file)) => {
-            let is_log_file = check_label(node).is_ok() && FileName::parse(file).is_some();
-            is_log_file.then(|| format!("{node}/{file}"))
+            let is_wal_file = check_label(node).is_ok() && FileName::parse(file).is_some();
+            is_wal_file.then(|| format!("{node}/{file}"))
         }
         None => is_cluster_file(old).then(|| old.to_owned()),
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::super::disk::{FaultyDisk, MemoryDisk};
-use super::super::log::testing::{crash_states, images};
+use super::super::wal::testing::{crash_states, images};
 use super::*;
 
 const FRESH: Manifest =
@@ -249,9 +249,9 @@ fn start(disk: Arc<FaultyDisk>) -> Result<Vec<String>, StorageError> {
     let make = |label: &str| {
         directory.disk.create_dir(label)?;
         directory.disk.sync_dir("")?;
-        let log = directory.disk.create(&format!("{label}/log"))?;
-        log.append(b"the first topology")?;
-        log.sync()?;
+        let wal = directory.disk.create(&format!("{label}/log"))?;
+        wal.append(b"the first topology")?;
+        wal.sync()?;
         directory.disk.sync_dir(label)
     };
     for label in ["node1", "node2"] {
@@ -440,8 +440,8 @@ const TRAPS: [fn(&Path, &Path); 4] = [
 #[cfg(unix)]
 #[test]
 fn links_and_fifos_are_never_opened() {
-    let log = "node1/00000000000000000001.wal";
-    for name in [LOCK, FORMAT, FORMAT_TMP, "PEERS", "_BOOTS.tmp", log, "node1/FORGETFUL", "_UNDO/PEERS"] {
+    let wal = "node1/00000000000000000001.wal";
+    for name in [LOCK, FORMAT, FORMAT_TMP, "PEERS", "_BOOTS.tmp", wal, "node1/FORGETFUL", "_UNDO/PEERS"] {
         for trap in TRAPS {
             let outside = tempfile::tempdir().unwrap();
             let (path, victim) = (outside.path().join("data"), outside.path().join("victim"));

@@ -100,11 +100,11 @@ fn header_encoding_and_hashes_are_pinned() {
         first_sequence: 101,
         epoch: Epoch(5),
         previous_last: 100,
-        merged_upto: None,
+        compacted_upto: None,
     };
     insta::assert_snapshot!(hex(&header.encode()), @"6b7673696d6c6f67040000000000000088776655443322116500000000000000050000000000000064000000000000000000000000000000f6acc31d6fcbbafa");
-    let merged = SegmentHeader { merged_upto: Some(250), ..header };
-    insta::assert_snapshot!(hex(&merged.encode()), @"6b7673696d6c6f6705000000000000008877665544332211650000000000000005000000000000006400000000000000fa000000000000004801d3b438f9b6b3");
+    let compacted = SegmentHeader { compacted_upto: Some(250), ..header };
+    insta::assert_snapshot!(hex(&compacted.encode()), @"6b7673696d6c6f6705000000000000008877665544332211650000000000000005000000000000006400000000000000fa000000000000004801d3b438f9b6b3");
     insta::assert_snapshot!(hex(&trailer(seed(0, 1), 1_000)), @"7d9c8e214bb81f32");
     insta::assert_snapshot!(format!("{:016x} {:016x}", seed(0, 1), seed(u64::MAX, 1)), @"2fbc593564db792e 7928e38151286e3c");
     // Of the reference implementation: the empty input, seed 0, and the same with another seed.
@@ -114,8 +114,8 @@ fn header_encoding_and_hashes_are_pinned() {
 
 #[test]
 fn truncated_or_flipped_header_is_rejected() {
-    for merged_upto in [None, Some(101), Some(u64::MAX / 2)] {
-        let header = SegmentHeader { merged_upto, ..SegmentHeader::after(7, 100, Epoch(5)) };
+    for compacted_upto in [None, Some(101), Some(u64::MAX / 2)] {
+        let header = SegmentHeader { compacted_upto, ..SegmentHeader::after(7, 100, Epoch(5)) };
         let bytes = header.encode();
         assert_eq!(SegmentHeader::decode(&bytes), Ok(header));
         for cut in 0..HEADER_BYTES {
@@ -135,15 +135,15 @@ fn inconsistent_header_is_rejected() {
     let header = SegmentHeader::after(7, 100, Epoch(5));
     for wrong in [
         SegmentHeader { previous_last: 99, ..header },
-        SegmentHeader { merged_upto: Some(u64::MAX / 2 + 1), ..header },
+        SegmentHeader { compacted_upto: Some(u64::MAX / 2 + 1), ..header },
         SegmentHeader { previous_last: u64::MAX, first_sequence: 0, ..header },
-        SegmentHeader { merged_upto: Some(100), ..header },
+        SegmentHeader { compacted_upto: Some(100), ..header },
     ] {
         assert_eq!(SegmentHeader::decode(&wrong.encode()), Err(HeaderError::Damaged));
     }
-    let mut unmerged = header.encode();
-    set_version(&mut unmerged, 5);
-    assert_eq!(SegmentHeader::decode(&unmerged), Err(HeaderError::Damaged));
+    let mut uncompacted = header.encode();
+    set_version(&mut uncompacted, 5);
+    assert_eq!(SegmentHeader::decode(&uncompacted), Err(HeaderError::Damaged));
 }
 
 #[test]
@@ -256,7 +256,7 @@ fn header_with_max_sequence_is_rejected() {
         first_sequence: u64::MAX,
         epoch: Epoch(0),
         previous_last: u64::MAX - 1,
-        merged_upto: None,
+        compacted_upto: None,
     };
     assert_eq!(SegmentHeader::decode(&header.encode()), Err(HeaderError::Damaged));
 }

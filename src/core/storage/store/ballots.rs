@@ -64,11 +64,11 @@ impl Store {
         // The log must not depend on the order of a hash table.
         keys.sort_unstable();
         for key in keys {
-            let held = self.newest(&key).map_err(|error| self.log.fail(error))?;
+            let held = self.newest(&key).map_err(|error| self.wal.fail(error))?;
             if let Some(entry) = held.and_then(|entry| entry.after_clear(cleared_before)) {
                 // It reads the old entry again, to break the tie.
                 match self.absorb(self.epoch(), &key, &entry) {
-                    Err(StoreRefusal::Log(error)) => return Err(self.log.fail(error).into()),
+                    Err(StoreRefusal::Wal(error)) => return Err(self.wal.fail(error).into()),
                     absorbed => absorbed?,
                 };
             }

@@ -41,7 +41,7 @@ pub struct ControlRecords {
     /// The bytes of the others, by segment. They are part of `usage`, but a merge will drop them.
     pub outdated: BTreeMap<u32, u64>,
     /// The end of the newest record. A request for a change that is already made must still wait for its commit.
-    pub position: LogPosition,
+    pub position: WalPosition,
     /// The number of discards, floors and promises so far. Each may have turned records into garbage.
     pub changes: u64,
 }
@@ -131,7 +131,7 @@ impl ControlRecords {
     ///
     /// The log has a clock record for `logged`, the newest time of the entries that the merge dropped. An entry that was
     /// discarded after that has a copy in the output.
-    pub fn finish_merge(&mut self, segments: &RangeInclusive<u32>, output: Option<u32>, logged: Time) {
+    pub fn finish_compaction(&mut self, segments: &RangeInclusive<u32>, output: Option<u32>, logged: Time) {
         let newest = self.discarded_in(segments);
         self.discarded.retain(|segment, _| !segments.contains(segment));
         self.outdated.retain(|segment, _| !segments.contains(segment));
@@ -186,13 +186,13 @@ pub fn of_segment<T: Copy + Default>(sums: &BTreeMap<u32, T>, info: &SegmentInfo
 
 impl Store {
     /// Logs whether the node is recovering, if that is a change. Sync before answering.
-    pub fn set_recovering(&self, recovering: bool) -> StoreResult<LogPosition> {
+    pub fn set_recovering(&self, recovering: bool) -> StoreResult<WalPosition> {
         let lost = if recovering { LostData::Unsynced } else { LostData::Nothing };
         Ok(self.log_if(RecordBody::Recovering { lost }, |latest| (latest.lost != LostData::Nothing) != recovering)?)
     }
 
     /// Logs that the node is recovering because it has lost synced records. Sync before answering.
-    pub(crate) fn set_rolled_back(&self) -> StoreResult<LogPosition> {
+    pub(crate) fn set_rolled_back(&self) -> StoreResult<WalPosition> {
         let lost = LostData::Synced;
         Ok(self.log_if(RecordBody::Recovering { lost }, |latest| latest.lost != lost)?)
     }
@@ -211,7 +211,7 @@ impl Store {
     /// Logs that unsynced writes are acknowledged during `boot` (not 0), or with `None` that the log has all of them.
     ///
     /// Sync before the next acknowledgement.
-    pub fn log_boot(&self, boot: Option<u128>) -> StoreResult<LogPosition> {
+    pub fn log_boot(&self, boot: Option<u128>) -> StoreResult<WalPosition> {
         Ok(self.log_if(RecordBody::Boot { boot }, |latest| latest.boot != boot)?)
     }
 
@@ -220,7 +220,7 @@ impl Store {
         // The lock keeps a merge from moving the record.
         let control = self.control();
         let Some(&at) = control.latest.locations.get(&KIND_BALLOT) else { return Ok(None) };
-        match self.log.read(at)?.body {
+        match self.wal.read(at)?.body {
             RecordBody::Ballot { encoded } => Ok(Some(encoded)),
             // The checksum was right, so this is a bug and not a fault of the disk.
             _ => panic!("the ballot should be at {at}, but the log has another record there"),
@@ -230,7 +230,7 @@ impl Store {
     /// Like [`Store::ballot`], but returns `None` while the ballot is only staged. It writes nothing. For checkers.
     pub fn written_ballot(&self) -> Result<Option<Vec<u8>>, StorageError> {
         // Reading a staged record would write it first.
-        let is_staged = self.latest(KIND_BALLOT).is_some_and(|at| self.log.is_staged(at));
+        let is_staged = self.latest(KIND_BALLOT).is_some_and(|at| self.wal.is_staged(at));
         if is_staged { Ok(None) } else { self.ballot() }
     }
 
@@ -252,7 +252,7 @@ impl Store {
 
     /// Like [`Store::ballot_end`], for the whole log; `None` unless all of it is written.
     pub fn written_end(&self) -> Option<(Arc<str>, u64)> {
-        self.log.written_end()
+        self.wal.written_end()
     }
 
     /// Returns `true` if the last ballot is empty: the node has lost its votes.
@@ -263,7 +263,7 @@ impl Store {
     /// Logs the node's election state, or with an empty `ballot` that it was lost.
     ///
     /// Sync, under every policy, before any answer that depends on it.
-    pub fn log_ballot(&self, ballot: &[u8]) -> StoreResult<LogPosition> {
+    pub fn log_ballot(&self, ballot: &[u8]) -> StoreResult<WalPosition> {
         Ok(self.log_if(RecordBody::Ballot { encoded: ballot.to_vec() }, |_| true)?)
     }
 
@@ -273,12 +273,12 @@ impl Store {
     }
 
     /// Logs the node's incarnation, if it is higher than the last. Sync, under every policy, before announcing it.
-    pub fn log_incarnation(&self, incarnation: u64) -> StoreResult<LogPosition> {
+    pub fn log_incarnation(&self, incarnation: u64) -> StoreResult<WalPosition> {
         Ok(self.log_if(RecordBody::Incarnation { incarnation }, |latest| latest.incarnation < incarnation)?)
     }
 
     /// Logs the time, if it is later than the last.
-    pub fn log_clock(&self, time: Time) -> StoreResult<LogPosition> {
+    pub fn log_clock(&self, time: Time) -> StoreResult<WalPosition> {
         Ok(self.log_time(time)?)
     }
 
@@ -292,7 +292,7 @@ impl Store {
         Ok(self.append(&mut control, self.epoch(), record)?)
     }
 
-    pub(super) fn log_time(&self, time: Time) -> Result<LogPosition, StorageError> {
+    pub(super) fn log_time(&self, time: Time) -> Result<WalPosition, StorageError> {
         self.log_if(RecordBody::Clock { time }, |latest| latest.time < time)
     }
 
@@ -314,13 +314,13 @@ impl Store {
         epoch: Epoch,
         body: RecordBody,
     ) -> Result<(), StorageError> {
-        let at = self.log.append(epoch, &body)?;
+        let at = self.wal.append(epoch, &body)?;
         control.add(at, &body);
         Ok(())
     }
 
     /// Appends `body` if it `is_new`. Either way, returns the position to commit.
-    fn log_if(&self, body: RecordBody, is_new: impl Fn(&LatestRecords) -> bool) -> Result<LogPosition, StorageError> {
+    fn log_if(&self, body: RecordBody, is_new: impl Fn(&LatestRecords) -> bool) -> Result<WalPosition, StorageError> {
         let mut control = self.control();
         if is_new(&control.latest) {
             self.append(&mut control, self.epoch(), body)?;
@@ -338,6 +338,6 @@ impl Store {
     }
 
     fn record_end(&self, at: Location) -> Option<(Arc<str>, u64)> {
-        Some((self.log.file_of(at)?, u64::from(at.offset) + u64::from(at.length)))
+        Some((self.wal.file_of(at)?, u64::from(at.offset) + u64::from(at.length)))
     }
 }

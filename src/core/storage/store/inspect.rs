@@ -1,11 +1,11 @@
 //! Shows a store's cache and log to people. Nothing here changes them.
 
-use super::merge::is_in_force;
+use super::compaction::is_in_force;
 use super::recover::replay;
 use super::*;
 use crate::storage::cache::CacheStats;
-use crate::storage::log::{LogFollower, LogProgress, NewRecords};
 use crate::storage::record::encoded_len;
+use crate::storage::wal::{NewRecords, WalFollower, WalProgress};
 
 impl Store {
     /// Returns the cache's counters and its size.
@@ -29,19 +29,19 @@ impl Store {
     }
 
     /// Returns how far the log is appended, written and synced.
-    pub fn log_progress(&self) -> LogProgress {
-        self.log.progress()
+    pub fn wal_progress(&self) -> WalProgress {
+        self.wal.progress()
     }
 
-    /// Lets `follower` [read](LogFollower::read) the log from `disk`, which has its files. Nothing may be merged meanwhile.
-    pub fn follow_log(&self, follower: &mut LogFollower, disk: &dyn Disk, last: usize) -> NewRecords {
-        follower.read_open(disk, &self.log, last)
+    /// Lets `follower` [read](WalFollower::read) the log from `disk`, which has its files. Nothing may be merged meanwhile.
+    pub fn follow_wal(&self, follower: &mut WalFollower, disk: &dyn Disk, last: usize) -> NewRecords {
+        follower.read_open(disk, &self.wal, last)
     }
 
     /// Returns the records that are not written yet, in order. A log that has failed has none: it never writes them.
     pub fn staged_records(&self) -> Vec<Record> {
         let mut records = Vec::new();
-        let _ = self.log.scan_staged(&mut |_, record| records.push(record));
+        let _ = self.wal.scan_staged(&mut |_, record| records.push(record));
         records
     }
 }

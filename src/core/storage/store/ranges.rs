@@ -114,15 +114,15 @@ impl Store {
         is_known: impl Fn(&Key, Version) -> bool,
         visit: &mut dyn FnMut(Key, Entry),
     ) -> Result<(), StorageError> {
-        let _merging = lock(&self.merging);
+        let _compacting = lock(&self.compacting);
         let mut locations = Vec::new();
         for shard in self.table.lock_each() {
             let entries = shard.current_within(TokenRange::ALL);
             let unknown = entries.filter(|(key, slot)| !(slot.is_plain_value() && is_known(key, slot.version)));
             locations.extend(unknown.map(|(_, slot)| slot.at));
         }
-        locations.sort_unstable_by_key(|at| LogPosition::from(*at));
-        self.log.peek_each(&locations, &mut |record| match record.body {
+        locations.sort_unstable_by_key(|at| WalPosition::from(*at));
+        self.wal.peek_each(&locations, &mut |record| match record.body {
             RecordBody::Version { key, entry } => visit(key, entry),
             // The checksum was right, so this is a bug and no fault of the disk.
             _ => panic!("record {} should be an entry, but is a control record", record.sequence),
@@ -161,7 +161,7 @@ impl Store {
         topology: &[u8],
         discard: &[TokenRange],
         cleared_before: Version,
-    ) -> StoreResult<LogPosition> {
+    ) -> StoreResult<WalPosition> {
         if epoch > self.epoch() {
             self.forget_read_ahead();
         }
@@ -191,14 +191,14 @@ impl Store {
 
     /// Drops the entries, floors and promises of `ranges`. A range of one token keeps its ballot, on which a prepare may
     /// rely.
-    pub fn discard(&self, epoch: Epoch, ranges: &[TokenRange]) -> StoreResult<LogPosition> {
+    pub fn discard(&self, epoch: Epoch, ranges: &[TokenRange]) -> StoreResult<WalPosition> {
         self.discard_upto(epoch, ranges, Version::MAX)
     }
 
     /// Drops the value of `key` if it is at or below `floor`: a replica with that floor lacks it, so it was deleted.
     ///
     /// The floor stays at the key's token for good. Returns `None` if there was no such value.
-    pub(crate) fn drop_deleted(&self, epoch: Epoch, key: &Key, floor: Version) -> StoreResult<Option<LogPosition>> {
+    pub(crate) fn drop_deleted(&self, epoch: Epoch, key: &Key, floor: Version) -> StoreResult<Option<WalPosition>> {
         let slot = self.table.lock(key.token()).current(key);
         let is_deleted = slot.is_some_and(|slot| (!slot.tombstone || slot.has_intent) && slot.version <= floor);
         if !is_deleted {
@@ -224,15 +224,15 @@ impl Store {
         }
 
         // A merge leaves the last two segments alone. If much is freed, two new ones begin, so that it need not wait.
-        let is_much = freed > self.log.bytes() / 2;
+        let is_much = freed > self.wal.bytes() / 2;
         if is_much {
-            self.log.close_segment();
+            self.wal.close_segment();
         }
         for (key, version) in expired {
             self.remove_value(epoch, &key, version)?;
         }
         if is_much {
-            self.log.close_segment();
+            self.wal.close_segment();
             self.log_noop()?;
         }
         Ok(())
@@ -254,11 +254,11 @@ impl Store {
     }
 
     /// Replaces the value of `key` with a tombstone of its version, if that is still `version`.
-    pub fn expire_value(&self, key: &Key, version: Version) -> StoreResult<Option<LogPosition>> {
+    pub fn expire_value(&self, key: &Key, version: Version) -> StoreResult<Option<WalPosition>> {
         self.remove_value(self.epoch(), key, version)
     }
 
-    fn remove_value(&self, epoch: Epoch, key: &Key, version: Version) -> StoreResult<Option<LogPosition>> {
+    fn remove_value(&self, epoch: Epoch, key: &Key, version: Version) -> StoreResult<Option<WalPosition>> {
         let slot = self.table.lock(key.token()).current(key);
         let Some(slot) = slot.filter(|slot| slot.version == version) else { return Ok(None) };
         let lineage = if slot.has_lineage { self.newest(key)?.and_then(|entry| entry.lineage) } else { None };
@@ -268,7 +268,7 @@ impl Store {
         }
     }
 
-    fn discard_upto(&self, epoch: Epoch, ranges: &[TokenRange], upto: Version) -> StoreResult<LogPosition> {
+    fn discard_upto(&self, epoch: Epoch, ranges: &[TokenRange], upto: Version) -> StoreResult<WalPosition> {
         let mut control = self.control_in(epoch)?;
         let parts: Vec<_> = ranges.iter().flat_map(|range| self.table.parts(*range)).collect();
         for shard_parts in parts.chunk_by(|(one, _), (other, _)| one == other) {
@@ -289,7 +289,7 @@ impl Store {
     }
 
     /// Raises the floor of `ranges` wherever it is lower.
-    pub fn raise_floor(&self, epoch: Epoch, ranges: &[TokenRange], floor: Version) -> StoreResult<LogPosition> {
+    pub fn raise_floor(&self, epoch: Epoch, ranges: &[TokenRange], floor: Version) -> StoreResult<WalPosition> {
         let mut control = self.control_in(epoch)?;
         for &range in ranges {
             if self.table.any_piece(range, |_, piece| piece.floor < floor) {
@@ -304,7 +304,7 @@ impl Store {
     }
 
     /// Promises that [`Store::put`] takes nothing new at or below `upto` in `ranges`.
-    pub fn promise(&self, epoch: Epoch, ranges: &[TokenRange], upto: Version) -> StoreResult<LogPosition> {
+    pub fn promise(&self, epoch: Epoch, ranges: &[TokenRange], upto: Version) -> StoreResult<WalPosition> {
         let mut control = self.control_in(epoch)?;
         for &range in ranges {
             if self.table.any_piece(range, |shard, piece| shard.bound(piece.range.first) < upto) {
@@ -321,7 +321,7 @@ impl Store {
     ///
     /// It makes that replica's promises. It also drops entries that have arrived since the range began to move, if that
     /// replica would have refused them: their keys are deleted there for good.
-    pub fn inherit(&self, epoch: Epoch, floors: &[RangeFloor]) -> StoreResult<LogPosition> {
+    pub fn inherit(&self, epoch: Epoch, floors: &[RangeFloor]) -> StoreResult<WalPosition> {
         for &RangeFloor { range, floor, promised } in floors {
             let mut refused = Vec::new();
             for (shard, part) in self.table.lock_parts(range) {

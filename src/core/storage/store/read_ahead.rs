@@ -38,7 +38,7 @@ struct BufferedRecord {
 
 impl ReadAhead {
     /// Reads the first records of `wanted` that fit into `bytes`.
-    fn fill(&mut self, log: &Log, wanted: Vec<(Token, Location)>, bytes: usize) {
+    fn fill(&mut self, wal: &Wal, wanted: Vec<(Token, Location)>, bytes: usize) {
         let mut offset = 0;
         for (token, at) in wanted {
             if offset + at.length as usize > bytes {
@@ -50,11 +50,11 @@ impl ReadAhead {
         self.buffer.resize(offset, 0);
 
         let mut in_log = Vec::from_iter(self.records.iter().map(|record| (record.at, record.offset)));
-        in_log.sort_unstable_by_key(|(at, _)| LogPosition::from(*at));
+        in_log.sort_unstable_by_key(|(at, _)| WalPosition::from(*at));
         let (locations, offsets): (Vec<_>, Vec<_>) = in_log.into_iter().unzip();
         self.read_upto = None;
         // An error only ends the reading ahead. If it lasts, the page that needs the record reports it.
-        let _ = log.copy_each(&locations, &mut |nth, record| {
+        let _ = wal.copy_each(&locations, &mut |nth, record| {
             self.buffer[offsets[nth]..][..record.len()].copy_from_slice(record);
             self.read_upto = Some(locations[nth]);
         });
@@ -96,7 +96,7 @@ impl Store {
             let (wanted, _) = self.table.page_of(ranges, after, count, |key, slot| Some((key.token(), slot.at)));
             ahead.ranges = ranges.to_vec();
             ahead.cursor = after.cloned();
-            ahead.fill(&self.log, wanted, limits.read_ahead_bytes);
+            ahead.fill(&self.wal, wanted, limits.read_ahead_bytes);
         }
 
         let mut own = (ahead.ranges == ranges && ahead.cursor.as_ref() == after).then_some(ahead);

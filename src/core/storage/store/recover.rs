@@ -6,7 +6,7 @@ use super::*;
 #[derive(Debug, Default)]
 pub struct RecoveredState {
     /// The report of the log's recovery.
-    pub log: LogRecovery,
+    pub wal: WalRecovery,
     /// The last adopted topology, encoded.
     pub topology: Option<Vec<u8>>,
     /// The newest version in the log.
@@ -41,20 +41,20 @@ impl Store {
     /// Opens or creates a store. It replays the whole log.
     ///
     /// # Errors
-    /// The log is damaged, foreign or unreadable: see [`Log::open`].
+    /// The log is damaged, foreign or unreadable: see [`Wal::open`].
     pub fn open(
         disk: Arc<dyn Disk>,
-        identity: LogIdentity,
+        identity: WalIdentity,
         options: StoreOptions,
     ) -> Result<(Store, RecoveredState), StorageError> {
         let table = Table::new(options.shards);
-        let merging = MergeState::new(options.log.segment_bytes);
+        let compacting = CompactionState::new(options.wal.segment_bytes);
         let mut control = ControlRecords::default();
         let mut state = RecoveredState::default();
         let mut epoch = Epoch(0);
         let mut has_updates = false;
 
-        let (log, report) = Log::open(disk, identity, options.log, &mut |at, record| {
+        let (wal, report) = Wal::open(disk, identity, options.wal, &mut |at, record| {
             state.newest = state.newest.max(replay(&table, &mut control, at, &record.body));
             match record.body {
                 RecordBody::Version { key, entry } => {
@@ -78,17 +78,17 @@ impl Store {
         let LatestRecords { time: clock, lost, incarnation, .. } = control.latest;
         let recovering = lost != LostData::Nothing;
         let store = Store {
-            log,
+            wal,
             table,
             cache: Mutex::new(Cache::new(options.cache)),
             epoch: AtomicU64::new(epoch.0),
             has_updates: AtomicBool::new(has_updates),
             control: Mutex::new(control),
-            merging: Mutex::new(merging),
+            compacting: Mutex::new(compacting),
             read_ahead: Mutex::default(),
-            merge_records: Limits::DEFAULT.merge_records,
+            compaction_records: Limits::DEFAULT.compaction_records,
         };
-        Ok((store, RecoveredState { log: report, clock, recovering, incarnation, ..state }))
+        Ok((store, RecoveredState { wal: report, clock, recovering, incarnation, ..state }))
     }
 }
 

@@ -30,10 +30,10 @@ pub struct SegmentUsage {
 
 /// The next action of compaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum MergeChoice {
+pub enum CompactionChoice {
     /// Merge the adjacent segments `run`, oldest first. `is_clean_before` is `true` if no older segment has a hidden
     /// entry, so that droppable entries can go.
-    Merge { run: Vec<u32>, is_clean_before: bool },
+    Compaction { run: Vec<u32>, is_clean_before: bool },
     /// Close the open segment.
     Close,
     /// Nothing is worth doing.
@@ -41,7 +41,7 @@ pub enum MergeChoice {
 }
 
 /// Chooses the next action. A segment has `room` bytes for records. `is_cluttered` says that too much is droppable.
-pub fn choose(segments: &[SegmentUsage], room: u64, is_cluttered: bool) -> MergeChoice {
+pub fn choose(segments: &[SegmentUsage], room: u64, is_cluttered: bool) -> CompactionChoice {
     let closed_count = segments.iter().take_while(|usage| usage.closed).count();
     let (closed, open) = segments.split_at(closed_count);
 
@@ -58,7 +58,7 @@ pub fn choose(segments: &[SegmentUsage], room: u64, is_cluttered: bool) -> Merge
     }
     if let Some((start, end)) = chosen {
         let run = closed[start..=end].iter().map(|usage| usage.segment).collect();
-        return MergeChoice::Merge { run, is_clean_before: is_clean(&closed[..start]) };
+        return CompactionChoice::Compaction { run, is_clean_before: is_clean(&closed[..start]) };
     }
 
     // Only closed segments are merged, so garbage in the open one stays until it is closed.
@@ -68,7 +68,7 @@ pub fn choose(segments: &[SegmentUsage], room: u64, is_cluttered: bool) -> Merge
         let holds_waste = is_wasteful && open.payload > (room / SMALL_PARTS).max(live * 2);
         holds_clutter || holds_waste
     };
-    if open.iter().any(is_worth_closing) { MergeChoice::Close } else { MergeChoice::Wait }
+    if open.iter().any(is_worth_closing) { CompactionChoice::Close } else { CompactionChoice::Wait }
 }
 
 fn is_clean(older: &[SegmentUsage]) -> bool {
@@ -159,7 +159,7 @@ mod tests {
 
     fn run(closed: &[(u64, u64, u64)], is_cluttered: bool) -> Option<Vec<u32>> {
         match choose(&contents(closed), 1_000, is_cluttered) {
-            MergeChoice::Merge { run, .. } => Some(run),
+            CompactionChoice::Compaction { run, .. } => Some(run),
             _ => None,
         }
     }
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn cluttered_log_merges_oldest_garbage_first() {
+    fn cluttered_log_compactions_oldest_garbage_first() {
         let run = |closed| run(closed, true);
         assert_eq!(run(&[(1_000, 1_000, 0), (1_000, 900, 0), (1_000, 900, 100)]), Some(vec![1]));
         assert_eq!(run(&[(1_000, 1_000, 0), (1_000, 1_000, 0), (1_000, 900, 100)]), Some(vec![2]));
@@ -203,10 +203,10 @@ mod tests {
             let open = SegmentUsage { payload, kept, droppable, ..SegmentUsage::default() };
             choose(&[open], 1_000, is_cluttered)
         };
-        assert_eq!(choose(100, 10, 10, false), MergeChoice::Wait);
-        assert_eq!(choose(100, 10, 10, true), MergeChoice::Close);
-        assert_eq!(choose(100, 10, 0, true), MergeChoice::Wait);
-        assert_eq!(choose(126, 31, 0, false), MergeChoice::Close);
-        assert_eq!(choose(126, 32, 0, false), MergeChoice::Wait);
+        assert_eq!(choose(100, 10, 10, false), CompactionChoice::Wait);
+        assert_eq!(choose(100, 10, 10, true), CompactionChoice::Close);
+        assert_eq!(choose(100, 10, 0, true), CompactionChoice::Wait);
+        assert_eq!(choose(126, 31, 0, false), CompactionChoice::Close);
+        assert_eq!(choose(126, 32, 0, false), CompactionChoice::Wait);
     }
 }

@@ -2,13 +2,13 @@
 
 use super::*;
 use crate::storage::disk::{FaultyDisk, MemoryDisk};
-use crate::storage::log::SyncPolicy;
 use crate::storage::record::Record;
+use crate::storage::wal::SyncPolicy;
 use crate::types::{NodeId, Token};
 
+mod compaction;
 mod contract;
 mod crash;
-mod merging;
 mod model;
 mod read_ahead;
 mod threads;
@@ -37,12 +37,12 @@ fn tombstone(time: u64) -> Entry {
 }
 
 fn options(segment_bytes: u32) -> StoreOptions {
-    let log = LogOptions { sync: SyncPolicy::Interval, segment_bytes, ..LogOptions::default() };
-    StoreOptions { log, cache: CacheLimit::Entries(5), shards: 4 }
+    let wal = WalOptions { sync: SyncPolicy::Interval, segment_bytes, ..WalOptions::default() };
+    StoreOptions { wal, cache: CacheLimit::Entries(5), shards: 4 }
 }
 
-fn identity() -> LogIdentity {
-    LogIdentity { directory: "node1".to_owned(), uid: 7 }
+fn identity() -> WalIdentity {
+    WalIdentity { directory: "node1".to_owned(), uid: 7 }
 }
 
 fn open_on(disk: Arc<dyn Disk>, options: StoreOptions) -> Result<(Store, RecoveredState), StorageError> {
@@ -79,16 +79,16 @@ fn assert_sound(store: &Store) {
 }
 
 /// Runs merges until there is none to run. Time stands still, so that no interval's sync is due. How many ended.
-fn merge_all(store: &Store) -> usize {
-    let mut merges = 0;
+fn compact_all(store: &Store) -> usize {
+    let mut compactions = 0;
     for _ in 0..10_000 {
-        let before = store.log.segments();
+        let before = store.wal.segments();
         store.maintain(Time(0)).unwrap();
-        let idle = store.merging.lock().unwrap().running.is_none();
-        if idle && store.log.segments() == before {
-            return merges;
+        let idle = store.compacting.lock().unwrap().running.is_none();
+        if idle && store.wal.segments() == before {
+            return compactions;
         }
-        merges += usize::from(idle);
+        compactions += usize::from(idle);
     }
     panic!("merging does not come to an end");
 }

@@ -22,18 +22,18 @@ impl Store {
     /// # Errors
     /// The log has failed or cannot be read.
     pub fn verify(&self) -> Result<Vec<Violation>, StorageError> {
-        let _merging = lock(&self.merging);
+        let _compacting = lock(&self.compacting);
         let control = self.control();
         let shards: Vec<_> = self.table.lock_each().collect();
 
-        let mut log =
+        let mut wal =
             NaiveReplay { entries: shards.iter().map(|_| KeyMap::default()).collect(), ..NaiveReplay::default() };
-        self.log.scan(&mut |at, record| log.apply(&self.table, at, record.epoch, record.body))?;
+        self.wal.scan(&mut |at, record| wal.apply(&self.table, at, record.epoch, record.body))?;
         // The table has the staged records already, but the files do not.
         let mut has_staged = false;
-        self.log.scan_staged(&mut |at, record| {
+        self.wal.scan_staged(&mut |at, record| {
             has_staged = true;
-            log.apply(&self.table, at, record.epoch, record.body);
+            wal.apply(&self.table, at, record.epoch, record.body);
         })?;
 
         let mut differences = Vec::new();
@@ -42,7 +42,7 @@ impl Store {
                 differences.push(violation);
             }
         };
-        let check = StoreCheck { store: self, shards: &shards, log, has_staged };
+        let check = StoreCheck { store: self, shards: &shards, wal, has_staged };
         check.entries(report);
         check.floors(report);
         check.counts(report);
@@ -162,7 +162,7 @@ fn highest(changes: &[(TokenRange, Option<Version>)], token: Token) -> Version {
 struct StoreCheck<'a> {
     store: &'a Store,
     shards: &'a [ShardGuard<'a>],
-    log: NaiveReplay,
+    wal: NaiveReplay,
     has_staged: bool,
 }
 
@@ -172,12 +172,12 @@ impl StoreCheck<'_> {
     }
 
     fn logged(&self, key: &Key) -> Option<&Slot> {
-        self.log.entries[self.store.table.index(key.token())].get(key)
+        self.wal.entries[self.store.table.index(key.token())].get(key)
     }
 
     fn entries(&self, report: &mut dyn FnMut(Violation)) {
         let mut found = 0;
-        for (key, logged) in self.log.entries.iter().flat_map(KeyMap::iter) {
+        for (key, logged) in self.wal.entries.iter().flat_map(KeyMap::iter) {
             let name = key.bytes().escape_ascii();
             let held = self.shards[self.store.table.index(key.token())].get(key);
             found += usize::from(held.is_some());
@@ -217,10 +217,10 @@ impl StoreCheck<'_> {
     }
 
     fn floors(&self, report: &mut dyn FnMut(Violation)) {
-        for token in self.log.edges() {
+        for token in self.wal.edges() {
             let shard = &self.shards[self.store.table.index(token)];
-            let floor = self.log.floor(token);
-            let bound = floor.max(highest(&self.log.promises, token));
+            let floor = self.wal.floor(token);
+            let bound = floor.max(highest(&self.wal.promises, token));
             for (what, held, logged) in [("floor", shard.floor(token), floor), ("promise", shard.bound(token), bound)] {
                 if held != logged {
                     report(Violation::new(
@@ -235,14 +235,14 @@ impl StoreCheck<'_> {
     }
 
     fn counts(&self, report: &mut dyn FnMut(Violation)) {
-        for (index, entries) in self.log.entries.iter().enumerate() {
+        for (index, entries) in self.wal.entries.iter().enumerate() {
             let mut keys = 0;
             let mut expiring = 0;
             let mut tombstones = 0;
             let mut digest = RangeDigest::default();
             let mut usage = BTreeMap::<u32, Usage>::new();
             for (key, slot) in entries.iter() {
-                let floor = self.log.floor(key.token());
+                let floor = self.wal.floor(key.token());
                 let bytes = usage.entry(slot.at.segment).or_default();
                 tombstones += u64::from(slot.tombstone);
                 if slot.is_dead(floor.time) && slot.version <= floor && !slot.has_intent {
@@ -285,22 +285,22 @@ impl StoreCheck<'_> {
             compare("intents and records", shard.unfinished, count(&|key, slot| slot.is_unfinished(key)));
         }
 
-        let floors = self.log.range_records.iter().filter(|(_, body)| is_floor(body));
+        let floors = self.wal.range_records.iter().filter(|(_, body)| is_floor(body));
         compare("floors and promises", control.floors, floors.count());
     }
 
     fn control(&self, control: &ControlRecords, report: &mut dyn FnMut(Violation)) {
-        if (self.store.epoch(), &control.latest) != (self.log.epoch, &self.log.latest) {
+        if (self.store.epoch(), &control.latest) != (self.wal.epoch, &self.wal.latest) {
             let what = "epoch, topology, clock, recovering, boot, ballot and incarnation";
             report(Violation::new(Invariant::Wal3, what, "a difference", "those of the log"));
         }
 
         let mut recounted = ControlRecords::default();
-        for (at, body) in &self.log.range_records {
+        for (at, body) in &self.wal.range_records {
             recounted.add(*at, body);
         }
         let mut usage = recounted.usage();
-        for at in self.log.latest.locations.values() {
+        for at in self.wal.latest.locations.values() {
             usage.entry(at.segment).or_default().kept += u64::from(at.length);
         }
         if control.usage() != usage {
@@ -310,10 +310,10 @@ impl StoreCheck<'_> {
         // If a merge got the hidden bytes wrong, it could drop a tombstone before the value that it deletes.
         let entries = total_usage(self.shards.iter().map(|shard| &**shard));
         // The count is exact only for a segment whose records are all written.
-        for info in self.store.log.segments().into_iter().filter(|info| info.closed || !self.has_staged) {
+        for info in self.store.wal.segments().into_iter().filter(|info| info.closed || !self.has_staged) {
             let segment = info.segment;
             let held = control.hidden_bytes(&info, &entries);
-            let logged = of_segment(&self.log.hidden, &info);
+            let logged = of_segment(&self.wal.hidden, &info);
             if held != logged {
                 report(Violation::new(
                     Invariant::Wal3,
@@ -327,9 +327,9 @@ impl StoreCheck<'_> {
 
     /// Checks what every replay assumes: of two records with the same key and version, the later one wins.
     fn ties(&self, report: &mut dyn FnMut(Violation)) -> Result<(), StorageError> {
-        for (old, new) in &self.log.ties {
-            let old = self.store.log.peek(*old)?.body;
-            let new = self.store.log.peek(*new)?.body;
+        for (old, new) in &self.wal.ties {
+            let old = self.store.wal.peek(*old)?.body;
+            let new = self.store.wal.peek(*new)?.body;
             if let (RecordBody::Version { entry: old, .. }, RecordBody::Version { key, entry: new }) = (old, new)
                 && !new.supersedes(&old)
             {
@@ -363,7 +363,7 @@ impl StoreCheck<'_> {
         for (key, cached) in cache.iter() {
             weight += limit.weight(cached);
             let logged = match self.logged(key) {
-                Some(logged) if !logged.tombstone => entry_in(key, *logged, |at| self.store.log.peek(at))?.value,
+                Some(logged) if !logged.tombstone => entry_in(key, *logged, |at| self.store.wal.peek(at))?.value,
                 _ => None,
             };
             if logged.as_ref() != Some(cached) {

@@ -6,8 +6,8 @@ use std::ops::Deref;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{Shard, Slot, Table};
-use crate::storage::log::Location;
 use crate::storage::record::put_version;
+use crate::storage::wal::Location;
 use crate::types::{Key, RangeDigest, Time, TokenRange, Version};
 
 /// The bytes of live records in one segment.

@@ -8,8 +8,8 @@ use std::mem;
 
 use super::Slot;
 use crate::storage::key_map::KeyMap;
-use crate::storage::log::Location;
 use crate::storage::record::MAX_RECORD_BYTES;
+use crate::storage::wal::Location;
 use crate::types::{ByToken, Key, Time, Token, TokenRange, Version};
 
 /// A map from keys to slots.

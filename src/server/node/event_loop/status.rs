@@ -126,7 +126,7 @@ impl NodeLoop {
     /// Returns the node's state. It follows from the outage, so that it agrees with `/healthz`.
     fn state(&self) -> NodeState {
         match self.outage() {
-            Some(NodeOutage::Log(failure)) => NodeState::of_failed_log(&failure),
+            Some(NodeOutage::Wal(failure)) => NodeState::of_failed_log(&failure),
             Some(NodeOutage::Joining) => NodeState::Joining,
             Some(NodeOutage::Recovering(_) | NodeOutage::RolledBack(_)) => NodeState::Recovering,
             Some(NodeOutage::Removed) => NodeState::Leaving,

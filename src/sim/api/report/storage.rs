@@ -1,7 +1,7 @@
 //! The inside of one node: its write-ahead log and its cache.
 
 use kvsim_core::storage::cache::CacheStats;
-use kvsim_core::storage::log::{LogProgress, LogSize, SyncPolicy, TornTail};
+use kvsim_core::storage::wal::{SyncPolicy, TornTail, WalProgress, WalSize};
 use kvsim_core::types::{Key, Time, Value, named_enum};
 use serde::Serialize;
 
@@ -15,9 +15,9 @@ pub struct LogReport {
     /// The sync policy.
     pub sync: SyncPolicy,
     /// The size of the files.
-    pub size: LogSize,
+    pub size: WalSize,
     /// The last sequence numbers that are appended, written and synced.
-    pub progress: LogProgress,
+    pub progress: WalProgress,
     /// The number of records, including those that are only in memory. A merge makes it less than the last number.
     pub records: u64,
     /// The number of obsolete records.

@@ -169,7 +169,7 @@ fn check_survivors(world: &World, gone: &BTreeSet<NodeId>) -> Result<NodeId, Err
         if world.faults.is_paused(id) {
             return Err(Error::NodePaused { label });
         }
-        if world.log_error(id).is_some() || survivors().any(|other| world.network.is_cut(other, id)) {
+        if world.wal_error(id).is_some() || survivors().any(|other| world.network.is_cut(other, id)) {
             return Err(Error::ChangeAborted { label });
         }
     }

@@ -74,7 +74,7 @@ impl ChangeLog {
         let machine = if world.faults.is_paused(leader) { None } else { machine(world, running) };
         let awaited = machine.map_or_else(|| world.missing_voters(), RingChange::waits_for);
 
-        let has_failed = |id| world.is_down(id) || world.log_error(id).is_some();
+        let has_failed = |id| world.is_down(id) || world.wal_error(id).is_some();
         let is_stuck = |&id: &NodeId| has_failed(id) || world.faults.is_paused(id) || world.are_partitioned(leader, id);
         if awaited.is_empty() || !awaited.iter().all(is_stuck) {
             return None;
@@ -124,7 +124,7 @@ impl ChangeLog {
         let health = |id| Some(world.process(id).filter(|_| answers(id))?.replica().condition());
         let RestoreWait { mut nodes, can_remove } = RestoreWait::new(&world.topology, recovering, &health);
         // A node whose log has failed cannot store what it is sent.
-        nodes.extend(world.labels_of(recovering.iter().filter(|id| world.log_error(**id).is_some())));
+        nodes.extend(world.labels_of(recovering.iter().filter(|id| world.wal_error(**id).is_some())));
 
         if nodes.is_empty() && !world.missing_voters().is_empty() {
             return self.no_leader_reason(world).remedy;
@@ -158,7 +158,7 @@ impl ChangeLog {
             without_vote: world.labels_of(missing.iter().filter(|id| world.has_lost_vote(**id))),
             has_appointment,
         };
-        let stopped = world.topology.record().voters.iter().find(|id| world.log_error(**id).is_some());
+        let stopped = world.topology.record().voters.iter().find(|id| world.wal_error(**id).is_some());
 
         if nobody_votes && let [alone] = &world.members()[..] {
             let commands = format!("kill {alone}; restart {alone}");
@@ -185,7 +185,7 @@ impl ChangeLog {
 
 /// Returns the reason why a stuck node does not answer `leader`.
 fn why_stuck(world: &World, id: NodeId, leader: NodeId) -> Absence {
-    match world.log_absence(id) {
+    match world.wal_absence(id) {
         Some(absence) => absence,
         None if world.is_down(id) => Absence::Down,
         None if world.faults.is_paused(id) => Absence::Paused,

@@ -65,7 +65,7 @@ impl StorageTracer {
                 Some(PendingRequest::Get { stats: store.cache_stats(), oldest: store.oldest_cached() })
             }
             Request::Put { key, entry, .. } if *key == self.key => {
-                Some(PendingRequest::Put { version: entry.version, appended: store.log_progress().appended })
+                Some(PendingRequest::Put { version: entry.version, appended: store.wal_progress().appended })
             }
             _ => None,
         }
@@ -86,7 +86,7 @@ impl StorageTracer {
             }
             PendingRequest::Put { version, appended } => {
                 // A replica appends nothing if it refuses the write, or has it already.
-                let sequence = store.log_progress().appended;
+                let sequence = store.wal_progress().appended;
                 if sequence > appended && world.version_at(id, &self.key) == Some(version) {
                     let append = TracedAppend { node, sequence, appended: world.now, written: None, synced: None };
                     self.appends.push((id, host.generation, append));
@@ -98,7 +98,7 @@ impl StorageTracer {
     fn follow_appends(&mut self, world: &World) {
         for (node, generation, append) in &mut self.appends {
             let Some(process) = world.same_process(*node, *generation) else { continue };
-            let progress = process.replica().store().log_progress();
+            let progress = process.replica().store().wal_progress();
             if progress.written >= append.sequence {
                 append.written.get_or_insert(world.now);
             }

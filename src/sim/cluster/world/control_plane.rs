@@ -139,7 +139,7 @@ impl World {
     /// Returns a node's state. If several apply, it returns the worst.
     pub(crate) fn state(&self, id: NodeId) -> NodeState {
         let Some(host) = self.nodes.get(&id).filter(|host| host.process.is_some()) else { return NodeState::Down };
-        if let Some(error) = self.log_error(id) {
+        if let Some(error) = self.wal_error(id) {
             return NodeState::of_failed_log(&error);
         }
         if self.faults.is_paused(id) {

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use kvsim_core::storage::StorageError;
 use kvsim_core::storage::cache::CacheLimit;
-use kvsim_core::storage::directory::{ClockKind, Directory, LogSummary, Manifest, Note, log_identity};
+use kvsim_core::storage::directory::{ClockKind, Directory, Manifest, Note, WalSummary, wal_identity};
 use kvsim_core::storage::disk::{Disk, DiskFile, FaultyDisk, MemoryDisk};
-use kvsim_core::storage::log::LogOptions;
 use kvsim_core::storage::store::{RecoveredState, Store, StoreOptions};
+use kvsim_core::storage::wal::WalOptions;
 use kvsim_core::types::rng::RngStreams;
 
 use crate::api::Error;
@@ -28,17 +28,17 @@ impl ClusterConfig {
     /// Returns the host id that `nodes` shows. It leaves out the random id of a real directory, because the same seed
     /// must print the same bytes.
     pub(crate) fn host_id(&self, label: &str) -> u64 {
-        log_identity(uid_of_seed(self.seed), label).uid
+        wal_identity(uid_of_seed(self.seed), label).uid
     }
 
     pub(crate) fn store_options(&self) -> StoreOptions {
-        let log = LogOptions {
+        let wal = WalOptions {
             sync: self.sync,
             segment_bytes: self.segment_bytes,
             recover_prefix: self.recover_prefix,
-            ..LogOptions::default()
+            ..WalOptions::default()
         };
-        StoreOptions { log, cache: CacheLimit::Entries(self.cache_entries), shards: self.table_shards }
+        StoreOptions { wal, cache: CacheLimit::Entries(self.cache_entries), shards: self.table_shards }
     }
 }
 
@@ -120,7 +120,7 @@ impl ClusterDir {
 
     /// Returns the identifier in the headers of a node's log.
     pub(crate) fn uid(&self, label: &str) -> u64 {
-        self.directory.log_identity(label).uid
+        self.directory.wal_identity(label).uid
     }
 
     /// Deletes a node's directory, or moves it aside during recovery. Its files must be closed.
@@ -148,8 +148,8 @@ impl ClusterDir {
         if image.open(file).and_then(|file| flip_bit(&*file, offset, bit)).is_err() {
             return false;
         }
-        let log = LogSummary::read(Arc::new(image), self.directory.log_identity(label), LogOptions::default());
-        log.is_err_and(|error| error.is_damage())
+        let wal = WalSummary::read(Arc::new(image), self.directory.wal_identity(label), WalOptions::default());
+        wal.is_err_and(|error| error.is_damage())
     }
 
     /// Returns the store that a node would recover if it lost power now, or `None` if it would refuse to start.
@@ -165,7 +165,7 @@ impl ClusterDir {
 
     fn recover_image(&self, disk: &FaultyDisk, label: &str, config: &ClusterConfig) -> Option<(Store, RecoveredState)> {
         let image = disk.durable_image(label).ok()?;
-        let identity = self.directory.log_identity(label);
+        let identity = self.directory.wal_identity(label);
         // The store is read once, so more shards would be wasted.
         Store::open(Arc::new(image), identity, StoreOptions { shards: 1, ..config.store_options() }).ok()
     }

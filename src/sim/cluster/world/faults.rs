@@ -610,7 +610,7 @@ impl World {
     }
 
     pub(crate) fn stopped_log_note(&self, id: NodeId) -> Option<String> {
-        self.log_error(id)?;
+        self.wal_error(id)?;
         let label = self.label(id);
         Some(format!("the log of {label} accepts no writes until a restart: restart {label}"))
     }

@@ -7,8 +7,8 @@ use kvsim_core::node::{Node, Replica};
 use kvsim_core::protocol::agent::Agent;
 use kvsim_core::protocol::envelope::RequestId;
 use kvsim_core::storage::StorageError;
-use kvsim_core::storage::log::TornTail;
 use kvsim_core::storage::record::Record;
+use kvsim_core::storage::wal::TornTail;
 use kvsim_core::types::{Epoch, Time};
 
 use super::capacity::RequestQueue;
@@ -41,7 +41,7 @@ pub(crate) struct Host {
     /// backup.
     pub(crate) has_lost_unnoticed: bool,
     /// The end of its log before its last crash.
-    pub(crate) crashed_log: Option<CrashedLog>,
+    pub(crate) crashed_log: Option<CrashedWal>,
     /// The bytes that the start of its process has cut off its log.
     pub(crate) torn: Option<TornTail>,
     /// True if it has left the ring and only finishes the operations that it coordinates.
@@ -56,7 +56,7 @@ pub(crate) struct Host {
 
 /// The end of a log just before a crash. The files cannot tell afterwards which records are gone.
 #[derive(Debug)]
-pub(crate) struct CrashedLog {
+pub(crate) struct CrashedWal {
     pub(crate) at: Time,
     pub(crate) is_power_loss: bool,
     /// The sequence number of the last record, even if that was only staged.

@@ -19,8 +19,8 @@ use kvsim_core::ring::topology::{Topology, TopologyCache};
 use kvsim_core::storage::StorageError;
 use kvsim_core::storage::directory::{self, Note};
 use kvsim_core::storage::disk::Disk;
-use kvsim_core::storage::log::{Log, SyncPolicy};
 use kvsim_core::storage::store::{RecoveredState, Store};
+use kvsim_core::storage::wal::{SyncPolicy, Wal};
 use kvsim_core::types::{Duration, NodeId, Version};
 
 use super::World;
@@ -165,7 +165,7 @@ impl World {
             flip_bit(&*file, offset, bit)?;
 
             let Some((_, state)) = self.dir.after_power_loss(label, &self.config) else { return Ok(()) };
-            if state.log.set_aside.is_some() || state.log.lacks_end || accepted(state) == before {
+            if state.wal.set_aside.is_some() || state.wal.lacks_end || accepted(state) == before {
                 return Ok(());
             }
             flip_bit(&*file, offset, bit)?;
@@ -254,7 +254,7 @@ impl World {
         self.faults.last_disruption = now;
         if let Some(host) = self.nodes.get_mut(&id) {
             host.start(node, now);
-            host.note_recovery(&recovered.log);
+            host.note_recovery(&recovered.wal);
         }
         sink.observe(self, Observation::ProcessStarted { node: id, newest });
         Ok(recovered)
@@ -375,13 +375,13 @@ impl World {
     ///
     /// Without `recover_prefix` a missing log is an error, like a missing segment.
     pub(crate) fn replace_log(&self, label: &str) -> Result<String, Error> {
-        self.dir.directory.replace_missing_log(label, self.config.recover_prefix)?;
-        Ok(directory::missing_log_note(label))
+        self.dir.directory.replace_missing_wal(label, self.config.recover_prefix)?;
+        Ok(directory::missing_wal_note(label))
     }
 
     /// Calls [`World::replace_log`] if a node has no log.
     pub(crate) fn replace_log_if_missing(&self, label: &str) -> Result<Option<String>, Error> {
-        if Log::exists(&*self.dir.disk(), label)? { Ok(None) } else { self.replace_log(label).map(Some) }
+        if Wal::exists(&*self.dir.disk(), label)? { Ok(None) } else { self.replace_log(label).map(Some) }
     }
 }
 

@@ -2,21 +2,21 @@
 //!
 //! The files are read below the node's own disk. So a look meets no injected fault, and makes no log write early.
 
-use kvsim_core::storage::log::{LogFollower, LogIdentity, LogRecovery};
+use kvsim_core::storage::wal::{WalFollower, WalIdentity, WalRecovery};
 use kvsim_core::types::NodeId;
 
 use super::World;
-use super::host::{CrashedLog, Host};
+use super::host::{CrashedWal, Host};
 use super::observation::Crash;
 
 impl World {
     /// Returns the name and the identifier of a host's log.
-    pub(crate) fn log_identity(&self, host: &Host) -> LogIdentity {
-        self.dir.directory.log_identity(&host.label)
+    pub(crate) fn wal_identity(&self, host: &Host) -> WalIdentity {
+        self.dir.directory.wal_identity(&host.label)
     }
 
     /// Returns the last sequence number that is certain to survive a power loss. `follower` has read the host's log.
-    pub(crate) fn synced_sequence(&self, host: &Host, follower: &LogFollower) -> u64 {
+    pub(crate) fn synced_sequence(&self, host: &Host, follower: &WalFollower) -> u64 {
         match &host.process {
             Some(process) => process.replica().store().synced_sequence(),
             None => follower.last_within(&*self.dir.disk(), |file| self.dir.synced(&host.label, file)),
@@ -26,18 +26,18 @@ impl World {
     /// Remembers the end of the log of a node that is about to crash.
     pub(super) fn remember_log(&mut self, id: NodeId, crash: Crash) {
         let (Some(host), Some(store)) = (self.nodes.get(&id), self.store(id)) else { return };
-        let progress = store.log_progress();
+        let progress = store.wal_progress();
 
         let is_power_loss = crash == Crash::PowerLoss;
         let mut records = Vec::new();
         // A kill leaves the files as they are.
         if is_power_loss && progress.synced < progress.written {
-            records.extend(LogFollower::default().read(&*self.dir.disk(), &self.log_identity(host), MAX_RECORDS).last);
+            records.extend(WalFollower::default().read(&*self.dir.disk(), &self.wal_identity(host), MAX_RECORDS).last);
         }
         records.extend(store.staged_records());
         records.drain(..records.len().saturating_sub(MAX_RECORDS));
 
-        let crashed = CrashedLog { at: self.now, is_power_loss, appended: progress.appended, records, recovered: None };
+        let crashed = CrashedWal { at: self.now, is_power_loss, appended: progress.appended, records, recovered: None };
         if let Some(host) = self.nodes.get_mut(&id) {
             host.crashed_log = Some(crashed);
             host.torn = None;
@@ -47,7 +47,7 @@ impl World {
 
 impl Host {
     /// Notes what a start has found in the log.
-    pub(super) fn note_recovery(&mut self, log: &LogRecovery) {
+    pub(super) fn note_recovery(&mut self, log: &WalRecovery) {
         self.torn = log.torn;
         // Damage is no work of the crash, and the start reports it.
         self.crashed_log.take_if(|_| log.set_aside.is_some() || log.lacks_end);

@@ -13,7 +13,7 @@ use kvsim_core::protocol::hints::HintCounts;
 use kvsim_core::protocol::ring_change::{Change, ChangeOutcome};
 use kvsim_core::ring::Member;
 use kvsim_core::ring::topology::Topology;
-use kvsim_core::storage::log::LogRecovery;
+use kvsim_core::storage::wal::WalRecovery;
 use kvsim_core::types::{NodeId, Partition, Time, Version};
 
 use super::World;
@@ -81,9 +81,9 @@ pub enum Observation<'a> {
     /// A new node runs.
     Created(&'a Member),
     /// A node of a cluster that is being opened runs.
-    Recovered { node: NodeId, log: &'a LogRecovery },
+    Recovered { node: NodeId, log: &'a WalRecovery },
     /// A node that was down runs again. It `is_unaware` if its disk was damaged, and it has not noticed.
-    Restarted { node: NodeId, log: &'a LogRecovery, is_unaware: bool },
+    Restarted { node: NodeId, log: &'a WalRecovery, is_unaware: bool },
     /// A node that was down does not start.
     RestartFailed { node: NodeId, error: &'a Error },
 

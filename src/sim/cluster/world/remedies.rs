@@ -94,6 +94,6 @@ impl World {
 
     /// Returns true if the log of a node has stopped, and no injected fault explains that.
     pub(crate) fn has_real_disk_failure(&self, id: NodeId) -> bool {
-        self.log_error(id).is_some() && self.nodes.get(&id).is_some_and(|host| !host.had_disk_fault)
+        self.wal_error(id).is_some() && self.nodes.get(&id).is_some_and(|host| !host.had_disk_fault)
     }
 }

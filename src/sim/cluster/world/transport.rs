@@ -3,7 +3,7 @@
 use kvsim_core::node::{Durability, Node, Now};
 use kvsim_core::protocol::agent::AgentMessage;
 use kvsim_core::protocol::envelope::{Body, Envelope, RequestId};
-use kvsim_core::storage::log::SyncPolicy;
+use kvsim_core::storage::wal::SyncPolicy;
 use kvsim_core::types::{Duration, NodeId};
 
 use super::event::SimEvent;

@@ -5,7 +5,7 @@ use kvsim_core::protocol::agent::{AgentEvent, ChangeId, LeaderTask};
 use kvsim_core::protocol::membership::MembershipEvent;
 use kvsim_core::protocol::message::{Refusal, Reply};
 use kvsim_core::protocol::ring_change::ChangeOutcome;
-use kvsim_core::protocol::witness::{LogClaim, LogMark};
+use kvsim_core::protocol::witness::{WalClaim, WalMark};
 use kvsim_core::types::{CacheMode, RangeDigest, RangeFloor};
 use kvsim_sim::api::{HealScope, MessageKind};
 use kvsim_sim::cluster::world::event::SimEvent;
@@ -410,9 +410,9 @@ fn event_about_a_peer_needs_its_cause() {
 fn gossip_heartbeat_and_trust_need_their_causes() {
     let mut scene = Scene::new();
     let Scene { leader, follower, term, epoch, .. } = scene;
-    let first = LogMark { epoch: Epoch(1), sequence: 1 };
+    let first = WalMark { epoch: Epoch(1), sequence: 1 };
     let fetch = envelope(follower, leader, Body::Agent(AgentMessage::Fetch));
-    scene.receive(&Envelope { log: Some(LogClaim { first, synced: first }), ..fetch });
+    scene.receive(&Envelope { wal: Some(WalClaim { first, synced: first }), ..fetch });
     scene.finds("KV-3", "found a log that ends at record 1 of epoch 1");
 
     scene.ahead = Duration::SECOND;

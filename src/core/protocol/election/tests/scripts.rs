@@ -133,7 +133,7 @@ impl Cluster {
         let record = TopologyRecord { epoch, next_node, voters, ..Topology::empty(3, 1).record().clone() };
         let (first, options) = (Arc::new(Topology::new(record)), ElectionOptions::default());
         let start =
-            |id| Election::new(NodeId(id), HardState::from_log(None), first.clone(), options, Time(0), &mut || 0);
+            |id| Election::new(NodeId(id), HardState::from_wal(None), first.clone(), options, Time(0), &mut || 0);
         *self = Cluster { nodes: (1..=nodes).map(|id| (id, start(id))).collect(), ..Cluster::default() };
     }
 

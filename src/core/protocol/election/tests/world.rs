@@ -115,7 +115,7 @@ impl World {
         let committed = if forgetful { &self.first } else { &node.known };
         // By way of its bytes, as from a log.
         let noted = if node.is_disk_lost { LOST_VOTE.to_vec() } else { node.disk.encode() };
-        let ballot = HardState::from_log(Some(&noted));
+        let ballot = HardState::from_wal(Some(&noted));
         assert_eq!(ballot.is_none(), node.is_disk_lost, "a ballot of its own");
         let mut random = || self.rng.next_u64();
         let options = ElectionOptions::default();

@@ -8,7 +8,7 @@ use crate::protocol::envelope::{Body, OperationId, RequestId, TaskId};
 use crate::protocol::membership::DataHealth;
 use crate::protocol::message::{Origin, Refusal, Reply, Request};
 use crate::protocol::wire::{Envelope, PeerAddr, PeerList};
-use crate::protocol::witness::{LogClaim, LogMark};
+use crate::protocol::witness::{WalClaim, WalMark};
 use crate::ring::Member;
 use crate::ring::topology::{MAX_VOTERS, Stage, Topology};
 use crate::types::{
@@ -70,15 +70,15 @@ pub(super) fn envelopes() -> Vec<Envelope> {
     let elections = elections().into_iter().map(agent::AgentMessage::Election);
     let agents = agents().into_iter().chain(elections).map(Body::Agent);
     let bodies = requests.chain(answers).chain(agents).chain([Body::RolledBack { run: RunId(4) }]).enumerate();
-    let mark = LogMark { epoch: EPOCH, sequence: u64::MAX };
-    let claim = LogClaim { first: mark, synced: mark };
+    let mark = WalMark { epoch: EPOCH, sequence: u64::MAX };
+    let claim = WalClaim { first: mark, synced: mark };
     bodies
         .map(|(at, body)| {
             let about = abouts()[at % 4];
             Envelope {
                 from: NodeId(at as u32),
                 run: RunId(u64::MAX),
-                log: (at % 2 == 0).then_some(claim),
+                wal: (at % 2 == 0).then_some(claim),
                 future: (at % 3 == 0).then_some(Time::NEVER),
                 to: NodeId(u32::MAX),
                 request_id: about,

@@ -316,7 +316,7 @@ fn close_is_logged_after_step_back() {
     store.log_close(Time(60)).unwrap();
     store.sync().unwrap();
     let (_, restored) = open(&disk.after_power_loss(), 4_096);
-    assert_eq!((restored.clock, restored.log.records), (Time(70), 2));
+    assert_eq!((restored.clock, restored.wal.records), (Time(70), 2));
 }
 
 #[test]
@@ -333,7 +333,7 @@ fn clock_and_recovering_flag_are_restored() {
     let disk = disk.after_power_loss();
     let (store, restored) = open(&disk, 4_096);
     assert_eq!((restored.clock, restored.recovering, restored.newest), (Time(70), true, Some(version(41))));
-    assert_eq!(restored.log.records, 4);
+    assert_eq!(restored.wal.records, 4);
     store.set_recovering(false).unwrap();
     store.sync().unwrap();
     let (store, restored) = open(&disk.after_power_loss(), 4_096);
@@ -426,8 +426,8 @@ fn failed_log_refuses_writes() {
     let PutResult::Applied { position, .. } = put(&store, 2, &entry(11)) else { panic!("not applied") };
     assert_eq!(store.commit(position).unwrap_err().code(), "KV-E120");
     assert_eq!(store.failure().unwrap().code(), "KV-E120");
-    assert!(matches!(store.put(Epoch(0), &key(3), &entry(12)), Err(StoreRefusal::Log(_))));
-    assert!(matches!(store.discard(Epoch(0), &[TokenRange::ALL]), Err(StoreRefusal::Log(_))));
+    assert!(matches!(store.put(Epoch(0), &key(3), &entry(12)), Err(StoreRefusal::Wal(_))));
+    assert!(matches!(store.discard(Epoch(0), &[TokenRange::ALL]), Err(StoreRefusal::Wal(_))));
     assert_eq!(get(&store, 1), Some(entry(10)), "what was committed can be read");
     assert!(store.maintain(Time(0)).is_err() && store.verify().is_err());
 }

@@ -34,8 +34,8 @@ fn without_droppable(contents: Vec<(Key, Entry)>) -> Vec<(Key, Entry)> {
 }
 
 #[test]
-fn merge_survives_crash_at_every_step() {
-    let mut merged_whole = 0;
+fn compaction_survives_crash_at_every_step() {
+    let mut compacted_whole = 0;
     for effect in [CrashEffect::Nothing, CrashEffect::Half, CrashEffect::Whole] {
         for step in 0.. {
             let memory = MemoryDisk::new();
@@ -63,22 +63,22 @@ fn merge_survives_crash_at_every_step() {
                 let held = without_droppable(contents(&again));
                 assert!(held == *at_least || held == written, "{effect:?} at step {step}: {held:?}");
                 assert_sound(&again);
-                merge_all(&again);
+                compact_all(&again);
                 assert_eq!(without_droppable(contents(&again)), held);
                 assert_sound(&again);
             }
             if !faulty.crashed() {
                 assert!(step > 10, "only {step} steps: nothing was merged");
-                merged_whole += 1;
+                compacted_whole += 1;
                 break;
             }
         }
     }
-    assert_eq!(merged_whole, 3);
+    assert_eq!(compacted_whole, 3);
 }
 
 #[test]
-fn disk_fault_during_merge_loses_nothing() {
+fn disk_fault_during_compaction_loses_nothing() {
     for step in 0..40 {
         let memory = MemoryDisk::new();
         let faulty = Arc::new(FaultyDisk::new(Arc::new(memory.clone())));

@@ -142,7 +142,7 @@ struct Machine {
     uncommitted: Vec<State>,
     /// The same since the last sync: what a power loss may leave.
     unsynced: Vec<State>,
-    position: Option<LogPosition>,
+    position: Option<WalPosition>,
     /// The cached values, the newest first.
     cached: Vec<(Key, Value)>,
     reads: u64,
@@ -176,7 +176,7 @@ impl Machine {
     }
 
     /// A change that is made already gives the position of an older record.
-    fn wait_for(&mut self, position: LogPosition) {
+    fn wait_for(&mut self, position: WalPosition) {
         self.position = self.position.max(Some(position));
     }
 
@@ -424,7 +424,7 @@ proptest! {
         let may_be = machine.unsynced.clone();
         let image = machine.disk.after_power_loss();
         machine.reopen(image, &may_be);
-        merge_all(&machine.store);
+        compact_all(&machine.store);
         assert_sound(&machine.store);
     }
 }

@@ -20,7 +20,7 @@ fn write(store: &Store, thread: u32, random: &mut Rng, step: u64) -> Option<(u64
         Ok(PutResult::Applied { position, .. }) => Some(position),
         Ok(PutResult::Superseded { staged, .. }) => staged,
         Err(StoreRefusal::Epoch(_) | StoreRefusal::BelowFloor(_)) => return None,
-        Err(StoreRefusal::Log(error)) => panic!("{error}"),
+        Err(StoreRefusal::Wal(error)) => panic!("{error}"),
     };
     if let Some(position) = staged.filter(|_| random.below(4) == 0) {
         store.commit(position).unwrap();
@@ -45,15 +45,15 @@ fn run(store: &Store, act: impl Fn(u32, &mut Rng, u64) + Sync) {
         }
     });
     // Most puts were not committed, and a kill would take the last of them.
-    store.log.write().unwrap();
+    store.wal.write().unwrap();
     // How many are left depends on how the threads met; unmerged, all that were ever begun would be.
-    let segments = store.log.segments();
+    let segments = store.wal.segments();
     let begun = segments.last().unwrap().segment;
     assert!(segments.len() < begun as usize / 2, "{} of {begun} segments are left", segments.len());
 }
 
 #[test]
-fn versions_are_monotonic_under_concurrent_merges() {
+fn versions_are_monotonic_under_concurrent_compactions() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, 4_096);
     let reads = AtomicUsize::new(0);
@@ -141,7 +141,7 @@ fn raise_epoch_fences_concurrent_puts() {
             _ => {}
         };
     };
-    store.log.scan(check).unwrap();
+    store.wal.scan(check).unwrap();
     assert_sound(&store);
 }
 
@@ -164,7 +164,7 @@ fn discard_is_logged_shard_by_shard() {
                 assert!(ranges.iter().all(|range| range.last < last.first), "{ranges:?}");
             }
         };
-        store.log.scan(check).unwrap();
+        store.wal.scan(check).unwrap();
         assert!(held_up.keys() > 0);
         drop(held_up);
         discard.join().unwrap().unwrap();

@@ -435,7 +435,7 @@ fn duplicate_excuses_only_its_own_put() {
         origin: Origin::Client,
     });
     let (from, to) = (NodeId(1), NodeId(2));
-    let envelope = Envelope { from, run: RunId(0), log: None, future: None, to, request_id: RequestId::Agent, body };
+    let envelope = Envelope { from, run: RunId(0), wal: None, future: None, to, request_id: RequestId::Agent, body };
     cluster.observers.observe(&cluster.world, Observation::Duplicated(&envelope));
     cluster.observers.checkers.values.on_failed(version);
     assert_eq!(found(&mut cluster), [""; 0]);

@@ -72,7 +72,7 @@ impl HeldVersions {
             let Some(host) = world.nodes.get(&held.node) else { return true };
             let found = world.held_of(held.node, key);
             // A log that has failed does not write what is staged, so only a restart tells which version is left.
-            let is_stuck = found.is_some_and(|(_, is_written)| !is_written && world.log_error(held.node).is_some());
+            let is_stuck = found.is_some_and(|(_, is_written)| !is_written && world.wal_error(held.node).is_some());
             host.process.is_some() && (is_stuck || found.map(|(version, _)| version) != held.version)
         };
         self.by_key.get_mut(key).map(|all| all.extract_if(.., is_replaced).collect()).unwrap_or_default()

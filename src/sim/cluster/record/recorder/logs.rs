@@ -4,9 +4,9 @@
 //! log of a node that is down.
 
 use kvsim_core::protocol::election::HardState;
-use kvsim_core::storage::log::{LogFollower, NewRecords};
 use kvsim_core::storage::record::{LostData, Record, RecordBody};
 use kvsim_core::storage::store::ObsoleteRecords;
+use kvsim_core::storage::wal::{NewRecords, WalFollower};
 
 use super::caches::CacheRecorder;
 use super::keys::shown_value;
@@ -28,7 +28,7 @@ pub(super) struct LogRecorder {
 #[derive(Debug, Default)]
 struct LogTail {
     node: Label,
-    follower: LogFollower,
+    follower: WalFollower,
     /// The generation of the node's process and the size of its log when it was last read; no size while it is down.
     seen: Option<(u64, Option<u64>)>,
     /// The last records, each with `true` if the recording has it as obsolete.
@@ -129,8 +129,8 @@ impl LogTail {
     fn read(&mut self, world: &World, host: &Host) -> Option<usize> {
         let disk = world.dir.disk();
         let NewRecords { continues, count, last } = match &host.process {
-            Some(process) => process.replica().store().follow_log(&mut self.follower, &*disk, MAX_RECORDS),
-            None => self.follower.read(&*disk, &world.log_identity(host), MAX_RECORDS),
+            Some(process) => process.replica().store().follow_wal(&mut self.follower, &*disk, MAX_RECORDS),
+            None => self.follower.read(&*disk, &world.wal_identity(host), MAX_RECORDS),
         };
 
         if !continues {

@@ -9,8 +9,8 @@ use std::mem;
 use std::sync::Arc;
 
 use kvsim_core::node::ClientOp;
-use kvsim_core::storage::log::LogFollower;
 use kvsim_core::storage::record::RecordBody;
+use kvsim_core::storage::wal::WalFollower;
 use kvsim_core::types::{Entry, Key, NodeId, Time};
 
 use super::state::RateLimit;
@@ -89,9 +89,9 @@ impl KeySampler {
             *known = (*known).max(Some((entry.version, entry.value.is_some() || entry.intent().is_some())));
         };
         for host in world.nodes.values().filter(|host| host.process.is_none()) {
-            LogFollower::default().read_each(
+            WalFollower::default().read_each(
                 &*world.dir.disk(),
-                &world.log_identity(host),
+                &world.wal_identity(host),
                 usize::MAX,
                 &mut |record| {
                     if let RecordBody::Version { key, entry } = &record.body

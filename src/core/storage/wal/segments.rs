@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Location, LogIdentity, LogPosition, files};
+use super::{Location, WalIdentity, WalPosition, files};
 use crate::storage::StorageError;
 use crate::storage::disk::{Disk, DiskFile};
 use crate::storage::record::{
@@ -39,7 +39,7 @@ impl Segment {
     /// The inner error is damage, which `--recover prefix` may set aside. After the outer one nobody may touch the file.
     pub fn load(
         disk: &dyn Disk,
-        identity: &LogIdentity,
+        identity: &WalIdentity,
         ordinal: u32,
         first: u64,
     ) -> Result<Result<Segment, StorageError>, StorageError> {
@@ -115,8 +115,8 @@ impl Segment {
     }
 
     /// Returns the position after its last record.
-    pub fn end(&self) -> LogPosition {
-        LogPosition::new(self.ordinal, self.bytes)
+    pub fn end(&self) -> WalPosition {
+        WalPosition::new(self.ordinal, self.bytes)
     }
 }
 

@@ -4,10 +4,10 @@ use super::*;
 
 /// Fills the open segment up, so that the next record begins another. The keys are never touched again: all live.
 fn fill(store: &Store, from: u64) {
-    let segments = store.log.segments().len();
+    let segments = store.wal.segments().len();
     for number in from.. {
         commit(store, put(store, number, &entry(1)));
-        if store.log.segments().len() > segments {
+        if store.wal.segments().len() > segments {
             return;
         }
     }
@@ -20,10 +20,10 @@ fn live(store: &Store, from: u64) {
 
 /// Overwrites one key until the open segment has gone over: garbage, all but one record.
 fn waste(store: &Store, number: u64, from: u64) {
-    let segments = store.log.segments().len();
+    let segments = store.wal.segments().len();
     for time in from.. {
         commit(store, put(store, number, &entry(time)));
-        if store.log.segments().len() > segments {
+        if store.wal.segments().len() > segments {
             return;
         }
     }
@@ -36,7 +36,7 @@ fn reopened(disk: &MemoryDisk) -> Store {
 const SEGMENT: u32 = 1_024;
 
 #[test]
-fn merge_keeps_only_newest_versions() {
+fn compaction_keeps_only_newest_versions() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, SEGMENT);
     for time in 1..400 {
@@ -45,7 +45,7 @@ fn merge_keeps_only_newest_versions() {
     }
     let (before, bytes, digest) =
         (contents(&store), store.stats().log_bytes, store.digests(&[[TokenRange::ALL]], Time(0)));
-    assert!(merge_all(&store) > 0);
+    assert!(compact_all(&store) > 0);
     assert!(store.stats().log_bytes < bytes / 5, "{} of {bytes} bytes are left", store.stats().log_bytes);
     assert_eq!(contents(&store), before);
     assert_sound(&store);
@@ -53,22 +53,22 @@ fn merge_keeps_only_newest_versions() {
     assert_eq!(contents(&store), before);
     assert_eq!(store.digests(&[[TokenRange::ALL]], Time(0)), digest);
     assert_sound(&store);
-    assert_eq!(merge_all(&store), 0, "a merged log is not merged again");
+    assert_eq!(compact_all(&store), 0, "a merged log is not merged again");
 }
 
 #[test]
-fn merge_steps_interleave_with_writes() {
+fn compaction_steps_interleave_with_writes() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, 1 << 20);
     for time in 1..24_000 {
         put(&store, time % 14_000, &Entry { value: Some(value(time, 60)), ..entry(time) });
     }
     store.sync().unwrap();
-    assert_eq!(store.log.segments().len(), 3);
+    assert_eq!(store.wal.segments().len(), 3);
     fill(&store, 14_000);
     store.sync().unwrap();
     let mut steps = 0;
-    while store.log.segments().len() == 4 && steps < 1_000 {
+    while store.wal.segments().len() == 4 && steps < 1_000 {
         store.maintain(Time(0)).unwrap();
         steps += 1;
         // Some of these are copied already, some not: both copies must be let go.
@@ -86,12 +86,12 @@ fn merge_steps_interleave_with_writes() {
 /// B10. The tombstone is below its floor, but the merge does not include the oldest segment. The deleted value may
 /// still be there.
 #[test]
-fn partial_merge_keeps_tombstone() {
+fn partial_compaction_keeps_tombstone() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, SEGMENT);
     commit(&store, put(&store, 0, &entry(5)));
     fill(&store, 1_000);
-    let oldest = store.log.segments()[0].segment;
+    let oldest = store.wal.segments()[0].segment;
     commit(&store, put(&store, 0, &tombstone(6)));
     live(&store, 2_000);
     for round in 0..4 {
@@ -99,8 +99,8 @@ fn partial_merge_keeps_tombstone() {
     }
     store.raise_floor(store.epoch(), &[TokenRange::ALL], version(50)).unwrap();
     store.sync().unwrap();
-    assert!(merge_all(&store) > 0);
-    assert_eq!(store.log.segments()[0].segment, oldest, "the oldest segment was to stay");
+    assert!(compact_all(&store) > 0);
+    assert_eq!(store.wal.segments()[0].segment, oldest, "the oldest segment was to stay");
     assert_eq!((get(&store, 0), store.stats().tombstones), (None, 1));
     assert_sound(&store);
     let store = reopened(&disk);
@@ -109,7 +109,7 @@ fn partial_merge_keeps_tombstone() {
 
 /// A new version replaces a tombstone that the running merge is about to drop.
 #[test]
-fn put_over_tombstone_survives_merge() {
+fn put_over_tombstone_survives_compaction() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, 1 << 18);
     store.raise_floor(store.epoch(), &[TokenRange::ALL], version(50)).unwrap();
@@ -124,8 +124,8 @@ fn put_over_tombstone_survives_merge() {
     store.raise_floor(store.epoch(), &[TokenRange::ALL], version(80)).unwrap();
     store.sync().unwrap();
     let mut steps = 0;
-    let before = store.log.segments();
-    while store.log.segments()[0] == before[0] {
+    let before = store.wal.segments();
+    while store.wal.segments()[0] == before[0] {
         store.maintain(Time(0)).unwrap();
         steps += 1;
         for number in 0..3_000 {
@@ -144,26 +144,26 @@ fn put_over_tombstone_survives_merge() {
 
 /// The merge does not include the oldest segment. The discarded value may still be there.
 #[test]
-fn partial_merge_keeps_discard() {
+fn partial_compaction_keeps_discard() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, SEGMENT);
     commit(&store, put(&store, 0, &entry(5)));
     fill(&store, 1_000);
-    let oldest = store.log.segments()[0].segment;
+    let oldest = store.wal.segments()[0].segment;
     store.discard(Epoch(0), &[TokenRange { first: key(0).token(), last: key(0).token() }]).unwrap();
     live(&store, 2_000);
     for round in 0..4 {
         waste(&store, 1, 100 * (round + 1));
     }
-    assert!(merge_all(&store) > 0);
-    assert_eq!(store.log.segments()[0].segment, oldest, "the oldest segment was to stay");
+    assert!(compact_all(&store) > 0);
+    assert_eq!(store.wal.segments()[0].segment, oldest, "the oldest segment was to stay");
     assert_sound(&store);
     assert_eq!(get(&reopened(&disk), 0), None);
 }
 
 /// A tombstone is purged only by a merge that includes the oldest segment.
 #[test]
-fn merge_purges_tombstones_below_floor() {
+fn compaction_purges_tombstones_below_floor() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, SEGMENT);
     for time in 1..100 {
@@ -173,13 +173,13 @@ fn merge_purges_tombstones_below_floor() {
         commit(&store, put(&store, number, &tombstone(200 + number)));
     }
     waste(&store, 1_000, 1_000);
-    merge_all(&store);
+    compact_all(&store);
     assert_eq!(store.stats().tombstones, 40, "without a floor they stay");
     // Only the floor makes garbage of the merged segments now.
     store.raise_floor(store.epoch(), &[TokenRange::ALL], version(219)).unwrap();
-    assert!(merge_all(&store) > 0);
+    assert!(compact_all(&store) > 0);
     waste(&store, 1_000, 2_000);
-    merge_all(&store);
+    compact_all(&store);
     assert_eq!(store.stats().tombstones, 20);
     assert_sound(&store);
     store.sync().unwrap();
@@ -192,7 +192,7 @@ fn merge_purges_tombstones_below_floor() {
 }
 
 #[test]
-fn merge_drops_obsolete_control_records() {
+fn compaction_drops_obsolete_control_records() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, 4 * SEGMENT);
     for epoch in 1..6 {
@@ -208,7 +208,7 @@ fn merge_drops_obsolete_control_records() {
     waste(&store, 1_000, 1_000);
     waste(&store, 1_000, 1_500);
     assert_eq!(controls(&store), [5, 3, 5, 0, 20]);
-    assert_eq!(merge_all(&store), 1);
+    assert_eq!(compact_all(&store), 1);
     assert_eq!(controls(&store), [1, 1, 0, 0, 5], "the newest of each kind, and the merge's own clock record");
     for floor in 60..65 {
         store.raise_floor(store.epoch(), &[upper_half()], version(floor)).unwrap();
@@ -216,7 +216,7 @@ fn merge_drops_obsolete_control_records() {
     waste(&store, 1_000, 2_000);
     waste(&store, 1_000, 2_500);
     assert_eq!(controls(&store), [1, 1, 0, 5, 5]);
-    assert_eq!(merge_all(&store), 1);
+    assert_eq!(compact_all(&store), 1);
     assert_eq!(controls(&store), [1, 1, 0, 1, 5]);
     assert_eq!(store.ballot().unwrap().as_deref(), Some(b"ballot 5".as_slice()), "moved, and still found");
     assert_sound(&store);
@@ -244,13 +244,13 @@ fn controls(store: &Store) -> [usize; 5] {
         }] += 1;
     };
     store.sync().unwrap();
-    store.log.scan(count).unwrap();
+    store.wal.scan(count).unwrap();
     [counts[0], counts[1], counts[2], counts[3], counts[4]]
 }
 
 /// A floor whose range was discarded in part is kept for the rest, and then the discard must be kept too.
 #[test]
-fn merge_does_not_restore_discarded_floor() {
+fn compaction_does_not_restore_discarded_floor() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, SEGMENT);
     store.raise_floor(store.epoch(), &[TokenRange::ALL], version(50)).unwrap();
@@ -258,7 +258,7 @@ fn merge_does_not_restore_discarded_floor() {
     for round in 1..5 {
         waste(&store, 1_000, 100 * round);
     }
-    assert!(merge_all(&store) > 0);
+    assert!(compact_all(&store) > 0);
     assert_sound(&store);
     let store = reopened(&disk);
     let number = (0..).find(|number| upper_half().contains(key(*number).token())).unwrap();
@@ -268,7 +268,7 @@ fn merge_does_not_restore_discarded_floor() {
 
 /// A merge may drop a record only after the record that supersedes it is durable.
 #[test]
-fn power_loss_after_merge_keeps_synced_keys() {
+fn power_loss_after_compaction_keeps_synced_keys() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, SEGMENT);
     for number in 0..12 {
@@ -280,8 +280,8 @@ fn power_loss_after_merge_keeps_synced_keys() {
     for number in 0..12 {
         commit(&store, put(&store, number, &entry(6)));
     }
-    assert_eq!(store.log.segments().len(), 3, "the new versions were to be in the open segment");
-    assert_eq!(merge_all(&store), 1);
+    assert_eq!(store.wal.segments().len(), 3, "the new versions were to be in the open segment");
+    assert_eq!(compact_all(&store), 1);
     let (store, _) = open(&disk.after_power_loss(), SEGMENT);
     for number in 0..12 {
         assert!(get(&store, number).is_some(), "key{number} was synced, and is gone");
@@ -291,14 +291,14 @@ fn power_loss_after_merge_keeps_synced_keys() {
 /// B12: a session resumes after the newest version in the log. It must not reuse a version whose record a merge has
 /// dropped.
 #[test]
-fn merge_keeps_clock_of_discarded_version() {
+fn compaction_keeps_clock_of_discarded_version() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, SEGMENT);
     put(&store, 0, &entry(900_000));
     fill(&store, 1_000);
     store.discard(Epoch(0), &[TokenRange::ALL]).unwrap();
     waste(&store, 1_000, 1);
-    assert!(merge_all(&store) > 0);
+    assert!(compact_all(&store) > 0);
     let (_, restored) = open(&disk.after_kill(), SEGMENT);
     assert!(restored.newest < Some(version(900_000)), "its record is still in the log");
     assert_eq!(restored.clock, Time(900_000));
@@ -307,7 +307,7 @@ fn merge_keeps_clock_of_discarded_version() {
 /// The newest version is discarded at the end of a merge, when its copy is written but not yet in the table. The clock
 /// must still be restored.
 #[test]
-fn discard_racing_merge_keeps_clock() {
+fn discard_racing_compaction_keeps_clock() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, SEGMENT);
     let range = |number| TokenRange { first: key(number).token(), last: key(number).token() };
@@ -317,29 +317,29 @@ fn discard_racing_merge_keeps_clock() {
     put(&store, other, &entry(1));
     [1, 500, 1_000].into_iter().for_each(|from| waste(&store, 1_000, from));
     store.maintain(Time(0)).unwrap();
-    assert!(store.merging.lock().unwrap().running.is_some(), "the next step ends the merge");
+    assert!(store.compacting.lock().unwrap().running.is_some(), "the next step ends the merge");
     let place = || store.table.lock(key(0).token()).get(&key(0)).map(|slot| slot.at);
     let before = place();
     std::thread::scope(|scope| {
         // While this is held the other version cannot move, and the merge cannot end.
         let held = store.table.lock_shard(shard_of(other));
-        let merging = scope.spawn(|| store.maintain(Time(0)).unwrap());
+        let compacting = scope.spawn(|| store.maintain(Time(0)).unwrap());
         while place() == before {
-            assert!(!merging.is_finished(), "nothing moved");
+            assert!(!compacting.is_finished(), "nothing moved");
             std::thread::yield_now();
         }
         store.discard(Epoch(0), &[range(0)]).unwrap();
         drop(held);
     });
     store.discard(Epoch(0), &[TokenRange::ALL]).unwrap();
-    assert!(merge_all(&store) > 0);
+    assert!(compact_all(&store) > 0);
     let (_, restored) = open(&disk.after_kill(), SEGMENT);
     assert!(restored.newest < Some(version(900_000)), "its record is still in the log");
     assert_eq!(restored.clock, Time(900_000));
 }
 
 #[test]
-fn failed_merge_keeps_data_and_backs_off() {
+fn failed_compaction_keeps_data_and_backs_off() {
     let faulty = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
     let (store, _) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SEGMENT)).unwrap();
     for time in 1..200 {
@@ -355,12 +355,12 @@ fn failed_merge_keeps_data_and_backs_off() {
     assert_eq!(contents(&store), before);
     assert_sound(&store);
     waste(&store, 3, 1_000);
-    assert!(merge_all(&store) > 0, "a changed log is another matter");
+    assert!(compact_all(&store) > 0, "a changed log is another matter");
     assert_sound(&store);
 }
 
 #[test]
-fn damage_found_by_a_read_or_a_merge_stops_the_log() {
+fn damage_found_by_a_read_or_a_compaction_stops_the_log() {
     for is_read in [true, false] {
         let disk = MemoryDisk::new();
         let (store, _) = open(&disk, SEGMENT);
@@ -387,14 +387,14 @@ fn damage_found_by_a_read_or_a_merge_stops_the_log() {
 }
 
 #[test]
-fn merge_drops_superseded_floors() {
+fn compaction_drops_superseded_floors() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, SEGMENT);
     for time in 1..200 {
         store.promise(store.epoch(), &[upper_half()], version(time)).unwrap();
         store.raise_floor(store.epoch(), &[upper_half()], version(time)).unwrap();
         store.sync().unwrap();
-        merge_all(&store);
+        compact_all(&store);
     }
     assert!(store.stats().log_bytes < 3 * u64::from(SEGMENT), "{}", store.stats().log_bytes);
     assert_eq!(reopened(&disk).floors(&[TokenRange::ALL]), store.floors(&[TokenRange::ALL]));
@@ -402,13 +402,13 @@ fn merge_drops_superseded_floors() {
 }
 
 #[test]
-fn merge_keeps_unexpired_value_below_floor() {
+fn compaction_keeps_unexpired_value_below_floor() {
     let (store, _) = open(&MemoryDisk::new(), SEGMENT);
     let expiring = Entry { expires: Some(Time(51)), ..entry(5) };
     commit(&store, put(&store, 0, &expiring));
     (1..4).for_each(|round| waste(&store, 1, 100 * round));
     store.raise_floor(store.epoch(), &[TokenRange::ALL], version(50)).unwrap();
-    assert!(merge_all(&store) > 0);
+    assert!(compact_all(&store) > 0);
     assert_eq!(get(&store, 0), Some(expiring));
 }
 
@@ -418,12 +418,12 @@ fn close_segment_starts_new_segment() {
     live(&store, 0);
     store.close_segment();
     live(&store, 4);
-    assert_eq!(store.log.segments().len(), 2);
+    assert_eq!(store.wal.segments().len(), 2);
 }
 
 /// The merge has dropped the old value, so recovery must not cut the new one off as a torn tail.
 #[test]
-fn damage_after_merge_is_noticed() {
+fn damage_after_compaction_is_noticed() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, SEGMENT);
     let find = |value: &[u8]| {
@@ -438,14 +438,14 @@ fn damage_after_merge_is_noticed() {
     fill(&store, 1_000);
     fill(&store, 2_000);
     commit(&store, put(&store, 0, &Entry { value: Some(new.clone()), ..entry(2) }));
-    merge_all(&store);
+    compact_all(&store);
     drop(store);
     assert!(find(&old).is_none(), "no merge has dropped the old value");
 
     let (name, mut bytes, offset) = find(&new).unwrap();
     bytes[offset] ^= 1;
     disk.plant(&name, &bytes);
-    let opened = open_on(Arc::new(disk.clone()), options(SEGMENT)).map(|(_, recovered)| recovered.log);
+    let opened = open_on(Arc::new(disk.clone()), options(SEGMENT)).map(|(_, recovered)| recovered.wal);
     assert!(matches!(opened, Err(StorageError::Damaged { .. })), "{opened:?}");
 }
 
@@ -455,14 +455,14 @@ fn tenth_of_a_segment(disk: &MemoryDisk) -> Store {
     for number in 0..100 {
         commit(&store, put(&store, number, &Entry::new(Some(value(number, 1_000)), version(1), None)));
     }
-    assert_eq!(merge_all(&store), 0);
+    assert_eq!(compact_all(&store), 0);
     store
 }
 
 /// Maintains the store as a node does after its last write: once, and then only while a merge runs.
 fn maintain_once(store: &Store) {
     store.maintain(Time(0)).unwrap();
-    while store.is_merging() {
+    while store.is_compacting() {
         store.maintain(Time(0)).unwrap();
     }
 }

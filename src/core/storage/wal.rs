@@ -1,6 +1,6 @@
 //! A node's write-ahead log. Records are staged in memory, written by a commit, and synced as the policy says.
 //!
-//! [`Log::append`] encodes a record into a buffer, without I/O. [`Log::commit`] takes that buffer and writes it. Other
+//! [`Wal::append`] encodes a record into a buffer, without I/O. [`Wal::commit`] takes that buffer and writes it. Other
 //! threads stage into a second buffer meanwhile, and one write then serves them all (group commit). The buffers need no
 //! limit: callers commit what they append, so the operations in flight bound them.
 //!
@@ -13,8 +13,8 @@
 //! The lock order is `writer`, `syncing`, `staging`, `segments`. Only the first two are held during I/O, and the sync of
 //! the policy `interval` holds only `syncing`.
 
+mod compaction;
 pub(super) mod files;
-mod merge;
 mod reader;
 mod recovery;
 mod rescan;
@@ -29,10 +29,10 @@ use super::{StorageError, lock};
 use crate::types::sync::atomic::{AtomicU64, Ordering};
 use crate::types::sync::{Arc, InterruptFlag, Mutex, OnceLock};
 use crate::types::{Duration, named_enum};
-pub(crate) use merge::MergeWriter;
-pub use rescan::{LogFollower, LogSize, NewRecords};
+pub(crate) use compaction::CompactionWriter;
+pub use rescan::{NewRecords, WalFollower, WalSize};
 use segments::{Segment, SegmentMap};
-use writer::{LogWriter, StagedBatch, Staging};
+use writer::{StagedBatch, Staging, WalWriter};
 
 named_enum! {
     /// The policy for syncing the log to the disk. It decides which acknowledged writes survive a power loss.
@@ -51,7 +51,7 @@ named_enum! {
 
 /// The settings of a log.
 #[derive(Clone, Debug)]
-pub struct LogOptions {
+pub struct WalOptions {
     /// The sync policy.
     pub sync: SyncPolicy,
     /// The size limit of a segment (64 MiB by default). A larger record gets a segment of its own.
@@ -62,9 +62,9 @@ pub struct LogOptions {
     pub interrupt: InterruptFlag,
 }
 
-impl Default for LogOptions {
-    fn default() -> LogOptions {
-        LogOptions {
+impl Default for WalOptions {
+    fn default() -> WalOptions {
+        WalOptions {
             sync: SyncPolicy::default(),
             segment_bytes: 64 << 20,
             recover_prefix: false,
@@ -75,7 +75,7 @@ impl Default for LogOptions {
 
 /// The node that a log belongs to.
 #[derive(Clone, Debug)]
-pub struct LogIdentity {
+pub struct WalIdentity {
     /// The node's directory below the disk's root: its label.
     pub directory: String,
     /// The node's unique number. It is in every header and seeds every checksum.
@@ -104,24 +104,24 @@ impl fmt::Display for Location {
 
 /// A position between two records. Committing it commits every record before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub struct LogPosition(u64);
+pub struct WalPosition(u64);
 
-impl LogPosition {
-    fn new(segment: u32, offset: u32) -> LogPosition {
-        LogPosition(u64::from(segment) << 32 | u64::from(offset))
+impl WalPosition {
+    fn new(segment: u32, offset: u32) -> WalPosition {
+        WalPosition(u64::from(segment) << 32 | u64::from(offset))
     }
 }
 
-impl From<Location> for LogPosition {
+impl From<Location> for WalPosition {
     /// Returns the end of the record.
-    fn from(at: Location) -> LogPosition {
-        LogPosition::new(at.segment, at.offset.saturating_add(at.length))
+    fn from(at: Location) -> WalPosition {
+        WalPosition::new(at.segment, at.offset.saturating_add(at.length))
     }
 }
 
 /// The last sequence number at each step of a record's way to the disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct LogProgress {
+pub struct WalProgress {
     /// The process has the records up to here.
     pub appended: u64,
     /// The operating system has these, so they survive a kill.
@@ -132,7 +132,7 @@ pub struct LogProgress {
 
 /// The report of a log's recovery.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LogRecovery {
+pub struct WalRecovery {
     /// The number of records kept.
     pub records: u64,
     /// The last sequence number.
@@ -158,7 +158,7 @@ pub struct TornTail {
     pub is_one_record: bool,
 }
 
-impl LogRecovery {
+impl WalRecovery {
     /// Returns the note for the user about the node `label`, or `None` if nothing was lost.
     pub fn note(&self, label: &str) -> Option<String> {
         let kept = format!("{} records kept", self.records);
@@ -189,18 +189,18 @@ pub struct SegmentInfo {
 
 /// The log of one node. It is thread-safe.
 #[derive(Debug)]
-pub struct Log {
+pub struct Wal {
     disk: Arc<dyn Disk>,
-    identity: LogIdentity,
-    options: LogOptions,
+    identity: WalIdentity,
+    options: WalOptions,
     segments: Mutex<SegmentMap>,
     staging: Mutex<Staging>,
-    writer: Mutex<LogWriter>,
+    writer: Mutex<WalWriter>,
     /// Held during every sync. Of two concurrent syncs only one is told of an error; the other would report success.
     syncing: Mutex<()>,
-    /// The [`LogPosition`] up to which the operating system has the log.
+    /// The [`WalPosition`] up to which the operating system has the log.
     written: AtomicU64,
-    /// The [`LogPosition`] up to which the disk has the log.
+    /// The [`WalPosition`] up to which the disk has the log.
     synced: AtomicU64,
     /// The last sequence number that the disk has.
     synced_sequence: AtomicU64,
@@ -209,26 +209,26 @@ pub struct Log {
     failure: OnceLock<StorageError>,
 }
 
-impl Log {
+impl Wal {
     /// Opens or creates the log, and passes every record to `replay` in order. They are durable when this returns,
-    /// unless [`LogRecovery::failure`] is set.
+    /// unless [`WalRecovery::failure`] is set.
     ///
     /// # Errors
     /// If the log is refused, nothing on disk has changed, except that an empty directory may have been created. The
     /// caller must forget the records that `replay` got.
     pub fn open(
         disk: Arc<dyn Disk>,
-        identity: LogIdentity,
-        options: LogOptions,
+        identity: WalIdentity,
+        options: WalOptions,
         replay: &mut dyn FnMut(Location, Record),
-    ) -> Result<(Log, LogRecovery), StorageError> {
+    ) -> Result<(Wal, WalRecovery), StorageError> {
         let (closed, end, report) = recovery::recover(&*disk, &identity, &options, replay)?;
         let segment = end.segment.clone();
         let last_sequence = end.last_sequence;
         let all = closed.into_iter().chain([segment.clone()]).map(|segment| (segment.ordinal, segment)).collect();
 
         // Recovery has synced all that it kept, so the log starts out written and synced to its end.
-        let log = Log {
+        let wal = Wal {
             disk,
             identity,
             options,
@@ -237,12 +237,12 @@ impl Log {
             synced_sequence: AtomicU64::new(last_sequence),
             segments: Mutex::new(SegmentMap { all, files: vec![(segment.ordinal, Arc::clone(&end.file))] }),
             staging: Mutex::new(Staging { batch: StagedBatch::default(), segment, last_sequence, is_full: false }),
-            writer: Mutex::new(LogWriter { end, spare: Vec::new() }),
+            writer: Mutex::new(WalWriter { end, spare: Vec::new() }),
             syncing: Mutex::new(()),
             last_sync: AtomicU64::new(0),
             failure: report.failure.clone().map_or_else(OnceLock::new, OnceLock::from),
         };
-        Ok((log, report))
+        Ok((wal, report))
     }
 
     /// Reads a record and verifies its checksum. A staged record is written first.
@@ -256,12 +256,12 @@ impl Log {
         decode_whole(&bytes, &segment, at)
     }
 
-    /// Like [`Log::read`], for `locations` in ascending order. One call to the disk reads records that lie close together.
+    /// Like [`Wal::read`], for `locations` in ascending order. One call to the disk reads records that lie close together.
     pub(crate) fn read_each(&self, locations: &[Location], visit: &mut dyn FnMut(Record)) -> Result<(), StorageError> {
         self.read_chunks(locations, |nth, segment, bytes| decode_whole(bytes, segment, locations[nth]).map(&mut *visit))
     }
 
-    /// Like [`Log::read_each`], but `visit` gets the index of each location, and the verified bytes of its record.
+    /// Like [`Wal::read_each`], but `visit` gets the index of each location, and the verified bytes of its record.
     pub(crate) fn copy_each(
         &self,
         locations: &[Location],
@@ -301,7 +301,7 @@ impl Log {
     /// Fills `bytes`, which has the length of `at`. Returns their segment.
     #[inline]
     fn read_bytes(&self, at: Location, bytes: &mut [u8]) -> Result<Segment, StorageError> {
-        if self.written.load(Ordering::Acquire) < LogPosition::from(at).0 {
+        if self.written.load(Ordering::Acquire) < WalPosition::from(at).0 {
             self.write()?;
         }
 
@@ -322,7 +322,7 @@ impl Log {
         self.fail(StorageError::writing(name, error))
     }
 
-    /// Like [`Log::stop`], after a sync has failed. The next start then takes a torn end for lost writes.
+    /// Like [`Wal::stop`], after a sync has failed. The next start then takes a torn end for lost writes.
     pub(crate) fn stop_unsynced(&self, name: &str, error: &io::Error) -> StorageError {
         // The marker comes first, because the process may end as soon as another thread sees the failure.
         files::mark_unsynced(&*self.disk, &self.identity.directory);
@@ -348,10 +348,10 @@ impl Log {
     }
 
     /// Returns how far the log is appended, written and synced.
-    pub(crate) fn progress(&self) -> LogProgress {
+    pub(crate) fn progress(&self) -> WalProgress {
         let writer = lock(&self.writer);
         let appended = lock(&self.staging).last_sequence;
-        LogProgress { appended, written: writer.end.last_sequence, synced: self.synced_sequence() }
+        WalProgress { appended, written: writer.end.last_sequence, synced: self.synced_sequence() }
     }
 
     /// Returns all segments, oldest first.
@@ -438,7 +438,7 @@ fn ordinal(index: usize) -> u32 {
 
 /// The time between two syncs under the policy `interval`.
 pub const SYNC_INTERVAL: Duration = Duration::from_millis(100);
-/// [`Log::read_each`] reads the records that begin within this many bytes at once.
+/// [`Wal::read_each`] reads the records that begin within this many bytes at once.
 const READ_CHUNK_BYTES: u32 = 256 << 10;
 /// It reads across a gap of up to so many bytes. Copying more takes longer than another system call.
 const MAX_GAP_BYTES: u32 = 8 << 10;

@@ -3,7 +3,7 @@
 use std::mem;
 
 use super::segments::Segment;
-use super::{GENERATION_BITS, Location, Log, LogPosition, SYNC_INTERVAL, SyncPolicy, decode_whole, files};
+use super::{GENERATION_BITS, Location, SYNC_INTERVAL, SyncPolicy, Wal, WalPosition, decode_whole, files};
 use crate::storage::disk::DiskFile;
 use crate::storage::record::{self, HEADER_BYTES, MAX_RECORD_BYTES, Record, RecordBody, SegmentHeader};
 use crate::storage::{StorageError, lock, try_lock};
@@ -32,7 +32,7 @@ pub struct StagedBatch {
 
 /// The right to write to the log.
 #[derive(Debug)]
-pub struct LogWriter {
+pub struct WalWriter {
     pub end: WrittenEnd,
     /// An empty buffer, to swap with the one that is being staged into.
     pub spare: Vec<u8>,
@@ -46,7 +46,7 @@ pub struct WrittenEnd {
     pub last_sequence: u64,
 }
 
-impl Log {
+impl Wal {
     /// Stages a record: assigns its sequence number and location, and buffers its bytes. Does no I/O.
     ///
     /// # Errors
@@ -85,7 +85,7 @@ impl Log {
     ///
     /// # Errors
     /// The first failure stops the log. Every later call returns it too, even for a position that was committed before.
-    pub fn commit(&self, position: LogPosition) -> Result<(), StorageError> {
+    pub fn commit(&self, position: WalPosition) -> Result<(), StorageError> {
         if self.committed() < position {
             self.commit_as(&mut lock(&self.writer), position)?;
         }
@@ -93,8 +93,8 @@ impl Log {
         self.check()
     }
 
-    /// Like [`Log::commit`], but returns `None` instead of waiting for another writer.
-    pub(crate) fn try_commit(&self, position: LogPosition) -> Option<Result<(), StorageError>> {
+    /// Like [`Wal::commit`], but returns `None` instead of waiting for another writer.
+    pub(crate) fn try_commit(&self, position: WalPosition) -> Option<Result<(), StorageError>> {
         if self.committed() < position {
             let mut writer = try_lock(&self.writer)?;
             if let Err(error) = self.commit_as(&mut writer, position) {
@@ -104,7 +104,7 @@ impl Log {
         Some(self.check())
     }
 
-    pub(super) fn commit_as(&self, writer: &mut LogWriter, position: LogPosition) -> Result<(), StorageError> {
+    pub(super) fn commit_as(&self, writer: &mut WalWriter, position: WalPosition) -> Result<(), StorageError> {
         // The previous holder of the writer may have committed this position along with its own.
         if self.committed() >= position {
             return Ok(());
@@ -115,7 +115,7 @@ impl Log {
 
     /// Returns `true` if the record at `at` is not committed yet. An answer that depends on it must wait for its commit.
     pub fn is_staged(&self, at: Location) -> bool {
-        self.committed() < LogPosition::from(at)
+        self.committed() < WalPosition::from(at)
     }
 
     /// Returns the last file and its length; `None` while records are staged, and after a failure.
@@ -163,7 +163,7 @@ impl Log {
         self.sync_upto(&end)
     }
 
-    /// Like [`Log::read`], but a staged record stays staged. Writing it early would change what a crash takes.
+    /// Like [`Wal::read`], but a staged record stays staged. Writing it early would change what a crash takes.
     pub fn peek(&self, at: Location) -> Result<Record, StorageError> {
         let staged = self.with_staged(|parts| {
             let (segment, bytes) = parts.iter().find(|(segment, _)| segment.ordinal == at.segment)?;
@@ -173,10 +173,10 @@ impl Log {
         staged.unwrap_or_else(|| self.read(at))
     }
 
-    /// Like [`Log::read_each`], but staged records stay staged.
+    /// Like [`Wal::read_each`], but staged records stay staged.
     pub(crate) fn peek_each(&self, locations: &[Location], visit: &mut dyn FnMut(Record)) -> Result<(), StorageError> {
-        let written = LogPosition(self.written.load(Ordering::Acquire));
-        let (written, staged) = locations.split_at(locations.partition_point(|at| LogPosition::from(*at) <= written));
+        let written = WalPosition(self.written.load(Ordering::Acquire));
+        let (written, staged) = locations.split_at(locations.partition_point(|at| WalPosition::from(*at) <= written));
         self.read_each(written, visit)?;
         staged.iter().try_for_each(|at| self.peek(*at).map(&mut *visit))
     }
@@ -221,12 +221,12 @@ impl Log {
         self.options.sync == SyncPolicy::Always
     }
 
-    fn committed(&self) -> LogPosition {
+    fn committed(&self) -> WalPosition {
         let position = if self.syncs_on_commit() { &self.synced } else { &self.written };
-        LogPosition(position.load(Ordering::Acquire))
+        WalPosition(position.load(Ordering::Acquire))
     }
 
-    fn write_staged(&self, LogWriter { end, spare }: &mut LogWriter) -> Result<(), StorageError> {
+    fn write_staged(&self, WalWriter { end, spare }: &mut WalWriter) -> Result<(), StorageError> {
         self.check()?;
 
         // The lock is held only for the swap, so that other threads can stage records during the I/O.

@@ -4,17 +4,17 @@ use std::sync::Arc;
 
 use crate::storage::StorageError;
 use crate::storage::disk::{Disk, FaultyDisk, MemoryDisk, ReadFault};
-use crate::storage::log::testing::{
+use crate::storage::record::{self, HEADER_BYTES, Record, SegmentHeader};
+use crate::storage::wal::testing::{
     UID, all_bodies, bodies, body, crash_states, durable, identity, open, open_on, options, recover_prefix, written,
 };
-use crate::storage::log::{Log, LogIdentity, LogOptions, SyncPolicy, TornTail};
-use crate::storage::record::{self, HEADER_BYTES, Record, SegmentHeader};
+use crate::storage::wal::{SyncPolicy, TornTail, Wal, WalIdentity, WalOptions};
 use crate::types::Epoch;
 
 mod damage;
 mod prefix;
 
-fn one_segment() -> LogOptions {
+fn one_segment() -> WalOptions {
     options(SyncPolicy::Interval, 1 << 20)
 }
 
@@ -42,7 +42,7 @@ fn without_file(disk: &MemoryDisk, name: &str) -> MemoryDisk {
     copy
 }
 
-fn error(disk: &MemoryDisk, options: LogOptions) -> StorageError {
+fn error(disk: &MemoryDisk, options: WalOptions) -> StorageError {
     open(disk, options).map(|(_, recovered, _)| recovered).unwrap_err()
 }
 
@@ -242,13 +242,13 @@ fn read_error_fails_open_without_changes() {
 #[test]
 fn large_records_replay_across_read_windows() {
     let disk = MemoryDisk::new();
-    let (log, ..) = open(&disk, one_segment()).unwrap();
+    let (wal, ..) = open(&disk, one_segment()).unwrap();
     let large = |number: u64| record::RecordBody::Topology { encoded: vec![number as u8; 700_000 + number as usize] };
     for number in 1..=9 {
-        log.append(Epoch(1), &large(number)).unwrap();
-        log.append(Epoch(1), &body(number)).unwrap();
+        wal.append(Epoch(1), &large(number)).unwrap();
+        wal.append(Epoch(1), &body(number)).unwrap();
     }
-    log.sync().unwrap();
+    wal.sync().unwrap();
     let (_, _, replayed) = open(&disk, one_segment()).unwrap();
     assert!(bodies(&replayed).into_iter().eq((1..=9).flat_map(|number| [large(number), body(number)])));
 }

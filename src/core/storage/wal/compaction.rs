@@ -11,7 +11,7 @@ use std::io;
 
 use super::reader::SegmentReader;
 use super::segments::Segment;
-use super::{GENERATION_BITS, Location, Log, files};
+use super::{GENERATION_BITS, Location, Wal, files};
 use crate::storage::disk::{Disk, DiskFile, if_found};
 use crate::storage::record::{self, SegmentHeader, TRAILER_BYTES};
 use crate::storage::{StorageError, lock};
@@ -21,7 +21,7 @@ use crate::types::sync::Arc;
 ///
 /// If it is dropped, the next merge of the same segment or the next start removes its temporary file.
 #[derive(Debug)]
-pub struct MergeWriter {
+pub struct CompactionWriter {
     disk: Arc<dyn Disk>,
     inputs: Vec<Segment>,
     /// The reader of the input that was read last.
@@ -34,7 +34,7 @@ pub struct MergeWriter {
     moved: Vec<(Location, Location)>,
 }
 
-impl Log {
+impl Wal {
     /// Starts a merge of the segments with these ordinals, oldest first.
     ///
     /// # Errors
@@ -42,14 +42,14 @@ impl Log {
     ///
     /// # Panics
     /// Unless the segments are closed, adjacent, at least one, and with a trailer below 4 GiB.
-    pub fn start_merge(&self, ordinals: &[u32]) -> Result<MergeWriter, StorageError> {
+    pub fn start_compaction(&self, ordinals: &[u32]) -> Result<CompactionWriter, StorageError> {
         self.check()?;
         let [first, ..] = *ordinals else { panic!("nothing to merge") };
 
         // A closed segment has a successor, whose header gives its last sequence number.
         let mut inputs: Vec<Segment> =
             lock(&self.segments).all.range(first..).take(ordinals.len() + 1).map(|(_, input)| input.clone()).collect();
-        let merged_upto = inputs.pop().map(|next| next.header.previous_last);
+        let compacted_upto = inputs.pop().map(|next| next.header.previous_last);
         assert!(inputs.iter().map(|input| &input.ordinal).eq(ordinals), "open or scattered segments cannot be merged");
         let bytes: u64 = inputs.iter().map(|input| u64::from(input.bytes)).sum();
         assert!(
@@ -57,7 +57,7 @@ impl Log {
             "segments of {bytes} bytes are too long to be merged"
         );
 
-        let header = SegmentHeader { merged_upto, ..inputs[0].header };
+        let header = SegmentHeader { compacted_upto, ..inputs[0].header };
         let mut output = Segment::new(&self.identity.directory, next_generation(first), header);
         output.name = files::temporary_name(&self.identity.directory, header.first_sequence).into();
         // The file exists if this process has abandoned a merge of the same segment.
@@ -66,7 +66,7 @@ impl Log {
 
         let disk = Arc::clone(&self.disk);
         let buffer = header.encode().to_vec();
-        Ok(MergeWriter { disk, inputs, reader: None, output, file, buffer, moved: Vec::new() })
+        Ok(CompactionWriter { disk, inputs, reader: None, output, file, buffer, moved: Vec::new() })
     }
 
     /// Syncs the output and puts it in the place of its inputs.
@@ -75,15 +75,15 @@ impl Log {
     ///
     /// # Errors
     /// A failure before the rename leaves the log as it was. A later one stops the log, and recovery has to sort it out.
-    pub fn finish_merge(
+    pub fn finish_compaction(
         &self,
-        mut merge: MergeWriter,
+        mut compaction: CompactionWriter,
         relocate: &mut dyn FnMut(Location, Location),
     ) -> Result<(), StorageError> {
         self.check()?;
-        merge.buffer.extend(record::trailer(merge.output.seed, merge.output.bytes));
-        merge.flush()?;
-        let MergeWriter { inputs, reader, output, file, moved, .. } = merge;
+        compaction.buffer.extend(record::trailer(compaction.output.seed, compaction.output.bytes));
+        compaction.flush()?;
+        let CompactionWriter { inputs, reader, output, file, moved, .. } = compaction;
         drop(reader);
         // The rename replaces the first input, so the output must be durable before it.
         file.sync().map_err(|error| StorageError::writing(&output.name, &error))?;
@@ -126,7 +126,7 @@ impl Log {
     }
 }
 
-impl MergeWriter {
+impl CompactionWriter {
     /// Copies the record at `at` to the output, and verifies its checksum. Call it in log order, once for each record.
     ///
     /// # Panics

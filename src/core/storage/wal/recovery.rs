@@ -31,29 +31,29 @@ mod scan;
 use std::collections::VecDeque;
 use std::io;
 
-use super::files::{LogFiles, LossMarker, mark_newest, marker_name, unsynced_name};
+use super::files::{LossMarker, WalFiles, mark_newest, marker_name, unsynced_name};
 use super::segments::Segment;
 use super::writer::WrittenEnd;
-use super::{Location, Log, LogIdentity, LogOptions, LogRecovery, SyncPolicy, ordinal};
+use super::{Location, SyncPolicy, Wal, WalIdentity, WalOptions, WalRecovery, ordinal};
 use crate::storage::StorageError;
 use crate::storage::disk::{Disk, DiskFile};
 use crate::storage::record::{self, LostData, Record, RecordBody, RecordHeader, SegmentHeader};
 use crate::types::sync::Arc;
-use scan::LogScan;
+use scan::WalScan;
 
 /// Recovers or creates a log. Returns its closed segments (oldest first), its end, and a report.
 pub(super) fn recover(
     disk: &dyn Disk,
-    identity: &LogIdentity,
-    options: &LogOptions,
+    identity: &WalIdentity,
+    options: &WalOptions,
     replay: &mut dyn FnMut(Location, Record),
-) -> Result<(Vec<Segment>, WrittenEnd, LogRecovery), StorageError> {
+) -> Result<(Vec<Segment>, WrittenEnd, WalRecovery), StorageError> {
     let directory = &identity.directory;
     let files = prepare_directory(disk, directory)?;
     let mut known_loss = LostData::Nothing;
     let mut has_acked_unsynced = false;
-    let LogScan { mut segments, superseded, unproven, epoch, mut report, damage } =
-        LogScan::run(disk, identity, &files.segments, &options.interrupt, &mut |at, record| {
+    let WalScan { mut segments, superseded, unproven, epoch, mut report, damage } =
+        WalScan::run(disk, identity, &files.segments, &options.interrupt, &mut |at, record| {
             match record.body {
                 RecordBody::Recovering { lost } => known_loss = lost,
                 RecordBody::Boot { boot } => has_acked_unsynced = boot.is_some(),
@@ -90,7 +90,7 @@ pub(super) fn recover(
     if let Some(damage) = &damage {
         report.set_aside = Some(prefix::set_aside(disk, directory, &files, damage)?);
     } else if report.lacks_end {
-        Log::mark_lost(disk, directory)?;
+        Wal::mark_lost(disk, directory)?;
     } else if has_lost_writes && files.loss.is_none() {
         // The torn end is the only evidence, and it is about to be cut off.
         let name = marker_name(directory, LossMarker::Writes);
@@ -112,7 +112,7 @@ pub(super) fn recover(
         remove(disk, &[unsynced_name(directory)])?;
     }
     // A merged segment takes no appends.
-    let open_segment = segments.pop_if(|last| last.header.merged_upto.is_none());
+    let open_segment = segments.pop_if(|last| last.header.compacted_upto.is_none());
     let (file, segment) = match last_file.zip(open_segment) {
         Some(last) => last,
         None => {
@@ -140,11 +140,11 @@ pub(super) fn recover(
 }
 
 /// Creates the directory if necessary, and lists it. Refuses a foreign file, and the marker of a removal.
-fn prepare_directory(disk: &dyn Disk, directory: &str) -> Result<LogFiles, StorageError> {
+fn prepare_directory(disk: &dyn Disk, directory: &str) -> Result<WalFiles, StorageError> {
     // Synced even if it exists: an earlier start may have been killed between these two calls.
     let created = disk.create_dir(directory).and_then(|()| disk.sync_dir(""));
     created.map_err(|error| StorageError::writing(directory, &error))?;
-    let files = LogFiles::list(disk, directory)?;
+    let files = WalFiles::list(disk, directory)?;
     if let Some(file) = files.unexpected.first() {
         return Err(StorageError::Foreign { file: file.clone() });
     }
@@ -175,7 +175,7 @@ fn make_durable(
     disk: &dyn Disk,
     last: &mut Segment,
     (offset, end): &(u32, Vec<u8>),
-    report: &mut LogRecovery,
+    report: &mut WalRecovery,
 ) -> Result<Arc<dyn DiskFile>, StorageError> {
     let file = truncate(disk, last).map_err(|error| StorageError::writing(&last.name, &error))?;
     let failed = |error| StorageError::writing(&last.name, &error);

@@ -17,44 +17,44 @@ struct Progress {
 /// Opens a log and appends until the machine dies or `count` records are in.
 fn append_until_crash(disk: Arc<FaultyDisk>, policy: SyncPolicy, count: u64) -> Progress {
     let mut progress = Progress::default();
-    let Ok((log, _, replayed)) = open_on(disk, options(policy, SEGMENT)) else { return progress };
+    let Ok((wal, _, replayed)) = open_on(disk, options(policy, SEGMENT)) else { return progress };
     let before = replayed.len() as u64;
-    progress = Progress { appended: before, committed: before, synced: log.synced_sequence() };
+    progress = Progress { appended: before, committed: before, synced: wal.synced_sequence() };
     for number in before + 1..=before + count {
-        let Ok(at) = log.append(Epoch(number), &body(number)) else { break };
+        let Ok(at) = wal.append(Epoch(number), &body(number)) else { break };
         progress.appended = number;
         if number.is_multiple_of(3) {
-            if log.commit(at.into()).is_err() {
+            if wal.commit(at.into()).is_err() {
                 break;
             }
             progress.committed = number;
         }
-        if number.is_multiple_of(7) && log.maintain(Time::after_start(Duration::from_secs(number))).is_err() {
+        if number.is_multiple_of(7) && wal.maintain(Time::after_start(Duration::from_secs(number))).is_err() {
             break;
         }
-        progress.synced = progress.synced.max(log.synced_sequence());
+        progress.synced = progress.synced.max(wal.synced_sequence());
     }
-    progress.synced = progress.synced.max(log.synced_sequence());
+    progress.synced = progress.synced.max(wal.synced_sequence());
     progress
 }
 
 /// Checks that `image` opens to exactly the records 1 to j for a j of `range`; then that nothing of them can be lost
 /// any more, and that the log goes on.
 fn check_image(context: &str, image: &MemoryDisk, range: std::ops::RangeInclusive<u64>) {
-    let (log, recovered, replayed) =
+    let (wal, recovered, replayed) =
         open(image, options(SyncPolicy::Always, SEGMENT)).unwrap_or_else(|error| panic!("{context}: {error}"));
     let last = replayed.len() as u64;
     assert!(range.contains(&last), "{context}: recovered {last}, expected {range:?}");
     assert_eq!(bodies(&replayed), all_bodies(last), "{context}");
     assert!(replayed.iter().map(|(_, record)| record.sequence).eq(1..=last), "{context}");
     assert_eq!((recovered.records, recovered.last_sequence), (last, last), "{context}");
-    drop(log);
+    drop(wal);
 
-    let (log, recovered, replayed) = open(&image.after_power_loss(), options(SyncPolicy::Always, SEGMENT)).unwrap();
+    let (wal, recovered, replayed) = open(&image.after_power_loss(), options(SyncPolicy::Always, SEGMENT)).unwrap();
     assert_eq!((replayed.len() as u64, recovered.torn), (last, None), "{context}: what was recovered was lost again");
-    let at = log.append(Epoch(9), &body(last + 1)).unwrap();
-    log.commit(at.into()).unwrap();
-    assert_eq!(log.read(at).unwrap().sequence, last + 1, "{context}");
+    let at = wal.append(Epoch(9), &body(last + 1)).unwrap();
+    wal.commit(at.into()).unwrap();
+    assert_eq!(wal.read(at).unwrap().sequence, last + 1, "{context}");
 }
 
 fn check_images(context: &str, progress: Progress, below: &MemoryDisk, always: bool) {

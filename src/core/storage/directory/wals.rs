@@ -6,8 +6,8 @@
 use super::{Directory, node_uid};
 use crate::storage::StorageError;
 use crate::storage::disk::Disk;
-use crate::storage::log::{Log, LogIdentity, LogOptions, LogRecovery};
 use crate::storage::record::{LostData, RecordBody};
+use crate::storage::wal::{Wal, WalIdentity, WalOptions, WalRecovery};
 use crate::types::NodeId;
 use crate::types::sync::Arc;
 
@@ -15,13 +15,13 @@ use crate::types::sync::Arc;
 ///
 /// It does not depend on the node's number, because that is known only once the log has been read. A directory belongs
 /// to one node at a time.
-pub fn log_identity(cluster_uid: u64, label: &str) -> LogIdentity {
-    LogIdentity { directory: label.to_owned(), uid: node_uid(cluster_uid, label, NodeId(0)) }
+pub fn wal_identity(cluster_uid: u64, label: &str) -> WalIdentity {
+    WalIdentity { directory: label.to_owned(), uid: node_uid(cluster_uid, label, NodeId(0)) }
 }
 
 /// The records of a log that decide how its node starts.
 #[derive(Debug)]
-pub struct LogSummary {
+pub struct WalSummary {
     /// The last topology, encoded.
     pub topology: Option<Vec<u8>>,
     /// The last election state, encoded.
@@ -29,27 +29,27 @@ pub struct LogSummary {
     /// `true` if the node has lost data, and has not got it back yet.
     pub is_recovering: bool,
     /// The report of the recovery. A later opening finds the log repaired, and has nothing to report.
-    pub recovery: LogRecovery,
+    pub recovery: WalRecovery,
 }
 
-impl LogSummary {
+impl WalSummary {
     /// Recovers a log, reads it, and closes it again. It builds no table.
     ///
-    /// Check [`Log::exists`] first: in place of a missing log this begins a new one, which looks intact.
+    /// Check [`Wal::exists`] first: in place of a missing log this begins a new one, which looks intact.
     ///
     /// # Errors
-    /// See [`Log::open`].
-    pub fn read(disk: Arc<dyn Disk>, identity: LogIdentity, options: LogOptions) -> Result<LogSummary, StorageError> {
+    /// See [`Wal::open`].
+    pub fn read(disk: Arc<dyn Disk>, identity: WalIdentity, options: WalOptions) -> Result<WalSummary, StorageError> {
         let mut topology = None;
         let mut ballot = None;
         let mut is_recovering = false;
-        let (_, recovery) = Log::open(disk, identity, options, &mut |_, record| match record.body {
+        let (_, recovery) = Wal::open(disk, identity, options, &mut |_, record| match record.body {
             RecordBody::Topology { encoded } => topology = Some(encoded),
             RecordBody::Ballot { encoded } => ballot = Some(encoded),
             RecordBody::Recovering { lost } => is_recovering = lost != LostData::Nothing,
             _ => {}
         })?;
-        Ok(LogSummary { topology, ballot, is_recovering, recovery })
+        Ok(WalSummary { topology, ballot, is_recovering, recovery })
     }
 }
 
@@ -58,13 +58,13 @@ impl LogSummary {
 /// Such a log may be left over from a removal. Only the newest topology tells, and a log that is read later may hold
 /// that topology. So the errors wait here until all logs have been read.
 #[derive(Debug, Default)]
-pub struct IncompleteLogs(Vec<(String, StorageError)>);
+pub struct IncompleteWals(Vec<(String, StorageError)>);
 
-impl IncompleteLogs {
+impl IncompleteWals {
     /// Keeps the `error` of reading the log of `label`, if it says that the log is incomplete. Fails with any other.
     pub fn defer(&mut self, label: &str, error: StorageError) -> Result<(), StorageError> {
-        use StorageError::{BadMerge, Damaged, MissingSegment};
-        if !matches!(error, Damaged { .. } | MissingSegment { .. } | BadMerge { .. }) {
+        use StorageError::{BadCompaction, Damaged, MissingSegment};
+        if !matches!(error, Damaged { .. } | MissingSegment { .. } | BadCompaction { .. }) {
             return Err(error);
         }
         self.0.push((label.to_owned(), error));
@@ -88,27 +88,27 @@ impl IncompleteLogs {
     }
 }
 
-/// Fails with E102 if logs were lost. Call it when no log has a topology, with the directories that are `without_log`.
-pub fn expect_empty_cluster(directory: Option<&Directory>, without_log: &[String]) -> Result<(), StorageError> {
+/// Fails with E102 if logs were lost. Call it when no log has a topology, with the directories that are `without_wal`.
+pub fn expect_empty_cluster(directory: Option<&Directory>, without_wal: &[String]) -> Result<(), StorageError> {
     if let Some(directory) = directory {
         directory.expect_no_nodes()?;
     }
-    match without_log {
+    match without_wal {
         // Nodes come and go one at a time, so a crash leaves at most one directory without a log.
-        [first, _, ..] => Err(StorageError::missing_log(first)),
+        [first, _, ..] => Err(StorageError::missing_wal(first)),
         _ => Ok(()),
     }
 }
 
 /// Returns the note for the operator about a member that starts without its log.
-pub fn missing_log_note(label: &str) -> String {
+pub fn missing_wal_note(label: &str) -> String {
     format!("note: {label}: its log is missing. The node recovers from the others.")
 }
 
 impl Directory {
-    /// Returns the [identity](log_identity) of the log of `label` in this cluster.
-    pub fn log_identity(&self, label: &str) -> LogIdentity {
-        log_identity(self.format.cluster_uid, label)
+    /// Returns the [identity](wal_identity) of the log of `label` in this cluster.
+    pub fn wal_identity(&self, label: &str) -> WalIdentity {
+        wal_identity(self.format.cluster_uid, label)
     }
 
     /// Marks the missing log of a member as lost, durably. The node then starts empty, recovering and without its vote.
@@ -116,11 +116,11 @@ impl Directory {
     /// # Errors
     /// E102 without `recover_prefix`. The log may have held acknowledged writes, so only the operator can decide to go
     /// on without it.
-    pub fn replace_missing_log(&self, label: &str, recover_prefix: bool) -> Result<(), StorageError> {
+    pub fn replace_missing_wal(&self, label: &str, recover_prefix: bool) -> Result<(), StorageError> {
         if !recover_prefix {
-            return Err(StorageError::missing_log(label));
+            return Err(StorageError::missing_wal(label));
         }
         self.vacate_if_removed(label)?;
-        Log::mark_lost(&*self.disk, label)
+        Wal::mark_lost(&*self.disk, label)
     }
 }

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
 use kvsim::{SyncPolicy, Time};
 use kvsim_core::storage::disk::{Disk, MemoryDisk, RealDisk};
-use kvsim_core::storage::log::{Location, Log, LogIdentity, LogOptions};
 use kvsim_core::storage::record::{RecordBody, encode as encode_record};
+use kvsim_core::storage::wal::{Location, Wal, WalIdentity, WalOptions};
 use kvsim_core::types::{Entry, Epoch, Key, NodeId, Version};
 
 fn version(number: u64) -> RecordBody {
@@ -18,21 +18,21 @@ fn version(number: u64) -> RecordBody {
     RecordBody::Version { key, entry: Entry::new(Some(vec![7; 100].into()), version, None) }
 }
 
-fn open(disk: Arc<dyn Disk>, sync: SyncPolicy) -> (Log, Vec<Location>) {
-    let identity = LogIdentity { directory: "node1".to_owned(), uid: 7 };
-    let options = LogOptions { sync, ..LogOptions::default() };
+fn open(disk: Arc<dyn Disk>, sync: SyncPolicy) -> (Wal, Vec<Location>) {
+    let identity = WalIdentity { directory: "node1".to_owned(), uid: 7 };
+    let options = WalOptions { sync, ..WalOptions::default() };
     let mut places = Vec::new();
-    let opened = Log::open(disk, identity, options, &mut |at, record| {
+    let opened = Wal::open(disk, identity, options, &mut |at, record| {
         black_box(&record);
         places.push(at);
     });
     (opened.expect("a log that opens").0, places)
 }
 
-fn append(log: &Log, bodies: &[RecordBody]) {
-    let places = bodies.iter().map(|body| log.append(Epoch(1), body).expect("staged"));
+fn append(wal: &Wal, bodies: &[RecordBody]) {
+    let places = bodies.iter().map(|body| wal.append(Epoch(1), body).expect("staged"));
     let last = places.last().expect("at least one record");
-    log.commit(last.into()).expect("committed");
+    wal.commit(last.into()).expect("committed");
 }
 
 fn encoding(c: &mut Criterion) {
@@ -62,7 +62,7 @@ fn writing(c: &mut Criterion) {
             let fresh = || open(Arc::new(MemoryDisk::new()), SyncPolicy::Interval).0;
             bench.iter_batched_ref(
                 fresh,
-                |log| bodies.chunks(commit).for_each(|c| append(log, c)),
+                |wal| bodies.chunks(commit).for_each(|c| append(wal, c)),
                 BatchSize::PerIteration,
             );
         });
@@ -75,12 +75,12 @@ fn writing(c: &mut Criterion) {
         group.bench_function(name, |bench| {
             let fresh = || {
                 let directory = tempfile::tempdir().expect("a directory");
-                let log = open(Arc::new(RealDisk::new(directory.path()).expect("a directory")), sync).0;
-                (log, directory)
+                let wal = open(Arc::new(RealDisk::new(directory.path()).expect("a directory")), sync).0;
+                (wal, directory)
             };
             bench.iter_batched_ref(
                 fresh,
-                |(log, _)| bodies.chunks(commit).for_each(|chunk| append(log, chunk)),
+                |(wal, _)| bodies.chunks(commit).for_each(|chunk| append(wal, chunk)),
                 BatchSize::PerIteration,
             );
         });
@@ -96,17 +96,17 @@ fn reading(c: &mut Criterion) {
     let disks: [(&str, Arc<dyn Disk>); 2] = [("memory", memory), ("files", files)];
     let bodies: Vec<RecordBody> = (0..RECORDS).map(version).collect();
     for (_, disk) in &disks {
-        let log = open(Arc::clone(disk), SyncPolicy::Never).0;
-        bodies.chunks(1_000).for_each(|chunk| append(&log, chunk));
+        let wal = open(Arc::clone(disk), SyncPolicy::Never).0;
+        bodies.chunks(1_000).for_each(|chunk| append(&wal, chunk));
     }
     let mut group = c.benchmark_group("log");
     for (name, disk) in &disks {
-        let (log, places) = open(Arc::clone(disk), SyncPolicy::Never);
+        let (wal, places) = open(Arc::clone(disk), SyncPolicy::Never);
         group.throughput(Throughput::Elements(1)).bench_function(format!("{name}_read"), |bench| {
             let mut next = 0;
             bench.iter(|| {
                 next = (next + 7_919) % places.len();
-                log.read(places[next]).expect("a record")
+                wal.read(places[next]).expect("a record")
             });
         });
     }

@@ -10,48 +10,48 @@ use crate::storage::disk::{FaultyDisk, MemoryDisk, ReadFault, SyncFault};
 use crate::storage::record::{HEADER_BYTES, RecordBody};
 use crate::types::{Epoch, Time};
 
+mod compaction;
 mod crash;
-mod merging;
 mod threads;
 
 #[test]
 fn committed_records_replay_in_order() {
     let disk = MemoryDisk::new();
-    let (log, ..) = open(&disk, options(SyncPolicy::Interval, 300)).unwrap();
+    let (wal, ..) = open(&disk, options(SyncPolicy::Interval, 300)).unwrap();
     let mut places = Vec::new();
     for body in &all_bodies(50) {
-        let at = log.append(Epoch(3), body).unwrap();
-        assert!(log.is_staged(at));
+        let at = wal.append(Epoch(3), body).unwrap();
+        assert!(wal.is_staged(at));
         places.push(at);
         if places.len().is_multiple_of(4) {
-            log.commit(at.into()).unwrap();
-            assert!(!log.is_staged(at));
+            wal.commit(at.into()).unwrap();
+            assert!(!wal.is_staged(at));
         }
     }
     assert!(places.is_sorted());
     for (at, body) in places.iter().zip(&all_bodies(50)) {
-        assert_eq!(log.read(*at).unwrap().body, *body);
+        assert_eq!(wal.read(*at).unwrap().body, *body);
     }
-    assert!(log.segments().len() > 5, "the log has rolled");
+    assert!(wal.segments().len() > 5, "the log has rolled");
 
     let (again, recovered, replayed) = open(&disk, options(SyncPolicy::Interval, 300)).unwrap();
     assert_eq!(bodies(&replayed), all_bodies(50));
-    assert_eq!(recovered, LogRecovery { records: 50, last_sequence: 50, ..LogRecovery::default() });
+    assert_eq!(recovered, WalRecovery { records: 50, last_sequence: 50, ..WalRecovery::default() });
     assert!(replayed.iter().map(|(_, record)| record.sequence).eq(1..=50));
     assert!(replayed.iter().all(|(_, record)| record.epoch == Epoch(3) && record.synced < record.sequence));
     for (at, record) in &replayed {
         assert_eq!(again.read(*at).unwrap(), *record);
     }
-    assert_eq!(again.bytes(), log.bytes());
-    assert_eq!(again.segments(), log.segments());
+    assert_eq!(again.bytes(), wal.bytes());
+    assert_eq!(again.segments(), wal.segments());
 }
 
 #[test]
 fn reopen_appends_to_last_segment() {
     let disk = written(3, 1 << 20, &[]);
-    let (log, ..) = open(&disk, options(SyncPolicy::Interval, 1 << 20)).unwrap();
-    let at = log.append(Epoch(4), &body(4)).unwrap();
-    log.commit(at.into()).unwrap();
+    let (wal, ..) = open(&disk, options(SyncPolicy::Interval, 1 << 20)).unwrap();
+    let at = wal.append(Epoch(4), &body(4)).unwrap();
+    wal.commit(at.into()).unwrap();
     assert_eq!(disk.list("node1").unwrap(), ["00000000000000000001.wal"]);
     assert_eq!(bodies(&open(&disk, options(SyncPolicy::Interval, 1 << 20)).unwrap().2), all_bodies(4));
 }
@@ -60,15 +60,15 @@ fn reopen_appends_to_last_segment() {
 #[test]
 fn group_commit_writes_once() {
     let faulty = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
-    let (log, ..) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SyncPolicy::Always, 1 << 20)).unwrap();
+    let (wal, ..) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SyncPolicy::Always, 1 << 20)).unwrap();
     let before = faulty.steps();
-    let places: Vec<Location> = (1..=100).map(|number| log.append(Epoch(1), &body(number)).unwrap()).collect();
+    let places: Vec<Location> = (1..=100).map(|number| wal.append(Epoch(1), &body(number)).unwrap()).collect();
     assert_eq!(faulty.steps(), before);
-    log.commit(places[3].into()).unwrap();
+    wal.commit(places[3].into()).unwrap();
     assert_eq!(faulty.steps(), before + 2, "one append, one sync");
-    assert!(places.iter().all(|at| !log.is_staged(*at)));
+    assert!(places.iter().all(|at| !wal.is_staged(*at)));
     for at in &places {
-        log.commit((*at).into()).unwrap();
+        wal.commit((*at).into()).unwrap();
     }
     assert_eq!(faulty.steps(), before + 2, "the others found it done");
 }
@@ -77,18 +77,18 @@ fn group_commit_writes_once() {
 fn syncs_follow_policy() {
     for policy in POLICIES {
         let disk = MemoryDisk::new();
-        let (log, ..) = open(&disk, options(policy, 1 << 20)).unwrap();
-        let at = log.append(Epoch(1), &body(1)).unwrap();
-        log.commit(at.into()).unwrap();
+        let (wal, ..) = open(&disk, options(policy, 1 << 20)).unwrap();
+        let at = wal.append(Epoch(1), &body(1)).unwrap();
+        wal.commit(at.into()).unwrap();
         let kept = |disk: MemoryDisk| open(&disk, options(policy, 1 << 20)).unwrap().2.len();
         assert_eq!(kept(disk.after_kill()), 1, "{policy:?}");
         assert_eq!(kept(disk.after_power_loss()), usize::from(policy == SyncPolicy::Always), "{policy:?}");
-        assert_eq!(log.synced_sequence(), u64::from(policy == SyncPolicy::Always));
-        log.maintain(Time(99_999)).unwrap();
-        assert_eq!(log.synced_sequence(), u64::from(policy == SyncPolicy::Always), "{policy:?}: not due");
-        log.maintain(Time(100_000)).unwrap();
+        assert_eq!(wal.synced_sequence(), u64::from(policy == SyncPolicy::Always));
+        wal.maintain(Time(99_999)).unwrap();
+        assert_eq!(wal.synced_sequence(), u64::from(policy == SyncPolicy::Always), "{policy:?}: not due");
+        wal.maintain(Time(100_000)).unwrap();
         assert_eq!(kept(disk.after_power_loss()), usize::from(policy != SyncPolicy::Never), "{policy:?}");
-        log.sync().unwrap();
+        wal.sync().unwrap();
         assert_eq!(kept(disk.after_power_loss()), 1, "{policy:?}");
     }
 }
@@ -97,13 +97,13 @@ fn syncs_follow_policy() {
 #[test]
 fn sync_interval_starts_at_last_sync() {
     let faulty = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
-    let (log, ..) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SyncPolicy::Interval, 1 << 20)).unwrap();
+    let (wal, ..) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SyncPolicy::Interval, 1 << 20)).unwrap();
     let synced_at = |time: u64| {
-        let at = log.append(Epoch(1), &body(time)).unwrap();
-        log.commit(at.into()).unwrap();
-        let before = log.synced_sequence();
-        log.maintain(Time(time)).unwrap();
-        log.synced_sequence() > before
+        let at = wal.append(Epoch(1), &body(time)).unwrap();
+        wal.commit(at.into()).unwrap();
+        let before = wal.synced_sequence();
+        wal.maintain(Time(time)).unwrap();
+        wal.synced_sequence() > before
     };
     assert!(synced_at(1_000_000));
     assert!(!synced_at(1_099_999));
@@ -111,50 +111,50 @@ fn sync_interval_starts_at_last_sync() {
     assert!(synced_at(500_000), "set back: due at once");
     assert!(!synced_at(550_000));
     let steps = faulty.steps();
-    log.maintain(Time(2_000_000)).unwrap();
-    log.maintain(Time(3_000_000)).unwrap();
+    wal.maintain(Time(2_000_000)).unwrap();
+    wal.maintain(Time(3_000_000)).unwrap();
     assert_eq!(faulty.steps(), steps + 1, "nothing unsynced, nothing to do");
 }
 
 #[test]
 fn records_carry_synced_sequence() {
     let disk = MemoryDisk::new();
-    let (log, ..) = open(&disk, options(SyncPolicy::Never, 1 << 20)).unwrap();
-    let synced = |log: &Log, number| {
-        let at = log.append(Epoch(1), &body(number)).unwrap();
-        log.read(at).unwrap().synced
+    let (wal, ..) = open(&disk, options(SyncPolicy::Never, 1 << 20)).unwrap();
+    let synced = |wal: &Wal, number| {
+        let at = wal.append(Epoch(1), &body(number)).unwrap();
+        wal.read(at).unwrap().synced
     };
-    assert_eq!([synced(&log, 1), synced(&log, 2)], [0, 0]);
-    log.sync().unwrap();
-    assert_eq!([synced(&log, 3), synced(&log, 4)], [2, 2]);
-    drop(log);
-    let (log, ..) = open(&disk, options(SyncPolicy::Never, 1 << 20)).unwrap();
-    assert_eq!(synced(&log, 5), 4, "opening syncs");
+    assert_eq!([synced(&wal, 1), synced(&wal, 2)], [0, 0]);
+    wal.sync().unwrap();
+    assert_eq!([synced(&wal, 3), synced(&wal, 4)], [2, 2]);
+    drop(wal);
+    let (wal, ..) = open(&disk, options(SyncPolicy::Never, 1 << 20)).unwrap();
+    assert_eq!(synced(&wal, 5), 4, "opening syncs");
 }
 
 /// A read writes the staged record to the file but does not sync it.
 #[test]
 fn read_does_not_commit_under_sync_always() {
     let disk = MemoryDisk::new();
-    let (log, ..) = open(&disk, options(SyncPolicy::Always, 1 << 20)).unwrap();
-    let at = log.append(Epoch(1), &body(1)).unwrap();
-    assert_eq!(log.read(at).unwrap().body, body(1));
-    assert!(log.is_staged(at));
-    assert_eq!(log.synced_sequence(), 0);
-    log.commit(at.into()).unwrap();
-    assert!(!log.is_staged(at));
+    let (wal, ..) = open(&disk, options(SyncPolicy::Always, 1 << 20)).unwrap();
+    let at = wal.append(Epoch(1), &body(1)).unwrap();
+    assert_eq!(wal.read(at).unwrap().body, body(1));
+    assert!(wal.is_staged(at));
+    assert_eq!(wal.synced_sequence(), 0);
+    wal.commit(at.into()).unwrap();
+    assert!(!wal.is_staged(at));
     assert_eq!(open(&disk.after_power_loss(), options(SyncPolicy::Always, 1 << 20)).unwrap().2.len(), 1);
 }
 
 #[test]
 fn roll_syncs_full_segment() {
     let disk = MemoryDisk::new();
-    let (log, ..) = open(&disk, options(SyncPolicy::Never, 300)).unwrap();
+    let (wal, ..) = open(&disk, options(SyncPolicy::Never, 300)).unwrap();
     let mut last = 0;
-    while log.segments().len() < 3 {
+    while wal.segments().len() < 3 {
         last += 1;
-        let at = log.append(Epoch(1), &body(last)).unwrap();
-        log.commit(at.into()).unwrap();
+        let at = wal.append(Epoch(1), &body(last)).unwrap();
+        wal.commit(at.into()).unwrap();
     }
     let (_, _, replayed) = open(&disk.after_power_loss(), options(SyncPolicy::Never, 300)).unwrap();
     assert_eq!(replayed.len() as u64, last - 1, "all but the record in the third segment");
@@ -163,17 +163,17 @@ fn roll_syncs_full_segment() {
 #[test]
 fn large_record_gets_own_segment() {
     let disk = MemoryDisk::new();
-    let (log, ..) = open(&disk, options(SyncPolicy::Interval, 300)).unwrap();
+    let (wal, ..) = open(&disk, options(SyncPolicy::Interval, 300)).unwrap();
     let large = RecordBody::Topology { encoded: vec![7; 1_000] };
     let written: Vec<RecordBody> = vec![body(1), large.clone(), body(2), large.clone(), large];
-    let places: Vec<Location> = written.iter().map(|body| log.append(Epoch(1), body).unwrap()).collect();
-    log.commit(places[4].into()).unwrap();
+    let places: Vec<Location> = written.iter().map(|body| wal.append(Epoch(1), body).unwrap()).collect();
+    wal.commit(places[4].into()).unwrap();
     let segments: std::collections::BTreeSet<u32> = places.iter().map(|at| at.segment).collect();
     assert_eq!(segments.len(), 5);
     assert_eq!(bodies(&open(&disk, options(SyncPolicy::Interval, 300)).unwrap().2), written);
 
-    let (log, ..) = open(&MemoryDisk::new(), options(SyncPolicy::Interval, 300)).unwrap();
-    let first = log.append(Epoch(1), &written[1]).unwrap();
+    let (wal, ..) = open(&MemoryDisk::new(), options(SyncPolicy::Interval, 300)).unwrap();
+    let first = wal.append(Epoch(1), &written[1]).unwrap();
     assert_eq!(
         first,
         Location { segment: 0, offset: HEADER_BYTES as u32, length: first.length },
@@ -183,43 +183,43 @@ fn large_record_gets_own_segment() {
 
 #[test]
 fn record_over_size_limit_is_refused() {
-    let (log, ..) = open(&MemoryDisk::new(), options(SyncPolicy::Interval, 300)).unwrap();
-    let refused = log.append(Epoch(1), &RecordBody::Topology { encoded: vec![0; record::MAX_RECORD_BYTES] });
+    let (wal, ..) = open(&MemoryDisk::new(), options(SyncPolicy::Interval, 300)).unwrap();
+    let refused = wal.append(Epoch(1), &RecordBody::Topology { encoded: vec![0; record::MAX_RECORD_BYTES] });
     assert_eq!(refused.unwrap_err().code(), "KV-E131");
-    let at = log.append(Epoch(1), &body(1)).unwrap();
-    assert_eq!(log.read(at).unwrap().sequence, 1);
+    let at = wal.append(Epoch(1), &body(1)).unwrap();
+    assert_eq!(wal.read(at).unwrap().sequence, 1);
 }
 
 #[test]
 fn open_file_count_is_bounded() {
     let disk = written(300, 100, &[]);
-    let (log, _, replayed) = open(&disk, options(SyncPolicy::Interval, 100)).unwrap();
-    assert!(log.segments().len() > 200);
+    let (wal, _, replayed) = open(&disk, options(SyncPolicy::Interval, 100)).unwrap();
+    assert!(wal.segments().len() > 200);
     for round in 0..2 {
         for (at, record) in replayed.iter().step_by(1 + round) {
-            assert_eq!(log.read(*at).unwrap(), *record);
+            assert_eq!(wal.read(*at).unwrap(), *record);
         }
     }
-    assert_eq!(lock(&log.segments).files.len(), 64);
+    assert_eq!(lock(&wal.segments).files.len(), 64);
 }
 
 /// Reads use the handle that wrote the segment, because a merge renames its output while other threads read it.
 #[test]
 fn new_segment_is_readable_after_rename() {
     let disk = written(5, 100, &[]);
-    let (log, ..) = open(&disk, options(SyncPolicy::Interval, 100)).unwrap();
-    log.append(Epoch(0), &body(6)).unwrap();
-    let at = log.append(Epoch(0), &body(7)).unwrap();
-    log.commit(at.into()).unwrap();
-    let name = lock(&log.segments).all[&at.segment].name.to_string();
+    let (wal, ..) = open(&disk, options(SyncPolicy::Interval, 100)).unwrap();
+    wal.append(Epoch(0), &body(6)).unwrap();
+    let at = wal.append(Epoch(0), &body(7)).unwrap();
+    wal.commit(at.into()).unwrap();
+    let name = lock(&wal.segments).all[&at.segment].name.to_string();
     disk.rename(&name, "node1/renamed").unwrap();
-    assert_eq!(log.read(at).unwrap().body, body(7));
+    assert_eq!(wal.read(at).unwrap().body, body(7));
 }
 
 #[test]
 fn damaged_read_reports_file_and_offset() {
     let disk = written(5, 1 << 20, &[]);
-    let (log, _, replayed) = open(&disk, options(SyncPolicy::Interval, 1 << 20)).unwrap();
+    let (wal, _, replayed) = open(&disk, options(SyncPolicy::Interval, 1 << 20)).unwrap();
     let name = "node1/00000000000000000001.wal";
     let mut bytes = disk.dump()[name].clone();
     bytes[replayed[2].0.offset as usize + 20] ^= 1;
@@ -228,23 +228,23 @@ fn damaged_read_reports_file_and_offset() {
     file.append(&bytes).unwrap();
     let offset = u64::from(replayed[2].0.offset);
     let why = "the record's checksum does not match".to_owned();
-    assert_eq!(log.read(replayed[2].0), Err(StorageError::Damaged { file: name.to_owned(), offset, why }));
-    assert!(log.read(replayed[3].0).is_ok());
-    assert_eq!(log.failure(), None, "the log still writes");
+    assert_eq!(wal.read(replayed[2].0), Err(StorageError::Damaged { file: name.to_owned(), offset, why }));
+    assert!(wal.read(replayed[3].0).is_ok());
+    assert_eq!(wal.failure(), None, "the log still writes");
     let longer = Location { length: replayed[3].0.length + replayed[4].0.length, ..replayed[3].0 };
-    assert_eq!(log.read(longer).unwrap_err().code(), "KV-E101");
+    assert_eq!(wal.read(longer).unwrap_err().code(), "KV-E101");
 }
 
 #[test]
 fn read_succeeds_after_transient_error() {
     let faulty = Arc::new(FaultyDisk::new(Arc::new(written(5, 1 << 20, &[]))));
-    let (log, _, replayed) =
+    let (wal, _, replayed) =
         open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SyncPolicy::Always, 1 << 20)).unwrap();
     for (fault, code) in [(ReadFault::Error, "KV-E123"), (ReadFault::Short, "KV-E101")] {
         faulty.fail_reads(fault);
-        assert_eq!(log.read(replayed[0].0).unwrap_err().code(), code);
+        assert_eq!(wal.read(replayed[0].0).unwrap_err().code(), code);
         faulty.fail_reads(ReadFault::None);
-        assert_eq!(log.read(replayed[0].0).unwrap(), replayed[0].1);
+        assert_eq!(wal.read(replayed[0].0).unwrap(), replayed[0].1);
     }
 }
 
@@ -253,17 +253,17 @@ fn full_disk_makes_log_read_only() {
     for policy in POLICIES {
         let below = MemoryDisk::new();
         let faulty = Arc::new(FaultyDisk::new(Arc::new(below.clone())));
-        let (log, ..) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(policy, 1 << 20)).unwrap();
-        let first = log.append(Epoch(1), &body(1)).unwrap();
-        log.commit(first.into()).unwrap();
+        let (wal, ..) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(policy, 1 << 20)).unwrap();
+        let first = wal.append(Epoch(1), &body(1)).unwrap();
+        wal.commit(first.into()).unwrap();
         faulty.set_room(Some(10));
-        let second = log.append(Epoch(1), &body(2)).unwrap();
+        let second = wal.append(Epoch(1), &body(2)).unwrap();
         let full = StorageError::DiskFull { file: "node1/00000000000000000001.wal".to_owned() };
-        assert_eq!(log.commit(second.into()), Err(full.clone()));
+        assert_eq!(wal.commit(second.into()), Err(full.clone()));
         faulty.set_room(None);
-        refuses_everything(&log, first, &full);
-        assert_eq!(log.read(first).unwrap().body, body(1));
-        assert_eq!(log.read(second), Err(full));
+        refuses_everything(&wal, first, &full);
+        assert_eq!(wal.read(first).unwrap().body, body(1));
+        assert_eq!(wal.read(second), Err(full));
         let (_, recovered, replayed) = open(&below, options(policy, 1 << 20)).unwrap();
         assert_eq!((bodies(&replayed), recovered.torn), (all_bodies(1), None), "what did fit is cut off again");
     }
@@ -275,26 +275,26 @@ fn failed_sync_is_never_retried() {
     for policy in POLICIES {
         let below = MemoryDisk::new();
         let faulty = Arc::new(FaultyDisk::new(Arc::new(below.clone())));
-        let (log, ..) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(policy, 1 << 20)).unwrap();
-        let first = log.append(Epoch(1), &body(1)).unwrap();
-        log.commit(first.into()).unwrap();
-        log.sync().unwrap();
-        let second = log.append(Epoch(1), &body(2)).unwrap();
+        let (wal, ..) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(policy, 1 << 20)).unwrap();
+        let first = wal.append(Epoch(1), &body(1)).unwrap();
+        wal.commit(first.into()).unwrap();
+        wal.sync().unwrap();
+        let second = wal.append(Epoch(1), &body(2)).unwrap();
         faulty.fail_syncs(SyncFault::OnceThenLie);
         let failed = match policy {
-            SyncPolicy::Always => log.commit(second.into()),
+            SyncPolicy::Always => wal.commit(second.into()),
             SyncPolicy::Interval => {
-                log.commit(second.into()).and_then(|()| log.maintain(Time::after_start(Duration::SECOND)))
+                wal.commit(second.into()).and_then(|()| wal.maintain(Time::after_start(Duration::SECOND)))
             }
-            SyncPolicy::Never => log.commit(second.into()).and_then(|()| log.sync()),
+            SyncPolicy::Never => wal.commit(second.into()).and_then(|()| wal.sync()),
         };
         let failure = failed.unwrap_err();
         assert_eq!(failure.code(), "KV-E121");
         let steps = faulty.steps();
-        refuses_everything(&log, first, &failure);
-        assert_eq!(log.commit(second.into()), Err(failure.clone()), "{policy:?}: committed before, refused now");
+        refuses_everything(&wal, first, &failure);
+        assert_eq!(wal.commit(second.into()), Err(failure.clone()), "{policy:?}: committed before, refused now");
         assert_eq!(faulty.steps(), steps, "{policy:?}: nothing was tried again");
-        assert_eq!(log.synced_sequence(), 1);
+        assert_eq!(wal.synced_sequence(), 1);
         let (_, _, replayed) = open(&below.after_power_loss(), options(policy, 1 << 20)).unwrap();
         assert_eq!(bodies(&replayed), all_bodies(1), "{policy:?}: the lie would have cost a record");
     }
@@ -304,12 +304,12 @@ fn failed_sync_is_never_retried() {
 fn after_failed_sync(first: &RecordBody) -> (MemoryDisk, Arc<FaultyDisk>) {
     let below = MemoryDisk::new();
     let faulty = Arc::new(FaultyDisk::new(Arc::new(below.clone())));
-    let (log, ..) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SyncPolicy::Never, 1 << 20)).unwrap();
-    log.append(Epoch(1), first).unwrap();
-    log.sync().unwrap();
-    log.append(Epoch(1), &body(2)).unwrap();
+    let (wal, ..) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SyncPolicy::Never, 1 << 20)).unwrap();
+    wal.append(Epoch(1), first).unwrap();
+    wal.sync().unwrap();
+    wal.append(Epoch(1), &body(2)).unwrap();
     faulty.fail_syncs(SyncFault::OnceThenLie);
-    log.sync().unwrap_err();
+    wal.sync().unwrap_err();
     (below, faulty)
 }
 
@@ -325,10 +325,10 @@ fn restart_after_failed_sync_is_durable() {
         }
         faulty.fail_syncs_after(good, SyncFault::OnceThenLie);
         let start = || open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SyncPolicy::Never, 1 << 20));
-        let (log, ..) = start().or_else(|_| start()).unwrap();
+        let (wal, ..) = start().or_else(|_| start()).unwrap();
         faulty.fail_syncs(SyncFault::None);
-        log.append(Epoch(1), &body(3)).unwrap();
-        log.sync().unwrap();
+        wal.append(Epoch(1), &body(3)).unwrap();
+        wal.sync().unwrap();
 
         assert!(!below.dump().contains_key("node1/UNSYNCED"));
         let (_, _, replayed) = open(&below.after_power_loss(), options(SyncPolicy::Never, 1 << 20)).unwrap();
@@ -340,23 +340,23 @@ fn restart_after_failed_sync_is_durable() {
 fn start_without_room_to_rewrite_takes_no_writes() {
     let (_, faulty) = after_failed_sync(&body(1));
     faulty.set_room(Some(0));
-    let (log, _, replayed) =
+    let (wal, _, replayed) =
         open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SyncPolicy::Never, 1 << 20)).unwrap();
     assert_eq!(bodies(&replayed), all_bodies(2));
     faulty.set_room(None);
-    assert_eq!(log.append(Epoch(1), &body(3)).unwrap_err().code(), "KV-E120");
+    assert_eq!(wal.append(Epoch(1), &body(3)).unwrap_err().code(), "KV-E120");
 }
 
 #[test]
 fn start_rewrites_only_unproven_records() {
     let faulty = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
     let start = || open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SyncPolicy::Never, 1 << 20)).unwrap().0;
-    let log = start();
-    log.append(Epoch(1), &body(1)).unwrap();
-    log.sync().unwrap();
-    let unproven = [2, 3].map(|number| u64::from(log.append(Epoch(1), &body(number)).unwrap().length));
-    log.write().unwrap();
-    drop(log);
+    let wal = start();
+    wal.append(Epoch(1), &body(1)).unwrap();
+    wal.sync().unwrap();
+    let unproven = [2, 3].map(|number| u64::from(wal.append(Epoch(1), &body(number)).unwrap().length));
+    wal.write().unwrap();
+    drop(wal);
 
     let needed: u64 = unproven.iter().sum();
     for (room, is_enough) in [(needed - 1, false), (needed, true)] {
@@ -394,14 +394,14 @@ fn records_dropped_by_failed_sync_count_as_lost() {
 fn sync_error_during_roll_fails_log() {
     for (fault, code) in [(SyncFault::Always, "KV-E121"), (SyncFault::OnceThenLie, "KV-E121")] {
         let faulty = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
-        let (log, ..) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SyncPolicy::Interval, 200)).unwrap();
+        let (wal, ..) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SyncPolicy::Interval, 200)).unwrap();
         faulty.fail_syncs(fault);
-        let places: Vec<Location> = (1..=9).map(|number| log.append(Epoch(1), &body(number)).unwrap()).collect();
-        let failure = log.commit(places[8].into()).unwrap_err();
+        let places: Vec<Location> = (1..=9).map(|number| wal.append(Epoch(1), &body(number)).unwrap()).collect();
+        let failure = wal.commit(places[8].into()).unwrap_err();
         assert_eq!(failure.code(), code);
-        refuses_everything(&log, places[0], &failure);
-        assert_eq!(log.read(places[0]).unwrap().body, body(1), "written before the failure");
-        assert_eq!(log.segments().len(), 1);
+        refuses_everything(&wal, places[0], &failure);
+        assert_eq!(wal.read(places[0]).unwrap().body, body(1), "written before the failure");
+        assert_eq!(wal.segments().len(), 1);
     }
 }
 
@@ -409,30 +409,30 @@ fn sync_error_during_roll_fails_log() {
 fn segment_creation_error_fails_log() {
     let below = MemoryDisk::new();
     let faulty = Arc::new(FaultyDisk::new(Arc::new(below.clone())));
-    let (log, ..) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SyncPolicy::Interval, 200)).unwrap();
-    let places: Vec<Location> = (1..=4).map(|number| log.append(Epoch(1), &body(number)).unwrap()).collect();
+    let (wal, ..) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SyncPolicy::Interval, 200)).unwrap();
+    let places: Vec<Location> = (1..=4).map(|number| wal.append(Epoch(1), &body(number)).unwrap()).collect();
     let fitting: Vec<&Location> = places.iter().filter(|at| at.segment == 0).collect();
     faulty.set_room(Some(fitting.iter().map(|at| u64::from(at.length)).sum::<u64>() + 10));
-    let failure = log.commit(places[3].into()).unwrap_err();
+    let failure = wal.commit(places[3].into()).unwrap_err();
     assert_eq!(failure.code(), "KV-E120");
     faulty.set_room(None);
-    refuses_everything(&log, places[0], &failure);
+    refuses_everything(&wal, places[0], &failure);
     let (_, _, replayed) = open(&below, options(SyncPolicy::Interval, 200)).unwrap();
     assert_eq!(bodies(&replayed), all_bodies(fitting.len() as u64));
 }
 
-fn refuses_everything(log: &Log, committed: Location, failure: &StorageError) {
-    assert_eq!(log.failure().as_ref(), Some(failure));
-    assert_eq!(log.append(Epoch(1), &body(3)).as_ref(), Err(failure));
-    assert_eq!(log.commit(committed.into()).as_ref(), Err(failure));
-    assert_eq!(log.sync().as_ref(), Err(failure));
-    assert_eq!(log.maintain(Time(u64::MAX)).as_ref(), Err(failure));
-    assert_eq!(log.start_merge(&[]).map(|_| ()).as_ref(), Err(failure));
+fn refuses_everything(wal: &Wal, committed: Location, failure: &StorageError) {
+    assert_eq!(wal.failure().as_ref(), Some(failure));
+    assert_eq!(wal.append(Epoch(1), &body(3)).as_ref(), Err(failure));
+    assert_eq!(wal.commit(committed.into()).as_ref(), Err(failure));
+    assert_eq!(wal.sync().as_ref(), Err(failure));
+    assert_eq!(wal.maintain(Time(u64::MAX)).as_ref(), Err(failure));
+    assert_eq!(wal.start_compaction(&[]).map(|_| ()).as_ref(), Err(failure));
 }
 
 #[test]
 fn recovery_note_reports_dropped_data() {
-    let mut recovered = LogRecovery { records: 214, last_sequence: 214, ..LogRecovery::default() };
+    let mut recovered = WalRecovery { records: 214, last_sequence: 214, ..WalRecovery::default() };
     assert_eq!(recovered.note("node1"), None);
     recovered.torn = Some(TornTail { bytes: 37, after: 214, is_one_record: true });
     insta::assert_snapshot!(recovered.note("node1").unwrap(), @"note: node1: dropped an incomplete last record (37 bytes after seq 214). 214 records kept.");
@@ -458,39 +458,39 @@ fn segment_fills_to_exact_size() {
 #[test]
 fn segment_larger_than_read_window_replays() {
     let disk = MemoryDisk::new();
-    let (log, ..) = open(&disk, LogOptions::default()).unwrap();
+    let (wal, ..) = open(&disk, WalOptions::default()).unwrap();
     let large: Vec<RecordBody> = (0..8).map(|byte| RecordBody::Topology { encoded: vec![byte; 300_000] }).collect();
     for body in &large {
-        log.commit(log.append(Epoch(1), body).unwrap().into()).unwrap();
+        wal.commit(wal.append(Epoch(1), body).unwrap().into()).unwrap();
     }
-    assert!(bodies(&open(&disk, LogOptions::default()).unwrap().2) == large);
+    assert!(bodies(&open(&disk, WalOptions::default()).unwrap().2) == large);
 }
 
 #[test]
 fn scan_detects_replaced_header() {
     let disk = written(3, 1 << 20, &[]);
-    let (log, ..) = open(&disk, LogOptions::default()).unwrap();
+    let (wal, ..) = open(&disk, WalOptions::default()).unwrap();
     let (name, bytes) = disk.dump().pop_first().unwrap();
     let header = record::SegmentHeader { epoch: Epoch(9), ..record::SegmentHeader::decode(&bytes).unwrap() };
     disk.plant(&name, &[&header.encode(), &bytes[record::HEADER_BYTES..]].concat());
-    assert!(matches!(log.scan(&mut |_, _| {}), Err(StorageError::Damaged { offset: 0, .. })));
+    assert!(matches!(wal.scan(&mut |_, _| {}), Err(StorageError::Damaged { offset: 0, .. })));
 }
 
 #[test]
 fn log_removal_is_atomic_across_crashes() {
-    let (start, remove) = (durable(&written(2, 100, &[])), |disk: Arc<FaultyDisk>| Log::remove(&*disk, "node1"));
+    let (start, remove) = (durable(&written(2, 100, &[])), |disk: Arc<FaultyDisk>| Wal::remove(&*disk, "node1"));
     for (context, image) in crash_states(&start, remove, remove, 2) {
-        assert!(image.dump() == start.dump() || !Log::exists(&image, "node1").unwrap(), "{context}");
+        assert!(image.dump() == start.dump() || !Wal::exists(&image, "node1").unwrap(), "{context}");
     }
 }
 
 /// Another thread may have committed the position while this one waited for the writer lock.
 #[test]
 fn redundant_commit_writes_nothing() {
-    let (log, ..) = open(&MemoryDisk::new(), LogOptions::default()).unwrap();
-    let first = log.append(Epoch(1), &body(1)).unwrap();
-    log.commit(first.into()).unwrap();
-    let second = log.append(Epoch(1), &body(2)).unwrap();
-    log.commit_as(&mut lock(&log.writer), first.into()).unwrap();
-    assert!(log.is_staged(second));
+    let (wal, ..) = open(&MemoryDisk::new(), WalOptions::default()).unwrap();
+    let first = wal.append(Epoch(1), &body(1)).unwrap();
+    wal.commit(first.into()).unwrap();
+    let second = wal.append(Epoch(1), &body(2)).unwrap();
+    wal.commit_as(&mut lock(&wal.writer), first.into()).unwrap();
+    assert!(wal.is_staged(second));
 }

@@ -14,22 +14,22 @@ fn concurrent_commits_lose_nothing() {
     const EACH: u64 = 500;
     for policy in POLICIES {
         let faulty = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
-        let (log, ..) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(policy, 10_000)).unwrap();
+        let (wal, ..) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(policy, 10_000)).unwrap();
         let start = Barrier::new(THREADS as usize + 1);
         let done = AtomicBool::new(false);
         thread::scope(|scope| {
             let workers: Vec<_> = (0..THREADS)
                 .map(|thread| {
-                    let (log, start) = (&log, &start);
+                    let (wal, start) = (&wal, &start);
                     scope.spawn(move || {
                         start.wait();
                         for number in 0..EACH {
                             let written = RecordBody::Clock { time: Time(thread << 32 | number) };
-                            let at = log.append(Epoch(thread), &written).unwrap();
-                            log.commit(at.into()).unwrap();
-                            assert!(!log.is_staged(at));
+                            let at = wal.append(Epoch(thread), &written).unwrap();
+                            wal.commit(at.into()).unwrap();
+                            assert!(!wal.is_staged(at));
                             if number.is_multiple_of(16) {
-                                assert_eq!(log.read(at).unwrap().body, written);
+                                assert_eq!(wal.read(at).unwrap().body, written);
                             }
                         }
                     })
@@ -39,7 +39,7 @@ fn concurrent_commits_lose_nothing() {
                 start.wait();
                 let mut time = Time::after_start(Duration::SECOND);
                 while !done.load(Ordering::Acquire) {
-                    log.maintain(time).unwrap();
+                    wal.maintain(time).unwrap();
                     time = time.plus(Duration::SECOND);
                     thread::yield_now();
                 }
@@ -47,7 +47,7 @@ fn concurrent_commits_lose_nothing() {
             workers.into_iter().for_each(|worker| worker.join().unwrap());
             done.store(true, Ordering::Release);
         });
-        drop(log);
+        drop(wal);
         let (_, _, replayed) = open_on(faulty, options(policy, 10_000)).unwrap();
         assert_eq!(replayed.len() as u64, THREADS * EACH);
         for thread in 0..THREADS {
@@ -62,26 +62,26 @@ fn concurrent_commits_lose_nothing() {
 #[test]
 fn syncs_never_overlap() {
     let disk = Arc::new(OneSync(MemoryDisk::new()));
-    let (log, ..) = open_on(disk, options(SyncPolicy::Interval, 2_000)).unwrap();
+    let (wal, ..) = open_on(disk, options(SyncPolicy::Interval, 2_000)).unwrap();
     let start = Barrier::new(3);
     thread::scope(|scope| {
         scope.spawn(|| {
             start.wait();
             for number in 0..300 {
-                let at = log.append(Epoch(1), &body(number)).unwrap();
-                log.commit(at.into()).unwrap();
+                let at = wal.append(Epoch(1), &body(number)).unwrap();
+                wal.commit(at.into()).unwrap();
             }
         });
         scope.spawn(|| {
             start.wait();
             for second in 0..300 {
-                log.maintain(Time::after_start(Duration::from_secs(second))).unwrap();
+                wal.maintain(Time::after_start(Duration::from_secs(second))).unwrap();
             }
         });
         scope.spawn(|| {
             start.wait();
             for _ in 0..300 {
-                log.sync().unwrap();
+                wal.sync().unwrap();
             }
         });
     });

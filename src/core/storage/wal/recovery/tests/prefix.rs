@@ -35,13 +35,13 @@ fn keeps_prefix_and_moves_rest_aside() {
         let (disk, good) = damaged(40, number);
         let (before, bad) = (disk.dump(), segment(&disk, number));
         is_refused("without the flag", &disk, "KV-E101");
-        let (log, recovered, replayed) = open(&disk, recover_prefix()).unwrap();
+        let (wal, recovered, replayed) = open(&disk, recover_prefix()).unwrap();
         assert_eq!((recovered.records, recovered.last_sequence), (good, good + 2));
         let mut expected = all_bodies(good);
         expected.extend(lost());
         assert_eq!(bodies(&replayed), expected);
         let (at, note) = replayed.last().unwrap();
-        assert_eq!(*note, log.read(*at).unwrap());
+        assert_eq!(*note, wal.read(*at).unwrap());
         assert_eq!(note.epoch, replayed[replayed.len() - 2].1.epoch);
 
         assert_eq!(recovered.set_aside, Some(format!("{bad}.damaged-1")));
@@ -52,8 +52,8 @@ fn keeps_prefix_and_moves_rest_aside() {
         assert_eq!(after.keys().filter(|name| name.ends_with(".wal")).count(), number + 1);
         assert!(!after.contains_key("node1/FORGETFUL"));
 
-        let at = log.append(Epoch(9), &body(99)).unwrap();
-        log.commit(at.into()).unwrap();
+        let at = wal.append(Epoch(9), &body(99)).unwrap();
+        wal.commit(at.into()).unwrap();
         let (_, recovered, replayed) = open(&disk, one_segment()).unwrap();
         expected.push(body(99));
         assert_eq!((bodies(&replayed), recovered.set_aside), (expected, None));
@@ -110,14 +110,14 @@ fn gap_moves_later_segments_aside() {
 
 /// The sequence numbers that the merged segment covered are not reused.
 #[test]
-fn damaged_merged_segment_keeps_prefix() {
+fn damaged_compacted_segment_keeps_prefix() {
     let disk = written(40, 400, &[]);
-    let (log, _, replayed) = open(&disk, options(SyncPolicy::Interval, 400)).unwrap();
-    let closed: Vec<u32> = log.segments().iter().filter(|info| info.closed).map(|info| info.segment).collect();
-    let mut merge = log.start_merge(&closed[..2]).unwrap();
+    let (wal, _, replayed) = open(&disk, options(SyncPolicy::Interval, 400)).unwrap();
+    let closed: Vec<u32> = wal.segments().iter().filter(|info| info.closed).map(|info| info.segment).collect();
+    let mut compaction = wal.start_compaction(&closed[..2]).unwrap();
     let chosen = replayed.iter().map(|(at, _)| *at).filter(|at| closed[..2].contains(&at.segment));
-    chosen.for_each(|at| merge.keep(at).unwrap());
-    log.finish_merge(merge, &mut |_, _| {}).unwrap();
+    chosen.for_each(|at| compaction.keep(at).unwrap());
+    wal.finish_compaction(compaction, &mut |_, _| {}).unwrap();
     let covered = first_of(&segment(&disk, 1)) - 1;
     let name = segment(&disk, 0);
     let mut bytes = disk.dump()[&name].clone();
@@ -155,17 +155,17 @@ fn crash_keeps_data_and_loss_marker() {
         bytes[20] ^= 1;
         (with_file(&disk, &name, &bytes), first_of(&name) - 1)
     };
-    let cut_merge = {
+    let cut_compaction = {
         let disk = written(18, 400, &[]);
-        let (log, _, replayed) = open(&disk, options(SyncPolicy::Interval, 400)).unwrap();
-        let mut merge = log.start_merge(&[log.segments()[0].segment]).unwrap();
-        replayed[..3].iter().for_each(|(at, _)| merge.keep(*at).unwrap());
-        log.finish_merge(merge, &mut |_, _| {}).unwrap();
+        let (wal, _, replayed) = open(&disk, options(SyncPolicy::Interval, 400)).unwrap();
+        let mut compaction = wal.start_compaction(&[wal.segments()[0].segment]).unwrap();
+        replayed[..3].iter().for_each(|(at, _)| compaction.keep(*at).unwrap());
+        wal.finish_compaction(compaction, &mut |_, _| {}).unwrap();
         let name = segment(&disk, 0);
         let cut = &disk.dump()[&name][..replayed[2].0.offset as usize + 3];
         (with_file(&durable(&disk), &name, cut), 2)
     };
-    for (start, good) in [damaged(18, 0), damaged(18, 1), bad_header, cut_merge] {
+    for (start, good) in [damaged(18, 0), damaged(18, 1), bad_header, cut_compaction] {
         let before = start.dump();
         let expected = all_bodies(good);
         let (mut refused, mut opened) = (0, 0);

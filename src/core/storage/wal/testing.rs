@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::{Location, Log, LogIdentity, LogOptions, LogRecovery, SyncPolicy};
+use super::{Location, SyncPolicy, Wal, WalIdentity, WalOptions, WalRecovery};
 use crate::storage::StorageError;
 use crate::storage::disk::{CrashEffect, Disk, FaultyDisk, MemoryDisk};
 use crate::storage::record::{LostData, Record, RecordBody};
@@ -15,18 +15,18 @@ pub(in crate::storage) const EFFECTS: [CrashEffect; 3] = [CrashEffect::Nothing, 
 pub(in crate::storage) const POLICIES: [SyncPolicy; 3] = [SyncPolicy::Always, SyncPolicy::Interval, SyncPolicy::Never];
 
 /// A log that was opened, and what it replayed.
-pub(in crate::storage) type OpenedLog = (Log, LogRecovery, Vec<(Location, Record)>);
+pub(in crate::storage) type OpenedWal = (Wal, WalRecovery, Vec<(Location, Record)>);
 
-pub(in crate::storage) fn identity() -> LogIdentity {
-    LogIdentity { directory: "node1".to_owned(), uid: UID }
+pub(in crate::storage) fn identity() -> WalIdentity {
+    WalIdentity { directory: "node1".to_owned(), uid: UID }
 }
 
-pub(in crate::storage) fn options(sync: SyncPolicy, segment_bytes: u32) -> LogOptions {
-    LogOptions { sync, segment_bytes, ..LogOptions::default() }
+pub(in crate::storage) fn options(sync: SyncPolicy, segment_bytes: u32) -> WalOptions {
+    WalOptions { sync, segment_bytes, ..WalOptions::default() }
 }
 
-pub(in crate::storage) fn recover_prefix() -> LogOptions {
-    LogOptions { recover_prefix: true, ..options(SyncPolicy::Interval, 1 << 20) }
+pub(in crate::storage) fn recover_prefix() -> WalOptions {
+    WalOptions { recover_prefix: true, ..options(SyncPolicy::Interval, 1 << 20) }
 }
 
 /// The `number`th body of a test, of every type, no two alike.
@@ -52,14 +52,14 @@ pub(in crate::storage) fn all_bodies(count: u64) -> Vec<RecordBody> {
 }
 
 /// Opens the log on `disk`.
-pub(in crate::storage) fn open(disk: &MemoryDisk, options: LogOptions) -> Result<OpenedLog, StorageError> {
+pub(in crate::storage) fn open(disk: &MemoryDisk, options: WalOptions) -> Result<OpenedWal, StorageError> {
     open_on(Arc::new(disk.clone()), options)
 }
 
-pub(in crate::storage) fn open_on(disk: Arc<dyn Disk>, options: LogOptions) -> Result<OpenedLog, StorageError> {
+pub(in crate::storage) fn open_on(disk: Arc<dyn Disk>, options: WalOptions) -> Result<OpenedWal, StorageError> {
     let mut replayed = Vec::new();
-    let (log, recovered) = Log::open(disk, identity(), options, &mut |at, record| replayed.push((at, record)))?;
-    Ok((log, recovered, replayed))
+    let (wal, recovered) = Wal::open(disk, identity(), options, &mut |at, record| replayed.push((at, record)))?;
+    Ok((wal, recovered, replayed))
 }
 
 pub(in crate::storage) fn bodies(records: &[(Location, Record)]) -> Vec<RecordBody> {
@@ -69,12 +69,12 @@ pub(in crate::storage) fn bodies(records: &[(Location, Record)]) -> Vec<RecordBo
 /// A disk whose log holds the bodies 1 to `count`, committed one by one and synced at the numbers in `syncs`.
 pub(in crate::storage) fn written(count: u64, segment_bytes: u32, syncs: &[u64]) -> MemoryDisk {
     let disk = MemoryDisk::new();
-    let (log, ..) = open(&disk, options(SyncPolicy::Never, segment_bytes)).unwrap();
+    let (wal, ..) = open(&disk, options(SyncPolicy::Never, segment_bytes)).unwrap();
     for number in 1..=count {
-        let at = log.append(crate::types::Epoch(number / 10), &body(number)).unwrap();
-        log.commit(at.into()).unwrap();
+        let at = wal.append(crate::types::Epoch(number / 10), &body(number)).unwrap();
+        wal.commit(at.into()).unwrap();
         if syncs.contains(&number) {
-            log.sync().unwrap();
+            wal.sync().unwrap();
         }
     }
     disk

@@ -2,15 +2,15 @@
 
 use std::collections::VecDeque;
 
-use super::files::{self, LogFiles};
+use super::files::{self, WalFiles};
 use super::reader::{ScanItem, SegmentReader};
 use super::segments::Segment;
-use super::{Location, Log, LogIdentity, SegmentInfo};
+use super::{Location, SegmentInfo, Wal, WalIdentity};
 use crate::storage::StorageError;
 use crate::storage::disk::Disk;
 use crate::storage::record::{HEADER_BYTES, Record};
 
-impl Log {
+impl Wal {
     /// Passes every written record to `visit`, in order. Nothing may be committed or merged meanwhile.
     ///
     /// An open handle still reads a file that was removed or replaced. So this lists the directory, opens each segment
@@ -21,7 +21,7 @@ impl Log {
     /// markers are no error, because the next start accepts them.
     pub fn scan(&self, visit: &mut dyn FnMut(Location, Record)) -> Result<(), StorageError> {
         let directory = &self.identity.directory;
-        let LogFiles { segments: mut unread, unexpected, .. } = LogFiles::list(&*self.disk, directory)?;
+        let WalFiles { segments: mut unread, unexpected, .. } = WalFiles::list(&*self.disk, directory)?;
         if let Some(file) = unexpected.into_iter().next() {
             if file == files::removal_name(directory) {
                 return Err(StorageError::damaged(&file, 0, "it marks the log as removed"));
@@ -72,7 +72,7 @@ impl Log {
 /// It sees no staged records, and stops at a torn end. It does not notice a change to bytes that it has
 /// read already, so use a new follower after a crash.
 #[derive(Debug, Default)]
-pub struct LogFollower {
+pub struct WalFollower {
     /// The segments, each with the length that was read.
     read: Vec<Segment>,
     /// The bytes that follow them.
@@ -81,7 +81,7 @@ pub struct LogFollower {
 
 /// The size of a log's files.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct LogSize {
+pub struct WalSize {
     /// The number of segments, up to the last valid record.
     pub segments: usize,
     /// Their headers and valid records, in bytes.
@@ -90,7 +90,7 @@ pub struct LogSize {
     pub invalid_bytes: u64,
 }
 
-/// The records that a [`LogFollower`] has found.
+/// The records that a [`WalFollower`] has found.
 #[derive(Debug, Default)]
 pub struct NewRecords {
     /// `false` if they begin at the first record of the log: in the first call, and after a merge.
@@ -101,17 +101,17 @@ pub struct NewRecords {
     pub last: VecDeque<Record>,
 }
 
-impl LogFollower {
+impl WalFollower {
     /// Counts the records since the last call, and decodes the `last` of them.
-    pub fn read(&mut self, disk: &dyn Disk, identity: &LogIdentity, last: usize) -> NewRecords {
+    pub fn read(&mut self, disk: &dyn Disk, identity: &WalIdentity, last: usize) -> NewRecords {
         self.read_last(disk, segments_on(disk, identity), last)
     }
 
-    /// Like [`LogFollower::read`], for a log that is open. It knows its segments, which spares two thirds of the system
+    /// Like [`WalFollower::read`], for a log that is open. It knows its segments, which spares two thirds of the system
     /// calls.
-    pub(in crate::storage) fn read_open(&mut self, disk: &dyn Disk, log: &Log, last: usize) -> NewRecords {
-        let written = |info: &SegmentInfo| Some(Segment { bytes: info.bytes, ..log.segment(info.segment).ok()? });
-        self.read_last(disk, log.segments().iter().map_while(written).collect(), last)
+    pub(in crate::storage) fn read_open(&mut self, disk: &dyn Disk, wal: &Wal, last: usize) -> NewRecords {
+        let written = |info: &SegmentInfo| Some(Segment { bytes: info.bytes, ..wal.segment(info.segment).ok()? });
+        self.read_last(disk, wal.segments().iter().map_while(written).collect(), last)
     }
 
     fn read_last(&mut self, disk: &dyn Disk, segments: Vec<Segment>, last: usize) -> NewRecords {
@@ -124,12 +124,12 @@ impl LogFollower {
         NewRecords { continues, count, last: records }
     }
 
-    /// Like [`LogFollower::read`], but passes the `last` new records of each segment to `visit`, until that returns
+    /// Like [`WalFollower::read`], but passes the `last` new records of each segment to `visit`, until that returns
     /// `false`. Returns the fields `continues` and `count` of [`NewRecords`].
     pub fn read_each(
         &mut self,
         disk: &dyn Disk,
-        identity: &LogIdentity,
+        identity: &WalIdentity,
         last: usize,
         visit: &mut dyn FnMut(Record) -> bool,
     ) -> (bool, usize) {
@@ -174,9 +174,9 @@ impl LogFollower {
     }
 
     /// Returns the size of the files at the last read.
-    pub fn size(&self) -> LogSize {
+    pub fn size(&self) -> WalSize {
         let bytes = self.read.iter().map(|segment| u64::from(segment.bytes)).sum();
-        LogSize { segments: self.read.len(), bytes, invalid_bytes: self.invalid_bytes }
+        WalSize { segments: self.read.len(), bytes, invalid_bytes: self.invalid_bytes }
     }
 
     /// Returns the sequence number of the last record that was read, and that ends within the `length` of its file.
@@ -193,12 +193,12 @@ impl LogFollower {
 }
 
 /// Returns the segments in a log's directory, up to the first that cannot be loaded.
-fn segments_on(disk: &dyn Disk, identity: &LogIdentity) -> Vec<Segment> {
+fn segments_on(disk: &dyn Disk, identity: &WalIdentity) -> Vec<Segment> {
     let mut segments: Vec<Segment> = Vec::new();
-    for first in LogFiles::list(disk, &identity.directory).unwrap_or_default().segments {
+    for first in WalFiles::list(disk, &identity.directory).unwrap_or_default().segments {
         // A crash can leave the inputs of a merge beside its output.
-        let merged_upto = segments.last().and_then(|last| last.header.merged_upto);
-        if merged_upto.is_some_and(|upto| first <= upto) {
+        let compacted_upto = segments.last().and_then(|last| last.header.compacted_upto);
+        if compacted_upto.is_some_and(|upto| first <= upto) {
             continue;
         }
         let Ok(Ok(segment)) = Segment::load(disk, identity, 0, first) else { break };

@@ -23,14 +23,14 @@ use std::cmp::Reverse;
 use std::ops::RangeInclusive;
 
 use super::control::{is_floor, is_full_discard, of_segment};
-use super::runs::{MergeChoice, SegmentUsage, choose};
+use super::runs::{CompactionChoice, SegmentUsage, choose};
 use super::*;
-use crate::storage::log::MergeWriter;
+use crate::storage::wal::CompactionWriter;
 
 /// The running merge, and the trigger for the next one.
 #[derive(Debug)]
-pub struct MergeState {
-    pub running: Option<Merge>,
+pub struct CompactionState {
+    pub running: Option<Compaction>,
     /// The bytes of records that fit into a segment.
     room: u64,
     /// The state at the last search for a run: the segments, [`ControlRecords::changes`], and the open segment's size in
@@ -40,29 +40,29 @@ pub struct MergeState {
     last_live: u64,
 }
 
-impl MergeState {
-    pub fn new(segment_bytes: u32) -> MergeState {
+impl CompactionState {
+    pub fn new(segment_bytes: u32) -> CompactionState {
         let room = u64::from(segment_bytes).saturating_sub(HEADER_BYTES as u64);
-        MergeState { running: None, room, last_search: None, last_live: 0 }
+        CompactionState { running: None, room, last_search: None, last_live: 0 }
     }
 }
 
 /// A merge in progress.
 #[derive(Debug)]
-pub struct Merge {
-    writer: MergeWriter,
+pub struct Compaction {
+    writer: CompactionWriter,
     /// The ordinals of the input segments.
     run: RangeInclusive<u32>,
     /// `true` if droppable entries are dropped.
     drops_entries: bool,
     /// `true` while discards can be dropped: the run begins the log, and no floor or promise was kept so far.
     drops_discards: bool,
-    records: MergeRecords,
+    records: CompactionRecords,
 }
 
 /// The live records of a run, by what the merge has done with them.
 #[derive(Debug, Default)]
-struct MergeRecords {
+struct CompactionRecords {
     /// The number of shards that were asked for their records.
     shards_asked: usize,
     /// The records that are not copied yet, with the key of an entry or `None` for a control record. When all shards
@@ -87,34 +87,34 @@ enum MovedRecord {
 
 impl Store {
     /// Sets how many records one step of a merge copies.
-    pub(crate) fn set_merge_step(&mut self, records: usize) {
-        self.merge_records = records;
+    pub(crate) fn set_compaction_step(&mut self, records: usize) {
+        self.compaction_records = records;
     }
 
     /// Makes the next record begin a new segment, however small the open one is.
     pub(crate) fn close_segment(&self) {
-        self.log.close_segment();
+        self.wal.close_segment();
     }
 
     /// Lets the next maintenance look for a run, even if the log has not changed since a merge failed.
-    pub(crate) fn retry_merge(&self) {
-        lock(&self.merging).last_search = None;
+    pub(crate) fn retry_compaction(&self) {
+        lock(&self.compacting).last_search = None;
     }
 
     /// Returns `true` if a merge is running, which more calls of [`Store::maintain`] will finish.
-    pub(crate) fn is_merging(&self) -> bool {
-        self.merging.try_lock().is_ok_and(|merging| merging.running.is_some())
+    pub(crate) fn is_compacting(&self) -> bool {
+        self.compacting.try_lock().is_ok_and(|compacting| compacting.running.is_some())
     }
 
     /// Runs all merges that are due, or until `must_stop` says so between two steps.
     ///
     /// # Errors
     /// As for [`Store::maintain`].
-    pub fn finish_merges(&self, must_stop: impl Fn() -> bool) -> Result<(), StorageError> {
+    pub fn finish_compactions(&self, must_stop: impl Fn() -> bool) -> Result<(), StorageError> {
         while !must_stop() {
-            let was_merging = self.is_merging();
+            let was_compacting = self.is_compacting();
             self.maintain_by_timer(false)?;
-            if !was_merging && !self.is_merging() {
+            if !was_compacting && !self.is_compacting() {
                 break;
             }
         }
@@ -122,66 +122,66 @@ impl Store {
     }
 
     /// Does one bounded step of a merge, unless another thread is doing one.
-    pub(super) fn merge_step(&self) -> Result<(), StorageError> {
-        let Some(mut merging) = try_lock(&self.merging) else { return Ok(()) };
-        if merging.running.is_none() {
-            merging.running = self.start_merge(&mut merging)?;
+    pub(super) fn compaction_step(&self) -> Result<(), StorageError> {
+        let Some(mut compacting) = try_lock(&self.compacting) else { return Ok(()) };
+        if compacting.running.is_none() {
+            compacting.running = self.start_compaction(&mut compacting)?;
         }
 
         // Taken out, so that an error abandons the merge.
-        let Some(mut merge) = merging.running.take() else { return Ok(()) };
-        if merge.records.shards_asked < self.table.shards() {
-            self.find_live_records(&mut merge);
-        } else if self.copy_records(&mut merge).inspect_err(|error| self.log.stop_if_damaged(error))? {
-            return self.finish_merge(merge);
+        let Some(mut compaction) = compacting.running.take() else { return Ok(()) };
+        if compaction.records.shards_asked < self.table.shards() {
+            self.find_live_records(&mut compaction);
+        } else if self.copy_records(&mut compaction).inspect_err(|error| self.wal.stop_if_damaged(error))? {
+            return self.finish_compaction(compaction);
         }
-        merging.running = Some(merge);
+        compacting.running = Some(compaction);
         Ok(())
     }
 
-    fn start_merge(&self, merging: &mut MergeState) -> Result<Option<Merge>, StorageError> {
+    fn start_compaction(&self, compacting: &mut CompactionState) -> Result<Option<Compaction>, StorageError> {
         // The second search follows a close. The caller may not come back before the next write, and none may come.
         for _ in 0..2 {
-            let Some(segments) = self.segment_usage(merging) else { break };
+            let Some(segments) = self.segment_usage(compacting) else { break };
             let (entries, droppable) = self.table.len_and(|shard| shard.droppable);
-            let is_cluttered = droppable > (entries - droppable) / CLUTTER_PARTS + merging.room / CLUTTER_ROOM;
+            let is_cluttered = droppable > (entries - droppable) / CLUTTER_PARTS + compacting.room / CLUTTER_ROOM;
 
-            match choose(&segments, merging.room, is_cluttered) {
-                MergeChoice::Merge { run, is_clean_before } => {
-                    return Ok(Some(Merge {
-                        writer: self.log.start_merge(&run)?,
+            match choose(&segments, compacting.room, is_cluttered) {
+                CompactionChoice::Compaction { run, is_clean_before } => {
+                    return Ok(Some(Compaction {
+                        writer: self.wal.start_compaction(&run)?,
                         run: run[0]..=run[run.len() - 1],
                         drops_entries: is_clean_before,
                         drops_discards: run[0] == segments[0].segment,
-                        records: MergeRecords::default(),
+                        records: CompactionRecords::default(),
                     }));
                 }
-                MergeChoice::Close => {
+                CompactionChoice::Close => {
                     // The next record begins a new segment. This is one, in case no other comes.
-                    self.log.close_segment();
+                    self.wal.close_segment();
                     self.log_noop()?;
                     // The segment counts as closed only when its successor is written.
-                    self.log.write()?;
+                    self.wal.write()?;
                 }
-                MergeChoice::Wait => break,
+                CompactionChoice::Wait => break,
             }
         }
         Ok(None)
     }
 
     /// Returns the usage of each segment, oldest first, or `None` if little has changed since the last call.
-    fn segment_usage(&self, merging: &mut MergeState) -> Option<Vec<SegmentUsage>> {
-        let segments = self.log.segments();
+    fn segment_usage(&self, compacting: &mut CompactionState) -> Option<Vec<SegmentUsage>> {
+        let segments = self.wal.segments();
         let changes = self.control().changes;
-        let grown = segments.last().map_or(0, |open| u64::from(open.bytes) / (merging.room / SEARCHES).max(1));
+        let grown = segments.last().map_or(0, |open| u64::from(open.bytes) / (compacting.room / SEARCHES).max(1));
         let ordinals = segments.iter().map(|info| info.segment).collect();
-        let last = merging.last_search.replace((ordinals, changes, grown));
+        let last = compacting.last_search.replace((ordinals, changes, grown));
         let live = self.table.kept_bytes();
-        let has_shrunk = live < merging.last_live - merging.last_live / SHRINK_PARTS;
-        if last == merging.last_search && !has_shrunk {
+        let has_shrunk = live < compacting.last_live - compacting.last_live / SHRINK_PARTS;
+        if last == compacting.last_search && !has_shrunk {
             return None;
         }
-        merging.last_live = live;
+        compacting.last_live = live;
 
         let entries = self.table.usage();
         let mut control = self.control();
@@ -205,9 +205,9 @@ impl Store {
     }
 
     /// Asks the next shards for their records in the run. After the last shard it adds the control records, and sorts.
-    fn find_live_records(&self, Merge { run, drops_entries, records, .. }: &mut Merge) {
+    fn find_live_records(&self, Compaction { run, drops_entries, records, .. }: &mut Compaction) {
         let mut keys = 0;
-        while keys < KEYS_PER_RECORD * self.merge_records && records.shards_asked < self.table.shards() {
+        while keys < KEYS_PER_RECORD * self.compaction_records && records.shards_asked < self.table.shards() {
             let shard = self.table.lock_shard(records.shards_asked);
             for (key, slot) in shard.within(TokenRange::ALL).filter(|(_, slot)| run.contains(&slot.at.segment)) {
                 if shard.is_droppable(key, &slot) && *drops_entries {
@@ -229,17 +229,20 @@ impl Store {
     }
 
     /// Copies the next records that a replay needs. Returns `true` at the end of the run.
-    fn copy_records(&self, Merge { writer, drops_discards, records, .. }: &mut Merge) -> Result<bool, StorageError> {
+    fn copy_records(
+        &self,
+        Compaction { writer, drops_discards, records, .. }: &mut Compaction,
+    ) -> Result<bool, StorageError> {
         let mut count = 0;
         let mut bytes = 0;
-        while count < self.merge_records && bytes < STEP_BYTES {
+        while count < self.compaction_records && bytes < STEP_BYTES {
             let Some((at, key)) = records.pending.pop() else { return Ok(true) };
             count += 1;
             bytes += at.length;
 
             let record = match key {
                 Some(key) => MovedRecord::Entry(key),
-                None => match self.log.read(at)?.body {
+                None => match self.wal.read(at)?.body {
                     body @ (RecordBody::Discard { .. } | RecordBody::Floor { .. } | RecordBody::Promise { .. }) => {
                         let is_needed =
                             if is_full_discard(&body) { !*drops_discards } else { is_in_force(&self.table, &body) };
@@ -264,7 +267,7 @@ impl Store {
         Ok(false)
     }
 
-    fn finish_merge(&self, Merge { mut writer, run, records, .. }: Merge) -> Result<(), StorageError> {
+    fn finish_compaction(&self, Compaction { mut writer, run, records, .. }: Compaction) -> Result<(), StorageError> {
         // First, so that a full disk fails only the merge. If it refused the records below, the log would stop.
         writer.flush()?;
 
@@ -272,15 +275,15 @@ impl Store {
         let newest = records.newest_dropped.max(self.control().discarded_in(&run));
         self.log_time(newest)?;
         // The records that turned the rest into garbage may be only staged.
-        self.log.sync()?;
+        self.wal.sync()?;
         // Damage to those records must not pass for a torn tail. Recovery would cut them off without a word, and a key
         // whose old entry is gone too would count as deleted.
         self.log_noop()?;
-        self.log.sync()?;
+        self.wal.sync()?;
 
         let mut copied = records.copied.into_iter();
         let mut output = None;
-        self.log.finish_merge(writer, &mut |from, to| {
+        self.wal.finish_compaction(writer, &mut |from, to| {
             output = Some(to.segment);
             // The log reports the records in the order in which they were copied, so this finds the next one.
             match copied.find(|(at, _)| *at == from) {
@@ -300,7 +303,7 @@ impl Store {
         }
 
         let mut control = self.control();
-        control.finish_merge(&run, output, newest);
+        control.finish_compaction(&run, output, newest);
         for (at, body) in &records.dropped_controls {
             control.uncount(*at, body);
         }

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use super::Log;
+use super::Wal;
 use crate::storage::StorageError;
 use crate::storage::disk::{Disk, if_found};
 use crate::types::named_enum;
@@ -123,7 +123,7 @@ pub fn mark_unsynced(disk: &dyn Disk, directory: &str) {
 
 /// The files in a node's directory, sorted by role. Names include the directory.
 #[derive(Debug, Default)]
-pub struct LogFiles {
+pub struct WalFiles {
     /// The first sequence numbers of the segments, ascending.
     pub segments: Vec<u64>,
     /// The segments that are marked as the newest, ascending. A crash may leave several markers.
@@ -138,11 +138,11 @@ pub struct LogFiles {
     pub unexpected: Vec<String>,
 }
 
-impl LogFiles {
+impl WalFiles {
     /// Lists `directory`. A missing directory has no files.
-    pub fn list(disk: &dyn Disk, directory: &str) -> Result<LogFiles, StorageError> {
+    pub fn list(disk: &dyn Disk, directory: &str) -> Result<WalFiles, StorageError> {
         let names = if_found(disk.list(directory)).map_err(|error| StorageError::reading(directory, 0, &error))?;
-        let mut files = LogFiles::default();
+        let mut files = WalFiles::default();
         for name in names.unwrap_or_default() {
             match FileName::parse(&name) {
                 Some(FileName::Segment(first)) => files.segments.push(first),
@@ -158,13 +158,13 @@ impl LogFiles {
     }
 }
 
-impl Log {
-    /// Returns `true` if `directory` holds a log, or anything else that [`Log::open`] has to judge.
+impl Wal {
+    /// Returns `true` if `directory` holds a log, or anything else that [`Wal::open`] has to judge.
     ///
     /// Temporary files and files that were set aside are no log: opening begins a new one. The remains of a removal are
     /// no log either, but opening refuses them: move them aside first.
     pub fn exists(disk: &dyn Disk, directory: &str) -> Result<bool, StorageError> {
-        let LogFiles { segments, newest, loss, unexpected, .. } = LogFiles::list(disk, directory)?;
+        let WalFiles { segments, newest, loss, unexpected, .. } = WalFiles::list(disk, directory)?;
         let is_empty = segments.is_empty() && newest.is_empty() && loss.is_none() && unexpected.is_empty();
         Ok(!is_empty && !unexpected.contains(&removal_name(directory)))
     }
@@ -182,7 +182,7 @@ impl Log {
 
     /// Returns `true` if `directory` holds the remains of an interrupted removal.
     pub(crate) fn is_removed(disk: &dyn Disk, directory: &str) -> Result<bool, StorageError> {
-        Ok(LogFiles::list(disk, directory)?.unexpected.contains(&removal_name(directory)))
+        Ok(WalFiles::list(disk, directory)?.unexpected.contains(&removal_name(directory)))
     }
 
     /// Removes the log in `directory` and the directory itself, durably. Succeeds if there is none.

@@ -5,25 +5,25 @@
 
 use std::io;
 
-use super::scan::LogDamage;
+use super::scan::WalDamage;
 use crate::storage::StorageError;
 use crate::storage::disk::{Disk, if_found};
-use crate::storage::log::Location;
-use crate::storage::log::files::{self, LogFiles, LossMarker};
-use crate::storage::log::writer::WrittenEnd;
 use crate::storage::record::{self, LostData, Record, RecordBody};
+use crate::storage::wal::Location;
+use crate::storage::wal::files::{self, LossMarker, WalFiles};
+use crate::storage::wal::writer::WrittenEnd;
 use crate::types::Epoch;
 
 /// Sets everything from `damage` on aside, and returns the name of the damaged file's copy.
 ///
 /// The caller then syncs the directory, and truncates the damaged file to its good part.
-pub fn set_aside(disk: &dyn Disk, directory: &str, log: &LogFiles, damage: &LogDamage) -> Result<String, StorageError> {
-    let first = log.segments[damage.index];
+pub fn set_aside(disk: &dyn Disk, directory: &str, wal: &WalFiles, damage: &WalDamage) -> Result<String, StorageError> {
+    let first = wal.segments[damage.index];
     let damaged = files::segment_name(directory, first);
-    let copy = unused_name(log, &damaged);
+    let copy = unused_name(wal, &damaged);
 
     let set_aside = || {
-        if log.loss != Some(LossMarker::Promises) {
+        if wal.loss != Some(LossMarker::Promises) {
             disk.create(&files::marker_name(directory, LossMarker::Promises))?;
         }
         // The marker must be durable before the evidence goes. An earlier attempt may have been killed before this line.
@@ -37,9 +37,9 @@ pub fn set_aside(disk: &dyn Disk, directory: &str, log: &LogFiles, damage: &LogD
             disk.sync_dir(directory)?;
         }
 
-        for &later_first in &log.segments[damage.index + 1..] {
+        for &later_first in &wal.segments[damage.index + 1..] {
             let later = files::segment_name(directory, later_first);
-            disk.rename(&later, &unused_name(log, &later))?;
+            disk.rename(&later, &unused_name(wal, &later))?;
         }
         if damage.has_good_part { Ok(()) } else { disk.rename(&damaged, &copy) }
     };
@@ -88,9 +88,9 @@ pub fn remove_markers(disk: &dyn Disk, directory: &str) -> Result<(), StorageErr
 }
 
 /// Returns the name for the next copy of `file`.
-fn unused_name(log: &LogFiles, file: &str) -> String {
+fn unused_name(wal: &WalFiles, file: &str) -> String {
     let mut names = (1_u64..).map(|number| format!("{file}.damaged-{number}"));
-    names.find(|name| !log.set_aside.contains(name)).unwrap_or_default()
+    names.find(|name| !wal.set_aside.contains(name)).unwrap_or_default()
 }
 
 /// Copies a file and syncs the copy, but not its directory.

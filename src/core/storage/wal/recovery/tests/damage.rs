@@ -4,8 +4,8 @@ use super::*;
 use crate::storage::disk::SyncFault;
 use crate::types::rng::Rng;
 
-fn header(first: u64, merged_upto: Option<u64>) -> SegmentHeader {
-    SegmentHeader { merged_upto, ..SegmentHeader::after(UID, first - 1, Epoch(0)) }
+fn header(first: u64, compacted_upto: Option<u64>) -> SegmentHeader {
+    SegmentHeader { compacted_upto, ..SegmentHeader::after(UID, first - 1, Epoch(0)) }
 }
 
 /// The bytes of a segment with records of these numbers.
@@ -151,8 +151,8 @@ fn newer_format_is_refused() {
 fn log_of_other_node_is_refused() {
     let disk = written(3, 1 << 20, &[]);
     let before = disk.dump();
-    let identity = LogIdentity { uid: 7, ..identity() };
-    let opened = Log::open(Arc::new(disk.clone()), identity, recover_prefix(), &mut |_, _| {});
+    let identity = WalIdentity { uid: 7, ..identity() };
+    let opened = Wal::open(Arc::new(disk.clone()), identity, recover_prefix(), &mut |_, _| {});
     let error = opened.map(|_| ()).unwrap_err();
     assert_eq!(disk.dump(), before);
     insta::assert_snapshot!(error, @"KV-E105 node1/00000000000000000001.wal is the log of another node or of another cluster (uid 0123456789abcdef, expected 0000000000000007); move it out of the data directory, and put back the file that belongs there");
@@ -192,7 +192,7 @@ fn torn_tail_distinguishes_single_record() {
 
 /// Recovery validates a merged segment before it removes the inputs.
 #[test]
-fn damaged_merged_segment_is_refused() {
+fn damaged_compacted_segment_is_refused() {
     let good = made(header(1, Some(4)), [2, 3]);
     let second = made(header(3, None), 3..=4);
     let third = made(header(5, None), 5..=6);
@@ -212,14 +212,14 @@ fn damaged_merged_segment_is_refused() {
 
     let mut flipped = good.clone();
     flipped[good.len() - record::TRAILER_BYTES - 1] ^= 1;
-    for (what, merged) in [
+    for (what, compacted) in [
         ("flipped", flipped.clone()),
         ("cut", good[..good.len() - 1].to_vec()),
         ("out of order", made(header(1, Some(4)), [3, 2])),
         ("twice", made(header(1, Some(4)), [2, 2])),
         ("beyond its range", made(header(1, Some(4)), [2, 5])),
     ] {
-        let disk = planted(&[(FIRST, merged), (THIRD, second.clone()), (FIFTH, third.clone())]);
+        let disk = planted(&[(FIRST, compacted), (THIRD, second.clone()), (FIFTH, third.clone())]);
         is_refused(what, &disk, "KV-E107");
     }
     let alone = planted(&[(FIRST, flipped)]);
@@ -229,7 +229,7 @@ fn damaged_merged_segment_is_refused() {
 
 /// `--recover prefix` keeps the whole records, and the next start accepts what is left.
 #[test]
-fn merged_segment_cut_anywhere_is_damage() {
+fn compacted_segment_cut_anywhere_is_damage() {
     let whole = made(header(1, Some(4)), [2, 3]);
     let ends = [2, 3].map(|last| made(header(1, None), 2..=last).len());
     let cut_at = |cut| planted(&[(FIRST, whole[..cut].to_vec()), (FIFTH, made(header(5, None), 5..=6))]);
@@ -237,11 +237,11 @@ fn merged_segment_cut_anywhere_is_damage() {
         let disk = cut_at(cut);
         is_refused(&format!("cut at {cut}"), &disk, "KV-E107");
 
-        let (log, recovered, replayed) = open(&disk, recover_prefix()).unwrap();
+        let (wal, recovered, replayed) = open(&disk, recover_prefix()).unwrap();
         assert_eq!(recovered.records as usize, ends.iter().filter(|end| **end <= cut).count(), "cut at {cut}");
         assert_eq!(disk.dump()[&recovered.set_aside.unwrap()], whole[..cut]);
         assert!(bodies(&replayed).contains(&record::RecordBody::Recovering { lost: record::LostData::Synced }));
-        log.scan(&mut |_, _| {}).unwrap();
+        wal.scan(&mut |_, _| {}).unwrap();
         assert_eq!(bodies(&open(&disk.after_power_loss(), one_segment()).unwrap().2), bodies(&replayed));
     }
     insta::assert_snapshot!(error(&cut_at(ends[0]), one_segment()), @"KV-E107 the merged segment node1/00000000000000000001.wal is damaged at byte 126 (the file ends too early): nothing was changed; use --recover prefix to keep the intact part and restore the rest from the other replicas");
@@ -249,8 +249,8 @@ fn merged_segment_cut_anywhere_is_damage() {
 
 #[test]
 fn older_format_is_refused() {
-    for (version, merged_upto) in [(1, None), (2, None), (3, None), (4, Some(4))] {
-        let mut old = made(header(1, merged_upto), 1..=2);
+    for (version, compacted_upto) in [(1, None), (2, None), (3, None), (4, Some(4))] {
+        let mut old = made(header(1, compacted_upto), 1..=2);
         record::tests::set_version(&mut old, version);
         let disk = planted(&[(FIRST, old)]);
         is_refused("older", &disk, "KV-E104");
@@ -259,12 +259,12 @@ fn older_format_is_refused() {
 }
 
 #[test]
-fn reopen_never_appends_to_merged_segment() {
+fn reopen_never_appends_to_compacted_segment() {
     let disk = planted(&[(FIRST, made(header(1, Some(4)), [2, 3]))]);
-    let (log, recovered, _) = open(&disk, one_segment()).unwrap();
+    let (wal, recovered, _) = open(&disk, one_segment()).unwrap();
     assert_eq!(recovered.last_sequence, 4);
-    let at = log.append(Epoch(0), &body(5)).unwrap();
-    assert_eq!(log.read(at).unwrap().sequence, 5);
+    let at = wal.append(Epoch(0), &body(5)).unwrap();
+    assert_eq!(wal.read(at).unwrap().sequence, 5);
     assert_eq!(disk.list("node1").unwrap(), [FIRST, &FIFTH.replace(".wal", ".newest"), FIFTH]);
     let (_, _, replayed) = open(&disk, one_segment()).unwrap();
     assert!(replayed.iter().map(|(_, record)| record.sequence).eq([2, 3, 5]));

@@ -4,10 +4,10 @@ use std::collections::VecDeque;
 
 use crate::storage::StorageError;
 use crate::storage::disk::Disk;
-use crate::storage::log::reader::{ScanItem, SegmentReader};
-use crate::storage::log::segments::Segment;
-use crate::storage::log::{self, Location, LogIdentity, LogRecovery, TornTail};
 use crate::storage::record::{FRAME_BYTES, Record, RecordError, RecordHeader};
+use crate::storage::wal::reader::{ScanItem, SegmentReader};
+use crate::storage::wal::segments::Segment;
+use crate::storage::wal::{self, Location, TornTail, WalIdentity, WalRecovery};
 use crate::types::Epoch;
 use crate::types::sync::InterruptFlag;
 use crate::types::sync::atomic::Ordering;
@@ -17,7 +17,7 @@ const SHORT_LOG_RECORDS: u64 = 10_000;
 
 /// The result of reading a log up to its end or its first damage.
 #[derive(Default)]
-pub struct LogScan {
+pub struct WalScan {
     /// The good segments, each with the length of its good part.
     pub segments: Vec<Segment>,
     /// The names of merge inputs that lie inside a merged segment.
@@ -26,12 +26,12 @@ pub struct LogScan {
     pub unproven: VecDeque<u32>,
     /// The epoch of the last record.
     pub epoch: Epoch,
-    pub report: LogRecovery,
-    pub damage: Option<LogDamage>,
+    pub report: WalRecovery,
+    pub damage: Option<WalDamage>,
 }
 
 /// The first damage in a log.
-pub struct LogDamage {
+pub struct WalDamage {
     pub error: StorageError,
     /// The index of the damaged file among the segments.
     pub index: usize,
@@ -39,25 +39,25 @@ pub struct LogDamage {
     pub has_good_part: bool,
 }
 
-impl LogScan {
+impl WalScan {
     /// Reads the segments that begin with the sequence numbers `firsts`, and passes the good records to `replay`.
     pub fn run(
         disk: &dyn Disk,
-        identity: &LogIdentity,
+        identity: &WalIdentity,
         firsts: &[u64],
         interrupt: &InterruptFlag,
         replay: &mut dyn FnMut(Location, Record),
-    ) -> Result<LogScan, StorageError> {
+    ) -> Result<WalScan, StorageError> {
         // All headers come first, so that a foreign or newer file is refused before any record is judged.
-        let load = |(index, first): (usize, &u64)| Segment::load(disk, identity, log::ordinal(index), *first);
+        let load = |(index, first): (usize, &u64)| Segment::load(disk, identity, wal::ordinal(index), *first);
         let segments = firsts.iter().enumerate().map(load).collect::<Result<Vec<_>, _>>()?;
 
-        let mut scan = LogScan::default();
+        let mut scan = WalScan::default();
         for (index, segment) in segments.into_iter().enumerate() {
             // A crash can leave the inputs of a merge beside its output, which has all their live records.
-            let merged_upto = scan.segments.last().and_then(|last| last.header.merged_upto);
+            let compacted_upto = scan.segments.last().and_then(|last| last.header.compacted_upto);
             if let Ok(input) = &segment
-                && merged_upto.is_some_and(|upto| input.header.first_sequence <= upto)
+                && compacted_upto.is_some_and(|upto| input.header.first_sequence <= upto)
             {
                 scan.superseded.push(input.name.to_string());
                 continue;
@@ -71,7 +71,7 @@ impl LogScan {
                 Err(error) => Some(error),
             };
             if let Some(error) = damage {
-                return Ok(LogScan { damage: Some(LogDamage { error, index, has_good_part }), ..scan });
+                return Ok(WalScan { damage: Some(WalDamage { error, index, has_good_part }), ..scan });
             }
         }
         Ok(scan)
@@ -106,7 +106,7 @@ impl LogScan {
         let (good_bytes, error) = loop {
             // A merged segment may skip sequence numbers.
             let next = self.report.last_sequence + 1;
-            let expected = next..=header.merged_upto.unwrap_or(next);
+            let expected = next..=header.compacted_upto.unwrap_or(next);
             match reader.next()? {
                 _ if self.report.records >= SHORT_LOG_RECORDS && interrupt.load(Ordering::Relaxed) => {
                     return Err(StorageError::Interrupted);
@@ -132,18 +132,18 @@ impl LogScan {
             // No crash produces a whole record that is out of sequence or makes no sense.
             Some(error @ (RecordError::Sequence | RecordError::RecordBody)) => Some(error.to_string()),
             // A closed or merged segment was synced as a whole, so no crash can have torn it.
-            Some(error) if !is_last || header.merged_upto.is_some() => Some(error.to_string()),
+            Some(error) if !is_last || header.compacted_upto.is_some() => Some(error.to_string()),
             Some(error) => self.judge_hole(&reader.rest()?, reader.segment.seed, error),
         };
 
         let file = reader.segment.name.to_string();
         let offset = u64::from(good_bytes);
         // The next segment begins after all that a merge covers, even if the merge dropped the last records.
-        self.report.last_sequence = header.merged_upto.unwrap_or(self.report.last_sequence);
+        self.report.last_sequence = header.compacted_upto.unwrap_or(self.report.last_sequence);
         let lacks_trailer = header.has_trailer() && why.is_some();
         self.segments.push(Segment { bytes: good_bytes, lacks_trailer, ..reader.segment });
-        Ok(why.map(|why| match header.merged_upto {
-            Some(_) => StorageError::BadMerge { file, offset, why },
+        Ok(why.map(|why| match header.compacted_upto {
+            Some(_) => StorageError::BadCompaction { file, offset, why },
             None => StorageError::Damaged { file, offset, why },
         }))
     }
