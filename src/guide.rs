@@ -40,7 +40,8 @@ pages! {
     errors: "every error, and what to do",
     library: "the ring, the simulated cluster and the store in your program",
     speed: "benchmarks, and a comparison with peers",
-    contributing: "a map of the code, and how to change and test it",
+    architecture: "a map of the code, its design, and what to read first",
+    contributing: "how to change and test the code",
 }
 
 /// Returns the text of a page.

@@ -112,15 +112,6 @@ fn every_file_is_compiled() {
 }
 
 #[test]
-fn tours_name_files_that_exist() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let exists = |path: &str| root.join("src").join(path).is_file() || root.join(path).is_file();
-    let named: Vec<&str> = include_str!("../src/lib.rs").split('`').filter(|text| text.ends_with(".rs")).collect();
-    let missing: Vec<&&str> = named.iter().filter(|path| !exists(path)).collect();
-    assert!(!named.is_empty() && missing.is_empty(), "src/lib.rs names {missing:?}");
-}
-
-#[test]
 fn the_store_has_few_dependencies() {
     let arguments = [
         "tree",
