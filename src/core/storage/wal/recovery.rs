@@ -33,13 +33,58 @@ use std::io;
 
 use super::files::{LossMarker, WalFiles, mark_newest, marker_name, unsynced_name};
 use super::segments::Segment;
-use super::writer::WrittenEnd;
-use super::{Location, SyncPolicy, Wal, WalIdentity, WalOptions, WalRecovery, ordinal};
+use super::{Location, SyncPolicy, Wal, WalIdentity, WalOptions, WrittenEnd, ordinal};
 use crate::storage::StorageError;
 use crate::storage::disk::{Disk, DiskFile};
 use crate::storage::record::{self, LostData, Record, RecordBody, RecordHeader, SegmentHeader};
 use crate::types::sync::Arc;
 use scan::WalScan;
+
+/// The report of a log's recovery.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct WalRecovery {
+    /// The number of records kept.
+    pub records: u64,
+    /// The last sequence number.
+    pub last_sequence: u64,
+    /// The incomplete end that was cut off.
+    pub torn: Option<TornTail>,
+    /// The copy of the damaged file that `--recover prefix` made.
+    pub set_aside: Option<String>,
+    /// `true` if the newest segment was missing, and `--recover prefix` has kept the others.
+    pub lacks_end: bool,
+    /// The error of a full disk, if the log starts out stopped.
+    pub failure: Option<StorageError>,
+}
+
+/// The bytes that recovery cut off the end of a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TornTail {
+    /// Their number.
+    pub bytes: u64,
+    /// The sequence number of the record before them.
+    pub after: u64,
+    /// `true` if they can be the beginning of a single record.
+    pub is_one_record: bool,
+}
+
+impl WalRecovery {
+    /// Returns the note for the user about the node `label`, or `None` if nothing was lost.
+    pub fn note(&self, label: &str) -> Option<String> {
+        let kept = format!("{} records kept", self.records);
+        let rest = "the node recovers the rest from other replicas, if there are any";
+        if let Some(file) = &self.set_aside {
+            return Some(format!("note: {label}: moved the damaged file to {file}. {kept}; {rest}."));
+        }
+        if self.lacks_end {
+            return Some(format!("note: {label}: its newest segment is missing. {kept}; {rest}."));
+        }
+
+        let TornTail { bytes, after, is_one_record } = self.torn?;
+        let what = if is_one_record { "last record" } else { "end" };
+        Some(format!("note: {label}: dropped an incomplete {what} ({bytes} bytes after seq {after}). {kept}."))
+    }
+}
 
 /// Recovers or creates a log. Returns its closed segments (oldest first), its end, and a report.
 pub(super) fn recover(

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use super::{Location, WalIdentity, WalPosition, files};
-use crate::storage::StorageError;
+use super::{Location, Wal, WalIdentity, WalPosition, files};
 use crate::storage::disk::{Disk, DiskFile};
 use crate::storage::record::{
     self, FORMAT_VERSION, HEADER_BYTES, HeaderError, MAX_RECORD_BYTES, RecordHeader, SegmentHeader, TRAILER_BYTES,
 };
+use crate::storage::{StorageError, lock};
 use crate::types::sync::Arc;
+use crate::types::sync::atomic::Ordering;
 
 /// One file of the log.
 #[derive(Clone, Debug)]
@@ -181,6 +182,67 @@ impl SegmentMap {
             let excess = self.files.len().saturating_sub(MAX_OPEN_FILES);
             self.files.drain(..excess);
         }
+    }
+}
+
+/// The size and state of a segment.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct SegmentInfo {
+    /// The ordinal, as in a [`Location`].
+    pub segment: u32,
+    /// The written bytes, including the header, but not the trailer of a merged segment.
+    pub bytes: u32,
+    /// `true` if it takes no more appends.
+    pub closed: bool,
+}
+
+impl Wal {
+    /// Returns all segments, oldest first.
+    pub fn segments(&self) -> Vec<SegmentInfo> {
+        let written = self.written.load(Ordering::Acquire);
+        let written_segment = (written >> 32) as u32;
+        let written_offset = written as u32;
+
+        let all = &lock(&self.segments).all;
+        let info = |(index, &Segment { ordinal, bytes, .. }): (usize, &Segment)| {
+            // Writes do not update the map, so its length of the open segment is out of date.
+            let bytes = if ordinal == written_segment { written_offset } else { bytes };
+            SegmentInfo { segment: ordinal, bytes, closed: index + 1 < all.len() }
+        };
+        all.values().enumerate().map(info).collect()
+    }
+
+    /// Returns the written bytes of all segments.
+    pub fn bytes(&self) -> u64 {
+        self.segments().iter().map(|segment| u64::from(segment.bytes)).sum()
+    }
+
+    /// Returns the name of the file that holds the record at `at`, or `None` if a merge has moved the record.
+    pub(crate) fn file_of(&self, at: Location) -> Option<Arc<str>> {
+        Some(self.segment(at.segment).ok()?.name)
+    }
+
+    pub(super) fn segment(&self, ordinal: u32) -> Result<Segment, StorageError> {
+        lock(&self.segments).all.get(&ordinal).cloned().ok_or_else(|| self.replaced(ordinal))
+    }
+
+    /// Returns a segment with its file, which is opened if necessary.
+    pub(super) fn open_segment(&self, ordinal: u32) -> Result<(Segment, Arc<dyn DiskFile>), StorageError> {
+        let mut segments = lock(&self.segments);
+        let segment = segments.all.get(&ordinal).cloned().ok_or_else(|| self.replaced(ordinal))?;
+        if let Some(file) = segments.file(ordinal) {
+            return Ok((segment, file));
+        }
+
+        // Opening a file must not block the readers of other files.
+        drop(segments);
+        let file = segment.open(&*self.disk)?;
+        lock(&self.segments).keep_open(ordinal, &file);
+        Ok((segment, file))
+    }
+
+    fn replaced(&self, segment: u32) -> StorageError {
+        StorageError::SegmentReplaced { directory: self.identity.directory.clone(), segment }
     }
 }
 

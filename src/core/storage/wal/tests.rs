@@ -7,8 +7,6 @@ use super::testing::{
 };
 use super::*;
 use crate::storage::disk::{FaultyDisk, MemoryDisk, ReadFault, SyncFault};
-use crate::storage::record::{HEADER_BYTES, RecordBody};
-use crate::types::{Epoch, Time};
 
 mod compaction;
 mod crash;

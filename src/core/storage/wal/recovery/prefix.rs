@@ -9,9 +9,8 @@ use super::scan::WalDamage;
 use crate::storage::StorageError;
 use crate::storage::disk::{Disk, if_found};
 use crate::storage::record::{self, LostData, Record, RecordBody};
-use crate::storage::wal::Location;
 use crate::storage::wal::files::{self, LossMarker, WalFiles};
-use crate::storage::wal::writer::WrittenEnd;
+use crate::storage::wal::{Location, WrittenEnd};
 use crate::types::Epoch;
 
 /// Sets everything from `damage` on aside, and returns the name of the damaged file's copy.
