@@ -1,7 +1,6 @@
 //! Shows a store's cache and log to people. Nothing here changes them.
 
 use super::compaction::is_in_force;
-use super::recover::replay;
 use super::*;
 use crate::storage::cache::CacheStats;
 use crate::storage::record::encoded_len;
