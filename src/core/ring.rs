@@ -1,13 +1,19 @@
-//! The consistent-hash ring: maps tokens to their owners, and computes the difference of two rings. Epochs and ring
-//! changes belong to `topology`.
+//! The consistent-hash ring, which decides where each key is stored. [`topology`] adds epochs and ring changes.
 //!
-//! A member puts `vnodes` tokens (virtual nodes) on a circle of 2^64 positions. A key belongs to the first token at or
-//! after its hash, and its replicas are the first distinct nodes from there on (Karger et al. 1997; DeCandia et al.,
-//! "Dynamo", 2007). Tokens depend only on labels and weights, never on the order of joining (RING-1).
+//! Each node hashes its label to `vnodes` *tokens* (virtual nodes) on a circle of 2^64 positions. A key's replicas are
+//! the first distinct nodes at or after the key's hash ([`Ring::owners`]; Karger et al. 1997; DeCandia et al.,
+//! "Dynamo", 2007). Tokens depend only on labels and weights, never on the join order (RING-1).
 //!
-//! Owners are computed once, backwards around the circle: the replicas of a token are its own node, then the replicas of
-//! the next token. That takes linear time, however the weights are spread. A lookup uses the top bits of a hash as an
-//! index, and then looks at a token or two.
+//! A joining node adds its tokens and moves no others, so keys move only to that node: about 1/n of the data, if it is
+//! one of n equal nodes. [`Ring::diff`] computes exactly those ranges. With one replica per key:
+//!
+//! ```text
+//! before   ---A-----------B-------C---     B owns the range (A, B]
+//! D joins  ---A-----D-----B-------C---     (A, D] moves from B to D; nothing else moves
+//! ```
+//!
+//! Replica lists are precomputed in linear time by walking the circle backwards: a token's replicas are its own node,
+//! followed by those of the next token. A lookup indexes by the top bits of the hash, then checks a token or two.
 //!
 //! Caveats: a token costs about 45 bytes, so the largest cluster (1,024 nodes of 4,096 vnodes) has a ring of 180 MB. If
 //! the tokens of two members collide, the smaller label wins, and the other member has one token less.
@@ -30,10 +36,10 @@ use crate::types::{DEFAULT_COPIES, DEFAULT_VNODES, MAX_COPIES, MAX_VNODES, NodeI
 
 /// Places keys on named nodes by consistent hashing. It stores no keys.
 ///
-/// When a node is added, keys move only to that node. When one is removed, only its keys move. The placement depends on
-/// the names, the weights and the two settings, and not on the order of adding or on the platform. A cluster with the same
-/// nodes and settings places its keys in the same way. So does a [`KeyValueStore`](crate::KeyValueStore), whose default
-/// is 150 virtual nodes.
+/// When a node is added, keys move only to that node. When one is removed, only its keys move. Placement depends on the
+/// names, weights, replica count and virtual node count, but not on insertion order or platform. A cluster with the
+/// same nodes and settings places keys identically. So does a [`KeyValueStore`](crate::KeyValueStore), which defaults
+/// to 150 virtual nodes.
 ///
 /// ```
 /// # use kvsim_core as kvsim;
@@ -49,14 +55,14 @@ use crate::types::{DEFAULT_COPIES, DEFAULT_VNODES, MAX_COPIES, MAX_VNODES, NodeI
 /// }
 /// ```
 ///
-/// A lookup takes expected constant time. Each change builds the ring anew, in O(t log t) for t virtual nodes, so
-/// give many nodes to [`Ring::new`] or [`Ring::weighted`] at once.
+/// A lookup takes expected constant time. Each change rebuilds the ring in O(t log t) for t virtual nodes, so prefer
+/// passing all nodes to [`Ring::new`] or [`Ring::weighted`].
 #[derive(Clone, PartialEq)]
 pub struct Ring {
-    /// Ascending, each once.
+    /// Sorted and unique.
     tokens: Box<[Token]>,
-    /// For each token, the replicas of the keys after the previous token and up to this one. The first replica is the node
-    /// that the token belongs to.
+    /// For each token, the replicas of the keys after the previous token and up to this one. The first replica is the
+    /// node that the token belongs to.
     owners: Box<[Replicas]>,
     index: PrefixIndex,
     /// Sorted by id.
@@ -79,14 +85,13 @@ impl Ring {
         Ring::of_weights(nodes, DEFAULT_COPIES, DEFAULT_VNODES)
     }
 
-    /// Sets the number of replicas of each key. It is kept within 1 to 7.
+    /// Sets the number of replicas per key, clamped to `1..=7`.
     #[must_use]
     pub fn with_replicas(self, replicas: u8) -> Ring {
         Ring::of_weights(self.weights(), replicas, self.vnodes)
     }
 
-    /// Sets the number of virtual nodes of a node of weight 1. More of them spread the keys more evenly. It is kept
-    /// within 1 to 4,096.
+    /// Sets the number of virtual nodes per unit of weight, clamped to `1..=4096`. More spread the keys more evenly.
     #[must_use]
     pub fn with_vnodes(self, vnodes: u16) -> Ring {
         Ring::of_weights(self.weights(), self.copies, vnodes.clamp(1, MAX_VNODES))
@@ -94,8 +99,8 @@ impl Ring {
 
     /// Adds a node. Returns false, and changes nothing, if the ring has a node of that name.
     ///
-    /// The node's share of the keys is proportional to its `weight`, which is 1 for a usual node. It gets `weight` times
-    /// [so many](Ring::with_vnodes) virtual nodes, rounded and kept within 1 to 4,096.
+    /// The node's share of the keys is proportional to its `weight`, normally 1. It gets `weight` times
+    /// [`vnodes`](Ring::with_vnodes) virtual nodes, rounded and clamped to `1..=4096`.
     pub fn add_node(&mut self, name: &str, weight: f64) -> bool {
         let is_new = !self.contains(name);
         if is_new {
@@ -141,14 +146,13 @@ impl Ring {
 
     #[inline]
     fn label(&self, id: NodeId) -> Option<&str> {
-        // In a ring of weights, a node's id is its position, and no search is needed.
+        // Fast path: in a ring built by `of_weights`, a node's id is its index.
         let guess = self.nodes.get(id.0 as usize).filter(|node| node.id == id);
         let node = guess.or_else(|| self.nodes.iter().find(|node| node.id == id))?;
         Some(&node.label)
     }
 
-    /// Builds the ring of labels with their weights. The ids follow the order of the labels, so that equal nodes give
-    /// equal rings.
+    /// Builds a ring from labels and weights. Ids are assigned in label order, so the same nodes give equal rings.
     fn of_weights(weights: impl Iterator<Item = (Arc<str>, f64)>, copies: u8, vnodes: u16) -> Ring {
         let mut by_label = BTreeMap::new();
         for (label, weight) in weights {
@@ -170,7 +174,7 @@ impl Default for Ring {
     }
 }
 
-/// Leaves out the tokens: they follow from the rest, and there are thousands.
+/// Omits the tokens, which are derived from the other fields and number in the thousands.
 impl fmt::Debug for Ring {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let nodes = Vec::from_iter(self.weights());
@@ -185,7 +189,7 @@ impl fmt::Debug for Ring {
 /// A node as the ring sees it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Member {
-    /// The node's number.
+    /// The node's id.
     pub id: NodeId,
     /// The node's name. Its tokens are hashed from this.
     pub label: Arc<str>,
@@ -204,7 +208,7 @@ pub struct RangeMove {
     pub new: Replicas,
 }
 
-/// A node with its weight, from which its tokens follow for any setting of `vnodes`.
+/// A node with its weight, which determines its tokens for any `vnodes` setting.
 #[derive(Clone, PartialEq)]
 struct WeightedNode {
     id: NodeId,
@@ -223,13 +227,13 @@ impl WeightedNode {
     }
 }
 
-// A cluster knows its nodes by their ids, and its keys by their tokens.
+// The interface for clusters, which identify nodes by id and keys by token.
 impl Ring {
-    /// Builds the ring of `members`, with each key on `copies` distinct nodes, or on all if there are fewer. `copies` is
-    /// clamped to 1 to [`MAX_COPIES`]. Takes O(t log t) for t tokens.
+    /// Builds the ring of `members`, with each key on `copies` distinct nodes, or on all if there are fewer. `copies`
+    /// is clamped to 1 to [`MAX_COPIES`]. Takes O(t log t) for t tokens.
     ///
-    /// A member without vnodes gets no keys. If members share a label, the one with the lowest id gets the tokens of that
-    /// label, and the tokens of the others depend on their ids too.
+    /// A member without vnodes gets no keys. If members share a label, the one with the lowest id gets the tokens of
+    /// that label, and the tokens of the others depend on their ids too.
     #[doc(hidden)]
     pub fn of_members(members: &[Member], copies: u8) -> Ring {
         let mut lowest_ids: BTreeMap<&str, NodeId> = BTreeMap::new();
@@ -247,7 +251,7 @@ impl Ring {
         Ring { nodes, ..Ring::place(claims.collect(), copies) }
     }
 
-    /// Builds the ring from the tokens that members claim, in any order. It knows its nodes only by their ids.
+    /// Builds a ring from the members' tokens, given in any order. Leaves `nodes` empty.
     fn place(mut claims: Vec<(Token, &Member)>, copies: u8) -> Ring {
         // A token that several members claim goes to the smallest label, regardless of who joined first.
         claims.sort_unstable_by_key(|&(token, member)| (token, &member.label, member.id));
@@ -265,7 +269,7 @@ impl Ring {
     pub fn owners(&self, token: Token) -> &Replicas {
         let start = self.index.position(token);
         let passed = self.tokens[start..].iter().take_while(|at| **at < token).count();
-        // After the last token the circle closes: the first token owns the rest.
+        // Past the last token, wrap around to the first.
         self.owners.get(start + passed).or(self.owners.first()).unwrap_or(&Replicas::NONE)
     }
 
@@ -277,8 +281,10 @@ impl Ring {
         arc_ends.chain([&range.last]).all(|token| self.owners(*token).contains(node))
     }
 
-    /// Returns the ranges whose replica set differs in `next`, ascending. Neighbours with equal old and new replicas are
-    /// joined. A change of preference order alone is no move. Takes O(tokens of both rings).
+    /// Returns the ranges whose replica set differs in `next`, ascending. This is the minimum that a join or removal
+    /// must move: each range is copied to the nodes that gain it, and discarded by the nodes that lose it.
+    ///
+    /// Adjacent identical moves are merged, and a change of preference order alone is ignored. O(tokens of both rings).
     #[doc(hidden)]
     pub fn diff(&self, next: &Ring) -> Vec<RangeMove> {
         let mut moves = Vec::new();
@@ -305,8 +311,8 @@ impl Ring {
         moves
     }
 
-    /// Returns the ranges between neighbouring tokens with their replicas, ascending, covering every token once. The range
-    /// that crosses zero comes as two. A ring without members is one range without replicas.
+    /// Returns the ranges between adjacent tokens with their replicas, ascending. They cover the ring exactly once; the
+    /// range that wraps around is split in two. An empty ring yields one range without replicas.
     #[doc(hidden)]
     pub fn ranges(&self) -> impl Iterator<Item = (TokenRange, &Replicas)> {
         // No range follows a last token of `u64::MAX`.
@@ -337,7 +343,7 @@ impl Ring {
         size_of_val(&*self.tokens) + size_of_val(&*self.owners) + size_of_val(&*self.index.first)
     }
 
-    /// Returns a hash of tokens and owners, which is equal on all nodes at equal epochs (RING-7). Takes O(tokens).
+    /// Returns a hash of the tokens and owners, to check that nodes at the same epoch agree (RING-7). O(tokens).
     #[doc(hidden)]
     pub fn fingerprint(&self) -> u64 {
         let mut hash = Xxh3::new();
@@ -356,7 +362,7 @@ impl Ring {
 /// are uniform, so few tokens share one.
 #[derive(Clone, PartialEq)]
 struct PrefixIndex {
-    /// For each value of the top bits, how many tokens have lower ones.
+    /// For each prefix, the number of tokens with a lower prefix.
     first: Box<[u32]>,
     /// Bits to drop from a hash.
     shift: u32,
@@ -391,7 +397,8 @@ pub(crate) fn weighted_vnodes(vnodes: u16, weight: f64) -> u16 {
 }
 
 /// Returns the tokens of one member. Each is the hash of its label, a zero byte and the vnode's number
-/// as two little-endian bytes. A higher weight adds tokens and moves none. Changing this moves every key of every cluster.
+/// as two little-endian bytes. A higher weight adds tokens and moves none. Changing this moves every key of every
+/// cluster.
 fn member_tokens(member: &Member, owns_label: bool) -> impl Iterator<Item = Token> {
     let mut bytes = [member.label.as_bytes(), &[0; 3]].concat();
     // Without its id, all its tokens would collide with those of the label's owner, and it would get no keys.

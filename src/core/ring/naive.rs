@@ -1,6 +1,6 @@
-//! The definition of ownership, executed literally: sort all tokens, walk from the key's hash, take the first distinct
-//! nodes. Slow on purpose and sharing no code with [`Ring`](super::Ring): it is the oracle in tests, and counts the
-//! `minimum` that a ring change reports beside what it copied.
+//! A reference implementation of the ring: sort all tokens, walk from the key's hash, take the first distinct nodes. It
+//! is deliberately simple and shares no code with [`Ring`](super::Ring). Tests use it as an oracle, and ring changes
+//! use it to report the `minimum` that had to be copied.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use crate::types::{MAX_COPIES, NodeId, Replicas, Token};
 #[derive(Debug)]
 pub struct NaiveRing {
     circle: Vec<(u64, NodeId)>,
-    /// Copies wanted, or the nodes on the circle if they are fewer.
+    /// The replication factor, capped at the number of nodes.
     copies: usize,
 }
 

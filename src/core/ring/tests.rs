@@ -1,4 +1,4 @@
-//! Checks RING-1 to RING-5 against the naive ring. RING-6 is checked in `topology/tests.rs`.
+//! Checks the placement invariants (RING-1 to RING-5) against the naive ring. `topology/tests.rs` checks the plans.
 
 use std::collections::BTreeSet;
 
@@ -54,7 +54,7 @@ fn find(moves: &[RangeMove], token: Token) -> Option<&RangeMove> {
     moves.iter().find(|moved| moved.range.contains(token))
 }
 
-// RING-1
+// The ring does not depend on the join order (RING-1).
 
 /// A change here is a change of the hash version: every key of every existing cluster would move.
 #[test]
@@ -131,7 +131,7 @@ proptest! {
     }
 }
 
-// RING-2 and RING-3
+// Each key has the right number of owners (RING-2), and they match a naive search (RING-3).
 
 #[test]
 fn empty_ring_has_no_owners() {
@@ -237,7 +237,7 @@ proptest! {
     }
 }
 
-// RING-4
+// A joining node is the only new owner of any token (RING-4).
 
 /// `diff` against probing: borders of both rings, and tokens anywhere.
 fn check_diff(old: &[Member], new: &[Member], copies: u8, anywhere: &[u64]) -> Result<(), TestCaseError> {
@@ -348,7 +348,7 @@ proptest! {
     }
 }
 
-// RING-5
+// Each node's share is within the expected bounds (RING-5).
 
 /// The part of the circle each node owns first.
 fn shares(members: &[Member]) -> Vec<f64> {
@@ -400,7 +400,7 @@ fn shares_are_proportional_to_vnodes() {
     }
 }
 
-// RING-7, and size
+// Fingerprints, which show that nodes agree on the ring (RING-7), and size.
 
 #[test]
 fn fingerprints_distinguish_rings() {
@@ -422,7 +422,7 @@ fn fingerprints_distinguish_rings() {
     assert_eq!(rings[0].fingerprint(), 103_327_371_886_325_013, "every version of kvsim shows the same one");
 }
 
-/// A quadratic build would not come back from this within the hour.
+/// A quadratic build would take over an hour here.
 #[test]
 fn ring_scales_to_1000_nodes() {
     let members = cluster("n", 1_000, 128);

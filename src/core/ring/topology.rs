@@ -1,10 +1,19 @@
-//! Ownership at one epoch: the members, the ring in force, the ring change under way, and from these the plan of every
-//! read and write. The steps from one topology to the next belong to `protocol::ring_change`.
+//! A topology is an immutable snapshot of the cluster's members, its ring, and any ring change in progress. It tells a
+//! coordinator which replicas a read or write needs.
 //!
-//! A topology never changes; the next one has the next epoch. The holder of an `Arc<Topology>` plans without asking anyone.
-//! A replica at another epoch refuses the plan instead of serving it wrongly (RING-6).
+//! Topologies are numbered by *epoch*. A coordinator plans from its own copy, and a replica rejects requests from
+//! another epoch, so a node never serves a range that it does not own (RING-6).
 //!
-//! A token that moves has two sets of replicas. The stage says which of them an operation needs:
+//! When a node joins or leaves, [`Ring::diff`] gives the ranges that move. `protocol::ring_change` then takes the
+//! cluster through four [stages](Stage), each with its own epoch:
+//!
+//! ```text
+//! old ring --> Fencing --> Copying --> ReadBoth --> Retiring --> new ring
+//!     ^           |           |
+//!     +-----------+-----------+ abort
+//! ```
+//!
+//! A moving range has an old and a new replica set. The stage determines which of them an operation needs:
 //!
 //! | stage | writes need | reads need |
 //! |---|---|---|
@@ -12,15 +21,15 @@
 //! | ReadBoth | old and new | old and new |
 //! | Retiring | new | new |
 //!
-//! A level applies to each set separately. An empty set is left out: when the first node joins there is no data to
-//! protect, so it serves from the first stage on. A token that does not move has one set at every stage; only its order of
-//! preference may change, at Retiring.
+//! The consistency level applies to each set separately. An empty set is skipped, so the first node of a cluster serves
+//! requests from the first stage on. A range that does not move has one set throughout; only its preference order may
+//! change, at Retiring.
 //!
-//! Caveats: creating a topology computes both rings, which takes milliseconds for the largest clusters. Planning costs a
-//! ring lookup, plus a binary search during a change. It neither allocates nor locks.
+//! Caveats: creating a topology computes both rings, which takes milliseconds for the largest clusters. Planning costs
+//! a ring lookup, plus a binary search during a change. It neither allocates nor locks.
 //!
-//! Tests: `ring/topology/tests.rs` compares all plans with a naive ring; `ring/topology/voters/tests.rs` covers the choice of voters;
-//! `tests/integration/fuzzing/messages.rs` decodes damaged records.
+//! Tests: `ring/topology/tests.rs` compares all plans with a naive ring; `ring/topology/voters/tests.rs` covers the
+//! choice of voters; `tests/integration/fuzzing/messages.rs` decodes corrupt records.
 
 #[cfg(test)]
 mod tests;
@@ -44,24 +53,24 @@ named_enum! {
     #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
     #[serde(rename_all = "lowercase")]
     pub enum Stage {
-        /// Writes go to old and new; old coordinators are being shut out.
+        /// Replicas adopt the new epoch, which *fences* (rejects) coordinators that still write only to the old owners.
         Fencing = "fencing",
-        /// Writes go to old and new; the new owners copy.
+        /// The new owners copy the moving ranges from the old owners.
         Copying = "copying",
-        /// Writes go to old and new, reads ask a quorum of each.
+        /// The copy is complete, and reads consult both the old and the new owners.
         #[serde(rename = "reading both")]
         ReadBoth = "reading both",
-        /// Only the new owners are used; the old ones hand over what is left and discard.
+        /// Only the new owners serve requests. The old owners hand over any remaining data and discard the ranges.
         Retiring = "retiring",
     }
 }
 
-/// A set of replicas and how many of them must answer.
+/// A set of replicas and how many of them must reply.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Need {
     /// The replicas to ask, in preference order.
     pub replicas: Replicas,
-    /// The number of answers that decide.
+    /// The number of replies required.
     pub need: u8,
 }
 
@@ -70,7 +79,7 @@ pub struct Need {
 pub struct WritePlan {
     /// The epoch of the topology that made the plan.
     pub epoch: Epoch,
-    /// The owners in force.
+    /// The current owners.
     pub current: Need,
     /// The next owners, while a change moves this token.
     pub next: Option<Need>,
@@ -83,16 +92,16 @@ impl WritePlan {
     }
 }
 
-/// The plan of a read: enough replicas of each set must answer.
+/// The plan of a read: enough replicas of each set must reply.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ReadPlan {
     /// The epoch of the topology that made the plan.
     pub epoch: Epoch,
-    /// The owners in force.
+    /// The current owners.
     pub current: Need,
     /// The next owners, at [`Stage::ReadBoth`] where this token moves.
     pub next: Option<Need>,
-    /// True if the level is a majority of every set that takes writes. Stale replicas are then repaired before the answer.
+    /// True if the level is a majority of every set that takes writes. Read repair then finishes before the response.
     pub blocking_repair: bool,
 }
 
@@ -101,11 +110,11 @@ pub struct ReadPlan {
 pub enum NoPlan {
     /// The ring has no member (E135).
     NoNodes,
-    /// The level needs `need` answers, but the key has fewer `replicas` (E201).
+    /// The level needs `need` replies, but the key has fewer `replicas` (E201).
     TooFewReplicas {
-        /// The answers that the level needs.
+        /// The replies that the level needs.
         need: u8,
-        /// The replicas that there are.
+        /// The key's replicas.
         replicas: Replicas,
     },
 }
@@ -113,24 +122,24 @@ pub enum NoPlan {
 /// The form of a topology that is logged and sent to nodes. The rings are computed from it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct TopologyRecord {
-    /// The number of this topology.
+    /// The topology's sequence number.
     pub epoch: Epoch,
-    /// The wanted number of copies of each key.
+    /// The replication factor.
     pub copies: u8,
     /// Tokens of a node of weight 1.
     pub vnodes: u16,
-    /// The number of the next node to join. Numbers are never reused, so it is above those of all members.
+    /// The id of the next node to join. Ids are never reused, so it exceeds every member's id.
     pub next_node: NodeId,
     /// Versions at or below this are gone (`clear --data`).
     pub cleared_before: Version,
-    /// The nodes that elect the leader and accept topologies, ascending; at most [`MAX_VOTERS`]. Empty in a cluster without
-    /// elections.
+    /// The nodes that elect the leader and accept topologies, ascending; at most [`MAX_VOTERS`]. Empty in a cluster
+    /// without elections.
     pub voters: Vec<NodeId>,
-    /// The members of the ring in force, by node number.
+    /// The members of the current ring, sorted by id.
     pub members: Vec<Member>,
-    /// The change under way: its stage, and the members of the next ring.
+    /// The change in progress: its stage, and the members of the next ring.
     pub change: Option<(Stage, Vec<Member>)>,
-    /// The nodes that this change removes by force, by number: they are down for good, and nobody asks them.
+    /// The nodes that this change removes by force, sorted by id. They are permanently down and are never contacted.
     pub dead: Vec<NodeId>,
 }
 
@@ -150,11 +159,7 @@ pub struct TopologyRecord {
 /// record.members = vec![member(1, "a"), member(2, "b")];
 /// let before = Topology::new(record.clone());
 ///
-/// // The next one has c joining: it takes writes, and is not asked by reads before it has copied.
-/// record.epoch = Epoch(2);
-/// record.next_node = NodeId(4);
-/// record.change = Some((Stage::Copying, vec![member(1, "a"), member(2, "b"), member(3, "c")]));
-/// let joining = Topology::new(record);
+/// In the next topology c is joining: it receives writes, but no reads until it has copied its data.
 ///
 /// let token = Key::new(*b"apple").unwrap().token();
 /// assert_eq!(before.write_plan(token, Level::Quorum).unwrap().current.need, 2);
@@ -170,8 +175,8 @@ pub struct Topology {
     change: Option<RingTransition>,
 }
 
-/// Decoded topologies, by their bytes. The logs of a cluster mostly end with the same one. Decoding it once per log would
-/// cost megabytes and milliseconds each time in a large cluster.
+/// Decoded topologies, keyed by their encoding. Most WALs of a cluster end with the same topology, and in a large
+/// cluster each decode costs megabytes and milliseconds.
 #[derive(Debug, Default)]
 pub struct TopologyCache(BTreeMap<Vec<u8>, Arc<Topology>>);
 
@@ -186,7 +191,7 @@ impl TopologyCache {
     }
 }
 
-/// A change of the ring under way.
+/// A ring change in progress.
 #[derive(Debug)]
 struct RingTransition {
     stage: Stage,
@@ -197,8 +202,8 @@ struct RingTransition {
 }
 
 impl Topology {
-    /// Returns the topology of a new cluster: no members, epoch 0. Nodes are numbered from 1, so that every version is above
-    /// [`Version::ZERO`].
+    /// Returns the topology of a new cluster: no members, epoch 0. Nodes are numbered from 1, so that every version is
+    /// above [`Version::ZERO`].
     pub fn empty(copies: u8, vnodes: u16) -> Topology {
         Topology::new(TopologyRecord {
             epoch: Epoch(0),
@@ -213,8 +218,8 @@ impl Topology {
         })
     }
 
-    /// Sorts the members of `record` by number and computes its rings. The record must be sound, as one made from
-    /// another topology's is; [`Topology::decode`] checks what comes from elsewhere.
+    /// Sorts the members of `record` by id and computes its rings. The record must be valid; use [`Topology::decode`]
+    /// for untrusted input.
     pub fn new(mut record: TopologyRecord) -> Topology {
         record.members.sort_by_key(|member| member.id);
         let ring = Ring::of_members(&record.members, record.copies);
@@ -236,49 +241,49 @@ impl Topology {
         TopologyRecord { epoch: self.epoch().next(), ..self.record.clone() }
     }
 
-    /// Encodes the record for a log, with postcard.
+    /// Encodes the record for a WAL, with postcard.
     pub fn encode(&self) -> Vec<u8> {
         self.record.encode()
     }
 
-    /// Decodes a topology. Returns `None` unless `bytes` are exactly one record within all limits. The record is checked
-    /// before any ring is computed, so hostile bytes cost no more than a valid cluster would.
+    /// Decodes a topology. Returns `None` unless `bytes` are exactly one record within all limits. The record is
+    /// checked before any ring is computed, so hostile bytes cost no more than a valid cluster would.
     pub fn decode(bytes: &[u8]) -> Option<Topology> {
         TopologyRecord::decode(bytes).map(Topology::new)
     }
 
-    /// Returns the number of this topology.
+    /// Returns the topology's epoch.
     pub fn epoch(&self) -> Epoch {
         self.record.epoch
     }
 
-    /// Returns the ring in force.
+    /// Returns the current ring.
     pub fn ring(&self) -> &Ring {
         &self.ring
     }
 
-    /// Returns the ranges of the ring in force with their replicas, ascending.
+    /// Returns the ranges of the current ring with their replicas, ascending.
     pub fn ranges(&self) -> impl Iterator<Item = (TokenRange, &Replicas)> {
         self.ring.ranges()
     }
 
-    /// Returns the stage of the change under way.
+    /// Returns the stage of the change in progress.
     pub fn stage(&self) -> Option<Stage> {
         self.change.as_ref().map(|change| change.stage)
     }
 
-    /// Returns the epoch of the first stage of the change under way (stages have consecutive epochs), or else its own.
+    /// Returns the epoch at which the current change began (stages have consecutive epochs), or this epoch if none.
     pub fn first_epoch(&self) -> Epoch {
         let earlier_stages = self.stage().map_or(0, |stage| stage as u64);
         Epoch(self.epoch().0.saturating_sub(earlier_stages))
     }
 
-    /// Returns the ranges that the change under way moves, ascending.
+    /// Returns the ranges that the change in progress moves, ascending.
     pub fn moves(&self) -> &[RangeMove] {
         self.change.as_ref().map_or(&[], |change| &change.moves)
     }
 
-    /// Returns the ranges of the ring in force that `node` does not own, ascending.
+    /// Returns the ranges of the current ring that `node` does not own, ascending.
     pub(crate) fn foreign_ranges(&self, node: NodeId) -> impl Iterator<Item = TokenRange> {
         self.ring().ranges().filter(move |(_, owners)| !owners.contains(node)).map(|(range, _)| range)
     }
@@ -288,10 +293,10 @@ impl Topology {
         self.record.copies == 1 || self.record.members.len() == 1
     }
 
-    /// Returns every node of both rings once, by number. A node whose weight changes appears with its old weight.
+    /// Returns the nodes of both rings, sorted by id and deduplicated. A reweighted node has its old weight.
     pub fn nodes(&self) -> Vec<Member> {
         let mut nodes: Vec<Member> = self.record.everyone().cloned().collect();
-        // The sort is stable, so a node that is in both rings keeps its entry from the ring in force.
+        // The sort is stable, so a node that is in both rings keeps its entry from the current ring.
         nodes.sort_by_key(|member| member.id);
         nodes.dedup_by_key(|member| member.id);
         nodes
@@ -307,10 +312,10 @@ impl Topology {
         self.record.everyone().find(|member| member.id == node).map(|member| &member.label)
     }
 
-    /// Returns true if `node` was a member or a joiner once, and is neither now. It never will be again.
+    /// Returns true if `node` was once a member or joining, and no longer is. Removal is permanent.
     #[inline]
     pub fn has_removed(&self, node: NodeId) -> bool {
-        // This is asked for every message. Until a node leaves, node n is the n-th member, and no search is needed.
+        // Fast path, because this runs for every message: until a node leaves, node n is the n-th member.
         let members = &self.record.members;
         let is_member = members.get((node.0 as usize).wrapping_sub(1)).is_some_and(|member| member.id == node)
             || members.binary_search_by_key(&node, |member| member.id).is_ok();
@@ -323,7 +328,7 @@ impl Topology {
         current
     }
 
-    /// Returns true if `node` may hold `token`: it is in one of the write plan's sets (RING-6).
+    /// Returns true if `node` is in a write set of `token`. A node may hold only such tokens (RING-6).
     pub fn is_replica(&self, node: NodeId, token: Token) -> bool {
         let (current, next) = self.sets(token);
         current.contains(node) || next.is_some_and(|next| next.contains(node))
@@ -341,10 +346,10 @@ impl Topology {
         Ok((self.plan_read(sets, level)?, self.plan_write(sets, Level::Quorum)?))
     }
 
-    /// Returns the plan with which a write goes on that began under an older topology.
+    /// Replans a write that started under an older topology.
     ///
-    /// A shrinking ring does not fail an operation: if the level has become too high, all replicas must answer. If no
-    /// member is left, the plan cannot be won; the operation knows whether it has stored anything before.
+    /// If the ring has shrunk below the level, the plan requires all replicas instead of failing. If no member is left,
+    /// the plan is unsatisfiable, and the operation reports whether it has already stored anything.
     pub(crate) fn next_write_plan(&self, token: Token, level: Level) -> WritePlan {
         let plan = self.write_plan(token, level).or_else(|_| self.write_plan(token, Level::All));
         plan.unwrap_or(WritePlan { epoch: self.epoch(), current: Need::UNMEETABLE, next: None })
@@ -365,8 +370,8 @@ impl Topology {
 
     fn plan_read(&self, (current, next): (&Replicas, Option<&Replicas>), level: Level) -> Result<ReadPlan, NoPlan> {
         let current = Need::at(level, current)?;
-        // The repair is a write, and needs a majority of the next owners too. A read that would not wait for that on the
-        // next ring must not wait for it now: ONE is a majority of a single replica, but not of two.
+        // The repair is a write, and needs a majority of the next owners too. A read that would not wait for that on
+        // the next ring must not wait for it now: ONE is a majority of a single replica, but not of two.
         let is_next_majority = next.is_none_or(|next| 2 * level.need(next.len()) > next.len());
         let blocking_repair = current.is_majority() && is_next_majority;
 
@@ -378,7 +383,7 @@ impl Topology {
         Ok(ReadPlan { epoch: self.epoch(), current, next, blocking_repair })
     }
 
-    /// Returns the replicas in force, and the next ones if they must take writes too.
+    /// Returns the current replicas, and the next ones if they must receive writes too.
     fn sets(&self, token: Token) -> (&Replicas, Option<&Replicas>) {
         let Some(change) = &self.change else { return (self.ring.owners(token), None) };
         if change.stage == Stage::Retiring {
@@ -418,7 +423,7 @@ impl Need {
         if replicas.is_empty() {
             return Err(NoPlan::NoNodes);
         }
-        // The cast is exact: no level needs more than `MAX_COPIES` answers.
+        // The cast is exact: no level needs more than `MAX_COPIES` replies.
         let need = level.need(replicas.len()) as u8;
         if usize::from(need) > replicas.len() {
             return Err(NoPlan::TooFewReplicas { need, replicas: *replicas });
@@ -432,10 +437,10 @@ impl Need {
 }
 
 impl TopologyRecord {
-    /// Like [`Topology::decode`], without computing the rings. This suits a log in which only the last topology counts.
+    /// Like [`Topology::decode`], without computing the rings. This suits a WAL in which only the last topology counts.
     pub fn decode(bytes: &[u8]) -> Option<TopologyRecord> {
         let record: TopologyRecord = postcard::from_bytes(bytes).ok()?;
-        // One record, one encoding: this refuses trailing bytes and padded numbers.
+        // Require the canonical encoding, which rejects trailing bytes and padded integers.
         (record.is_sound() && record.encode() == bytes).then_some(record)
     }
 
@@ -444,17 +449,17 @@ impl TopologyRecord {
         postcard::to_stdvec(self).expect("a record of plain numbers, text and lists")
     }
 
-    /// Returns the members of the next ring; without a change under way, those of the ring in force.
+    /// Returns the members of the next ring; without a change in progress, those of the current ring.
     pub fn next_members(&self) -> &[Member] {
         self.change.as_ref().map_or(&self.members, |(_, members)| members)
     }
 
-    /// Returns the members in force, then those of the next ring.
+    /// Returns the current members, then those of the next ring.
     fn everyone(&self) -> impl Iterator<Item = &Member> {
         self.members.iter().chain(self.change.iter().flat_map(|(_, members)| members))
     }
 
-    /// Returns true if all limits hold, all lists ascend, and numbers and labels match one to one across both rings.
+    /// Returns true if all limits hold, all lists are sorted, and ids and labels match one to one across both rings.
     fn is_sound(&self) -> bool {
         let names: BTreeSet<_> = self.everyone().map(|member| (member.id, &member.label)).collect();
         let numbers: BTreeSet<_> = names.iter().map(|(number, _)| number).collect();

@@ -50,7 +50,7 @@ fn probes(topology: &Topology) -> BTreeSet<Token> {
     tokens.flat_map(|at| [at.wrapping_sub(1), at, at.wrapping_add(1)]).chain([0, u64::MAX]).map(Token).collect()
 }
 
-/// The sets that must take a write and answer a read, read off the table of design section 7.
+/// Returns the write and read sets, according to the stage table in `topology.rs`.
 fn by_the_table(stage: Option<Stage>, old: Replicas, new: Replicas) -> (Vec<Replicas>, Vec<Replicas>) {
     let moves = !old.same_set(&new);
     let (writes, reads) = match stage {
@@ -65,7 +65,7 @@ fn by_the_table(stage: Option<Stage>, old: Replicas, new: Replicas) -> (Vec<Repl
     (writes, reads)
 }
 
-/// What each level needs of 0 to 4 replicas; `None` where it cannot be had.
+/// The replies that each level needs from 0 to 4 replicas; `None` if there are too few.
 const NEEDS: [(Level, [Option<u8>; 5]); 5] = [
     (Level::One, [None, Some(1), Some(1), Some(1), Some(1)]),
     (Level::Two, [None, None, Some(2), Some(2), Some(2)]),
@@ -74,7 +74,7 @@ const NEEDS: [(Level, [Option<u8>; 5]); 5] = [
     (Level::All, [None, Some(1), Some(2), Some(3), Some(4)]),
 ];
 
-/// The needs of `sets`, or what is said of the first that falls short.
+/// Returns the needs of `sets`, or the error for the first set that is too small.
 fn needs(sets: &[Replicas], level: Level, table: &[Option<u8>; 5]) -> Result<Vec<Need>, NoPlan> {
     let need_of = |set: &Replicas| match (set.len(), table[set.len()]) {
         (0, _) => Err(NoPlan::NoNodes),
@@ -301,7 +301,7 @@ fn topology_round_trips() {
     assert_eq!(after.ring().fingerprint(), before.ring().fingerprint());
 }
 
-/// Without the cache, each log of a large cluster would build its own ring.
+/// Without the cache, each WAL of a large cluster would build its own ring.
 #[test]
 fn cache_decodes_equal_bytes_once() {
     let (one, other) = (topology(3, members(3), None).encode(), topology(2, members(3), None).encode());

@@ -1,11 +1,11 @@
-//! Chooses the voters: an odd number of nodes, at most five, with low numbers first.
+//! Chooses the voters: an odd number of nodes, at most five, preferring low ids.
 //!
 //! Voters elect the leader and accept topologies. When a voter leaves the ring, another member takes its place. An even
 //! number of voters survives no more failures than the odd number below it. So one or two members make one voter, three
 //! or four make three, and five or more make five.
 //!
-//! Caveat: a voter that is merely down is not replaced. It may return, and is not missed while a majority lives. A voter
-//! that has lost its vote is replaced, because it does not vote until it is restored.
+//! Caveat: a voter that is only down is not replaced, because it may return and a majority suffices meanwhile. A voter
+//! that has lost its election state is replaced, because it cannot vote until it is restored.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ use crate::types::NodeId;
 /// The largest number of voters; two of them may fail. With more, each topology would wait for more disks.
 pub const MAX_VOTERS: usize = 5;
 
-/// Returns the voters of a cluster's first topology with members: those with the lowest numbers.
+/// Returns a new cluster's initial voters: the members with the lowest ids.
 pub fn founding_voters(members: &[Member]) -> Vec<NodeId> {
     let mut founders: Vec<_> = members.iter().map(|member| member.id).collect();
     founders.sort_unstable();
@@ -26,35 +26,36 @@ pub fn founding_voters(members: &[Member]) -> Vec<NodeId> {
 type NodeTest<'a> = &'a dyn Fn(NodeId) -> bool;
 
 impl TopologyRecord {
-    /// Returns true if the members' ring is whole: no change is under way, or no read has asked the next ring yet.
+    /// Returns true if the cluster can keep its current ring: no change is in progress, or no read uses the next ring
+    /// yet.
     pub fn can_abort(&self) -> bool {
         self.change.as_ref().is_none_or(|(stage, _)| *stage < Stage::ReadBoth)
     }
 
-    /// Returns the nodes outside `gone` that the cluster can go on with, by number: the members, and a joiner once its
-    /// change can no longer abort.
+    /// Returns the nodes that remain without `gone`, sorted by id: the members, plus a joining node once its change can
+    /// no longer abort.
     pub fn survivors(&self, gone: &BTreeSet<NodeId>) -> Vec<Member> {
         let next = if self.can_abort() { &[] } else { self.next_members() };
         let joiners = next.iter().filter(|member| !self.members.contains(member));
         self.members.iter().chain(joiners).filter(|member| !gone.contains(&member.id)).cloned().collect()
     }
 
-    /// Returns true if a change can no longer abort, and has no node of its next ring left without those that are `gone`.
+    /// Returns true if the change can no longer abort and every node of its next ring is `gone`.
     pub fn loses_next_ring(&self, gone: &BTreeSet<NodeId>) -> bool {
         !self.can_abort() && self.next_members().iter().all(|member| gone.contains(&member.id))
     }
 
     /// Returns the voters that the next topology should have, or `None` if they are the present ones.
     ///
-    /// Voters that leave the ring or have lost their vote are dropped. Live members of both rings fill up, lowest number
-    /// first, to an odd count. Also returns `None` if there are no voters, because nobody could agree to the change.
+    /// Drops voters that leave the ring or have lost their vote. Adds live members of both rings, lowest id first, to
+    /// reach an odd count. Also returns `None` if there are no voters, because nobody could approve the change.
     pub(crate) fn next_voters(&self, is_alive: NodeTest, has_lost_vote: NodeTest) -> Option<Vec<NodeId>> {
         let staying = self.next_members().iter().map(|member| member.id);
         let eligible: Vec<NodeId> = staying.filter(|node| !has_lost_vote(*node)).collect();
         let wanted = wanted(eligible.len());
 
         let mut next: Vec<NodeId> = self.voters.iter().copied().filter(|voter| eligible.contains(voter)).collect();
-        // If some must go, those that are down go first.
+        // If there are too many voters, drop those that are down first.
         next.sort_unstable_by_key(|voter| (!is_alive(*voter), *voter));
         next.truncate(wanted);
 
@@ -83,7 +84,7 @@ impl TopologyRecord {
     }
 }
 
-/// Returns the number of voters for so many members: the largest odd number within both limits, or 0.
+/// Returns the largest odd number that exceeds neither `members` nor [`MAX_VOTERS`], or 0.
 fn wanted(members: usize) -> usize {
     let max = members.min(MAX_VOTERS);
     if max.is_multiple_of(2) { max.saturating_sub(1) } else { max }
