@@ -3,7 +3,8 @@
 //! A type belongs here if several layers need it and it does no I/O, reads no clock and holds no lock. All are cheap
 //! to clone: a [`Value`] and a long [`Key`] are reference-counted, so the replicas in one process share their bytes.
 //!
-//! Tests: at the end of this file and of `violation`; the `tests.rs` in `key`, `escape`, `rng`, `transaction` and `update`.
+//! Tests: at the end of this file and of `violation`; the `tests.rs` in `key`, `escape`, `rng`, `transaction` and
+//! `update`.
 
 pub mod clock;
 mod diagnostic;
@@ -46,15 +47,15 @@ pub(crate) use update::Lineage;
 pub use update::{Condition, KeyChange, Unchanged};
 pub use violation::{Invariant, Violation};
 
-/// The number of a node. The topology assigns it once and never reuses it. Users see the node's label instead.
+/// A node's id. The topology assigns it and never reuses it. Users see the node's label instead.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct NodeId(pub u32);
 
-/// The id of one start of a node: 64 random bits that no later start uses again.
+/// Identifies one run of a node: 64 random bits, drawn at each start.
 ///
-/// A restarted node numbers its tasks and hints from 0 again, while replies to its previous run may still arrive. So
-/// every request and reply carries the run id, and the node drops replies to an earlier run. A leader also tells by it
-/// that a node has restarted in the middle of a change.
+/// A restarted node numbers its tasks and hints from 0 again, while replies to its previous run may still arrive.
+/// Requests and replies therefore carry the run id, and the node drops stale replies. The leader also uses it to detect
+/// that a node restarted during a ring change.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct RunId(pub u64);
 
@@ -96,7 +97,8 @@ impl TokenRange {
 
 /// A summary of a replica's data in some ranges. Anti-entropy compares digests instead of keys.
 ///
-/// Tombstones and expired values at or below the floor are not counted, because replicas drop them at different times.
+/// Omits tombstones and expired values at or below the [floor](RangeFloor), because replicas purge them at different
+/// times.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct RangeDigest {
     /// The number of keys, with a value or with a tombstone.
@@ -105,7 +107,7 @@ pub struct RangeDigest {
     pub tombstones: u64,
     /// The wrapping sum of a hash of each key and its version.
     pub sum: u64,
-    /// The floor's time, summed over all tokens. A replica that missed the raising of a floor has a smaller sum.
+    /// The floor's time, summed over all tokens. A replica that missed a floor update has a smaller sum.
     pub floors: u128,
 }
 
@@ -124,18 +126,18 @@ impl RangeDigest {
     }
 }
 
-/// The floor and the promise of a range. They travel with its data to a new owner.
+/// The two watermarks that make it safe to purge a range's tombstones. They move with the range to a new owner.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RangeFloor {
     /// The range.
     pub range: TokenRange,
-    /// A version at or below this is refused if the replica does not have the key: the key was deleted.
+    /// The *floor*: tombstones up to this version may be purged, so a missing key counts as deleted up to here.
     pub floor: Version,
-    /// Puts and hints at or below this version are refused. It is never below the floor.
+    /// The *promise*: the replica rejects puts and hints at or below this version. Never below the floor.
     pub promised: Version,
 }
 
-/// The number of a topology. Each stage of a ring change has its own; a replica refuses requests of an older one.
+/// A topology's sequence number. Each ring change stage has its own, and replicas reject requests from older epochs.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Epoch(pub u64);
 
@@ -259,7 +261,7 @@ pub struct Entry {
     pub version: Version,
     /// The time at which the value expires, by the coordinator's clock. From then on the entry counts as a tombstone.
     pub expires: Option<Time>,
-    /// The ids of the last writes and the intent, if an update has stored the entry.
+    /// The versions of the key's last few writes, and any pending intent. Only updates set this, not plain puts.
     pub lineage: Option<Lineage>,
 }
 
@@ -281,7 +283,7 @@ impl Entry {
         Some(self.id()).filter(|id| *id > Version::ZERO)
     }
 
-    /// Returns the write that an unfinished transaction wants to make. Until that is resolved, `value` is the old value.
+    /// Returns the pending write of an unfinished transaction. Until it is resolved, `value` is the old value.
     #[inline]
     pub fn intent(&self) -> Option<&Intent> {
         self.lineage.as_ref()?.intent()
@@ -293,8 +295,8 @@ impl Entry {
         self.value.iter().chain(new).map(|value| value.len()).sum()
     }
 
-    /// Returns what a clear up to `cleared_before` leaves of an entry that an update has stored again above it, or `None`
-    /// if the clear does not concern it.
+    /// Applies a clear up to `cleared_before` to an entry that an update rewrote at a higher version. Returns `None` if
+    /// the entry is unaffected.
     pub(crate) fn after_clear(&self, cleared_before: Version) -> Option<Entry> {
         let lineage = self.lineage.as_ref()?;
         if self.id() > cleared_before {
@@ -328,7 +330,7 @@ impl Entry {
         if expired { None } else { self.value.as_ref() }
     }
 
-    /// Returns the time that the value has left at `now`, if it is visible and has a TTL.
+    /// Returns the remaining TTL at `now`, if the value is visible and has one.
     pub fn ttl(&self, now: Time) -> Option<Duration> {
         self.visible(now).and(self.expires).map(|at| at.since(now))
     }
@@ -357,7 +359,8 @@ pub enum CacheMode {
     /// Counts a hit or a miss, and makes the value the most recently used. For a client's get.
     #[default]
     Fill,
-    /// Uses a cached value, but changes neither the cache nor its counters. For scans, and for reads that serve a write.
+    /// Uses a cached value, but changes neither the cache nor its counters. For scans, and for reads that serve a
+    /// write.
     Peek,
 }
 
@@ -425,7 +428,7 @@ impl<const N: usize> FromIterator<NodeId> for NodeSet<N> {
 }
 
 named_enum! {
-    /// A consistency level: how many replicas of a key must answer.
+    /// A consistency level: how many replicas of a key must reply.
     #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
     pub enum Level {
         /// One.
@@ -440,7 +443,7 @@ named_enum! {
         Five = "five",
         /// Six.
         Six = "six",
-        /// Seven: the most replicas that a key can have.
+        /// Seven, the maximum replication factor.
         Seven = "seven",
         /// More than half of the replicas the key has now.
         #[default]
@@ -451,7 +454,7 @@ named_enum! {
 }
 
 impl Level {
-    /// Returns the number of answers needed from `replicas` nodes. It can exceed them (`three` of two): that is E201.
+    /// Returns the number of replies required from `replicas` nodes. It may exceed `replicas`, which causes E201.
     pub fn need(self, replicas: usize) -> usize {
         match self {
             Level::One => 1,
@@ -473,7 +476,7 @@ impl Level {
     }
 }
 
-/// The default consistency levels, for requests that name none.
+/// The consistency levels for requests that do not specify one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Levels {
     /// The level of reads.

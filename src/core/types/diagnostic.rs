@@ -1,4 +1,4 @@
-//! Errors as data. Each layer has an error enum with the facts, and describes it as a [`Diagnostic`].
+//! Structured errors. Each layer has its own error enum, and renders it as a [`Diagnostic`].
 //!
 //! Code that acts on an error looks at its variant or its [`ErrorCode`], never at its text.
 
@@ -13,19 +13,19 @@ named_enum! {
     #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
     #[non_exhaustive]
     pub enum ErrorCode {
-        /// E101: a log or the FORMAT file is damaged.
+        /// E101: a WAL or the FORMAT file is corrupt.
         Damaged = "KV-E101",
-        /// E102: files of a log are missing.
+        /// E102: WAL files are missing.
         MissingFiles = "KV-E102",
         /// E103: the data directory holds a file that kvsim did not create, or has lost its FORMAT file.
         ForeignFile = "KV-E103",
         /// E104: a newer or an older kvsim wrote the files.
         UnsupportedFormat = "KV-E104",
-        /// E105: a log belongs to another node or cluster.
+        /// E105: a WAL belongs to another node or cluster.
         WrongWal = "KV-E105",
         /// E106: the directory belongs to another kind of cluster.
         WrongDirectoryKind = "KV-E106",
-        /// E107: a merged segment is damaged.
+        /// E107: a compacted segment is corrupt.
         DamagedCompaction = "KV-E107",
         /// E110: another process has the directory open.
         InUse = "KV-E110",
@@ -33,13 +33,13 @@ named_enum! {
         Forked = "KV-E111",
         /// E120: the disk is full.
         DiskFull = "KV-E120",
-        /// E121: a write or a sync has failed.
+        /// E121: a write or fsync failed.
         WriteFailed = "KV-E121",
         /// E122: a file cannot be accessed or created.
         AccessDenied = "KV-E122",
         /// E123: a file cannot be read.
         ReadFailed = "KV-E123",
-        /// E124: a real store is full, or has too little room for the load of a guest.
+        /// E124: a real store is full, or has too little free space for a guest workload.
         NoRoom = "KV-E124",
         /// E130: the key is empty or too long.
         InvalidKey = "KV-E130",
@@ -49,7 +49,7 @@ named_enum! {
         InvalidName = "KV-E132",
         /// E133: no node has this name.
         UnknownNode = "KV-E133",
-        /// E134: a node has this name already.
+        /// E134: a node with this name already exists.
         NodeExists = "KV-E134",
         /// E135: the cluster has no nodes.
         NoNodes = "KV-E135",
@@ -73,11 +73,11 @@ named_enum! {
         NoAnswer = "KV-E145",
         /// E146: the directory belongs to a node that has left.
         NodeLeft = "KV-E146",
-        /// E147: this kind of cluster does not offer the command.
+        /// E147: this kind of cluster does not support the command.
         Unsupported = "KV-E147",
         /// E148: the node runs in another process.
         AlreadyRunning = "KV-E148",
-        /// E149: the program of a real engine is missing, or has ended.
+        /// E149: a real engine's executable is missing, or its process has exited.
         EngineFailed = "KV-E149",
         /// E199: a node has sent an error or a response that this version does not know.
         Unknown = "KV-E199",
@@ -95,7 +95,7 @@ named_enum! {
         LastNode = "KV-E302",
         /// E401: the command or an argument is invalid.
         Usage = "KV-E401",
-        /// E402: a file of the user cannot be read or written.
+        /// E402: a user-supplied file cannot be read or written.
         File = "KV-E402",
     }
 }
@@ -120,18 +120,18 @@ impl PartialEq<&str> for ErrorCode {
     }
 }
 
-/// The description of an error, in parts.
+/// A user-facing error: its code, message and hint.
 ///
 /// It is displayed as one line: `KV-E201 no quorum: nothing was changed; bring nodes back`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Diagnostic {
     /// The code. An interruption and a broken pipe have none.
     pub code: Option<ErrorCode>,
-    /// The event that went wrong.
+    /// A description of the failure.
     pub message: String,
-    /// The advice on what to do next.
+    /// Advice on what to do next.
     pub hint: Option<String>,
-    /// True if the text says that nothing was changed. It does so only where a reader could fear a change.
+    /// True if the text adds "nothing was changed". Set only where a user might suspect a partial change.
     pub says_unchanged: bool,
     /// True if the request may have had an effect, or may still have one.
     pub is_indeterminate: bool,

@@ -7,18 +7,18 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Time, Token, Value, Version, deserialize_value, serialize_value};
 
-/// The id of one attempt of a transaction. An older attempt has a lower id.
+/// Identifies one transaction attempt. Older attempts have lower ids.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct TransactionId {
-    /// A version that its coordinator has taken for nothing else.
+    /// A version that the coordinator reserved for this attempt.
     pub version: Version,
-    /// The token of its record.
+    /// The token of the transaction record.
     pub token: Token,
 }
 
 impl TransactionId {
-    /// Returns an id whose record lies so close to the token `near` that both nearly always have the same replicas. So a
-    /// transaction needs no other nodes than those of its keys.
+    /// Returns an id whose record is so close to the token `near` that both almost always have the same replicas. The
+    /// transaction then involves only the replicas of its keys.
     pub fn new(version: Version, near: Token) -> TransactionId {
         // The tokens must differ, because a repair may discard all entries of one token.
         let offset = (xxh3_64(version.to_string().as_bytes()) >> 32) | 1;

@@ -111,8 +111,8 @@ impl Hash for Key {
     }
 }
 
-/// Only the bytes are serialized. The reader computes the token again. No key is empty, so an empty string in front of
-/// them marks a hidden key, whose kind follows.
+/// Serializes only the bytes; the reader recomputes the token. Keys are never empty, so a leading empty string marks a
+/// hidden key, followed by its kind and bytes.
 impl Serialize for Key {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if self.is_hidden() {
@@ -150,7 +150,7 @@ impl<'de> de::Visitor<'de> for KeyVisitor {
     }
 }
 
-/// The bytes of a key. Those of a client that fit are `Short` and padded with zeros, so the derived equality is right.
+/// The bytes of a key. Client keys that fit are always `Short` and zero-padded, so the derived equality is correct.
 #[derive(Clone, PartialEq, Eq)]
 enum KeyBytes {
     Short { length: u8, bytes: [u8; SHORT_LEN] },
@@ -214,8 +214,8 @@ const SHORT_LEN: usize = 22;
 /// have the same top bits, so a shard's map rotates them out of the way by `ROTATE` bits.
 pub type ByToken<const ROTATE: u32> = BuildHasherDefault<TokenHasher<ROTATE>>;
 
-/// Spreads a small number over all bits, so that it can stand for a token in a map [`ByToken`]. The factor is 2^64 divided
-/// by the golden ratio (Knuth, "The Art of Computer Programming", volume 3, section 6.4).
+/// Spreads a small number over all bits, so that it can stand for a token in a map [`ByToken`]. The factor is 2^64
+/// divided by the golden ratio (Knuth, "The Art of Computer Programming", volume 3, section 6.4).
 #[inline]
 pub fn scatter(number: u64) -> u64 {
     number.wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(26)

@@ -6,13 +6,13 @@ use super::{Diagnostic, ErrorCode, error_with_diagnostic};
 pub(super) const MAX_KEY_BYTES: usize = 1_024;
 /// The upper bound of `--max-value`, in bytes.
 pub const MAX_VALUE_CAP: usize = 16 << 20;
-/// The default limit of a value, in bytes.
+/// The default maximum value size, in bytes.
 pub const DEFAULT_MAX_VALUE: usize = 1 << 20;
-/// The most keys that a transaction names.
+/// The maximum number of keys in a transaction.
 pub(super) const MAX_TRANSACTION_KEYS: usize = 100_000;
-/// The most bytes of the keys that a transaction writes. Its record lists them, and is stored as one value.
+/// The maximum total size of a transaction's written keys. The transaction record stores them as one value.
 pub(super) const MAX_TRANSACTION_KEY_BYTES: usize = 8 << 20;
-/// The most bytes of the values that a transaction returns.
+/// The maximum total size of the values that a transaction returns.
 pub(crate) const MAX_TRANSACTION_READ_BYTES: usize = 32 << 20;
 /// The default replication factor.
 pub const DEFAULT_COPIES: u8 = 3;
@@ -32,7 +32,7 @@ pub enum LimitError {
     Key { len: usize, max: usize },
     /// The value is too long.
     Value { len: usize, max: usize },
-    /// The transaction has `size` of some `unit`, such as keys.
+    /// The transaction is too large: `size` exceeds `max`, measured in `unit`.
     Transaction { size: usize, max: usize, unit: &'static str },
     /// The name of a node is invalid.
     Label { label: String },
@@ -87,34 +87,33 @@ pub fn check_label(label: &str) -> Result<(), LimitError> {
 
 /// The sizes of a node's pages, windows and steps.
 ///
-/// The defaults suit real loads. Campaigns draw tiny ones, so that a dozen keys fill a second page and every window.
+/// The defaults suit real workloads. Fault campaigns use tiny limits, so that a dozen keys overflow pages and windows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Limits {
     /// Keys in one page of a transfer, at least 1.
     pub page_keys: usize,
     /// Bytes of keys and values in one page. A larger entry travels alone.
     pub page_bytes: usize,
-    /// Bytes of records that a node reads ahead of the pages that it sends. Reading so many takes tenths of a second
-    /// or more, so it is 0 where real clients would wait for the same thread.
+    /// Bytes that a node reads ahead during a transfer. The read can block for tenths of a second or more, so this is 0
+    /// on threads that also serve real clients.
     pub read_ahead_bytes: usize,
-    /// Bytes of keys and values in one message: at least a page, and at least the largest entry. The simulated network
-    /// loses a longer message, and a frame on a socket has room for the default.
+    /// Bytes of keys and values per message: at least a page, and at least the largest entry. The simulated network
+    /// drops longer messages. A socket frame fits the default.
     pub frame_bytes: usize,
     /// Transfers that one node sends or receives at once, at least 1: enough to hide the network's delay, few enough
     /// that clients do not wait long behind their pages.
     pub streams: usize,
-    /// Hints under way to one replica, at least 1: few enough not to bury a node that has just come back.
+    /// Hints in flight per replica, at least 1. Kept low to avoid overwhelming a node that has just recovered.
     pub hint_window: usize,
-    /// Keys of a transaction whose steps run at once, at least 1. It bounds the memory for their old values, and the burst
-    /// of messages.
+    /// Keys that a transaction processes concurrently, at least 1. Bounds memory for old values, and message bursts.
     pub transaction_window: usize,
-    /// Parts into which a repair cuts a range that differs, at least 2. With 16, three rounds find one version among 250,000.
+    /// Parts into which repair splits a differing range, at least 2. With 16, three rounds find one version in 250,000.
     pub repair_parts: usize,
-    /// A repair lists the versions of a part that has at most this many, instead of cutting it further.
+    /// Repair lists the versions of a part with at most this many, instead of splitting it further.
     pub repair_versions: u64,
     /// Ranges in one request for digests, at least 1. Each takes 16 bytes.
     pub digest_ranges: usize,
-    /// Records that one step of a log merge copies, at least 1. A thousand take less than a millisecond.
+    /// Records copied per compaction step, at least 1. A thousand take less than a millisecond.
     pub compaction_records: usize,
 }
 
@@ -122,7 +121,7 @@ impl Limits {
     /// The limits of a node whose thread also serves real clients.
     pub const REAL_TIME: Limits = Limits { read_ahead_bytes: 0, ..Limits::DEFAULT };
 
-    /// The limits of every other node outside a campaign.
+    /// The limits of all other nodes, except in fault campaigns.
     pub const DEFAULT: Limits = Limits {
         page_keys: 500,
         page_bytes: 256 << 10,

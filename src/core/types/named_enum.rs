@@ -1,7 +1,7 @@
 //! Enums whose variants have names.
 //!
-//! The crate `strum` derives the same. But users of `Level` and `SyncPolicy` would have to import its trait, and the
-//! library would build four more crates in place of this one macro.
+//! `strum` derives the same, but users of `Level` and `SyncPolicy` would have to import its trait to list the variants,
+//! and the library would build four more crates, including a second version of `syn`.
 
 /// Defines an enum, with `ALL` variants in order and the `name` of each.
 #[doc(hidden)]

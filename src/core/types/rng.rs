@@ -25,7 +25,7 @@ impl RngStreams {
         Rng::from_seed(self.number(purpose))
     }
 
-    /// Returns a new generator for one event, which `facts` tell apart from other events of its `kind`.
+    /// Returns a new generator for one event. `facts` distinguish it from other events of the same `kind`.
     pub fn for_event(&self, kind: &str, facts: &[u64]) -> Rng {
         let mix = |hash, fact: &u64| xxh3_64_with_seed(&fact.to_le_bytes(), hash);
         Rng::from_seed(facts.iter().fold(self.number(kind), mix))

@@ -1,11 +1,11 @@
-//! Locks, atomics and threads for the modules that many threads enter: the standard library's, or shuttle's.
+//! Locks, atomics and threads for concurrent modules, from either the standard library or shuttle.
 //!
-//! In a build with `--cfg shuttle`, every use of one of them is a point at which shuttle may switch threads. In any other
-//! build this module only re-exports the standard library's.
+//! With `--cfg shuttle`, every use is a scheduling point at which shuttle may switch threads. Other builds only
+//! re-export the standard types.
 //!
-//! Caveats: shuttle treats every atomic as sequentially consistent, so it does not find an ordering that is too weak. The
-//! count of an [`Arc`] and a [`OnceLock`] are no scheduling points. Shuttle knows no time: a parked thread has timed out as
-//! soon as it runs again, and a wait on a [`Condvar`] never times out.
+//! Caveats: shuttle treats every atomic as sequentially consistent, so it cannot find orderings that are too weak.
+//! [`Arc`] and [`OnceLock`] are not scheduling points. Shuttle does not model time: a parked thread times out as soon
+//! as it runs again, and a [`Condvar`] wait never times out.
 //!
 //! Tests: `tests/shuttle/main.rs` runs the store schedule by schedule;
 //! `tests/integration/embedded/process/main.rs` covers forks.
@@ -40,13 +40,13 @@ pub(crate) mod thread {
     pub(crate) use shuttle::thread::{JoinHandle, Scope, ScopedJoinHandle, scope, spawn, yield_now};
     pub(crate) use std::thread::available_parallelism;
 
-    /// Lets the other threads run. Shuttle's own would wait for ever.
+    /// Yields to the other threads. Shuttle's own `park_timeout` would block forever.
     pub(crate) fn park_timeout(_limit: std::time::Duration) {
         yield_now();
     }
 }
 
-/// Spawns a scoped thread. Returns `None` if the system has no thread to give.
+/// Spawns a scoped thread. Returns `None` if the OS cannot create one.
 pub(crate) fn try_spawn<'scope, T: Send + 'scope>(
     scope: &'scope thread::Scope<'scope, '_>,
     work: impl FnOnce() -> T + Send + 'scope,

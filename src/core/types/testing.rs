@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Asks `is_so` until it is true. Fails the test, naming `what` it waited for, if that takes too long.
+/// Polls `is_so` until it is true. On timeout, fails the test and names `what` it waited for.
 #[track_caller]
 #[expect(clippy::disallowed_methods, reason = "other threads run in real time")]
 pub fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {

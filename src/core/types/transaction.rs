@@ -1,4 +1,4 @@
-//! Transactions over several keys: what a client asks for, and what a transaction leaves in an entry until it is decided.
+//! Multi-key transactions: the client's request, and the intent changes that carry it out.
 //!
 //! The protocol is in [`protocol::transaction`](crate::protocol::transaction).
 
@@ -10,14 +10,14 @@ use super::limits::{LimitError, MAX_TRANSACTION_KEY_BYTES, MAX_TRANSACTION_KEYS}
 use super::update::{Condition, KeyChange, Lineage, Unchanged};
 use super::{Duration, Entry, Time, Value, Version};
 
-/// Reads and writes of several keys that take effect at one moment, or not at all.
+/// Reads and writes of several keys that take effect atomically.
 ///
-/// The `conditions` are checked and the `reads` are made before the `writes`.
+/// The `conditions` and `reads` are evaluated before the `writes`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Transaction {
     /// The conditions. If one does not hold, nothing is written.
     pub conditions: BTreeMap<Key, Condition>,
-    /// The keys whose values the client wants, in the order of the answer.
+    /// The keys to read, in response order.
     pub reads: Vec<Key>,
     /// The writes.
     pub writes: BTreeMap<Key, KeyWrite>,
@@ -28,7 +28,7 @@ pub struct Transaction {
 pub struct KeyWrite {
     /// The new value; `None` deletes the key.
     pub value: Option<Value>,
-    /// The end of the value's life.
+    /// When the value expires.
     pub expiry: Expiry,
 }
 
@@ -67,27 +67,27 @@ impl KeyWrite {
 }
 
 impl Transaction {
-    /// Returns each key that it names, once.
+    /// Returns the distinct keys of the transaction.
     pub fn keys(&self) -> BTreeSet<&Key> {
         self.conditions.keys().chain(&self.reads).chain(self.writes.keys()).collect()
     }
 
-    /// Returns the key whose replicas should coordinate it: they also store its record. `None` if it names no key.
+    /// Returns the key whose replicas should coordinate the transaction and store its record, or `None` if it is empty.
     pub fn first_key(&self) -> Option<&Key> {
         self.writes.keys().chain(self.conditions.keys()).chain(&self.reads).next()
     }
 
-    /// Returns `true` if it writes a key on the condition of a version. Versions never come back, so then at most one of
-    /// several attempts applies.
+    /// Returns `true` if a write is conditional on its key's version. Versions are never reused, so at most one of
+    /// several attempts can then apply.
     pub fn applies_at_most_once(&self) -> bool {
         self.writes.keys().any(|key| matches!(self.conditions.get(key), Some(Condition::Version(_))))
     }
 
-    /// Returns the time that it may take: the `timeout` of a request, as much again if it needs a record, and as much again
-    /// for every thousand keys.
+    /// Returns the transaction's timeout: one request `timeout`, plus one if it needs a transaction record, plus one
+    /// per thousand keys.
     pub fn timeout(&self, timeout: Duration) -> Duration {
         let keys = self.conditions.len() + self.reads.len() + self.writes.len();
-        // A write and any other key take eleven round trips, and every other request about five at most.
+        // A multi-key transaction that writes takes eleven round trips; other requests take about five at most.
         let mut named = self.conditions.keys().chain(&self.reads).chain(self.writes.keys());
         let needs_record = self.writes.keys().next().is_some_and(|written| named.any(|key| key != written));
         timeout.times(1 + u64::from(needs_record) + keys as u64 / 1_000)
@@ -116,7 +116,7 @@ impl Transaction {
     }
 }
 
-/// A transaction that a client builds step by step. Each read becomes a condition, and each write waits for the commit.
+/// A transaction that a client builds step by step. Reads become conditions, and writes are buffered until commit.
 #[derive(Clone, Debug, Default)]
 pub struct TransactionDraft {
     transaction: Transaction,
@@ -130,7 +130,7 @@ impl TransactionDraft {
         self.transaction.writes.contains_key(key) || self.seen.contains_key(key)
     }
 
-    /// Returns the value of a key that it [knows](TransactionDraft::knows): its own write, or else what it has read.
+    /// Returns the value of a [known](TransactionDraft::knows) key: the buffered write, or else the value read.
     pub fn get(&self, key: &Key) -> KeyWrite {
         let of_entry = |entry: &Entry| KeyWrite {
             value: entry.value.clone(),
@@ -140,8 +140,8 @@ impl TransactionDraft {
         written.or_else(|| self.seen.get(key).map(of_entry)).unwrap_or(KeyWrite::DELETE)
     }
 
-    /// Returns the write that `change` makes of a key that it [knows](TransactionDraft::knows). A new value expires after
-    /// `ttl`, but an increment keeps the expiry of the old one.
+    /// Returns the write that results from applying `change` to a [known](TransactionDraft::knows) key. A new value
+    /// expires after `ttl`, but an increment keeps the old expiry.
     pub fn changed(&self, key: &Key, change: &KeyChange, ttl: Option<Duration>) -> Result<KeyWrite, Unchanged> {
         let old = self.get(key);
         // A value that the transaction has written has no version yet.
@@ -154,7 +154,7 @@ impl TransactionDraft {
         })
     }
 
-    /// Notes what a read has found, and when that value `expires`. The commit fails if the key has changed by then.
+    /// Records the result of a read and its expiry time. The commit fails if the key changes in the meantime.
     pub fn observe(&mut self, key: Key, found: Found, expires: Option<Time>) {
         let (condition, entry) = match found {
             Some((value, version)) => (Condition::Version(version), Entry::new(Some(value), version, expires)),
@@ -164,7 +164,7 @@ impl TransactionDraft {
         self.seen.insert(key, entry);
     }
 
-    /// Adds a write, in place of an earlier one of the key.
+    /// Buffers a write, replacing any earlier write to the key.
     pub fn write(&mut self, key: Key, write: KeyWrite) {
         self.transaction.writes.insert(key, write);
     }
@@ -175,12 +175,12 @@ impl TransactionDraft {
     }
 }
 
-/// A change of the intent in an entry. Applying it twice does no harm.
+/// An idempotent change to an entry's intent.
 #[derive(Clone, Debug)]
 pub enum IntentChange {
     /// Adds an intent, unless the entry has one.
     Place(Intent),
-    /// If the entry has an intent of this transaction, makes it the value or removes it.
+    /// Commits or removes the entry's intent, if it belongs to this transaction.
     Resolve { transaction: TransactionId, is_committed: bool },
 }
 

@@ -1,4 +1,4 @@
-//! Updates of one key: what a client may ask for, and what an entry remembers of the updates before it.
+//! Single-key updates (conditional writes and increments), and the [`Lineage`] that makes them safe to retry.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::intent::Intent;
 use super::{Entry, Time, Value, Version, parse_integer};
 
-/// A write that depends on the key's present value. No other write comes between the read and the write.
+/// An atomic read-modify-write of one key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum KeyChange {
     /// Writes a value, or deletes the key, if a condition holds.
@@ -17,7 +17,7 @@ pub enum KeyChange {
         /// The condition.
         condition: Condition,
     },
-    /// Adds this to the key's number. A key without a value counts as 0, and a TTL stays as it is.
+    /// Adds to the key's integer value. A missing key counts as 0, and the TTL is preserved.
     Increment(i64),
 }
 
@@ -46,16 +46,16 @@ impl Condition {
     }
 }
 
-/// The reason why a [`KeyChange`] has written nothing.
+/// The reason why a [`KeyChange`] wrote nothing.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Unchanged {
     /// The condition does not hold. The key has this value and version, or no value.
     Condition(Option<(Value, Version)>),
-    /// The value is not an integer of 64 bits.
+    /// The value is not a 64-bit integer.
     NotANumber,
-    /// The sum would not be one.
+    /// The sum would overflow a 64-bit integer.
     Overflow {
-        /// The key's number.
+        /// The key's current value.
         number: i64,
         /// The increment.
         by: i64,
@@ -68,7 +68,7 @@ impl KeyChange {
         matches!(self, KeyChange::Write { value: None, condition } if *condition != Condition::Absent)
     }
 
-    /// Returns the value and the time of expiry that follow the `old` entry at `now`. A written value `expires` then.
+    /// Returns the value and expiry time that result from changing `old` at `now`. Only a `Write` uses `expires`.
     pub fn apply(
         &self,
         old: Option<&Entry>,
@@ -93,12 +93,12 @@ impl KeyChange {
     }
 }
 
-/// The ids of a key's last writes, newest first: at least one, and at most [`Lineage::MAX_LEN`].
+/// A key's recent history: the ids of its last 1 to [`Lineage::MAX_LEN`] writes, newest first.
 ///
 /// The *id* of a write is the version at which it was first sent. An update may store the same write again at a higher
 /// version, and a coordinator that retries learns from the ids whether its own write has taken effect.
 ///
-/// It also holds the [`Intent`] that may become the next write, so that a plain entry has no field for one.
+/// The lineage also holds any pending [`Intent`], which saves a field in plain entries.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(try_from = "LineageParts")]
 pub struct Lineage(Arc<LineageParts>);
@@ -107,7 +107,7 @@ pub struct Lineage(Arc<LineageParts>);
 type LineageParts = (Vec<Version>, Option<Intent>);
 
 impl Lineage {
-    /// The most ids. With fewer, more retries cannot tell whether they have taken effect.
+    /// The maximum number of ids. A shorter history leaves more retries unable to tell whether they took effect.
     pub(crate) const MAX_LEN: usize = 8;
 
     /// Returns the lineage of an entry that a plain put has written, or of a missing key with this floor.
@@ -138,7 +138,7 @@ impl Lineage {
         &self.0.0
     }
 
-    /// Returns `true` if it lists every write from `id` on that has led to the entry.
+    /// Returns `true` if the history goes back at least to `id`.
     pub(crate) fn reaches(&self, id: Version) -> bool {
         self.ids().last().is_some_and(|oldest| *oldest <= id)
     }

@@ -1,4 +1,4 @@
-//! The invariants of a cluster, and the one form in which a checker reports that one is violated.
+//! The cluster's invariants, and the format in which checkers report violations.
 
 use std::fmt::{self, Display};
 
@@ -12,7 +12,7 @@ use super::{NodeId, Time, named_enum};
 pub struct Violation {
     /// The invariant.
     pub invariant: Invariant,
-    /// The nodes that the sentence names first, beginning with the one at fault.
+    /// The nodes involved, starting with the one at fault.
     pub nodes: Vec<NodeId>,
     /// The rest of the sentence.
     pub what: String,
@@ -20,7 +20,7 @@ pub struct Violation {
     pub at: Option<Time>,
     /// The name of each of the `nodes`.
     labels: Vec<String>,
-    /// The name of a check, if this stands for those of its violations that a report has no room for.
+    /// The name of a check, if this entry summarizes violations that were omitted from its report.
     rest_of: Option<&'static str>,
 }
 
@@ -35,7 +35,7 @@ impl Violation {
         Violation { invariant, nodes: Vec::new(), what: what.into(), at: None, labels: Vec::new(), rest_of: None }
     }
 
-    /// Returns one violation in the place of this one and of `others` that the same `check` has found.
+    /// Returns a summary that replaces this violation and `others` more from the same `check`.
     #[doc(hidden)]
     pub fn with_others(self, check: &'static str, others: usize) -> Violation {
         let what = format!("and {} more like this", others + 1);
@@ -100,11 +100,11 @@ named_enum! {
         Ring7 = "RING-7",
         /// The next start will find this data directory.
         File1 = "FILE-1",
-        /// A node's table matches its log.
+        /// A node's table matches its WAL.
         Wal3 = "WAL-3",
-        /// Only faults damage a log.
+        /// Only faults corrupt a WAL.
         Wal4 = "WAL-4",
-        /// Only faults stop a log.
+        /// Only faults stop a WAL.
         Wal6 = "WAL-6",
         /// A node's cache matches its table.
         Cache1 = "CACHE-1",
@@ -122,7 +122,7 @@ named_enum! {
         Move6 = "MOVE-6",
         /// Every acknowledged write is present or was overwritten.
         Kv1 = "KV-1",
-        /// A replica keeps what it confirms.
+        /// A replica keeps every write that it acknowledges.
         Kv2 = "KV-2",
         /// No read at a majority misses a write that a majority has acknowledged.
         Kv3 = "KV-3",
@@ -138,9 +138,9 @@ named_enum! {
         Kv9 = "KV-9",
         /// With correct clocks no acknowledged write is hidden by an older one.
         Kv10 = "KV-10",
-        /// Every client gets its answer within its timeout.
+        /// Every client gets its response within its timeout.
         Kv11 = "KV-11",
-        /// An answer agrees with what the replicas said.
+        /// A response is consistent with the replicas' replies.
         Kv13 = "KV-13",
         /// Updates are linearizable together with puts and gets.
         Kv14 = "KV-14",
@@ -166,7 +166,7 @@ named_enum! {
         Stat1 = "STAT-1",
         /// Every hint is counted once, and a delivered one has arrived.
         Hint1 = "HINT-1",
-        /// A hint is for a replica of its key, and brings it the write.
+        /// A hint targets a replica of its key, and delivers the write.
         Hint2 = "HINT-2",
         /// A hint is sent as soon as it can be.
         Hint3 = "HINT-3",
@@ -176,17 +176,17 @@ named_enum! {
         Elect2 = "ELECT-2",
         /// A healthy majority has a leader.
         Elect3 = "ELECT-3",
-        /// A node that has been down long enough is up in no view.
+        /// No membership view shows a node as up once it has been down long enough.
         Mem1 = "MEM-1",
         /// A node that is up and reachable is not declared dead.
         Mem2 = "MEM-2",
         /// Only a node itself raises its incarnation.
         Mem3 = "MEM-3",
-        /// Views agree, and a removed node is in none.
+        /// Membership views agree, and none contains a removed node.
         Mem4 = "MEM-4",
-        /// Damaged gossip is dropped.
+        /// Corrupt gossip is dropped.
         Mem5 = "MEM-5",
-        /// Gossip and its events are true.
+        /// Gossip and membership events are accurate.
         Mem6 = "MEM-6",
         /// No code panics. A campaign reports a panic as a violation of this.
         Panic = "PANIC",

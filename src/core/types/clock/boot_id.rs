@@ -1,10 +1,10 @@
-//! Identifies the boot of the machine that this process runs in.
+//! Identifies the current boot of the machine.
 //!
-//! Unsynced writes survive the process, but not the machine. So a log records the boot in which it acknowledged unsynced
-//! writes. If it is opened in another boot, and was not closed cleanly, it may lack some of them.
+//! Unsynced writes survive a process crash but not a power loss. A WAL therefore records the boot in which it
+//! acknowledged unsynced writes. If it is reopened in another boot without a clean shutdown, some may be lost.
 //!
-//! Linux gives each boot a number. Elsewhere every opening counts as another boot, so a killed process looks like a power
-//! loss. That costs a merge of all copies and a needless note, but no data.
+//! Only Linux provides a boot id. Elsewhere every open counts as a new boot, so a process crash looks like a power
+//! loss. That causes an unnecessary restore from the replicas and a notice, but no data loss.
 
 use std::fs;
 use std::hash::{BuildHasher, RandomState};
@@ -29,7 +29,7 @@ fn parse(text: &str) -> Option<u128> {
     u128::from_str_radix(&digits, 16).ok().filter(|boot| *boot != 0)
 }
 
-/// Returns an id that no other opening has.
+/// Returns a random nonzero id.
 fn unique() -> u128 {
     (u128::from(random()) << 64 | u128::from(random())).max(1)
 }

@@ -1,7 +1,7 @@
-//! Tells a process from the children that it forks. A child has a copy of its parent's memory and the
-//! same open files, but only the thread that forked. What another thread had locked stays locked.
+//! Detects use from a forked child. A child inherits its parent's memory and open files but only the forking thread, so
+//! locks held by other threads are never released.
 //!
-//! Forks are counted, because asking the system for the process id would slow down each cached read.
+//! A fork counter is used because calling `getpid` would slow down every cached read.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -24,7 +24,7 @@ impl OwnerProcess {
     }
 }
 
-/// Makes every later fork count itself, in the child.
+/// Registers a handler that increments [`FORKS`] in every forked child.
 #[cfg(all(unix, not(miri)))]
 #[expect(unsafe_code, reason = "the standard library does not tell of forks")]
 fn count_forks() {

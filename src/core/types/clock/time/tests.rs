@@ -88,7 +88,7 @@ fn descheduled_thread_does_not_skew_clock() {
     assert_eq!(clock.now_at(start.plus(second), || second), start.plus(second));
 }
 
-/// A store that is opened after the clock was set back finds such a version in its log.
+/// A store that is opened after the clock was set back finds such a version in its WAL.
 #[test]
 fn time_advances_from_future_version() {
     let (clock, ahead) = (ProcessClock::new(), wall_clock().plus(Duration::from_secs(3_600)));
