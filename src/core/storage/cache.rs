@@ -1,13 +1,14 @@
-//! The LRU cache of values: a hash map finds a key's value, and a linked list keeps the values in their order of use.
+//! The value cache. When it is full, it evicts the least recently used (LRU) value.
 //!
-//! A hit moves its value to the front of the list, and a full cache evicts from the back. Both take O(1). The `lru` crate
-//! provides the map and the list; this module adds the counters, and a [limit](CacheLimit) that can count bytes.
+//! The `lru` crate provides a hash map and a linked list: a hit moves its value to the front, and eviction removes from
+//! the back, both in O(1). This module adds counters and a [limit](CacheLimit) in entries or bytes. Eviction loses no
+//! data, because every value is also in the WAL.
 //!
-//! Only a client's read adds a value or changes the order. A write replaces a cached value in place, so only the replicas
-//! that are asked for a value cache it.
+//! Only client reads add values or change their order. A write updates a cached value in place and a delete removes it,
+//! so a replica caches only the values that are read from it.
 //!
-//! The cache knows nothing of versions and TTLs. The store keeps it up to date under the lock of the key's table shard.
-//! The value of an update is not cached, because a read also needs its lineage, which only the WAL has.
+//! The cache ignores versions and TTLs; the store keeps it consistent under the key's shard lock. Values written by
+//! updates are not cached, because reads also need their [lineage](super::store), which only the WAL has.
 
 use lru::LruCache;
 
@@ -19,7 +20,7 @@ mod tests;
 /// A bounded map from keys to values, which evicts the least recently used value first.
 #[derive(Debug)]
 pub struct Cache {
-    /// Unbounded, because its own limit can neither count bytes nor be 0.
+    /// Unbounded, because `LruCache`'s own limit can neither count bytes nor be 0.
     values: LruCache<Key, Value, ByToken<0>>,
     limit: CacheLimit,
     /// The sum of the values' [weights](CacheLimit::weight).
@@ -82,7 +83,7 @@ impl Cache {
         }
     }
 
-    /// Changes the limit, and evicts the values that no longer fit. Returns their number.
+    /// Changes the limit, and returns the number of values evicted to meet it.
     pub(crate) fn resize(&mut self, limit: CacheLimit) -> usize {
         let before = self.values.len();
         self.limit = limit;
@@ -123,7 +124,7 @@ impl Cache {
 pub enum CacheLimit {
     /// At most this many values.
     Entries(usize),
-    /// At most this many bytes. Each value counts with the memory that the cache needs for it.
+    /// At most this many bytes, including the per-entry overhead.
     Bytes(usize),
 }
 
@@ -154,9 +155,9 @@ pub struct CacheStats {
     pub evictions: u64,
     /// The values that are cached now.
     pub entries: usize,
-    /// The sum of their [weights](CacheLimit::weight).
+    /// The total [weight](CacheLimit::weight) of the cached values.
     pub weight: usize,
-    /// The limit of that sum.
+    /// The limit on the total weight.
     pub limit: CacheLimit,
 }
 

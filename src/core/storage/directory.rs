@@ -7,36 +7,36 @@
 //! | `FORMAT.tmp` | the FORMAT of a directory that is being created, or the next FORMAT |
 //! | `PEERS`, `PEERS.tmp` | for `kvsim node`: the last known addresses of the other nodes |
 //! | `_BOOTS`, `_BOOTS.tmp` | for simulated nodes: how often each has lost power |
-//! | `_MARKS`, `_MARKS.tmp` | how far the log of each node is known to have been synced |
-//! | `_CLOSED`, `_CLOSED.tmp` | from a clean close until the next opening: where each log ends |
+//! | `_MARKS`, `_MARKS.tmp` | how far the WAL of each node is known to have been synced |
+//! | `_CLOSED`, `_CLOSED.tmp` | from a clean close until the next opening: where each WAL ends |
 //! | `_SETTINGS`, `_SETTINGS.tmp` | for simulated nodes: the settings that `config` has stored |
 //! | `_UNDO/`, `_UNDO.*` | the old files while `back`, `goto`, `redo` or `reset` runs: see [`rewrite`] |
 //! | `_ASIDE.<label>.<number>/` | a node's directory that a recovery or a join has moved aside |
-//! | `<label>/` | the log of that node |
+//! | `<label>/` | the WAL of that node |
 //!
-//! A directory with any other file is refused, because it may be somebody else's. Files of the operating system, such as
-//! `.DS_Store`, are ignored.
+//! A directory with any other file is rejected, because it may belong to another program. OS files such as `.DS_Store`
+//! are ignored.
 //!
 //! # Creation
-//! FORMAT.tmp is written and synced. Then the first nodes are created, until each log durably holds the first topology.
-//! Last, [`Directory::finish_creation`] renames FORMAT.tmp to FORMAT. No client is served before that, so an interrupted
-//! creation loses nothing and starts again:
+//! FORMAT.tmp is written and synced. Then the first nodes are created, until each WAL durably holds the first topology.
+//! Last, [`Directory::finish_creation`] renames FORMAT.tmp to FORMAT. No client is served before that, so an
+//! interrupted creation loses nothing and starts again:
 //!
 //! | found | meaning | action |
 //! |---|---|---|
 //! | FORMAT | a complete directory | it is opened; a FORMAT.tmp beside it is removed |
 //! | a valid FORMAT.tmp | an interrupted creation | it is removed, and the nodes are moved aside |
 //! | a torn FORMAT.tmp, no node | a creation that was interrupted earlier | it is removed |
-//! | nodes, but neither of the above | foreign or damaged | it is refused (E103) |
+//! | nodes, but neither of the above | foreign or corrupt | it is rejected (E103) |
 //! | nothing | a new directory | |
 //!
-//! FORMAT says `nodes: some` from after the first node is durable until before the last one is removed. So a directory
-//! whose logs are all gone is not mistaken for an empty cluster. After a crash it may say `none` although there are
-//! nodes; the next start corrects that with [`Directory::set_has_nodes`].
+//! FORMAT says `nodes: some` once the first node is durable, and until just before the last one is removed. This
+//! distinguishes a directory that lost all its WALs from an empty cluster. A crash may leave `none` although nodes
+//! exist; the next start corrects that with [`Directory::set_has_nodes`].
 //!
 //! # Untrusted directories
-//! Opening a directory changes no file outside it. [`RealDisk`] follows no symbolic link and takes no name that leads
-//! out. A directory with a link or a special file among its own files is refused before anything in it is changed.
+//! Opening a directory never changes a file outside it. [`RealDisk`] follows no symbolic links and rejects paths that
+//! escape. A directory that contains a link or a special file is rejected before it is modified.
 
 mod aside;
 mod closing;
@@ -62,7 +62,7 @@ use crate::types::sync::{Arc, Mutex};
 use crate::types::{NodeId, check_label, named_enum};
 
 named_enum! {
-    /// The source of a session's time. Versions of the two kinds cannot be compared, so a directory keeps to one.
+    /// The source of a session's time. Versions from different kinds are not comparable, so a directory uses only one.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub enum ClockKind {
         /// A simulated clock that moves only through commands.
@@ -86,16 +86,16 @@ pub struct Manifest {
 }
 
 named_enum! {
-    /// A small text file in the data directory.
+    /// A small metadata file in the data directory.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub enum Note {
         /// The addresses of the other nodes.
         Peers = "PEERS",
         /// The number of power losses of each simulated node. No label can begin with `_`.
         Boots = "_BOOTS",
-        /// How far the log of each node was synced. A log that ends earlier was put back from a backup.
+        /// How far each node's WAL was fsynced. A shorter WAL was restored from a backup.
         Marks = "_MARKS",
-        /// Where the log of each node ended at a clean close. A log that has more comes from a copy of the directory.
+        /// Where each node's WAL ended at a clean shutdown. A longer WAL comes from a copy of the directory.
         Closed = "_CLOSED",
         /// The settings that `config` has stored for later sessions of the simulator.
         Settings = "_SETTINGS",
@@ -103,14 +103,14 @@ named_enum! {
 }
 
 impl Note {
-    /// Returns its text, which is empty if it was never written.
+    /// Returns the file's contents, or an empty string if it does not exist.
     pub fn read(self, disk: &dyn Disk) -> Result<String, StorageError> {
         let name = self.name();
         let exists = disk.contains(name).map_err(|error| StorageError::reading(name, 0, &error))?;
         if exists { read_text(disk, name, MAX_NOTE_BYTES) } else { Ok(String::new()) }
     }
 
-    /// Replaces its text, atomically and durably.
+    /// Replaces the file's contents atomically and durably.
     pub fn write(self, disk: &dyn Disk, text: &str) -> io::Result<()> {
         write_temporary(disk, self.name(), text)?;
         rename_temporary(disk, self.name())
@@ -127,7 +127,7 @@ pub struct LockedDir {
 }
 
 impl LockedDir {
-    /// Creates the directory if it is missing, locks it, and recovers from an interrupted rewrite of its logs.
+    /// Creates the directory if it is missing, locks it, and recovers from an interrupted rewrite of its WALs.
     ///
     /// # Errors
     /// E110 if another process has locked it, E103 if it holds a foreign file, E104 if an older kvsim wrote it, E120 or
@@ -139,20 +139,20 @@ impl LockedDir {
         })?;
         let disk = Arc::new(RealDisk::new(path).map_err(|error| listing_error(path, &error))?);
         if !rewrite::is_unfinished(&*disk).map_err(|error| listing_error(path, &error))? {
-            // Checked before locking too, so that not even a LOCK file is left in a foreign directory.
+            // Check before locking too, so that no LOCK file is left in a foreign directory.
             DirListing::read(&*disk, path)?;
         }
         refuse_old_formats(&disk, path)?;
 
         let lock = Some(Arc::new(DirLock::acquire(&disk, path)?));
-        // The recovery moves and removes files, so a directory with links is refused before it.
+        // Recovery moves and removes files, so reject links first.
         check_files(&disk, path)?;
         rewrite::recover(&*disk).map_err(|error| StorageError::creating(&shown(path), &error))?;
         Ok(LockedDir { disk, path: path.to_owned(), lock })
     }
 }
 
-/// An open data directory. The lock is held as long as it lives.
+/// An open data directory. Dropping it releases the lock.
 #[derive(Debug)]
 pub struct Directory {
     /// The directory's files.
@@ -176,7 +176,7 @@ impl Directory {
     ///
     /// # Errors
     /// E110 if another process has locked it, E106 if its clock differs from `fresh`'s, E103 if it holds a foreign
-    /// file, E104 if its format is unsupported, E101 if FORMAT is damaged, E120 or E122 if it cannot be created.
+    /// file, E104 if its format is unsupported, E101 if FORMAT is corrupt, E120 or E122 if it cannot be created.
     pub fn open(path: &Path, fresh: &Manifest) -> Result<(Directory, Vec<String>), StorageError> {
         Directory::open_locked(LockedDir::lock(path)?, fresh)
     }
@@ -211,13 +211,13 @@ impl Directory {
             if has_temporary && has_format {
                 disk.remove(FORMAT_TMP)?;
             } else if has_temporary {
-                // The last start may have moved nodes aside, and been killed before it synced that.
+                // The previous run may have moved nodes aside and crashed before the directory fsync.
                 disk.sync_dir("")?;
             }
             if !has_format {
                 write_temporary(disk, FORMAT, &format.to_text(has_nodes))?;
             }
-            // Also for an existing FORMAT: its creator may have been killed before it synced the rename. A power loss
+            // Fsync even if FORMAT exists, because its creator may have crashed right after the rename. A power loss
             // would then bring FORMAT.tmp back, and the next start would move the nodes aside.
             disk.sync_dir("")
         })?;
@@ -238,11 +238,11 @@ impl Directory {
 
     /// Records durably in FORMAT whether there are nodes. Does nothing if FORMAT says so already.
     ///
-    /// Pass `true` once a node's log durably holds a topology that names it. Pass `false` once every log holds a
-    /// topology without nodes, and before the last log is removed.
+    /// Pass `true` once a node's WAL durably holds a topology that names it. Pass `false` once every WAL holds a
+    /// topology without nodes, and before the last WAL is removed.
     pub fn set_has_nodes(&self, has_nodes: bool) -> Result<(), StorageError> {
         let mut recorded = lock(&self.has_nodes);
-        // Taken, because after a failure either FORMAT may be on disk.
+        // Leave `None` on failure, because either version of FORMAT may then be on disk.
         if recorded.take() != Some(has_nodes) {
             self.update(FORMAT, |disk| {
                 write_temporary(disk, FORMAT, &self.format.to_text(has_nodes))?;
@@ -259,28 +259,28 @@ impl Directory {
         *lock(&self.has_nodes) == Some(true)
     }
 
-    /// Fails with E102 if FORMAT says that there are nodes. Call it when no log was found.
+    /// Fails with E102 if FORMAT says that there are nodes. Call it when no WAL was found.
     pub fn expect_no_nodes(&self) -> Result<(), StorageError> {
         if self.has_nodes() { Err(StorageError::AllWalsGone { directory: shown(&self.path) }) } else { Ok(()) }
     }
 
-    /// Fails with E106 if the directory is that of a live node. A store would take the other members' logs for lost.
+    /// Fails with E106 if the directory belongs to a live node. A store would consider the other members' WALs lost.
     pub(crate) fn refuse_live_node(&self) -> Result<(), StorageError> {
         let has_peers = !self.read_note(Note::Peers)?.is_empty();
         if has_peers { Err(StorageError::OfLiveNode { directory: shown(&self.path) }) } else { Ok(()) }
     }
 
-    /// Returns the text of a note, which is empty if it was never written.
+    /// Returns the contents of a metadata file, or an empty string if it does not exist.
     pub fn read_note(&self, note: Note) -> Result<String, StorageError> {
         note.read(&*self.disk)
     }
 
-    /// Replaces the text of a note, atomically and durably.
+    /// Replaces a metadata file atomically and durably.
     pub fn write_note(&self, note: Note, text: &str) -> Result<(), StorageError> {
         self.update(note.name(), |disk| note.write(disk, text))
     }
 
-    /// Like [`Directory::write_note`], but writes nothing if the note has that text already.
+    /// Like [`Directory::write_note`], but skips the write if the contents are unchanged.
     pub fn update_note(&self, note: Note, text: &str) -> Result<(), StorageError> {
         if self.read_note(note)? == text { Ok(()) } else { self.write_note(note, text) }
     }
@@ -290,7 +290,7 @@ impl Directory {
         self.write_note(note, &format!("{}\n{text}", checksum_line(text)))
     }
 
-    /// Returns the text that [`Directory::write_checked_note`] has written, or `None` if the note is missing or damaged.
+    /// Reads a file written by [`Directory::write_checked_note`]. Returns `None` if it is missing or corrupt.
     pub fn read_checked_note(&self, note: Note) -> Result<Option<String>, StorageError> {
         let all = self.read_note(note)?;
         let intact = all.split_once('\n').filter(|(first, text)| *first == checksum_line(text));
@@ -302,7 +302,7 @@ impl Directory {
         self.lock.is_some()
     }
 
-    /// Checks invariant FILE-1: the next start would find this same data directory. Its creation must be finished.
+    /// Checks that the next start would find this same data directory (FILE-1). Creation must have finished.
     pub fn verify(&self) -> Result<(), StorageError> {
         if !DirListing::read(&*self.disk, &self.path)?.has_format {
             return Err(StorageError::NoFormat { directory: shown(&self.path) });
@@ -329,9 +329,9 @@ impl Directory {
     }
 }
 
-/// Returns the number that identifies a node in every file of its log.
+/// Returns the number that identifies a node in every file of its WAL.
 ///
-/// It exposes a file of another node, or of a node with the same label in another cluster.
+/// It detects files from another node, or from a node with the same label in another cluster.
 pub fn node_uid(cluster_uid: u64, label: &str, node: NodeId) -> u64 {
     xxh3_64_with_seed(&[label.as_bytes(), &node.0.to_le_bytes()].concat(), cluster_uid)
 }
@@ -359,7 +359,7 @@ impl Manifest {
             cluster_uid: u64::from_str_radix(field("cluster")?, 16).ok()?,
         };
         let has_nodes = field("nodes")? == "some";
-        // Writing it again checks the checksum and every other byte at once.
+        // Re-encoding verifies the checksum and every other byte at once.
         (format.to_text(has_nodes) == text).then_some((format, has_nodes))
     }
 }
@@ -394,13 +394,13 @@ impl DirListing {
             }
         }
 
-        // FORMAT may appear meanwhile, if another process is creating the directory. Then locking fails next.
+        // FORMAT may appear concurrently if another process is creating the directory. Locking will then fail.
         let is_incomplete = || read_format(disk, FORMAT_TMP).is_ok() || disk.open(FORMAT).is_ok();
         if listing.labels.is_empty() || listing.has_format || listing.has_temporary && is_incomplete() {
             return Ok(listing);
         }
 
-        // The directory is refused either way. A segment shows that it is a data directory that has lost its FORMAT.
+        // The directory is rejected either way. A segment shows that it is a data directory that has lost its FORMAT.
         for label in &listing.labels {
             if !WalFiles::list(disk, label)?.segments.is_empty() {
                 return Err(StorageError::NoFormat { directory: shown(path) });
@@ -431,11 +431,11 @@ fn refuse_old_formats(disk: &RealDisk, path: &Path) -> Result<(), StorageError> 
 
 /// Fails with E103 if the directory holds a link or a special file, or if `_UNDO/` holds a foreign file.
 ///
-/// Hard links are looked for only here: a backup that links to the files of a running node must not stop it.
+/// Hard links are checked only here, at startup, so that a hard-link backup does not stop a running node.
 fn check_files(disk: &RealDisk, path: &Path) -> Result<(), StorageError> {
     for name in list_files(disk, path)? {
         let file = shown(&path.join(&name));
-        // A name that is not UTF-8 is not found again. It is refused later, as a foreign file.
+        // A non-UTF-8 name fails this lookup. It is rejected later as a foreign file.
         if if_found(disk.is_plain(&name)).map_err(|error| StorageError::reading(&file, 0, &error))? == Some(false) {
             return Err(StorageError::NotPlain { file });
         }
@@ -496,7 +496,7 @@ fn read_format(disk: &dyn Disk, name: &str) -> Result<(Manifest, bool), StorageE
     let title = lines.next();
     let version = lines.next().and_then(|line| line.strip_prefix("format: ")?.parse().ok());
 
-    // The version is judged first, because a FORMAT of another version would not parse and would look damaged.
+    // Check the version first, because another version's FORMAT would fail to parse and look corrupt.
     match (title, version) {
         (Some(TITLE), Some(found)) if found > FORMAT_VERSION && !has_damaged_version(&text, found) => {
             Err(StorageError::Newer { file, found, known: FORMAT_VERSION })
@@ -504,7 +504,7 @@ fn read_format(disk: &dyn Disk, name: &str) -> Result<(Manifest, bool), StorageE
         (Some(TITLE), Some(found)) if found < FORMAT_VERSION && !has_damaged_version(&text, found) => {
             Err(StorageError::Older { file })
         }
-        // Even without the title it is no foreign file: the advice to move it away would leave the logs without FORMAT.
+        // Report corruption even without the title. The hint for a foreign file would have the user remove FORMAT.
         _ => Manifest::from_text(&text).ok_or(StorageError::DamagedFormat { file }),
     }
 }
@@ -526,7 +526,7 @@ fn read_text(disk: &dyn Disk, name: &str, limit: u64) -> Result<String, StorageE
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// Writes and syncs `<name>.tmp`, replacing an old one.
+/// Writes and fsyncs `<name>.tmp`, replacing an old one.
 fn write_temporary(disk: &dyn Disk, name: &str, text: &str) -> io::Result<()> {
     let temporary = format!("{name}{TEMPORARY}");
     if disk.contains(&temporary)? {
@@ -554,7 +554,7 @@ const TITLE: &str = "kvsim data directory";
 const FORMAT_VERSION: u32 = 2;
 /// The suffix of a file that is being written.
 const TEMPORARY: &str = ".tmp";
-/// The read limit for a note. It has room for a line for each node of the largest cluster.
+/// The read limit for a metadata file: enough for one line per node in the largest cluster.
 const MAX_NOTE_BYTES: u64 = 1 << 20;
 /// The read limit for FORMAT.
 const MAX_FORMAT_BYTES: u64 = 4_096;

@@ -1,6 +1,6 @@
-//! The file system as the log needs it: real files, files in memory, and a wrapper that injects faults into either.
+//! The file system abstraction: real files, in-memory files, and a wrapper that injects faults into either.
 //!
-//! A handle appends, reads and syncs through `&self`, so a sync never blocks an append. The traits state what each
+//! A handle appends, reads and fsyncs through `&self`, so an fsync never blocks an append. The traits state what each
 //! operation guarantees after a crash. [`MemoryDisk`] models exactly those guarantees, so a test can see everything
 //! that a power loss may leave behind.
 
@@ -31,7 +31,7 @@ pub trait Disk: Any + Send + Sync + std::fmt::Debug {
     fn list(&self, dir: &str) -> io::Result<Vec<String>>;
     /// Creates a directory; succeeds if it exists.
     fn create_dir(&self, dir: &str) -> io::Result<()>;
-    /// Renames a file, replacing what had the name. Durable only after `sync_dir`.
+    /// Renames a file, replacing any existing `to`. Durable only after `sync_dir`.
     ///
     /// Close a file before it is renamed, replaced or removed: FUSE and NFS keep an open file under a hidden name, and
     /// some Windows file systems refuse the call.
@@ -42,7 +42,7 @@ pub trait Disk: Any + Send + Sync + std::fmt::Debug {
     fn remove(&self, name: &str) -> io::Result<()>;
     /// Removes a directory and everything in it; succeeds if there is none.
     fn remove_dir_all(&self, dir: &str) -> io::Result<()>;
-    /// Makes creations, renames and removals inside `dir` durable (nothing to do on systems that cannot).
+    /// Fsyncs `dir`, which makes its creations, renames and removals durable. A no-op where unsupported.
     fn sync_dir(&self, dir: &str) -> io::Result<()>;
 
     /// Returns `true` if the data directory itself has an entry `name`.
@@ -57,14 +57,14 @@ pub trait DiskFile: Send + Sync + std::fmt::Debug {
     fn size(&self) -> io::Result<u64>;
     /// Writes all of `bytes` at the end. On an error any prefix of them may have been written.
     fn append(&self, bytes: &[u8]) -> io::Result<()>;
-    /// Writes `bytes`, which the file has at `offset` already, once more. The next sync then covers them, even if an
-    /// earlier one has failed. A file system that copies on write needs room for them.
+    /// Rewrites the existing `bytes` at `offset`, so that the next fsync covers them even if an earlier one failed.
+    /// Needs free space on a copy-on-write file system.
     fn rewrite(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
     /// Fills `buffer` from `offset`. Fails with `UnexpectedEof` if the file is too short.
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()>;
-    /// Makes all earlier appends and truncations durable.
+    /// Makes all earlier appends and truncations durable (fsync).
     fn sync(&self) -> io::Result<()>;
-    /// Cuts the file to `size` bytes.
+    /// Truncates the file to `size` bytes.
     fn truncate(&self, size: u64) -> io::Result<()>;
 
     /// Reads `length` bytes from `offset` into a new vector.

@@ -4,53 +4,55 @@ use std::io::{self, ErrorKind};
 
 use crate::types::{Diagnostic, ErrorCode, error_with_diagnostic};
 
-/// An error of the data directory or of a log.
+/// An error in the data directory or in a WAL.
 ///
-/// A failed log returns its error to every later caller, so the error is `Clone` and keeps an I/O error as text.
+/// A failed WAL returns its error to every later caller, so the error is `Clone` and keeps an I/O error as text.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum StorageError {
-    /// Durable bytes are not what was written. Nothing was changed. `file` is relative to the data directory.
+    /// Data on disk is corrupt. Nothing was changed. `file` is relative to the data directory.
     Damaged { file: String, offset: u64, why: String },
-    /// The data directory's FORMAT file is damaged.
+    /// The data directory's FORMAT file is corrupt.
     DamagedFormat { file: String },
-    /// A segment file is missing or has lost its end.
+    /// A segment file is missing or truncated.
     MissingSegment { directory: String, after: u64 },
-    /// FORMAT says that there are nodes, but none of their logs is left.
+    /// FORMAT says that there are nodes, but none of their WALs is left.
     AllWalsGone { directory: String },
-    /// `--recover prefix` has set the log of `label` aside from before its first topology, and no other log has one.
+    /// `--recover prefix` truncated the WAL of `label` before its first topology, and no other WAL has one.
     NothingIntact { label: String },
-    /// A merge has moved the record. Users never see this error: look the key up again to get its new location.
+    /// A compaction has moved the record. Users never see this error: look the key up again to get its new location.
     SegmentReplaced { directory: String, segment: u32 },
     /// A file that kvsim did not create is in the data directory. Nothing was changed.
     Foreign { file: String },
-    /// A link, a FIFO or a device is in the data directory. Writing to it could change a file elsewhere. Nothing was changed.
+    /// A link, a FIFO or a device is in the data directory. Writing to it could change a file elsewhere. Nothing was
+    /// changed.
     NotPlain { file: String },
-    /// Logs were found without the FORMAT file that says which cluster they belong to. Nothing was changed.
+    /// WALs were found without the FORMAT file that says which cluster they belong to. Nothing was changed.
     NoFormat { directory: String },
     /// A newer kvsim wrote the file. Nothing was changed.
     Newer { file: String, found: u32, known: u32 },
     /// An older kvsim wrote the file, in a format that is no longer supported. Nothing was changed.
     Older { file: String },
-    /// An older kvsim crashed and left this marker file: its WAL may claim fsyncs that did not happen. Nothing was changed.
+    /// An older kvsim crashed and left this marker file: its WAL may claim fsyncs that did not happen. Nothing was
+    /// changed.
     DeferredSync { file: String },
     /// The file belongs to another node, or to a node of another cluster. Nothing was changed.
     OtherNode { file: String, found: u64, expected: u64 },
-    /// A node's log holds more than it did when the data directory was closed. Nothing was changed.
+    /// A node's WAL has grown since the data directory was closed. Nothing was changed.
     FromCopy { label: String },
     /// The directory was created with the other kind of clock. Nothing was changed.
     OtherClock { directory: String, is_simulated: bool },
-    /// The directory is that of one process in a cluster, and was to be opened as a whole store. Nothing was changed.
+    /// The directory belongs to a single live node, but was opened as a whole store. Nothing was changed.
     OfLiveNode { directory: String },
-    /// A merged segment is damaged, or does not hold what its header says.
+    /// A compacted segment is corrupt, or does not hold what its header says.
     BadCompaction { file: String, offset: u64, why: String },
     /// Another process has locked the data directory. Nothing was changed, and a later retry may succeed.
     InUse { directory: String, pid: Option<u32> },
-    /// An append found the disk full. The log accepts no more writes in this process, but can still be read.
+    /// An append found the disk full. The WAL accepts no more writes in this process, but can still be read.
     DiskFull { file: String },
     /// The disk is too full to create a directory or one of its files.
     NoRoom { path: String },
-    /// A write or sync failed. The log accepts no more writes in this process and does not retry: after a failed
-    /// sync the system may have dropped the bytes, so a later success would prove nothing.
+    /// A write or fsync failed. The WAL accepts no more writes in this process and does not retry: after a failed
+    /// fsync the OS may have dropped the bytes, so a later success would prove nothing.
     FlushFailed { file: String, why: String },
     /// The operating system denied access. Nothing was changed.
     Permission { path: String, why: String },
@@ -59,9 +61,9 @@ pub enum StorageError {
     /// The operating system failed to open or read a file, which may be intact. Nothing was changed, and a retry may
     /// succeed.
     Unreadable { path: String, why: String },
-    /// The user has interrupted a long read, such as the replay of a log. Nothing was changed.
+    /// The user has interrupted a long read, such as the replay of a WAL. Nothing was changed.
     Interrupted,
-    /// A record exceeds the limit of the format. Values are checked much earlier; this is the log's own guard.
+    /// A record exceeds the limit of the format. Values are checked much earlier; this is the WAL's own guard.
     RecordTooLarge { len: usize, max: usize },
     /// A flag differs from the setting that the directory was created with. Nothing was changed.
     Contradiction { setting: &'static str, given: u64, kept: u64, directory: String },
@@ -93,7 +95,7 @@ impl StorageError {
         }
     }
 
-    /// Returns `true` if the files are not what this version wrote, so that a restart cannot help.
+    /// Returns `true` if the files are corrupt, missing, foreign or unsupported, so a restart cannot help.
     pub fn is_damage(&self) -> bool {
         matches!(
             self.code(),
@@ -106,25 +108,25 @@ impl StorageError {
         )
     }
 
-    /// Returns `true` if a write has failed in the middle, so that some of its bytes may be on the disk.
+    /// Returns `true` if a write failed partway, so some of its bytes may be on disk.
     pub fn is_indeterminate(&self) -> bool {
         matches!(self, Self::DiskFull { .. } | Self::FlushFailed { .. } | Self::Permission { .. })
     }
 
-    /// Creates the error for `file`, whose bytes at `offset` are not what was written.
+    /// Creates the error for corruption at `offset` in `file`.
     pub(super) fn damaged(file: &str, offset: u32, why: impl ToString) -> Self {
         Self::Damaged { file: file.to_owned(), offset: offset.into(), why: why.to_string() }
     }
 
-    /// Creates the error for a member whose whole log is gone.
+    /// Creates the error for a member whose whole WAL is gone.
     pub(crate) fn missing_wal(label: &str) -> Self {
         Self::MissingSegment { directory: label.to_owned(), after: 0 }
     }
 
-    /// Converts a failed read. It is never the end of the log: the bytes may have been acknowledged.
+    /// Converts a failed read. It must not be treated as the end of the WAL, because the data may be acknowledged.
     ///
-    /// Only a file that is too short or gone is damage. The advice for damage gives up data, which would be wrong for
-    /// a lack of file descriptors or of memory.
+    /// Only a short or missing file counts as corruption. The hint for corruption discards data, which would be wrong
+    /// when the process has only run out of file descriptors or memory.
     pub(super) fn reading(file: &str, offset: u32, error: &io::Error) -> Self {
         match error.kind() {
             ErrorKind::PermissionDenied => Self::Permission { path: file.to_owned(), why: error.to_string() },
@@ -151,7 +153,7 @@ impl StorageError {
         Self::writing(path, error).during_creation()
     }
 
-    /// Rewords a write error that happened while a log was created: no node exists yet that could have stopped.
+    /// Rewords a write error during WAL creation, when there is no node yet that could have stopped.
     #[doc(hidden)]
     pub fn during_creation(self) -> Self {
         match self {

@@ -38,7 +38,7 @@ impl<V> KeyMap<V> {
     /// Returns the entry at a position of [`KeyMap::iter`].
     ///
     /// # Panics
-    /// If there is none.
+    /// Panics if `position` is out of bounds.
     pub fn at(&self, position: usize) -> &(Key, V) {
         &self.entries[position]
     }

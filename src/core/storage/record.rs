@@ -1,19 +1,9 @@
-//! The on-disk format of a record and of a segment's [header](SegmentHeader).
+//! Encodes and decodes records and [segment headers](SegmentHeader). [`wal`](super::wal) shows the record layout.
 //!
-//! The tests pin the bytes. Any change needs a new [`FORMAT_VERSION`]. All numbers are little-endian. A record is:
+//! Tests pin the exact bytes, and any change needs a new [`FORMAT_VERSION`].
 //!
-//! | bytes | field |
-//! |---|---|
-//! | 8 | xxh3-64 of everything after it, seeded with [`seed`] |
-//! | 4 | length of the whole record |
-//! | 8 | sequence number |
-//! | 8 | highest sequence number that was known to be synced when the record was written |
-//! | 8 | epoch |
-//! | 1 | kind |
-//! | rest | body |
-//!
-//! The seed depends on the node and the segment, so a record that strayed in from another file fails its checksum.
-//! Decoding accepts any bytes: it checks the length, then the checksum, and only then allocates.
+//! The checksum [`seed`] depends on the node and the segment, so a misdirected write from another file is detected.
+//! Decoding is safe on arbitrary input: it checks the length and the checksum before it allocates.
 
 use std::mem::take;
 
@@ -24,13 +14,13 @@ use crate::types::{
     Entry, Epoch, Intent, Key, Lineage, MAX_VALUE_CAP, NodeId, Time, Token, TokenRange, TransactionId, Version,
 };
 
-/// The format version of a merged segment, and the highest that this code writes.
+/// The format version of a compacted segment, and the highest that this code writes.
 ///
-/// A segment that takes appends has no [`trailer`], and has version 4. Every other version is refused.
+/// A segment that takes appends has no [`trailer`], and has version 4. Every other version is rejected.
 pub(crate) const FORMAT_VERSION: u32 = 5;
 /// The size of a segment's header, in bytes.
 pub const HEADER_BYTES: usize = 64;
-/// The size of a merged segment's [`trailer`], in bytes.
+/// The size of a compacted segment's [`trailer`], in bytes.
 pub(crate) const TRAILER_BYTES: usize = 8;
 /// The size of a record without its body, in bytes.
 pub const FRAME_BYTES: usize = 37;
@@ -40,7 +30,7 @@ pub(crate) const MAX_RECORD_BYTES: usize = 2 * MAX_VALUE_CAP + (1 << 20);
 /// A decoded record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Record {
-    /// The sequence number, one more than that of the record before.
+    /// The sequence number. Each append increments it by one.
     pub sequence: u64,
     /// The highest sequence number that was known to be synced when the record was written.
     pub synced: u64,
@@ -58,34 +48,34 @@ pub enum RecordBody {
     /// The node dropped its entries in `ranges` (ascending, disjoint) up to a version. `Version::MAX` drops all,
     /// except for the ballots in a range of one token.
     Discard { ranges: Vec<TokenRange>, upto: Version },
-    /// In `range`, the node now refuses entries at or below `version` for keys that it does not have.
+    /// Raises the [floor](super::store) of `range`: missing keys count as deleted up to `version`.
     Floor { range: TokenRange, version: Version },
-    /// In `range`, the node now refuses puts and hints at or below `version`.
+    /// Raises the [promise](super::store) of `range`: puts and hints at or below `version` are rejected.
     Promise { range: TokenRange, version: Version },
     /// The node adopted this topology (`Topology::encode`), and with it the record's epoch.
     Topology { encoded: Vec<u8> },
     /// The clock has reached `time`. The next session resumes after it.
     Clock { time: Time },
-    /// The acknowledged data that the node has lost, and has not merged back from other replicas.
+    /// Records which acknowledged data the node has lost and not yet restored from other replicas.
     Recovering { lost: LostData },
-    /// The node acknowledges unsynced writes during this boot (never 0) of the machine. `None` says that all
-    /// acknowledged writes are in the log.
+    /// The node acknowledges writes before fsync during the machine boot with this id (never 0). `None` means that all
+    /// acknowledged writes are in the WAL.
     Boot { boot: Option<u128> },
     /// The node's election state: term, vote and accepted topology. If it is empty, that state was lost.
     Ballot { encoded: Vec<u8> },
-    /// The node's SWIM incarnation. Only the node raises it, and it never falls.
+    /// The node's SWIM incarnation. Only the node itself raises it, and it never decreases.
     Incarnation { incarnation: u64 },
 }
 
-/// The data that a log has lost. Worse is greater. The numbers are written to the log.
+/// The extent of data loss, ordered by severity. The discriminants are stored on disk.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub enum LostData {
-    /// The log is whole, or the node has been restored.
+    /// The WAL is intact, or the node has been restored.
     #[default]
     Nothing = 0,
-    /// Unsynced records, in a power loss. The rest is a state that the store once had.
+    /// Unsynced records, after a power loss. The remainder is a consistent earlier state.
     Unsynced = 1,
-    /// Synced records. A merge may have dropped the entries that they replaced, so older entries can be missing too.
+    /// Fsynced records. Compaction may have dropped the entries they replaced, so older entries can be missing too.
     Synced = 2,
 }
 
@@ -116,14 +106,14 @@ impl From<TryGetError> for RecordError {
     }
 }
 
-/// Returns the seed of every record checksum in one segment of one node's log.
+/// Returns the seed of every record checksum in one segment of one node's WAL.
 pub fn seed(uid: u64, first_sequence: u64) -> u64 {
     xxh3_64_with_seed(&first_sequence.to_le_bytes(), uid)
 }
 
-/// Returns the last bytes of a merged segment whose records end at the offset `end`: a checksum of that offset.
+/// Returns the last bytes of a compacted segment whose records end at the offset `end`: a checksum of that offset.
 ///
-/// A merge leaves gaps in the sequence numbers, so only this shows that no records are cut off.
+/// Compaction leaves gaps in the sequence numbers, so only the trailer can reveal truncation.
 pub(super) fn trailer(seed: u64, end: u32) -> [u8; TRAILER_BYTES] {
     xxh3_64_with_seed(&end.to_le_bytes(), seed).to_le_bytes()
 }
@@ -218,7 +208,7 @@ impl RecordHeader {
         Ok(RecordHeader { checksum, length, sequence, synced, epoch, kind })
     }
 
-    /// Returns the record's length, if a record can have it.
+    /// Returns the record's length if it is within the valid range.
     pub fn checked_length(&self) -> Result<usize, RecordError> {
         let is_possible = (FRAME_BYTES..=MAX_RECORD_BYTES).contains(&self.length);
         if is_possible { Ok(self.length) } else { Err(RecordError::Length) }
@@ -398,10 +388,10 @@ fn get_range(bytes: &mut &[u8]) -> Result<TokenRange, TryGetError> {
     Ok(TokenRange { first: Token(bytes.try_get_u64_le()?), last: Token(bytes.try_get_u64_le()?) })
 }
 
-/// The header of a segment file: the log that it belongs to, and its position in that log.
+/// The header of a segment file: the WAL that it belongs to, and its position in that WAL.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SegmentHeader {
-    /// The node that the log belongs to.
+    /// The node that the WAL belongs to.
     pub uid: u64,
     /// The sequence number of the first record. It is also the file's name.
     pub first_sequence: u64,
@@ -409,20 +399,20 @@ pub struct SegmentHeader {
     pub epoch: Epoch,
     /// The last sequence number of the segment before; 0 in the first segment.
     pub previous_last: u64,
-    /// In a merged segment, the last sequence number that it covers. Records up to there may have been left out.
+    /// In a compacted segment, the last sequence number that it covers. Records up to there may have been left out.
     pub compacted_upto: Option<u64>,
 }
 
 /// The reason why bytes are not a valid segment header.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum HeaderError {
-    /// The bytes do not begin like a segment. The file is somebody else's, or its header was overwritten.
+    /// The magic bytes are missing: the file is foreign, or its header was overwritten.
     NoMagic,
     /// The file has this newer format version.
     Newer(u32),
     /// The header is intact, but has a format version that is no longer supported.
     Older,
-    /// The header is cut off, or is not what was written.
+    /// The header is truncated or corrupt.
     Damaged,
 }
 
@@ -433,7 +423,7 @@ impl SegmentHeader {
         SegmentHeader { uid, first_sequence, epoch, previous_last, compacted_upto: None }
     }
 
-    /// Returns `true` if the file ends with a [`trailer`], as every merged segment does.
+    /// Returns `true` if the file ends with a [`trailer`], as every compacted segment does.
     pub fn has_trailer(&self) -> bool {
         self.compacted_upto.is_some()
     }
@@ -442,7 +432,7 @@ impl SegmentHeader {
         if self.has_trailer() { FORMAT_VERSION } else { UNCOMPACTED_VERSION }
     }
 
-    /// Returns the header's bytes. The format version takes eight, of which the upper four are reserved.
+    /// Encodes the header. The format version takes eight bytes, of which the upper four are reserved.
     pub fn encode(&self) -> [u8; HEADER_BYTES] {
         let SegmentHeader { uid, first_sequence, epoch, previous_last, compacted_upto } = *self;
         let fields = [self.version().into(), uid, first_sequence, epoch.0, previous_last, compacted_upto.unwrap_or(0)];
@@ -456,17 +446,17 @@ impl SegmentHeader {
 
     /// Decodes the header at the start of a file.
     pub fn decode(bytes: &[u8]) -> Result<SegmentHeader, HeaderError> {
-        // Such a file looks foreign or newer, and `--recover prefix` would not touch it.
+        // Check this first. Otherwise the file would look foreign or newer, and `--recover prefix` would skip it.
         if has_damaged_signature(bytes) {
             return Err(HeaderError::Damaged);
         }
 
         let Some(mut rest) = bytes.strip_prefix(&MAGIC) else {
-            // A file that ends within the magic bytes is a segment that was cut off.
+            // A file that ends within the magic bytes is a truncated segment.
             return Err(if MAGIC.starts_with(bytes) { HeaderError::Damaged } else { HeaderError::NoMagic });
         };
 
-        // The version is judged before the length and the checksum, which a newer format may have changed.
+        // Check the version before the length and the checksum, which a newer format may have changed.
         let version = match rest.try_get_u32_le() {
             Ok(version) if (FORMAT_VERSION + 1..=MAX_FORMAT_VERSION).contains(&version) => {
                 return Err(HeaderError::Newer(version));
@@ -492,8 +482,8 @@ impl SegmentHeader {
     }
 }
 
-/// Returns `true` if the checksum proves that the header was written with other magic bytes or another format version
-/// than it has now. The header of a foreign or newer file has no such checksum.
+/// Returns `true` if only the magic bytes or the format version are corrupt: the checksum matches once they are
+/// restored. That is not the case for a foreign or newer file.
 fn has_damaged_signature(bytes: &[u8]) -> bool {
     let Some(header) = bytes.get(..HEADER_BYTES) else { return false };
     let checksum = (&header[HEADER_BYTES - CHECKSUM_BYTES..]).get_u64_le();
@@ -515,11 +505,11 @@ fn header_checksum(header: &[u8]) -> u64 {
 
 /// The first bytes of every segment.
 const MAGIC: [u8; 8] = *b"kvsimlog";
-/// The format version of a segment that is not merged.
+/// The format version of an uncompacted segment.
 const UNCOMPACTED_VERSION: u32 = 4;
-/// No kvsim will have a higher format version. A higher number is garbage, and must not ask for a newer kvsim.
+/// A higher format version is treated as corruption, so that garbage does not prompt the user to upgrade.
 const MAX_FORMAT_VERSION: u32 = 255;
-/// No log gets this far, and counting on from here cannot overflow.
+/// An unreachably high sequence number that can still be incremented without overflow.
 const MAX_SEQUENCE: u64 = u64::MAX / 2;
 
 const CHECKSUM_BYTES: usize = 8;
@@ -543,7 +533,7 @@ const EXPIRES: u8 = 2;
 const HAS_LINEAGE: u8 = 4;
 /// The higher bits are the [kind](Key::kind) of the key.
 const KEY_KIND_SHIFT: u8 = 3;
-/// The flag beside the number of a lineage's ids.
+/// The flag bit in a lineage's id count.
 const HAS_INTENT: u8 = 128;
 
 #[cfg(test)]

@@ -1,31 +1,33 @@
-//! A node's storage as a whole: log, table and cache. [`Replica`](crate::node::Replica) is built on it.
+//! The storage engine of one node: a [`Wal`] on disk, and a table and a [`Cache`] in memory.
 //!
-//! **Order.** A put holds the lock of its key's shard while it checks the epoch, appends its record and changes the
-//! table. So the records of a key are in the log in the order in which they were applied, and a replay gives the same
-//! table (invariant WAL-3). Discards are logged under the locks of their shards for the same reason. Raising the epoch
-//! takes all locks, so no put that was checked against the old epoch can land after it. The cache changes under the
-//! shard's lock too, so it never serves an outdated value (CACHE-1).
+//! The table maps each key to the location of its newest WAL record. All keys must fit in memory, but values need not.
 //!
-//! **Durability.** A put only stages its record, and the caller commits it. An answer that depends on a staged record
-//! carries the position that must be committed first.
+//! - [`Store::put`] appends a record and updates the table, unless the store has a newer version. A delete puts a
+//!   tombstone. The record is only staged, so the caller must [commit](Store::commit) it before replying.
+//! - [`Store::get`] looks up the key in the table, and takes the value from the cache or from one WAL read.
+//! - [`Store::open`] runs on every restart. It replays the whole WAL to rebuild the table, and recovers the node's
+//!   topology, clock and votes from *control records*. The cache starts empty.
+//! - [`Store::maintain`] runs the periodic fsync, and [`compaction`], which reclaims the space of obsolete records.
 //!
-//! **Floors.** A floor is a version: a key that the store lacks was deleted up to there. Repair raises it once every
-//! replica has the range's tombstones. Then tombstones and expired values at or below it appear in no answer, and merges
-//! drop them. Before the replicas compare their data, each *promises* to refuse older puts and hints. Otherwise a
-//! tombstone could be dropped, and the value that it deleted could arrive afterwards. A floor is forgotten when its range
-//! is discarded, and stays for good where data was cleared.
+//! # Floors and promises
+//! Purging a tombstone is safe only if the deleted value cannot come back. Each token range has two watermark versions
+//! for this:
 //!
-//! **A log that has lost synced records** may lack a key that was never deleted: a merge has dropped its old entry, and
-//! the new one is lost. Until such a store is restored, its floors refuse no entry of another replica.
+//! - The *promise*: the store rejects puts and hints at or below it. Repair raises it before comparing the replicas, so
+//!   that no delayed write can arrive afterwards.
+//! - The *floor*: a missing key counts as deleted up to this version. Repair raises it once every replica has the
+//!   range's tombstones. Tombstones and expired values at or below the floor are *droppable*: reads ignore them, and
+//!   compaction purges them.
 //!
-//! **Damage** that a request or a merge finds stops the log. The next start keeps no record behind it, so none may be
-//! acknowledged. The intact records can still be read.
+//! Discarding a range resets both. Clearing the data sets a permanent floor.
 //!
-//! The lock order is: the records read ahead or the merge, the control records, shards ascending, then the cache's or the log's own locks.
+//! # Lineage
+//! An entry written by an update (a conditional write, increment or transaction) carries a *lineage*: the versions of
+//! the key's last few writes. A coordinator that retries uses it to tell whether its write already took effect.
 //!
-//! A read that misses the cache keeps its shard locked during the I/O, so that a merge cannot move the record. After a
-//! failed commit the table is ahead of the disk. The log then acknowledges nothing more, and a restart goes back to what
-//! the disk has.
+//! # Failures
+//! A failed commit leaves the table ahead of the disk, so the WAL stops acknowledging writes until a restart.
+//! Corruption found by a read or by compaction also stops the WAL. Intact records remain readable.
 
 use super::cache::{Cache, CacheLimit};
 use super::disk::Disk;
@@ -57,22 +59,22 @@ mod tests;
 /// The settings of a store.
 #[derive(Clone, Debug)]
 pub struct StoreOptions {
-    /// The settings of its log.
+    /// The settings of its WAL.
     pub wal: WalOptions,
     /// The size of the cache.
     pub cache: CacheLimit,
-    /// The number of the table's shards, a power of two: 256 if many threads write, 16 if one does.
+    /// The number of table shards, a power of two: 256 for many writer threads, 16 for one.
     pub shards: usize,
 }
 
-/// The reason why the store refused a request. Except after `Wal`, nothing was applied.
+/// The reason why the store rejected a request. Nothing was applied, except possibly with `Wal`.
 #[derive(Debug)]
 pub enum StoreRefusal {
-    /// The request has another epoch than the store, which has this one.
+    /// The request's epoch does not match the store's, which is given here.
     Epoch(Epoch),
     /// The entry is at or below this floor or promise.
     BelowFloor(Version),
-    /// The log has failed.
+    /// The WAL has failed.
     Wal(StorageError),
 }
 
@@ -87,40 +89,40 @@ type StoreResult<T> = Result<T, StoreRefusal>;
 /// The result of looking a key up.
 #[derive(Clone, Debug)]
 pub struct Lookup<T> {
-    /// The answer.
+    /// The result.
     pub found: T,
-    /// The position to commit before answering, if the key's record is only staged.
+    /// The position to commit before replying, if the key's record is only staged.
     pub staged: Option<WalPosition>,
-    /// The floor, if the key is missing: any replica's entry at or below it was deleted. Otherwise zero.
+    /// For a missing key, the floor: any replica's entry at or below it was deleted. Zero for a present key.
     pub floor: Version,
 }
 
 /// The result of a put.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PutResult {
-    /// The entry is applied and staged: commit `position` before answering. `known` is `true` if the key had a value or
+    /// The entry is applied and staged: commit `position` before replying. `known` is `true` if the key had a value or
     /// a tombstone above the floor.
     Applied { position: WalPosition, known: bool },
-    /// The store has the version `held`, which is the same or newer. Commit `staged` before answering.
+    /// The store has the version `held`, which is the same or newer. Commit `staged` before replying.
     Superseded { held: Version, staged: Option<WalPosition> },
 }
 
 /// The counters of a store since it was opened, and its current sizes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct StoreStats {
-    /// Clients' reads of values: `hits + misses`.
+    /// Client reads of values: `hits + misses`.
     pub reads: u64,
-    /// The reads that the cache answered.
+    /// The reads served from the cache.
     pub hits: u64,
-    /// The reads that went to the log or found no value.
+    /// The reads that went to the WAL or found no value.
     pub misses: u64,
     /// The keys with a value. An expired value counts until its floor is raised.
     pub keys: u64,
-    /// Those of them whose value expires.
+    /// The subset of `keys` that has a TTL.
     pub expiring: u64,
-    /// The keys with a tombstone, and the ballots of keys, which are stored as tombstones.
+    /// The keys with a tombstone, including key ballots, which are stored as tombstones.
     pub tombstones: u64,
-    /// The size of the log, in bytes.
+    /// The size of the WAL, in bytes.
     pub log_bytes: u64,
 }
 
@@ -144,37 +146,39 @@ impl KeyListing {
     }
 }
 
-/// The storage of one node. It is thread-safe. A method locks one shard at a time, unless it says otherwise.
+/// The thread-safe storage of one node.
+///
+/// The table is sharded by token. Methods lock one shard at a time unless noted. The lock order is `read_ahead` or
+/// `compacting`, `control`, shards ascending, then the cache or the WAL.
 ///
 /// # Invariants
-/// - The epoch only grows, and only after its topology is appended to the log. A put is applied only at the store's epoch.
-/// - An entry is appended to the log before the table and the cache change, all under the lock of its shard. So a
-///   replay gives the same table (WAL-3), and the cache has no outdated value (CACHE-1).
-/// - A put replaces an entry only by one that supersedes it. An entry that a floor has made droppable counts as missing.
-/// - [`Store::put`] applies nothing at or below the floor or the promise of its key.
-/// - The result of a put or a get names the position to commit, if the entry's record is only staged.
+/// - The epoch only increases, and only after its topology is logged. A put applies only at the store's epoch.
+/// - A change updates the WAL, the cache and the table under one shard lock. So a replay rebuilds the same table
+///   (WAL-3), and the cache never holds a stale value (CACHE-1).
+/// - An entry is replaced only by one that supersedes it. A droppable entry counts as missing.
+/// - A put or get whose record is still staged returns the position to commit.
 /// - Every client read counts as one hit or one miss (STAT-1).
 #[derive(Debug)]
 pub struct Store {
     wal: Wal,
     table: Table,
     cache: Mutex<Cache>,
-    /// It changes only while all shards are locked, so it is stable under the lock of any one.
+    /// Changes only while all shards are locked, so holding any one shard lock keeps it stable.
     epoch: AtomicU64,
-    /// `true` once the store has had a hidden key or a lineage. Until then, no request looks for a ballot.
+    /// Set once the store has seen a hidden key or a lineage. Until then, requests skip the ballot lookup.
     has_updates: AtomicBool,
     control: Mutex<ControlRecords>,
     compacting: Mutex<CompactionState>,
     read_ahead: Mutex<ReadAhead>,
-    /// The number of records that one step of a merge copies.
+    /// The number of records copied per compaction step.
     compaction_records: usize,
 }
 
 impl Store {
-    /// Opens or creates a store. It replays the whole log.
+    /// Opens or creates a store, and rebuilds its table by replaying the whole WAL.
     ///
     /// # Errors
-    /// The log is damaged, foreign or unreadable: see [`Wal::open`].
+    /// The WAL is corrupt, foreign or unreadable: see [`Wal::open`].
     pub fn open(
         disk: Arc<dyn Disk>,
         identity: WalIdentity,
@@ -231,10 +235,10 @@ impl Store {
 
     /// Applies a client's write or a hint, unless the store has that entry or a newer one.
     ///
-    /// It does no I/O, except to read the old value when both versions are equal and the bytes decide.
+    /// Does no I/O, unless the versions are equal and the old value is needed to break the tie.
     ///
     /// # Errors
-    /// The epoch is wrong, the entry is at or below the floor or the promise, or the log has failed.
+    /// The epoch is wrong, the entry is at or below the floor or the promise, or the WAL has failed.
     pub fn put(&self, epoch: Epoch, key: &Key, entry: &Entry) -> StoreResult<PutResult> {
         let bound = |shard: &Shard, _| shard.bound(key.token());
         self.apply(epoch, key, entry, bound)
@@ -247,19 +251,20 @@ impl Store {
         if version > promised {
             return Ok(());
         }
-        // The put may start over just above the version in the refusal. The store's entry must not hide it then.
+        // The coordinator may retry just above the returned version, so it must also cover the stored entry.
         let held = shard.current(key).map_or(Version::ZERO, |slot| slot.version);
         Err(StoreRefusal::BelowFloor(promised.max(held)))
     }
 
-    /// Like [`Store::put`], for an entry from another replica. Only the floor refuses it, and only if the key is missing.
+    /// Like [`Store::put`], for an entry from another replica. Ignores the promise, and checks the floor only if the
+    /// key is missing.
     pub fn absorb(&self, epoch: Epoch, key: &Key, entry: &Entry) -> StoreResult<PutResult> {
         let lost = self.control().latest.lost;
         let bound = |shard: &Shard, known| if known { Version::ZERO } else { deleted_upto(shard, key, lost) };
         self.apply(epoch, key, entry, bound)
     }
 
-    /// `bound` is told whether the key is known, and returns the version at or below which the entry is refused.
+    /// Applies an entry. Given whether the key is present, `bound` returns the highest version to reject.
     #[inline]
     fn apply(
         &self,
@@ -286,7 +291,7 @@ impl Store {
         if ballots::is_update(key, entry) {
             self.has_updates.store(true, Ordering::Release);
         }
-        // The append comes first, so that its failure leaves the cache and the table as they were.
+        // Append first, so that a failure leaves the cache and the table unchanged.
         let at = self.wal.append(epoch, &RecordBody::Version { key: key.clone(), entry: entry.clone() })?;
         if old.is_some() {
             self.update_cache(key, entry);
@@ -295,9 +300,10 @@ impl Store {
         Ok(PutResult::Applied { position: at.into(), known: current.is_some() })
     }
 
-    /// Returns the newest entry of `key`. Its value comes from the cache, or from one read of the log.
+    /// Returns the newest entry of `key`. Its value comes from the cache, or from one read of the WAL.
     ///
-    /// [`CacheMode::Fill`] counts a hit or a miss. A missing or deleted key is a miss, and so is an entry with a lineage.
+    /// [`CacheMode::Fill`] counts a hit or a miss. A missing or deleted key is a miss, and so is an entry with a
+    /// lineage.
     pub fn get(&self, epoch: Epoch, key: &Key, mode: CacheMode) -> StoreResult<Lookup<Option<Entry>>> {
         let mut shard = self.shard_in(epoch, key)?;
         let Lookup { found: slot, staged, floor } = self.lookup(&shard, key, |slot| slot);
@@ -330,14 +336,14 @@ impl Store {
         Ok(self.lookup(&shard, key, |slot| slot.map_or(is_above_floor, |slot| slot.version < version)))
     }
 
-    /// Returns the newest entry of `key`, and changes nothing: not the cache, not a counter, not what the log has written.
+    /// Returns the newest entry of `key` without side effects on the cache, the counters or the WAL.
     pub fn peek(&self, key: &Key) -> Result<Option<Entry>, StorageError> {
         let shard = self.table.lock(key.token());
         shard.current(key).map(|slot| entry_in(key, slot, |at| self.wal.peek(at))).transpose()
     }
 
-    /// Returns the newest entry of `key`, bypassing the cache and the counters. A staged entry is written first, so that
-    /// no other node gets an entry that this disk refuses.
+    /// Returns the newest entry of `key`, bypassing the cache and the counters. A staged entry is written first, so
+    /// that other nodes never receive an entry that this node failed to write.
     fn newest(&self, key: &Key) -> Result<Option<Entry>, StorageError> {
         let shard = self.table.lock(key.token());
         shard.current(key).map(|slot| self.read_entry(key, slot)).transpose()
@@ -348,7 +354,7 @@ impl Store {
         self.cache().peek(key).cloned()
     }
 
-    /// Commits the log up to `position`: see [`Wal::commit`].
+    /// Commits the WAL up to `position`: see [`Wal::commit`].
     pub fn commit(&self, position: WalPosition) -> Result<(), StorageError> {
         self.wal.commit(position)
     }
@@ -358,7 +364,7 @@ impl Store {
         self.wal.try_commit(position)
     }
 
-    /// Writes and syncs all staged records, under every policy.
+    /// Writes and fsyncs all staged records, under every policy.
     pub fn sync(&self) -> Result<(), StorageError> {
         self.wal.sync()
     }
@@ -378,17 +384,17 @@ impl Store {
         self.wal.synced_sequence()
     }
 
-    /// Does one bounded step of maintenance: the periodic sync if it is due, and a part of a merge.
+    /// Runs the periodic fsync if it is due, and one bounded compaction step.
     ///
     /// # Errors
-    /// If only the merge fails, for example on a full disk, nothing has changed, and it is not tried again until the log
-    /// has. [`Store::failure`] tells whether the log has stopped.
+    /// If only compaction fails, for example on a full disk, the data is unchanged and compaction is retried after the
+    /// WAL changes. [`Store::failure`] tells whether the WAL has stopped.
     pub fn maintain(&self, now: Time) -> Result<(), StorageError> {
         self.wal.maintain(now)?;
         self.compaction_step()
     }
 
-    /// Like [`Store::maintain`], for a caller that knows when the periodic sync `is_due`.
+    /// Like [`Store::maintain`], for a caller that knows when the periodic fsync `is_due`.
     pub(crate) fn maintain_by_timer(&self, is_due: bool) -> Result<(), StorageError> {
         if is_due {
             self.wal.end_interval()?;
@@ -398,17 +404,17 @@ impl Store {
         self.compaction_step()
     }
 
-    /// Stops the log: see [`Wal::stop`].
+    /// Stops the WAL: see [`Wal::stop`].
     pub fn stop(&self, name: &str, error: &std::io::Error) -> StorageError {
         self.wal.stop(name, error)
     }
 
-    /// Stops the log after a failed sync: see [`Wal::stop_unsynced`].
+    /// Stops the WAL after a failed fsync: see [`Wal::stop_unsynced`].
     pub fn stop_unsynced(&self, name: &str, error: &std::io::Error) -> StorageError {
         self.wal.stop_unsynced(name, error)
     }
 
-    /// Returns the error that stopped the log.
+    /// Returns the error that stopped the WAL.
     pub fn failure(&self) -> Option<StorageError> {
         self.wal.failure()
     }
@@ -435,7 +441,7 @@ impl Store {
         self.wal.bytes()
     }
 
-    /// Returns the number of all entries, and of those that a higher floor can free: tombstones and values that expire.
+    /// Returns the total number of entries, and how many a higher floor could purge: tombstones and values with a TTL.
     pub(crate) fn gc_counts(&self) -> (u64, u64) {
         self.table.len_and(Shard::gc_candidates)
     }
@@ -444,12 +450,12 @@ impl Store {
     #[inline]
     fn shard_in(&self, epoch: Epoch, key: &Key) -> StoreResult<ShardGuard<'_>> {
         let shard = self.table.lock(key.token());
-        // Read after locking. Before that, the epoch could still be raised between this check and the request's effect.
+        // Read the epoch under the lock, or it could change between this check and the request's effect.
         let own = self.epoch();
         if own == epoch { Ok(shard) } else { Err(StoreRefusal::Epoch(own)) }
     }
 
-    /// Looks `key` up, and makes the `answer` from its slot.
+    /// Looks up `key`, and maps its slot to the result with `answer`.
     #[inline]
     fn lookup<T>(&self, shard: &Shard, key: &Key, answer: impl FnOnce(Option<Slot>) -> T) -> Lookup<T> {
         let slot = shard.current(key);
@@ -457,7 +463,7 @@ impl Store {
         Lookup { found: answer(slot), staged: slot.and_then(|slot| self.staged(slot.at)), floor }
     }
 
-    /// Applies [`Entry::supersedes`] to the entry in `slot`. It fetches that entry's value only if the bytes decide.
+    /// Applies [`Entry::supersedes`] to the entry in `slot`. Fetches the stored value only to break a tie.
     fn supersedes(&self, key: &Key, entry: &Entry, slot: Slot) -> Result<bool, StorageError> {
         if entry.version != slot.version {
             return Ok(entry.version > slot.version);
@@ -482,7 +488,7 @@ impl Store {
     /// Returns the entry in `slot`, counts a hit or a miss, and caches the value. The caller holds the shard's lock.
     fn read_through_cache(&self, key: &Key, slot: Option<Slot>) -> Result<Option<Entry>, StorageError> {
         let Some(slot) = slot.filter(Slot::is_plain_value) else {
-            // The cache is not asked, but hits and misses must add up to the reads (STAT-1).
+            // This read bypasses the cache, but hits and misses must add up to the reads (STAT-1).
             self.cache().count_miss();
             return slot.map(|slot| self.read_entry(key, slot)).transpose();
         };
@@ -515,7 +521,7 @@ impl Store {
         lock(&self.cache)
     }
 
-    /// Reads a value from the log. The caller holds the shard's lock, so that a merge cannot move the record.
+    /// Reads a value from the WAL. The caller holds the shard's lock, so that a compaction cannot move the record.
     fn read_value(&self, key: &Key, at: Location) -> Result<Value, StorageError> {
         match self.read_record(at)?.body {
             RecordBody::Version { key: found, entry: Entry { value: Some(value), .. } } if found == *key => Ok(value),
@@ -523,8 +529,7 @@ impl Store {
         }
     }
 
-    /// Returns the whole entry in `slot`, and reads the log if the slot does not have all of it. The caller holds the
-    /// shard's lock.
+    /// Returns the full entry for `slot`, reading the WAL if necessary. The caller holds the shard's lock.
     fn read_entry(&self, key: &Key, slot: Slot) -> Result<Entry, StorageError> {
         entry_in(key, slot, |at| self.read_record(at))
     }
@@ -534,20 +539,20 @@ impl Store {
         self.wal.read(at).inspect_err(|error| self.wal.stop_if_damaged(error))
     }
 
-    /// Returns the position to commit before an answer may depend on the record at `at`.
+    /// Returns the position to commit before a response may depend on the record at `at`.
     fn staged(&self, at: Location) -> Option<WalPosition> {
         self.wal.is_staged(at).then(|| at.into())
     }
 }
 
-/// The state that a store has recovered from its log, apart from the table.
+/// The state that a store has recovered from its WAL, apart from the table.
 #[derive(Debug, Default)]
 pub struct RecoveredState {
-    /// The report of the log's recovery.
+    /// The outcome of WAL recovery.
     pub wal: WalRecovery,
     /// The last adopted topology, encoded.
     pub topology: Option<Vec<u8>>,
-    /// The newest version in the log.
+    /// The newest version in the WAL.
     pub newest: Option<Version>,
     /// The version up to which all ranges were cleared. After a crash it may be ahead of the topology.
     pub cleared_before: Option<Version>,
@@ -555,9 +560,9 @@ pub struct RecoveredState {
     pub clock: Time,
     /// The newest time of any entry or clock record.
     pub time: Time,
-    /// `true` if the node has lost data that it has not merged back yet.
+    /// `true` if the node has lost data that it has not yet restored from other replicas.
     pub recovering: bool,
-    /// `true` if the log ends before the point that it is known to have reached. The store does not set this.
+    /// `true` if the WAL is shorter than it is known to have been. Set by the caller, not by the store.
     pub is_rolled_back: bool,
     /// The last ballot, encoded.
     pub ballot: Option<Vec<u8>>,
@@ -566,7 +571,7 @@ pub struct RecoveredState {
 }
 
 impl RecoveredState {
-    /// Returns the note for the user about the node `label`, if its log is rolled back.
+    /// Returns a notice for the user if the WAL of node `label` was rolled back.
     pub fn rollback_note(&self, label: &str) -> Option<String> {
         let what = "its log was rolled back, perhaps restored from a backup";
         self.is_rolled_back.then(|| {
@@ -575,7 +580,7 @@ impl RecoveredState {
     }
 }
 
-/// Applies one record. Returns the version in it, if it has one.
+/// Applies one replayed record to the in-memory state. Returns the record's version, if it has one.
 fn replay(table: &Table, control: &mut ControlRecords, at: Location, body: &RecordBody) -> Option<Version> {
     if let RecordBody::Version { key, entry } = body {
         let mut shard = table.lock(key.token());
@@ -615,7 +620,7 @@ fn replay(table: &Table, control: &mut ControlRecords, at: Location, body: &Reco
     }
 }
 
-/// Returns the whole entry in `slot`. It calls `read` if the slot does not have all of it.
+/// Returns the full entry for `slot`. Calls `read` unless the entry is a plain tombstone.
 fn entry_in(
     key: &Key,
     slot: Slot,
@@ -630,17 +635,18 @@ fn entry_in(
     }
 }
 
-/// Reports a record that is not the one in the table. Its checksum was right, so this is a bug and no fault of the disk.
+/// Panics on a record that does not match the table. Its checksum passed, so this is a bug, not corruption.
 fn misplaced(key: &Key, at: Location) -> ! {
     panic!("{} should be at {at}, but the log has another record there", key.bytes().escape_ascii())
 }
 
-/// Returns the version up to which a missing `key` is known to be deleted, in a store that has `lost` this data.
+/// Returns the version up to which a missing `key` is known to be deleted.
 fn deleted_upto(shard: &Shard, key: &Key, lost: LostData) -> Version {
     if lost < LostData::Synced {
         return shard.floor(key.token());
     }
-    // A clearing and a tombstone that no merge has dropped yet are still proof.
+    // After losing fsynced records, a key can be missing without a delete: compaction dropped its old entry, and the
+    // new one is lost. The floor proves nothing then, but a clear or an unpurged tombstone still does.
     let droppable = shard.get(key).map_or(Version::ZERO, |slot| slot.version);
     shard.cleared.at(key.token()).max(droppable)
 }

@@ -1,15 +1,14 @@
 //! The in-memory index: it maps each key to the location of its newest record.
 //!
-//! The token's top bits choose a shard, each behind its own lock, so the shards are in token order. Within a shard the
-//! keys are in a hash table (`slots`). A shard also keeps what would be expensive to count again (`counts`), and the
-//! floors of its tokens (`floors`).
+//! The top bits of a token select a shard, so shards are in token order. Each shard has its own lock, a hash table of
+//! keys (`slots`), running totals (`counts`), and the [floors and promises](super::store) of its tokens (`floors`).
 //!
-//! An entry is *droppable* if it is at or below its floor and dead: a tombstone, or a value that had expired by the
-//! floor's time. Every replica has it, and each drops it in some later merge. Until then no answer, page or digest shows
-//! it, so replicas that have dropped it and replicas that have not look the same.
+//! An entry is *droppable* if it is at or below its floor and dead: a tombstone, or a value that expired by the floor's
+//! time. Each replica purges it in some later compaction. Responses, pages and digests omit it, so replicas look the
+//! same whether or not they have purged it yet.
 //!
-//! The table holds all keys and no values, and does no I/O. A page or a digest locks the shards one by one, so it is not
-//! a snapshot.
+//! The table holds all keys and no values, and does no I/O. A page or a digest locks the shards one by one, so it is
+//! not a snapshot.
 
 use std::collections::BTreeMap;
 
@@ -27,13 +26,13 @@ mod slots;
 #[cfg(test)]
 mod tests;
 
-/// The table's information about the newest entry of a key.
+/// The metadata and location of a key's newest entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Slot {
     pub version: Version,
     pub expires: Option<Time>,
     pub tombstone: bool,
-    /// True if its record has a lineage, which only the log keeps.
+    /// True if its record has a lineage, which only the WAL keeps.
     pub has_lineage: bool,
     /// True if that lineage has an intent. The other fields describe the old value.
     pub has_intent: bool,
@@ -78,7 +77,7 @@ impl Slot {
 /// The index of one store. It is thread-safe.
 #[derive(Debug)]
 pub struct Table {
-    /// Their number is a power of two.
+    /// The length is a power of two.
     shards: Box<[Mutex<Shard>]>,
 }
 
@@ -122,14 +121,15 @@ impl Table {
         self.lock_parts(range).any(|(shard, part)| shard.pieces(part).any(|piece| test(&shard, piece)))
     }
 
-    /// Returns at most `limit` entries in `ranges` (ascending, disjoint) after the key `after`, and whether more follow.
+    /// Returns at most `limit` entries in `ranges` (ascending, disjoint) after the key `after`, and whether more
+    /// follow.
     ///
     /// They are in key order, without droppable ones. A shard is sorted again only if its keys have changed.
     pub fn page(&self, ranges: &[TokenRange], after: Option<&Key>, limit: usize) -> (Vec<(Key, Slot)>, bool) {
         self.page_of(ranges, after, limit, |key, slot| Some((key.clone(), slot)))
     }
 
-    /// Like [`Table::page`], with the `item` of each entry that has one.
+    /// Like [`Table::page`], but filters and maps each entry with `item`.
     pub fn page_of<T>(
         &self,
         ranges: &[TokenRange],
@@ -166,7 +166,7 @@ impl Table {
         total_usage(self.lock_each())
     }
 
-    /// Returns the bytes of the entries that every merge keeps.
+    /// Returns the bytes of the entries that every compaction keeps.
     pub fn kept_bytes(&self) -> u64 {
         self.lock_each().map(|shard| shard.usage.0.iter().map(|(_, usage)| usage.kept).sum::<u64>()).sum()
     }
@@ -229,16 +229,16 @@ pub struct Shard {
     expired: u64,
     /// The number of hidden keys and of entries with a lineage.
     pub updated: u64,
-    /// The number of intents and of records of transactions.
+    /// The number of intents and transaction records.
     pub unfinished: u64,
-    /// The number of those records.
+    /// The number of transaction records.
     records: u64,
     /// The sum of [`digest_of`] over the entries that are not droppable.
     sum: u64,
     pub usage: UsageBySegment,
     /// The floors that repair has raised. They go to the range's next owner.
     pub floors: Floors,
-    /// The versions up to which puts are refused, while repair prepares a new floor.
+    /// The versions up to which puts are rejected, while repair prepares a new floor.
     pub promised: Floors,
     /// The versions up to which data was cleared. They act as floors, and stay when the range moves away.
     pub cleared: Floors,
@@ -264,12 +264,12 @@ impl Shard {
         self.get(key).filter(|slot| !self.is_droppable(key, slot))
     }
 
-    /// Returns the entries in `range`, including droppable ones, in no order.
+    /// Returns the entries in `range`, including droppable ones, in arbitrary order.
     pub fn within(&self, range: TokenRange) -> impl Iterator<Item = (&Key, Slot)> {
         self.slots.within(range)
     }
 
-    /// Returns the entries in `range` that are not droppable, in no order.
+    /// Returns the entries in `range` that are not droppable, in arbitrary order.
     pub fn current_within(&self, range: TokenRange) -> impl Iterator<Item = (&Key, Slot)> {
         self.within(range).filter(|(key, slot)| !self.is_droppable(key, slot))
     }
@@ -277,7 +277,7 @@ impl Shard {
     /// Returns `true` if the entry is at or below its floor, dead by the floor's time, and without an intent.
     #[inline]
     pub fn is_droppable(&self, key: &Key, slot: &Slot) -> bool {
-        // Most values never expire, and need no look at the floors.
+        // Fast path: most values never expire, so skip the floor lookup.
         if !slot.is_dead(Time::NEVER) || slot.has_intent {
             return false;
         }
@@ -297,17 +297,17 @@ impl Shard {
         Some(slot)
     }
 
-    /// Records that a merge moved the record of `key`, unless the key has a newer record by now.
+    /// Records that a compaction moved the record of `key`, unless the key has a newer record by now.
     pub fn relocate(&mut self, key: &Key, from: Location, to: Location) {
         if let Some(slot) = self.get(key).filter(|slot| slot.at == from) {
             self.insert(key, Slot { at: to, ..slot });
         }
     }
 
-    /// Removes the entries in `range` up to the version `upto`, and returns them in no order.
+    /// Removes the entries in `range` up to the version `upto`, and returns them in arbitrary order.
     ///
-    /// `Version::MAX` means that the node loses the range, so its floors and promises go too. Any other version clears
-    /// the range, and stays as a floor for good.
+    /// `Version::MAX` means that the node loses the range, so its floors and promises are reset too. Any other version
+    /// clears the range and becomes a permanent floor.
     ///
     /// `Version::MAX` on a single token drops one key from a range that the node keeps, so the key's ballot stays.
     pub fn discard(&mut self, range: TokenRange, upto: Version) -> Vec<(Key, Slot)> {
@@ -321,7 +321,7 @@ impl Shard {
         if upto == Version::MAX {
             self.floors.forget(range);
             self.promised.forget(range);
-            // A ballot is counted anew, because the floor may have made it droppable.
+            // Reinsert ballots to recount them, because the old floor may have made them droppable.
             for (key, slot) in discarded.extract_if(.., |(key, _)| key.is_ballot() && range.first == range.last) {
                 self.insert(&key, slot);
             }
@@ -339,12 +339,12 @@ impl Shard {
         }
     }
 
-    /// Returns the version at or below which an entry is refused if its key is missing.
+    /// Returns the version at or below which an entry is rejected if its key is missing.
     pub fn floor(&self, token: Token) -> Version {
         self.floors.at(token).max(self.cleared.at(token))
     }
 
-    /// Returns the version at or below which puts and hints are refused: the higher of floor and promise.
+    /// Returns the version at or below which puts and hints are rejected: the higher of floor and promise.
     pub fn bound(&self, token: Token) -> Version {
         self.floor(token).max(self.promised.at(token))
     }
@@ -364,7 +364,7 @@ impl Shard {
 
     /// Raises the floor of `range`, in O(keys of the shard).
     pub fn raise_floor(&mut self, range: TokenRange, floor: Version) {
-        // The floor decides which entries are droppable, so those that can be are counted again.
+        // The floor determines which entries are droppable, so recount the candidates.
         let affected = self.collect(range, |slot| slot.is_dead(Time::NEVER));
         for (key, slot) in &affected {
             self.count(key, *slot, u64::wrapping_sub);
@@ -375,11 +375,11 @@ impl Shard {
         }
     }
 
-    /// Returns copies of the entries in `range` that `select` accepts, in no order.
+    /// Returns copies of the entries in `range` that `select` accepts, in arbitrary order.
     fn collect(&self, range: TokenRange, select: impl Fn(&Slot) -> bool) -> Vec<(Key, Slot)> {
         self.within(range).filter(|(_, slot)| select(slot)).map(|(key, slot)| (key.clone(), slot)).collect()
     }
 }
 
-/// More shards would only cost memory: an empty one takes some hundred bytes.
+/// More shards would only waste memory: an empty one takes a few hundred bytes.
 const MAX_SHARDS: usize = 65_536;

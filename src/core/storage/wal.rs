@@ -1,17 +1,45 @@
-//! A node's write-ahead log. Records are staged in memory, written by a commit, and synced as the policy says.
+//! The write-ahead log (WAL) of one node. Every change is appended to it as a record, and a restart replays it.
 //!
-//! [`Wal::append`] encodes a record into a buffer, without I/O. [`Wal::commit`] takes that buffer and writes it. Other
-//! threads stage into a second buffer meanwhile, and one write then serves them all (group commit). The buffers need no
-//! limit: callers commit what they append, so the operations in flight bound them.
+//! As in Bitcask, the WAL is also the data file: reads fetch values from it ([`lookup`]). It is split into *segment*
+//! files, each named after its first sequence number. Only the last segment takes appends; [`compaction`] rewrites
+//! older ones without their obsolete records.
 //!
-//! Two rules let recovery tell a crash from damage. A full segment is synced before the next one is created. And every
-//! record carries the highest sequence number that was known to be synced when it was staged.
+//! # Record layout
+//! A segment has a 64-byte header, followed by records. Integers are little-endian; [`record`] has the encoding.
 //!
-//! After the first failed write or sync the log has *failed* for good. It acknowledges nothing more, not even records
-//! that were committed before, because a failed sync may have lost bytes that the system had accepted. Reads go on.
+//! ```text
+//! +----------+--------+----------+--------+-------+------+------+
+//! | checksum | length | sequence | synced | epoch | kind | body |
+//! +----------+--------+----------+--------+-------+------+------+
+//!      8         4         8         8        8      1     rest   bytes
+//! ```
 //!
-//! The lock order is `writer`, `syncing`, `staging`, `segments`. Only the first two are held during I/O, and the sync of
-//! the policy `interval` holds only `syncing`.
+//! The checksum (xxh3) covers the rest of the record. `synced` is the highest sequence number that had been fsynced
+//! when the record was appended. The body of a put holds its version, key and value. A delete has no value.
+//!
+//! # Durability
+//! ```text
+//!   append            write                      fsync
+//! ---------> staged ---------> written -----------------------> synced
+//!            in our buffer     in the OS page cache             on disk
+//!                              survives a process crash         survives a power loss
+//! ```
+//!
+//! A node acknowledges a write after [`Wal::commit`], which writes all staged records at once (group commit). Under
+//! [`SyncPolicy::Always`] it also calls fsync. The default policy fsyncs every 100 ms instead, so a power loss can drop
+//! the most recent acknowledged writes from this node.
+//!
+//! A failed write or fsync *stops* the WAL: it still serves reads, but acknowledges nothing until it is reopened. A
+//! retry would be unsafe, because the OS may have discarded the dirty pages and would then report success.
+//!
+//! # Recovery
+//! [`Wal::open`] replays the segments in order, up to the first invalid record. That record is one of two things:
+//!
+//! - **Corruption**, if it is known to have been fsynced: it is in a closed segment, or the `synced` field of a later
+//!   record covers it. Opening fails, unless `--recover prefix` allows dropping the rest of the WAL.
+//! - A **torn write** from a crash, otherwise. Recovery truncates the WAL there.
+//!
+//! So corruption of the very last records looks like a torn write. [`recovery`] has the complete rules.
 
 mod compaction;
 pub(super) mod files;
@@ -36,7 +64,7 @@ pub use segments::SegmentInfo;
 use segments::{Segment, SegmentMap};
 
 named_enum! {
-    /// The policy for syncing the log to the disk. It decides which acknowledged writes survive a power loss.
+    /// When the WAL calls fsync. This determines which acknowledged writes survive a power loss.
     #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
     pub enum SyncPolicy {
         /// Before every acknowledgement.
@@ -44,13 +72,15 @@ named_enum! {
         /// Every 100 ms.
         #[default]
         Interval = "interval",
-        /// Only when a segment is full, when the log is opened, and on request. The operating system decides about the
-        /// rest.
+        /// Only when a segment is full, when the WAL is opened, and on request. Otherwise the OS decides when to flush.
         Never = "never",
     }
 }
 
-/// The log of one node. It is thread-safe.
+/// A thread-safe write-ahead log.
+///
+/// The lock order is `writer`, `syncing`, `staging`, `segments`. Writes and fsyncs hold only the first two, so other
+/// threads can keep appending.
 #[derive(Debug)]
 pub struct Wal {
     disk: Arc<dyn Disk>,
@@ -59,26 +89,26 @@ pub struct Wal {
     segments: Mutex<SegmentMap>,
     staging: Mutex<Staging>,
     writer: Mutex<WalWriter>,
-    /// Held during every sync. Of two concurrent syncs only one is told of an error; the other would report success.
+    /// Serializes fsyncs. The OS reports an error to only one of two concurrent calls; the other would succeed.
     syncing: Mutex<()>,
-    /// The [`WalPosition`] up to which the operating system has the log.
+    /// The [`WalPosition`] up to which records have been written to the OS.
     written: AtomicU64,
-    /// The [`WalPosition`] up to which the disk has the log.
+    /// The [`WalPosition`] up to which records have been fsynced.
     synced: AtomicU64,
-    /// The last sequence number that the disk has.
+    /// The sequence number of the last fsynced record.
     synced_sequence: AtomicU64,
-    /// The time of the last sync of the policy `interval`.
+    /// The time of the last periodic fsync.
     last_sync: AtomicU64,
     failure: OnceLock<StorageError>,
 }
 
 impl Wal {
-    /// Opens or creates the log, and passes every record to `replay` in order. They are durable when this returns,
-    /// unless [`WalRecovery::failure`] is set.
+    /// Opens or creates the WAL, and passes every record to `replay` in order. The replayed records are durable on
+    /// return, unless [`WalRecovery::failure`] is set.
     ///
     /// # Errors
-    /// If the log is refused, nothing on disk has changed, except that an empty directory may have been created. The
-    /// caller must forget the records that `replay` got.
+    /// Fails if the WAL is corrupt, foreign or unreadable. The caller must then discard the replayed records. A
+    /// rejected WAL is left unmodified, though an empty directory may have been created.
     pub fn open(
         disk: Arc<dyn Disk>,
         identity: WalIdentity,
@@ -90,7 +120,7 @@ impl Wal {
         let last_sequence = end.last_sequence;
         let all = closed.into_iter().chain([segment.clone()]).map(|segment| (segment.ordinal, segment)).collect();
 
-        // Recovery has synced all that it kept, so the log starts out written and synced to its end.
+        // Recovery fsyncs everything it keeps, so both positions start at the end of the WAL.
         let wal = Wal {
             disk,
             identity,
@@ -111,7 +141,7 @@ impl Wal {
     /// Stages a record: assigns its sequence number and location, and buffers its bytes. Does no I/O.
     ///
     /// # Errors
-    /// E120 or E121 if the log has failed, E131 if the record is too large.
+    /// E120 or E121 if the WAL has stopped, E131 if the record is too large.
     pub fn append(&self, epoch: Epoch, body: &RecordBody) -> Result<Location, StorageError> {
         self.check()?;
         let len = record::encoded_len(body);
@@ -121,7 +151,7 @@ impl Wal {
 
         let Staging { batch, segment, last_sequence, is_full } = &mut *lock(&self.staging);
         let fits = segment.bytes.saturating_add(len as u32) <= self.options.segment_bytes.min(MAX_SEGMENT_BYTES);
-        // An empty segment takes any record. Its successor would begin at the same number, and so have the same name.
+        // Never roll an empty segment: its successor would have the same first sequence number, and so the same name.
         let has_records = segment.bytes > HEADER_BYTES as u32;
         if has_records && (*is_full || !fits) {
             let header = SegmentHeader::after(self.identity.uid, *last_sequence, epoch);
@@ -135,17 +165,17 @@ impl Wal {
         Ok(segment.allocate(len as u32))
     }
 
-    /// Writes the staged records, unless `position` is committed already. Under the policy `always` it syncs them too.
+    /// Writes the staged records, unless `position` is already committed. Also fsyncs under [`SyncPolicy::Always`].
     ///
     /// Concurrent callers share one write (group commit).
     ///
     /// # Errors
-    /// The first failure stops the log. Every later call returns it too, even for a position that was committed before.
+    /// The first failure stops the WAL. All later calls return that error, even for positions committed earlier.
     pub fn commit(&self, position: WalPosition) -> Result<(), StorageError> {
         if self.committed() < position {
             self.commit_as(&mut lock(&self.writer), position)?;
         }
-        // Checked last: nothing may be acknowledged after another thread has met a failure.
+        // Check last, so that nothing is acknowledged after another thread has failed.
         self.check()
     }
 
@@ -161,7 +191,7 @@ impl Wal {
     }
 
     fn commit_as(&self, writer: &mut WalWriter, position: WalPosition) -> Result<(), StorageError> {
-        // The previous holder of the writer may have committed this position along with its own.
+        // The previous lock holder may have committed this position along with its own.
         if self.committed() >= position {
             return Ok(());
         }
@@ -169,34 +199,34 @@ impl Wal {
         if self.syncs_on_commit() { self.sync_upto(&writer.end) } else { Ok(()) }
     }
 
-    /// Writes all staged records, without a sync.
+    /// Writes all staged records, without an fsync.
     pub(crate) fn write(&self) -> Result<(), StorageError> {
         self.write_staged(&mut lock(&self.writer))
     }
 
-    /// Writes and syncs all staged records, under every policy.
+    /// Writes and fsyncs all staged records, under every policy.
     pub fn sync(&self) -> Result<(), StorageError> {
         let mut writer = lock(&self.writer);
         self.write_staged(&mut writer)?;
         self.sync_upto(&writer.end)
     }
 
-    /// Runs the sync of the policy `interval` if it is due at `now`. It is due at once if the clock went backwards.
+    /// Runs the periodic fsync if it is due at `now`, or if the clock went backwards.
     pub fn maintain(&self, now: Time) -> Result<(), StorageError> {
         let last = self.last_sync.load(Ordering::Acquire);
-        // Of several threads that find the sync due, only the one that wins the exchange runs it.
+        // If several threads find the fsync due, only the one that wins the compare-exchange runs it.
         let is_due = self.options.sync == SyncPolicy::Interval
             && !(last..last.saturating_add(SYNC_INTERVAL.as_micros())).contains(&now.0)
             && self.last_sync.compare_exchange(last, now.0, Ordering::AcqRel, Ordering::Acquire).is_ok();
         if is_due { self.end_interval() } else { self.check() }
     }
 
-    /// Syncs the written records if the policy is `interval`. Appends and commits go on meanwhile.
+    /// Fsyncs the written records under [`SyncPolicy::Interval`], without blocking appends or commits.
     pub(crate) fn end_interval(&self) -> Result<(), StorageError> {
         if self.options.sync != SyncPolicy::Interval {
             return self.check();
         }
-        // A copy of the end, so that the writer is not locked during the sync.
+        // Clone, so that the writer lock is not held during the fsync.
         let end = lock(&self.writer).end.clone();
         self.sync_upto(&end)
     }
@@ -242,9 +272,9 @@ impl Wal {
         if let Err(error) = end.file.append(bytes) {
             let failure = StorageError::writing(&end.segment.name, &error);
             if matches!(failure, StorageError::DiskFull { .. }) {
-                // The next start would report the part that did fit as a torn write. If this fails, that start cuts it.
+                // Remove the partial write, or recovery would report it as torn. If this fails, recovery truncates it.
                 let _ = end.file.truncate(end.segment.bytes.into());
-                // A stopped log syncs no more, and earlier records may be acknowledged. A failure stops the log too.
+                // Earlier records may be acknowledged, and this is the last chance to fsync them before the WAL stops.
                 let _ = self.sync_upto(end);
             }
             return Err(self.fail(failure));
@@ -258,7 +288,7 @@ impl Wal {
 
     /// Closes the last segment and creates the next one.
     fn roll(&self, end: &mut WrittenEnd, next: Segment) -> Result<(), StorageError> {
-        // Under every policy, because recovery takes a bad record in a closed segment for damage.
+        // Fsync under every policy, because recovery treats an invalid record in a closed segment as corruption.
         self.sync_upto(end)?;
         lock(&self.segments).all.insert(end.segment.ordinal, end.segment.clone());
 
@@ -266,15 +296,15 @@ impl Wal {
         let closed = mem::replace(&mut end.segment, next).header.first_sequence;
         lock(&self.segments).insert(&end.segment, &end.file);
 
-        // The marker comes last: if it named a segment that a crash has taken, recovery would refuse the log.
+        // Write the marker last: if it named a segment that a crash lost, recovery would reject the WAL.
         let newest = end.segment.header.first_sequence;
         files::mark_newest(&*self.disk, &self.identity.directory, newest, &[closed]).map_err(|error| self.fail(error))
     }
 
-    /// Syncs the log up to `end`. It needs no lock on the writer: earlier segments were synced when they were closed.
+    /// Fsyncs the WAL up to `end`. Needs no writer lock, because earlier segments were fsynced when they were closed.
     fn sync_upto(&self, end: &WrittenEnd) -> Result<(), StorageError> {
         let _exclusive = lock(&self.syncing);
-        // Checked under the lock: after another thread's sync has failed, a success of this one would prove nothing.
+        // Check under the lock: once another thread's fsync has failed, a later success proves nothing.
         self.check()?;
         if self.synced.load(Ordering::Acquire) < end.segment.end().0 {
             end.file.sync().map_err(|error| self.stop_unsynced(&end.segment.name, &error))?;
@@ -289,12 +319,12 @@ impl Wal {
         lock(&self.staging).is_full = true;
     }
 
-    /// Changes the policy of later commits. Sync first, or earlier commits keep only what the old policy has promised.
+    /// Sets the policy for later commits. Call [`Wal::sync`] first, or earlier commits keep only the old guarantee.
     pub(crate) fn set_sync(&mut self, policy: SyncPolicy) {
         self.options.sync = policy;
     }
 
-    /// Returns `true` if the record at `at` is not committed yet. An answer that depends on it must wait for its commit.
+    /// Returns `true` if the record at `at` is not committed yet, so a response that depends on it must wait.
     pub fn is_staged(&self, at: Location) -> bool {
         self.committed() < WalPosition::from(at)
     }
@@ -304,26 +334,26 @@ impl Wal {
         self.synced_sequence.load(Ordering::Acquire)
     }
 
-    /// Returns how far the log is appended, written and synced.
+    /// Returns how far the WAL is appended, written and synced.
     pub(crate) fn progress(&self) -> WalProgress {
         let writer = lock(&self.writer);
         let appended = lock(&self.staging).last_sequence;
         WalProgress { appended, written: writer.end.last_sequence, synced: self.synced_sequence() }
     }
 
-    /// Stops the log because the file `name` cannot be written. Returns the log's error from now on.
+    /// Stops the WAL after a failed write to the file `name`. Returns the error that all later writes will get.
     pub(crate) fn stop(&self, name: &str, error: &io::Error) -> StorageError {
         self.fail(StorageError::writing(name, error))
     }
 
-    /// Like [`Wal::stop`], after a sync has failed. The next start then takes a torn end for lost writes.
+    /// Like [`Wal::stop`], for a failed fsync. Leaves a marker so that recovery treats a torn write as data loss.
     pub(crate) fn stop_unsynced(&self, name: &str, error: &io::Error) -> StorageError {
-        // The marker comes first, because the process may end as soon as another thread sees the failure.
+        // Write the marker first, because the process may exit as soon as another thread sees the failure.
         files::mark_unsynced(&*self.disk, &self.identity.directory);
         self.stop(name, error)
     }
 
-    /// Stops the log if `error` says that it is damaged. The next start would keep no record behind the damage.
+    /// Stops the WAL if `error` reports corruption, because recovery would drop any record appended after it.
     #[cold]
     pub(super) fn stop_if_damaged(&self, error: &StorageError) {
         if matches!(error, StorageError::Damaged { .. }) {
@@ -331,12 +361,12 @@ impl Wal {
         }
     }
 
-    /// Returns the error that stopped the log.
+    /// Returns the error that stopped the WAL.
     pub(crate) fn failure(&self) -> Option<StorageError> {
         self.failure.get().cloned()
     }
 
-    /// Returns an error if the log has failed.
+    /// Returns an error if the WAL has stopped.
     #[inline]
     pub(super) fn check(&self) -> Result<(), StorageError> {
         match self.failure.get() {
@@ -345,12 +375,11 @@ impl Wal {
         }
     }
 
-    /// Stops the log for good. The first failure is the one that is kept and returned.
+    /// Stops the WAL until it is reopened. Only the first failure is kept, and it is returned.
     pub(super) fn fail(&self, failure: StorageError) -> StorageError {
         let failure = match failure {
-            // A running log stops on this as on any other failure. Advice about `--data-dir` would not help.
+            // Report these as write failures, because their usual hints do not help a stopped WAL.
             StorageError::Permission { path, why } => StorageError::FlushFailed { file: path, why },
-            // Nor would another try, which is the advice for a failed read.
             StorageError::Unreadable { path, why } => {
                 StorageError::FlushFailed { file: path, why: format!("it needed a read, which failed: {why}") }
             }
@@ -360,16 +389,16 @@ impl Wal {
     }
 }
 
-/// The settings of a log.
+/// The settings of a WAL.
 #[derive(Clone, Debug)]
 pub struct WalOptions {
     /// The sync policy.
     pub sync: SyncPolicy,
     /// The size limit of a segment (64 MiB by default). A larger record gets a segment of its own.
     pub segment_bytes: u32,
-    /// `--recover prefix`: keep the good prefix of a damaged log instead of refusing to open it.
+    /// `--recover prefix`: open a corrupt WAL anyway, and keep the records before the corruption.
     pub recover_prefix: bool,
-    /// Once this is set, a long replay ends with [`StorageError::Interrupted`].
+    /// Setting this flag aborts a long replay with [`StorageError::Interrupted`].
     pub interrupt: InterruptFlag,
 }
 
@@ -384,19 +413,19 @@ impl Default for WalOptions {
     }
 }
 
-/// The node that a log belongs to.
+/// The node that a WAL belongs to.
 #[derive(Clone, Debug)]
 pub struct WalIdentity {
-    /// The node's directory below the disk's root: its label.
+    /// The node's directory, relative to the data directory. It is named after the node's label.
     pub directory: String,
-    /// The node's unique number. It is in every header and seeds every checksum.
+    /// The node's unique id, which is stored in every segment header and seeds every checksum.
     pub uid: u64,
 }
 
-/// The location of a record. Locations are ordered as the log is.
+/// The location of a record. Locations sort in WAL order.
 ///
-/// A merged segment gets a new ordinal that sorts where its first input did. So a stale location never points into the
-/// output: reading it fails with [`StorageError::SegmentReplaced`].
+/// A compacted segment gets a new ordinal that sorts in place of its first input. A stale location therefore never
+/// points into the new file: reading it fails with [`StorageError::SegmentReplaced`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Location {
     /// The segment's ordinal, which is valid only in this process.
@@ -430,18 +459,19 @@ impl From<Location> for WalPosition {
     }
 }
 
-/// The last sequence number at each step of a record's way to the disk.
+/// The highest sequence number at each stage of the write path.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct WalProgress {
-    /// The process has the records up to here.
+    /// Appended in memory.
     pub appended: u64,
-    /// The operating system has these, so they survive a kill.
+    /// Written to the OS, so safe from a process crash.
     pub written: u64,
-    /// The disk has these, so they survive a power loss.
+    /// Fsynced, so safe from a power loss.
     pub synced: u64,
 }
 
-/// Records that have a sequence number and a location, but are not written yet.
+/// Records that have a sequence number and a location, but are not written yet. Callers commit what they append, so the
+/// operations in flight bound the buffer.
 #[derive(Debug)]
 struct Staging {
     batch: StagedBatch,
@@ -460,15 +490,15 @@ struct StagedBatch {
     rolls: Vec<(usize, Segment)>,
 }
 
-/// The right to write to the log.
+/// The state of the write path. Only the thread that holds its lock writes to the files.
 #[derive(Debug)]
 struct WalWriter {
     end: WrittenEnd,
-    /// An empty buffer, to swap with the one that is being staged into.
+    /// An empty buffer to swap with the staging buffer.
     spare: Vec<u8>,
 }
 
-/// The end of the written log: its last segment and its last record.
+/// The end of the written WAL: its last segment and its last record.
 #[derive(Clone, Debug)]
 struct WrittenEnd {
     segment: Segment,
@@ -476,14 +506,14 @@ struct WrittenEnd {
     last_sequence: u64,
 }
 
-/// Returns the ordinal of the log's segment number `index`, before any merge.
+/// Returns the initial ordinal of the segment at `index`.
 fn ordinal(index: usize) -> u32 {
     (index as u32) << GENERATION_BITS
 }
 
-/// The time between two syncs under the policy `interval`.
+/// The time between fsyncs under [`SyncPolicy::Interval`].
 pub const SYNC_INTERVAL: Duration = Duration::from_millis(100);
-/// The low bits of an ordinal count merges. The other 28 number the segments of one process: 16 PiB of full ones.
+/// The low bits of an ordinal count compactions. The other 28 number the segments: 16 PiB of full ones per process.
 const GENERATION_BITS: u32 = 4;
 /// No segment grows beyond this, whatever the options say, so that offsets fit into a `u32`.
 const MAX_SEGMENT_BYTES: u32 = 1 << 31;

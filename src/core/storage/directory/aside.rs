@@ -1,8 +1,8 @@
 //! Removes the directory of a node, or moves it aside.
 //!
-//! Recovery judges from the files that it finds, and somebody may have mixed them up. So it never deletes a node's
-//! directory: it renames it to `_ASIDE.<label>.<number>` and says so. kvsim never reads or removes such a directory.
-//! A new node does the same with a directory that has its name.
+//! Recovery relies on the files it finds, which an operator may have mixed up. So instead of deleting a node's
+//! directory, it renames it to `_ASIDE.<label>.<number>` and tells the user. kvsim never reads or removes such a
+//! directory. A new node does the same with an existing directory of its name.
 
 use super::{Directory, rewrite, shown};
 use crate::storage::disk::if_found;
@@ -14,7 +14,7 @@ use crate::storage::{StorageError, lock};
 #[derive(Debug, Default)]
 pub(super) struct AsideState {
     is_recovered: bool,
-    /// A note for each directory that was moved.
+    /// A notice to the user for each moved directory.
     notes: Vec<String>,
 }
 
@@ -23,7 +23,7 @@ impl Directory {
     ///
     /// Before [`Directory::finish_recovery`] the directory is moved aside instead, and so is one with a foreign file.
     pub fn remove_node(&self, label: &str) -> Result<(), StorageError> {
-        // After the recovery, the caller has run this node itself and has seen it leave.
+        // After recovery, deleting is safe: the caller ran this node and saw it leave.
         let is_recovered = lock(&self.aside).is_recovered;
         if is_recovered && !self.has_foreign_files(label) {
             return Wal::remove(&*self.disk, label);
@@ -32,14 +32,14 @@ impl Directory {
         Ok(())
     }
 
-    /// Moves aside a directory that belongs to no member, with a note. Returns `true` if there was one.
+    /// Moves aside a directory that belongs to no member, and adds a notice. Returns `true` if it existed.
     pub fn vacate(&self, label: &str) -> Result<bool, StorageError> {
         self.move_with_note(label, "belongs to no member")
     }
 
-    /// Moves a member's directory aside if it is marked as removed, so that a new log can begin there.
+    /// Moves a member's directory aside if it is marked as removed, so that a new WAL can begin there.
     ///
-    /// The marker proves nothing: it names no cluster, and anybody may have put it there.
+    /// The marker alone does not justify deleting: it names no cluster, and anyone could have created it.
     pub fn vacate_if_removed(&self, label: &str) -> Result<(), StorageError> {
         if Wal::is_removed(&*self.disk, label)? {
             self.move_with_note(label, "is marked as removed")?;
@@ -53,12 +53,12 @@ impl Directory {
         self.take_notes()
     }
 
-    /// Returns a note for each directory that was moved aside since the notes were last taken.
+    /// Returns the pending notices about directories that were moved aside.
     pub(crate) fn notes(&self) -> Vec<String> {
         lock(&self.aside).notes.clone()
     }
 
-    /// Like [`Directory::notes`], and forgets them.
+    /// Like [`Directory::notes`], but also clears them.
     pub fn take_notes(&self) -> Vec<String> {
         std::mem::take(&mut lock(&self.aside).notes)
     }
@@ -75,7 +75,7 @@ impl Directory {
         }
 
         let has = |name: &str| self.disk.contains(name).map_err(|error| StorageError::reading(label, 0, &error));
-        // An undo repeats the session on a copy of the files. The first run has kept the original.
+        // An undo replays the session on a copy of the files, and the first run already saved the original.
         if has(rewrite::BEGUN)? && has(&format!("{}/", aside_name(label, 1)))? && !self.has_foreign_files(label) {
             Wal::remove(&*self.disk, label)?;
             return Ok(true);
@@ -108,5 +108,5 @@ fn aside_name(label: &str, number: u64) -> String {
     format!("{PREFIX}{label}.{number}")
 }
 
-/// The beginning of the name of a directory that was moved aside. No label can begin with `_`.
+/// The name prefix of a directory that was moved aside. Labels cannot start with `_`.
 pub(super) const PREFIX: &str = "_ASIDE.";

@@ -1,12 +1,12 @@
-//! Notices a node's directory that comes from a copy of the data directory.
+//! Detects a node directory that comes from a copy of the data directory.
 //!
-//! A copy has the cluster's id. The newest topology in any log wins, so a single foreign log could clear all keys. But a
-//! log cannot grow while its data directory is closed. So a clean close notes where each log ends, and the next opening
-//! refuses a log that has more. It removes the note before it appends anything.
+//! A copy has the same cluster id, and the newest topology in any WAL wins, so one foreign WAL could clear all keys.
+//! But a WAL cannot grow while its data directory is closed. A clean shutdown therefore records each WAL's end in the
+//! `_CLOSED` marker. The next open rejects any longer WAL, and removes the marker before appending.
 //!
 //! # Caveats
-//! - There is no note after a crash, or if a node was down or had a failed log. Any log may then have grown.
-//! - A foreign log that is shorter, and has no newer or other topology, looks like a backup.
+//! - There is no marker after a crash, or if a node was down or its WAL had stopped. Any length is then accepted.
+//! - A shorter foreign WAL without a newer or conflicting topology looks like a backup.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use super::{DirListing, Directory, Note};
 use crate::storage::StorageError;
 use crate::types::Epoch;
 
-/// The state of a log: its last topology and its length.
+/// The state of a WAL: its last topology and its length.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct WalState {
     epoch: Epoch,
@@ -26,27 +26,27 @@ pub struct WalState {
 }
 
 impl WalState {
-    /// Describes a log whose last record has the number `sequence`, and whose last `topology` has this `epoch`.
+    /// Describes a WAL whose last record has the number `sequence`, and whose last `topology` has this `epoch`.
     pub fn new(epoch: Epoch, topology: &[u8], sequence: u64) -> WalState {
         WalState { epoch, sequence, topology: xxh3_64(topology) }
     }
 }
 
-/// The state of each node's log at the last clean close. It is empty if that is unknown.
+/// The state of each node's WAL at the last clean close. It is empty if that is unknown.
 #[derive(Debug, Default)]
 pub struct ClosedWals(BTreeMap<String, WalState>);
 
 impl ClosedWals {
-    /// Returns `true` if the directory was closed cleanly, with all logs working and synced.
+    /// Returns `true` if the directory was closed cleanly, with all WALs working and synced.
     pub fn is_known(&self) -> bool {
         !self.0.is_empty()
     }
 
-    /// Fails with E105 if the log of `label` has records that it lacked at the close.
+    /// Fails with E105 if the WAL of `label` has gained records since shutdown.
     ///
-    /// The length of a log that `is_recovering` does not count: opening it may just have appended the record of a loss.
+    /// The length is ignored if the WAL `is_recovering`, because opening it may have appended a data loss record.
     pub fn check(&self, label: &str, found: WalState, is_recovering: bool) -> Result<(), StorageError> {
-        // An older topology cannot be checked: the note has only the last one of each log.
+        // An older topology cannot be checked, because the marker has only the last one of each WAL.
         let explains = |closed: &WalState| closed.epoch > found.epoch || closed.topology == found.topology;
         let has_foreign_topology = !self.0.is_empty() && !self.0.values().any(explains);
         let has_grown = self.0.get(label).is_some_and(|own| (found.epoch, found.sequence) > (own.epoch, own.sequence));
@@ -58,10 +58,10 @@ impl ClosedWals {
 }
 
 impl Directory {
-    /// Notes the state of the `wals`, which are synced and get no more records.
+    /// Writes the shutdown marker. The `wals` must be fsynced and take no more appends.
     ///
-    /// It does nothing if some node's directory is not among them, because that log may hold anything. A failure is no
-    /// error: without the note, the next opening only checks less.
+    /// Does nothing unless `wals` covers every node directory, because an omitted WAL could contain anything. Errors
+    /// are ignored: without the marker, the next open only skips this check.
     pub fn note_closed(&self, wals: &BTreeMap<String, WalState>) {
         let Ok(listing) = DirListing::read(&*self.disk, &self.path) else { return };
         let has_all_wals = listing.labels.iter().all(|label| wals.contains_key(label));
@@ -75,13 +75,13 @@ impl Directory {
         let _ = self.write_checked_note(Note::Closed, &lines);
     }
 
-    /// Reads what [`Directory::note_closed`] has written. A damaged note counts as none: it would accuse a sound log.
+    /// Reads the shutdown marker. A corrupt marker is ignored, because it could reject a valid WAL.
     pub fn closed_wals(&self) -> Result<ClosedWals, StorageError> {
         let wals = self.read_checked_note(Note::Closed)?.and_then(|lines| lines.lines().map(parse_line).collect());
         Ok(ClosedWals(wals.unwrap_or_default()))
     }
 
-    /// Removes the note of the last close, durably. Call it before any log grows, or a crash would make that log foreign.
+    /// Durably removes the shutdown marker. Call it before any append, or that WAL would look foreign after a crash.
     pub fn forget_closed(&self) -> Result<(), StorageError> {
         let name = Note::Closed.name();
         self.update(name, |disk| {
@@ -94,7 +94,7 @@ impl Directory {
     }
 }
 
-/// Parses the line of one log in the note. Returns the node's label and the log's state.
+/// Parses one line of the marker into a node's label and WAL state.
 fn parse_line(line: &str) -> Option<(String, WalState)> {
     let (label, numbers) = line.split_once(' ')?;
     let numbers: Vec<u64> = numbers.split(' ').map(|word| word.parse().ok()).collect::<Option<_>>()?;

@@ -15,7 +15,7 @@ use crate::storage::StorageError;
 use crate::storage::disk::{Disk, RealDisk, if_found};
 use crate::types::sync::process::OwnerProcess;
 
-/// The lock of a data directory. It is held as long as this lives.
+/// The lock on a data directory, released on drop.
 #[derive(Debug)]
 pub(super) struct DirLock {
     locked: Vec<File>,
@@ -41,7 +41,7 @@ impl DirLock {
             }
         }
 
-        // Through a link, the id would overwrite another file. LOCK holds nothing of value, so it is replaced.
+        // If LOCK is a link, writing the pid would overwrite another file. LOCK holds no data, so replace it.
         if if_found(disk.is_plain(LOCK)).map_err(failed)? == Some(false) {
             disk.remove(LOCK).map_err(failed)?;
         }

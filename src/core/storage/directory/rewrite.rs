@@ -1,7 +1,7 @@
 //! Replaces all files of a data directory, so that a crash leaves the old files or the new ones.
 //!
-//! It works like the rollback journal of SQLite. [`begin`] moves the old files to `_UNDO/`, the caller writes new ones in
-//! their place, and [`commit`] renames one marker. After a failure or a crash, [`recover`] looks at that marker:
+//! It works like the rollback journal of SQLite. [`begin`] moves the old files to `_UNDO/`, the caller writes new ones
+//! in their place, and [`commit`] renames one marker. After a failure or a crash, [`recover`] looks at that marker:
 //!
 //! | marker | state | what `recover` does |
 //! |---|---|---|
@@ -18,7 +18,7 @@ use crate::storage::disk::{Disk, if_found};
 use crate::storage::wal::files::FileName;
 use crate::types::check_label;
 
-/// Lists the files that hold the cluster: FORMAT, notes and logs.
+/// Lists the cluster's files: FORMAT, the metadata files and the WALs.
 pub fn files(disk: &dyn Disk) -> io::Result<Vec<String>> {
     let mut files = disk.list("")?;
     files.retain(|name| is_cluster_file(name));
@@ -55,13 +55,13 @@ pub fn commit(disk: &dyn Disk) -> io::Result<()> {
     recover(disk)
 }
 
-/// Completes a rewrite that was committed, and rolls any other back. It may be cut off and repeated.
+/// Completes a committed rewrite, or rolls back an uncommitted one. Safe to interrupt and repeat.
 pub fn recover(disk: &dyn Disk) -> io::Result<()> {
     if !is_unfinished(disk)? {
         return Ok(());
     }
 
-    // The marker that decides here must be durable: a power loss must not bring the other one back.
+    // Make the marker durable before acting on it, so that a power loss cannot bring the other marker back.
     disk.sync_dir("")?;
     if is_committed(disk)? {
         // The old files only take up space now, so the next start or rewrite can try again.
@@ -71,14 +71,14 @@ pub fn recover(disk: &dyn Disk) -> io::Result<()> {
 
     if disk.contains(BEGUN)? {
         if !has_old_format(disk)? {
-            // The present files may be the only ones.
+            // The current files may be the only copy.
             return Err(io::Error::other(format!("{BEGUN} exists, but the old files in {OLD} are missing")));
         }
         for name in files(disk)? {
             disk.remove(&name)?;
         }
         sync_dirs(disk)?;
-        // The marker goes before any old file comes back, or a repeated recovery could remove that file as a new one.
+        // Remove the marker before restoring old files, or a repeated recovery would delete them as new ones.
         disk.remove(BEGUN)?;
         disk.sync_dir("")?;
     }
@@ -112,7 +112,7 @@ pub fn clean_up(disk: &dyn Disk) -> io::Result<()> {
     disk.sync_dir("")
 }
 
-/// Creates the node directory that the file `name` lies in, durably.
+/// Durably creates the node directory that contains the file `name`.
 pub fn create_parent(disk: &dyn Disk, name: &str) -> io::Result<()> {
     let Some((node, _)) = name.split_once('/') else { return Ok(()) };
     disk.create_dir(node)?;
@@ -123,8 +123,8 @@ pub(super) fn is_unfinished(disk: &dyn Disk) -> io::Result<bool> {
     if !disk.contains(&format!("{OLD}/"))? && !disk.contains(DONE)? {
         return Ok(false);
     }
-    // Without one of these files the directory is somebody else's, whatever its entries are called. Checking only LOCK
-    // is not enough: it may have been deleted after the crash.
+    // Without one of these files the directory is not ours. LOCK alone is not enough, because it may have been deleted
+    // after the crash.
     Ok(disk.contains(LOCK)? || disk.contains(FORMAT)? || has_old_format(disk)?)
 }
 
@@ -143,7 +143,7 @@ fn has_old_format(disk: &dyn Disk) -> io::Result<bool> {
     Ok(if_found(disk.list(OLD))?.is_some_and(|names| names.iter().any(|name| name == FORMAT)))
 }
 
-/// Returns `true` for FORMAT, a note, or the temporary file of either.
+/// Returns `true` for FORMAT, a metadata file, or the temporary file of either.
 fn is_cluster_file(name: &str) -> bool {
     name.trim_end_matches(TEMPORARY) == FORMAT || is_note(name)
 }
@@ -154,7 +154,7 @@ fn node_dirs(disk: &dyn Disk) -> io::Result<Vec<String>> {
     Ok(dirs.filter(|dir| check_label(dir).is_ok()).map(str::to_owned).collect())
 }
 
-/// Syncs the data directory and those of its nodes. Removes empty ones: they would look like lost logs.
+/// Fsyncs the data directory and the node directories. Removes empty ones, which would look like lost WALs.
 fn sync_dirs(disk: &dyn Disk) -> io::Result<()> {
     for node in node_dirs(disk)? {
         disk.sync_dir(&node)?;
@@ -168,7 +168,7 @@ fn sync_dirs(disk: &dyn Disk) -> io::Result<()> {
 pub(super) const OLD: &str = "_UNDO";
 pub(super) const BEGUN: &str = "_UNDO.begun";
 pub(super) const DONE: &str = "_UNDO.done";
-/// Stands for `/` in the names of old files. No node has it in its name.
+/// Replaces `/` in the names of old files. Node labels cannot contain it.
 const SEPARATOR: &str = "+";
 
 #[cfg(test)]

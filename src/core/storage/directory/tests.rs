@@ -9,7 +9,7 @@ use super::*;
 const FRESH: Manifest =
     Manifest { clock: ClockKind::Virtual, copies: 3, vnodes: 128, cluster_uid: 0x00ab_cdef_0123_4567 };
 
-/// An error's text without the names of this run.
+/// Returns an error's text without the names specific to this run.
 fn shown(error: &StorageError, path: &Path) -> String {
     let pid = format!("pid {}", std::process::id());
     error.to_string().replace(&path.display().to_string(), "DIR").replace(&pid, "pid PID")
@@ -132,7 +132,7 @@ fn error_escapes_file_name() {
     insta::assert_snapshot!(shown(&error, root.path()), @r"KV-E103 'DIR/a\nb' is not a kvsim log file; move it elsewhere, or choose another --data-dir");
 }
 
-/// FILE-1. The directory is left unchanged.
+/// The next start must find the same directory (FILE-1). The check modifies nothing.
 #[test]
 fn foreign_files_are_refused() {
     for (name, is_dir, with_format) in [
@@ -240,7 +240,7 @@ fn read_only_directory_is_refused() {
     assert_eq!(names(&path), BTreeSet::new());
 }
 
-/// Opens the directory on `disk`; a new one gets two nodes, whose logs are synced, and is founded. The nodes it has.
+/// Opens the directory on `disk` and returns its nodes. A new directory is created with two fsynced WALs.
 fn start(disk: Arc<FaultyDisk>) -> Result<Vec<String>, StorageError> {
     let (directory, labels) = Directory::on_disk(disk, &FRESH)?;
     if !directory.is_new {
@@ -276,7 +276,7 @@ fn creation_is_atomic_across_crashes() {
         }
         let labels = start(Arc::new(FaultyDisk::new(Arc::new(image.clone())))).unwrap();
         assert_eq!(labels, ["node1", "node2"], "{context}");
-        // What was served is there however the next loss of power goes.
+        // Data that was served survives any later power loss.
         for (name, image) in images(&image) {
             let (directory, labels) = Directory::on_disk(Arc::new(image.clone()), &FRESH).unwrap();
             assert!(!directory.is_new, "{context}; then {name}");
@@ -290,7 +290,7 @@ fn creation_is_atomic_across_crashes() {
 }
 
 /// Node directories count as leftovers of an interrupted creation only if the temporary FORMAT file is valid. They are
-/// then moved aside. Otherwise the directory is refused.
+/// then moved aside. Otherwise the directory is rejected.
 #[test]
 fn interrupted_creation_needs_valid_temp_format() {
     let text = FRESH.to_text(false);
@@ -428,7 +428,7 @@ fn undo_without_old_files_removes_nothing() {
     assert!(root.path().join(FORMAT).exists());
 }
 
-/// Puts something at the second path that is no plain file. A link leads to the first path.
+/// Creates a link or special file at the second path. A link points to the first path.
 #[cfg(unix)]
 const TRAPS: [fn(&Path, &Path); 4] = [
     |victim, name| std::os::unix::fs::symlink(victim, name).unwrap(),

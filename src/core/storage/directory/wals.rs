@@ -1,4 +1,4 @@
-//! Finds out what the nodes' logs hold, before any node runs.
+//! Inspects the nodes' WALs at startup, before any node runs.
 //!
 //! The simulated cluster, the embedded store and a live node all start this way. A topology is only bytes here, so the
 //! caller decodes it, and says which nodes are members.
@@ -11,31 +11,31 @@ use crate::storage::wal::{Wal, WalIdentity, WalOptions, WalRecovery};
 use crate::types::NodeId;
 use crate::types::sync::Arc;
 
-/// Returns the identity in the headers of the log of `label`.
+/// Returns the WAL identity of the node `label`.
 ///
-/// It does not depend on the node's number, because that is known only once the log has been read. A directory belongs
+/// It does not depend on the node's number, because that is known only once the WAL has been read. A directory belongs
 /// to one node at a time.
 pub fn wal_identity(cluster_uid: u64, label: &str) -> WalIdentity {
     WalIdentity { directory: label.to_owned(), uid: node_uid(cluster_uid, label, NodeId(0)) }
 }
 
-/// The records of a log that decide how its node starts.
+/// The records of a WAL that decide how its node starts.
 #[derive(Debug)]
 pub struct WalSummary {
     /// The last topology, encoded.
     pub topology: Option<Vec<u8>>,
     /// The last election state, encoded.
     pub ballot: Option<Vec<u8>>,
-    /// `true` if the node has lost data, and has not got it back yet.
+    /// `true` if the node has lost data and has not restored it yet.
     pub is_recovering: bool,
-    /// The report of the recovery. A later opening finds the log repaired, and has nothing to report.
+    /// The outcome of recovery. Later opens find the WAL already repaired, and report nothing.
     pub recovery: WalRecovery,
 }
 
 impl WalSummary {
-    /// Recovers a log, reads it, and closes it again. It builds no table.
+    /// Recovers a WAL, reads it, and closes it again. It builds no table.
     ///
-    /// Check [`Wal::exists`] first: in place of a missing log this begins a new one, which looks intact.
+    /// Check [`Wal::exists`] first, because this replaces a missing WAL with a new one that looks intact.
     ///
     /// # Errors
     /// See [`Wal::open`].
@@ -53,15 +53,15 @@ impl WalSummary {
     }
 }
 
-/// The logs that are damaged or lack a segment.
+/// The WALs that are corrupt or lack a segment.
 ///
-/// Such a log may be left over from a removal. Only the newest topology tells, and a log that is read later may hold
-/// that topology. So the errors wait here until all logs have been read.
+/// Such a WAL is harmless if its node was removed. Only the newest topology can tell, and that may be in a WAL not yet
+/// read, so the errors are deferred until all have been read.
 #[derive(Debug, Default)]
 pub struct IncompleteWals(Vec<(String, StorageError)>);
 
 impl IncompleteWals {
-    /// Keeps the `error` of reading the log of `label`, if it says that the log is incomplete. Fails with any other.
+    /// Defers `error` if it reports a corrupt or incomplete WAL. Returns any other error.
     pub fn defer(&mut self, label: &str, error: StorageError) -> Result<(), StorageError> {
         use StorageError::{BadCompaction, Damaged, MissingSegment};
         if !matches!(error, Damaged { .. } | MissingSegment { .. } | BadCompaction { .. }) {
@@ -71,10 +71,10 @@ impl IncompleteWals {
         Ok(())
     }
 
-    /// Fails with the error of the first log that is needed, given the `members` of the newest topology.
+    /// Fails with the error of the first WAL that is needed, given the `members` of the newest topology.
     pub fn refuse_needed(&self, members: &[&str]) -> Result<(), StorageError> {
         for (label, error) in &self.0 {
-            // A member's log would know of a later join. Without members, this log may hold the newest topology.
+            // A member's WAL would record any later join. With no members, this WAL may hold the newest topology.
             if members.is_empty() || members.contains(&label.as_str()) {
                 return Err(error.clone());
             }
@@ -82,40 +82,40 @@ impl IncompleteWals {
         Ok(())
     }
 
-    /// Returns the labels of the logs.
+    /// Returns the labels of the WALs.
     pub(crate) fn into_labels(self) -> impl Iterator<Item = String> {
         self.0.into_iter().map(|(label, _)| label)
     }
 }
 
-/// Fails with E102 if logs were lost. Call it when no log has a topology, with the directories that are `without_wal`.
+/// Fails with E102 if WALs were lost. Call it when no WAL has a topology, with the directories that are `without_wal`.
 pub fn expect_empty_cluster(directory: Option<&Directory>, without_wal: &[String]) -> Result<(), StorageError> {
     if let Some(directory) = directory {
         directory.expect_no_nodes()?;
     }
     match without_wal {
-        // Nodes come and go one at a time, so a crash leaves at most one directory without a log.
+        // Nodes come and go one at a time, so a crash leaves at most one directory without a WAL.
         [first, _, ..] => Err(StorageError::missing_wal(first)),
         _ => Ok(()),
     }
 }
 
-/// Returns the note for the operator about a member that starts without its log.
+/// Returns the notice for a member that starts without its WAL.
 pub fn missing_wal_note(label: &str) -> String {
     format!("note: {label}: its log is missing. The node recovers from the others.")
 }
 
 impl Directory {
-    /// Returns the [identity](wal_identity) of the log of `label` in this cluster.
+    /// Returns the [identity](wal_identity) of the WAL of `label` in this cluster.
     pub fn wal_identity(&self, label: &str) -> WalIdentity {
         wal_identity(self.format.cluster_uid, label)
     }
 
-    /// Marks the missing log of a member as lost, durably. The node then starts empty, recovering and without its vote.
+    /// Marks the missing WAL of a member as lost, durably. The node then starts empty, recovering and without its vote.
     ///
     /// # Errors
-    /// E102 without `recover_prefix`. The log may have held acknowledged writes, so only the operator can decide to go
-    /// on without it.
+    /// E102 without `recover_prefix`. The WAL may have held acknowledged writes, so only the operator can decide to
+    /// continue without it.
     pub fn replace_missing_wal(&self, label: &str, recover_prefix: bool) -> Result<(), StorageError> {
         if !recover_prefix {
             return Err(StorageError::missing_wal(label));

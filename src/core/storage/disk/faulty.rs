@@ -1,4 +1,4 @@
-//! A disk that fails on request: it is full, cannot read, cannot sync or lies about it, or crashes at a chosen step.
+//! Disk fault injection: a full disk, read errors, failing or lying fsyncs, and a crash at a chosen step.
 //!
 //! It wraps any disk. Every call that changes something is a numbered step. A test runs a scenario once to count its
 //! steps, and then once for each step with a crash there. The wrapper also tracks how much of each file was synced, so
@@ -14,19 +14,19 @@ use super::{Disk, DiskFile, MemoryDisk, is_inside};
 use crate::storage::lock;
 use crate::types::sync::{Arc, Mutex};
 
-/// A way in which syncs fail.
+/// A failure mode of fsync.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum SyncFault {
-    /// Syncs succeed.
+    /// Fsyncs succeed.
     #[default]
     None,
-    /// The next sync fails. Later syncs of that file report success and sync nothing, as Linux did ("fsyncgate").
+    /// The next fsync fails. Later fsyncs of that file report success and sync nothing, as Linux did ("fsyncgate").
     OnceThenLie,
-    /// Every sync fails.
+    /// Every fsync fails.
     Always,
 }
 
-/// A way in which reads fail.
+/// A failure mode of reads.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum ReadFault {
     /// Reads succeed.
@@ -69,12 +69,12 @@ impl FaultyDisk {
         lock(&self.state).room = bytes;
     }
 
-    /// Sets how syncs of files and directories fail from now on.
+    /// Sets how fsyncs of files and directories fail from now on.
     pub fn fail_syncs(&self, fault: SyncFault) {
         self.fail_syncs_after(0, fault);
     }
 
-    /// Sets how syncs fail after `good` more have succeeded.
+    /// Sets how fsyncs fail after `good` more have succeeded.
     pub fn fail_syncs_after(&self, good: u64, fault: SyncFault) {
         lock(&self.state).sync = (good, fault);
     }
@@ -89,13 +89,13 @@ impl FaultyDisk {
         lock(&self.state).read = (good, fault);
     }
 
-    /// Makes reads of an open file see one flipped bit. The file stays as it is.
+    /// Simulates bit rot: reads of an open file see one flipped bit. The file itself is unchanged.
     pub fn set_rot(&self, name: &str, offset: u64, bit: u64) {
         let mut state = lock(&self.state);
         state.rot = state.files.get(name).map(|file| (Arc::clone(file), offset, bit));
     }
 
-    /// Ends the rot. Returns its file, offset and bit, unless the file was removed or replaced meanwhile.
+    /// Clears the bit rot. Returns its file, offset and bit, unless the file has since been removed or replaced.
     pub fn take_rot(&self) -> Option<(String, u64, u64)> {
         let mut state = lock(&self.state);
         let (rotten, offset, bit) = state.rot.take()?;
@@ -108,7 +108,7 @@ impl FaultyDisk {
         lock(&self.state).hides_read_faults = are_hidden;
     }
 
-    /// Ends all faults of space, reads and syncs. Data that was lost stays lost.
+    /// Clears all space, read and fsync faults. Lost data stays lost.
     pub fn clear_faults(&self) {
         let mut state = lock(&self.state);
         state.room = None;
@@ -139,7 +139,8 @@ impl FaultyDisk {
         self.lose_unsynced(|_, _, _| Ok(Vec::new()))
     }
 
-    /// Like [`FaultyDisk::power_loss`], but a random number of the unsynced bytes stays, the last of them as garbage.
+    /// Like [`FaultyDisk::power_loss`], but leaves a torn write: a random prefix of the unsynced bytes, ending in
+    /// garbage.
     pub fn power_loss_torn(&self, random: &mut dyn FnMut() -> u64) -> io::Result<u64> {
         self.lose_unsynced(|file, synced, unsynced| {
             let mut tail = file.read(synced, random() % (unsynced + 1))?;
@@ -151,7 +152,7 @@ impl FaultyDisk {
         })
     }
 
-    /// Syncs every file of the inner disk. The simulated disk does not count that as a sync.
+    /// Fsyncs every file of the inner disk. The simulated disk does not count that as an fsync.
     ///
     /// # Errors
     /// Stops at the first file that fails, and returns its name with the error.
@@ -275,7 +276,7 @@ impl Disk for FaultyDisk {
 #[derive(Debug, Default)]
 struct FaultState {
     room: Option<u64>,
-    /// The number of syncs that still succeed, and the fault after them.
+    /// The number of fsyncs that still succeed, and the fault after them.
     sync: (u64, SyncFault),
     /// The number of reads that still succeed, and the fault after them.
     read: (u64, ReadFault),
@@ -368,7 +369,7 @@ fn step<T>(state: &Mutex<FaultState>, perform: impl FnOnce() -> io::Result<T>) -
 #[derive(Debug)]
 struct SyncState {
     bytes: u64,
-    /// Set when a sync of the file fails. Later syncs report success and do nothing, until all unsynced bytes are
+    /// Set when an fsync of the file fails. Later fsyncs report success and do nothing, until all unsynced bytes are
     /// written again.
     is_lying: bool,
 }
@@ -433,7 +434,7 @@ impl DiskFile for FaultyFile {
 
     fn sync(&self) -> io::Result<()> {
         step(&self.state, || {
-            // Taken before the sync, which promises nothing about bytes that are appended meanwhile.
+            // Read the size first, because fsync guarantees nothing about concurrent appends.
             let size = self.inner.size()?;
             let result = lock(&self.state).next_sync();
             let mut synced = lock(&self.synced);

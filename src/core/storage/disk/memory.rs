@@ -1,6 +1,6 @@
-//! Files in memory, with a model of what a crash leaves of them.
+//! An in-memory file system that models what survives a crash.
 //!
-//! The disk tracks what is durable: the bytes of each file at its last sync, and the entries of each directory at its
+//! The disk tracks what is durable: the bytes of each file at its last fsync, and the entries of each directory at its
 //! last `sync_dir`. As on a real disk, data survives a power loss only if both its bytes and its name were synced. The
 //! `after_*` methods return the disk that a machine would find on restart.
 //!
@@ -50,7 +50,7 @@ impl MemoryDisk {
     }
 
     /// Returns the disk after a power loss that keeps all names, but only the synced bytes. It exposes a rename that
-    /// comes before the sync of its file.
+    /// comes before the fsync of its file.
     #[must_use]
     pub fn after_power_loss_keeping_names(&self) -> MemoryDisk {
         self.after_power_loss_choosing(&mut || true)
@@ -78,8 +78,8 @@ impl MemoryDisk {
         image
     }
 
-    /// Cuts the power for the entries of `dir` alone, in place. Of its unsynced changes, those stay for which `choose`
-    /// returns `true`. Returns the number of the others.
+    /// Simulates a power loss in place, for the entries of `dir` only. Keeps each unsynced change for which `choose`
+    /// returns `true`, and returns the number lost.
     pub fn lose_unsynced_names(&self, dir: &str, choose: &mut dyn FnMut() -> bool) -> u64 {
         let DirTree { visible, durable, pending } = &mut *lock(&self.0);
         let mut lost = 0;
@@ -186,7 +186,7 @@ impl Disk for MemoryDisk {
 struct DirTree {
     visible: DirEntries,
     durable: DirEntries,
-    /// The changes that lead from `durable` to `visible`. A sync of the name's directory makes a change durable.
+    /// The changes that lead from `durable` to `visible`. An fsync of the name's directory makes a change durable.
     pending: Vec<(String, DirChange)>,
 }
 
@@ -219,7 +219,7 @@ impl DirEntries {
         if self.0.contains_key(name) { Err(ErrorKind::AlreadyExists.into()) } else { self.check_dir(parent(name)) }
     }
 
-    /// Applies a change. A rename has no effect if a power loss has taken its source.
+    /// Applies a change. A rename has no effect if its source did not survive a power loss.
     fn apply(&mut self, name: &str, change: &DirChange) {
         match change {
             DirChange::Create(inode) => {
@@ -275,7 +275,7 @@ impl DiskFile for Mutex<FileContent> {
     }
 
     fn rewrite(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        // A sync of this disk never fails, so there is nothing to make up for.
+        // An fsync never fails on this disk, so there is nothing to rewrite.
         debug_assert!(lock(self).bytes[offset as usize..].starts_with(bytes), "a rewrite changes the file");
         Ok(())
     }
@@ -298,7 +298,7 @@ impl DiskFile for Mutex<FileContent> {
         let mut content = lock(self);
         let size = usize::try_from(size).map_err(|_| ErrorKind::InvalidInput)?;
         if size < content.synced {
-            // The truncation is not durable before the next sync, so the bytes are kept for a power loss.
+            // The truncation is not durable before the next fsync, so the bytes are kept for a power loss.
             content.cut = content.durable().split_off(size);
             content.synced = size;
         }

@@ -1,6 +1,6 @@
-//! Files of the operating system.
+//! The real file system.
 //!
-//! A directory may come from a stranger. So no name leads out of it, and no symbolic link in it is followed.
+//! The data directory may be untrusted, so paths cannot escape it and symbolic links are not followed.
 //!
 //! Files that the operating system puts into directories, such as `.DS_Store`, are not listed.
 //!
@@ -76,7 +76,7 @@ impl DiskFile for RealFile {
     }
 }
 
-/// Fails for a name that could lead out of the directory.
+/// Rejects a path that could escape the directory.
 fn check_name(name: &str) -> io::Result<()> {
     // On Windows a backslash separates parts too, and a colon names a drive.
     let is_rooted = cfg!(windows) && name.contains(['\\', ':']);
@@ -114,7 +114,7 @@ fn is_system_entry(name: &str) -> bool {
         "@eaDir/",
         "lost+found/",
     ];
-    // Attributes of macOS on other file systems, trash cans, and deleted files that are still open.
+    // macOS attribute files, trash directories, and deleted files that are still open.
     const PREFIXES: [&str; 5] = ["._", ".Trash", ".nfs", ".smbdelete", ".fuse_hidden"];
     NAMES.contains(&name) || PREFIXES.iter().any(|prefix| name.starts_with(prefix))
 }

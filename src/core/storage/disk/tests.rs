@@ -16,7 +16,7 @@ fn read(disk: &dyn Disk, name: &str) -> Vec<u8> {
     bytes
 }
 
-/// The contract of [`Disk`], on any.
+/// Checks the [`Disk`] contract on any implementation.
 fn behaves(disk: &dyn Disk) {
     disk.create_dir("node1").unwrap();
     disk.create_dir("node1").unwrap();

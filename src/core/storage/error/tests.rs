@@ -1,4 +1,4 @@
-//! Tests for the text and code of storage errors. The tests of log, recovery and directory trigger the errors
+//! Tests for the text and code of storage errors. The tests of WAL, recovery and directory trigger the errors
 //! themselves.
 
 use super::*;

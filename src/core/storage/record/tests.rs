@@ -107,7 +107,7 @@ fn header_encoding_and_hashes_are_pinned() {
     insta::assert_snapshot!(hex(&compacted.encode()), @"6b7673696d6c6f6705000000000000008877665544332211650000000000000005000000000000006400000000000000fa000000000000004801d3b438f9b6b3");
     insta::assert_snapshot!(hex(&trailer(seed(0, 1), 1_000)), @"7d9c8e214bb81f32");
     insta::assert_snapshot!(format!("{:016x} {:016x}", seed(0, 1), seed(u64::MAX, 1)), @"2fbc593564db792e 7928e38151286e3c");
-    // Of the reference implementation: the empty input, seed 0, and the same with another seed.
+    // Test vectors from the reference implementation: the empty input with seed 0, and with another seed.
     assert_eq!(xxh3_64_with_seed(b"", 0), 0x2d06_8005_38d3_94c2);
     assert_ne!(xxh3_64_with_seed(b"", 1), xxh3_64_with_seed(b"", 0));
 }

@@ -1,23 +1,29 @@
-//! Log compaction: rewrites adjacent closed segments without their garbage (Bitcask's "merge").
+//! Compaction: rewrites a *run* of adjacent closed segments without their obsolete records (Bitcask's "merge").
 //!
-//! [`runs`] chooses a *run* of segments. The merge asks the table which records in the run are live, and copies those,
-//! a bounded number in each step. It reads nothing else. Then the log puts the copy in the run's place. The records keep
-//! their order, so a replay gives the same state. A record is dropped only if a replay does not need it:
+//! Each call of [`Store::maintain`] does a bounded amount of work in one of these states:
 //!
-//! - **A hidden entry**, which a later record has replaced or discarded. That record is synced before the run is removed,
-//!   and a further record says so. Otherwise a power loss, or unnoticed damage, could take both entries.
-//! - **A droppable entry** (a tombstone or an expired value at or below its floor), but only if no older segment has a
-//!   hidden entry. That could be an older value of the same key, which the next replay would bring back.
-//! - **A discard of whole ranges**, but only if the run begins with the oldest segment: then all that it applies to is in
-//!   the run and is dropped too. After a floor or a promise that is kept, discards are kept too, because they may limit it.
-//! - **A floor, promise or clearing** that is no longer the highest at any token of its range. A floor covers a promise.
+//! ```text
+//!        run chosen                     all shards scanned                   all copied
+//! idle -------------> find live records ------------------> copy to new file ----------> fsync, rename
+//!   ^                                                              | error                    |
+//!   +--------------------------------------------------------------+--------------------------+
+//! ```
+//!
+//! [`runs`] chooses the run. Records keep their order, and one is dropped only if a replay does not need it:
+//!
+//! - **A hidden entry**, which a later record replaced or discarded. The later record is provably fsynced before the
+//!   run is removed. Otherwise a power loss or undetected corruption could lose both entries.
+//! - **A droppable entry** (a tombstone or expired value at or below its floor), but only if no older segment has a
+//!   hidden entry. That could be an older value of the same key, which a replay would resurrect.
+//! - **A discard of whole ranges**, but only if the run starts at the oldest segment, so that everything it discards is
+//!   dropped with it. Discards after a retained floor or promise are kept, because they may reset part of it.
+//! - **A floor, promise or clear** that is no longer the highest anywhere in its range. A floor subsumes a promise.
 //! - **Any other control record** that is not the newest of its kind.
 //!
-//! The table is asked shard by shard. Later changes only make more garbage, because nothing is ever written into a run.
-//! The table points to the copies only when they can be read, so a failed merge leaves everything as it was.
+//! Concurrent writes are safe: they never go into the run, so they can only make more of it obsolete. The table
+//! switches to the copies only once they are readable, so an abandoned compaction changes nothing.
 //!
-//! A merge holds the keys of the run's live records in memory, about 40 bytes each. It walks the whole table, a bounded
-//! number of keys in each step.
+//! Compaction scans the whole table, and holds the run's live keys in memory (about 40 bytes each).
 
 use std::cmp::Reverse;
 use std::ops::RangeInclusive;
@@ -27,16 +33,16 @@ use super::runs::{CompactionChoice, SegmentUsage, choose};
 use super::*;
 use crate::storage::wal::CompactionWriter;
 
-/// The running merge, and the trigger for the next one.
+/// The running compaction, and the trigger for the next one.
 #[derive(Debug)]
 pub struct CompactionState {
     pub running: Option<Compaction>,
-    /// The bytes of records that fit into a segment.
+    /// The record capacity of a segment, in bytes.
     room: u64,
-    /// The state at the last search for a run: the segments, [`ControlRecords::changes`], and the open segment's size in
-    /// coarse steps. While it stays the same, another search would find nearly the same.
+    /// The segments, [`ControlRecords::changes`] and the open segment's approximate size at the last search for a run.
+    /// Searching again is pointless until one of them changes.
     last_search: Option<(Vec<u32>, u64, u64)>,
-    /// The live bytes of entries at that search. Deletes make much garbage and hardly any log, so they show only here.
+    /// The live entry bytes at the last search. This detects deletes, which free a lot but barely grow the WAL.
     last_live: u64,
 }
 
@@ -47,7 +53,7 @@ impl CompactionState {
     }
 }
 
-/// A merge in progress.
+/// A compaction in progress.
 #[derive(Debug)]
 pub struct Compaction {
     writer: CompactionWriter,
@@ -55,22 +61,22 @@ pub struct Compaction {
     run: RangeInclusive<u32>,
     /// `true` if droppable entries are dropped.
     drops_entries: bool,
-    /// `true` while discards can be dropped: the run begins the log, and no floor or promise was kept so far.
+    /// `true` while discards can be dropped: the run begins the WAL, and no floor or promise was kept so far.
     drops_discards: bool,
     records: CompactionRecords,
 }
 
-/// The live records of a run, by what the merge has done with them.
+/// The live records of a run, grouped by compaction progress.
 #[derive(Debug, Default)]
 struct CompactionRecords {
-    /// The number of shards that were asked for their records.
+    /// The number of shards scanned so far.
     shards_asked: usize,
-    /// The records that are not copied yet, with the key of an entry or `None` for a control record. When all shards
-    /// were asked, they are in reverse log order.
+    /// The records left to copy, each with its key (`None` for a control record). Sorted in reverse WAL order once all
+    /// shards are scanned.
     pending: Vec<(Location, Option<Key>)>,
-    /// The copied records, in log order.
+    /// The copied records, in WAL order.
     copied: Vec<(Location, MovedRecord)>,
-    /// The dropped entries. The table forgets them when the run is gone.
+    /// The dropped entries, to remove from the table once the run is replaced.
     dropped_entries: Vec<(Location, Key)>,
     /// The newest time of a dropped entry.
     newest_dropped: Time,
@@ -86,7 +92,7 @@ enum MovedRecord {
 }
 
 impl Store {
-    /// Sets how many records one step of a merge copies.
+    /// Sets the number of records copied per compaction step.
     pub(crate) fn set_compaction_step(&mut self, records: usize) {
         self.compaction_records = records;
     }
@@ -96,17 +102,17 @@ impl Store {
         self.wal.close_segment();
     }
 
-    /// Lets the next maintenance look for a run, even if the log has not changed since a merge failed.
+    /// Lets the next maintenance look for a run, even if the WAL has not changed since a compaction failed.
     pub(crate) fn retry_compaction(&self) {
         lock(&self.compacting).last_search = None;
     }
 
-    /// Returns `true` if a merge is running, which more calls of [`Store::maintain`] will finish.
+    /// Returns `true` if a compaction is running, which more calls of [`Store::maintain`] will finish.
     pub(crate) fn is_compacting(&self) -> bool {
         self.compacting.try_lock().is_ok_and(|compacting| compacting.running.is_some())
     }
 
-    /// Runs all merges that are due, or until `must_stop` says so between two steps.
+    /// Runs all due compactions. Checks `must_stop` between steps.
     ///
     /// # Errors
     /// As for [`Store::maintain`].
@@ -121,14 +127,14 @@ impl Store {
         Ok(())
     }
 
-    /// Does one bounded step of a merge, unless another thread is doing one.
+    /// Runs one bounded compaction step, unless another thread is running one.
     pub(super) fn compaction_step(&self) -> Result<(), StorageError> {
         let Some(mut compacting) = try_lock(&self.compacting) else { return Ok(()) };
         if compacting.running.is_none() {
             compacting.running = self.start_compaction(&mut compacting)?;
         }
 
-        // Taken out, so that an error abandons the merge.
+        // Take the state, so that an early return on error abandons the compaction.
         let Some(mut compaction) = compacting.running.take() else { return Ok(()) };
         if compaction.records.shards_asked < self.table.shards() {
             self.find_live_records(&mut compaction);
@@ -140,7 +146,7 @@ impl Store {
     }
 
     fn start_compaction(&self, compacting: &mut CompactionState) -> Result<Option<Compaction>, StorageError> {
-        // The second search follows a close. The caller may not come back before the next write, and none may come.
+        // Search again right after closing a segment, because an idle store may not be called again.
         for _ in 0..2 {
             let Some(segments) = self.segment_usage(compacting) else { break };
             let (entries, droppable) = self.table.len_and(|shard| shard.droppable);
@@ -157,7 +163,7 @@ impl Store {
                     }));
                 }
                 CompactionChoice::Close => {
-                    // The next record begins a new segment. This is one, in case no other comes.
+                    // A new segment starts only with the next record, so append a no-op.
                     self.wal.close_segment();
                     self.log_noop()?;
                     // The segment counts as closed only when its successor is written.
@@ -185,7 +191,7 @@ impl Store {
 
         let entries = self.table.usage();
         let mut control = self.control();
-        // Only a discard, a floor or a promise can put another one out of force.
+        // Floors and promises become outdated only through another discard, floor or promise.
         if last.is_none_or(|(_, last_changes, _)| last_changes != changes) {
             control.find_outdated(|body| is_in_force(&self.table, body));
         }
@@ -204,7 +210,7 @@ impl Store {
         Some(segments.iter().map(usage).collect())
     }
 
-    /// Asks the next shards for their records in the run. After the last shard it adds the control records, and sorts.
+    /// Scans the next shards for records in the run. After the last shard, adds the control records and sorts.
     fn find_live_records(&self, Compaction { run, drops_entries, records, .. }: &mut Compaction) {
         let mut keys = 0;
         while keys < KEYS_PER_RECORD * self.compaction_records && records.shards_asked < self.table.shards() {
@@ -223,7 +229,7 @@ impl Store {
 
         if records.shards_asked == self.table.shards() {
             records.pending.extend(self.control().live_in(run).map(|at| (at, None)));
-            // Reversed, so that `pop` returns the records in log order.
+            // Reversed, so that `pop` returns the records in WAL order.
             records.pending.sort_unstable_by_key(|(at, _)| Reverse(*at));
         }
     }
@@ -257,7 +263,7 @@ impl Store {
                         MovedRecord::Control(Box::new(body))
                     }
                     body if self.latest(body.kind()) == Some(at) => MovedRecord::Control(Box::new(body)),
-                    // A newer record has superseded it during the merge.
+                    // A newer record has superseded it during the compaction.
                     _ => continue,
                 },
             };
@@ -268,16 +274,16 @@ impl Store {
     }
 
     fn finish_compaction(&self, Compaction { mut writer, run, records, .. }: Compaction) -> Result<(), StorageError> {
-        // First, so that a full disk fails only the merge. If it refused the records below, the log would stop.
+        // Flush first, so that a full disk fails only the compaction. A failed append below would stop the WAL.
         writer.flush()?;
 
-        // The next session resumes after the newest time in the log. It must not assign a dropped version again.
+        // After a restart the clock resumes from the newest time in the WAL, and must not reuse a dropped version.
         let newest = records.newest_dropped.max(self.control().discarded_in(&run));
         self.log_time(newest)?;
-        // The records that turned the rest into garbage may be only staged.
+        // The records that supersede the dropped ones may still be staged.
         self.wal.sync()?;
-        // Damage to those records must not pass for a torn tail. Recovery would cut them off without a word, and a key
-        // whose old entry is gone too would count as deleted.
+        // The no-op proves that fsync. Without it, recovery could mistake corruption of those records for a torn write,
+        // and a key whose old entry was compacted away would silently appear deleted.
         self.log_noop()?;
         self.wal.sync()?;
 
@@ -285,7 +291,7 @@ impl Store {
         let mut output = None;
         self.wal.finish_compaction(writer, &mut |from, to| {
             output = Some(to.segment);
-            // The log reports the records in the order in which they were copied, so this finds the next one.
+            // The WAL reports the records in the order in which they were copied, so this finds the next one.
             match copied.find(|(at, _)| *at == from) {
                 Some((_, MovedRecord::Entry(key))) => self.table.lock(key.token()).relocate(&key, from, to),
                 Some((_, MovedRecord::Control(body))) => self.control().relocate(from, to, &body),
@@ -295,7 +301,7 @@ impl Store {
 
         for (at, key) in records.dropped_entries {
             let mut shard = self.table.lock(key.token());
-            // The key may have been written again during the merge. That entry must stay.
+            // The key may have been written again during the compaction. That entry must stay.
             if shard.get(&key).is_some_and(|slot| slot.at == at) {
                 shard.remove(&key);
                 self.cache().remove(&key);
@@ -311,7 +317,7 @@ impl Store {
     }
 }
 
-/// Returns `true` if a floor, a promise or a clearing is still the highest anywhere in its range.
+/// Returns `true` if a floor, promise or clear is still the highest somewhere in its range.
 pub(super) fn is_in_force(table: &Table, body: &RecordBody) -> bool {
     match *body {
         RecordBody::Discard { ref ranges, upto } => {
@@ -326,15 +332,15 @@ pub(super) fn is_in_force(table: &Table, body: &RecordBody) -> bool {
     }
 }
 
-/// Looking at this many keys of the table takes as long as copying one record.
+/// Scanning this many table keys costs about as much as copying one record.
 const KEYS_PER_RECORD: usize = 10;
 /// A step also ends after this many bytes: about what a disk reads and writes in ten milliseconds.
 const STEP_BYTES: u32 = 1 << 20;
 /// The number of searches for a run while the open segment fills up.
 const SEARCHES: u64 = 16;
-/// Another search is due when the live bytes have lost one part in so many.
+/// Search again when the live bytes have shrunk by 1 / `SHRINK_PARTS`.
 const SHRINK_PARTS: u64 = 8;
-/// The table is *cluttered* if it has more than one droppable entry for every so many others,
+/// The table is *cluttered* if its droppable entries exceed 1 / `CLUTTER_PARTS` of the others, plus an allowance.
 const CLUTTER_PARTS: u64 = 8;
-/// plus one for every so many bytes of a segment: a thousand for segments of 64 MiB.
+/// The allowance is one entry per this many segment bytes: about a thousand for 64 MiB segments.
 const CLUTTER_ROOM: u64 = 64 << 10;

@@ -1,7 +1,7 @@
-//! Control records: all records but the writes of keys.
+//! Control records: every WAL record that is not a write to a key.
 //!
-//! They are appended one at a time, under the lock of [`ControlRecords`]. It also tracks where they are, so that a merge
-//! can keep those that still matter.
+//! They are appended under the [`ControlRecords`] lock. That struct also tracks their locations, so that compaction can
+//! keep the live ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -10,7 +10,7 @@ use super::*;
 use crate::storage::record::{KIND_BALLOT, KIND_INCARNATION};
 use crate::storage::table::{Usage, UsageBySegment};
 
-/// The state in the control records of which only the newest of each kind matters.
+/// The state from those control records where the newest supersedes all others of its kind.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct LatestRecords {
     /// The location of the newest record, by [`RecordBody::kind`].
@@ -22,7 +22,7 @@ pub struct LatestRecords {
     pub is_ballot_lost: bool,
 }
 
-/// The control records of one log. A record is *live* until a newer one supersedes it or a merge drops it.
+/// The control records of one WAL. A record is *live* until a newer one supersedes it or a compaction drops it.
 #[derive(Debug, Default)]
 pub struct ControlRecords {
     pub latest: LatestRecords,
@@ -32,15 +32,15 @@ pub struct ControlRecords {
     usage: UsageBySegment,
     /// The bytes of superseded records, by segment.
     superseded: BTreeMap<u32, u64>,
-    /// The newest time of a discarded entry, by the segment of its record. The log may have that time nowhere else.
+    /// The newest timestamp of a discarded entry, by segment. It may appear nowhere else in the WAL.
     discarded: BTreeMap<u32, Time>,
     /// The number of live floors and promises.
     pub floors: u64,
     /// The floors and promises that were still in force at the last check.
     floors_in_force: BTreeMap<Location, RecordBody>,
-    /// The bytes of the others, by segment. They are part of `usage`, but a merge will drop them.
+    /// The bytes of outdated floors and promises, by segment. They count in `usage`, but compaction will drop them.
     pub outdated: BTreeMap<u32, u64>,
-    /// The end of the newest record. A request for a change that is already made must still wait for its commit.
+    /// The end of the newest record. A duplicate request logs nothing, but must still wait for this commit.
     pub position: WalPosition,
     /// The number of discards, floors and promises so far. Each may have turned records into garbage.
     pub changes: u64,
@@ -71,11 +71,11 @@ impl ControlRecords {
         }
     }
 
-    /// Registers that a merge has moved a record.
+    /// Registers that a compaction has moved a record.
     pub fn relocate(&mut self, from: Location, to: Location, body: &RecordBody) {
         match self.latest.locations.get_mut(&body.kind()) {
             Some(latest) if *latest != from => {
-                // A newer record has superseded it during the merge.
+                // A newer record has superseded it during the compaction.
                 add_bytes(&mut self.superseded, to);
                 return;
             }
@@ -86,9 +86,10 @@ impl ControlRecords {
         self.count(to, body);
     }
 
-    /// Returns the bytes of live records by segment, split into those that a merge keeps and those that it can drop.
+    /// Returns the bytes of live records by segment, split into those that a compaction keeps and those that it can
+    /// drop.
     pub fn usage(&self) -> BTreeMap<u32, Usage> {
-        // A merge that keeps a floor keeps the discards after it too.
+        // A compaction that keeps a floor keeps the discards after it too.
         let adjust = |usage: Usage| if self.floors == 0 { usage } else { Usage { kept: usage.bytes(), droppable: 0 } };
         self.usage.0.iter().map(|(segment, usage)| (*segment, adjust(*usage))).collect()
     }
@@ -110,13 +111,13 @@ impl ControlRecords {
         u64::from(info.bytes).saturating_sub(HEADER_BYTES as u64 + live_entries + controls)
     }
 
-    /// Returns the locations of the live records in these segments, in log order.
+    /// Returns the locations of the live records in these segments, in WAL order.
     pub fn live_in(&self, segments: &RangeInclusive<u32>) -> impl Iterator<Item = Location> {
         let start = Location { segment: *segments.start(), offset: 0, length: 0 };
         self.live.range(start..).take_while(|at| at.segment <= *segments.end()).copied()
     }
 
-    /// Registers that an entry of this `time` was discarded, whose record is in `segment`.
+    /// Records that an entry in `segment` with this `time` was discarded.
     pub fn add_discarded(&mut self, segment: u32, time: Time) {
         let newest = self.discarded.entry(segment).or_insert(time);
         *newest = time.max(*newest);
@@ -127,10 +128,10 @@ impl ControlRecords {
         self.discarded.range(segments.clone()).map(|(_, newest)| *newest).max().unwrap_or_default()
     }
 
-    /// Registers that these segments were merged into `output`, which is `None` if no record was kept.
+    /// Records that these segments were compacted into `output`, which is `None` if no record was kept.
     ///
-    /// The log has a clock record for `logged`, the newest time of the entries that the merge dropped. An entry that was
-    /// discarded after that has a copy in the output.
+    /// `logged` is the newest timestamp among the dropped entries, which a clock record preserves. Entries discarded
+    /// since then were copied to the output.
     pub fn finish_compaction(&mut self, segments: &RangeInclusive<u32>, output: Option<u32>, logged: Time) {
         let newest = self.discarded_in(segments);
         self.discarded.retain(|segment, _| !segments.contains(segment));
@@ -169,7 +170,7 @@ pub fn is_floor(body: &RecordBody) -> bool {
     matches!(body, RecordBody::Floor { .. } | RecordBody::Promise { .. })
 }
 
-/// Returns `true` for a discard of whole ranges, as opposed to a clearing up to some version.
+/// Returns `true` for a discard of whole ranges, as opposed to a clear up to some version.
 pub fn is_full_discard(body: &RecordBody) -> bool {
     matches!(body, RecordBody::Discard { upto: Version::MAX, .. })
 }
@@ -185,13 +186,13 @@ pub fn of_segment<T: Copy + Default>(sums: &BTreeMap<u32, T>, info: &SegmentInfo
 }
 
 impl Store {
-    /// Logs whether the node is recovering, if that is a change. Sync before answering.
+    /// Logs whether the node is recovering, if that is a change. Fsync before replying.
     pub fn set_recovering(&self, recovering: bool) -> StoreResult<WalPosition> {
         let lost = if recovering { LostData::Unsynced } else { LostData::Nothing };
         Ok(self.log_if(RecordBody::Recovering { lost }, |latest| (latest.lost != LostData::Nothing) != recovering)?)
     }
 
-    /// Logs that the node is recovering because it has lost synced records. Sync before answering.
+    /// Logs that the node is recovering because it has lost synced records. Fsync before replying.
     pub(crate) fn set_rolled_back(&self) -> StoreResult<WalPosition> {
         let lost = LostData::Synced;
         Ok(self.log_if(RecordBody::Recovering { lost }, |latest| latest.lost != lost)?)
@@ -199,30 +200,30 @@ impl Store {
 
     /// Returns `true` if the node is recovering from a power loss, and from nothing worse.
     pub(crate) fn has_lost_only_unsynced(&self) -> bool {
-        // A failed log could not record anything worse.
+        // A stopped WAL may have failed to record a worse loss.
         self.failure().is_none() && self.control().latest.lost == LostData::Unsynced
     }
 
-    /// Returns the boot of the machine in which unsynced writes were last acknowledged, unless none of them can be lost.
+    /// Returns the id of the last boot that acknowledged unsynced writes, or `None` if no such write is at risk.
     pub fn boot(&self) -> Option<u128> {
         self.control().latest.boot
     }
 
-    /// Logs that unsynced writes are acknowledged during `boot` (not 0), or with `None` that the log has all of them.
+    /// Logs that unsynced writes are acknowledged during `boot` (never 0). `None` logs that the WAL has all of them.
     ///
-    /// Sync before the next acknowledgement.
+    /// Fsync before the next acknowledgement.
     pub fn log_boot(&self, boot: Option<u128>) -> StoreResult<WalPosition> {
         Ok(self.log_if(RecordBody::Boot { boot }, |latest| latest.boot != boot)?)
     }
 
-    /// Reads the last ballot from the log. Returns `None` before the first.
+    /// Reads the last ballot from the WAL. Returns `None` before the first.
     pub(crate) fn ballot(&self) -> Result<Option<Vec<u8>>, StorageError> {
-        // The lock keeps a merge from moving the record.
+        // The lock keeps a compaction from moving the record.
         let control = self.control();
         let Some(&at) = control.latest.locations.get(&KIND_BALLOT) else { return Ok(None) };
         match self.wal.read(at)?.body {
             RecordBody::Ballot { encoded } => Ok(Some(encoded)),
-            // The checksum was right, so this is a bug and not a fault of the disk.
+            // The checksum passed, so this is a bug, not corruption.
             _ => panic!("the ballot should be at {at}, but the log has another record there"),
         }
     }
@@ -250,7 +251,7 @@ impl Store {
         self.record_end(at)
     }
 
-    /// Like [`Store::ballot_end`], for the whole log; `None` unless all of it is written.
+    /// Like [`Store::ballot_end`], for the whole WAL; `None` unless all of it is written.
     pub fn written_end(&self) -> Option<(Arc<str>, u64)> {
         self.wal.written_end()
     }
@@ -260,9 +261,9 @@ impl Store {
         self.control().latest.is_ballot_lost
     }
 
-    /// Logs the node's election state, or with an empty `ballot` that it was lost.
+    /// Logs the node's election state. An empty `ballot` means that the state was lost.
     ///
-    /// Sync, under every policy, before any answer that depends on it.
+    /// Fsync, under every policy, before any response that depends on it.
     pub fn log_ballot(&self, ballot: &[u8]) -> StoreResult<WalPosition> {
         Ok(self.log_if(RecordBody::Ballot { encoded: ballot.to_vec() }, |_| true)?)
     }
@@ -272,7 +273,7 @@ impl Store {
         self.control().latest.incarnation
     }
 
-    /// Logs the node's incarnation, if it is higher than the last. Sync, under every policy, before announcing it.
+    /// Logs the node's incarnation, if it is higher than the last. Fsync, under every policy, before announcing it.
     pub fn log_incarnation(&self, incarnation: u64) -> StoreResult<WalPosition> {
         Ok(self.log_if(RecordBody::Incarnation { incarnation }, |latest| latest.incarnation < incarnation)?)
     }
@@ -282,10 +283,10 @@ impl Store {
         Ok(self.log_time(time)?)
     }
 
-    /// Logs the time before a close, even if an earlier record has a later one: the clock may have been set back.
+    /// Logs a clock record at shutdown, even if the clock has not advanced or was set back.
     ///
-    /// Sync before and after. The record then says that all before it was synced, so recovery can tell damage there from
-    /// a torn tail.
+    /// Fsync before and after. The record then proves that all earlier records were fsynced, so recovery can
+    /// distinguish their corruption from a torn write.
     pub fn log_close(&self, time: Time) -> StoreResult<()> {
         let mut control = self.control();
         let record = RecordBody::Clock { time: time.max(control.latest.time) };
@@ -296,7 +297,7 @@ impl Store {
         self.log_if(RecordBody::Clock { time }, |latest| latest.time < time)
     }
 
-    /// Appends a record that changes nothing. Like every record, it says how far the log was synced before it.
+    /// Appends a record that changes no state. Its `synced` field still records how far the WAL is fsynced.
     pub(super) fn log_noop(&self) -> Result<(), StorageError> {
         let mut control = self.control();
         let unchanged = RecordBody::Clock { time: control.latest.time };

@@ -1,4 +1,4 @@
-//! Shows a store's cache and log to people. Nothing here changes them.
+//! Read-only views of a store's cache and WAL, for display.
 
 use super::compaction::is_in_force;
 use super::*;
@@ -27,17 +27,17 @@ impl Store {
         self.table.lock(key.token()).get(key)?.expires
     }
 
-    /// Returns how far the log is appended, written and synced.
+    /// Returns how far the WAL is appended, written and synced.
     pub fn wal_progress(&self) -> WalProgress {
         self.wal.progress()
     }
 
-    /// Lets `follower` [read](WalFollower::read) the log from `disk`, which has its files. Nothing may be merged meanwhile.
+    /// Lets `follower` [read](WalFollower::read) this store's WAL from `disk`. Compaction must not run concurrently.
     pub fn follow_wal(&self, follower: &mut WalFollower, disk: &dyn Disk, last: usize) -> NewRecords {
         follower.read_open(disk, &self.wal, last)
     }
 
-    /// Returns the records that are not written yet, in order. A log that has failed has none: it never writes them.
+    /// Returns the unwritten records in order. A stopped WAL returns none, because it will never write them.
     pub fn staged_records(&self) -> Vec<Record> {
         let mut records = Vec::new();
         let _ = self.wal.scan_staged(&mut |_, record| records.push(record));
@@ -45,11 +45,11 @@ impl Store {
     }
 }
 
-/// Finds the obsolete records of a log: those that a replay does not need, and that a [merge] can drop.
+/// Finds the obsolete records of a WAL: those that a replay does not need, and that [compaction] can drop.
 ///
-/// It replays the records into a table of its own, so the log need not be open. Later records make a record obsolete,
-/// so the end of a log can be judged without its beginning. The one exception is a tombstone that arrived below an
-/// earlier floor. A discard of whole ranges never counts as obsolete: that depends on the segments that are merged.
+/// Replays the records into a private table, so the WAL need not be open. Only later records make a record obsolete, so
+/// a suffix of the WAL is enough, except for a tombstone that arrived below an earlier floor. A discard of whole ranges
+/// is never reported, because that depends on which segments are compacted.
 #[derive(Debug)]
 pub struct ObsoleteRecords {
     table: Table,
@@ -68,7 +68,7 @@ impl Default for ObsoleteRecords {
 }
 
 impl ObsoleteRecords {
-    /// Adds the next record of the log.
+    /// Adds the next record of the WAL.
     pub fn push(&mut self, body: &RecordBody) {
         let index = self.lengths.len();
         let length = encoded_len(body) as u32;

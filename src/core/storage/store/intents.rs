@@ -1,7 +1,7 @@
-//! The entries of unfinished [transactions](crate::protocol::transaction): intents and records.
+//! Finds the intents and transaction records of unfinished [transactions](crate::protocol::transaction).
 //!
-//! A listing and the counts describe the old value of a key with an intent. Such an entry is never purged, even if that value is
-//! deleted or has expired.
+//! For a key with an intent, listings and counts describe the old value. Such an entry is never purged, even if the old
+//! value is deleted or expired.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +27,7 @@ impl Store {
     /// Returns the transactions whose intents or records are under `keys`, each with the keys of those intents.
     ///
     /// # Errors
-    /// An intent cannot be read from the log.
+    /// An intent cannot be read from the WAL.
     pub(crate) fn transactions_of<'a>(
         &self,
         keys: impl Iterator<Item = &'a Key>,

@@ -1,6 +1,6 @@
-//! Operations on ranges of tokens: pages of keys, a new epoch, discards, floors and promises.
+//! Operations on token ranges: paging, epoch changes, discards, floors and promises.
 //!
-//! Every change here returns a log position. Sync it before answering.
+//! Every change returns a WAL position, which the caller must fsync before replying.
 
 use super::*;
 use crate::types::Token;
@@ -13,14 +13,15 @@ impl Store {
         self.table.page_of(ranges, after, limit, |key, slot| Some((key.clone(), slot.version)))
     }
 
-    /// Like [`Store::versions`], and also says which keys have a value at `now`. It reads no value, and omits hidden keys.
+    /// Like [`Store::versions`], and also says which keys have a value at `now`. It reads no value, and omits hidden
+    /// keys.
     pub fn list(&self, ranges: &[TokenRange], after: Option<&Key>, limit: usize, now: Time) -> (Vec<KeyListing>, bool) {
         let listing = |key: &Key, slot| (!key.is_hidden()).then(|| KeyListing::of(key.clone(), slot, now));
         self.table.page_of(ranges, after, limit, listing)
     }
 
-    /// Like [`Store::list`], for the keys in `range` that `select` accepts, and in no order. It reads each shard from start
-    /// to end, which is several times faster than in the order of the keys. `visit` runs under the lock of a shard.
+    /// Like [`Store::list`], for the keys in `range` that `select` accepts, in arbitrary order. A sequential scan is
+    /// several times faster than key order. `visit` runs under a shard lock.
     pub fn list_unsorted(
         &self,
         range: TokenRange,
@@ -39,14 +40,15 @@ impl Store {
         self.table.parts(TokenRange::ALL).map(|(_, range)| range)
     }
 
-    /// Returns a digest of the shard of `token` in O(1). Two stores with the same one list the same for that shard.
+    /// Returns a digest of the shard of `token` in O(1). Stores with equal digests have equal listings for that shard.
     ///
     /// It is `None` if the shard has an entry with an expiry time or a lineage.
     pub fn shard_digest(&self, token: Token) -> Option<RangeDigest> {
         self.table.lock(token).plain_digest()
     }
 
-    /// Like [`Store::versions`], with whole entries: about `bytes` bytes at most, but at least one. It bypasses the cache.
+    /// Like [`Store::versions`], with whole entries: about `bytes` bytes at most, but at least one. It bypasses the
+    /// cache.
     ///
     /// # Errors
     /// A record cannot be read.
@@ -71,9 +73,10 @@ impl Store {
         self.read_page(keys.iter().filter_map(with_slot).collect(), bytes, |_, _| None)
     }
 
-    /// Reads the first entries of `page` whose records fit into `bytes`, but at least one. Returns true if some are left.
+    /// Reads the first entries of `page` whose records fit into `bytes`, but at least one. Returns true if some are
+    /// left.
     ///
-    /// `was_read` supplies the entries that need no read.
+    /// `was_read` supplies entries that were read ahead.
     pub(super) fn read_page(
         &self,
         page: Vec<(Key, Slot)>,
@@ -95,8 +98,7 @@ impl Store {
         Ok((entries, false))
     }
 
-    /// Calls `visit` with every entry, in the order of the log. Like [`Store::peek`] it changes nothing. No
-    /// merge runs meanwhile.
+    /// Calls `visit` with every entry in WAL order, blocking compaction. Like [`Store::peek`], it has no side effects.
     ///
     /// # Errors
     /// A record cannot be read.
@@ -124,7 +126,7 @@ impl Store {
         locations.sort_unstable_by_key(|at| WalPosition::from(*at));
         self.wal.peek_each(&locations, &mut |record| match record.body {
             RecordBody::Version { key, entry } => visit(key, entry),
-            // The checksum was right, so this is a bug and no fault of the disk.
+            // The checksum passed, so this is a bug, not corruption.
             _ => panic!("record {} should be an entry, but is a control record", record.sequence),
         })
     }
@@ -136,7 +138,7 @@ impl Store {
 
     /// Calls `visit` with each key in `range`, its version, and whether it has a value at `now`.
     ///
-    /// The keys come in no order, which is faster than pages. `visit` runs under the lock of a shard.
+    /// The order is arbitrary, which is faster than paging. `visit` runs under a shard lock.
     pub(crate) fn visit(&self, range: TokenRange, now: Time, mut visit: impl FnMut(&Key, Version, bool)) {
         for (shard, part) in self.table.lock_parts(range) {
             for (key, slot) in shard.current_within(part).filter(|(key, _)| !key.is_hidden()) {
@@ -152,7 +154,7 @@ impl Store {
         self.table.digests(groups, now)
     }
 
-    /// Adopts a topology: from now on the store takes only requests of `epoch`. Does nothing unless the epoch is newer.
+    /// Adopts a topology, after which the store accepts only requests at `epoch`. Does nothing unless `epoch` is newer.
     ///
     /// It also discards the ranges `discard`, and all entries up to `cleared_before`. It locks all shards at once.
     pub fn raise_epoch(
@@ -189,15 +191,15 @@ impl Store {
         Ok(control.position)
     }
 
-    /// Drops the entries, floors and promises of `ranges`. A range of one token keeps its ballot, on which a prepare may
-    /// rely.
+    /// Drops the entries, floors and promises of `ranges`. A range of one token keeps its ballot, on which a prepare
+    /// may rely.
     pub fn discard(&self, epoch: Epoch, ranges: &[TokenRange]) -> StoreResult<WalPosition> {
         self.discard_upto(epoch, ranges, Version::MAX)
     }
 
     /// Drops the value of `key` if it is at or below `floor`: a replica with that floor lacks it, so it was deleted.
     ///
-    /// The floor stays at the key's token for good. Returns `None` if there was no such value.
+    /// The floor becomes permanent at the key's token. Returns `None` if there was no such value.
     pub(crate) fn drop_deleted(&self, epoch: Epoch, key: &Key, floor: Version) -> StoreResult<Option<WalPosition>> {
         let slot = self.table.lock(key.token()).current(key);
         let is_deleted = slot.is_some_and(|slot| (!slot.tombstone || slot.has_intent) && slot.version <= floor);
@@ -208,8 +210,8 @@ impl Store {
         Ok(Some(position))
     }
 
-    /// Replaces each value that has expired `by` this time with a tombstone of its version, so that a merge frees its
-    /// bytes. Digests do not change. O(keys).
+    /// Replaces each value that has expired `by` this time with a tombstone of its version, so that a compaction frees
+    /// its bytes. Digests do not change. O(keys).
     pub(crate) fn expire(&self, epoch: Epoch, by: Time) -> StoreResult<()> {
         // The keys are collected first, because `absorb` locks their shards itself.
         let mut expired = Vec::new();
@@ -223,7 +225,7 @@ impl Store {
             }
         }
 
-        // A merge leaves the last two segments alone. If much is freed, two new ones begin, so that it need not wait.
+        // Compaction skips the last two segments. If a lot was freed, roll twice so that it can start right away.
         let is_much = freed > self.wal.bytes() / 2;
         if is_much {
             self.wal.close_segment();
@@ -238,7 +240,7 @@ impl Store {
         Ok(())
     }
 
-    /// Returns the key, the version and the time of expiry of each value that has a TTL, in no order. O(keys).
+    /// Returns the key, version and expiry time of each value with a TTL, in arbitrary order. O(keys).
     pub(crate) fn expiring(&self) -> Vec<(Key, Version, Time)> {
         let mut values = Vec::new();
         for shard in self.table.lock_each() {
@@ -303,7 +305,7 @@ impl Store {
         Ok(control.position)
     }
 
-    /// Promises that [`Store::put`] takes nothing new at or below `upto` in `ranges`.
+    /// Promises that [`Store::put`] will accept no new entry at or below `upto` in `ranges`.
     pub fn promise(&self, epoch: Epoch, ranges: &[TokenRange], upto: Version) -> StoreResult<WalPosition> {
         let mut control = self.control_in(epoch)?;
         for &range in ranges {
@@ -317,25 +319,24 @@ impl Store {
         Ok(control.position)
     }
 
-    /// Takes over the `floors` of a replica whose entries will follow. Repeating it does nothing.
+    /// Inherits the `floors` of a replica that is about to send its entries. Idempotent.
     ///
-    /// It makes that replica's promises. It also drops entries that have arrived since the range began to move, if that
-    /// replica would have refused them: their keys are deleted there for good.
+    /// Adopts the sender's promises. Also drops entries received since the range began to move that the sender would
+    /// have rejected, because their keys are permanently deleted there.
     pub fn inherit(&self, epoch: Epoch, floors: &[RangeFloor]) -> StoreResult<WalPosition> {
         for &RangeFloor { range, floor, promised } in floors {
             let mut refused = Vec::new();
             for (shard, part) in self.table.lock_parts(range) {
                 for (key, slot) in shard.within(part) {
-                    // Entries at or below this store's own promise stay. Otherwise a repeated call would drop the
-                    // entries that the replica has sent since the first.
-                    // An old ballot does no harm.
+                    // Keep entries at or below our own promise, or a repeated call would drop entries that the sender
+                    // has transferred since the first call. Old ballots are harmless.
                     if slot.version <= floor && shard.bound(key.token()) < slot.version && !key.is_ballot() {
                         refused.push(TokenRange::single(key.token()));
                     }
                 }
             }
 
-            // A discard needs ascending, disjoint ranges. The keys came in no order, and may share a token.
+            // A discard needs ascending, disjoint ranges. The keys came in arbitrary order, and may share a token.
             refused.sort_unstable();
             refused.dedup();
             self.discard(epoch, &refused)?;

@@ -1,10 +1,10 @@
-//! Reads the records of many pages at once.
+//! Read-ahead for range transfers.
 //!
-//! Pages go by token, and the log is in the order of writing. So each entry of a page costs a system call, and on a cold
-//! disk a seek. The entries of some hundred pages lie close enough together to be read in one pass over the log.
+//! Pages are in token order but the WAL is in write order, so each entry costs a system call, and a seek on a cold
+//! disk. The entries of a few hundred pages are dense enough to read in one pass over the WAL.
 //!
-//! The table still decides what a page holds. A record that was read ahead is used only if the table still points at
-//! it, so writes, discards and merges need not know of it.
+//! The table still determines a page's contents. A buffered record is used only if the table still points to it, so
+//! writes, discards and compaction need not invalidate the buffer.
 //!
 //! Caveat: a store reads ahead for one stream at a time, which bounds the memory. The others read entry by entry.
 
@@ -22,7 +22,7 @@ pub(super) struct ReadAhead {
     cursor: Option<Key>,
     /// The records that no page has taken yet, in key order.
     records: VecDeque<BufferedRecord>,
-    /// Their bytes in the same order, so that a page finds them side by side.
+    /// The records' bytes in the same order, so that each page is contiguous.
     buffer: Vec<u8>,
     /// The last location that was read and verified. After an error the buffer lacks the later ones.
     read_upto: Option<Location>,
@@ -53,7 +53,7 @@ impl ReadAhead {
         in_log.sort_unstable_by_key(|(at, _)| WalPosition::from(*at));
         let (locations, offsets): (Vec<_>, Vec<_>) = in_log.into_iter().unzip();
         self.read_upto = None;
-        // An error only ends the reading ahead. If it lasts, the page that needs the record reports it.
+        // An error only ends the read-ahead. If it persists, the page that needs the record reports it.
         let _ = wal.copy_each(&locations, &mut |nth, record| {
             self.buffer[offsets[nth]..][..record.len()].copy_from_slice(record);
             self.read_upto = Some(locations[nth]);
@@ -77,7 +77,8 @@ impl ReadAhead {
 }
 
 impl Store {
-    /// Like [`Store::entries`], for a stream that will ask for the following pages too. The sizes are those of `limits`.
+    /// Like [`Store::entries`], for a stream that will ask for the following pages too. The sizes are those of
+    /// `limits`.
     ///
     /// # Errors
     /// A record of this page cannot be read.
@@ -90,7 +91,7 @@ impl Store {
         let (page, more) = self.table.page(ranges, after, limits.page_keys);
         let mut ahead = lock(&self.read_ahead);
         if more && ahead.records.is_empty() {
-            // The records of this page tell about how many will fit.
+            // Estimate how many records fit from the sizes in this page.
             let page_bytes: usize = page.iter().map(|(_, slot)| slot.at.length as usize).sum();
             let count = limits.read_ahead_bytes.saturating_mul(page.len()) / page_bytes.max(1);
             let (wanted, _) = self.table.page_of(ranges, after, count, |key, slot| Some((key.token(), slot.at)));
@@ -110,7 +111,7 @@ impl Store {
         Ok((entries, more))
     }
 
-    /// Frees what was read ahead for a stream that may never go on. The caller holds no other lock of the store.
+    /// Frees the read-ahead buffer, whose stream may never resume. The caller must hold no other store lock.
     pub(super) fn forget_read_ahead(&self) {
         *lock(&self.read_ahead) = ReadAhead::default();
     }

@@ -1,11 +1,11 @@
-//! Chooses the segments to merge, and decides when to close the open segment so that it can be merged.
+//! The compaction policy: chooses which segments to compact, and when to close the open segment early.
 //!
-//! Normally it chooses the run that frees the most bytes, if half of the run is garbage. But droppable entries also take
-//! memory, and can lie among many live ones. If there are too many, the segments that hold them or keep them from being
-//! dropped are rewritten regardless, oldest first.
+//! Normally it picks the run that frees the most bytes among those that are at least half garbage. But droppable
+//! entries also use memory, and may be scattered among live ones. If there are too many, the segments that hold them or
+//! block their removal are compacted regardless, oldest first.
 //!
-//! The two youngest segments are left alone, unless the log is *wasteful*: several times as large as its live records. That
-//! is the state after a clear or many deletes, and no later write may come to make those segments old.
+//! The two newest segments are skipped unless the WAL is *wasteful*: several times the size of its live records. That
+//! happens after a clear or a mass delete, and further writes may never come to age those segments.
 
 use std::cmp::Reverse;
 
@@ -18,11 +18,11 @@ pub struct SegmentUsage {
     pub closed: bool,
     /// All records.
     pub payload: u64,
-    /// The records that every merge keeps.
+    /// The records that every compaction keeps.
     pub kept: u64,
     /// The droppable entries.
     pub droppable: u64,
-    /// The discards. Only a merge that begins with the oldest segment drops them.
+    /// The discards. Only a compaction that begins with the oldest segment drops them.
     pub discards: u64,
     /// The entries that a later record has replaced or discarded.
     pub hidden: u64,
@@ -31,8 +31,8 @@ pub struct SegmentUsage {
 /// The next action of compaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum CompactionChoice {
-    /// Merge the adjacent segments `run`, oldest first. `is_clean_before` is `true` if no older segment has a hidden
-    /// entry, so that droppable entries can go.
+    /// Compact the adjacent segments `run`, oldest first. `is_clean_before` is `true` if no older segment has a hidden
+    /// entry, so droppable entries can be purged.
     Compaction { run: Vec<u32>, is_clean_before: bool },
     /// Close the open segment.
     Close,
@@ -40,7 +40,7 @@ pub enum CompactionChoice {
     Wait,
 }
 
-/// Chooses the next action. A segment has `room` bytes for records. `is_cluttered` says that too much is droppable.
+/// Chooses the next action. `room` is a segment's capacity in bytes; `is_cluttered` means too many droppable entries.
 pub fn choose(segments: &[SegmentUsage], room: u64, is_cluttered: bool) -> CompactionChoice {
     let closed_count = segments.iter().take_while(|usage| usage.closed).count();
     let (closed, open) = segments.split_at(closed_count);
@@ -61,10 +61,10 @@ pub fn choose(segments: &[SegmentUsage], room: u64, is_cluttered: bool) -> Compa
         return CompactionChoice::Compaction { run, is_clean_before: is_clean(&closed[..start]) };
     }
 
-    // Only closed segments are merged, so garbage in the open one stays until it is closed.
+    // Only closed segments are compacted, so garbage in the open one stays until it is closed.
     let is_worth_closing = |open: &SegmentUsage| {
         let holds_clutter = is_cluttered && open.droppable > 0;
-        // At twice the live bytes it is half garbage, so the merge that follows will take it.
+        // At twice the live bytes the segment is half garbage, so it will qualify for compaction.
         let holds_waste = is_wasteful && open.payload > (room / SMALL_PARTS).max(live * 2);
         holds_clutter || holds_waste
     };
@@ -77,7 +77,7 @@ fn is_clean(older: &[SegmentUsage]) -> bool {
 
 /// Returns the run with the most garbage, among those that are half garbage and whose live records fit one segment.
 ///
-/// Each such merge at least halves its input, so merging comes to an end.
+/// Each such compaction at least halves its input, so repeated compaction terminates.
 fn most_garbage(settled: &[SegmentUsage], room: u64) -> Option<(usize, usize)> {
     let mut best = None;
     for start in 0..settled.len() {
@@ -111,7 +111,7 @@ fn most_garbage(settled: &[SegmentUsage], room: u64) -> Option<(usize, usize)> {
 
 /// Returns the oldest segment with hidden or droppable entries, and the segments after it that fit into one with it.
 ///
-/// After its merge it has neither, so this comes to an end too.
+/// Compaction leaves that segment with neither, so this terminates too.
 fn oldest_clutter(closed: &[SegmentUsage], room: u64) -> Option<(usize, usize)> {
     let start = closed.iter().position(|usage| usage.hidden + usage.droppable > 0)?;
 
@@ -130,12 +130,12 @@ fn oldest_clutter(closed: &[SegmentUsage], room: u64) -> Option<(usize, usize)> 
     Some((start, end))
 }
 
-/// The longest run. It keeps the search cheap, however long the log is.
+/// The longest run. It keeps the search cheap, however long the WAL is.
 const RUN_SEGMENTS: usize = 64;
 /// The largest run, in bytes of records. With the headers it stays below the size limit of a segment.
 const RUN_BYTES: u64 = 2 << 30;
-/// A log is wasteful if it holds this many times its live bytes, and more than 1 / `SMALL_PARTS` of a segment. So a small
-/// store has a small log.
+/// A WAL is wasteful if it holds this many times its live bytes, and more than 1 / `SMALL_PARTS` of a segment. So a
+/// small store has a small WAL.
 const WASTEFUL_TIMES_LIVE: u64 = 4;
 const SMALL_PARTS: u64 = 8;
 
@@ -143,7 +143,7 @@ const SMALL_PARTS: u64 = 8;
 mod tests {
     use super::*;
 
-    /// Closed segments with so many bytes of records, of which so many are kept and so many droppable, and an open one.
+    /// Builds closed segments from (total, kept, droppable) bytes, followed by an empty open segment.
     fn contents(closed: &[(u64, u64, u64)]) -> Vec<SegmentUsage> {
         let content = |(index, (payload, kept, droppable)): (usize, &(u64, u64, u64))| SegmentUsage {
             segment: index as u32,
@@ -168,17 +168,17 @@ mod tests {
     #[test]
     fn chooses_run_with_most_garbage() {
         let run = |closed| run(closed, false);
-        // The open segment is never in it, nor the youngest of the closed ones.
+        // A run never includes the open segment or the newest closed one.
         assert_eq!(run(&[(1_000, 501, 0), (1_000, 0, 0)]), None);
         assert_eq!(run(&[(1_000, 500, 0), (1_000, 0, 0)]), Some(vec![0]));
-        // Unless the whole log is wasteful.
+        // Unless the whole WAL is wasteful.
         assert_eq!(run(&[(1_000, 250, 0)]), None);
         assert_eq!(run(&[(1_000, 249, 0)]), Some(vec![0]));
-        // Only where nothing is hidden before it does what is droppable count as garbage.
+        // Droppable entries count as garbage only if no older segment has hidden entries.
         assert_eq!(run(&[(1_000, 400, 600), (500, 0, 0)]), Some(vec![0]));
         assert_eq!(run(&[(1_000, 1_000, 0), (1_000, 400, 600), (9, 9, 0)]), Some(vec![1]));
         assert_eq!(run(&[(1_000, 900, 0), (1_000, 400, 600), (9, 9, 0)]), None);
-        // What is live must fit one segment, and the run is adjacent.
+        // The live records must fit one segment, and the run must be contiguous.
         assert_eq!(run(&[(1_000, 500, 0), (1_000, 500, 0), (9, 9, 0)]), Some(vec![0, 1]));
         assert_eq!(run(&[(1_000, 400, 0), (1_000, 400, 0), (1_000, 400, 0), (9, 9, 0)]), Some(vec![0, 1]));
         assert_eq!(run(&[(1_000, 100, 0), (1_000, 999, 0), (1_000, 100, 0), (9, 9, 0)]), Some(vec![0]));

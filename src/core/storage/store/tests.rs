@@ -1,4 +1,4 @@
-//! Tests the store on in-memory disks. Segments are tiny, so rolls and merges are frequent.
+//! Tests the store on in-memory disks. Segments are tiny, so rolls and compactions are frequent.
 
 use super::*;
 use crate::storage::disk::{FaultyDisk, MemoryDisk};
@@ -27,7 +27,7 @@ fn value(number: u64, length: usize) -> Value {
     bytes.into()
 }
 
-/// A version with a value that its version tells from others.
+/// Returns an entry whose value is derived from its version.
 fn entry(time: u64) -> Entry {
     Entry::new(Some(value(time, 8)), version(time), None)
 }
@@ -67,7 +67,7 @@ fn get(store: &Store, number: u64) -> Option<Entry> {
     store.get(store.epoch(), &key(number), CacheMode::Fill).unwrap().found
 }
 
-/// Everything held, by reading it.
+/// Reads all entries of the store.
 fn contents(store: &Store) -> Vec<(Key, Entry)> {
     let (entries, more) = store.entries(&[TokenRange::ALL], None, usize::MAX, usize::MAX).unwrap();
     assert!(!more);
@@ -78,7 +78,7 @@ fn assert_sound(store: &Store) {
     assert_eq!(store.verify().unwrap(), []);
 }
 
-/// Runs merges until there is none to run. Time stands still, so that no interval's sync is due. How many ended.
+/// Runs all due compactions and returns how many finished. Time is frozen, so no periodic fsync runs.
 fn compact_all(store: &Store) -> usize {
     let mut compactions = 0;
     for _ in 0..10_000 {
@@ -97,7 +97,7 @@ fn upper_half() -> TokenRange {
     TokenRange { first: Token(1 << 63), last: Token(u64::MAX) }
 }
 
-/// Heads or tails, by the bits of `seed` again and again.
+/// Returns coin flips that cycle through the bits of `seed`.
 fn coin(seed: u64) -> impl FnMut() -> bool {
     let mut bits = seed;
     move || {

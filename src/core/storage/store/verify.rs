@@ -1,7 +1,8 @@
-//! Checks a store against its own log (invariants WAL-3, CACHE-1 and STAT-1).
+//! Checks that the table matches the WAL (WAL-3), the cache matches the table (CACHE-1), and the read counters add up
+//! (STAT-1).
 //!
-//! The log is replayed in the plainest way, with maps and lists and without the code that opens a store. The result is
-//! compared with the table, its counts and the cache. This blocks the store, and needs about as much memory as its table.
+//! The WAL is replayed naively, sharing no logic with [`Store::open`], and compared with the in-memory state. This
+//! blocks the store and needs about as much memory as its table.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -14,13 +15,13 @@ use crate::storage::table::{Usage, digest_of, total_usage};
 use crate::types::{Invariant, Token, Violation};
 
 impl Store {
-    /// Reads the whole log again and compares it with the state in memory. It takes all locks, and changes nothing.
-    /// Nothing may be committed meanwhile. For checkers.
+    /// Rereads the whole WAL and compares it with the in-memory state, for checkers. Takes all locks and changes
+    /// nothing. No commit may run concurrently.
     ///
     /// Returns the first 100 differences.
     ///
     /// # Errors
-    /// The log has failed or cannot be read.
+    /// The WAL has failed or cannot be read.
     pub fn verify(&self) -> Result<Vec<Violation>, StorageError> {
         let _compacting = lock(&self.compacting);
         let control = self.control();
@@ -54,7 +55,7 @@ impl Store {
     }
 }
 
-/// The state that a log describes, computed without any cleverness.
+/// The state that a WAL describes, computed naively.
 #[derive(Default)]
 struct NaiveReplay {
     /// The entries of each shard.
@@ -63,9 +64,9 @@ struct NaiveReplay {
     hidden: BTreeMap<u32, u64>,
     /// Pairs of an earlier and a later record with the same key and version.
     ties: Vec<(Location, Location)>,
-    /// The discards, floors and promises, in log order.
+    /// The discards, floors and promises, in WAL order.
     range_records: Vec<(Location, RecordBody)>,
-    /// The changes of floors in log order. `None` resets a range.
+    /// The changes of floors in WAL order. `None` resets a range.
     floors: Vec<(TokenRange, Option<Version>)>,
     promises: Vec<(TokenRange, Option<Version>)>,
     cleared: Vec<(TokenRange, Option<Version>)>,
@@ -74,7 +75,7 @@ struct NaiveReplay {
 }
 
 impl NaiveReplay {
-    /// `table` only tells the shard of a token.
+    /// `table` is used only to map tokens to shards.
     fn apply(&mut self, table: &Table, at: Location, epoch: Epoch, body: RecordBody) {
         match body {
             RecordBody::Version { .. } => {}
@@ -158,7 +159,7 @@ fn highest(changes: &[(TokenRange, Option<Version>)], token: Token) -> Version {
     highest
 }
 
-/// The comparison of a locked store with its log. Each method passes its differences to `report`.
+/// The comparison of a locked store with its WAL. Each method passes its differences to `report`.
 struct StoreCheck<'a> {
     store: &'a Store,
     shards: &'a [ShardGuard<'a>],
@@ -269,7 +270,7 @@ impl StoreCheck<'_> {
         }
     }
 
-    /// Recounts the totals that only steer the store's own work, and show in no answer.
+    /// Recounts the internal totals that no response exposes.
     fn totals(&self, control: &ControlRecords, report: &mut dyn FnMut(Violation)) {
         let mut compare = |what: &str, held: u64, counted: usize| {
             if held != counted as u64 {
@@ -307,7 +308,7 @@ impl StoreCheck<'_> {
             report(Violation::new(Invariant::Wal3, "the control records", "another size", "that in the log"));
         }
 
-        // If a merge got the hidden bytes wrong, it could drop a tombstone before the value that it deletes.
+        // If a compaction got the hidden bytes wrong, it could drop a tombstone before the value that it deletes.
         let entries = total_usage(self.shards.iter().map(|shard| &**shard));
         // The count is exact only for a segment whose records are all written.
         for info in self.store.wal.segments().into_iter().filter(|info| info.closed || !self.has_staged) {

@@ -13,9 +13,9 @@ use crate::types::{Key, RangeDigest, Time, TokenRange, Version};
 /// The bytes of live records in one segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Usage {
-    /// The records that every merge keeps.
+    /// The records that every compaction keeps.
     pub kept: u64,
-    /// The records that a merge can drop, if no older segment still needs them.
+    /// The records that a compaction can drop, if no older segment still needs them.
     pub droppable: u64,
 }
 
@@ -65,7 +65,7 @@ pub fn total_usage(shards: impl Iterator<Item: Deref<Target = Shard>>) -> BTreeM
 impl Table {
     /// Returns the digest of each group of ranges at `now`. All ranges must be disjoint.
     ///
-    /// A shard that lies inside one range contributes its totals. Only shards that a range cuts are walked.
+    /// A shard that one range fully covers contributes its totals. Only partly covered shards are scanned.
     pub fn digests(&self, groups: &[impl AsRef<[TokenRange]>], now: Time) -> Vec<RangeDigest> {
         let mut ranges: Vec<(TokenRange, usize)> = Vec::new();
         for (group, members) in groups.iter().enumerate() {
@@ -115,8 +115,8 @@ impl Shard {
         RangeDigest { versions: self.len() as u64 - self.droppable, tombstones, sum: self.sum, floors: 0 }
     }
 
-    /// Returns the digest in O(1), unless an entry has an expiry time or a lineage. Such an entry can change while it keeps
-    /// its version, so only without them do equal digests mean equal entries.
+    /// Returns the digest in O(1), or `None` if any entry has a TTL or a lineage. Such an entry can change without a
+    /// new version, so equal digests would not imply equal entries.
     pub fn plain_digest(&self) -> Option<RangeDigest> {
         (self.updated == 0 && !self.slots.any_expires()).then(|| self.digest(Time(0)))
     }
@@ -144,7 +144,7 @@ impl Shard {
     #[inline]
     pub(super) fn count_replacement(&mut self, key: &Key, old: Option<Slot>, new: Slot) {
         let is_lasting = |slot: &Slot| slot.is_plain_value() && slot.expires.is_none();
-        // Most writes replace one plain value by another, which leaves all numbers of entries as they are.
+        // Fast path: most writes replace one plain value with another, which changes no entry count.
         if let Some(old) = old.filter(|old| is_lasting(old) && is_lasting(&new)) {
             self.sum = self.sum.wrapping_add(digest_of(key, new.version)).wrapping_sub(digest_of(key, old.version));
             self.usage.count(new.at, false, u64::wrapping_add);
@@ -187,7 +187,7 @@ impl Shard {
     }
 }
 
-/// Returns one entry's term of a digest. A sum of terms does not depend on their order, and a term can be taken out again.
+/// Returns one entry's hash. A digest sums these, so it is order-independent and can be updated incrementally.
 pub fn digest_of(key: &Key, version: Version) -> u64 {
     let mut bytes = [0; 16];
     put_version(&mut bytes.as_mut_slice(), version);

@@ -1,4 +1,4 @@
-//! A step function from tokens to versions, for floors, promises and clearings.
+//! A step function from tokens to versions, for floors, promises and clears.
 
 use std::iter::once;
 

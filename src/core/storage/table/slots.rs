@@ -1,4 +1,4 @@
-//! The keys of one shard, with their slots. A key, inline if it is short, and all that a read needs take 64 bytes.
+//! The key-to-slot map of one shard. A key (inline if short) and its packed slot take 64 bytes.
 //!
 //! An expiry time does not fit, and few values have one. So expiry times are in a second map, and a flag in the slot
 //! says when to look there.
@@ -16,8 +16,8 @@ use crate::types::{ByToken, Key, Time, Token, TokenRange, Version};
 #[derive(Debug, Default)]
 pub struct Slots {
     map: KeyMap<PackedSlot>,
-    /// The positions in `map` in key order, kept from one page to the next. It is out of date if its length differs from
-    /// the map's, so it is emptied when a key is removed.
+    /// The positions in `map` in key order, cached between pages. A length mismatch marks the cache as stale, so
+    /// removing a key must clear it.
     order: Vec<u32>,
     /// The expiry times of the flagged slots. All tokens here have the same top bits, so the hash rotates them away.
     expiries: HashMap<Key, Time, ByToken<32>>,
@@ -39,7 +39,7 @@ impl Slots {
         let len = self.len();
         let old = mem::replace(self.map.get_or_insert_with(key, || packed), packed);
 
-        // The old expiry time goes first, because the new one has the same key in the map.
+        // Remove the old expiry time before inserting the new one under the same key.
         let old = (self.len() == len).then(|| self.take_expiry(key, old));
         if let Some(at) = slot.expires {
             self.expiries.insert(key.clone(), at);
@@ -58,7 +58,7 @@ impl Slots {
         !self.expiries.is_empty()
     }
 
-    /// Returns the entries in `range`, in no order.
+    /// Returns the entries in `range`, in arbitrary order.
     pub fn within(&self, range: TokenRange) -> impl Iterator<Item = (&Key, Slot)> {
         let entries = self.map.iter().filter(move |(key, _)| range.contains(key.token()));
         entries.map(|(key, packed)| (key, self.unpack(key, *packed)))
@@ -80,7 +80,7 @@ impl Slots {
             return;
         }
 
-        // The token nearly always decides, so with a copy of it a comparison need not go back to the entries.
+        // Tokens are almost always distinct, so sorting copies of them avoids touching the entries.
         let mut order: Vec<(Token, u32)> = self.map.iter().map(|(key, _)| key.token()).zip(0..).collect();
         order.sort_unstable_by_key(|(token, _)| *token);
         for ties in order.chunk_by_mut(|one, other| one.0 == other.0).filter(|ties| ties.len() > 1) {

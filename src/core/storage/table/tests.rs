@@ -69,7 +69,7 @@ fn action() -> impl Strategy<Value = Action> {
     ]
 }
 
-/// The same promises in the plainest way: a map, and every floor ever raised.
+/// A naive model of the table: a map, and every floor ever raised.
 struct Naive {
     slots: BTreeMap<Key, Slot>,
     floors: Vec<(TokenRange, Option<Version>)>,

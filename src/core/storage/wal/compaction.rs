@@ -1,11 +1,11 @@
-//! Replaces closed segments by one merged segment. The caller chooses the records to keep.
+//! Replaces closed segments with one compacted segment. The caller chooses the records to keep.
 //!
-//! The output is written to a temporary file and synced. Then it is renamed over the first input: that is the commit
-//! point. Its header says which sequence numbers it covers, so recovery removes the other inputs if a crash left them.
-//! Its [trailer](record::trailer) shows that the file is whole.
+//! The output is written to a temporary file, fsynced, and renamed over the first input. The rename is the commit
+//! point. The output's header lists the sequence numbers it covers, so recovery can remove inputs that a crash left
+//! behind. Its [trailer](record::trailer) detects truncation.
 //!
-//! The caller updates its table before the rename, while inputs and output can both be read. It must not run two
-//! merges of one log at a time.
+//! The caller updates its table before the rename, while both inputs and output are readable. Only one compaction may
+//! run per WAL at a time.
 
 use std::io;
 
@@ -17,31 +17,31 @@ use crate::storage::record::{self, SegmentHeader, TRAILER_BYTES};
 use crate::storage::{StorageError, lock};
 use crate::types::sync::Arc;
 
-/// A merged segment that is being written.
+/// A compacted segment that is being written.
 ///
-/// If it is dropped, the next merge of the same segment or the next start removes its temporary file.
+/// Dropping the writer leaves a temporary file, which recovery or the next compaction of that segment removes.
 #[derive(Debug)]
 pub struct CompactionWriter {
     disk: Arc<dyn Disk>,
     inputs: Vec<Segment>,
-    /// The reader of the input that was read last.
+    /// The reader for the current input.
     reader: Option<SegmentReader>,
     output: Segment,
     file: Arc<dyn DiskFile>,
-    /// The end of the output, not written yet.
+    /// Output that has not been written yet.
     buffer: Vec<u8>,
     /// The old and the new location of each kept record.
     moved: Vec<(Location, Location)>,
 }
 
 impl Wal {
-    /// Starts a merge of the segments with these ordinals, oldest first.
+    /// Starts compacting the segments with these ordinals, oldest first.
     ///
     /// # Errors
-    /// The temporary file cannot be created. That does not affect the log.
+    /// Fails if the temporary file cannot be created. The WAL is unaffected.
     ///
     /// # Panics
-    /// Unless the segments are closed, adjacent, at least one, and with a trailer below 4 GiB.
+    /// Panics unless `ordinals` names one or more adjacent closed segments that total less than 4 GiB with a trailer.
     pub fn start_compaction(&self, ordinals: &[u32]) -> Result<CompactionWriter, StorageError> {
         self.check()?;
         let [first, ..] = *ordinals else { panic!("nothing to merge") };
@@ -60,7 +60,7 @@ impl Wal {
         let header = SegmentHeader { compacted_upto, ..inputs[0].header };
         let mut output = Segment::new(&self.identity.directory, next_generation(first), header);
         output.name = files::temporary_name(&self.identity.directory, header.first_sequence).into();
-        // The file exists if this process has abandoned a merge of the same segment.
+        // The file exists if this process has abandoned a compaction of the same segment.
         let file = if_found(self.disk.remove(&output.name)).and_then(|_| self.disk.create(&output.name));
         let file = file.map_err(|error| StorageError::writing(&output.name, &error))?;
 
@@ -69,12 +69,12 @@ impl Wal {
         Ok(CompactionWriter { disk, inputs, reader: None, output, file, buffer, moved: Vec::new() })
     }
 
-    /// Syncs the output and puts it in the place of its inputs.
+    /// Fsyncs the output and replaces the inputs with it.
     ///
     /// `relocate` gets the old and the new location of each kept record, while both can be read.
     ///
     /// # Errors
-    /// A failure before the rename leaves the log as it was. A later one stops the log, and recovery has to sort it out.
+    /// A failure before the rename leaves the WAL unchanged. A later failure stops the WAL, and recovery cleans up.
     pub fn finish_compaction(
         &self,
         mut compaction: CompactionWriter,
@@ -88,7 +88,7 @@ impl Wal {
         // The rename replaces the first input, so the output must be durable before it.
         file.sync().map_err(|error| StorageError::writing(&output.name, &error))?;
 
-        // Readers must find the output before they learn any location in it.
+        // Register the output before `relocate` publishes any location in it.
         lock(&self.segments).insert(&output, &file);
         drop(file);
         for (from, to) in moved {
@@ -127,7 +127,7 @@ impl Wal {
 }
 
 impl CompactionWriter {
-    /// Copies the record at `at` to the output, and verifies its checksum. Call it in log order, once for each record.
+    /// Copies the record at `at` to the output, and verifies its checksum. Call it in WAL order, once for each record.
     ///
     /// # Panics
     /// If the record is in none of the inputs.
@@ -157,9 +157,9 @@ impl CompactionWriter {
     }
 }
 
-/// Returns the ordinal of the segment that replaces `ordinal`: the same position in the log, in the next generation.
+/// Returns the ordinal of the segment that replaces `ordinal`: the same position in the WAL, in the next generation.
 ///
-/// The generation wraps, but only after so many merges that nobody still has a location from the first.
+/// The generation wraps around, but only after so many compactions that no stale location is still in use.
 fn next_generation(ordinal: u32) -> u32 {
     let mask = (1 << GENERATION_BITS) - 1;
     (ordinal & !mask) | (ordinal.wrapping_add(1) & mask)

@@ -1,4 +1,4 @@
-//! The files in a node's directory: their names, listing them, and removing them.
+//! Names, lists and removes the files in a node's directory.
 
 use std::io;
 
@@ -7,23 +7,22 @@ use crate::storage::StorageError;
 use crate::storage::disk::{Disk, if_found};
 use crate::types::named_enum;
 
-/// The role of a file in a node's directory, judged by its name.
+/// The role of a file in a node's directory, according to its name.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FileName {
     /// The segment that begins with this sequence number.
     Segment(u64),
     /// An unfinished segment, which can be removed.
     Temporary,
-    /// An empty file that says that the log has reached the segment with this number. Without it, a log that lacks its
-    /// newest segments would look whole.
+    /// An empty marker that names the newest segment. Without it, losing the newest segments would go unnoticed.
     Newest(u64),
-    /// A damaged file that `--recover prefix` has set aside.
+    /// A corrupt file that `--recover prefix` has set aside.
     SetAside,
-    /// Marks a loss of data until a record in the log says so.
+    /// Marks data loss until it has been recorded in the WAL.
     Marker(LossMarker),
-    /// Marks a log that is being removed.
+    /// Marks a WAL that is being removed.
     Removed,
-    /// Says that a sync has failed, so the last segment may have lost written records without a reboot.
+    /// Marks a failed fsync: the last segment may have lost written records even without a reboot.
     Unsynced,
 }
 
@@ -33,13 +32,13 @@ named_enum! {
     pub(crate) enum LossMarker {
         /// Unsynced writes, in a power loss.
         Writes = "RECOVERING",
-        /// The end of its log, with `--recover prefix`. That includes synced records, and so its votes.
+        /// The tail that `--recover prefix` dropped. It includes fsynced records, so votes may be lost too.
         Promises = "FORGETFUL",
     }
 }
 
 impl FileName {
-    /// Returns `None` for a name that no file of a log has.
+    /// Returns `None` if `name` is not a WAL file name.
     pub fn parse(name: &str) -> Option<FileName> {
         let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
         let Some((digits, suffix)) = name.split_at_checked(DIGITS).filter(|(digits, _)| is_number(digits)) else {
@@ -80,8 +79,8 @@ pub fn newest_name(directory: &str, first: u64) -> String {
 
 /// Marks the durable segment `first` as the newest, in place of the `earlier` ones.
 ///
-/// Nothing is synced: a marker that lags behind only misses a loss, and the next start corrects it. The first segment
-/// has no marker, because a log without any segment is missed anyway.
+/// Needs no fsync: a stale marker can only fail to detect a loss, and recovery updates it. The first segment has no
+/// marker, because a WAL without any segment is detected anyway.
 pub fn mark_newest(disk: &dyn Disk, directory: &str, first: u64, earlier: &[u64]) -> Result<(), StorageError> {
     let name = newest_name(directory, first);
     let mark = || -> io::Result<()> {
@@ -103,21 +102,21 @@ pub fn marker_name(directory: &str, loss: LossMarker) -> String {
     format!("{directory}/{}", loss.name())
 }
 
-/// Returns the name of the file that marks a log as removed.
+/// Returns the name of the file that marks a WAL as removed.
 pub fn removal_name(directory: &str) -> String {
     format!("{directory}/{REMOVED}")
 }
 
-/// Returns the name of the file that marks a failed sync.
+/// Returns the name of the file that marks a failed fsync.
 pub fn unsynced_name(directory: &str) -> String {
     format!("{directory}/{UNSYNCED}")
 }
 
-/// Tells the next start that a sync has failed.
+/// Leaves a marker that tells recovery about a failed fsync.
 ///
-/// The marker is not synced. It is about the cache of the operating system, and a reboot empties that.
+/// The marker needs no fsync, because it describes the page cache, which a reboot clears anyway.
 pub fn mark_unsynced(disk: &dyn Disk, directory: &str) {
-    // The marker may exist. If the disk refuses even an empty file, there is no other place for it.
+    // Best effort: the marker may already exist, or the disk may reject even an empty file.
     let _ = disk.create(&unsynced_name(directory));
 }
 
@@ -132,9 +131,9 @@ pub struct WalFiles {
     pub set_aside: Vec<String>,
     /// The worst loss that a marker reports.
     pub loss: Option<LossMarker>,
-    /// `true` if a marker reports a failed sync.
+    /// `true` if a marker reports a failed fsync.
     pub is_unsynced: bool,
-    /// Files that no usable log has: foreign ones, and the marker of a removal.
+    /// Files that make the WAL unusable: foreign files and the removal marker.
     pub unexpected: Vec<String>,
 }
 
@@ -159,17 +158,17 @@ impl WalFiles {
 }
 
 impl Wal {
-    /// Returns `true` if `directory` holds a log, or anything else that [`Wal::open`] has to judge.
+    /// Returns `true` if `directory` holds a WAL, or other files that [`Wal::open`] must validate.
     ///
-    /// Temporary files and files that were set aside are no log: opening begins a new one. The remains of a removal are
-    /// no log either, but opening refuses them: move them aside first.
+    /// Temporary and set-aside files do not count; opening starts a new WAL beside them. The remains of an interrupted
+    /// removal do not count either, but must be moved aside before opening.
     pub fn exists(disk: &dyn Disk, directory: &str) -> Result<bool, StorageError> {
         let WalFiles { segments, newest, loss, unexpected, .. } = WalFiles::list(disk, directory)?;
         let is_empty = segments.is_empty() && newest.is_empty() && loss.is_none() && unexpected.is_empty();
         Ok(!is_empty && !unexpected.contains(&removal_name(directory)))
     }
 
-    /// Marks the missing log in `directory` as lost, durably. Opening it then begins a log that records the loss.
+    /// Durably marks the WAL in `directory` as lost. The next open records the loss in the WAL.
     pub fn mark_lost(disk: &dyn Disk, directory: &str) -> Result<(), StorageError> {
         let mark = || {
             disk.create_dir(directory)?;
@@ -185,10 +184,10 @@ impl Wal {
         Ok(WalFiles::list(disk, directory)?.unexpected.contains(&removal_name(directory)))
     }
 
-    /// Removes the log in `directory` and the directory itself, durably. Succeeds if there is none.
+    /// Removes the WAL in `directory` and the directory itself, durably. Succeeds if there is none.
     ///
-    /// The log must be closed. After an error or a crash it is either whole or marked as removed: a log that only lacks
-    /// some segments would be refused as damaged (E102). So a marker file is made durable first, and is removed last.
+    /// The WAL must be closed. A removal marker is made durable first and deleted last, so an interrupted removal is
+    /// not mistaken for a WAL with missing segments (E102).
     pub fn remove(disk: &dyn Disk, directory: &str) -> Result<(), StorageError> {
         remove(disk, directory).map_err(|error| StorageError::writing(directory, &error))
     }
@@ -199,13 +198,13 @@ fn remove(disk: &dyn Disk, directory: &str) -> io::Result<()> {
         if !names.iter().any(|name| name == REMOVED) {
             disk.create(&removal_name(directory))?;
         }
-        // Also if the marker was there: the last attempt may have been killed before this line.
+        // Fsync even if the marker existed: the previous attempt may have crashed before this line.
         disk.sync_dir(directory)?;
 
         for name in names.iter().filter(|name| *name != REMOVED) {
             disk.remove(&format!("{directory}/{name}"))?;
         }
-        // The marker may go only when no power loss can bring a part of the log back.
+        // Make the deletions durable before the marker goes, or a power loss could restore part of the WAL.
         disk.sync_dir(directory)?;
         disk.remove_dir_all(directory)?;
     }

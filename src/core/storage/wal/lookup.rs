@@ -11,7 +11,8 @@ impl Wal {
     /// Reads a record and verifies its checksum. A staged record is written first.
     ///
     /// # Errors
-    /// [`StorageError::SegmentReplaced`] if a merge has moved the record since `at` was looked up; E101 if it is damaged.
+    /// [`StorageError::SegmentReplaced`] if compaction has moved the record since `at` was looked up; E101 if the
+    /// record is corrupt.
     pub fn read(&self, at: Location) -> Result<Record, StorageError> {
         let length = at.length.min(record::MAX_RECORD_BYTES as u32);
         let mut bytes = vec![0; length as usize];
@@ -19,7 +20,7 @@ impl Wal {
         decode_whole(&bytes, &segment, at)
     }
 
-    /// Like [`Wal::read`], for `locations` in ascending order. One call to the disk reads records that lie close together.
+    /// Like [`Wal::read`], for ascending `locations`. Nearby records are fetched with one system call.
     pub(crate) fn read_each(&self, locations: &[Location], visit: &mut dyn FnMut(Record)) -> Result<(), StorageError> {
         self.read_chunks(locations, |nth, segment, bytes| decode_whole(bytes, segment, locations[nth]).map(&mut *visit))
     }
@@ -61,21 +62,21 @@ impl Wal {
         Ok(())
     }
 
-    /// Fills `bytes`, which has the length of `at`. Returns their segment.
+    /// Reads the bytes at `at` into a buffer of the same length, and returns their segment.
     #[inline]
     fn read_bytes(&self, at: Location, bytes: &mut [u8]) -> Result<Segment, StorageError> {
         if self.written.load(Ordering::Acquire) < WalPosition::from(at).0 {
             self.write()?;
         }
 
-        // A merge may rename the file between the lookup of its name and its opening. A second attempt finds the new name.
+        // Compaction may rename the file just before we open it. The retry sees the new name.
         let (segment, file) = self.open_segment(at.segment).or_else(|_| self.open_segment(at.segment))?;
         let read = file.read_at(at.offset.into(), bytes);
         read.map_err(|error| StorageError::reading(&segment.name, at.offset, &error))?;
         Ok(segment)
     }
 
-    /// Like [`Wal::read`], but a staged record stays staged. Writing it early would change what a crash takes.
+    /// Like [`Wal::read`], but a staged record stays staged. Writing it early would change what a crash loses.
     pub fn peek(&self, at: Location) -> Result<Record, StorageError> {
         let staged = self.with_staged(|parts| {
             let (segment, bytes) = parts.iter().find(|(segment, _)| segment.ordinal == at.segment)?;
@@ -96,7 +97,7 @@ impl Wal {
     /// Passes every record that is not written yet to `visit`, in order.
     ///
     /// # Errors
-    /// The log has failed, so that some of them may be gone.
+    /// Fails if the WAL has stopped, because staged records may have been lost.
     pub(crate) fn scan_staged(&self, visit: &mut dyn FnMut(Location, Record)) -> Result<(), StorageError> {
         self.check()?;
         self.with_staged(|parts| {
@@ -123,7 +124,7 @@ impl Wal {
 
     /// Calls `look` with the staged bytes of each segment. The segment's length is the offset at which they begin.
     fn with_staged<T>(&self, look: impl FnOnce(&[(Segment, &[u8])]) -> T) -> T {
-        // With the writer locked, no batch is on its way from the buffer to the file.
+        // Holding the writer lock ensures that no batch is in flight between the buffer and the file.
         let writer = lock(&self.writer);
         let staging = lock(&self.staging);
         // After a failed write, the buffer no longer begins where the file ends.
@@ -148,7 +149,7 @@ fn decode_whole(bytes: &[u8], segment: &Segment, at: Location) -> Result<Record,
     }
 }
 
-/// [`Wal::read_each`] reads the records that begin within this many bytes at once.
+/// [`Wal::read_each`] batches records that start within this many bytes into one read.
 const READ_CHUNK_BYTES: u32 = 256 << 10;
-/// It reads across a gap of up to so many bytes. Copying more takes longer than another system call.
+/// The largest gap within a batch. Copying more costs more than another system call.
 const MAX_GAP_BYTES: u32 = 8 << 10;

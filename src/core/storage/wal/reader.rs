@@ -1,4 +1,4 @@
-//! Reads the records of one segment through a buffer of bounded size. Recovery, merging and the checkers use it.
+//! Reads one segment sequentially through a bounded buffer, for recovery, compaction and the checkers.
 
 use std::collections::VecDeque;
 
@@ -58,7 +58,7 @@ impl SegmentReader {
         Ok(ScanItem::Record(Location { segment: self.segment.ordinal, offset, length }, record))
     }
 
-    /// Moves past all but the `last` records, and returns their number. It reads only their lengths, and verifies nothing.
+    /// Skips all but the `last` records, and returns how many it skipped. Reads only lengths; verifies no checksums.
     pub fn skip_all_but(&mut self, last: usize) -> Result<usize, StorageError> {
         let mut starts = VecDeque::from([self.offset]);
         let mut end = self.offset;
@@ -100,7 +100,7 @@ impl SegmentReader {
         let remaining = self.segment.bytes.saturating_sub(offset) as usize;
         let length = length.min(remaining);
 
-        // For an offset before the buffer this wraps, so nothing of the buffer is kept.
+        // An offset before the buffer wraps around, which discards the whole buffer.
         let mut start = (offset.wrapping_sub(self.buffer_offset) as usize).min(self.buffer.len());
         let buffered = self.buffer.len() - start;
         if buffered < length {
@@ -117,5 +117,5 @@ impl SegmentReader {
 
 /// The read-ahead of a scan: large enough to hide the cost of a read, and small enough for the processor's cache.
 const SCAN_BYTES: usize = 256 << 10;
-/// The read-ahead of a merge: some dozens of small records if it copies most, and little waste if it copies few.
+/// The read-ahead of compaction: a few dozen small records, so little is wasted when most records are skipped.
 const COPY_BYTES: usize = 4 << 10;

@@ -1,29 +1,26 @@
-//! Reads a log back after a crash.
+//! WAL recovery after a crash or restart.
 //!
-//! Recovery first reads and judges everything, and only then changes files. So a refused log is left as it was.
+//! Recovery validates everything before it modifies any file, so a rejected WAL is left untouched. The rules are:
 //!
-//! - The sequence numbers of the segments must have no gap. A merged segment covers a range of them. Inputs of the
-//!   merge that are still there lie inside that range, and are removed.
-//! - The segment that a marker file names as the newest must be there.
-//! - A bad header is damage, because it is synced before the file gets its name. But a file that shows no sign of
-//!   having been a segment is foreign, and is never touched.
-//! - A bad record before the last segment is damage, because a segment is synced before the next is created.
-//! - A merged segment without its trailer is damage.
-//! - A bad record in the last segment is a *hole*. If a valid record after it says that the hole was synced, it is
-//!   damage too. Otherwise it is the torn end of unsynced writes, and the log is truncated there.
-//! - Damage is refused. With `--recover prefix`, everything from it on is set aside instead, and a record says that
-//!   the node has lost data.
-//! - A read error refuses the log. It is never taken for the end of the log, nor cut off by `--recover prefix`.
+//! - Sequence numbers must be contiguous across segments. A compacted segment covers a range of them; leftover
+//!   compaction inputs within that range are removed.
+//! - The segment that the `.newest` marker names must exist.
+//! - An invalid header is corruption, because a header is fsynced before the file gets its final name. A file with no
+//!   trace of a segment is foreign, and is never touched.
+//! - An invalid record in a closed segment is corruption, because a segment is fsynced before the next is created.
+//! - A compacted segment without its trailer is corrupt.
+//! - An invalid record in the last segment is a *hole*. It is corruption if a later valid record proves that it was
+//!   fsynced. Otherwise it is a torn write, and the WAL is truncated there.
+//! - Corruption is an error. `--recover prefix` instead sets the rest of the WAL aside, and logs the data loss.
+//! - An I/O error always fails recovery, even with `--recover prefix`. It is never treated as the end of the WAL.
 //!
-//! Recovery syncs all that it keeps, so the node serves nothing that a power loss could still take. Every step can be
-//! repeated, so a crash during recovery is one more crash to recover from.
+//! Recovery fsyncs everything it keeps, so the node serves only durable data. Every step is idempotent, so a crash
+//! during recovery is safe.
 //!
-//! After a failed sync, Linux keeps the bytes in its cache but never writes them (Rebello et al., "Can Applications
-//! Recover from fsync Failures?", 2020). A process may be killed before it can leave word of that. So every start writes
-//! the last records once more, in place: those of which no later record says that they were synced. If the cache has
-//! dropped some meanwhile, the log has a torn end, and the marker of the failed sync tells that apart from a kill.
-//!
-//! Damage to the very last records looks like a crash, if no later record says that they were synced.
+//! After a failed fsync, Linux keeps the pages cached but never writes them (Rebello et al., "Can Applications Recover
+//! from fsync Failures?", 2020), and the process may die before it records the failure. Recovery therefore always
+//! rewrites the *unproven* records in place: those that no later record's `synced` field covers. If the pages were
+//! evicted in the meantime, the tail is torn, and the `UNSYNCED` marker distinguishes that from a process crash.
 
 mod prefix;
 mod scan;
@@ -40,36 +37,36 @@ use crate::storage::record::{self, LostData, Record, RecordBody, RecordHeader, S
 use crate::types::sync::Arc;
 use scan::WalScan;
 
-/// The report of a log's recovery.
+/// The outcome of WAL recovery.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WalRecovery {
     /// The number of records kept.
     pub records: u64,
     /// The last sequence number.
     pub last_sequence: u64,
-    /// The incomplete end that was cut off.
+    /// The torn write that was truncated, if any.
     pub torn: Option<TornTail>,
-    /// The copy of the damaged file that `--recover prefix` made.
+    /// The name under which `--recover prefix` saved the corrupt file.
     pub set_aside: Option<String>,
-    /// `true` if the newest segment was missing, and `--recover prefix` has kept the others.
+    /// `true` if the newest segment was missing, and `--recover prefix` kept the others.
     pub lacks_end: bool,
-    /// The error of a full disk, if the log starts out stopped.
+    /// Set if the disk was full, in which case the WAL opens stopped (read-only).
     pub failure: Option<StorageError>,
 }
 
-/// The bytes that recovery cut off the end of a log.
+/// A torn write that recovery truncated from the end of a WAL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TornTail {
-    /// Their number.
+    /// The number of bytes truncated.
     pub bytes: u64,
-    /// The sequence number of the record before them.
+    /// The sequence number of the last intact record.
     pub after: u64,
-    /// `true` if they can be the beginning of a single record.
+    /// `true` if the bytes could all belong to one record.
     pub is_one_record: bool,
 }
 
 impl WalRecovery {
-    /// Returns the note for the user about the node `label`, or `None` if nothing was lost.
+    /// Returns a notice that tells the user what node `label` lost, or `None` if nothing was lost.
     pub fn note(&self, label: &str) -> Option<String> {
         let kept = format!("{} records kept", self.records);
         let rest = "the node recovers the rest from other replicas, if there are any";
@@ -86,7 +83,7 @@ impl WalRecovery {
     }
 }
 
-/// Recovers or creates a log. Returns its closed segments (oldest first), its end, and a report.
+/// Recovers or creates a WAL. Returns its closed segments (oldest first), its end, and a report.
 pub(super) fn recover(
     disk: &dyn Disk,
     identity: &WalIdentity,
@@ -107,7 +104,7 @@ pub(super) fn recover(
             replay(at, record);
         })?;
 
-    // With a loss marker, an interrupted `--recover prefix` has set the newest segments aside.
+    // If there is a loss marker, an interrupted `--recover prefix` moved the newest segments aside.
     report.lacks_end = files.newest.last() > files.segments.last() && files.loss != Some(LossMarker::Promises);
     let error = match &damage {
         Some(damage) => Some(damage.error.clone()),
@@ -121,29 +118,29 @@ pub(super) fn recover(
         Some(_) => Some(LossMarker::Promises),
         None => files.loss,
     };
-    // The cache may have dropped the bytes of a failed sync without a reboot, so the boot id would not show the loss.
-    // The run that wrote them may have had a weaker policy than this one.
+    // After a failed fsync the page cache can lose data without a reboot, so the boot id would not reveal the loss. The
+    // previous run may also have used a weaker sync policy than this one.
     let may_be_acked = has_acked_unsynced || options.sync != SyncPolicy::Always;
     let is_dropped = files.is_unsynced && report.torn.is_some() && may_be_acked;
-    // A new record of a loss would replace one of a worse loss.
+    // Do not overwrite the record of a worse loss.
     let has_lost_writes = is_dropped && known_loss == LostData::Nothing;
     let loss = loss.max(has_lost_writes.then_some(LossMarker::Writes));
     let unproven = segments.last().map(|last| read_end(disk, last, &unproven)).transpose()?;
 
-    // The log is accepted. Only from here on may files change.
+    // Validation has passed. No file is modified before this point.
     remove(disk, &files.temporaries)?;
     if let Some(damage) = &damage {
         report.set_aside = Some(prefix::set_aside(disk, directory, &files, damage)?);
     } else if report.lacks_end {
         Wal::mark_lost(disk, directory)?;
     } else if has_lost_writes && files.loss.is_none() {
-        // The torn end is the only evidence, and it is about to be cut off.
+        // The torn write is the only evidence of the loss, and we are about to truncate it.
         let name = marker_name(directory, LossMarker::Writes);
         disk.create(&name).map_err(|error| StorageError::creating(&name, &error))?;
     }
 
-    // The names must be durable before anything is removed or truncated because of them: the last crash may have come
-    // between the rename of a merged segment and the sync of the directory.
+    // Make the directory listing durable before acting on it: the crash may have happened between renaming a compacted
+    // segment and the directory fsync.
     disk.sync_dir(directory).map_err(|error| StorageError::writing(directory, &error))?;
     remove(disk, &superseded)?;
 
@@ -156,7 +153,7 @@ pub(super) fn recover(
     if files.is_unsynced && report.failure.is_none() {
         remove(disk, &[unsynced_name(directory)])?;
     }
-    // A merged segment takes no appends.
+    // A compacted segment takes no appends.
     let open_segment = segments.pop_if(|last| last.header.compacted_upto.is_none());
     let (file, segment) = match last_file.zip(open_segment) {
         Some(last) => last,
@@ -169,13 +166,13 @@ pub(super) fn recover(
     let mut end = WrittenEnd { segment, file, last_sequence: report.last_sequence };
 
     match mark_newest(disk, directory, end.segment.header.first_sequence, &files.newest) {
-        // A node must start on a full disk. The marker stays behind, as it may after a crash.
+        // A node must be able to start on a full disk. A stale marker is safe; a crash can leave one too.
         Err(StorageError::DiskFull { .. }) if loss.is_none() => {}
         marked => marked?,
     }
 
     if let Some(loss) = loss {
-        // The marker of a segment that is gone must not outlive the loss marker.
+        // The `.newest` marker of a missing segment must not outlive the loss marker.
         disk.sync_dir(directory).map_err(|error| StorageError::writing(directory, &error))?;
         prefix::log_loss(&mut end, loss, epoch, replay)?;
         prefix::remove_markers(disk, directory)?;
@@ -184,9 +181,9 @@ pub(super) fn recover(
     Ok((segments, end, report))
 }
 
-/// Creates the directory if necessary, and lists it. Refuses a foreign file, and the marker of a removal.
+/// Creates the directory if necessary, and lists it. Fails on a foreign file or a removal marker.
 fn prepare_directory(disk: &dyn Disk, directory: &str) -> Result<WalFiles, StorageError> {
-    // Synced even if it exists: an earlier start may have been killed between these two calls.
+    // Fsync even if it exists: an earlier run may have crashed between these two calls.
     let created = disk.create_dir(directory).and_then(|()| disk.sync_dir(""));
     created.map_err(|error| StorageError::writing(directory, &error))?;
     let files = WalFiles::list(disk, directory)?;
@@ -202,7 +199,7 @@ fn read_end(disk: &dyn Disk, segment: &Segment, unproven: &VecDeque<u32>) -> Res
     let end = segment.open(disk)?.read(offset.into(), (segment.bytes - offset).into());
     let mut end = end.map_err(|error| StorageError::reading(&segment.name, offset, &error))?;
 
-    // The cache may have dropped some of these bytes since the scan.
+    // Verify again, because the page cache may have evicted these bytes since the scan.
     let mut rest = &end[..];
     while !rest.is_empty() {
         let length = RecordHeader::read(rest).and_then(|header| header.verify(rest, segment.seed));
@@ -215,7 +212,7 @@ fn read_end(disk: &dyn Disk, segment: &Segment, unproven: &VecDeque<u32>) -> Res
     Ok((offset, end))
 }
 
-/// Cuts the `last` segment to its good part, writes its unproven end once more, and syncs it.
+/// Truncates the `last` segment to its valid prefix, rewrites its unproven records, and fsyncs it.
 fn make_durable(
     disk: &dyn Disk,
     last: &mut Segment,
@@ -225,16 +222,16 @@ fn make_durable(
     let file = truncate(disk, last).map_err(|error| StorageError::writing(&last.name, &error))?;
     let failed = |error| StorageError::writing(&last.name, &error);
     match file.rewrite((*offset).into(), end).map_err(failed) {
-        // A node must start on a full disk. It serves reads then, as after any failed write.
+        // A node must be able to start on a full disk. It is then read-only, as after any failed write.
         Err(full @ StorageError::DiskFull { .. }) => report.failure = Some(full),
         rewritten => rewritten?,
     }
-    // Also if nothing was cut: after a kill, the last records may have reached only the operating system.
+    // Fsync even if nothing was truncated: after a process crash the tail may be only in the page cache.
     file.sync().map_err(failed)?;
     Ok(file)
 }
 
-/// Truncates a segment's file to its good part. The rest of a merged segment gets a new trailer.
+/// Truncates a segment file to its valid prefix. A truncated compacted segment gets a new trailer.
 fn truncate(disk: &dyn Disk, segment: &mut Segment) -> io::Result<Arc<dyn DiskFile>> {
     let file = disk.open(&segment.name)?;
     let keeps_trailer = segment.header.has_trailer() && !segment.lacks_trailer;

@@ -1,4 +1,4 @@
-//! Reads a log's files by their names, as the next start would. Checkers and the recorder use this.
+//! Rereads a WAL's files by name, as recovery would. Used by the checkers and the recorder.
 
 use std::collections::VecDeque;
 
@@ -11,14 +11,14 @@ use crate::storage::disk::Disk;
 use crate::storage::record::{HEADER_BYTES, Record};
 
 impl Wal {
-    /// Passes every written record to `visit`, in order. Nothing may be committed or merged meanwhile.
+    /// Passes every written record to `visit`, in order. No commit or compaction may run concurrently.
     ///
     /// An open handle still reads a file that was removed or replaced. So this lists the directory, opens each segment
     /// by its name, and compares its header and length with what was written.
     ///
     /// # Errors
-    /// Names the first file that is missing, foreign, unreadable or not as it was written. Temporary files and loss
-    /// markers are no error, because the next start accepts them.
+    /// Reports the first file that is missing, foreign, unreadable or modified. Temporary files and loss markers are
+    /// allowed, because recovery accepts them.
     pub fn scan(&self, visit: &mut dyn FnMut(Location, Record)) -> Result<(), StorageError> {
         let directory = &self.identity.directory;
         let WalFiles { segments: mut unread, unexpected, .. } = WalFiles::list(&*self.disk, directory)?;
@@ -67,37 +67,37 @@ impl Wal {
     }
 }
 
-/// Follows the files of a log from outside, like `tail -f`. It writes nothing, and the log need not be open.
+/// Follows the files of a WAL from outside, like `tail -f`. It writes nothing, and the WAL need not be open.
 ///
-/// It sees no staged records, and stops at a torn end. It does not notice a change to bytes that it has
-/// read already, so use a new follower after a crash.
+/// A follower does not see staged records, and stops at a torn write. It misses changes to bytes that it has already
+/// read, so create a new one after a crash.
 #[derive(Debug, Default)]
 pub struct WalFollower {
     /// The segments, each with the length that was read.
     read: Vec<Segment>,
-    /// The bytes that follow them.
+    /// The number of bytes after the last valid record.
     invalid_bytes: u64,
 }
 
-/// The size of a log's files.
+/// The size of a WAL's files.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct WalSize {
     /// The number of segments, up to the last valid record.
     pub segments: usize,
-    /// Their headers and valid records, in bytes.
+    /// The size of the segment headers and valid records, in bytes.
     pub bytes: u64,
-    /// The bytes behind that: a torn end, or everything from the first damage on.
+    /// The remaining bytes: a torn write, or everything from the first corruption on.
     pub invalid_bytes: u64,
 }
 
 /// The records that a [`WalFollower`] has found.
 #[derive(Debug, Default)]
 pub struct NewRecords {
-    /// `false` if they begin at the first record of the log: in the first call, and after a merge.
+    /// `false` if the follower started from the beginning of the WAL: on the first call, and after a compaction.
     pub continues: bool,
-    /// Their number.
+    /// The number of new records.
     pub count: usize,
-    /// The last of them.
+    /// The most recent new records.
     pub last: VecDeque<Record>,
 }
 
@@ -107,8 +107,7 @@ impl WalFollower {
         self.read_last(disk, segments_on(disk, identity), last)
     }
 
-    /// Like [`WalFollower::read`], for a log that is open. It knows its segments, which spares two thirds of the system
-    /// calls.
+    /// Like [`WalFollower::read`], for an open WAL. Using its segment list saves two thirds of the system calls.
     pub(in crate::storage) fn read_open(&mut self, disk: &dyn Disk, wal: &Wal, last: usize) -> NewRecords {
         let written = |info: &SegmentInfo| Some(Segment { bytes: info.bytes, ..wal.segment(info.segment).ok()? });
         self.read_last(disk, wal.segments().iter().map_while(written).collect(), last)
@@ -143,7 +142,7 @@ impl WalFollower {
         last: usize,
         visit: &mut dyn FnMut(Record) -> bool,
     ) -> (bool, usize) {
-        // The old offsets are valid only if the log has done nothing but grow. A merge moves records.
+        // The old offsets are valid only if appends were the only change. Compaction moves records.
         let known = std::mem::take(&mut self.read);
         let continues = (1..=segments.len()).contains(&known.len())
             && known.iter().zip(&segments).all(|(old, new)| old.header == new.header && old.bytes <= new.bytes);
@@ -165,7 +164,7 @@ impl WalFollower {
             }
             self.invalid_bytes -= u64::from(reader.offset);
             self.read.push(Segment { bytes: reader.offset, ..reader.segment });
-            // Going on with the next segment would leave a gap in the records.
+            // Continuing with the next segment would leave a gap in the records.
             if reader.offset < reader.segment.bytes || lacks_trailer {
                 break;
             }
@@ -179,8 +178,8 @@ impl WalFollower {
         WalSize { segments: self.read.len(), bytes, invalid_bytes: self.invalid_bytes }
     }
 
-    /// Returns the sequence number of the last record that was read, and that ends within the `length` of its file.
-    /// Only the last segment is asked for its length, because the others were synced when they were closed.
+    /// Returns the sequence number of the last record read that ends within the given `length` of its file. Only the
+    /// last segment is checked, because closed segments are fully fsynced.
     pub fn last_within(&self, disk: &dyn Disk, length: impl Fn(&str) -> Option<u64>) -> u64 {
         let Some(last) = self.read.last() else { return 0 };
         let bytes = length(&last.name).unwrap_or(u64::MAX).clamp(HEADER_BYTES as u64, last.bytes.into()) as u32;
@@ -192,11 +191,11 @@ impl WalFollower {
     }
 }
 
-/// Returns the segments in a log's directory, up to the first that cannot be loaded.
+/// Returns the segments in a WAL's directory, up to the first that cannot be loaded.
 fn segments_on(disk: &dyn Disk, identity: &WalIdentity) -> Vec<Segment> {
     let mut segments: Vec<Segment> = Vec::new();
     for first in WalFiles::list(disk, &identity.directory).unwrap_or_default().segments {
-        // A crash can leave the inputs of a merge beside its output.
+        // A crash can leave the inputs of a compaction beside its output.
         let compacted_upto = segments.last().and_then(|last| last.header.compacted_upto);
         if compacted_upto.is_some_and(|upto| first <= upto) {
             continue;

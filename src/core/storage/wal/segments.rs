@@ -1,4 +1,4 @@
-//! A segment file, and the set of a log's segments with a bounded number of open files.
+//! Segment files, and the map that tracks them and limits how many are open.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::storage::{StorageError, lock};
 use crate::types::sync::Arc;
 use crate::types::sync::atomic::Ordering;
 
-/// One file of the log.
+/// One file of the WAL.
 #[derive(Clone, Debug)]
 pub struct Segment {
     /// The segment's number in this process: see [`Location`].
@@ -22,7 +22,7 @@ pub struct Segment {
     pub seed: u64,
     /// Its length, including the header, but not the trailer.
     pub bytes: u32,
-    /// `true` if the header announces a trailer, but none follows the `bytes`. That is damage.
+    /// `true` if the header requires a trailer but the file has none, which is corruption.
     pub lacks_trailer: bool,
 }
 
@@ -37,7 +37,8 @@ impl Segment {
     /// Reads the header and the length of the segment that begins with the sequence number `first`.
     ///
     /// # Errors
-    /// The inner error is damage, which `--recover prefix` may set aside. After the outer one nobody may touch the file.
+    /// The inner error is corruption, which `--recover prefix` may set aside. After an outer error the file must not be
+    /// touched.
     pub fn load(
         disk: &dyn Disk,
         identity: &WalIdentity,
@@ -78,7 +79,7 @@ impl Segment {
         Ok(Err(StorageError::damaged(&file, 0, why)))
     }
 
-    /// Takes the trailer off a segment that has the length of its file, or notes that there is none.
+    /// Subtracts the trailer from `bytes`, which holds the file size, or sets `lacks_trailer`.
     fn without_trailer(self, disk: &dyn Disk) -> Result<Segment, StorageError> {
         let end = self.bytes - TRAILER_BYTES as u32;
         let last = self.open(disk)?.read(end.into(), TRAILER_BYTES as u64);
@@ -87,7 +88,7 @@ impl Segment {
         Ok(if is_trailer { Segment { bytes: end, ..self } } else { Segment { lacks_trailer: true, ..self } })
     }
 
-    /// Creates the file. It gets its name only after its header is synced, so a bad header is damage, never a crash.
+    /// Creates the file. It is renamed into place after its header is fsynced, so a crash cannot leave a torn header.
     pub fn create(&self, disk: &dyn Disk, directory: &str) -> Result<Arc<dyn DiskFile>, StorageError> {
         let temporary = files::temporary_name(directory, self.header.first_sequence);
         let created = disk.create(&temporary).and_then(|file| {
@@ -96,7 +97,7 @@ impl Segment {
             drop(file);
             disk.rename(&temporary, &self.name)?;
             let file = disk.open(&self.name)?;
-            // Without this a power loss could take the whole segment away after its records were acknowledged.
+            // Without a directory fsync, a power loss could drop the whole file and its acknowledged records.
             disk.sync_dir(directory)?;
             Ok(file)
         });
@@ -121,13 +122,13 @@ impl Segment {
     }
 }
 
-/// Returns `true` if a file without a header, which begins with `start`, was the segment `first` of the log `uid`.
+/// Returns `true` if a file without a header, which begins with `start`, was the segment `first` of the WAL `uid`.
 ///
-/// Its name proves nothing, because other programs number their logs too.
+/// The file name proves nothing, because other programs use numbered `.wal` files too.
 fn is_overwritten_segment(start: &[u8], uid: u64, first: u64) -> bool {
-    // No program begins a file so, but disks and file systems do after a fault.
+    // A zeroed start is typical of a disk or file system fault, not of another program's file.
     let is_zeroed = start.iter().take(HEADER_BYTES).all(|byte| *byte == 0);
-    // One bad sector takes all records of a short segment. Only text is sure to be somebody's work then.
+    // One bad sector can destroy a short segment entirely, so a short file is certainly foreign only if it is text.
     let is_bad_sector = start.len() <= SECTOR_BYTES && !is_text(start);
     is_zeroed || is_bad_sector || has_record(start, uid, first)
 }
@@ -136,7 +137,7 @@ fn is_text(bytes: &[u8]) -> bool {
     str::from_utf8(bytes).is_ok_and(|text| text.chars().all(|char| char.is_whitespace() || !char.is_control()))
 }
 
-/// Returns `true` if a record of this segment begins at any offset. Its checksum fits no other log and no other segment.
+/// Returns `true` if a record of this segment starts at any offset. The checksum seed rules out other segments.
 fn has_record(bytes: &[u8], uid: u64, first: u64) -> bool {
     let seed = record::seed(uid, first);
     let candidates = (0..bytes.len()).filter_map(|at| {
@@ -147,7 +148,7 @@ fn has_record(bytes: &[u8], uid: u64, first: u64) -> bool {
     candidates.take(MAX_CANDIDATES).any(|(at, header)| header.verify(&bytes[at..], seed).is_ok())
 }
 
-/// The segments of one log.
+/// The segments of one WAL.
 #[derive(Debug)]
 pub struct SegmentMap {
     /// All segments by ordinal. The last one takes appends, so its length here is out of date.
@@ -190,7 +191,7 @@ impl SegmentMap {
 pub struct SegmentInfo {
     /// The ordinal, as in a [`Location`].
     pub segment: u32,
-    /// The written bytes, including the header, but not the trailer of a merged segment.
+    /// The written bytes, including the header, but not the trailer of a compacted segment.
     pub bytes: u32,
     /// `true` if it takes no more appends.
     pub closed: bool,
@@ -217,7 +218,7 @@ impl Wal {
         self.segments().iter().map(|segment| u64::from(segment.bytes)).sum()
     }
 
-    /// Returns the name of the file that holds the record at `at`, or `None` if a merge has moved the record.
+    /// Returns the name of the file that holds the record at `at`, or `None` if a compaction has moved the record.
     pub(crate) fn file_of(&self, at: Location) -> Option<Arc<str>> {
         Some(self.segment(at.segment).ok()?.name)
     }
@@ -246,11 +247,11 @@ impl Wal {
     }
 }
 
-/// The open files of one log: 4 GiB of full segments. A dozen nodes in one process stay below the usual limit of 1,024.
+/// The open file limit per WAL: 4 GiB of full segments. A dozen nodes stay below the usual process limit of 1,024.
 const MAX_OPEN_FILES: usize = 64;
-/// The part of a file without a header that is searched for a record: room for a damaged record, and a whole one.
+/// How much of a headerless file is searched for a record: enough for one corrupt and one intact record.
 const SEARCHED_BYTES: u64 = 2 * MAX_RECORD_BYTES as u64;
-/// The most checksums that this search computes, so that no crafted file makes it quadratic.
+/// The maximum number of checksums in that search, so that a crafted file cannot make it quadratic.
 const MAX_CANDIDATES: usize = 256;
 /// The largest sector of common disks.
 const SECTOR_BYTES: usize = 4_096;

@@ -1,4 +1,4 @@
-//! What the tests of log and recovery share: one node's log on a disk in memory.
+//! Shared helpers for the WAL and recovery tests: one node's WAL on an in-memory disk.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ pub(in crate::storage) const UID: u64 = 0x0123_4567_89ab_cdef;
 pub(in crate::storage) const EFFECTS: [CrashEffect; 3] = [CrashEffect::Nothing, CrashEffect::Half, CrashEffect::Whole];
 pub(in crate::storage) const POLICIES: [SyncPolicy; 3] = [SyncPolicy::Always, SyncPolicy::Interval, SyncPolicy::Never];
 
-/// A log that was opened, and what it replayed.
+/// A WAL that was opened, and what it replayed.
 pub(in crate::storage) type OpenedWal = (Wal, WalRecovery, Vec<(Location, Record)>);
 
 pub(in crate::storage) fn identity() -> WalIdentity {
@@ -51,7 +51,7 @@ pub(in crate::storage) fn all_bodies(count: u64) -> Vec<RecordBody> {
     (1..=count).map(body).collect()
 }
 
-/// Opens the log on `disk`.
+/// Opens the WAL on `disk`.
 pub(in crate::storage) fn open(disk: &MemoryDisk, options: WalOptions) -> Result<OpenedWal, StorageError> {
     open_on(Arc::new(disk.clone()), options)
 }
@@ -66,7 +66,7 @@ pub(in crate::storage) fn bodies(records: &[(Location, Record)]) -> Vec<RecordBo
     records.iter().map(|(_, record)| record.body.clone()).collect()
 }
 
-/// A disk whose log holds the bodies 1 to `count`, committed one by one and synced at the numbers in `syncs`.
+/// Returns a disk whose WAL holds the bodies 1 to `count`, committed one by one and fsynced at the numbers in `syncs`.
 pub(in crate::storage) fn written(count: u64, segment_bytes: u32, syncs: &[u64]) -> MemoryDisk {
     let disk = MemoryDisk::new();
     let (wal, ..) = open(&disk, options(SyncPolicy::Never, segment_bytes)).unwrap();
@@ -80,9 +80,9 @@ pub(in crate::storage) fn written(count: u64, segment_bytes: u32, syncs: &[u64])
     disk
 }
 
-/// What a crash of `disk` may leave.
+/// Returns the disk images that a crash may leave.
 ///
-/// After a power loss that is each subset of the changes of names, as long as there are few.
+/// For a power loss, these cover every subset of the unsynced directory changes, if there are few.
 pub(in crate::storage) fn images(disk: &MemoryDisk) -> Vec<(String, MemoryDisk)> {
     let mut changes = 0;
     let nothing_kept = disk.after_power_loss_choosing(&mut || {
@@ -110,8 +110,8 @@ pub(in crate::storage) fn durable(disk: &MemoryDisk) -> MemoryDisk {
     copy
 }
 
-/// Runs `scenario` on a disk that dies at each of its steps in turn, in each way, and hands what it returned and the
-/// disk below to `check`. The disk starts as a copy of `start`.
+/// Runs `scenario` on a copy of `start`, crashing at each step with each effect. Passes the result and the underlying
+/// disk to `check`.
 pub(in crate::storage) fn crash_everywhere<T>(
     start: &MemoryDisk,
     scenario: impl Fn(Arc<FaultyDisk>) -> T,
@@ -133,8 +133,8 @@ pub(in crate::storage) fn crash_everywhere<T>(
     }
 }
 
-/// Every state that crashes of `scenario` can leave of `start`, and crashes of `again` of those, and so on, `times`
-/// over: each one once, with how it came about.
+/// Returns each distinct state reachable from `start` by crashing `scenario` and then `again`, `times` deep, with a
+/// description of how it arose.
 pub(in crate::storage) fn crash_states<T, U>(
     start: &MemoryDisk,
     scenario: impl Fn(Arc<FaultyDisk>) -> T,

@@ -1,4 +1,4 @@
-//! The log on disks in memory: order, rolls, group commit, policies, failures.
+//! The WAL on disks in memory: order, rolls, group commit, policies, failures.
 
 use super::files::FileName;
 use super::testing::{
@@ -54,7 +54,7 @@ fn reopen_appends_to_last_segment() {
     assert_eq!(bodies(&open(&disk, options(SyncPolicy::Interval, 1 << 20)).unwrap().2), all_bodies(4));
 }
 
-/// An append does no I/O. One commit writes and syncs all staged records.
+/// An append does no I/O. One commit writes and fsyncs all staged records.
 #[test]
 fn group_commit_writes_once() {
     let faulty = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
@@ -91,7 +91,7 @@ fn syncs_follow_policy() {
     }
 }
 
-/// If the clock is set back, a sync is due at once.
+/// If the clock is set back, an fsync is due at once.
 #[test]
 fn sync_interval_starts_at_last_sync() {
     let faulty = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
@@ -201,7 +201,7 @@ fn open_file_count_is_bounded() {
     assert_eq!(lock(&wal.segments).files.len(), 64);
 }
 
-/// Reads use the handle that wrote the segment, because a merge renames its output while other threads read it.
+/// Reads use the handle that wrote the segment, because a compaction renames its output while other threads read it.
 #[test]
 fn new_segment_is_readable_after_rename() {
     let disk = written(5, 100, &[]);
@@ -267,7 +267,7 @@ fn full_disk_makes_log_read_only() {
     }
 }
 
-/// WAL-6: a second sync would succeed although data was lost. The log acknowledges nothing after the failure.
+/// WAL-6: a second sync would succeed although data was lost. The WAL acknowledges nothing after the failure.
 #[test]
 fn failed_sync_is_never_retried() {
     for policy in POLICIES {
@@ -298,7 +298,7 @@ fn failed_sync_is_never_retried() {
     }
 }
 
-/// Returns a disk whose log has synced the record `first`, and has failed to sync a second one.
+/// Returns a disk whose WAL has synced the record `first`, and has failed to sync a second one.
 fn after_failed_sync(first: &RecordBody) -> (MemoryDisk, Arc<FaultyDisk>) {
     let below = MemoryDisk::new();
     let faulty = Arc::new(FaultyDisk::new(Arc::new(below.clone())));
@@ -311,7 +311,7 @@ fn after_failed_sync(first: &RecordBody) -> (MemoryDisk, Arc<FaultyDisk>) {
     (below, faulty)
 }
 
-/// The next process reads the second record from the cache, and a sync of the same file would not write it.
+/// The next process reads the second record from the cache, and an fsync of the same file would not write it.
 #[test]
 fn restart_after_failed_sync_is_durable() {
     // Any sync of a start may fail too.
@@ -363,7 +363,7 @@ fn start_rewrites_only_unproven_records() {
     }
 }
 
-/// The boot record says that the dropped records were acknowledged without a sync.
+/// The boot record says that the dropped records were acknowledged without an fsync.
 #[test]
 fn stronger_policy_does_not_hide_dropped_records() {
     for (boot, is_lost) in [(Some(7), true), (None, false)] {

@@ -13,8 +13,7 @@ use super::{RealFile, check_name, is_system_entry};
 use crate::storage::disk::{Disk, DiskFile, if_found};
 use crate::types::sync::Arc;
 
-/// The files below one directory of the operating system. It is held open: the process may change
-/// its working directory, and the directory may be renamed.
+/// The files under one directory. The directory is held open, so renaming it or changing the working directory is safe.
 #[derive(Debug)]
 pub struct RealDisk {
     root: OwnedFd,
@@ -37,7 +36,7 @@ impl RealDisk {
         self.directory("").map(Some)
     }
 
-    /// Returns `true` if `name` is a regular file that has no other name.
+    /// Returns `true` if `name` is a regular file with no other hard links.
     pub(in crate::storage) fn is_plain(&self, name: &str) -> io::Result<bool> {
         let found = self.in_parent(name, |parent, name| Ok(statat(parent, name, AtFlags::SYMLINK_NOFOLLOW)?))?;
         Ok(FileType::from_raw_mode(found.st_mode) == FileType::RegularFile && found.st_nlink <= 1)
@@ -58,7 +57,7 @@ impl RealDisk {
         self.in_parent(dir, |parent, name| open_entry(parent, name, OFlags::DIRECTORY))
     }
 
-    /// Like [`Disk::list`], but with the entries of the system.
+    /// Like [`Disk::list`], but includes OS files such as `.DS_Store`.
     fn entries(&self, dir: &str) -> io::Result<Vec<String>> {
         let directory = self.directory(dir)?;
         let mut names = Vec::new();
@@ -78,9 +77,9 @@ impl RealDisk {
         Ok(names)
     }
 
-    /// Calls `work` with the directory that `name` lies in, and the last part of `name`.
+    /// Calls `work` with the parent directory and the last component of `name`.
     ///
-    /// The parts are opened one by one, because `O_NOFOLLOW` guards only the last part of a path.
+    /// Components are opened one by one, because `O_NOFOLLOW` applies only to the last one in a path.
     fn in_parent<T>(&self, name: &str, work: impl FnOnce(BorrowedFd<'_>, &str) -> io::Result<T>) -> io::Result<T> {
         check_name(name)?;
         match name.rsplit_once('/') {
@@ -122,7 +121,7 @@ impl Disk for RealDisk {
 
     fn remove_dir_all(&self, dir: &str) -> io::Result<()> {
         check_name(dir)?;
-        // The entries of the system must go too, because only an empty directory can be removed.
+        // Remove OS files too, because the directory must be empty.
         let Some(names) = if_found(self.entries(dir))? else { return Ok(()) };
         for name in names {
             match name.strip_suffix('/') {

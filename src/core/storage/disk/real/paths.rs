@@ -9,8 +9,7 @@ use super::{RealFile, check_name, is_system_entry};
 use crate::storage::disk::{Disk, DiskFile, if_found};
 use crate::types::sync::Arc;
 
-/// The files below one directory of the operating system. Its path is made absolute once: the
-/// process may change its working directory.
+/// The files under one directory. Its path is made absolute up front, in case the working directory changes.
 #[derive(Debug)]
 pub(crate) struct PathDisk {
     root: PathBuf,
@@ -120,7 +119,7 @@ impl FileExt for File {
     }
 }
 
-/// Calls `transfer` with the number of bytes done, until all `length` are. Fails with `stuck` if it moves none.
+/// Calls `transfer` with the bytes done so far until it reaches `length`. Fails with `stuck` if it makes no progress.
 fn repeat(length: usize, stuck: io::ErrorKind, mut transfer: impl FnMut(usize) -> io::Result<usize>) -> io::Result<()> {
     let mut done = 0;
     while done < length {

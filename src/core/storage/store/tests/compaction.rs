@@ -1,4 +1,4 @@
-//! Tests for the records that a merge drops and the records that it must keep.
+//! Tests for the records that a compaction drops and the records that it must keep.
 
 use super::*;
 
@@ -13,12 +13,12 @@ fn fill(store: &Store, from: u64) {
     }
 }
 
-/// Some more records that live: beside those of a full segment they do not fit.
+/// Adds enough live records that they cannot share a segment with those of a full one.
 fn live(store: &Store, from: u64) {
     (from..from + 4).for_each(|number| commit(store, put(store, number, &entry(1))));
 }
 
-/// Overwrites one key until the open segment has gone over: garbage, all but one record.
+/// Overwrites one key until the segment rolls, which makes all but one record garbage.
 fn waste(store: &Store, number: u64, from: u64) {
     let segments = store.wal.segments().len();
     for time in from.. {
@@ -83,7 +83,7 @@ fn compaction_steps_interleave_with_writes() {
     assert_eq!(contents(&store), before);
 }
 
-/// B10. The tombstone is below its floor, but the merge does not include the oldest segment. The deleted value may
+/// B10. The tombstone is below its floor, but the compaction does not include the oldest segment. The deleted value may
 /// still be there.
 #[test]
 fn partial_compaction_keeps_tombstone() {
@@ -107,7 +107,7 @@ fn partial_compaction_keeps_tombstone() {
     assert_eq!((get(&store, 0), store.stats().tombstones), (None, 1), "deleted, and back again");
 }
 
-/// A new version replaces a tombstone that the running merge is about to drop.
+/// A new version replaces a tombstone that the running compaction is about to drop.
 #[test]
 fn put_over_tombstone_survives_compaction() {
     let disk = MemoryDisk::new();
@@ -142,7 +142,7 @@ fn put_over_tombstone_survives_compaction() {
     assert_eq!((get(&store, 5_999), store.stats().keys), (None, 3_000));
 }
 
-/// The merge does not include the oldest segment. The discarded value may still be there.
+/// The compaction does not include the oldest segment. The discarded value may still be there.
 #[test]
 fn partial_compaction_keeps_discard() {
     let disk = MemoryDisk::new();
@@ -161,7 +161,7 @@ fn partial_compaction_keeps_discard() {
     assert_eq!(get(&reopened(&disk), 0), None);
 }
 
-/// A tombstone is purged only by a merge that includes the oldest segment.
+/// A tombstone is purged only by a compaction that includes the oldest segment.
 #[test]
 fn compaction_purges_tombstones_below_floor() {
     let disk = MemoryDisk::new();
@@ -175,7 +175,7 @@ fn compaction_purges_tombstones_below_floor() {
     waste(&store, 1_000, 1_000);
     compact_all(&store);
     assert_eq!(store.stats().tombstones, 40, "without a floor they stay");
-    // Only the floor makes garbage of the merged segments now.
+    // Only the floor makes garbage of the compacted segments now.
     store.raise_floor(store.epoch(), &[TokenRange::ALL], version(219)).unwrap();
     assert!(compact_all(&store) > 0);
     waste(&store, 1_000, 2_000);
@@ -229,7 +229,7 @@ fn compaction_drops_obsolete_control_records() {
     assert_sound(&store);
 }
 
-/// How many topologies, clearings, discards, floors, and notes of clock, recovery and elections the log has.
+/// How many topologies, clearings, discards, floors, and notes of clock, recovery and elections the WAL has.
 fn controls(store: &Store) -> [usize; 5] {
     let mut counts = [0; 6];
     let count = &mut |_: Location, record: Record| {
@@ -266,7 +266,7 @@ fn compaction_does_not_restore_discarded_floor() {
     assert_sound(&store);
 }
 
-/// A merge may drop a record only after the record that supersedes it is durable.
+/// A compaction may drop a record only after the record that supersedes it is durable.
 #[test]
 fn power_loss_after_compaction_keeps_synced_keys() {
     let disk = MemoryDisk::new();
@@ -288,8 +288,8 @@ fn power_loss_after_compaction_keeps_synced_keys() {
     }
 }
 
-/// B12: a session resumes after the newest version in the log. It must not reuse a version whose record a merge has
-/// dropped.
+/// B12: a session resumes after the newest version in the WAL. It must not reuse a version whose record a compaction
+/// has dropped.
 #[test]
 fn compaction_keeps_clock_of_discarded_version() {
     let disk = MemoryDisk::new();
@@ -304,8 +304,8 @@ fn compaction_keeps_clock_of_discarded_version() {
     assert_eq!(restored.clock, Time(900_000));
 }
 
-/// The newest version is discarded at the end of a merge, when its copy is written but not yet in the table. The clock
-/// must still be restored.
+/// The newest version is discarded at the end of a compaction, when its copy is written but not yet in the table. The
+/// clock must still be restored.
 #[test]
 fn discard_racing_compaction_keeps_clock() {
     let disk = MemoryDisk::new();
@@ -321,7 +321,7 @@ fn discard_racing_compaction_keeps_clock() {
     let place = || store.table.lock(key(0).token()).get(&key(0)).map(|slot| slot.at);
     let before = place();
     std::thread::scope(|scope| {
-        // While this is held the other version cannot move, and the merge cannot end.
+        // While this is held the other version cannot move, and the compaction cannot end.
         let held = store.table.lock_shard(shard_of(other));
         let compacting = scope.spawn(|| store.maintain(Time(0)).unwrap());
         while place() == before {
@@ -421,7 +421,7 @@ fn close_segment_starts_new_segment() {
     assert_eq!(store.wal.segments().len(), 2);
 }
 
-/// The merge has dropped the old value, so recovery must not cut the new one off as a torn tail.
+/// The compaction has dropped the old value, so recovery must not cut the new one off as a torn tail.
 #[test]
 fn damage_after_compaction_is_noticed() {
     let disk = MemoryDisk::new();
@@ -459,7 +459,7 @@ fn tenth_of_a_segment(disk: &MemoryDisk) -> Store {
     store
 }
 
-/// Maintains the store as a node does after its last write: once, and then only while a merge runs.
+/// Maintains the store as a node does after its last write: once, and then only while a compaction runs.
 fn maintain_once(store: &Store) {
     store.maintain(Time(0)).unwrap();
     while store.is_compacting() {
@@ -477,7 +477,7 @@ fn clear_frees_space_without_further_writes() {
     assert_eq!(contents(&reopened(&disk)), []);
 }
 
-/// The tombstones are too small to make the log grow by much.
+/// The tombstones are too small to make the WAL grow by much.
 #[test]
 fn deletes_free_space_without_further_writes() {
     let disk = MemoryDisk::new();

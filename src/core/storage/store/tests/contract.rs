@@ -228,7 +228,7 @@ fn inherit_drops_entries_below_donor_floor() {
     for number in [number, other] {
         assert!(matches!(heir.put(Epoch(0), &key(number), &entry(30)), Err(StoreRefusal::BelowFloor(_))));
     }
-    // What the donor holds comes behind, and a repetition leaves it.
+    // The donor's entries arrive afterwards, and a repeated call keeps them.
     heir.absorb(Epoch(0), &key(number), &entry(18)).unwrap();
     heir.inherit(Epoch(0), &floors).unwrap();
     assert_eq!(get(&heir, number), Some(entry(18)));
@@ -238,7 +238,7 @@ fn inherit_drops_entries_below_donor_floor() {
     assert_sound(&heir);
 }
 
-/// The staged records continue one segment and begin several more. A kill must take them, whoever has looked.
+/// The staged records span several segments. A process crash must lose them, even after they were inspected.
 #[test]
 fn looking_leaves_records_staged() {
     let disk = MemoryDisk::new();
@@ -259,7 +259,7 @@ fn looking_leaves_records_staged() {
     assert_eq!(contents(&open(&disk.after_kill(), 300).0), [(key(0), entry(1))]);
 }
 
-/// The log has several segments, overwritten records, a value larger than one read, and a record that is only staged.
+/// The WAL has several segments, overwritten records, a value larger than one read, and a record that is only staged.
 #[test]
 fn each_entry_gives_the_same_as_pages() {
     let (store, _) = open(&MemoryDisk::new(), 1 << 20);
@@ -276,7 +276,7 @@ fn each_entry_gives_the_same_as_pages() {
     assert!(entries.len() == 200 && entries == contents(&store));
 }
 
-/// A crash may end the log after the discard, so no later record must be needed to bring the ballot back.
+/// A crash may end the WAL after the discard, so no later record must be needed to bring the ballot back.
 #[test]
 fn discard_of_one_token_keeps_its_ballot() {
     let disk = MemoryDisk::new();
@@ -478,7 +478,7 @@ fn verify_reports_each_inconsistency() {
     }
 }
 
-/// Versions with few versions, so that ties are common.
+/// Entries with few distinct versions, so that ties are common.
 fn versions() -> impl Strategy<Value = Vec<(u64, Entry)>> {
     let value = prop_oneof![1 => Just(None), 3 => (0_u64..3).prop_map(|v| Some(value(v, 3)))];
     let expires = prop_oneof![Just(None), (1_u64..3).prop_map(|t| Some(Time(t)))];

@@ -1,12 +1,12 @@
-//! Tests for crashes and disk faults at every step of a merge.
+//! Tests for crashes and disk faults at every step of a compaction.
 
 use super::*;
 use crate::storage::disk::CrashEffect;
 
 const SEGMENT: u32 = 512;
 
-/// Writes a log that has something to merge: overwritten and deleted keys, discards, floors, a topology. Every tenth
-/// step is synced, so that all is synced at the end.
+/// Writes a WAL worth compacting: overwritten and deleted keys, discards, floors, a topology. Every tenth step fsyncs,
+/// including the last.
 fn write(store: &Store) {
     store.raise_epoch(Epoch(1), b"one", &[], version(2)).unwrap();
     for time in 10..90 {
@@ -21,14 +21,14 @@ fn write(store: &Store) {
     store.sync().unwrap();
 }
 
-/// Versions behind the last sync, of keys that are in the closed segments as well.
+/// Versions behind the last fsync, of keys that are in the closed segments as well.
 fn write_unsynced(store: &Store) {
     for time in 90..94 {
         commit(store, put(store, time % 11, &entry(time)));
     }
 }
 
-/// Every tombstone that the floor lets go may have gone.
+/// Any tombstone at or below the floor may have been purged.
 fn without_droppable(contents: Vec<(Key, Entry)>) -> Vec<(Key, Entry)> {
     contents.into_iter().filter(|(_, entry)| entry.value.is_some() || entry.version > version(30)).collect()
 }
@@ -49,7 +49,7 @@ fn compaction_survives_crash_at_every_step() {
             for _ in 0..200 {
                 let _ = store.maintain(Time(0));
             }
-            // Nothing is lost that was synced, nor anything that was written unless the power went.
+            // Fsynced data always survives. Written data survives unless the power failed.
             let images = [
                 (memory.after_kill(), &written),
                 (memory.after_power_loss(), &synced),

@@ -68,7 +68,7 @@ fn action() -> impl Strategy<Value = Action> {
     ]
 }
 
-/// What a log says up to some record.
+/// The state after replaying a prefix of the WAL.
 #[derive(Clone, PartialEq, Debug, Default)]
 struct State {
     epoch: Epoch,
@@ -115,7 +115,7 @@ impl State {
         self.versions.get(key).filter(|entry| !self.is_droppable(key, entry))
     }
 
-    /// The versions that every store in this state has, whatever it has merged.
+    /// The versions that every store in this state has, regardless of compaction.
     fn lasting(&self) -> Vec<(&Key, &Entry)> {
         self.versions.iter().filter(|(key, entry)| !self.is_droppable(key, entry)).collect()
     }
@@ -140,7 +140,7 @@ struct Machine {
     state: State,
     /// The states after each record since the last commit: what a kill may leave.
     uncommitted: Vec<State>,
-    /// The same since the last sync: what a power loss may leave.
+    /// The same since the last fsync: what a power loss may leave.
     unsynced: Vec<State>,
     position: Option<WalPosition>,
     /// The cached values, the newest first.
@@ -342,7 +342,7 @@ impl Machine {
 
     fn maintain(&mut self) {
         self.store.maintain(Time(0)).unwrap();
-        // A merge may have dropped what was droppable, nothing else, and has then synced the log.
+        // A compaction may have dropped what was droppable, nothing else, and has then synced the WAL.
         let held = in_table(&self.store);
         let gone: Vec<Key> = self.state.versions.keys().filter(|key| !held.contains_key(key)).cloned().collect();
         for key in gone {
@@ -358,7 +358,7 @@ impl Machine {
         let (store, restored) = open(&image, 512);
         let mut versions: BTreeMap<Key, Entry> = contents(&store).into_iter().collect();
         for (key, slot) in in_table(&store) {
-            // Of what is droppable the log may have no value to show.
+            // Of what is droppable the WAL may have no value to show.
             versions.entry(key).or_insert_with(|| slot.entry((!slot.tombstone).then(Value::default)));
         }
         let is_this = |state: &&State| {
@@ -376,7 +376,7 @@ impl Machine {
         let Some(state) = may_be.iter().rev().find(is_this) else {
             panic!("{versions:?} with {restored:?} is none of {may_be:?}")
         };
-        // A merge may have noted a later clock.
+        // A compaction may have noted a later clock.
         self.state = State { versions: versions.clone(), clock: restored.clock, ..state.clone() };
         assert_sound(&store);
         store.sync().unwrap();
@@ -409,7 +409,7 @@ impl Machine {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// The histories include merges, kills and power losses.
+    /// The histories include compactions, kills and power losses.
     #[test]
     #[ignore = "slow"]
     fn store_matches_model(actions in prop::collection::vec(action(), 0..250)) {

@@ -76,7 +76,7 @@ fn failed_read_ahead_fails_no_page() {
     (1..=300).for_each(|number| commit(&store, put(&store, number, &entry(number))));
     let (first_page, _) = store.entries(&[TokenRange::ALL], None, 10, usize::MAX).unwrap();
 
-    // The damaged record is the first in the log, and belongs to a later page.
+    // The corrupt record is the first in the WAL, and belongs to a later page.
     assert!(first_page.iter().all(|(found, _)| *found != key(1)));
     let (name, mut bytes) = disk.dump().into_iter().find(|(name, _)| name.ends_with(".wal")).unwrap();
     bytes[HEADER_BYTES + 50] ^= 1;
@@ -91,7 +91,7 @@ fn failed_read_ahead_fails_no_page() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Two streams take turns, repeat pages and begin anew, between writes, discards and merges.
+    /// Two streams take turns, repeat pages and restart, between writes, discards and compactions.
     #[test]
     fn pages_are_those_of_the_table(
         steps in prop::collection::vec((0..9_u8, 0..40_u64), 300),

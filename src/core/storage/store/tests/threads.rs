@@ -1,4 +1,4 @@
-//! Runs many threads on few keys and tiny segments, then checks the log that they wrote.
+//! Runs many threads on few keys and tiny segments, then checks the WAL that they wrote.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
@@ -28,7 +28,7 @@ fn write(store: &Store, thread: u32, random: &mut Rng, step: u64) -> Option<(u64
     Some((number, version))
 }
 
-/// Runs the threads, each of them merging now and then. Without that there would be hundreds of segments.
+/// Runs the threads. Each compacts occasionally, or there would be hundreds of segments.
 fn run(store: &Store, act: impl Fn(u32, &mut Rng, u64) + Sync) {
     std::thread::scope(|scope| {
         for thread in 0..THREADS {
@@ -46,7 +46,7 @@ fn run(store: &Store, act: impl Fn(u32, &mut Rng, u64) + Sync) {
     });
     // Most puts were not committed, and a kill would take the last of them.
     store.wal.write().unwrap();
-    // How many are left depends on how the threads met; unmerged, all that were ever begun would be.
+    // The number of segments left depends on the interleaving. Without compaction, all would remain.
     let segments = store.wal.segments();
     let begun = segments.last().unwrap().segment;
     assert!(segments.len() < begun as usize / 2, "{} of {begun} segments are left", segments.len());
@@ -71,7 +71,7 @@ fn versions_are_monotonic_under_concurrent_compactions() {
     assert_eq!(contents(&store), before);
 }
 
-/// Epoch changes, discards and floors race with puts, reads and merges.
+/// Epoch changes, discards and floors race with puts, reads and compactions.
 #[test]
 fn log_matches_table_after_concurrent_operations() {
     let disk = MemoryDisk::new();
@@ -131,7 +131,7 @@ fn raise_epoch_fences_concurrent_puts() {
         }
         stop.store(true, Ordering::Relaxed);
     });
-    // A put that slipped in behind its epoch's end would be in the log behind the next topology.
+    // A put applied after its epoch ended would appear in the WAL after the next topology.
     store.sync().unwrap();
     let mut epoch = Epoch(0);
     let check = &mut |_: Location, record: Record| {

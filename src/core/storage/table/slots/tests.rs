@@ -17,7 +17,7 @@ impl Slots {
     }
 }
 
-/// Slots of every bit pattern that the log allows.
+/// Slots of every bit pattern that the WAL allows.
 fn slot() -> impl Strategy<Value = Slot> {
     let version = (any::<u64>(), any::<u32>(), any::<u32>());
     let version = version.prop_map(|(time, coordinator, counter)| Version {

@@ -1,7 +1,8 @@
-//! `--recover prefix`: keeps the log up to the damage, and records that the rest was lost.
+//! `--recover prefix`: keeps the WAL up to the corruption, and records that the rest was lost.
 //!
-//! A marker file exists during the work. Every recovery that finds it logs the loss, so a crash between truncating and
-//! logging cannot make the node look healthy. Nothing is deleted: the damaged file is copied, later segments are renamed.
+//! A marker file exists while this runs. Any recovery that finds the marker logs the loss, so a crash between
+//! truncating and logging cannot hide it. No data is deleted: the corrupt file is copied, and later segments are
+//! renamed.
 
 use std::io;
 
@@ -13,9 +14,9 @@ use crate::storage::wal::files::{self, LossMarker, WalFiles};
 use crate::storage::wal::{Location, WrittenEnd};
 use crate::types::Epoch;
 
-/// Sets everything from `damage` on aside, and returns the name of the damaged file's copy.
+/// Sets everything from `damage` on aside, and returns the name of the corrupt file's copy.
 ///
-/// The caller then syncs the directory, and truncates the damaged file to its good part.
+/// The caller then fsyncs the directory, and truncates the corrupt file to its valid prefix.
 pub fn set_aside(disk: &dyn Disk, directory: &str, wal: &WalFiles, damage: &WalDamage) -> Result<String, StorageError> {
     let first = wal.segments[damage.index];
     let damaged = files::segment_name(directory, first);
@@ -25,14 +26,14 @@ pub fn set_aside(disk: &dyn Disk, directory: &str, wal: &WalFiles, damage: &WalD
         if wal.loss != Some(LossMarker::Promises) {
             disk.create(&files::marker_name(directory, LossMarker::Promises))?;
         }
-        // The marker must be durable before the evidence goes. An earlier attempt may have been killed before this line.
+        // Make the marker durable before removing the evidence. An earlier attempt may have crashed before this line.
         disk.sync_dir(directory)?;
 
         if damage.has_good_part {
             let temporary = files::temporary_name(directory, first);
             copy_file(disk, &damaged, &temporary)?;
             disk.rename(&temporary, &copy)?;
-            // Without the later segments the damage may look like a torn end, which any recovery would truncate.
+            // Without the later segments the corruption may look like a torn write, which any recovery would truncate.
             disk.sync_dir(directory)?;
         }
 
@@ -46,7 +47,7 @@ pub fn set_aside(disk: &dyn Disk, directory: &str, wal: &WalFiles, damage: &WalD
     Ok(copy)
 }
 
-/// Appends and syncs the records that say that the node has lost data, and perhaps its votes.
+/// Logs and fsyncs that the node has lost data, and possibly its votes.
 pub fn log_loss(
     end: &mut WrittenEnd,
     loss: LossMarker,
@@ -56,7 +57,7 @@ pub fn log_loss(
     let lost = if loss == LossMarker::Promises { LostData::Synced } else { LostData::Unsynced };
     let mut bodies = vec![RecordBody::Recovering { lost }];
     if loss == LossMarker::Promises {
-        // An empty ballot says that the votes are lost.
+        // An empty ballot means that the votes are lost.
         bodies.push(RecordBody::Ballot { encoded: Vec::new() });
     }
 
@@ -75,7 +76,7 @@ pub fn log_loss(
     Ok(())
 }
 
-/// Removes the loss markers, durably. The loss must be in the log by now.
+/// Removes the loss markers, durably. The loss must be in the WAL by now.
 pub fn remove_markers(disk: &dyn Disk, directory: &str) -> Result<(), StorageError> {
     for marker in LossMarker::ALL.map(|loss| files::marker_name(directory, loss)) {
         let failed = |error: io::Error| StorageError::writing(&marker, &error);
@@ -92,7 +93,7 @@ fn unused_name(wal: &WalFiles, file: &str) -> String {
     names.find(|name| !wal.set_aside.contains(name)).unwrap_or_default()
 }
 
-/// Copies a file and syncs the copy, but not its directory.
+/// Copies a file and fsyncs the copy, but not its directory.
 fn copy_file(disk: &dyn Disk, from: &str, to: &str) -> io::Result<()> {
     let source = disk.open(from)?;
     let target = disk.create(to)?;

@@ -1,4 +1,4 @@
-//! The first half of recovery: reads all segments and judges them, without changing anything.
+//! The read-only phase of recovery: scans and validates all segments.
 
 use std::collections::VecDeque;
 
@@ -12,17 +12,17 @@ use crate::types::Epoch;
 use crate::types::sync::InterruptFlag;
 use crate::types::sync::atomic::Ordering;
 
-/// So many records are replayed in a moment, so an interrupt lets a shorter log open.
+/// A shorter WAL replays almost instantly, so it ignores interrupts.
 const SHORT_LOG_RECORDS: u64 = 10_000;
 
-/// The result of reading a log up to its end or its first damage.
+/// The result of reading a WAL up to its end or its first corruption.
 #[derive(Default)]
 pub struct WalScan {
-    /// The good segments, each with the length of its good part.
+    /// The valid segments, each with the length of its valid prefix.
     pub segments: Vec<Segment>,
-    /// The names of merge inputs that lie inside a merged segment.
+    /// Leftover compaction inputs, which a compacted segment covers.
     pub superseded: Vec<String>,
-    /// The offsets of the last records of the last good segment: those of which no later one says that they were synced.
+    /// The offsets of the records in the last valid segment that no later record proves to be fsynced.
     pub unproven: VecDeque<u32>,
     /// The epoch of the last record.
     pub epoch: Epoch,
@@ -30,17 +30,17 @@ pub struct WalScan {
     pub damage: Option<WalDamage>,
 }
 
-/// The first damage in a log.
+/// The first corruption in a WAL.
 pub struct WalDamage {
     pub error: StorageError,
-    /// The index of the damaged file among the segments.
+    /// The index of the corrupt file among the segments.
     pub index: usize,
-    /// `false` if not even the file's header is usable.
+    /// `false` if even the segment header is unusable.
     pub has_good_part: bool,
 }
 
 impl WalScan {
-    /// Reads the segments that begin with the sequence numbers `firsts`, and passes the good records to `replay`.
+    /// Reads the segments that begin with the sequence numbers `firsts`, and passes the valid records to `replay`.
     pub fn run(
         disk: &dyn Disk,
         identity: &WalIdentity,
@@ -48,13 +48,13 @@ impl WalScan {
         interrupt: &InterruptFlag,
         replay: &mut dyn FnMut(Location, Record),
     ) -> Result<WalScan, StorageError> {
-        // All headers come first, so that a foreign or newer file is refused before any record is judged.
+        // Load all headers first, so that a foreign file or a newer format is rejected before any record is replayed.
         let load = |(index, first): (usize, &u64)| Segment::load(disk, identity, wal::ordinal(index), *first);
         let segments = firsts.iter().enumerate().map(load).collect::<Result<Vec<_>, _>>()?;
 
         let mut scan = WalScan::default();
         for (index, segment) in segments.into_iter().enumerate() {
-            // A crash can leave the inputs of a merge beside its output, which has all their live records.
+            // A crash can leave the inputs of a compaction beside its output, which has all their live records.
             let compacted_upto = scan.segments.last().and_then(|last| last.header.compacted_upto);
             if let Ok(input) = &segment
                 && compacted_upto.is_some_and(|upto| input.header.first_sequence <= upto)
@@ -91,7 +91,7 @@ impl WalScan {
         }
     }
 
-    /// Replays the good part of a segment, and adds it to the good segments. Returns the damage after it, if any.
+    /// Replays the valid prefix of a segment and adds it to `segments`. Returns the corruption after it, if any.
     fn read(
         &mut self,
         mut reader: SegmentReader,
@@ -104,7 +104,7 @@ impl WalScan {
         self.unproven.clear();
 
         let (good_bytes, error) = loop {
-            // A merged segment may skip sequence numbers.
+            // A compacted segment may skip sequence numbers.
             let next = self.report.last_sequence + 1;
             let expected = next..=header.compacted_upto.unwrap_or(next);
             match reader.next()? {
@@ -129,16 +129,16 @@ impl WalScan {
 
         let why = match error {
             None => reader.segment.lacks_trailer.then(|| "the file ends too early".to_owned()),
-            // No crash produces a whole record that is out of sequence or makes no sense.
+            // A crash cannot produce a record that passes its checksum but is malformed or out of sequence.
             Some(error @ (RecordError::Sequence | RecordError::RecordBody)) => Some(error.to_string()),
-            // A closed or merged segment was synced as a whole, so no crash can have torn it.
+            // A closed or compacted segment was synced as a whole, so no crash can have torn it.
             Some(error) if !is_last || header.compacted_upto.is_some() => Some(error.to_string()),
             Some(error) => self.judge_hole(&reader.rest()?, reader.segment.seed, error),
         };
 
         let file = reader.segment.name.to_string();
         let offset = u64::from(good_bytes);
-        // The next segment begins after all that a merge covers, even if the merge dropped the last records.
+        // The next segment starts after the compacted range, even if compaction dropped the last records in it.
         self.report.last_sequence = header.compacted_upto.unwrap_or(self.report.last_sequence);
         let lacks_trailer = header.has_trailer() && why.is_some();
         self.segments.push(Segment { bytes: good_bytes, lacks_trailer, ..reader.segment });
@@ -148,7 +148,8 @@ impl WalScan {
         }))
     }
 
-    /// Judges `rest`, the end of the log from a bad record on. Returns why it is damage, or else reports it as torn.
+    /// Classifies `rest`, the tail from an invalid record on. Returns the reason if it is corruption; otherwise adds a
+    /// torn write to the report.
     fn judge_hole(&mut self, rest: &[u8], seed: u64, error: RecordError) -> Option<String> {
         let after = self.report.last_sequence;
         if let Some(distance) = find_witness(rest, seed, after + 1) {
@@ -163,11 +164,11 @@ impl WalScan {
     }
 }
 
-/// Returns the offset in `rest` of a valid record which says that the record number `hole` was synced.
+/// Returns the offset in `rest` of a valid record whose `synced` field covers the sequence number `hole`.
 ///
-/// `rest` begins with the bad record, and every offset is tried. A later record's number exceeds `hole` by at most one
-/// for every [`FRAME_BYTES`] in between. Few other bytes pass that test, so the checksum is rarely computed in vain. The
-/// search is linear, unless somebody stored values that were made to slow it down.
+/// `rest` starts at the invalid record, so record boundaries are unknown and every offset is tried. Sequence numbers
+/// grow by at most one per [`FRAME_BYTES`], which rules out most offsets without computing a checksum. The search is
+/// linear unless stored values were crafted to slow it down.
 fn find_witness(rest: &[u8], seed: u64, hole: u64) -> Option<usize> {
     (1..rest.len()).find(|&at| {
         let highest = hole.saturating_add((at / FRAME_BYTES) as u64 + 1);

@@ -1,4 +1,4 @@
-//! Tests for recovery from truncation, bit flips and crashes during recovery, and for logs that recovery must refuse.
+//! Tests recovery from truncation, bit flips and crashes during recovery, and WALs that recovery must reject.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ fn one_segment() -> WalOptions {
     options(SyncPolicy::Interval, 1 << 20)
 }
 
-/// The name of the `number`th segment of the log on `disk`, from zero.
+/// The name of the `number`th segment of the WAL on `disk`, from zero.
 fn segment(disk: &MemoryDisk, number: usize) -> String {
     disk.dump().into_keys().filter(|name| name.ends_with(".wal")).nth(number).unwrap()
 }
@@ -46,7 +46,7 @@ fn error(disk: &MemoryDisk, options: WalOptions) -> StorageError {
     open(disk, options).map(|(_, recovered, _)| recovered).unwrap_err()
 }
 
-/// Checks that opening is refused with `code`, by every image and after every step of dying, and changes nothing.
+/// Checks that opening fails with `code` and changes nothing, for every crash image at every step.
 fn is_refused(context: &str, disk: &MemoryDisk, code: &str) {
     let before = disk.dump();
     let error = error(disk, one_segment());
@@ -54,20 +54,20 @@ fn is_refused(context: &str, disk: &MemoryDisk, code: &str) {
     assert_eq!(disk.dump(), before, "{context}: a refusal changed something");
 }
 
-/// The records of a log of one segment, and where each ends.
+/// The records of a WAL of one segment, and where each ends.
 fn ends(disk: &MemoryDisk) -> Vec<(u32, Record)> {
     let (_, _, replayed) = open(&disk.after_kill(), one_segment()).unwrap();
     replayed.into_iter().map(|(at, record)| (at.offset + at.length, record)).collect()
 }
 
-/// What WAL-5 says of a log of one segment whose records 1 to `good` are good, record `good + 1` is bad, and those of
-/// `behind` are good again: how many records are kept, or a refusal. Written from the rule, not from the code.
+/// The oracle for telling a torn write from corruption (WAL-5), independent of the implementation. In one segment,
+/// records 1 to `good` and `behind` are valid and `good + 1` is not. Returns the records kept, or a rejection.
 fn expected(good: u64, behind: impl IntoIterator<Item = u64>) -> Result<u64, &'static str> {
     if behind.into_iter().any(|synced| synced > good) { Err("KV-E101") } else { Ok(good) }
 }
 
-/// WAL-1: a log truncated at any byte recovers the records before that byte. Only later records show that a record was
-/// synced, so a truncated log looks like one that was never longer.
+/// WAL-1: a WAL truncated at any byte recovers the records before that byte. Only later records show that a record was
+/// synced, so a truncated WAL looks like one that was never longer.
 #[test]
 fn truncated_log_keeps_complete_records() {
     let disk = written(40, 1 << 20, &[12, 30]);
@@ -110,7 +110,7 @@ fn truncated_closed_segment_is_refused() {
     }
 }
 
-/// WAL-5 for every bit. The log is refused if the bit is in the header, or if a later record shows that the damaged
+/// WAL-5 for every bit. The WAL is rejected if the bit is in the header, or if a later record shows that the corrupt
 /// record was synced.
 #[test]
 #[ignore = "slow"]
@@ -155,7 +155,7 @@ fn bit_flip_in_closed_segment_is_refused() {
 }
 
 /// WAL-5 for holes of every position and length. Zeroed records are truncated unless a later record shows that they
-/// were synced. A log with records removed from its middle is always refused.
+/// were synced. A WAL with records removed from its middle is always rejected.
 #[test]
 fn hole_is_truncated_unless_synced() {
     let disk = written(14, 1 << 20, &[4, 9]);
@@ -210,7 +210,7 @@ fn recovery_survives_repeated_crashes() {
     }
 }
 
-/// A read error must not be mistaken for the end of the log.
+/// A read error must not be mistaken for the end of the WAL.
 #[test]
 fn read_error_fails_open_without_changes() {
     let disk = written(20, 400, &[]);

@@ -1,4 +1,4 @@
-//! Tests for merging segments. Kept records stay readable throughout. A crash leaves either the inputs or the output.
+//! Tests for compaction. Kept records stay readable throughout. A crash leaves either the inputs or the output.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use super::*;
 use crate::storage::disk::CrashEffect;
 use crate::storage::wal::testing::identity;
 
-/// Merges `segments`, keeping what `keep` says; from where to where records went.
+/// Compacts `segments`, keeping the records that `keep` accepts. Returns their old and new locations.
 fn compaction(
     wal: &Wal,
     segments: &[u32],
@@ -88,7 +88,7 @@ fn compaction_preserves_sequence_numbers_and_order() {
     }
 }
 
-/// A follower reads each written record once. After a merge it starts again from the beginning.
+/// A follower reads each written record once. After a compaction it starts again from the beginning.
 #[test]
 fn follower_resumes_until_compaction() {
     let disk = written(60, 400, &[]);
@@ -292,8 +292,8 @@ fn compaction_copies_large_and_sparse_records() {
     assert_eq!(after, before);
 }
 
-/// WAL-2, WAL-4 and design section 6: crashes at each step of a merge and of its recovery. Either the inputs or the
-/// output remain, complete.
+/// Crashes at each step of a compaction and of its recovery. Either the inputs or the output remain complete (WAL-2,
+/// WAL-4).
 #[test]
 fn compaction_is_atomic_across_crashes() {
     let start = durable(&written(40, 400, &[]));
@@ -339,7 +339,7 @@ fn error_from_rename_onward_fails_log() {
         let outcome = compaction(&wal, &closed(&wal)[..3], even);
         (outcome.err(), wal.failure(), faulty.steps() - opened)
     };
-    // Remove what an unfinished merge left, create, append, sync; then rename, sync, remove twice, sync.
+    // Remove a leftover temporary file, create, append, fsync; then rename, fsync, remove twice, fsync.
     assert_eq!(attempt(None), (None, None, 9));
     for step in 0..9 {
         let (error, failure, _) = attempt(Some(step));

@@ -3,18 +3,18 @@
 use super::*;
 use crate::storage::disk::{CrashEffect, RealDisk};
 
-/// How far a log came before the machine died.
+/// The WAL's progress before the crash.
 #[derive(Clone, Copy, Debug, Default)]
 struct Progress {
     /// Records appended.
     appended: u64,
     /// Records acknowledged.
     committed: u64,
-    /// Records that the log claimed to have synced.
+    /// Records that the WAL claimed to have synced.
     synced: u64,
 }
 
-/// Opens a log and appends until the machine dies or `count` records are in.
+/// Opens a WAL and appends until the machine dies or `count` records are in.
 fn append_until_crash(disk: Arc<FaultyDisk>, policy: SyncPolicy, count: u64) -> Progress {
     let mut progress = Progress::default();
     let Ok((wal, _, replayed)) = open_on(disk, options(policy, SEGMENT)) else { return progress };
@@ -38,8 +38,8 @@ fn append_until_crash(disk: Arc<FaultyDisk>, policy: SyncPolicy, count: u64) -> 
     progress
 }
 
-/// Checks that `image` opens to exactly the records 1 to j for a j of `range`; then that nothing of them can be lost
-/// any more, and that the log goes on.
+/// Checks that `image` recovers exactly the records 1 to j for some j in `range`, that they are then durable, and that
+/// the WAL accepts appends.
 fn check_image(context: &str, image: &MemoryDisk, range: std::ops::RangeInclusive<u64>) {
     let (wal, recovered, replayed) =
         open(image, options(SyncPolicy::Always, SEGMENT)).unwrap_or_else(|error| panic!("{context}: {error}"));

@@ -1,4 +1,4 @@
-//! Many threads on one log.
+//! Many threads on one WAL.
 
 use std::io;
 use std::sync::Barrier;
@@ -58,7 +58,7 @@ fn concurrent_commits_lose_nothing() {
     }
 }
 
-/// If two syncs overlap, only one of them reports a failure. The other would acknowledge lost data.
+/// If two fsyncs overlap, only one of them reports a failure. The other would acknowledge lost data.
 #[test]
 fn syncs_never_overlap() {
     let disk = Arc::new(OneSync(MemoryDisk::new()));
@@ -87,7 +87,7 @@ fn syncs_never_overlap() {
     });
 }
 
-/// A disk in memory whose files insist on one sync at a time.
+/// An in-memory disk that asserts that fsyncs never overlap.
 #[derive(Debug)]
 struct OneSync(MemoryDisk);
 

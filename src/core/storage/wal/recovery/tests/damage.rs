@@ -1,4 +1,4 @@
-//! Triggers each recovery error with damaged or misplaced files.
+//! Triggers each recovery error with corrupt or misplaced files.
 
 use super::*;
 use crate::storage::disk::SyncFault;
@@ -75,7 +75,7 @@ fn foreign_files_are_refused() {
         (FIRST, b"hello, I am somebody's letter and no log at all; I am longer than a header, too.".to_vec()),
         (FIRST, b"hello".to_vec()),
         (FIFTH, noise(5_000)),
-        // Records prove nothing if they are those of another log, or of another segment.
+        // Records prove nothing if they are those of another WAL, or of another segment.
         (FIRST, [noise(5_000), made(SegmentHeader { uid: 7, ..header(1, None) }, 1..=3)].concat()),
         (FIRST, [noise(5_000), made(header(3, None), 3..=4)].concat()),
         ("notes.txt", Vec::new()),
@@ -101,7 +101,7 @@ fn noise(length: usize) -> Vec<u8> {
     (0..length).map(|_| rng.next_u64() as u8).collect()
 }
 
-/// The log has a merged segment, a long one, a short one, and a last one without records.
+/// The WAL has a compacted segment, a long one, a short one, and a last one without records.
 #[test]
 fn overwritten_header_is_damage() {
     let segments = [(1, Some(4), 2..4), (5, None, 5..205), (205, None, 205..207), (207, None, 207..207)];
@@ -190,7 +190,7 @@ fn torn_tail_distinguishes_single_record() {
     }
 }
 
-/// Recovery validates a merged segment before it removes the inputs.
+/// Recovery validates a compacted segment before it removes the inputs.
 #[test]
 fn damaged_compacted_segment_is_refused() {
     let good = made(header(1, Some(4)), [2, 3]);
@@ -270,8 +270,7 @@ fn reopen_never_appends_to_compacted_segment() {
     assert!(replayed.iter().map(|(_, record)| record.sequence).eq([2, 3, 5]));
 }
 
-/// A complete record with a valid checksum is not torn. An invalid body is therefore damage, even at the end of the
-/// log.
+/// A complete record with a valid checksum is not torn, so an invalid body is corruption even at the end of the WAL.
 #[test]
 fn invalid_last_record_is_refused() {
     let mut bytes = made(header(1, None), 1..=2);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::*;
 use crate::storage::record::{LostData, RecordBody};
 
-/// A log of `count` records in several segments, damaged in the third record of segment `number`; and how many records
+/// A WAL of `count` records in several segments, corrupt in the third record of segment `number`; and how many records
 /// precede that.
 fn damaged(count: u64, number: usize) -> (MemoryDisk, u64) {
     let disk = durable(&written(count, 400, &[]));
@@ -19,7 +19,7 @@ fn damaged(count: u64, number: usize) -> (MemoryDisk, u64) {
     (with_file(&disk, &name, &bytes), record.sequence - 1)
 }
 
-/// What the log says of it: data is lost, and what the node promised.
+/// The records that report the loss of data and of votes.
 fn lost() -> [RecordBody; 2] {
     [RecordBody::Recovering { lost: LostData::Synced }, RecordBody::Ballot { encoded: Vec::new() }]
 }
@@ -108,7 +108,7 @@ fn gap_moves_later_segments_aside() {
     assert_eq!(recovered.set_aside, Some(format!("{next}.damaged-1")));
 }
 
-/// The sequence numbers that the merged segment covered are not reused.
+/// The sequence numbers that the compacted segment covered are not reused.
 #[test]
 fn damaged_compacted_segment_keeps_prefix() {
     let disk = written(40, 400, &[]);
@@ -143,7 +143,7 @@ fn repeated_damage_gets_numbered_copies() {
     assert_eq!(disk.dump().keys().filter(|copy| copy.starts_with(&format!("{name}.damaged"))).count(), 3);
 }
 
-/// After a crash at any step, the log is either refused or opens with its loss recorded. It never opens as intact. The
+/// After a crash at any step, the WAL is either rejected or opens with its loss recorded. It never opens as intact. The
 /// original bytes remain, possibly under another name.
 #[test]
 #[ignore = "slow"]
