@@ -173,7 +173,7 @@ impl Wal {
     /// The first failure stops the WAL. All later calls return that error, even for positions committed earlier.
     pub fn commit(&self, position: WalPosition) -> Result<(), StorageError> {
         if self.committed() < position {
-            self.commit_as(&mut lock(&self.writer), position)?;
+            self.commit_locked(&mut lock(&self.writer), position)?;
         }
         // Check last, so that nothing is acknowledged after another thread has failed.
         self.check()
@@ -183,14 +183,14 @@ impl Wal {
     pub(crate) fn try_commit(&self, position: WalPosition) -> Option<Result<(), StorageError>> {
         if self.committed() < position {
             let mut writer = try_lock(&self.writer)?;
-            if let Err(error) = self.commit_as(&mut writer, position) {
+            if let Err(error) = self.commit_locked(&mut writer, position) {
                 return Some(Err(error));
             }
         }
         Some(self.check())
     }
 
-    fn commit_as(&self, writer: &mut WalWriter, position: WalPosition) -> Result<(), StorageError> {
+    fn commit_locked(&self, writer: &mut WalWriter, position: WalPosition) -> Result<(), StorageError> {
         // The previous lock holder may have committed this position along with its own.
         if self.committed() >= position {
             return Ok(());

@@ -70,7 +70,7 @@ pub struct Compaction {
 #[derive(Debug, Default)]
 struct CompactionRecords {
     /// The number of shards scanned so far.
-    shards_asked: usize,
+    shards_scanned: usize,
     /// The records left to copy, each with its key (`None` for a control record). Sorted in reverse WAL order once all
     /// shards are scanned.
     pending: Vec<(Location, Option<Key>)>,
@@ -136,7 +136,7 @@ impl Store {
 
         // Take the state, so that an early return on error abandons the compaction.
         let Some(mut compaction) = compacting.running.take() else { return Ok(()) };
-        if compaction.records.shards_asked < self.table.shards() {
+        if compaction.records.shards_scanned < self.table.shards() {
             self.find_live_records(&mut compaction);
         } else if self.copy_records(&mut compaction).inspect_err(|error| self.wal.stop_if_damaged(error))? {
             return self.finish_compaction(compaction);
@@ -213,8 +213,8 @@ impl Store {
     /// Scans the next shards for records in the run. After the last shard, adds the control records and sorts.
     fn find_live_records(&self, Compaction { run, drops_entries, records, .. }: &mut Compaction) {
         let mut keys = 0;
-        while keys < KEYS_PER_RECORD * self.compaction_records && records.shards_asked < self.table.shards() {
-            let shard = self.table.lock_shard(records.shards_asked);
+        while keys < KEYS_PER_RECORD * self.compaction_records && records.shards_scanned < self.table.shards() {
+            let shard = self.table.lock_shard(records.shards_scanned);
             for (key, slot) in shard.within(TokenRange::ALL).filter(|(_, slot)| run.contains(&slot.at.segment)) {
                 if shard.is_droppable(key, &slot) && *drops_entries {
                     records.newest_dropped = records.newest_dropped.max(slot.version.time);
@@ -224,10 +224,10 @@ impl Store {
                 }
             }
             keys += shard.len();
-            records.shards_asked += 1;
+            records.shards_scanned += 1;
         }
 
-        if records.shards_asked == self.table.shards() {
+        if records.shards_scanned == self.table.shards() {
             records.pending.extend(self.control().live_in(run).map(|at| (at, None)));
             // Reversed, so that `pop` returns the records in WAL order.
             records.pending.sort_unstable_by_key(|(at, _)| Reverse(*at));

@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn cluttered_log_compactions_oldest_garbage_first() {
+    fn cluttered_wal_compacts_oldest_garbage_first() {
         let run = |closed| run(closed, true);
         assert_eq!(run(&[(1_000, 1_000, 0), (1_000, 900, 0), (1_000, 900, 100)]), Some(vec![1]));
         assert_eq!(run(&[(1_000, 1_000, 0), (1_000, 1_000, 0), (1_000, 900, 100)]), Some(vec![2]));

@@ -90,7 +90,7 @@ fn compact_all(store: &Store) -> usize {
         }
         compactions += usize::from(idle);
     }
-    panic!("merging does not come to an end");
+    panic!("compaction does not terminate");
 }
 
 fn upper_half() -> TokenRange {

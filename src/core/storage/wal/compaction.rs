@@ -44,17 +44,20 @@ impl Wal {
     /// Panics unless `ordinals` names one or more adjacent closed segments that total less than 4 GiB with a trailer.
     pub fn start_compaction(&self, ordinals: &[u32]) -> Result<CompactionWriter, StorageError> {
         self.check()?;
-        let [first, ..] = *ordinals else { panic!("nothing to merge") };
+        let [first, ..] = *ordinals else { panic!("nothing to compact") };
 
         // A closed segment has a successor, whose header gives its last sequence number.
         let mut inputs: Vec<Segment> =
             lock(&self.segments).all.range(first..).take(ordinals.len() + 1).map(|(_, input)| input.clone()).collect();
         let compacted_upto = inputs.pop().map(|next| next.header.previous_last);
-        assert!(inputs.iter().map(|input| &input.ordinal).eq(ordinals), "open or scattered segments cannot be merged");
+        assert!(
+            inputs.iter().map(|input| &input.ordinal).eq(ordinals),
+            "open or scattered segments cannot be compacted"
+        );
         let bytes: u64 = inputs.iter().map(|input| u64::from(input.bytes)).sum();
         assert!(
             bytes + TRAILER_BYTES as u64 <= u64::from(u32::MAX),
-            "segments of {bytes} bytes are too long to be merged"
+            "segments of {bytes} bytes are too long to be compacted"
         );
 
         let header = SegmentHeader { compacted_upto, ..inputs[0].header };
@@ -136,7 +139,9 @@ impl CompactionWriter {
             Some(reader) if reader.segment.ordinal == at.segment => reader,
             other => {
                 let input = self.inputs.iter().find(|input| input.ordinal == at.segment);
-                let Some(input) = input else { panic!("a record at {at} is in none of the segments that are merged") };
+                let Some(input) = input else {
+                    panic!("a record at {at} is in none of the segments that are compacted")
+                };
                 other.insert(SegmentReader::open(&*self.disk, input.clone())?)
             }
         };

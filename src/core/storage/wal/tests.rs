@@ -489,6 +489,6 @@ fn redundant_commit_writes_nothing() {
     let first = wal.append(Epoch(1), &body(1)).unwrap();
     wal.commit(first.into()).unwrap();
     let second = wal.append(Epoch(1), &body(2)).unwrap();
-    wal.commit_as(&mut lock(&wal.writer), first.into()).unwrap();
+    wal.commit_locked(&mut lock(&wal.writer), first.into()).unwrap();
     assert!(wal.is_staged(second));
 }

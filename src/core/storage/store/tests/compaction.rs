@@ -53,7 +53,7 @@ fn compaction_keeps_only_newest_versions() {
     assert_eq!(contents(&store), before);
     assert_eq!(store.digests(&[[TokenRange::ALL]], Time(0)), digest);
     assert_sound(&store);
-    assert_eq!(compact_all(&store), 0, "a merged log is not merged again");
+    assert_eq!(compact_all(&store), 0, "a compacted WAL is not compacted again");
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn compaction_steps_interleave_with_writes() {
         put(&store, 10_000 + steps * 371 % 4_000, &entry(30_000 + steps));
         store.discard(Epoch(0), &[TokenRange { first: key(steps).token(), last: key(steps).token() }]).unwrap();
     }
-    assert!((10..1_000).contains(&steps), "merged in {steps} steps");
+    assert!((10..1_000).contains(&steps), "compacted in {steps} steps");
     let before = contents(&store);
     assert_sound(&store);
     store.sync().unwrap();
@@ -209,7 +209,7 @@ fn compaction_drops_obsolete_control_records() {
     waste(&store, 1_000, 1_500);
     assert_eq!(controls(&store), [5, 3, 5, 0, 20]);
     assert_eq!(compact_all(&store), 1);
-    assert_eq!(controls(&store), [1, 1, 0, 0, 5], "the newest of each kind, and the merge's own clock record");
+    assert_eq!(controls(&store), [1, 1, 0, 0, 5], "the newest of each kind, and the compaction's own clock record");
     for floor in 60..65 {
         store.raise_floor(store.epoch(), &[upper_half()], version(floor)).unwrap();
     }
@@ -317,7 +317,7 @@ fn discard_racing_compaction_keeps_clock() {
     put(&store, other, &entry(1));
     [1, 500, 1_000].into_iter().for_each(|from| waste(&store, 1_000, from));
     store.maintain(Time(0)).unwrap();
-    assert!(store.compacting.lock().unwrap().running.is_some(), "the next step ends the merge");
+    assert!(store.compacting.lock().unwrap().running.is_some(), "the next step ends the compaction");
     let place = || store.table.lock(key(0).token()).get(&key(0)).map(|slot| slot.at);
     let before = place();
     std::thread::scope(|scope| {
@@ -440,7 +440,7 @@ fn damage_after_compaction_is_noticed() {
     commit(&store, put(&store, 0, &Entry { value: Some(new.clone()), ..entry(2) }));
     compact_all(&store);
     drop(store);
-    assert!(find(&old).is_none(), "no merge has dropped the old value");
+    assert!(find(&old).is_none(), "no compaction has dropped the old value");
 
     let (name, mut bytes, offset) = find(&new).unwrap();
     bytes[offset] ^= 1;

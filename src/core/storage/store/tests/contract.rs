@@ -162,7 +162,7 @@ fn tombstone_below_floor_is_hidden() {
     assert!(!store.lacks(Epoch(0), &key(1), version(10)).unwrap().found, "it was deleted for good");
     assert!(store.lacks(Epoch(0), &key(1), version(21)).unwrap().found);
     assert!(matches!(store.absorb(Epoch(0), &key(1), &entry(15)), Err(StoreRefusal::BelowFloor(_))));
-    assert_eq!(store.stats().tombstones, 2, "it is there until a merge");
+    assert_eq!(store.stats().tombstones, 2, "it is there until a compaction");
     assert_sound(&store);
 }
 

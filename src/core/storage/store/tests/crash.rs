@@ -68,7 +68,7 @@ fn compaction_survives_crash_at_every_step() {
                 assert_sound(&again);
             }
             if !faulty.crashed() {
-                assert!(step > 10, "only {step} steps: nothing was merged");
+                assert!(step > 10, "only {step} steps: nothing was compacted");
                 compacted_whole += 1;
                 break;
             }

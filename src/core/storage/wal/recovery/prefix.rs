@@ -29,7 +29,7 @@ pub fn set_aside(disk: &dyn Disk, directory: &str, wal: &WalFiles, damage: &WalD
         // Make the marker durable before removing the evidence. An earlier attempt may have crashed before this line.
         disk.sync_dir(directory)?;
 
-        if damage.has_good_part {
+        if damage.has_valid_prefix {
             let temporary = files::temporary_name(directory, first);
             copy_file(disk, &damaged, &temporary)?;
             disk.rename(&temporary, &copy)?;
@@ -41,7 +41,7 @@ pub fn set_aside(disk: &dyn Disk, directory: &str, wal: &WalFiles, damage: &WalD
             let later = files::segment_name(directory, later_first);
             disk.rename(&later, &unused_name(wal, &later))?;
         }
-        if damage.has_good_part { Ok(()) } else { disk.rename(&damaged, &copy) }
+        if damage.has_valid_prefix { Ok(()) } else { disk.rename(&damaged, &copy) }
     };
     set_aside().map_err(|error| StorageError::writing(&damaged, &error))?;
     Ok(copy)

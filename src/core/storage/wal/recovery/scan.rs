@@ -13,7 +13,7 @@ use crate::types::sync::InterruptFlag;
 use crate::types::sync::atomic::Ordering;
 
 /// A shorter WAL replays almost instantly, so it ignores interrupts.
-const SHORT_LOG_RECORDS: u64 = 10_000;
+const SHORT_WAL_RECORDS: u64 = 10_000;
 
 /// The result of reading a WAL up to its end or its first corruption.
 #[derive(Default)]
@@ -36,7 +36,7 @@ pub struct WalDamage {
     /// The index of the corrupt file among the segments.
     pub index: usize,
     /// `false` if even the segment header is unusable.
-    pub has_good_part: bool,
+    pub has_valid_prefix: bool,
 }
 
 impl WalScan {
@@ -64,14 +64,14 @@ impl WalScan {
             }
 
             let segment = segment.and_then(|segment| scan.check_sequence(segment, &identity.directory));
-            let has_good_part = segment.is_ok();
+            let has_valid_prefix = segment.is_ok();
             let is_last = index + 1 == firsts.len();
             let damage = match segment {
                 Ok(segment) => scan.read(SegmentReader::open(disk, segment)?, is_last, interrupt, replay)?,
                 Err(error) => Some(error),
             };
             if let Some(error) = damage {
-                return Ok(WalScan { damage: Some(WalDamage { error, index, has_good_part }), ..scan });
+                return Ok(WalScan { damage: Some(WalDamage { error, index, has_valid_prefix }), ..scan });
             }
         }
         Ok(scan)
@@ -103,12 +103,12 @@ impl WalScan {
         self.epoch = self.epoch.max(header.epoch);
         self.unproven.clear();
 
-        let (good_bytes, error) = loop {
+        let (valid_bytes, error) = loop {
             // A compacted segment may skip sequence numbers.
             let next = self.report.last_sequence + 1;
             let expected = next..=header.compacted_upto.unwrap_or(next);
             match reader.next()? {
-                _ if self.report.records >= SHORT_LOG_RECORDS && interrupt.load(Ordering::Relaxed) => {
+                _ if self.report.records >= SHORT_WAL_RECORDS && interrupt.load(Ordering::Relaxed) => {
                     return Err(StorageError::Interrupted);
                 }
                 ScanItem::Record(at, record) if expected.contains(&record.sequence) => {
@@ -133,15 +133,15 @@ impl WalScan {
             Some(error @ (RecordError::Sequence | RecordError::RecordBody)) => Some(error.to_string()),
             // A closed or compacted segment was synced as a whole, so no crash can have torn it.
             Some(error) if !is_last || header.compacted_upto.is_some() => Some(error.to_string()),
-            Some(error) => self.judge_hole(&reader.rest()?, reader.segment.seed, error),
+            Some(error) => self.classify_hole(&reader.rest()?, reader.segment.seed, error),
         };
 
         let file = reader.segment.name.to_string();
-        let offset = u64::from(good_bytes);
+        let offset = u64::from(valid_bytes);
         // The next segment starts after the compacted range, even if compaction dropped the last records in it.
         self.report.last_sequence = header.compacted_upto.unwrap_or(self.report.last_sequence);
         let lacks_trailer = header.has_trailer() && why.is_some();
-        self.segments.push(Segment { bytes: good_bytes, lacks_trailer, ..reader.segment });
+        self.segments.push(Segment { bytes: valid_bytes, lacks_trailer, ..reader.segment });
         Ok(why.map(|why| match header.compacted_upto {
             Some(_) => StorageError::BadCompaction { file, offset, why },
             None => StorageError::Damaged { file, offset, why },
@@ -150,9 +150,9 @@ impl WalScan {
 
     /// Classifies `rest`, the tail from an invalid record on. Returns the reason if it is corruption; otherwise adds a
     /// torn write to the report.
-    fn judge_hole(&mut self, rest: &[u8], seed: u64, error: RecordError) -> Option<String> {
+    fn classify_hole(&mut self, rest: &[u8], seed: u64, error: RecordError) -> Option<String> {
         let after = self.report.last_sequence;
-        if let Some(distance) = find_witness(rest, seed, after + 1) {
+        if let Some(distance) = find_sync_proof(rest, seed, after + 1) {
             return Some(format!("{error}; a record {distance} bytes later shows that it was synced"));
         }
 
@@ -169,7 +169,7 @@ impl WalScan {
 /// `rest` starts at the invalid record, so record boundaries are unknown and every offset is tried. Sequence numbers
 /// grow by at most one per [`FRAME_BYTES`], which rules out most offsets without computing a checksum. The search is
 /// linear unless stored values were crafted to slow it down.
-fn find_witness(rest: &[u8], seed: u64, hole: u64) -> Option<usize> {
+fn find_sync_proof(rest: &[u8], seed: u64, hole: u64) -> Option<usize> {
     (1..rest.len()).find(|&at| {
         let highest = hole.saturating_add((at / FRAME_BYTES) as u64 + 1);
         RecordHeader::read(&rest[at..]).is_ok_and(|header| {

@@ -212,7 +212,7 @@ fn appends_continue_during_compaction() {
 }
 
 #[test]
-#[should_panic(expected = "cannot be merged")]
+#[should_panic(expected = "cannot be compacted")]
 fn compaction_active_segment_panics() {
     let (wal, ..) = open(&written(60, 400, &[]), small()).unwrap();
     let all: Vec<u32> = wal.segments().iter().map(|info| info.segment).collect();
@@ -220,7 +220,7 @@ fn compaction_active_segment_panics() {
 }
 
 #[test]
-#[should_panic(expected = "cannot be merged")]
+#[should_panic(expected = "cannot be compacted")]
 fn compaction_non_adjacent_segments_panics() {
     let (wal, ..) = open(&written(60, 400, &[]), small()).unwrap();
     let all = closed(&wal);

@@ -223,7 +223,7 @@ fn damaged_compacted_segment_is_refused() {
         is_refused(what, &disk, "KV-E107");
     }
     let alone = planted(&[(FIRST, flipped)]);
-    is_refused("nothing is torn off a merged segment", &alone, "KV-E107");
+    is_refused("nothing is torn off a compacted segment", &alone, "KV-E107");
     insta::assert_snapshot!(error(&alone, one_segment()), @"KV-E107 the merged segment node1/00000000000000000001.wal is damaged at byte 126 (the record's checksum does not match): nothing was changed; use --recover prefix to keep the intact part and restore the rest from the other replicas");
 }
 

@@ -123,7 +123,7 @@ fn damaged_compacted_segment_keeps_prefix() {
     let mut bytes = disk.dump()[&name].clone();
     *bytes.iter_mut().nth_back(record::TRAILER_BYTES).unwrap() ^= 1;
     let disk = with_file(&disk, &name, &bytes);
-    is_refused("merged", &disk, "KV-E107");
+    is_refused("compacted", &disk, "KV-E107");
     let (_, recovered, replayed) = open(&disk, recover_prefix()).unwrap();
     assert_eq!((recovered.records, recovered.last_sequence), (covered - 1, covered + 2));
     assert_eq!(bodies(&open(&disk, one_segment()).unwrap().2), bodies(&replayed));
