@@ -181,12 +181,12 @@ impl StorageError {
                 .unchanged()
                 .hint("put the node directories back, or choose another --data-dir"),
             Self::NothingIntact { label } => error(format!(
-                "the log of {label} is lost from its start, and no other log is left to rebuild it from (damaged \
+                "the log of {label} is unrecoverable, and no other log is left to rebuild it from (damaged \
                  files are kept as {label}/*.damaged-N)"
             ))
             .hint("restore the whole directory from a backup, or choose another --data-dir"),
             Self::SegmentReplaced { directory, segment } => {
-                error(format!("segment {segment} of {directory} was replaced by a merge"))
+                error(format!("segment {segment} of {directory} was replaced by compaction"))
                     .hint("look the record up again")
             }
             Self::Foreign { file } => error(format!("'{}' is not a kvsim log file", file.escape_debug()))
@@ -237,7 +237,7 @@ impl StorageError {
             Self::OfLiveNode { directory } => error(format!("{directory} belongs to a single live node"))
                 .hint("start it with kvsim node, or choose another directory"),
             Self::BadCompaction { file, offset, why } => {
-                error(format!("the merged segment {file} is damaged at byte {offset} ({why})"))
+                error(format!("the compacted segment {file} is damaged at byte {offset} ({why})"))
                     .unchanged()
                     .hint("use --recover prefix to keep the intact part and restore the rest from the other replicas")
             }
@@ -267,7 +267,8 @@ impl StorageError {
             }
             Self::Interrupted => error("reading was interrupted".to_owned()).unchanged().hint("try again"),
             Self::RecordTooLarge { len, max } => {
-                error(format!("the record is too large ({len} bytes, the limit is {max})")).hint("write less at once")
+                error(format!("the record is too large ({len} bytes, the limit is {max})"))
+                    .hint("split the write into smaller ones")
             }
             Self::Contradiction { setting, given, kept, directory } => {
                 error(format!("--{setting} {given} conflicts with {directory}, which was created with {kept}"))

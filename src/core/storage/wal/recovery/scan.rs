@@ -128,7 +128,7 @@ impl WalScan {
         };
 
         let why = match error {
-            None => reader.segment.lacks_trailer.then(|| "the file ends too early".to_owned()),
+            None => reader.segment.lacks_trailer.then(|| "the file is truncated".to_owned()),
             // A crash cannot produce a record that passes its checksum but is malformed or out of sequence.
             Some(error @ (RecordError::Sequence | RecordError::RecordBody)) => Some(error.to_string()),
             // A closed or compacted segment was synced as a whole, so no crash can have torn it.

@@ -224,7 +224,7 @@ fn damaged_compacted_segment_is_refused() {
     }
     let alone = planted(&[(FIRST, flipped)]);
     is_refused("nothing is torn off a compacted segment", &alone, "KV-E107");
-    insta::assert_snapshot!(error(&alone, one_segment()), @"KV-E107 the merged segment node1/00000000000000000001.wal is damaged at byte 126 (the record's checksum does not match): nothing was changed; use --recover prefix to keep the intact part and restore the rest from the other replicas");
+    insta::assert_snapshot!(error(&alone, one_segment()), @"KV-E107 the compacted segment node1/00000000000000000001.wal is damaged at byte 126 (the record's checksum does not match): nothing was changed; use --recover prefix to keep the intact part and restore the rest from the other replicas");
 }
 
 /// `--recover prefix` keeps the whole records, and the next start accepts what is left.
@@ -244,7 +244,7 @@ fn compacted_segment_cut_anywhere_is_damage() {
         wal.scan(&mut |_, _| {}).unwrap();
         assert_eq!(bodies(&open(&disk.after_power_loss(), one_segment()).unwrap().2), bodies(&replayed));
     }
-    insta::assert_snapshot!(error(&cut_at(ends[0]), one_segment()), @"KV-E107 the merged segment node1/00000000000000000001.wal is damaged at byte 126 (the file ends too early): nothing was changed; use --recover prefix to keep the intact part and restore the rest from the other replicas");
+    insta::assert_snapshot!(error(&cut_at(ends[0]), one_segment()), @"KV-E107 the compacted segment node1/00000000000000000001.wal is damaged at byte 126 (the file is truncated): nothing was changed; use --recover prefix to keep the intact part and restore the rest from the other replicas");
 }
 
 #[test]
