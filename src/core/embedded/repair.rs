@@ -109,14 +109,14 @@ impl GcSchedule {
         let is_falling = held < self.held;
         self.peak = self.peak.max(held);
         self.held = held;
-        if !is_falling && self.peak - held > (held + FEW) / FREE_PARTS {
+        if !is_falling && self.peak - held > (held + MIN_GARBAGE) / TRIM_DIVISOR {
             self.peak = held;
             return_free_memory();
         }
 
         // A pass looks at all entries. Waiting until a part of them is garbage bounds the cost for each one that goes.
-        let many = self.left * MANY_TIMES + held / HELD_PARTS + FEW;
-        if garbage == 0 || (started < self.next_pass && garbage <= many) {
+        let threshold = self.left * GROWTH_FACTOR + held / GARBAGE_DIVISOR + MIN_GARBAGE;
+        if garbage == 0 || (started < self.next_pass && garbage <= threshold) {
             return;
         }
 
@@ -126,7 +126,7 @@ impl GcSchedule {
         let ended = inner.now();
         let (_, left) = inner.gc_counts();
         self.left = left;
-        let pause = ended.since(started).times(PAUSE_TIMES).max(MIN_PAUSE);
+        let pause = ended.since(started).times(PAUSE_FACTOR).max(MIN_PAUSE);
         self.next_pass = ended.plus(pause);
     }
 }
@@ -141,15 +141,15 @@ fn return_free_memory() {
 }
 
 /// So many entries are not worth a pass of their own.
-const FEW: u64 = if cfg!(shuttle) { 2 } else { 20_000 };
+const MIN_GARBAGE: u64 = if cfg!(shuttle) { 2 } else { 20_000 };
 /// A pass starts early if the garbage exceeds this multiple of what the last pass left, plus a part of all entries.
-const MANY_TIMES: u64 = 2;
+const GROWTH_FACTOR: u64 = 2;
 /// That part is one in so many.
-const HELD_PARTS: u64 = 8;
+const GARBAGE_DIVISOR: u64 = 8;
 /// Memory is returned once the entries that are gone exceed one in so many of those that are left.
-const FREE_PARTS: u64 = 8;
+const TRIM_DIVISOR: u64 = 8;
 /// The pause after a pass is so many times its duration, so that passes take at most a twentieth of the time.
-const PAUSE_TIMES: u64 = 20;
+const PAUSE_FACTOR: u64 = 20;
 /// The shortest pause after a pass.
 const MIN_PAUSE: Duration = Duration::from_secs(10);
 

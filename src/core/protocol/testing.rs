@@ -47,19 +47,19 @@ pub(crate) use scripts;
 
 /// Runs a script, and compares its output with the one in the file.
 pub fn run<S: Scripted>(machine: &str, script: &str) {
-    let path = folder(machine).join(script);
+    let path = script_directory(machine).join(script);
     assert!(std::fs::read_to_string(&path).unwrap().starts_with("# "), "{script} must first say why it matters");
     goldenscript::run(&mut Transcript(S::default()), path).unwrap();
 }
 
 pub fn assert_listed(machine: &str, listed: &[&str]) {
-    for file in std::fs::read_dir(folder(machine)).unwrap() {
+    for file in std::fs::read_dir(script_directory(machine)).unwrap() {
         let name = file.unwrap().file_name().into_string().unwrap();
         assert!(name.starts_with('.') || listed.contains(&name.as_str()), "add `{name}` to `scripts!` of {machine}");
     }
 }
 
-fn folder(machine: &str) -> PathBuf {
+fn script_directory(machine: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("protocol").join(machine).join("scripts")
 }
 

@@ -426,7 +426,7 @@ impl Coordinator {
         self.clean_up(id, &record, &Vec::from_iter(keys)).await
     }
 
-    /// Returns the final record of a transaction. Aborts it if it is still pending at the end of its [`patience`].
+    /// Returns the final record of a transaction. Aborts it if it is still pending at the end of its [`pending_timeout`].
     async fn decide(&self, id: TransactionId, max_wait: Duration) -> Result<Record, Box<StepFailure>> {
         let key = Key::record(id);
         // The other coordinator's clock may be ahead, so from here on the age is the sum of the waits.
@@ -446,7 +446,7 @@ impl Coordinator {
             reads += 1;
             read_time = read_time.plus(now.since(started));
             age = age.plus(now.since(started));
-            let left = patience(max_wait, read_time.divided_by(reads), &record).minus(age);
+            let left = pending_timeout(max_wait, read_time.divided_by(reads), &record).minus(age);
             if left > Duration::ZERO {
                 self.context.pause(pause.min(left)).await;
                 age = age.plus(pause.min(left));
@@ -481,12 +481,12 @@ fn backoff(id: TransactionId, conflicts: u32) -> Duration {
 }
 
 /// Returns the age up to which a transaction may stay pending, if a read of its record takes `round_trip`.
-fn patience(max_wait: Duration, round_trip: Duration, record: &Record) -> Duration {
+fn pending_timeout(max_wait: Duration, round_trip: Duration, record: &Record) -> Duration {
     if max_wait == Duration::ZERO {
         return Duration::ZERO;
     }
     let windows = (record.keys.len() / WINDOW) as u64 + u64::from(record.read_windows);
-    max_wait.max(round_trip.times(PATIENCE_ROUND_TRIPS + windows * ROUND_TRIPS_PER_WINDOW))
+    max_wait.max(round_trip.times(PENDING_ROUND_TRIPS + windows * ROUND_TRIPS_PER_WINDOW))
 }
 
 /// Returns the [`Blocker::max_wait`] of a request with this `timeout`: a quarter, at most 250 ms.
@@ -499,7 +499,7 @@ pub(crate) const WINDOW: usize = Limits::DEFAULT.transaction_window;
 /// The same for clean-up in the background. Clients' requests queue behind it, and each replica may be sweeping.
 const BACKGROUND_WINDOW: usize = 8;
 /// A commit is decided after seven round trips. Some may have to be repeated.
-const PATIENCE_ROUND_TRIPS: u64 = 10;
+const PENDING_ROUND_TRIPS: u64 = 10;
 /// A further window of written keys takes three, and one of read keys two.
 const ROUND_TRIPS_PER_WINDOW: u64 = 4;
 /// The most rivals after which a step of clean-up is tried again. The next request or sweep starts anew.

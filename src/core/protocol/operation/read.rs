@@ -33,12 +33,12 @@ pub struct Vote {
     /// Set if the replica is asked for the value, not only for the version.
     wants_value: bool,
     /// Set once the replica has answered.
-    cast: bool,
+    has_replied: bool,
     /// The replica's version, or [`Version::ZERO`] if it has none. An `Option` would make a get a third larger.
     version: Version,
 }
 
-const NO_VOTE: Vote = Vote { wants_value: false, cast: false, version: Version::ZERO };
+const NO_VOTE: Vote = Vote { wants_value: false, has_replied: false, version: Version::ZERO };
 
 impl ReplicaProgress<Vote> {
     /// Schedules a new question. The replica may be behind for this one too.
@@ -55,7 +55,7 @@ impl ReplicaProgress<Vote> {
 
     /// Returns `true` if the replica has answered with `version`.
     fn has(&self, version: Option<Version>) -> bool {
-        self.vote.cast && self.vote.version == version.unwrap_or(Version::ZERO)
+        self.vote.has_replied && self.vote.version == version.unwrap_or(Version::ZERO)
     }
 }
 
@@ -101,7 +101,7 @@ impl QuorumRead {
             // An outdated replica is asked again under the next plan, so it needs no substitute.
             let members = self.progress.iter().filter(|replica| set.replicas.contains(replica.node));
             let expected = members
-                .filter(|replica| replica.vote.cast || replica.is_pending() || replica.state == Outdated)
+                .filter(|replica| replica.vote.has_replied || replica.is_pending() || replica.state == Outdated)
                 .count();
             let mut missing = usize::from(set.need).saturating_sub(expected);
 
@@ -157,7 +157,7 @@ impl QuorumRead {
     /// Returns each replica that has answered, with its version. A version at or below the floor counts as none.
     #[inline]
     pub fn versions(&self) -> impl Iterator<Item = (NodeId, Option<Version>)> {
-        let answered = self.progress.iter().filter(|replica| replica.vote.cast);
+        let answered = self.progress.iter().filter(|replica| replica.vote.has_replied);
         answered.map(|replica| {
             let version = replica.vote.version;
             (replica.node, (version > self.floor).then_some(version))
@@ -251,7 +251,7 @@ impl QuorumRead {
         let is_fetched = with_value && replica.is_asked_for_value();
         let version = version.unwrap_or(Version::ZERO);
         replica.vote.version = if is_fetched { version } else { replica.vote.version.max(version) };
-        replica.vote.cast = true;
+        replica.vote.has_replied = true;
 
         // A version alone does not answer a request for the value.
         if with_value || !replica.vote.wants_value {
@@ -298,7 +298,7 @@ impl QuorumRead {
     }
 
     fn recount(&mut self) {
-        self.progress.recount(|replica| replica.vote.cast);
+        self.progress.recount(|replica| replica.vote.has_replied);
     }
 
     /// Continues under a newer plan. Answers stay where [`ProgressTracker::replan`] allows it.
@@ -309,7 +309,7 @@ impl QuorumRead {
                 let Some(replica) = self.progress.get_mut(before.node) else { continue };
                 replica.asked = before.asked;
                 replica.vote = Vote { wants_value: false, ..before.vote };
-                replica.state = if before.vote.cast { Done } else { Idle };
+                replica.state = if before.vote.has_replied { Done } else { Idle };
             }
         } else {
             self.best = None;
@@ -323,6 +323,6 @@ impl QuorumRead {
     /// Describes the missing quorum: the replicas that were asked and have not answered, or not with the value that they
     /// owe.
     pub fn missing(&self) -> MissingReplicas {
-        self.progress.missing(|replica| replica.is_pending() || (replica.state != Idle && !replica.vote.cast))
+        self.progress.missing(|replica| replica.is_pending() || (replica.state != Idle && !replica.vote.has_replied))
     }
 }

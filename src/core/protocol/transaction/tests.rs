@@ -319,8 +319,8 @@ fn only_a_pending_record_counts_its_reads() {
     let pending = Record { is_committed: false, keys: vec![key("x")], read_windows: 3 };
     assert_eq!(Record::decode(&pending.encode()).as_ref(), Some(&pending));
     let round_trip = Duration::SECOND;
-    assert_eq!(patience(FIRST_PAUSE, round_trip, &pending), round_trip.times(22));
-    assert_eq!(patience(Duration::ZERO, round_trip, &pending), Duration::ZERO);
+    assert_eq!(pending_timeout(FIRST_PAUSE, round_trip, &pending), round_trip.times(22));
+    assert_eq!(pending_timeout(Duration::ZERO, round_trip, &pending), Duration::ZERO);
     assert_eq!(&Record { is_committed: true, ..pending }.encode()[..], b"\x01\x01\x00x");
 }
 
