@@ -75,7 +75,7 @@ fn settings() -> Vec<Error> {
     builders.map(|builder| error(builder.build())).into()
 }
 
-/// What is found when a directory is opened.
+/// Errors from opening a directory.
 fn directories() -> Vec<Error> {
     let open = |path: &Path| KeyValueStore::builder().directory(path).build();
     let after = |change: &dyn Fn(&Path)| {
@@ -121,7 +121,7 @@ fn spoil(file: &Path) {
     fs::write(file, bytes).unwrap();
 }
 
-/// What is met when disks fail under a store.
+/// Errors from disk failures in an open store.
 fn disks() -> Vec<Error> {
     let failing = |fail: &dyn Fn(&FaultyDisk), call: &dyn Fn(&KeyValueStore) -> Error| {
         let disk = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));

@@ -10,8 +10,7 @@ use crate::storage::disk::{CrashEffect, Disk, FaultyDisk};
 use crate::types::rng::Rng;
 use crate::types::testing::wait_until;
 
-/// What a store must hold: of each key the versions it may have, the acknowledged one first. A write without an
-/// answer may have taken effect or not.
+/// The versions that each key may have, the acknowledged one first. An unacknowledged write may or may not survive.
 #[derive(Default)]
 struct Expected {
     keys: BTreeMap<String, Vec<Option<String>>>,
@@ -425,7 +424,7 @@ fn power_loss_triggers_merge_and_warning() {
     let [note] = &store.recovery_notes()[..] else { panic!("{:?}", store.recovery_notes()) };
     assert!(note.starts_with("note: a, b, c: the last writes may be lost"), "{note}");
     drop(store);
-    // It has ended well, so another boot is nothing to it.
+    // The shutdown was clean, so a reboot needs no recovery.
     let store = reopen_with(Arc::new(image.after_kill()), in_boot(3)).unwrap();
     assert!(store.recovery_notes().is_empty());
     assert_eq!(store.get("late").unwrap().as_deref(), Some(&b"x"[..]));
@@ -711,7 +710,7 @@ fn store_without_syncs_notes_no_close() {
     assert!(!disk.list("").unwrap().iter().any(|name| name == "_CLOSED"));
 }
 
-/// A power loss has taken the first topology from the log of the joiner. That log is no lost one.
+/// A power loss has dropped the joiner's first topology. Its WAL must not count as missing.
 #[test]
 fn joiner_needs_no_topology_in_its_log() {
     let disk = MemoryDisk::new();

@@ -59,7 +59,7 @@ pub enum Call {
     Sync,
     Repair,
     CollectGarbage,
-    /// Compacts the logs. Few steps leave a merge unfinished.
+    /// Compacts the WALs. A small step count leaves the compaction unfinished.
     Maintain {
         compaction_steps: usize,
         ends_interval: bool,

@@ -13,14 +13,14 @@ use crate::ring::topology::Stage;
 use crate::types::rng::Rng;
 use crate::types::{Epoch, RangeDigest, RunId, Version};
 
-/// Agents, what is on its way to them, and what happened, in order.
+/// The agents, their messages in flight, and the events so far.
 struct World {
     now: Time,
     agents: BTreeMap<NodeId, Agent>,
     mail: VecDeque<(NodeId, NodeId, Mail)>,
     events: Vec<(NodeId, AgentEvent)>,
     rng: Rng,
-    /// Who neither hears nor is heard.
+    /// The isolated nodes.
     cut: Option<NodeId>,
 }
 
@@ -163,7 +163,7 @@ fn founded(nodes: u32) -> Topology {
     Topology::new(record)
 }
 
-/// What a replica answers that holds nothing.
+/// Returns the reply of an empty replica.
 fn empty_replica(request: Request) -> Reply {
     match request {
         Request::Fence { topology } => {
@@ -180,7 +180,7 @@ fn empty_replica(request: Request) -> Reply {
     }
 }
 
-/// What a replica's data is like when it has done this, if that is another matter then.
+/// Returns a replica's health after the request, if that changes it.
 fn after(request: &Request) -> Option<DataHealth> {
     matches!(request, Request::Discard { .. } | Request::Restored { .. }).then(DataHealth::default)
 }
@@ -230,9 +230,9 @@ fn new_leader_resumes_committed_change() {
         assert_ne!(resumed, change);
         world.until(|world| world.ended(resumed).is_some());
         let ended = world.ended(resumed).unwrap().clone();
-        // Before ReadBoth it may find the silent one needed, and call the change off: whole, either way.
+        // Before ReadBoth the change may need the silent node, and abort. The ring is complete either way.
         assert!(stage < Stage::ReadBoth || matches!(ended, ChangeOutcome::Complete(_)), "{stage:?}: {ended:?}");
-        // The old one steps down, for nobody answers, and leaves it.
+        // The old leader gets no replies, so it steps down and abandons the change.
         world.until(|world| {
             let left = |(node, event): &(NodeId, AgentEvent)| {
                 *node == old && matches!(event, AgentEvent::ChangeAbandoned { change: left, .. } if *left == change)
@@ -260,7 +260,7 @@ fn replies_to_other_changes_are_ignored() {
     let mut world = World::new(3);
     let leader = world.leader();
     let change = world.remove(leader, NodeId(3));
-    // What an earlier leader, or an earlier life, had asked.
+    // Replies meant for an earlier leader or an earlier run.
     let late = [ChangeId { term: change.term - 1, ..change }, ChangeId { number: change.number + 1, ..change }];
     world.until(|world| world.is_at(leader, Stage::Fencing));
     let open = world.mail.len();

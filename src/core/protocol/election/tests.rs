@@ -1,4 +1,5 @@
-//! ELECT-1 to 3 and MOVE-5 over many seeds. The golden scripts show each rule by itself (`tests/integration/cli/scripts.rs`).
+//! Tests election safety and liveness (ELECT-1 to 3, MOVE-5) over many seeds. The golden scripts show each rule on its
+//! own (`tests/scripts.rs`).
 
 use std::collections::BTreeSet;
 
@@ -20,7 +21,7 @@ fn assert_sound(world: &World, what: impl std::fmt::Debug) {
     assert!(world.checker.wrong.is_empty(), "{what:?}: {:#?}", world.checker.wrong);
 }
 
-/// A world in good weather with a leader that is ready.
+/// Returns a fault-free world whose leader is ready.
 fn settled(seed: u64, nodes: u32) -> (World, NodeId) {
     let mut world = World::new(seed, nodes, CALM);
     assert!(world.run_until(ELECTION_BOUND.as_micros(), |world| world.ready().is_some()), "seed {seed}: no leader");
@@ -126,7 +127,7 @@ fn proposal_is_atomic_across_leader_crash() {
         for steps in 0..25 {
             for (voters, mail_lost) in [(3, false), (3, true), (5, false), (5, true)] {
                 let (mut world, leader) = settled(seed, voters);
-                // Of four the three others are a majority; of two the other one is none.
+                // With four voters the other three are a majority; with two, the other one is not.
                 let removed = (seed % 2 == 0 && voters == 5).then(|| (1..voters).map(NodeId).collect());
                 assert!(world.propose(leader, 5, removed));
                 (0..steps).for_each(|_| world.step());

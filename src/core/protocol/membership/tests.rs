@@ -157,7 +157,7 @@ fn one_way_cut_causes_no_suspicion() {
     assert_eq!(accusations(&world), []);
 }
 
-/// MEM-4: the liveness part.
+/// Views converge after a partition heals (MEM-4).
 #[test]
 #[ignore = "slow"]
 fn views_converge_after_heal_within_bound() {

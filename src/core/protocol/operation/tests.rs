@@ -1,5 +1,4 @@
-//! Golden scripts for each branch (`tests/integration/cli/scripts.rs`), and random worlds for the guarantees
-//! (`tests/random.rs`).
+//! Golden scripts for each branch (`tests/scripts.rs`), and randomized tests of the guarantees (`tests/random.rs`).
 
 mod random;
 mod scripts;

@@ -1,4 +1,4 @@
-//! The pace of streams. That of hints has the script `hints/scripts/pace`.
+//! Tests stream pacing. The script `hints/scripts/pace` covers hints.
 
 use super::*;
 

@@ -12,8 +12,7 @@ enum Vote {
     Fail(u32),
 }
 
-/// The definition, executed literally over the list of all votes: who ever acknowledged has, who failed and never
-/// acknowledged has not.
+/// The reference model: a node counts as acknowledged if it ever acknowledged, and as failed if it only failed.
 fn naive(sets: &[Need], votes: &[Vote]) -> VoteResult {
     let acked: BTreeSet<u32> =
         votes.iter().filter_map(|vote| if let Vote::Ack(n) = vote { Some(*n) } else { None }).collect();

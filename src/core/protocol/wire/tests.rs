@@ -45,7 +45,7 @@ fn flaw(bytes: &[u8]) -> Option<FrameError> {
     first(bytes).err()
 }
 
-/// Whatever the content is: it is refused, or it is the one encoding of what is read.
+/// Any content must either be refused, or be the canonical encoding of the decoded message.
 fn judge(kind: u8, content: &[u8]) {
     let bytes = sealed(kind, content);
     let mut again = Vec::new();

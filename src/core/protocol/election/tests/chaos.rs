@@ -2,8 +2,8 @@
 
 use super::*;
 
-/// Crashes, restarts, cuts, proposals, changes of voters, gossip: as the seed has it. Then all is healed, and within the
-/// bound there is a leader that is ready (ELECT-3), and a proposal goes through.
+/// Runs random crashes, restarts, partitions, proposals, voter changes and gossip. After healing, a leader must be
+/// ready within the bound (ELECT-3), and a proposal must commit.
 fn chaos(seed: u64, weather: Weather, checks_disks: bool) -> World {
     let mut world = World::new(seed, 1 + seed as u32 % 7, weather);
     world.checker.checks_disks = checks_disks;
@@ -94,8 +94,8 @@ fn election_is_safe_and_live_under_chaos() {
     assert!(slowest > 500_000, "{slowest}: the old leader was never lost");
 }
 
-/// Elections only: the network is so slow that voters campaign at once, and half of the time who has voted crashes and
-/// is back at once.
+/// Elections only. The network is so slow that campaigns overlap, and half of the voters crash and restart right after
+/// voting.
 fn restless(seed: u64, weather: Weather) -> World {
     let mut world = World::new(seed, 5, Weather { longest_delay: 400_000, ..weather });
     world.checker.checks_disks = false;

@@ -1,8 +1,7 @@
 //! Orders of events among three voters, up to two campaigns, one crash and one proposal.
 //!
-//! Messages arrive in any order or never; disks sync in any order; who crashes loses what was not synced. Pre-votes are
-//! left out, as safety does not rest on them. A state that was met before is not entered again. Where there are more
-//! states than the bound, those that take the fewest events are tried.
+//! Messages arrive in any order or never, disks sync in any order, and a crash loses unsynced state. Pre-votes are
+//! omitted, because safety does not depend on them. The search is breadth-first, skips visited states, and is bounded.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write;
@@ -11,7 +10,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::*;
 
-/// Everything there is.
+/// The state of the whole system.
 #[derive(Clone)]
 struct State {
     voters: Vec<Voter>,
@@ -62,7 +61,7 @@ fn booted(voter: usize, ballot: HardState) -> Election {
     Election::new(id(voter), Some(ballot), first(), ElectionOptions::default(), NOW, &mut || 0)
 }
 
-/// A message without the topology's many words.
+/// Describes a message without its full topology.
 fn brief(message: &ElectionMessage) -> String {
     match message {
         ElectionMessage::Propose { term, topology, former } => {
@@ -123,7 +122,7 @@ impl State {
         choices
     }
 
-    /// What follows; an error is a broken promise.
+    /// Returns the next state. An error is a violated invariant.
     fn after(&self, choice: &Choice) -> Result<State, String> {
         let mut next = self.clone();
         match choice {

@@ -1,5 +1,5 @@
-//! A few elections in virtual time: a network that delays, loses, repeats and cuts one way, disks that sync late, nodes
-//! that crash and lose what was not synced. And the checker, which knows the rules and not the machine.
+//! Runs elections in virtual time, with an unreliable network, slow fsyncs, and crashes that lose unsynced state. The
+//! checker observes only messages, events and disks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,13 +12,13 @@ use crate::types::rng::Rng;
 /// How the world treats messages and disks.
 #[derive(Clone, Copy)]
 pub(super) struct Weather {
-    /// Of a hundred messages.
+    /// In percent of messages.
     pub(super) lost: u64,
-    /// Of a hundred messages.
+    /// In percent of messages.
     pub(super) repeated: u64,
-    /// Of one message, in microseconds.
+    /// Per message, in microseconds.
     pub(super) longest_delay: u64,
-    /// Of a disk, in microseconds.
+    /// Per fsync, in microseconds.
     pub(super) longest_sync: u64,
     /// B33: the disks forget votes.
     pub(super) forgets_votes: bool,
@@ -107,13 +107,13 @@ impl World {
         world
     }
 
-    /// Starts a node with what its disk has. What it knew to be committed it may know no more.
+    /// Starts a node from its disk. It may have forgotten which topology is committed.
     pub(super) fn start(&mut self, id: NodeId) {
         let forgetful = self.rng.below(2) == 0;
         let now = self.now;
         let Some(node) = self.nodes.get_mut(&id).filter(|node| node.election.is_none()) else { return };
         let committed = if forgetful { &self.first } else { &node.known };
-        // By way of its bytes, as from a log.
+        // Round-trip through the encoding, as a WAL would.
         let noted = if node.is_disk_lost { LOST_VOTE.to_vec() } else { node.disk.encode() };
         let ballot = HardState::from_wal(Some(&noted));
         assert_eq!(ballot.is_none(), node.is_disk_lost, "a ballot of its own");
@@ -123,7 +123,7 @@ impl World {
         self.checker.started(id);
     }
 
-    /// Of what was handed out and not synced, the disk may have any.
+    /// Any of the unsynced hard states may have reached the disk.
     pub(super) fn crash(&mut self, id: NodeId) {
         let Some(node) = self.nodes.get_mut(&id) else { return };
         node.election = None;
@@ -144,12 +144,12 @@ impl World {
         }
     }
 
-    /// What `id` has sent and nobody has got is lost.
+    /// Drops the undelivered messages from `id`.
     pub(super) fn lose_mail(&mut self, id: NodeId) {
         self.queue.retain(|_, what| !matches!(what, What::Deliver { from, .. } if *from == id));
     }
 
-    /// One thing happens.
+    /// Processes one event.
     pub(super) fn step(&mut self) {
         let alarm = self.nodes.iter().filter_map(|(id, node)| Some((node.election.as_ref()?.wake_at(), *id))).min();
         let event = self.queue.first_key_value().map(|((at, _), _)| *at);
@@ -191,7 +191,7 @@ impl World {
         alarms.chain(events).min().unwrap_or(Time::NEVER)
     }
 
-    /// Who leads and would take a proposal.
+    /// Returns the leader that is ready to propose.
     pub(super) fn ready(&self) -> Option<NodeId> {
         let ready = |node: &Node| node.election.as_ref().is_some_and(Election::is_ready_to_propose);
         let mut newest_first: Vec<_> = self.nodes.iter().filter(|(_, node)| ready(node)).collect();
@@ -215,7 +215,7 @@ impl World {
         self.nodes[&NodeId(id)].election.as_ref().expect("it is up")
     }
 
-    /// Who is up and knows itself to lead.
+    /// Returns the running nodes that consider themselves leader.
     pub(super) fn leaders(&self) -> Vec<u32> {
         let leads = |node: &Node| node.election.as_ref().is_some_and(Election::is_leader);
         self.nodes.iter().filter(|(_, node)| leads(node)).map(|(id, _)| id.0).collect()
@@ -319,16 +319,16 @@ impl World {
 
 /// ELECT-1, MOVE-5 and what committing means, from what can be seen outside: messages, events, disks.
 pub(super) struct Checker {
-    /// What was wrong, if anything.
+    /// The violation found, if any.
     pub(super) wrong: Vec<String>,
-    /// Whether disks are looked at before each message; without, only what comes of it is seen.
+    /// Whether to check the disk before each message. Otherwise only the effects of a missing fsync are detected.
     pub(super) checks_disks: bool,
     pub(super) committed: BTreeMap<Epoch, TopologyRecord>,
     leaders: BTreeMap<u64, NodeId>,
     votes: BTreeMap<(u64, NodeId), NodeId>,
-    /// Who voted last; taken by who wants to know.
+    /// The node that voted last, until a test takes it.
     pub(super) voted: Option<NodeId>,
-    /// In this life.
+    /// Since the last restart.
     known: BTreeMap<NodeId, Epoch>,
     terms: BTreeMap<NodeId, u64>,
 }

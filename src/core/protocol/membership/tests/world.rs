@@ -1,5 +1,4 @@
-//! A cluster of memberships on a network that loses, delays and cuts, with disks that take their time. The promises
-//! that hold at every moment are checked after every event.
+//! A gossiping cluster with an unreliable network and slow disks. Safety invariants are checked after every event.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
@@ -18,15 +17,15 @@ enum Happening {
     Durable { incarnation: u64 },
 }
 
-/// When, in which order, at which node, in which of its lives, what.
+/// An event's time, sequence number, node, run and payload.
 type Scheduled = (u64, u64, u32, u64, Happening);
 
 pub(super) struct Host {
     pub(super) membership: Membership,
     pub(super) events: Vec<(u64, MembershipEvent)>,
-    /// Happenings of an earlier life are void.
+    /// Events from an earlier run are ignored.
     life: u64,
-    /// Nothing is handled before: the process is stopped, what comes waits.
+    /// The process is paused until this time, and its events wait.
     paused_until: u64,
 }
 

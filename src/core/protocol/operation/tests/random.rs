@@ -8,7 +8,7 @@ fn choices(most: usize) -> impl Strategy<Value = Vec<u16>> {
     prop::collection::vec(any::<u16>(), 0..most)
 }
 
-/// Mostly the pair that promises most.
+/// Favour the levels with the strongest guarantees.
 fn levels() -> impl Strategy<Value = (Level, Level)> {
     prop_oneof![
         4 => Just((Level::Quorum, Level::Quorum)),

@@ -1,6 +1,5 @@
-//! One key, naive replicas, a network that may lose, repeat and reorder, a leader that changes the ring, and the
-//! promises of operations checked at every step. What happens is chosen by a list of numbers, so that a failing run
-//! shrinks.
+//! A model with one key, naive replicas, an unreliable network and a leader that changes the ring. The guarantees are
+//! checked at every step. A list of numbers drives all choices, so that a failing run can be shrunk.
 //!
 //! Epochs count in fives: the stable epoch of each ring, then the four stages towards the next.
 
@@ -19,10 +18,10 @@ const FENCING: u64 = 1;
 const COPYING: u64 = 2;
 const READ_BOTH: u64 = 3;
 const RETIRING: u64 = 4;
-/// What an operation has, in microseconds.
+/// An operation's timeout, in microseconds.
 const TIMEOUT: Duration = Duration::from_millis(300);
 
-/// What may go wrong in a world.
+/// The faults that a run may inject.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) enum Faults {
     /// Delay and reordering only.
@@ -31,7 +30,7 @@ pub(super) enum Faults {
     All,
 }
 
-/// Numbers to choose by.
+/// The source of all random choices.
 pub(super) struct Choices {
     choices: std::vec::IntoIter<u16>,
 }
@@ -104,13 +103,13 @@ struct Running {
     is_put: bool,
     plan: WritePlan,
     deadline: Time,
-    /// What a get must at least find.
+    /// The oldest version that a get may return.
     bound: Option<Version>,
-    /// Who said that it holds the put.
+    /// The replicas that acknowledged the put.
     acknowledged: BTreeSet<NodeId>,
     /// How many versions the put had before this one.
     round: u8,
-    /// Whether the network repeated the put: then nobody can know what was applied (see the caveats).
+    /// Whether the network duplicated the put, which makes refusals inconclusive (see the caveats).
     repeated: bool,
     outcome: Option<Outcome>,
     hinted: BTreeSet<NodeId>,
@@ -130,13 +129,13 @@ pub(super) struct World {
     running: Vec<Running>,
     /// The newest version a client was told of: by a put's answer, or a get's.
     reported: Option<Version>,
-    /// The newest tombstone that was collected: who finds nothing has found it.
+    /// The newest purged tombstone. A read that finds nothing counts as having found it.
     collected: Option<Version>,
     /// Every version a replica has ever taken, and those no replica may ever take (KV-6).
     applied: BTreeSet<Version>,
     forbidden: BTreeSet<Version>,
     pub(super) met: BTreeMap<&'static str, u64>,
-    /// What happened, for whoever must understand a failure.
+    /// The event trace, for debugging a failure.
     story: Vec<String>,
 }
 
@@ -309,7 +308,7 @@ impl World {
 
     // Answers at once.
 
-    /// A driver whose replicas answer as they are asked: where a machine waits, it is for time to pass.
+    /// Drives an operation against synchronous replicas, so that it waits only for timers.
     pub(super) fn run_inline(&mut self) {
         while !self.rng.is_empty() {
             match self.rng.roll(10) {

@@ -1,4 +1,4 @@
-//! One of everything that nodes say, and of what has several forms, each.
+//! A sample of every message, in each of its forms.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ pub(super) fn key(length: usize) -> Key {
     Key::new(vec![b'k'; length]).unwrap()
 }
 
-/// A tombstone, a value without an end, one with.
+/// A tombstone, a value without a TTL, and one with a TTL.
 pub(super) fn entry(form: u8) -> Entry {
     let value = (form > 0).then(|| vec![form; 3].into());
     Entry::new(value, VERSION, (form > 1).then_some(Time(77)))
@@ -199,7 +199,7 @@ fn elections() -> Vec<election::ElectionMessage> {
     ]
 }
 
-/// What no node says.
+/// Invalid messages.
 pub(super) fn unsound() -> Vec<Body> {
     let (epoch, version) = (EPOCH, VERSION);
     let backward = || Arc::from([range(2, 1)]);

@@ -27,7 +27,7 @@ impl World {
         self.start(machine, false, repair, self.reported);
     }
 
-    /// Whom a coordinator believes dead, right or wrong. Where nothing is to fail it is never wrong.
+    /// The nodes that a coordinator believes dead. Without faults, the belief is always right.
     pub(super) fn some_absent(&mut self) -> NodeList {
         if self.faults == Faults::None || self.rng.roll(3) > 0 {
             return NodeList::NONE;

@@ -3,7 +3,7 @@
 use super::*;
 
 impl World {
-    /// `node` adopts the topology of `epoch`. What it still holds of a range that it gains it drops first.
+    /// Makes `node` adopt the topology of `epoch`, after dropping leftover data of any range that it gains.
     pub(super) fn fence(&mut self, node: u32, epoch: u64) {
         let gains = matches!(epoch % STAGES, FENCING | COPYING) && {
             let (old, new, _) = self.sets(epoch);

@@ -57,7 +57,7 @@ impl World {
         self.network.push(Message { operation, round, node, body: Body::Answer(answer) });
     }
 
-    /// A replica, executed literally.
+    /// The reference model of a replica.
     pub(super) fn handle(&mut self, node: u32, request: &Request) -> Result<Reply, Refusal> {
         let (Request::Put { epoch, .. } | Request::Get { epoch, .. } | Request::Version { epoch, .. }) = request else {
             panic!("an operation sends no {request:?}");
@@ -98,7 +98,7 @@ impl World {
             return Err(Refusal::BelowFloor { floor: replica.floor });
         }
         let mode = replica.mode;
-        // What a full or failed disk takes in part may come to light.
+        // A write that fails on a full or broken disk may still become visible.
         let broken = matches!(mode, Mode::ReadOnly | Mode::Stopped);
         if supersedes && (!broken || entry.version.time.0.is_multiple_of(2)) {
             let forbidden = self.forbidden.contains(&entry.version);
@@ -120,7 +120,7 @@ impl World {
         }
     }
 
-    /// Time passes: every machine is woken that wants to be.
+    /// Advances time, and fires the timers that are due.
     pub(super) fn pass(&mut self, by: Duration) {
         let until = self.now.plus(by);
         while let Some(at) = self.next_wake().filter(|at| *at <= until) {
