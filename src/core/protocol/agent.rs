@@ -1,19 +1,25 @@
 //! One node's control plane: which nodes are alive, who leads, and which topology is in force.
 //!
-//! An [`Agent`] joins three machines that know nothing of each other. The [`Membership`] gossips who is alive. The
-//! [`Election`] agrees on topologies. At the leader, a [`RingChange`](super::ring_change::RingChange) goes from one topology
-//! to the next (see `leader.rs`).
+//! An [`Agent`] connects three independent state machines: [`Membership`], [`Election`] and, on the leader,
+//! [`RingChange`](super::ring_change::RingChange). `leader.rs` shows the leader's states.
 //!
-//! The voters elect the leader; the other nodes learn of it with the gossip. A committed topology reaches a node in a
-//! fence from the leader. A node that was away hears in the gossip that others have a newer one, and fetches it.
+//! ```text
+//! Membership --who is up, who lost data--> RingChange --proposed topology--> Election
+//!     ^                                        ^                                |
+//!     +--------members and epoch---------------+-------committed topology-------+
+//! ```
 //!
-//! The agent does no I/O. Time and randomness are arguments, effects go into an [`AgentOutbox`], and whatever depends on
-//! the disk waits for [`Agent::on_durable`].
+//! The voters elect the leader, and the other nodes learn of it through gossip. The leader distributes each committed
+//! topology in a [fence](super#terms). A node that missed it sees the newer epoch in gossip, and fetches the topology.
 //!
-//! Caveat: the topology alone says which nodes are members; gossip only says whether they are up. A node that no topology
-//! names has either not joined yet or left for good. Its number tells which.
+//! The agent does no I/O. Time and randomness are arguments, effects go into an [`AgentOutbox`], and whatever depends
+//! on the disk waits for [`Agent::on_durable`].
 //!
-//! Tests: `agent/tests.rs` runs several agents against each other; `agent/tests/leader_tasks.rs` covers the leader's tasks.
+//! Caveat: only the topology defines membership; gossip merely says who is up. A node outside the topology has either
+//! not joined yet or been removed. Node ids only increase, so its id tells which.
+//!
+//! Tests: `agent/tests.rs` runs several agents against each other; `agent/tests/leader_tasks.rs` covers the leader's
+//! tasks.
 
 mod leader;
 
@@ -34,7 +40,7 @@ use crate::types::{Duration, Limits, NodeId, Time};
 /// A message between agents. Each may be lost, late, repeated or reordered.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum AgentMessage {
-    /// Each node tells a random other, every round, who is up; answers have the same form. If it is lost, the next round
+    /// Sent to a random peer every round, and in reply: the sender's view of who is up. If it is lost, the next round
     /// repeats it.
     ///
     /// `bytes` is encoded, with a checksum. `leader` is the newest term and leader that the sender knows: this is how
@@ -42,14 +48,15 @@ pub enum AgentMessage {
     Gossip { bytes: Arc<[u8]>, leader: Option<(u64, NodeId)> },
     /// A message between voters.
     Election(ElectionMessage),
-    /// A node asks for the topology of another that, by the gossip, has a newer one. If it is lost, the node asks again
-    /// after the next round of gossip.
+    /// Requests the topology of a peer that has gossiped a newer epoch. If it is lost, the node asks again after the
+    /// next gossip round.
     Fetch,
-    /// The answer to `Fetch`: the committed topology that the sender has adopted. If it is lost, the `Fetch` is repeated.
+    /// The reply to `Fetch`: the committed topology that the sender has adopted. If it is lost, the `Fetch` is
+    /// repeated.
     Topology(Arc<Topology>),
 }
 
-/// A record that the node must sync, under every policy, and then confirm by [`Agent::on_durable`].
+/// A record that the node must fsync, whatever the sync policy, and then confirm with [`Agent::on_durable`].
 #[derive(Clone, Debug)]
 pub(crate) enum DurableWrite {
     /// The node's term, vote and accepted topology. `serial` numbers these writes.
@@ -66,7 +73,7 @@ pub enum AgentEvent {
     /// The node has won the election of `term`. It may not propose yet.
     Elected { term: u64 },
     /// The node leads `term` and may propose: what was accepted earlier is committed. `resumed` is the change that it
-    /// found under way, and continues.
+    /// found in progress, and continues.
     Leads { term: u64, resumed: Option<ChangeId> },
     /// The node no longer leads `term`.
     Deposed { term: u64 },
@@ -103,7 +110,7 @@ pub struct AgentOptions {
     pub election: ElectionOptions,
     /// The time between two repairs that a leader starts on its own.
     pub repair_every: Duration,
-    /// The time without an answer after which a ring change counts a node as silent.
+    /// The time without a reply after which a ring change counts a node as silent.
     pub change_timeout: Duration,
 }
 
@@ -125,7 +132,7 @@ impl AgentOptions {
     }
 }
 
-/// The control plane's state, as recovered from a node's log.
+/// The control plane's state, as recovered from a node's WAL.
 #[derive(Clone, Debug)]
 pub struct DurableState {
     /// The term, vote and accepted topology; `None` if they were lost.
@@ -199,7 +206,7 @@ impl Agent {
         self.membership.wake_at().min(self.election.wake_at()).min(change)
     }
 
-    /// Does what is due: a round of gossip, a heartbeat, a campaign, a resend, a task of the leader.
+    /// Runs whatever is due: a gossip round, a heartbeat, a campaign, a resend or a leader task.
     pub(crate) fn on_time(&mut self, now: Time, rng: RandomBits, out: &mut AgentOutbox) {
         self.gossip(out, |membership, gossip| membership.on_time(now, rng, gossip));
         self.elect(now, out, |election, votes| election.on_time(now, rng, votes));
@@ -223,7 +230,7 @@ impl Agent {
                 self.gossip(out, |membership, gossip| membership.on_gossip(now, from, &bytes, gossip));
                 self.reject_removed_nodes(now, out);
 
-                // A leader that came with damaged gossip is not believed either (MEM-5).
+                // Corrupt gossip is dropped entirely (MEM-5), including the leader that it names.
                 let is_intact = self.membership.dropped() == dropped;
                 if is_intact && let Some((term, leader)) = leader {
                     self.elect(now, out, |election, votes| election.learn_leader(term, leader, votes));
@@ -264,7 +271,8 @@ impl Agent {
         }
     }
 
-    /// Reports that the node's replica has adopted the committed `topology`. Nodes that have left it are out for good.
+    /// Reports that the node's replica has adopted the committed `topology`. Nodes that have left it are out
+    /// permanently.
     pub(crate) fn on_adopted(&mut self, now: Time, topology: &Arc<Topology>, rng: RandomBits, out: &mut AgentOutbox) {
         if topology.epoch() <= self.adopted.epoch() {
             return;
@@ -332,16 +340,16 @@ impl Agent {
         &self.election
     }
 
-    /// Returns the leader, as far as this node knows. A leader that is believed dead does not count: nodes without a vote
-    /// know it only from the gossip, which outlives it.
+    /// Returns the leader known to this node, unless it is believed dead. Non-voters know the leader only from gossip,
+    /// which keeps circulating after a crash.
     pub fn leader(&self) -> Option<NodeId> {
         let leader = self.election.leader()?;
         let is_alive = if leader == self.me { self.election.is_leader() } else { self.membership.is_up(leader) };
         is_alive.then_some(leader)
     }
 
-    /// Keeps removed nodes from returning through the gossip (MEM-4). Nodes that have not heard of a removal still gossip
-    /// about the removed node, and an agent that started later takes that for news.
+    /// Keeps removed nodes out of the view (MEM-4). Peers that missed a removal still gossip about the node, and a
+    /// recently started agent would mistake it for a new member.
     fn reject_removed_nodes(&mut self, now: Time, out: &mut AgentOutbox) {
         use MembershipEvent::{Died, Joined, Left};
         let mut removed = Vec::new();
@@ -360,7 +368,7 @@ impl Agent {
         }
     }
 
-    /// Asks a live member that has a newer topology for it, at most once per round of gossip.
+    /// Fetches a newer topology from a live member, at most once per gossip round.
     fn fetch_newer_topology(&mut self, now: Time, out: &mut AgentOutbox) {
         if now >= self.fetch_at
             && let Some((epoch, node)) = self.membership.newest_epoch()
@@ -382,7 +390,7 @@ impl Agent {
             out.messages.push((to, AgentMessage::Gossip { bytes: bytes.into(), leader }));
         }
 
-        // A node that is back may be the one that a task lacked.
+        // A task may have failed only because this node was down, so retry without waiting.
         let is_back = |event: &MembershipEvent| matches!(event, MembershipEvent::Returned { .. });
         if self.membership.reborn() != reborn || gossip.events.iter().any(is_back) {
             self.backoffs.clear();
@@ -394,7 +402,7 @@ impl Agent {
         }
     }
 
-    /// Calls the election, moves its effects to `out`, and lets the leader's work follow them.
+    /// Calls the election, moves its effects to `out`, and reacts to commits and leadership changes.
     fn elect(&mut self, now: Time, out: &mut AgentOutbox, call: impl FnOnce(&mut Election, &mut ElectionOutbox)) {
         let mut votes = ElectionOutbox::default();
         call(&mut self.election, &mut votes);

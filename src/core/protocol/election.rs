@@ -1,10 +1,17 @@
 //! Leader election, and agreement on the topology: Raft (Ongaro and Ousterhout, 2014) with a register instead of a log.
 //!
+//! ```text
+//! Follower --timeout--> PreCandidate --majority of pre-votes--> Candidate --majority of votes--> Leader
+//!    ^                     |    ^-------------timeout-------------+ |                              |
+//!    +---------------------+----------------------------------------+------------------------------+
+//!      a higher term or another leader; a lost election; a leader without a majority, or no longer a voter
+//! ```
+//!
 //! # Guarantees
 //! - Each term has at most one leader, and each voter votes at most once per term (ELECT-1).
 //! - A topology is committed once a majority of the voters has durably accepted it. Every later leader proposes it or
 //!   one of its successors, so the committed topologies form one chain.
-//! - A message of an older term changes nothing (ELECT-2).
+//! - A message from an older term changes nothing (ELECT-2).
 //! - A connected majority has a leader within [`ELECTION_BOUND`] (ELECT-3). A node that is cut off, even in one
 //!   direction only, does not raise the term of the others.
 //!
@@ -12,10 +19,9 @@
 //! A voter's [`HardState`] has its term, its vote, and the newest topology that it has accepted. A voter refuses a
 //! candidate whose newest topology is behind its own by [`TopologyOrder`] (`voting.rs`).
 //!
-//! A new leader proposes its newest topology again under its own term, and does nothing else until that is committed.
-//! Then it takes proposals one at a time, each with the next epoch. Its heartbeats say what is committed. The answers
-//! say how far each voter is, and a voter that lags gets the proposal again. So any message may be lost
-//! (`replication.rs`).
+//! A new leader re-proposes its newest topology in its own term, and waits for that commit. It then takes proposals one
+//! at a time, each with the next epoch. Heartbeats announce commits, replies report each voter's progress, and a
+//! lagging voter gets the proposal again, so any message may be lost (`replication.rs`).
 //!
 //! - **Pre-vote** (Ongaro's thesis, 9.6): a node raises its term only if a majority would vote for it. A voter that
 //!   hears a live leader would not.
@@ -24,28 +30,28 @@
 //!   majority of both the old and the new voters. So does a candidate that has accepted such a topology and does not
 //!   know that it is committed.
 //!
-//! Time and randomness are arguments, and effects go to an [`ElectionOutbox`]. The driver syncs a changed hard state
-//! under every sync policy. Messages that depend on it wait here until [`Election::on_durable`].
+//! Time and randomness are arguments, and effects go to an [`ElectionOutbox`]. The driver fsyncs every new hard state,
+//! whatever the sync policy. Messages that depend on it are held back until [`Election::on_durable`].
 //!
 //! # A lost vote
-//! A node that has lost synced records may have lost its hard state. It could vote twice in a term, or elect a leader
-//! that lacks a committed topology. Its own topology may be old too, so even a sole voter cannot trust that it is one.
-//! Asking the others does not help, because its vote may still be in flight to a candidate that nobody has heard of. So
-//! it does not vote, campaign or accept, and learns the leader from gossip.
+//! A node that has lost synced records may have lost its hard state, and could then vote twice in a term or elect a
+//! leader that lacks a committed topology. Its topology may be stale too, so it cannot even trust that it is the sole
+//! voter. Asking peers does not help, because its vote may still be in flight to a candidate that nobody has heard of.
+//! So the node does not vote, campaign or accept proposals, and learns the leader from gossip.
 //!
-//! It votes again once the others have committed a topology without it, which the leader does when it restores the
-//! node. Every earlier candidate lacks that topology, so the majority that has accepted it refuses them all, and the
-//! lost votes can elect nobody. If the others are no majority, nobody is elected until an operator appoints other
-//! voters, or says that no vote is in flight.
+//! The node votes again once the others have committed a topology without its help, which happens when the leader
+//! restores it. Every earlier candidate lacks that topology and is refused by a majority, so the lost votes can elect
+//! nobody. If the others are not a majority, there is no leader until an operator appoints new voters, or confirms that
+//! no vote is in flight.
 //!
 //! # An appointment
-//! If most voters are gone for good, the operator has one survivor [appoint](Election::appoint) others. That is a
-//! proposal which the former voters need not accept. It is durable before any other node hears of it, and counts only
-//! once a majority of the new voters has committed it.
+//! If most voters are permanently lost, the operator makes one survivor [appoint](Election::appoint) new ones. An
+//! appointment is a proposal that the former voters need not accept. It is persisted before any other node hears of it,
+//! and takes effect once a majority of the new voters has committed it.
 //!
-//! The former voters may have reached terms and epochs that no survivor has heard of, and their last messages may still
-//! be under way. So an appointment leaves out [many](APPOINTMENT_GAP) of both, as MongoDB's forced reconfiguration
-//! does. Nothing can keep the former voters from electing a leader among themselves: they must never run again.
+//! The former voters may have reached terms and epochs that no survivor knows, and their messages may still be in
+//! flight. So an appointment skips [many](APPOINTMENT_GAP) of both, like MongoDB's forced reconfiguration. Nothing
+//! prevents the former voters from electing their own leader, so they must never run again.
 //!
 //! # Caveats
 //! `now` must not run backwards on a node; skew between nodes does no harm. Nodes are trusted. Non-voters learn
@@ -76,11 +82,11 @@ pub(crate) use message::{ElectionEvent, ElectionOutbox};
 pub struct ElectionOptions {
     /// The time between two heartbeats of a leader.
     pub heartbeat: Duration,
-    /// The shortest election timeout: several heartbeats, so that one lost heartbeat costs no leader. Also the time for
-    /// which a leader stays without a majority.
+    /// The minimum election timeout. It spans several heartbeats, so that one lost heartbeat triggers no election. A
+    /// leader also steps down after this long without a majority.
     pub shortest_timeout: Duration,
     /// The longest election timeout. Each timeout is drawn between the two, so that voters seldom campaign at once. The
-    /// difference must exceed a round trip plus a sync.
+    /// difference must exceed a round trip plus an fsync.
     pub longest_timeout: Duration,
 }
 
@@ -102,8 +108,8 @@ impl Default for ElectionOptions {
 /// timeout. The bound allows for three of these. More are rare, but possible.
 pub const ELECTION_BOUND: Duration = Duration::from_secs(5);
 
-/// The least number of terms and of epochs that [an appointment](self#an-appointment) leaves out. It is far more than a
-/// cluster uses up while some of its nodes are away.
+/// The minimum number of terms and epochs that [an appointment](self#an-appointment) skips: far more than a cluster
+/// uses while some of its nodes are down.
 pub const APPOINTMENT_GAP: u64 = 10_000;
 
 /// The reason why a proposal was rejected. Nothing was changed or sent.
@@ -123,7 +129,7 @@ pub(crate) enum NotReady {
     Voters,
 }
 
-/// The election state of one node. See the [module's page](self), and `scripts/` for examples.
+/// The election state of one node. See the [module docs](self), and `scripts/` for examples.
 #[derive(Clone, Debug)]
 pub struct Election {
     me: NodeId,
@@ -159,7 +165,7 @@ struct Leadership {
     acks: Tally,
     is_committed: bool,
     next_heartbeat: Time,
-    /// The time of each voter's last answer.
+    /// The time of each voter's last reply.
     last_heard: BTreeMap<NodeId, Time>,
 }
 
@@ -272,7 +278,7 @@ impl Election {
     /// Reports that the hard state with number `serial` is synced, and with it all earlier ones.
     pub(crate) fn on_durable(&mut self, now: Time, serial: u64, out: &mut ElectionOutbox) {
         self.sync.on_durable(serial, self.newest(), out);
-        // The node's own vote and acceptance count only now: a crash would have undone them before.
+        // The node's own vote and acceptance count only now that a crash cannot undo them.
         match self.role {
             Role::Candidate(_) if self.sync.is_idle() => self.on_vote(now, self.me, true, out),
             Role::Leader(_) if self.sync.is_idle() => self.on_accepted(self.me, out),
@@ -312,8 +318,8 @@ impl Election {
     /// Makes [an appointment](self#an-appointment): the committed topology with these `voters`, this node among them.
     /// The node then campaigns as usual. Repeating the call changes nothing.
     ///
-    /// A ring change under way is aborted if it can be. Otherwise it goes on, unless the voters are outside its next ring:
-    /// they are only if no node of that ring is left.
+    /// A ring change in progress is aborted if possible. Otherwise it continues, unless all voters are outside its next
+    /// ring, which happens only if no node of that ring has survived.
     pub(crate) fn appoint(
         &mut self,
         now: Time,
@@ -325,7 +331,7 @@ impl Election {
             return;
         }
 
-        // The node that appoints may be lost too, and another take its place. Their appointments must not meet.
+        // This node may fail too, and another appoint in its place. Scaling by node id keeps their terms apart.
         let gap = APPOINTMENT_GAP * u64::from(self.me.0);
         let term = self.term() + gap;
         let epoch = Epoch(self.newest().epoch.max(self.committed.epoch()).0 + gap);
@@ -375,10 +381,10 @@ impl Election {
         }
     }
 
-    /// Tells `leader`, which says in its own gossip that it leads `term`, if that term is over.
+    /// Notifies `leader` if the `term` that it claims in its own gossip is over.
     ///
-    /// A voter does so when it answers a heartbeat, but a non-voter gets none. A sole voter whose disk has gone back
-    /// in time does not know its last terms, and the nodes that do would never follow it.
+    /// Voters do this in heartbeat replies, but non-voters get no heartbeats. A sole voter whose disk was rolled back
+    /// has forgotten its latest terms, and nodes that remember them would otherwise never follow it.
     pub(crate) fn correct_leader(&self, term: u64, leader: NodeId, out: &mut ElectionOutbox) {
         if term < self.state.term && !self.has_lost_vote && !self.voters().contains(self.me) {
             self.report_progress(leader, out);
@@ -391,12 +397,12 @@ impl Election {
         self.has_lost_vote = true;
         self.leader = None;
         self.sync.deferred.clear();
-        // Its disk no longer says what it has accepted, so it may not tell a leader when it votes again.
+        // The accepted topology is no longer on disk, so it must not be reported to a leader later.
         self.sync.newest = TopologyOrder { term: 0, epoch: self.committed.epoch() };
     }
 
-    /// Lets a node that has lost its vote vote again, in the terms after `term`. The leader of `term` must have proposed
-    /// [`Election::committed`] after the loss.
+    /// Lets a node that has lost its vote vote again, in the terms after `term`. The leader of `term` must have
+    /// proposed [`Election::committed`] after the loss.
     pub(crate) fn regain_vote(&mut self, now: Time, term: u64, rng: &mut dyn FnMut() -> u64, out: &mut ElectionOutbox) {
         if !self.has_lost_vote {
             return;
@@ -459,7 +465,7 @@ impl Election {
         self.state.term = term;
         self.state.vote = vote;
         self.leader = None;
-        // Their receivers would ignore messages of the old term.
+        // Deferred messages belong to the old term, so their receivers would ignore them.
         self.sync.deferred.clear();
         self.sync.persist(&self.state, out);
     }
@@ -473,7 +479,7 @@ impl Election {
         self.role = Role::Follower;
     }
 
-    /// Handles any message of this term's leader. That is another node, because a term has only one.
+    /// Handles any message from this term's leader.
     fn follow(&mut self, now: Time, leader: NodeId, rng: &mut dyn FnMut() -> u64) {
         self.role = Role::Follower;
         self.leader = Some((leader, now));
@@ -494,6 +500,7 @@ impl Election {
 
     fn reset_timer(&mut self, now: Time, rng: &mut dyn FnMut() -> u64) {
         let ElectionOptions { shortest_timeout, longest_timeout, .. } = self.options;
+        // Random timeouts make split votes unlikely.
         let spread = longest_timeout.minus(shortest_timeout).as_micros().saturating_add(1);
         self.deadline = now.plus(shortest_timeout).plus(Duration::from_micros(rng() % spread));
     }

@@ -19,9 +19,10 @@ pub struct Envelope {
     pub from: NodeId,
     /// The run of the sender.
     pub run: RunId,
-    /// The state of the sender's log; `None` while it is recovering or in no ring.
+    /// The state of the sender's WAL; `None` while it is recovering or in no ring.
     pub wal: Option<WalClaim>,
-    /// The latest time from the future that the sender knows: see [`HybridClock::future`](super::hlc::HybridClock::future).
+    /// The latest time from the future that the sender knows: see
+    /// [`HybridClock::future`](super::hlc::HybridClock::future).
     pub future: Option<Time>,
     pub to: NodeId,
     /// A reply has the id of its request.
@@ -34,12 +35,12 @@ pub struct Envelope {
 pub enum Body {
     /// A request to a replica.
     Request(Request),
-    /// The replica's answer.
+    /// The replica's reply.
     Answer(Result<Reply, Refusal>),
     /// Gossip, elections and topologies.
     Agent(AgentMessage),
-    /// From a [witness](super::witness), as its only reply to a message of `run`: your log has lost synced records.
-    /// If this reply is lost, the next message gets it again.
+    /// A [witness](super::witness)'s only reply to a message from `run`: your WAL has lost synced records. If this
+    /// reply is lost, the next message triggers it again.
     RolledBack { run: RunId },
 }
 
@@ -91,14 +92,14 @@ impl Body {
 /// The correlation id of a request: it tells the sender which of its activities a reply is for.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub enum RequestId {
-    /// A coordinator's `task` for a client's `operation`. `attempt` starts at 0, and rises whenever the answers so far
-    /// stop counting, as when a put takes a new version. `sent` is the coordinator's monotonic time, from which it learns
-    /// [how busy the replica is](super::resends).
+    /// A coordinator's `task` for a client's `operation`. `attempt` starts at 0, and rises whenever the replies so far
+    /// stop counting, as when a put takes a new version. `sent` is the coordinator's monotonic time, from which it
+    /// learns [how busy the replica is](super::resends).
     Task { run: RunId, task: TaskId, operation: OperationId, attempt: u8, sent: Time },
     /// The sender's hint number `id`. `sent` is its monotonic time, by which it [paces](super::pacing) its hints.
     Hint { run: RunId, id: u64, sent: Time },
-    /// Request number `id` of the leader's ring change. Once a run of the receiver has answered this change, it is the
-    /// `receiver`, and any other run refuses: a restart may have taken what the earlier run received.
+    /// Request number `id` of the leader's ring change. `receiver` is the run that has replied to this change before.
+    /// Any other run refuses, because a restart may have lost the data received so far.
     Change { run: RunId, change: ChangeId, id: u64, receiver: Option<RunId> },
     /// A message between agents. It needs no run id, because terms and incarnations are durable.
     Agent,

@@ -1,21 +1,28 @@
 //! Hints: entries that a coordinator keeps for replicas that missed them, and delivers when those are back (hinted
 //! handoff: DeCandia et al., "Dynamo", 2007, section 4.6).
 //!
+//! ```text
+//! keep --> waiting --the replica is up, and the pace allows--> in flight --acknowledged--> Delivered
+//!             ^------------------no reply in time------------------+
+//!
+//! either state --> Expired, Superseded, Redirected, Lost or TooOld
+//! ```
+//!
 //! # Guarantees
 //! A hint never counts towards a quorum, and is never read. Every hint has exactly one [outcome](HintOutcome), which is
-//! counted (HINT-1). Hints are limited in number, in bytes and in age. Per replica and key, only the newest entry is kept.
+//! counted (HINT-1). Hints are limited in number, in bytes and in age. Per replica and key, only the newest entry is
+//! kept.
 //!
-//! Hints do not keep an overload alive. They are [paced](super::pacing), and a replica that was merely late needs none: its
-//! answer to the put itself [ends the hint](Hints::answered_by).
+//! Hints do not prolong an overload. They are [paced](super::pacing), and a late reply to the original put
+//! [cancels the hint](Hints::answered_by).
 //!
 //! # Driving it
-//! Call [`Hints::keep`] when an operation asks for a hint. Call [`Hints::due`] when a member is back, when an answer
-//! has made room, and at [`Hints::next_check`]. Pass each answer to [`Hints::on_answer`]. A hint is sent again until
-//! [`Hints::end`].
+//! Call [`Hints::keep`] when an operation asks for a hint. Call [`Hints::due`] when a member returns, after each reply,
+//! and at [`Hints::next_check`]. Pass each reply to [`Hints::on_answer`]. A hint is resent until [`Hints::end`].
 //!
 //! # Caveats
-//! Unlike in Dynamo, there is no sloppy quorum. Hints are in memory: they die with their node, and anti-entropy has to
-//! repair the rest.
+//! Unlike Dynamo, kvsim has no sloppy quorum. Hints live in memory and are lost when their node stops; anti-entropy
+//! then repairs the replica.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,18 +34,19 @@ use crate::types::{Duration, Entry, Key, Limits, NodeId, Time, Version, named_en
 /// The limits of one node's hints.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct HintOptions {
-    /// The most hints that a node keeps.
+    /// The maximum number of hints per node.
     pub capacity: usize,
-    /// The most bytes of keys and values in all its hints.
+    /// The maximum total size of their keys and values, in bytes.
     pub max_bytes: usize,
-    /// The same for one replica, so that one dead replica leaves room for the others.
+    /// The byte limit per replica, so that one dead replica cannot use up the whole quota.
     pub max_bytes_per_target: usize,
     /// The time for which a hint is kept.
     pub ttl: Duration,
 }
 
 impl Default for HintOptions {
-    /// 10,000 hints for ten minutes. Anti-entropy runs more often than that. One replica's share holds the largest value.
+    /// 10,000 hints for ten minutes. Anti-entropy runs more often than that. One replica's share holds the largest
+    /// value.
     fn default() -> HintOptions {
         HintOptions {
             capacity: 10_000,
@@ -55,13 +63,13 @@ named_enum! {
     pub enum HintOutcome {
         /// Its replica has this version, or a newer one.
         Delivered = "delivered",
-        /// Its time to live is over.
+        /// Its TTL has passed.
         Expired = "expired",
         /// A hint with a newer entry for the same key and replica is kept instead.
         Superseded = "superseded",
         /// It would have exceeded a limit of [`HintOptions`].
         NoRoom = "no room",
-        /// The replica's floor has refused it.
+        /// The replica's [floor](super#terms) has refused it.
         TooOld = "too old",
         /// Its target is no longer a replica of the key. The current replicas got new hints.
         Redirected = "redirected",
@@ -118,7 +126,7 @@ impl Hint {
 /// The hints of one node. Each has an id; older hints have lower ids.
 #[derive(Debug)]
 pub struct Hints {
-    /// The most hints in flight to one replica.
+    /// The maximum number of hints in flight to one replica.
     pub window: usize,
     options: HintOptions,
     by_id: BTreeMap<u64, Hint>,
@@ -173,7 +181,7 @@ impl Hints {
         if !self.has_room(&hint, old.map(|(_, old)| old)) {
             return Some(self.count(HintOutcome::NoRoom));
         }
-        // The old hint ends only after the check for room. Otherwise the replica could be left with neither.
+        // Drop the old hint only after the limit check, or the replica could be left with neither.
         if let Some((&old_id, _)) = old {
             self.end(old_id, HintOutcome::Superseded);
         }
@@ -199,13 +207,13 @@ impl Hints {
             && with_hint(of_all) <= self.options.max_bytes
     }
 
-    /// Returns the ids of the hints whose time is over. The caller ends them. O(hints).
+    /// Returns the ids of the expired hints, which the caller must end. O(hints).
     pub(crate) fn expired(&self, now: Time) -> Vec<u64> {
         self.by_id.iter().filter(|(_, hint)| hint.expires <= now).map(|(id, _)| *id).collect()
     }
 
     /// Returns the hints to send now, with their ids: for each replica that is up the oldest ones, as many as its
-    /// pace allows. A hint without an answer for [`Hints::CHECK_EVERY`] is sent again. O(replicas + hints in flight).
+    /// pace allows. A hint without a reply for [`Hints::CHECK_EVERY`] is sent again. O(replicas + hints in flight).
     pub(crate) fn due(&mut self, now: Time, is_up: impl Fn(NodeId) -> bool) -> Vec<(u64, Hint)> {
         let mut due = Vec::new();
         for (_, queue) in self.queues.iter_mut().filter(|(target, _)| is_up(**target)) {
@@ -230,21 +238,21 @@ impl Hints {
         due
     }
 
-    /// Returns the time at which hints may be due without an answer or a return. O(replicas).
+    /// Returns the next time at which a timer can make hints due. O(replicas).
     pub(crate) fn next_check(&self, now: Time) -> Time {
         let ends_of_pauses = self.queues.values().map(|queue| queue.pace.resume_at()).filter(|at| *at > now);
         ends_of_pauses.fold(now.plus(Hints::CHECK_EVERY), Time::min)
     }
 
-    /// Notes an answer to a hint that was `sent` at that time. The hint may have ended.
+    /// Records the latency of a reply to a hint. The hint may already have ended.
     pub(crate) fn on_answer(&mut self, now: Time, from: NodeId, sent: Time) {
         if let Some(queue) = self.queues.get_mut(&from) {
             queue.pace.on_answer(now, now.since(sent), self.window);
         }
     }
 
-    /// Returns the id of the hint that an answer to `request` is about: the hint that was sent, or the one that a put has
-    /// left for the replica `from`. Both requests have the same entry, so either answer proves that the replica has it.
+    /// Returns the id of the hint that a reply to `request` is about: the hint that was sent, or the one that a put has
+    /// left for the replica `from`. Both requests have the same entry, so either reply proves that the replica has it.
     pub fn answered_by(&self, from: NodeId, request: RequestId) -> Option<u64> {
         match request {
             RequestId::Hint { id, .. } => Some(id),
@@ -291,7 +299,7 @@ impl Hints {
         for id in misdirected {
             let Some(hint) = self.end(id, HintOutcome::Redirected) else { continue };
             for &target in topology.replicas(hint.key.token()).as_slice() {
-                // An answer from before the ring change does not prove what the replica has now.
+                // A reply from before the ring change does not prove what the replica has now.
                 self.insert(Hint { target, put: None, ..hint.clone() });
             }
         }

@@ -1,14 +1,14 @@
 //! Hybrid logical clocks: versions that follow physical time, and never fall behind a version already seen.
 //!
-//! A new version is the coordinator's physical time. If the clock has issued or seen a version at or above that, it is
-//! the coordinator's lowest version above that one (Kulkarni et al., "Logical Physical Clocks", 2014). So a write is
-//! newer than all that was read before it.
+//! A new version normally carries the coordinator's physical time. If the clock has already issued or seen a version
+//! that high, it issues the next higher one instead (Kulkarni et al., "Logical Physical Clocks", 2014). So a write is
+//! newer than everything read before it.
 //!
 //! # Wrong clocks
-//! A version is *from the future* if it is more than [`MAX_AHEAD`] ahead of physical time: its coordinator's clock was
-//! ahead, or this one was set back. Replicas store it like any other. But the clock never follows it, even if it is its
-//! own, or one wrong clock would carry all keys into the future. Only a write that meets such a version goes above it:
-//! see [`HybridClock::next_above`].
+//! A version is *from the future* if it is more than [`MAX_AHEAD`] ahead of physical time, because its coordinator's
+//! clock was fast or the local clock was set back. Replicas store it normally. The clock never advances to such a
+//! version, even its own, or one wrong clock would drag all keys into the future. Only a write that encounters the
+//! version goes above it: see [`HybridClock::next_above`].
 //!
 //! # Caveats
 //! Two coordinators that have not heard of each other order their writes by their physical clocks, if these differ by
@@ -22,8 +22,8 @@ mod tests;
 /// The furthest that a clock follows a version ahead of physical time: 500 ms.
 pub const MAX_AHEAD: Duration = Duration::from_millis(500);
 
-/// Marks the counter of a version above one from the future. No other counter has this bit, so the two kinds never
-/// collide when physical time gets there.
+/// The counter bit that marks versions issued above one from the future. Ordinary counters never have it, so the two
+/// kinds cannot collide when physical time catches up.
 const ABOVE_FUTURE: u32 = 1 << 31;
 
 /// One coordinator's clock.
@@ -37,7 +37,7 @@ pub(crate) struct HybridClock {
     /// The newest version that was issued or seen.
     last: Version,
     has_issued_last: bool,
-    /// Like `last`, with the versions from the future. It never falls.
+    /// Like `last`, but including versions from the future. It never decreases.
     newest: Version,
     /// See [`HybridClock::future`].
     future: Option<Time>,
@@ -62,8 +62,8 @@ impl HybridClock {
 
     /// Makes it unlikely that a restarted coordinator issues a version twice.
     ///
-    /// Its log may have lost its last versions while other nodes have them, and its physical clock may be behind them.
-    /// So it counts from the random `salt`.
+    /// The WAL may have lost recent versions that other nodes still have, and the physical clock may be behind them. So
+    /// counters start at the random `salt`.
     pub fn restart(&mut self, salt: u16) {
         self.first_counter = u32::from(salt);
         self.above_future = u32::from(salt) << 15;
@@ -82,7 +82,7 @@ impl HybridClock {
         } else if self.has_issued_last {
             self.count_on(last.counter.checked_add(1))
         } else if last.coordinator == self.coordinator {
-            // Its successors may have been issued too, before a restart or a step back. So its 2^16 counters are skipped.
+            // This node issued `last` before a restart or a clock step, and perhaps later versions too. Skip the block.
             let end_of_block = last.counter | u32::from(u16::MAX);
             self.count_on(end_of_block.checked_add(1 + self.first_counter))
         } else {
@@ -95,7 +95,7 @@ impl HybridClock {
         self.last
     }
 
-    /// Issues a version above `version`, even if that is from the future. Later versions do not follow it there.
+    /// Issues a version above `version`, even one from the future, without moving the clock into the future.
     pub(crate) fn next_above(&mut self, now: Time, version: Version) -> Version {
         self.observe(now, version);
         if !is_from_future(version, now) {
@@ -111,7 +111,7 @@ impl HybridClock {
         above
     }
 
-    /// Records a version seen in a request, a reply or a log.
+    /// Records a version seen in a request, a reply or a WAL.
     pub fn observe(&mut self, now: Time, version: Version) {
         self.fall_back(now);
         self.observe_time(now, version.time);
@@ -130,7 +130,7 @@ impl HybridClock {
         }
     }
 
-    /// Returns the latest time that was met in the future, until physical time has reached it.
+    /// Returns the latest future timestamp seen, until physical time reaches it.
     pub(crate) fn future(&self) -> Option<Time> {
         self.future
     }
@@ -142,8 +142,8 @@ impl HybridClock {
 
     /// Returns the time after which a version must not hide a write.
     ///
-    /// Clocks may differ by [`MAX_AHEAD`]. That allowance is off while a version from the future is known, or this one
-    /// would hide writes during its last 500 ms.
+    /// This normally tolerates a skew of [`MAX_AHEAD`]. While a version from the future is known there is no tolerance,
+    /// or that version would hide writes during the last 500 ms before its timestamp.
     pub(crate) fn horizon(&self, now: Time) -> Time {
         if Some(now) < self.future { now } else { now.plus(MAX_AHEAD) }
     }
@@ -154,7 +154,7 @@ impl HybridClock {
             self.observe_time(now, self.last.time);
             self.last = Version::ZERO;
             self.has_issued_last = false;
-            // These microseconds come a second time, and must not give the same versions.
+            // These timestamps will repeat, so switch to unused counters.
             let blocks = (self.highest_counter.max(self.first_counter) - self.first_counter) >> 16;
             self.first_counter = (self.first_counter + ((blocks + 1) << 16)) % ABOVE_FUTURE;
             self.highest_counter = 0;
@@ -179,7 +179,7 @@ pub fn is_from_future(version: Version, now: Time) -> bool {
     version.time.since(now) > MAX_AHEAD
 }
 
-/// Returns `true` if `version` has the time of another version and not that of its coordinator's clock: see
+/// Returns `true` if the timestamp of `version` was derived from another version rather than from a clock: see
 /// [`HybridClock::next_above`].
 pub(crate) fn is_above_future(version: Version) -> bool {
     version.counter >= ABOVE_FUTURE

@@ -1,30 +1,39 @@
 //! One node's view of which nodes are up, and the gossip that makes all views agree.
 //!
+//! ```text
+//! Up --phi reaches the threshold--> Suspect --not refuted in time--> Down       any state --shutdown--> Left
+//! ^                                    |                              |                                  |
+//! +------------------------------------+--a higher incarnation--------+----------------------------------+
+//! ```
+//!
+//! An *incarnation* is a counter that a node raises when it starts or refutes a suspicion. Removal is final in any
+//! state.
+//!
 //! # Guarantees
 //! - All connected nodes see a crash within [`MembershipOptions::detection_bound`] (MEM-1).
 //! - A node is declared dead only if nobody hears it. A paused or isolated observer accuses nobody (MEM-2).
 //! - Only a node itself raises its incarnation (MEM-3).
 //! - A removed node never returns. Views agree within [`MembershipOptions::healing_bound`] after a partition (MEM-4).
-//! - A damaged message is dropped whole (MEM-5).
+//! - A corrupt message is dropped entirely (MEM-5).
 //!
 //! # How it works
-//! Each round a node increments its heartbeat, and sends a digest of its view to one random member. Now and then it
-//! also probes a silent member. The receiver answers with what it knows better (`exchange.rs`). A higher incarnation is
-//! newer; within one incarnation, the later heartbeat and the worse state win (`record.rs`).
+//! Each round a node increments its heartbeat, and sends a digest of its view to one random member. Occasionally it
+//! also probes a silent member. The receiver replies with any newer records (`exchange.rs`). A higher incarnation wins;
+//! within one incarnation, the later heartbeat and the worse state win (`record.rs`).
 //!
-//! Each node runs a [failure detector](super::detector) on the heartbeats of every member, however they reach it. A
-//! convicted member becomes a suspect, and that is gossiped. The suspect refutes with a higher incarnation, which it
-//! first makes durable. Otherwise an observer whose own detector convicts it declares it dead: after one suspicion
-//! timeout if another observer agrees, and after two if none does (`member.rs`; Dadgar et al., "Lifeguard", 2018).
+//! Each node runs a [failure detector](super::detector) on every member's heartbeats, direct or relayed. A convicted
+//! member is gossiped as a suspect, and refutes by persisting a higher incarnation. If it does not, any observer that
+//! has convicted it declares it dead: after one suspicion timeout if a second observer agrees, otherwise after two
+//! (`member.rs`; Dadgar et al., "Lifeguard", 2018).
 //!
-//! An observer distrusts itself. If its timer fires late, it was paused, and it does not hold that time against others.
-//! While it hears nobody at all, it acts on its verdicts but does not gossip them.
+//! The observer may be the faulty one. If its timer fires late, it assumes that it was paused and discounts that time.
+//! While it hears from nobody, it acts on its verdicts but does not gossip them.
 //!
 //! Gossip carries no ownership, only the epoch of each member's topology.
 //!
 //! # Caveats
-//! A node that starts without any contact learns of nobody. Messages are protected against damage, not against lies. A
-//! node that has left is forgotten after a while; a member that was cut off for longer is told when it mentions that
+//! A node that starts without a contact discovers nobody. Messages are checksummed, but not authenticated. A departed
+//! node is eventually dropped from gossip; a member that was partitioned for longer is corrected when it mentions that
 //! node.
 
 mod exchange;
@@ -43,7 +52,7 @@ pub use self::options::MembershipOptions;
 pub use self::record::{DataHealth, MemberState};
 pub use self::wire::MAX_MESSAGE_BYTES;
 
-/// The most members that a node can know. Ids are never reused, so those that left or were removed add up.
+/// The maximum number of members that a node can know. Ids are never reused, so those that left or were removed add up.
 const MAX_KNOWN: usize = 64 * MAX_NODES;
 /// The number of rounds in which a node with news about itself (a start, a refutation, a departure) gossips to several
 /// members.
@@ -106,7 +115,7 @@ pub enum MembershipEvent {
     Returned { node: NodeId, incarnation: u64 },
     /// A member has announced that it leaves.
     Left { node: NodeId },
-    /// A member is removed for good. If it is this node, it sends nothing more.
+    /// A member is removed permanently. If it is this node, it sends nothing more.
     Removed { node: NodeId },
     /// This node raises its incarnation to refute gossip about itself. Others learn of it once it is durable.
     Raised { incarnation: u64 },
@@ -121,16 +130,16 @@ pub struct MemberView {
     pub state: MemberState,
     /// See [`ArrivalWindow::phi`](super::detector::ArrivalWindow::phi). It is 0 for the node itself.
     pub phi: f64,
-    /// It is 0 until the member has been heard of.
+    /// Zero until gossip about the member arrives.
     pub incarnation: u64,
     /// The epoch of the member's topology, as last heard.
     pub epoch: Epoch,
 }
 
-/// The last news that a member has gossiped about itself.
+/// The latest state that a member has gossiped about itself.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SelfReport {
-    /// It is 0 until the member has been heard of.
+    /// Zero until gossip about the member arrives.
     pub incarnation: u64,
     /// The epoch of its topology.
     pub epoch: Epoch,
@@ -140,7 +149,7 @@ pub struct SelfReport {
 impl Membership {
     /// Starts the gossip of `me`.
     ///
-    /// `incarnation` is the one in its log, or 0 at the first start. The node takes the next one, and is silent until
+    /// `incarnation` is the one in its WAL, or 0 at the first start. The node takes the next one, and is silent until
     /// that is durable. `known` are the initial members, with their labels if known; they count as up until they prove
     /// silent. Only the first node of a cluster may start without any.
     pub fn new(
@@ -189,7 +198,7 @@ impl Membership {
         if self.own.removed { Time::NEVER } else { self.wake_at }
     }
 
-    /// Runs one round if it is due: judges the silence of all members, then gossips.
+    /// Runs one round if it is due: checks all members for failure, then gossips.
     pub fn on_time(&mut self, now: Time, rng: &mut dyn FnMut() -> u64, out: &mut MembershipOutbox) {
         if now < self.wake_at() {
             return;
@@ -218,8 +227,8 @@ impl Membership {
         }
     }
 
-    /// Announces that the node leaves: to some members at once, and in every round until it is stopped. All know it
-    /// after [`MembershipOptions::dissemination`].
+    /// Announces this node's departure: to several members immediately, then in every round until it stops. All members
+    /// know after [`MembershipOptions::dissemination`].
     pub(crate) fn leave(&mut self, now: Time, rng: &mut dyn FnMut() -> u64, out: &mut MembershipOutbox) {
         self.own.state = MemberState::Left;
         self.urgent_rounds = URGENT_ROUNDS;
@@ -229,7 +238,7 @@ impl Membership {
         }
     }
 
-    /// Removes `node` for good, and gossips that. No incarnation brings it back, and its id is not reused.
+    /// Removes `node` permanently, and gossips that. No incarnation brings it back, and its id is not reused.
     pub fn remove(&mut self, node: NodeId, now: Time, out: &mut MembershipOutbox) {
         if self.is_removed(node) {
             return;
@@ -285,7 +294,7 @@ impl Membership {
         self.believed(node).is_some_and(|record| record.is_up())
     }
 
-    /// Returns `true` if `node` was removed for good.
+    /// Returns `true` if `node` was removed permanently.
     pub fn is_removed(&self, node: NodeId) -> bool {
         self.believed(node).is_some_and(|record| record.removed)
     }
@@ -296,7 +305,7 @@ impl Membership {
         up.map(|member| (member.record.epoch, member.node)).max_by_key(|(epoch, _)| *epoch)
     }
 
-    /// Returns the last news of `node` about itself that has arrived here. O(log members).
+    /// Returns the latest state that `node` has gossiped about itself. O(log members).
     pub fn self_report(&self, node: NodeId) -> SelfReport {
         let MemberRecord { incarnation, epoch, condition, .. } = self.believed(node).unwrap_or_default();
         SelfReport { incarnation, epoch, condition }
@@ -307,12 +316,12 @@ impl Membership {
         self.own.incarnation
     }
 
-    /// Returns how often a new incarnation of a member was heard of.
+    /// Returns the number of new member incarnations seen so far.
     pub(crate) fn reborn(&self) -> u64 {
         self.reborn
     }
 
-    /// Returns the number of messages that were dropped as damaged or invalid.
+    /// Returns the number of messages that were dropped as corrupt or invalid.
     pub fn dropped(&self) -> u64 {
         self.dropped
     }

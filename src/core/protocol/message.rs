@@ -1,6 +1,6 @@
-//! Requests to a replica, its replies, and its refusals. Each says who sends it and why.
+//! Requests to a replica, its replies, and its refusals. See the [terms](super#terms) for fence, floor and promise.
 //!
-//! Requests are idempotent, so the sender repeats one until it gets an answer. A refused request has not been applied,
+//! Requests are idempotent, so the sender repeats one until it gets a reply. A refused request has not been applied,
 //! except after [`Refusal::Stopped`] and [`Refusal::ReadOnly`]: there a part of the write may have reached the disk.
 
 use std::sync::Arc;
@@ -25,8 +25,8 @@ pub enum Request {
     Get { epoch: Epoch, key: Key, cache: CacheMode },
     /// From a coordinator that gets the value from another replica: return only the version of your entry.
     Version { epoch: Epoch, key: Key },
-    /// From the leader at each stage of a ring change, and from a coordinator that got [`Refusal::Behind`]: adopt
-    /// `topology` durably before you answer anything else.
+    /// From the leader at each stage of a ring change, and from a coordinator that got [`Refusal::Behind`]: persist
+    /// `topology` before you answer anything else, and refuse requests from older epochs from now on.
     Fence { topology: Arc<Topology> },
     /// From the leader to a donor, to copy or compare `ranges`: return the page of entries that follows the key
     /// `after`. Without `values`, return only their versions.
@@ -53,9 +53,9 @@ pub enum Request {
     /// `version` from now on, unless they change nothing. If no floor follows, no harm is done: all clocks soon pass
     /// `version`. The leader repeats it in place of `Sync`, because a replica that has lost data refuses it.
     Promise { epoch: Epoch, ranges: Arc<[TokenRange]>, version: Version },
-    /// From the leader to every owner, after all have promised, are equal and have synced: raise the floor to
-    /// `version`. At or below it, a missing key is a deleted key, so tombstones may go. An owner that misses this gets
-    /// the next floor.
+    /// From the leader to every owner, once all have promised, converged and fsynced: raise the floor to `version`. At
+    /// or below it a missing key counts as deleted, so tombstones can be purged. An owner that misses this gets the
+    /// next floor.
     RaiseFloor { epoch: Epoch, ranges: Arc<[TokenRange]>, version: Version },
     /// From the leader to a recovering replica whose ranges have been rebuilt: answer reads again, and vote again.
     Restored { epoch: Epoch },
@@ -114,16 +114,16 @@ pub enum Origin {
     Accept,
 }
 
-/// A replica's answer to a request that it has carried out.
+/// A replica's reply to a request that it has carried out.
 ///
-/// A reply leaves only after the log position that it depends on is committed. If it is lost, the sender repeats the
-/// request. `token` is the token of the key that the replica served, and `ballot` the highest ballot of that key, or zero.
+/// A reply is sent only after the WAL position that it depends on is committed. If it is lost, the sender repeats the
+/// request. `token` identifies the key that was served, and `ballot` is that key's highest ballot, or zero.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Reply {
     /// To `Put`: the replica has this version, or the `newer` one that hides it.
     Stored { token: Token, newer: Option<Version>, ballot: Version },
-    /// To `Get` and `Prepare`: the replica's entry. If it has none, `floor` is the floor of the key's range: any entry at
-    /// or below it, on any replica, was deleted.
+    /// To `Get` and `Prepare`: the replica's entry. If it has none, `floor` is the floor of the key's range: any entry
+    /// at or below it, on any replica, was deleted.
     Value { token: Token, entry: Option<Entry>, floor: Version, ballot: Version },
     /// To `Version`: like `Value`, but with only the entry's version.
     Version { token: Token, version: Option<Version>, floor: Version, ballot: Version },
@@ -198,7 +198,7 @@ pub enum Refusal {
     Restarted,
     /// The disk is full. The node answers reads, but takes no write until it restarts (E120).
     ReadOnly,
-    /// A write or a sync failed. The state of the disk is unknown, so the node acknowledges nothing more (E121).
-    /// The same holds once it has found its log damaged. Or this request needed a read that has failed; a later one may succeed.
+    /// A write or an fsync failed, or the WAL is corrupt, so the node acknowledges nothing more (E121). Also returned
+    /// if a disk read failed, in which case a retry may succeed.
     Stopped,
 }

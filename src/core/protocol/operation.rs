@@ -1,38 +1,43 @@
-//! One put, get or update, from its plan to its outcome. [`Operation`] is a state machine: a driver polls it for the next
-//! [`Step`], and feeds it replies and time.
+//! The coordinator's side of one put, get or update. [`Operation`] is a state machine without I/O: a driver polls it
+//! for the next [`Step`], and feeds it replies and time. A *plan* names the replicas to ask and the quorum to reach.
+//!
+//! ```text
+//! running --Step::Answer--> answered (handles late replies, hints and repairs) --> Step::Drained
+//!    +------Step::Outvoted--> the driver continues with another operation
+//! ```
 //!
 //! # Guarantees
-//! An operation gives exactly one [`Step::Answer`], at its deadline at the latest.
+//! An operation answers its client exactly once, no later than its deadline.
 //!
 //! - A put is `Stored` only if a quorum of distinct replicas in each set of its plan has acknowledged (KV-2, MOVE-1).
 //! - A put is `Failed` only if no replica has stored it and none ever will (KV-6).
-//! - A put is not `Stored` below a version from the future that a replica has reported (KV-10): see `put.rs`.
+//! - A put is not `Stored` if a replica has reported a version from the future that hides it (KV-10): see `put.rs`.
 //! - A get finds the newest version that was acknowledged before it began, or a newer one, if read and write quorums
 //!   overlap (KV-3). If its level is a majority, that version is on a write quorum before the answer (KV-5). This is
 //!   **read repair**: see `get.rs`.
-//! - An update reads and writes its key at one moment, and takes effect at most once (KV-14): see `update.rs`.
+//! - An update reads and writes its key atomically, and takes effect at most once (KV-14): see `update.rs`.
 //!
 //! # Driving it
-//! Call `poll` and carry out each step until [`Step::Wait`]. Pass every reply to `on_reply`, in any order and as often
-//! as it arrives. Call `on_time` at `wake_at` or later. Poll again after both. Go on until [`Step::Drained`], because
-//! replies after the answer still complete repairs. A driver whose replicas answer at once needs no timer and no queue.
+//! Call `poll` and execute each step until [`Step::Wait`]. Pass every reply to `on_reply`, duplicates included, and
+//! call `on_time` at `wake_at` or later. Poll again after either call. Continue until [`Step::Drained`], because late
+//! replies still complete repairs. A driver whose replicas reply synchronously needs no timer and no queue.
 //!
-//! Until the answer, a silent replica gets the request again every [`RETRY_EVERY`]. A read first asks further replicas,
-//! after [`WIDEN_AFTER`]. Replicas that are believed dead are asked only when others are silent. The driver keeps hints
-//! for the replicas that a put did not reach. It may [withhold](Operation::withhold) any request that a timer has
-//! caused: see [`resends`](super::resends).
+//! Until the client is answered, requests to silent replicas are resent every [`RETRY_EVERY`]. A read first *hedges*:
+//! it asks additional replicas after [`WIDEN_AFTER`]. Replicas that are believed dead are asked last. The driver keeps
+//! hints for replicas that a put did not reach, and may [withhold](Operation::withhold) any resend or hedge: see
+//! [`resends`](super::resends).
 //!
-//! A replica in another epoch refuses. If the replica is behind, the driver sends it the topology, and it is asked
-//! again. If the plan is behind, the driver calls [`Operation::replan_put`] or [`Operation::replan_get`].
+//! A replica refuses requests from another epoch. If the replica is behind, the driver sends it the topology before the
+//! retry. If the plan is behind, the driver calls [`Operation::replan_put`] or [`Operation::replan_get`].
 //!
 //! # Caveats
-//! The answers to two copies of one request look the same. So a refusal proves that a replica has not applied a put
-//! only if a single copy was sent to it. A refusal that a later copy might not get (a replica that is behind) proves
-//! nothing, and leaves the put indeterminate.
+//! Replies to two copies of a request are indistinguishable, so a refusal proves that a replica has not applied a put
+//! only if a single copy was sent. A temporary refusal, as from a replica that is behind, proves nothing and leaves the
+//! put indeterminate.
 //!
-//! One case remains. A network that duplicates a put may deliver one copy, and the other after the replica has raised
-//! its epoch or collected a tombstone. If the first answer is lost and all other replicas refuse too, the put fails or
-//! takes a new version although it was applied.
+//! The network can still defeat this rule by duplicating a put, and delivering the second copy after the replica has
+//! raised its epoch or purged a tombstone. If the first reply is lost and all other replicas refuse too, the put fails
+//! or takes a new version although it was applied.
 
 mod get;
 mod progress;
@@ -53,17 +58,17 @@ use super::message::{Refusal, Reply, Request};
 use crate::ring::topology::{Need, NoPlan, Topology};
 use crate::types::{Duration, Entry, Key, MAX_COPIES, NodeId, NodeSet, Time, Version};
 
-/// The time after which a silent replica gets the request again: 50 ms, about fifty round trips on a local network.
-/// That allows twenty attempts within the default deadline of a second, and does not flood a slow replica.
+/// The resend interval: about fifty round trips on a local network. It allows twenty attempts within the default
+/// timeout of one second, without flooding a slow replica.
 pub const RETRY_EVERY: Duration = Duration::from_millis(50);
-/// The default time after which a read asks further replicas: 10 ms, several times what a healthy replica needs. Asking one
-/// replica too many is cheap; waiting delays the client.
+/// The default delay before a read hedges: several times the latency of a healthy replica. An unnecessary request is
+/// cheap, whereas waiting delays the client.
 pub const WIDEN_AFTER: Duration = Duration::from_millis(10);
 
-/// The most nodes in one plan: an old and a new replica set without a common node.
+/// The maximum number of nodes in a plan: two disjoint replica sets, old and new.
 const MAX_PLAN_NODES: usize = 2 * MAX_COPIES;
 
-/// Some of the nodes of one plan.
+/// A subset of a plan's nodes.
 pub type NodeList = NodeSet<MAX_PLAN_NODES>;
 
 /// A running put, get or update. [`Operation::put`], [`Operation::get`] and [`Operation::update`] create one.
@@ -85,8 +90,8 @@ impl Operation {
         }
     }
 
-    /// Makes a put or a get at a majority count only replies that are votes, and end with [`Step::Outvoted`] if it lacks
-    /// them. Every driver must call it that can run beside an update.
+    /// Makes a majority put or get discount replies that carry a higher ballot, and end with [`Step::Outvoted`] if that
+    /// costs it the quorum. Required whenever updates can run concurrently: see `update.rs`.
     pub(crate) fn heed_ballots(&mut self) {
         match self {
             Operation::Put(put) => put.write.heeds_ballots = true,
@@ -95,7 +100,7 @@ impl Operation {
         }
     }
 
-    /// Returns the next step. Equal inputs give equal steps.
+    /// Returns the next step. The result depends only on the inputs so far.
     #[inline]
     pub fn poll(&mut self) -> Step<'_> {
         match self {
@@ -105,7 +110,7 @@ impl Operation {
         }
     }
 
-    /// Handles the answer of a replica. Late and repeated answers are harmless. A reply about another key is ignored.
+    /// Handles a replica's reply. Late and duplicate replies are harmless, and replies about other keys are ignored.
     #[inline]
     pub fn on_reply(&mut self, from: NodeId, answer: Result<Reply, Refusal>) {
         let served = answer.as_ref().ok().and_then(Reply::token);
@@ -118,7 +123,7 @@ impl Operation {
         }
     }
 
-    /// Returns the replicas for which a get or an update is waiting, unless it is held up by a rival.
+    /// Returns the replicas that a get or an update is waiting for, unless a competing update is blocking it.
     pub(crate) fn missing(&self) -> Option<MissingReplicas> {
         match self {
             Operation::Put(_) => None,
@@ -136,7 +141,7 @@ impl Operation {
         }
     }
 
-    /// Handles the passing of time: asks further replicas, repeats unanswered requests, and stops at the deadline.
+    /// Fires the timers that are due: hedges, resends and the deadline.
     pub(crate) fn on_time(&mut self, now: Time) {
         match self {
             Operation::Put(put) => put.on_time(now),
@@ -146,7 +151,7 @@ impl Operation {
     }
 }
 
-/// The next thing that the driver must do.
+/// The driver's next action.
 #[derive(Debug)]
 pub enum Step<'a> {
     /// Send `request` to a replica. The operation counts it as sent.
@@ -159,13 +164,13 @@ pub enum Step<'a> {
     /// Keep the put's entry as a hint for `target`, which is believed dead, was silent, or could not write. A hint does
     /// not count towards the quorum. A failed put leaves no hints.
     Hint { target: NodeId },
-    /// Floors have refused the put, and no replica has applied it; or a version from the future would hide it. Call
-    /// [`Operation::set_version`] with a version `above` that one.
+    /// The put's version is too low: [floors](super#terms) refused it before any replica applied it, or a version from
+    /// the future would hide it. Call [`Operation::set_version`] with a version higher than `above`.
     NewVersion { above: Version },
-    /// The ballot of an update keeps the put or get from its majority. Replace it by an [update](Operation::update) with
-    /// this goal, and drop the answers to earlier sends. Or wait for that update, and read.
+    /// A concurrent update's ballot denies this put or get its majority. Replace it with an [update](Operation::update)
+    /// that has this goal, and drop replies to earlier sends. A get may instead wait and read again.
     Outvoted(Goal),
-    /// An update begins an attempt. Call [`Operation::prepare`] with a new version `above` that one.
+    /// An update begins an attempt. Call [`Operation::prepare`] with a new version higher than `above`.
     NewBallot { above: Version },
     /// An update is about to ask the replicas to accept this entry.
     Propose(Entry),
@@ -184,14 +189,14 @@ pub enum Outcome {
     /// `newer` version, this write is already invisible.
     Stored { version: Version, acks: NodeList, newer: Option<Version> },
     /// A quorum has answered the get. `entry` is the newest entry, which may be a tombstone. `acks` begins with the
-    /// replica that sent it, unless a ring change has replaced that one. The replicas in `repaired` were found stale, and
-    /// updated before the answer.
+    /// replica that sent it, unless a ring change has replaced that one. The replicas in `repaired` were found stale,
+    /// and updated before the answer.
     Found { entry: Option<Entry>, acks: NodeList, repaired: NodeList },
     /// E201. No replica has stored the put, and none will; or so many replicas refuse the get that no quorum is left.
     Failed(MissingReplicas),
     /// E202. The put may or may not take effect later; or the get has timed out.
     Indeterminate(MissingReplicas),
-    /// Other writes of the key have kept an update from its end. E202 if it `may_have_written`, otherwise E203.
+    /// Concurrent writes kept an update from finishing. E202 if it `may_have_written`, otherwise E203.
     Contended { may_have_written: bool },
 }
 
@@ -209,13 +214,13 @@ pub struct MissingReplicas {
 /// The reason why a replica did not count towards the quorum.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FailureReason {
-    /// It did not answer before the deadline; or, in a failed operation, it was not waited for.
+    /// It did not reply before the deadline, or the operation failed without waiting for it.
     NoAnswer,
     /// It did not answer a failed update before the deadline.
     TimedOut,
     /// Its disk is full.
     ReadOnly,
-    /// A write or a sync has failed there.
+    /// A disk write or an fsync has failed there.
     Stopped,
     /// It has lost data, and may not answer reads yet.
     Recovering,
@@ -228,7 +233,7 @@ pub enum FailureReason {
 pub enum Unavailable {
     /// The coordinator's topology has no plan for it.
     NoPlan(NoPlan),
-    /// The coordinator believes that fewer replicas of this set are alive than must answer (KV-6).
+    /// The coordinator believes that too few replicas of this set are alive to form a quorum.
     TooFewAlive(Need),
 }
 

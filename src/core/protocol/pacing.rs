@@ -1,12 +1,12 @@
-//! The pace of background work: hints and the pages of a stream yield to clients, and still end.
+//! Throttles hints and streams, so that they yield to client requests but still finish.
 //!
-//! A replica serves its requests in the order of their arrival. A window alone does not protect its clients: a sender that
-//! keeps W requests in flight takes all spare capacity, and makes every request wait for W / (spare capacity). Near
-//! capacity that is longer than a client's timeout. If each late write then leaves a hint, the overload keeps itself alive.
+//! A replica serves requests in arrival order. A fixed window does not protect its clients: a sender with W requests in
+//! flight takes all spare capacity, and delays every request by W / (spare capacity). Near saturation that exceeds the
+//! client timeout. If each late write then leaves a hint, the overload sustains itself.
 //!
-//! So a sender treats a slow answer as a sign of a queue, as LEDBAT does (RFC 6817). It then sends one request at a time,
-//! and after each answer pauses for longer than that answer took. The longer the queue, the less it sends.
-//! The pause is at most [`MAX_PAUSE`], so the work goes on under any load.
+//! So a sender treats a slow reply as a sign of queueing, like LEDBAT (RFC 6817). It then sends one request at a time,
+//! and pauses after each reply for a multiple of its latency. The pause is capped at [`MAX_PAUSE`], so background work
+//! makes progress under any load.
 //!
 //! Pacing only delays requests, as the network may. No guarantee about data depends on it.
 
@@ -14,21 +14,21 @@ use std::collections::BTreeMap;
 
 use crate::types::{Duration, NodeId, Time};
 
-/// Returns the pause after a request to a busy replica whose answer `took` so long.
+/// Returns the pause that follows a reply with latency `took` from a busy replica.
 fn pause_after(took: Duration) -> Duration {
     took.times(PAUSE_FACTOR).min(MAX_PAUSE)
 }
 
 /// The pace of one node's hints to one replica.
 ///
-/// Every node may have hints for that replica, and none knows of the others. So each begins with one hint, and gets room
-/// for one more with every answer that shows no queue.
+/// Every node may have hints for that replica, and they do not coordinate. So each starts with a window of one hint,
+/// and grows it by one with every reply that shows no queueing.
 #[derive(Debug)]
 pub(crate) struct HintPace {
-    /// The most hints in flight.
+    /// The maximum number of hints in flight.
     window: usize,
     resume_at: Time,
-    /// The shortest time that an answer has taken. It is the network's share, and no sign of a queue.
+    /// The lowest latency seen, which is attributed to the network rather than to queueing.
     fastest: Duration,
 }
 
@@ -49,18 +49,18 @@ impl HintPace {
         self.resume_at
     }
 
-    /// Notes the answer to a hint, which `took` so long. The window grows to at most `max_window`.
+    /// Records the latency of a reply to a hint. The window grows to at most `max_window`.
     pub(crate) fn on_answer(&mut self, now: Time, took: Duration, max_window: usize) {
         self.fastest = self.fastest.min(took);
-        // A slow network also varies more.
+        // The threshold scales with latency, because a slow network has more jitter.
         let has_queued = took.minus(self.fastest) > QUICK_ANSWER.max(self.fastest.divided_by(JITTER_DIVISOR));
         self.window = if has_queued { 1 } else { max_window.min(self.window + 1) };
 
-        // The pause does not depend on `fastest`: hints that begin during an overload take its queue for the network.
+        // The pause ignores `fastest`, which includes queueing time if the hints began during an overload.
         self.resume_at = if took > QUICK_ANSWER { now.plus(pause_after(took)) } else { now };
     }
 
-    /// Notes that a hint has got no answer.
+    /// Records that a hint has timed out.
     pub(crate) fn on_silence(&mut self) {
         self.window = 1;
     }
@@ -68,7 +68,7 @@ impl HintPace {
 
 /// The pace of the streams of one ring change or repair.
 ///
-/// A large page is slow on an idle node too, so here the sign of a queue is a slow answer to a client's request. Without
+/// A large page is slow on an idle node too, so here the sign of a queue is a slow reply to a client's request. Without
 /// clients, streams run at full speed. The leader sees only the requests that it coordinates itself.
 #[derive(Debug, Default)]
 pub(crate) struct StreamPace {
@@ -77,7 +77,7 @@ pub(crate) struct StreamPace {
 
 #[derive(Debug)]
 struct NodePace {
-    /// The shortest time that an answer has taken during the change.
+    /// The lowest latency seen during the change.
     fastest: Duration,
     /// The time until which the node counts as busy.
     busy_until: Time,
@@ -86,26 +86,26 @@ struct NodePace {
 }
 
 impl StreamPace {
-    /// Returns true if a stream may send a new request to `node`, and notes it as sent.
+    /// Returns true if a stream may send a new request to `node`, and records it as sent.
     pub(crate) fn admit(&mut self, now: Time, node: NodeId) -> bool {
         let Some(pace) = self.nodes.get_mut(&node) else { return true };
         if now < pace.busy_until && now < pace.resume_at {
             return false;
         }
-        // The answer will set the real pause. Until then, no other request goes to a busy node.
+        // The reply will set the real pause. Until then, no other request goes to a busy node.
         pace.resume_at = now.plus(MAX_PAUSE);
         true
     }
 
-    /// Notes the answer to a request of the change, which `took` so long.
+    /// Records the latency of one of the change's own requests.
     pub(crate) fn on_answer(&mut self, now: Time, node: NodeId, took: Duration) {
         self.measure(node, took).resume_at = now.plus(pause_after(took));
     }
 
-    /// Notes the answer to a client's request, which `took` so long.
+    /// Records the latency of a client request.
     pub(crate) fn on_client_answer(&mut self, now: Time, node: NodeId, took: Duration) {
         let pace = self.measure(node, took);
-        // A slow network also varies more.
+        // The threshold scales with latency, because a slow network has more jitter.
         if took.minus(pace.fastest) > MAX_CLIENT_DELAY.max(pace.fastest) {
             pace.busy_until = now.plus(BUSY_FOR);
         }
@@ -119,17 +119,17 @@ impl StreamPace {
     }
 }
 
-/// Streams yield once a client's request has waited so long: a tenth of the default timeout, and the time of a few pages.
+/// The queueing delay at which streams yield to clients: a tenth of the default timeout, or a few pages' worth.
 const MAX_CLIENT_DELAY: Duration = Duration::from_millis(100);
 /// The time for which streams yield after that. It lets the queue drain before they try full speed again.
 const BUSY_FOR: Duration = Duration::SECOND;
-/// An answer within this time causes no pause. It allows for a round trip and a sync.
+/// A reply within this time causes no pause. It allows for a round trip and an fsync.
 pub const QUICK_ANSWER: Duration = Duration::from_millis(25);
-/// The longest pause: that after an answer which took a client's default timeout.
+/// The maximum pause, reached when a reply takes as long as the default client timeout.
 pub const MAX_PAUSE: Duration = Duration::SECOND.times(PAUSE_FACTOR);
-/// A busy replica has a request of one sender for a fifth of the time.
+/// Each sender keeps a request outstanding at a busy replica for a fifth of the time.
 const PAUSE_FACTOR: u64 = 4;
-/// An answer that takes up to a quarter longer than the fastest one shows no queue.
+/// Latency up to a quarter above the minimum counts as jitter, not as queueing.
 const JITTER_DIVISOR: u64 = 4;
 
 #[cfg(test)]

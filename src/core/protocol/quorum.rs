@@ -1,9 +1,8 @@
 //! The one place that counts votes.
 //!
-//! A [`Tally`] holds the replica sets of one operation and two bits per member: acknowledged, failed. While a ring
-//! change moves the key there are two sets, each with its own need, and both must be won (MOVE-1): a replica that is
-//! in both sets counts in both; a replica of the new set never stands in for one of the old. Nothing is allocated; a
-//! vote and a verdict cost a few instructions per replica.
+//! A [`Tally`] holds the replica sets of one operation and two bits per member: acknowledged and failed. While a key is
+//! moving there are two sets, and both need a quorum, so that reads from either find every acknowledged write (MOVE-1).
+//! A replica in both sets counts in both, but a new replica never substitutes for an old one. Nothing is allocated.
 //!
 //! Caveat: the tally counts every vote that it is given. [`Operation`](super::operation::Operation) checks that a
 //! node was asked, and that its answer belongs to this operation.

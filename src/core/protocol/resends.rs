@@ -1,33 +1,34 @@
 //! The budget for a coordinator's extra requests: re-sends to a silent replica, and hedged reads to a further one.
 //!
-//! An extra request helps if a message was lost, or if one replica is dead or slow. If all replicas are busy it only adds
-//! load, and late answers cause still more extra requests (Bronson et al., "Metastable Failures in Distributed Systems",
-//! 2021). A fixed share of extra requests would prevent that, but it would also fail most reads of a replica that has just
-//! died. So the budget applies only to replicas that may be busy:
+//! An extra request helps if a message was lost, or if one replica is dead or slow. If all replicas are busy it only
+//! adds load, and late replies cause still more extra requests (Bronson et al., "Metastable Failures in Distributed
+//! Systems", 2021). A fixed share of extra requests would prevent that, but it would also fail most reads of a replica
+//! that has just died. So the budget applies only to replicas that may be busy:
 //!
 //! | the replica | an extra request to it is free if |
 //! |---|---|
-//! | has answered within [`RECENT`] | the operation has waited [`IDLE_FACTOR`] times as long as that answer was delayed |
-//! | the same, in the second half of the operation's time | it has waited as long as that answer took, and as much time is left |
+//! | has answered within [`RECENT`] | the operation has waited [`IDLE_FACTOR`] times as long as that reply was delayed |
+//! | the same, in the second half of the operation's time | it has waited as long as that reply took, and as much time is left |
 //! | has not | it was sent nothing for [`RETRY_EVERY`]: the request is a probe |
 //!
-//! The delay of an answer is its time above the replica's fastest answer, as in TCP Vegas, so a slow network does not look
-//! like a queue. A network that has become slower does. The second row lets operations succeed there all the same.
+//! A reply's *delay* is its latency minus the replica's minimum latency, as in TCP Vegas, so a slow network is not
+//! mistaken for a queue. A network that slows down later is, and the second row lets operations succeed anyway.
 //!
-//! A coordinator that starts during an overload makes the opposite error: it takes the queue for a slow network. So a
-//! replica that answers gets no extra request before the operation has waited as long as its fastest answer took. The only
-//! exception is a hedge in place of a replica that has not answered within [`RECENT`].
+//! A coordinator that starts during an overload makes the opposite error, and mistakes the queue for a slow network. So
+//! a responsive replica gets no extra request until the operation has waited for its minimum latency. The only
+//! exception is a hedge for a replica that has not replied within [`RECENT`].
 //!
-//! Any other extra request takes a token of that replica. Each first request earns a share of a token, as in Finagle's
-//! retry budget. Without a token the request is not sent. To the operation that is a lost message, so no guarantee
-//! depends on the budget. The operation's next timer tries again, and a hedge is [tried sooner](SentRequests::next_try).
+//! Any other extra request costs a token from the replica's bucket. Each first request earns a fraction of a token, as
+//! in Finagle's retry budget. Without a token the request is dropped, which the operation treats as a lost message, so
+//! no guarantee depends on the budget. Its next timer tries again, and a hedge is
+//! [tried sooner](SentRequests::next_try).
 //!
-//! Tokens alone would keep an overload alive in a cluster that has less spare capacity than that share. So a replica that
-//! answers gets such a request only if the operation has waited [`TOKEN_FACTOR`] times as long as the answer was delayed.
-//! The replica with the longest queue then gets next to none, and its queue drains.
+//! Tokens alone would sustain an overload if the spare capacity is below that fraction. So a token is spent on a
+//! responsive replica only after the operation has waited [`TOKEN_FACTOR`] times the last delay. The replica with the
+//! longest queue then gets almost no extra requests, and its queue drains.
 //!
-//! A request carries the time of its sending, and its answer returns it, like a TCP timestamp (RFC 7323). Otherwise a late
-//! answer to the first copy would look like a quick answer to the last.
+//! Each request carries its send time and the reply echoes it, like a TCP timestamp (RFC 7323). Otherwise a late reply
+//! to the first copy would look like a quick reply to the last.
 //!
 //! Hints and ring changes have no budget. They are [paced](super::pacing).
 
@@ -42,7 +43,8 @@ use crate::types::{Duration, NodeId, Time};
 pub struct ResendOptions {
     /// The time after which a read asks further replicas. With `None` it never does.
     pub hedge: Option<Duration>,
-    /// The extra requests that a busy replica may get, as a share of its first requests, from 0 to 1. `None` is no limit.
+    /// The extra requests that a busy replica may get, as a share of its first requests, from 0 to 1. `None` is no
+    /// limit.
     pub budget: Option<f64>,
 }
 
@@ -64,9 +66,9 @@ pub(crate) struct ResendBudget {
 struct ReplicaLoad {
     tokens: f64,
     last_sent: Time,
-    /// The newest request that it has answered: the time of the sending, and that of the answer.
+    /// The send time and the reply time of the newest answered request.
     answered: Option<(Time, Time)>,
-    /// The shortest time that an answer has taken.
+    /// The lowest latency seen.
     fastest: Duration,
 }
 
@@ -75,7 +77,7 @@ struct ReplicaLoad {
 pub(crate) struct SentRequests {
     /// The replicas that have got a request in this attempt.
     asked: NodeList,
-    /// The time of the last request that no timer has caused.
+    /// The send time of the last request that was not a resend or a hedge.
     asked_at: Time,
     /// The last extra request to each replica since then.
     extra: Vec<(NodeId, Time)>,
@@ -89,8 +91,7 @@ impl ResendBudget {
         ResendBudget { share, replicas: BTreeMap::new() }
     }
 
-    /// Returns true if an operation may send `request`, and notes it as sent. `is_retry` says that the operation's timer
-    /// has caused it.
+    /// Returns true if an operation may send `request`, and records it as sent. `is_retry` marks resends and hedges.
     #[inline]
     pub(crate) fn admit(
         &mut self,
@@ -105,7 +106,7 @@ impl ResendBudget {
         let replaces_silent = is_retry && !sent.asked.contains(to) && self.has_silent(now, sent.asked);
         let replica = self.replicas.entry(to).or_insert(unknown);
 
-        // Every replica needs a write once, also one that was believed dead at first.
+        // The first copy of a write is never an extra request, even to a replica that was initially believed dead.
         if is_retry && (sent.asked.contains(to) || !matches!(request, Request::Put { .. })) {
             let waited = now.since(sent.last_to(to));
             if replica.is_early(now, waited) && !replaces_silent {
@@ -137,10 +138,10 @@ impl ResendBudget {
         replicas.as_slice().iter().any(is_silent)
     }
 
-    /// Notes the answer to a request that was `sent` at that time. Its operation may have ended.
+    /// Records the latency of a reply. Its operation may already have ended.
     #[inline]
     pub(crate) fn on_answer(&mut self, now: Time, from: NodeId, sent: Time) {
-        // An answer that others have overtaken says nothing about the replica's present queue.
+        // A reordered reply says nothing about the replica's current queue.
         if let Some(replica) = self.replicas.get_mut(&from)
             && replica.answered.is_none_or(|(newest, _)| newest < sent)
         {
@@ -151,20 +152,20 @@ impl ResendBudget {
 }
 
 impl ReplicaLoad {
-    /// Returns true if an operation that has `waited` so long since its last request needs no token for another.
+    /// Returns true if an extra request needs no token. `waited` is the time since the operation's last request.
     fn is_free(&self, now: Time, waited: Duration, operation: &SentRequests) -> bool {
         let Some(took) = self.recent_answer(now) else {
             return now.since(self.last_sent) >= RETRY_EVERY;
         };
         let is_idle = waited.divided_by(IDLE_FACTOR) >= took.minus(self.fastest);
 
-        // Under overload this is rare: an operation waits so long only if the answers take longer than the time left.
+        // Under overload this is rare: an operation waits so long only if the replies take longer than the time left.
         let left = operation.deadline.since(now);
         let is_last_chance = left <= now.since(operation.started) && took <= waited && took < left;
         is_idle || is_last_chance
     }
 
-    /// Returns true if the replica answers, but has never done so within the time that an operation has `waited`.
+    /// Returns true if the replica is responsive, and `waited` is still below its minimum latency.
     fn is_early(&self, now: Time, waited: Duration) -> bool {
         waited < self.fastest && self.recent_answer(now).is_some()
     }
@@ -174,7 +175,7 @@ impl ReplicaLoad {
         self.recent_answer(now).is_none_or(|took| waited.divided_by(TOKEN_FACTOR) >= took.minus(self.fastest))
     }
 
-    /// Returns the time that the newest answer took, if it has come within [`RECENT`].
+    /// Returns the latency of the newest reply, if it arrived within [`RECENT`].
     fn recent_answer(&self, now: Time) -> Option<Duration> {
         let (sent, at) = self.answered?;
         (now.since(at) < RECENT).then(|| at.since(sent))
@@ -207,11 +208,11 @@ impl SentRequests {
 const MAX_TOKENS: f64 = 10.0;
 /// Waits in a queue vary widely. With a smaller factor, hedges make the queues of a nearly full cluster longer.
 pub(crate) const IDLE_FACTOR: u64 = 4;
-/// The last answer understates a queue that grows. With a factor of 1, extra requests would keep it growing.
+/// The last reply understates a queue that grows. With a factor of 1, extra requests would keep it growing.
 pub(crate) const TOKEN_FACTOR: u64 = 2;
-/// A hedge leaves at most a quarter of its operation's wait later than the budget allows.
+/// A withheld hedge is retried after a quarter of the time that its operation has already waited.
 const NEXT_TRY_DIVISOR: u64 = 4;
-/// The time for which an answer tells how busy its replica is: a quarter of the default timeout.
+/// How long a reply remains evidence of its replica's load: a quarter of the default timeout.
 pub(crate) const RECENT: Duration = Duration::from_millis(250);
 
 #[cfg(test)]

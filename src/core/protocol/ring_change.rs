@@ -8,13 +8,13 @@
 //! | `rejoin` | a node that was away, or lost data | fence, raise the epoch for a restore, stream, sync, finish |
 //! | `repair` | anti-entropy, tombstone collection | fence, compare digests, stream, sync, raise floors |
 //!
-//! A machine only decides what follows a finished phase, and what a silent node means. `run` holds what they share:
-//! the requests in flight, the fence, and the streams of pages (`stream`), a few on each node (`stream_queue`). A stream
-//! merges by version, so it races harmlessly with writes and can be restarted at any time. If a node restarts, the stage is
-//! repeated from its fence.
+//! Each machine opens with a diagram of its phases, and decides only which phase comes next and how to handle a silent
+//! node. `run` holds the shared parts: the requests in flight, the [fence](super#terms), and the streams that copy data
+//! page by page (`stream`, `stream_queue`). Streams merge by version, so they race harmlessly with writes and can be
+//! restarted at any time. If a node restarts, the stage is repeated from its fence.
 //!
-//! Caveats: the driver must run one change at a time. A request is resent for ever, but a silent node delays a phase
-//! only for [`SILENCE_TIMEOUT`], unless no majority remains without it.
+//! Caveats: the driver must run one change at a time. Requests are resent indefinitely, but a silent node delays a
+//! phase only for [`SILENCE_TIMEOUT`], unless no majority remains without it.
 //!
 //! Tests: the golden scripts in `scripts/` show each machine step by step, on fake replicas; start with `scripts/join`.
 //! `tests/integration/cluster/ring_change.rs` in the crate's root runs all machines on real replicas, with reordered
@@ -47,19 +47,19 @@ pub enum Change {
     Add(Member),
     /// A node hands over its data and leaves the ring.
     Remove(NodeId),
-    /// Nodes that are down for good leave the ring together. The survivors copy among themselves.
+    /// Permanently failed nodes leave the ring together. The survivors re-replicate the data.
     ForceRemove(BTreeSet<NodeId>),
     /// All replicas drop every entry at or below this version (`clear --data`), or a newer one that a node knows.
     Clear(Version),
-    /// A node that lost ranges while it was down hands over what it still holds of them, and discards it.
+    /// A node whose ranges moved while it was down hands its remaining data to the new owners, then discards it.
     HandOff(NodeId),
     /// A node that lost data merges its ranges from the other replicas, and then answers reads again. No operation
-    /// may be under way; otherwise see [`RingChange::restore_online`].
+    /// may be in progress; otherwise see [`RingChange::restore_online`].
     ///
-    /// If too few of those are sound, it merges from all of them. Writes that none of them still has are gone
+    /// If too few replicas are healthy, the node merges from all of them. Writes that no replica has kept are lost
     /// ([`TransferStats::possible_loss`]).
     Restore(NodeId),
-    /// The replicas that answer are made equal. If all members are sound, ranges with tombstones get a higher floor.
+    /// Synchronizes the reachable replicas. If all members are healthy, ranges with tombstones get a higher floor.
     Repair,
 }
 
@@ -70,7 +70,7 @@ pub enum ChangeStep {
     Publish(Arc<Topology>),
     /// Send `request` to the node `to`. Pass its answer, with `id`, to [`RingChange::on_reply`].
     Send { to: NodeId, id: u64, request: Request },
-    /// Wait for an answer, or until [`RingChange::wake_at`].
+    /// Wait for a reply, or until [`RingChange::wake_at`].
     Wait,
     /// The change has ended.
     Done(ChangeOutcome),
@@ -81,7 +81,7 @@ pub enum ChangeStep {
 pub enum ChangeOutcome {
     /// The change has taken effect.
     Complete(TransferStats),
-    /// The old ring is in force again, because the change needed the node `silent`, which did not answer.
+    /// The change was rolled back, because it needed the unresponsive node `silent`.
     Aborted { silent: NodeId },
 }
 
@@ -94,12 +94,12 @@ pub struct TransferStats {
     pub left_out: BTreeSet<NodeId>,
     /// The counters of a repair.
     pub compared: RepairStats,
-    /// True if a restore found too few sound replicas to rule out the loss of acknowledged writes.
+    /// True if a restore found too few healthy replicas to rule out the loss of acknowledged writes.
     pub possible_loss: bool,
 }
 
 impl TransferStats {
-    /// Adds what an earlier leader of the same change moved. [`RingChange::resume`] counts no key a second time.
+    /// Adds the data moved under an earlier leader. [`RingChange::resume`] never counts a key twice.
     pub fn add_earlier(&mut self, earlier: TransferStats) {
         for (pair, moved) in earlier.pairs {
             self.add(pair, moved);
@@ -136,10 +136,10 @@ pub struct PairStats {
     pub bytes: u64,
 }
 
-/// The default time without an answer after which a node counts as silent. Five sends and a slow disk's sync fit in.
+/// The default timeout after which a node counts as silent. It allows for five sends and a slow fsync.
 pub const SILENCE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// A change under way. The driver polls it, and feeds it answers and time.
+/// A change in progress. The driver polls it, and feeds it replies and time.
 #[derive(Debug)]
 pub struct RingChange {
     run: ChangeRun,
@@ -154,7 +154,7 @@ enum ChangeMachine {
 }
 
 impl RingChange {
-    /// Starts `change` on `topology`, which must have no change under way.
+    /// Starts `change` on `topology`, which must have no change in progress.
     pub fn new(topology: Arc<Topology>, change: Change, now: Time) -> RingChange {
         debug_assert!(topology.stage().is_none(), "one change at a time");
         let mut record = topology.next_record();
@@ -180,26 +180,26 @@ impl RingChange {
         Rebalance::default().start(Arc::new(Topology::new(record)), now)
     }
 
-    /// Continues the change that is under way in `topology`, after a crash of the leader or of the whole process.
+    /// Continues the change that is in progress in `topology`, after a crash of the leader or of the whole process.
     pub fn resume(topology: Arc<Topology>, now: Time) -> RingChange {
         debug_assert!(topology.stage().is_some(), "there is a change to resume");
         Rebalance::resumed().start(topology, now)
     }
 
-    /// Starts a change that keeps the ring and only gives it the voters that it should have.
+    /// Starts a change that updates the voters and leaves the ring as it is.
     pub(crate) fn replace_voters(topology: Arc<Topology>, now: Time) -> RingChange {
         Rebalance::default().start_at_fence(topology, now)
     }
 
     /// Starts a [`Change::Restore`] in a cluster that serves clients. It publishes the same ring under the next epoch.
     ///
-    /// The change aborts if too few replicas are sound while one that may still have data is silent. `node` then stays
-    /// recovering, and the driver tries again later.
+    /// The change aborts if too few replicas are healthy while one that may still have data is silent. `node` then
+    /// stays recovering, and the driver tries again later.
     pub(crate) fn restore_online(topology: Arc<Topology>, node: NodeId, now: Time) -> RingChange {
         Rejoin::new(node, RejoinKind::OnlineRestore).start(topology, now)
     }
 
-    /// Starts a [`Change::Repair`] that raises no floor above `quiet`. No write before that time may be under way.
+    /// Starts a [`Change::Repair`] that raises no floor above `quiet`. No write before that time may be in progress.
     pub(crate) fn repair_before(topology: Arc<Topology>, quiet: Time, now: Time) -> RingChange {
         Repair::new(quiet, false).start(topology, now)
     }
@@ -248,7 +248,7 @@ impl RingChange {
             return;
         }
         match self.machine {
-            // The other nodes learn this topology from the gossip. A restore need not wait for those that are down.
+            // The other nodes learn this topology through gossip, so a restore need not wait for those that are down.
             ChangeMachine::Rejoin(_) => self.run.fence_again(),
             _ => self.run.fence_all(),
         }
@@ -261,7 +261,7 @@ impl RingChange {
 
     /// Reports that an [awaited](RingChange::awaits) answer came from a new run of `node`.
     ///
-    /// Nothing that the earlier run has received or confirmed counts any more, so the stage begins again at its fence.
+    /// The restart may have lost whatever the node had received or confirmed, so the stage is repeated from its fence.
     pub(crate) fn on_restart(&mut self, node: NodeId) {
         match &mut self.machine {
             ChangeMachine::Rebalance(_) => {}
@@ -272,7 +272,7 @@ impl RingChange {
         self.run.fence_again();
     }
 
-    /// Handles the answer to request `id`. Late and repeated answers are harmless.
+    /// Handles the reply to request `id`. Late and repeated replies are harmless.
     pub fn on_reply(&mut self, from: NodeId, id: u64, answer: Result<Reply, Refusal>) {
         if !self.awaits(from, id) {
             return;
@@ -299,7 +299,7 @@ impl RingChange {
                 run.on_fenced(from, reply);
                 run.send_again(sent, false);
             }
-            // A node that was left out is back, and has missed its part.
+            // A skipped node is back and has missed its streams, so repeat the stage.
             (Reply::Fenced { .. }, ..) if rebalance::is_handing_over(run) => run.fence_all(),
             (reply, Some(stream), _) => run.on_stream_reply(stream, &sent.request, reply),
             (Reply::Digests { digests, .. }, _, ChangeMachine::Rebalance(rebalance)) => {
@@ -312,8 +312,7 @@ impl RingChange {
         }
     }
 
-    /// Reports that `node` has answered a client's request, which `took` so long. Streams [yield](super::pacing) to clients
-    /// that wait.
+    /// Records the latency of a client request to `node`. Streams [slow down](super::pacing) when clients are waiting.
     pub(crate) fn on_client_answer(&mut self, now: Time, node: NodeId, took: Duration) {
         self.run.pace.on_client_answer(now, node, took);
     }
@@ -323,7 +322,7 @@ impl RingChange {
         self.run.wake_at()
     }
 
-    /// Resends unanswered requests. Goes on without silent nodes if a majority is enough, or aborts.
+    /// Resends unanswered requests. Continues without silent nodes if a majority is enough, or aborts.
     pub fn on_time(&mut self, now: Time) {
         for node in self.run.on_time(now) {
             self.on_silence(node);
@@ -335,7 +334,7 @@ impl RingChange {
     fn on_silence(&mut self, node: NodeId) {
         let run = &mut self.run;
         let is_new = run.silent.insert(node);
-        // A fence is judged once all nodes have answered or are silent.
+        // A fence is evaluated only after every node has replied or timed out.
         if matches!(run.phase, ChangePhase::Fence | ChangePhase::Over(_)) {
             return;
         }
@@ -346,13 +345,13 @@ impl RingChange {
         }
     }
 
-    /// Stops waiting for `nodes`, which the operator has stopped for good. Does nothing unless the change can no longer
-    /// abort and [waits](RingChange::waits_for) for one of them.
+    /// Stops waiting for `nodes`, which the operator has stopped permanently. Does nothing unless the change can no
+    /// longer abort and [waits](RingChange::waits_for) for one of them.
     pub(crate) fn give_up_on(&mut self, nodes: &BTreeSet<NodeId>) {
         if !self.run.topology.record().can_abort() && !self.waits_for().is_disjoint(nodes) {
             self.run.given_up.extend(nodes);
             self.run.silent.extend(nodes);
-            // The stage begins again, so that it has no request left for them.
+            // Restart the stage to drop the outstanding requests to these nodes.
             self.run.fence_all();
         }
     }
@@ -405,7 +404,7 @@ impl RingChange {
         matches!(self.machine, ChangeMachine::Repair(_))
     }
 
-    /// Returns the silent nodes that block the change. Returns none while an answer of another node is pending.
+    /// Returns the silent nodes that block the change. Returns none while a reply from another node is pending.
     pub fn waits_for(&self) -> BTreeSet<NodeId> {
         let pending: BTreeSet<NodeId> = self.run.inflight.values().map(|sent| sent.to).collect();
         if pending.is_subset(&self.run.silent) { pending } else { BTreeSet::new() }

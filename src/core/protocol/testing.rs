@@ -1,8 +1,8 @@
 //! Golden scripts for the state machines of this module.
 //!
-//! A script is a file in a machine's folder `scripts/`. It has blocks of commands, each followed by `---` and by what
-//! the machine did ([goldenscript](https://docs.rs/goldenscript)). The commands of a machine are the enum in its
-//! `tests/integration/cli/scripts.rs`.
+//! A script is a file in a machine's `scripts/` directory. It has blocks of commands, each followed by `---` and the
+//! machine's output ([goldenscript](https://docs.rs/goldenscript)). The enum in the machine's `tests/scripts.rs` lists
+//! its commands.
 //!
 //! To add a script, write the commands and `---`, begin with a comment that says why it matters, and add its name to
 //! the machine's `scripts!`. Never type the output. Generate it, then review it with `git diff`:
@@ -27,7 +27,8 @@ pub trait Scripted: Default {
     fn run(&mut self, command: Self::Command, context: &Context) -> Vec<String>;
 }
 
-/// Defines one test for each script in `src/core/protocol/$machine/scripts/`, and one that fails if a script is not listed.
+/// Defines one test for each script in `src/core/protocol/$machine/scripts/`, and one that fails if a script is not
+/// listed.
 macro_rules! scripts {
     ($runner:ty, $machine:literal, [$($script:ident),+ $(,)?]) => {
         $(

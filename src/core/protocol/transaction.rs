@@ -1,13 +1,18 @@
-//! Transactions over several keys: strictly serializable, and all or nothing.
+//! Multi-key transactions: atomic and strictly serializable.
 //!
 //! They are built on gets, puts and [updates](super::operation) of single keys, which are linearizable. A transaction
 //! leaves an *intent* beside the old value of each key that it writes. Its *record*, a hidden key, decides whether the
 //! intents count. The scheme is that of Percolator (Peng and Dabek, 2010) and CockroachDB, with one version of each key
 //! and optimistic validation (Kung and Robinson, 1981).
 //!
+//! ```text
+//! no record --create--> pending --commit--> committed --apply the intents, then delete--> no record
+//!                          +------abort---> no record (remaining intents count as aborted)
+//! ```
+//!
 //! 1. **Read** the keys, and check the conditions.
 //! 2. **Create the record**, as pending. It lists the written keys.
-//! 3. **Place an intent** on each written key. The key's id stays as it is.
+//! 3. **Place an intent** on each written key. The key's *id*, the version that readers see, does not change.
 //! 4. **Validate.** Each key that was read must have the same id, and each written key must still have the intent: a
 //!    plain put replaces it. The transaction takes effect between steps 3 and 4.
 //! 5. **Commit**: change the record from pending to committed. To abort is to delete a pending record.
@@ -16,15 +21,16 @@
 //! A transaction that only reads needs steps 1 and 4. One that names a single key needs step 1 and one write.
 //!
 //! # Dead coordinators
-//! A request that meets an intent has it [removed](Procedure::unblock), and reads the key again. If the record is pending, its
-//! transaction gets the time that its round trips take, and is then aborted. An older transaction that has intents of its
-//! own does not wait, so there is no deadlock ("wound-wait", Rosenkrantz et al., 1978). Replicas [sweep](Procedure::sweep)
-//! the other transactions. Safety depends on no wait: the record alone decides.
+//! A request that finds an intent has it [resolved](Procedure::unblock), and reads the key again. A pending transaction
+//! gets enough time for its round trips, and is then aborted. An older transaction that holds intents itself does not
+//! wait, which prevents deadlock ("wound-wait", Rosenkrantz et al., 1978). Replicas [sweep](Procedure::sweep) the
+//! remaining transactions. Safety never depends on a timeout: the record alone decides.
 //!
 //! # Clean-up
-//! No clean-up ends with a request. On a slow network it takes longer than a request may, so each would start it over. A
-//! request only waits for it ([`Demand::Unblock`]), and a commit that runs out of time hands the rest on ([`Demand::Defer`]).
-//! Several nodes may clean up the same keys. A step that meets a rival waits, and then looks whether it is still needed.
+//! Clean-up outlives the request that started it. On a slow network it takes longer than the request timeout, and would
+//! otherwise never finish. A request only waits for it ([`Demand::Unblock`]), and a commit that runs out of time moves
+//! it to the background ([`Demand::Defer`]). Several nodes may clean up the same keys, so a contended step backs off
+//! and then checks whether it is still needed.
 //!
 //! # Driving it
 //! A [`Procedure`] does no I/O. Call [`Procedure::resume`], carry out its [`Demand`], and resume it with the results.
@@ -52,12 +58,13 @@ use crate::types::{
 /// The result of a [`Procedure`]: for a transaction, the values of its reads.
 pub type Conclusion = Result<Vec<Found>, TransactionError>;
 
-/// The reason why a [`Procedure`] has not succeeded. Only after `Indeterminate` may a transaction have written anything.
+/// The reason why a [`Procedure`] has not succeeded. Only after `Indeterminate` may a transaction have written
+/// anything.
 #[derive(Clone, Debug)]
 pub enum TransactionError {
     /// The condition on `key` does not hold.
     Condition { key: Key, found: Found },
-    /// Other requests came between the steps of every attempt.
+    /// Every attempt conflicted with other requests.
     Conflict,
     /// The values that it reads are too large.
     TooLarge(LimitError),
@@ -80,13 +87,13 @@ impl Procedure<Conclusion> {
         Procedure::new(|context| async move { Coordinator { context, max_wait, window }.run(&transaction).await })
     }
 
-    /// Waits until a blocker is out of the way, so that a request can go on.
+    /// Waits until a blocker's intents are resolved, so that a request can continue.
     pub(crate) fn wait_for(blocker: Blocker) -> Self {
         Procedure::new(|context| async move { conclusion(context.unblock(blocker).await) })
     }
 
-    /// Decides a blocker, and resolves its intents. The keys must be read again: if the record is missing, the transaction
-    /// may also have committed and cleaned up meanwhile.
+    /// Decides a blocker, and resolves its intents. The keys must be read again: if the record is missing, the
+    /// transaction may also have committed and cleaned up meanwhile.
     pub(crate) fn unblock(Blocker { transaction, keys, max_wait }: Blocker) -> Self {
         Procedure::new(|context| async move {
             let coordinator = Coordinator::new(context, max_wait);
@@ -95,15 +102,15 @@ impl Procedure<Conclusion> {
         })
     }
 
-    /// Ends transactions that their coordinators have left. Each comes with keys that are known to have its intent.
+    /// Finishes abandoned transactions. Each comes with the keys known to hold its intents.
     pub(crate) fn finish(transactions: BTreeMap<TransactionId, Vec<Key>>) -> Self {
         Procedure::new(
             |context| async move { Coordinator::new(context, Duration::ZERO).finish_all(transactions).await },
         )
     }
 
-    /// Like [`Procedure::finish`], beside clients. It takes a few keys at a time, and a transaction that is only slow gets
-    /// its time.
+    /// Like [`Procedure::finish`], but runs alongside clients: it handles a few keys at a time, and waits for
+    /// transactions that are merely slow.
     pub(crate) fn sweep(transactions: BTreeMap<TransactionId, Vec<Key>>, window: usize) -> Self {
         Procedure::new(|context| async move {
             Coordinator::in_background(context, max_wait(Duration::MAX), window).finish_all(transactions).await
@@ -147,7 +154,7 @@ struct Coordinator {
     context: Context,
     /// See [`Blocker::max_wait`].
     max_wait: Duration,
-    /// The most keys whose steps run at once.
+    /// The maximum number of keys whose steps run at once.
     window: usize,
 }
 
@@ -181,6 +188,7 @@ impl Coordinator {
         let (seen, values) = self.read(transaction).await?;
         let is_on_one_key = transaction.keys().len() == 1;
         match transaction.writes.first_key_value() {
+            // A single read is linearizable on its own, so it needs no validation.
             None if is_on_one_key => {}
             None => self.validate(None, &seen, &[]).await?,
             Some((key, write)) if is_on_one_key => self.write_one(key, write, seen.get(key)).await?,
@@ -258,7 +266,7 @@ impl Coordinator {
             return result;
         }
 
-        // The outcome is certain now, whatever becomes of the rest.
+        // The outcome is now final, even if the clean-up fails.
         record.is_committed = result.is_ok();
         if self.clean_up(id, &record, &record.keys).await.is_err() {
             self.context.defer(Procedure::clean_up(id, record, self.window)).await;
@@ -313,7 +321,7 @@ impl Coordinator {
         let resolved = self.resolve(id, record.is_committed, keys).await;
         // An intent without a record counts as aborted, so a committed record must outlast all its intents.
         if resolved.is_ok() || !record.is_committed {
-            // If the record is gone already, this still tells the replicas that have missed that.
+            // Delete the record even if it is already gone, for the replicas that missed the deletion.
             self.context.run_one(Phase::DeleteRecord, &Key::record(id), record.delete()).await?;
         }
         resolved
@@ -353,7 +361,7 @@ impl Coordinator {
 
             self.give_way(started, defeats).await;
             defeats += 1;
-            // The rival may have resolved them. A get finds that out without disturbing it.
+            // The competitor may have resolved them. A get checks that without taking a ballot.
             let gets = contended.iter().map(|key| (key.clone(), KeyStep::Get)).collect();
             for (key, result) in contended.into_iter().zip(self.context.run(Phase::Read, gets).await) {
                 if result?.entry.intent().is_some_and(|intent| intent.transaction == id) {
@@ -364,8 +372,7 @@ impl Coordinator {
         Ok(())
     }
 
-    /// Waits after a step that has met a rival. The limit of the wait is the time since the step `started`, doubled for each
-    /// of the earlier `defeats`.
+    /// Backs off after a contended step. The limit is the step's duration, doubled for each of the earlier `defeats`.
     async fn give_way(&self, started: Time, defeats: u32) {
         let Clocks { now, version } = self.context.clocks();
         let limit = now.since(started).max(FIRST_PAUSE).times(1 << defeats).min(MAX_RIVAL_PAUSE);
@@ -374,8 +381,8 @@ impl Coordinator {
         self.context.pause(Duration::from_micros(1 + random % limit.as_micros())).await;
     }
 
-    /// Runs a `step` on each key, and passes its entry and the time to `visit`. If an entry has an intent that is not its
-    /// `own`, that is resolved, and the step runs again.
+    /// Runs `step` on each key, and passes the entry and the time to `visit`. If the entry has an intent of a
+    /// transaction other than `own`, resolves the intent and repeats the step.
     async fn each_key(
         &self,
         phase: Phase,
@@ -400,6 +407,7 @@ impl Coordinator {
                     }
                 }
                 for (other, keys) in blocked {
+                    // Wound-wait: only the younger transaction waits, so two can never wait for each other.
                     let is_older = own.is_some_and(|own| own < other);
                     let max_wait = if is_older { Duration::ZERO } else { self.max_wait };
                     self.context.unblock(Blocker { transaction: other, keys: keys.clone(), max_wait }).await?;
@@ -412,7 +420,7 @@ impl Coordinator {
 
     async fn finish_all(&self, transactions: BTreeMap<TransactionId, Vec<Key>>) -> Conclusion {
         let mut result = Ok(());
-        // One that lacks a quorum must not hold up the others.
+        // A transaction that lacks a quorum must not block the others.
         for (transaction, keys) in transactions {
             result = result.and(self.finish(transaction, keys).await);
         }
@@ -426,7 +434,7 @@ impl Coordinator {
         self.clean_up(id, &record, &Vec::from_iter(keys)).await
     }
 
-    /// Returns the final record of a transaction. Aborts it if it is still pending at the end of its [`pending_timeout`].
+    /// Returns the final record of a transaction. Aborts it if it is still pending after its [`pending_timeout`].
     async fn decide(&self, id: TransactionId, max_wait: Duration) -> Result<Record, Box<StepFailure>> {
         let key = Key::record(id);
         // The other coordinator's clock may be ahead, so from here on the age is the sum of the waits.
@@ -454,7 +462,7 @@ impl Coordinator {
                 continue;
             }
 
-            // The condition fails if the transaction has just committed. The next read tells, also after a lost answer.
+            // The condition fails if the transaction has just committed. The next read shows the outcome either way.
             match self.context.run_one(Phase::Abort, &key, record.delete()).await {
                 Ok(StepSuccess { has_written: true, .. }) => return Ok(record),
                 Ok(_) => {}
@@ -474,7 +482,7 @@ fn check_read_size(size: usize) -> Result<(), TransactionError> {
     if size > max { Err(TransactionError::TooLarge(too_large)) } else { Ok(()) }
 }
 
-/// Returns a random pause whose limit doubles with the number of `conflicts`. The hash of a unique id serves as chance.
+/// Returns a random backoff whose limit doubles with each conflict. The hash of the unique id supplies the randomness.
 fn backoff(id: TransactionId, conflicts: u32) -> Duration {
     let limit = FIRST_PAUSE.as_micros() << conflicts.min(MAX_DOUBLINGS);
     Duration::from_micros(1 + xxh3_64(&id.token.0.to_le_bytes()) % limit)
@@ -494,23 +502,23 @@ pub(crate) fn max_wait(timeout: Duration) -> Duration {
     timeout.min(Duration::SECOND).divided_by(4)
 }
 
-/// The most keys whose steps run at once, outside a campaign.
+/// The maximum number of keys whose steps run at once, outside a campaign.
 pub(crate) const WINDOW: usize = Limits::DEFAULT.transaction_window;
 /// The same for clean-up in the background. Clients' requests queue behind it, and each replica may be sweeping.
 const BACKGROUND_WINDOW: usize = 8;
 /// A commit is decided after seven round trips. Some may have to be repeated.
 const PENDING_ROUND_TRIPS: u64 = 10;
-/// A further window of written keys takes three, and one of read keys two.
+/// Each additional window takes three round trips for written keys, and two for read keys.
 const ROUND_TRIPS_PER_WINDOW: u64 = 4;
-/// The most rivals after which a step of clean-up is tried again. The next request or sweep starts anew.
+/// The retry limit for a contended clean-up step. The next request or sweep starts over.
 const MAX_DEFEATS: u32 = 6;
-/// The longest wait after such a rival: half the time between two sweeps.
+/// The maximum backoff after a contended step: half the sweep interval.
 const MAX_RIVAL_PAUSE: Duration = Duration::from_secs(5);
 /// The first wait for another transaction: about the time of one of its steps.
 const FIRST_PAUSE: Duration = Duration::from_millis(4);
-/// The longest time between two looks at a pending record.
+/// The maximum interval for polling a pending record.
 const MAX_PAUSE: Duration = Duration::from_millis(32);
-/// The limit of a backoff stops at 128 ms.
+/// Caps the backoff at 128 ms.
 const MAX_DOUBLINGS: u32 = 5;
-/// More attempts than fit into the usual timeout. They end a transaction whose driver has no deadline.
+/// More attempts than fit into the default timeout. The limit matters only if the driver has no deadline.
 const MAX_ATTEMPTS: u32 = 64;

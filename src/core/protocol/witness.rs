@@ -1,13 +1,14 @@
-//! Notices a node whose log has gone back in time, as when its directory is put back from a backup.
+//! Detects a node whose WAL was rolled back, for example because its directory was restored from a backup.
 //!
-//! Such a log is whole, so the node cannot see the loss. The other nodes can. Every message says how far the sender's
-//! log was synced when its run began, and how far it is now. A [`Witness`] remembers the latter. If a later run begins
-//! below it, the node has lost synced records: the witness ignores its messages, and tells it. Active Directory finds
-//! a "USN rollback" of a domain controller in the same way.
+//! Such a WAL is intact, so the node cannot detect the loss itself, but its peers can. Every message says how far the
+//! sender's WAL was synced at startup, and how far it is synced now. A *witness* is any peer that remembers the latter
+//! position. If the node later restarts below it, the witness ignores the node's messages and reports the rollback to
+//! it. Active Directory detects a "USN rollback" in the same way.
 //!
 //! # Caveats
-//! - Until it meets a witness, the node answers from its old data. It gossips to several nodes as soon as it starts.
-//! - Nobody notices if all nodes go back together, or if nothing was synced between the backup and the last message.
+//! - Until it reaches a witness, the node serves its old data. It therefore gossips to several nodes at startup.
+//! - A rollback goes undetected if it affects all nodes, or if nothing was synced between the backup and the last
+//!   message.
 //! - A recovering node makes no claim: it knows that it has lost data. Its restore raises the epoch, so that its next
 //!   claim is above all earlier ones.
 
@@ -17,21 +18,21 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::{Epoch, NodeId, RunId};
 
-/// The synced end of a log. It never falls, unless the log loses synced records.
+/// The synced position of a WAL. It never decreases unless synced records are lost.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct WalMark {
-    /// The epoch of the last topology. It comes first, because sequence numbers start lower in a rebuilt log.
+    /// The epoch of the last topology. It comes first, because sequence numbers start lower in a rebuilt WAL.
     pub epoch: Epoch,
     /// The last sequence number.
     pub sequence: u64,
 }
 
-/// A node's statement about its own log.
+/// A node's statement about its own WAL.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct WalClaim {
     /// The mark at the start of this run, or at the end of its restore.
     pub first: WalMark,
-    /// The present mark.
+    /// The current mark.
     pub synced: WalMark,
 }
 
@@ -40,15 +41,15 @@ pub struct WalClaim {
 pub struct Witness(BTreeMap<NodeId, (RunId, WalMark)>);
 
 impl Witness {
-    /// Returns `true` if an earlier run of `node` had got further than where `run` began.
+    /// Returns `true` if an earlier run of `node` had synced past the position at which `run` started.
     pub(crate) fn disproves(&self, node: NodeId, run: RunId, claim: &WalClaim) -> bool {
         self.0.get(&node).is_some_and(|(seen_in, seen)| *seen_in != run && claim.first < *seen)
     }
 
-    /// Remembers that the log of `node` has reached `mark` in `run`.
+    /// Remembers that the WAL of `node` has reached `mark` in `run`.
     pub fn observe(&mut self, node: NodeId, run: RunId, mark: WalMark) {
         let (seen_in, seen) = self.0.entry(node).or_insert((run, mark));
-        // An older mark is that of a late message.
+        // A lower mark comes from a delayed message.
         if mark >= *seen {
             *seen_in = run;
             *seen = mark;
@@ -65,7 +66,7 @@ impl Witness {
         self.0.retain(|node, _| kept(*node));
     }
 
-    /// Returns the form in which it is saved: one line per node, with number, run, epoch and sequence number.
+    /// Serializes the marks: one line per node, with its id, run, epoch and sequence number.
     pub fn to_text(&self) -> String {
         let line = |(node, (run, mark)): (&NodeId, &(RunId, WalMark))| {
             format!("{} {} {} {}\n", node.0, run.0, mark.epoch.0, mark.sequence)

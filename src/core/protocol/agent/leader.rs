@@ -1,18 +1,24 @@
 //! The leader's work: it runs one [`RingChange`] at a time, for an operator or as a [`LeaderTask`] of its own.
 //!
-//! Each topology that the change publishes is proposed to the voters, and the change goes on once it is committed. So the
-//! change lives in the topologies, not in its leader. The next leader resumes the stage that the newest committed topology
-//! names, or finds a whole ring, old or new (MOVE-4). A change without stages, such as a restore, ends with its leader; the
-//! next one finds the same reason for it in the gossip.
+//! ```text
+//! follower --elected, first proposal committed--> idle --command, task or unfinished change--> running
+//!    ^                                             | ^                                          | |
+//!    |                                             | +---------------ChangeEnded----------------+ |
+//!    +-------------------deposed-------------------+----------deposed: ChangeAbandoned------------+
+//! ```
 //!
-//! A change holds each node to the run that first answered it. A restart may take pages that were not synced, and the new
-//! run would confirm them unseen. So a new run refuses, and the change repeats its stage.
+//! The change proposes each topology to the voters and waits for the commit, so its progress survives the leader. The
+//! next leader either resumes the committed stage, or finds a complete ring, old or new (MOVE-4). A change without
+//! stages, such as a restore, ends with its leader; the next leader learns from gossip that it is still needed.
+//!
+//! A change pins each node to the [run](crate::protocol#terms) that first replied. A restart can lose unsynced pages,
+//! which the new run must not confirm. So a new run refuses, and the change repeats its stage.
 //!
 //! A leader that removes itself stops leading once that is committed. It still announces the new ring, which needs no
 //! agreement.
 //!
-//! Caveat: gossip is late, so a leader may start a task that is already done. That is harmless. After each task it backs
-//! off until the news has spread, or until a node that did not answer may be back.
+//! Caveat: gossip lags, so a leader may harmlessly start a task that is already done. After each task it backs off
+//! until the result has spread, or until an unresponsive node may be back.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,7 +32,7 @@ use crate::protocol::ring_change::{Change, ChangeOutcome, ChangeStep, RingChange
 use crate::ring::topology::Topology;
 use crate::types::{Duration, Epoch, Level, Limits, NodeId, RunId, Time};
 
-/// Identifies a change. Answers carry it, so that those to an earlier leader, or an earlier run of this one, are ignored.
+/// Identifies a change. Replies carry it, so that those meant for an earlier leader or an earlier run are ignored.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct ChangeId {
     /// The term of the leader that runs it.
@@ -35,7 +41,7 @@ pub struct ChangeId {
     pub number: u64,
 }
 
-/// A request of a change to a replica, possibly the leader's own. Pass the answer to [`Agent::on_answer`].
+/// A request from a change to a replica, possibly the leader's own. Pass the reply to [`Agent::on_answer`].
 #[derive(Clone, Debug)]
 pub(crate) struct ChangeRequest {
     /// The receiver.
@@ -57,9 +63,9 @@ pub enum LeaderTask {
     ReplaceVoters,
     /// The node hands over what it holds outside its own ranges.
     HandOff(NodeId),
-    /// The node gets back what it lost.
+    /// The node recovers its lost data from the other replicas.
     Restore(NodeId),
-    /// The replicas of all ranges are made equal. It runs periodically, when nothing else is due.
+    /// Anti-entropy on all ranges. It runs periodically, when nothing else is due.
     Repair,
 }
 
@@ -99,13 +105,13 @@ impl Agent {
         self.active.as_ref().map(|active| (active.id, &active.machine))
     }
 
-    /// Runs `machine` until [`AgentEvent::ChangeEnded`] or [`AgentEvent::ChangeAbandoned`]. The node must be a leader that
-    /// is ready to propose, and run no other change.
+    /// Runs `machine` until [`AgentEvent::ChangeEnded`] or [`AgentEvent::ChangeAbandoned`]. The node must be a leader
+    /// that is ready to propose, and run no other change.
     pub(crate) fn lead(&mut self, now: Time, machine: RingChange, out: &mut AgentOutbox) {
         self.begin(now, machine, None, out);
     }
 
-    /// Handles the answer of a replica's `run` to request `id` of `change`. Late and repeated answers are harmless.
+    /// Handles the reply from a replica's `run` to request `id` of `change`. Late and repeated replies are harmless.
     pub(crate) fn on_answer(
         &mut self,
         now: Time,
@@ -119,7 +125,7 @@ impl Agent {
             return;
         }
 
-        // A restart may have lost pages that were not synced, so the answer of a new run must not continue the stage.
+        // A restart may have lost pages that were not synced, so the reply from a new run must not continue the stage.
         let has_restarted = active.runs.insert(from, run).is_some_and(|earlier| earlier != run);
         if has_restarted {
             active.machine.on_restart(from);
@@ -130,7 +136,7 @@ impl Agent {
         self.drive(now, out);
     }
 
-    /// Lets the change that this node runs go on without `nodes`. See [`RingChange::give_up_on`].
+    /// Lets the change that this node runs continue without `nodes`. See [`RingChange::give_up_on`].
     pub(crate) fn give_up_on(&mut self, now: Time, nodes: &BTreeSet<NodeId>, out: &mut AgentOutbox) {
         if let Some(active) = &mut self.active {
             active.machine.give_up_on(nodes);
@@ -138,7 +144,7 @@ impl Agent {
         }
     }
 
-    /// Notes the answer to a client's request that this node has `sent` at that time.
+    /// Records the latency of a client request that this node coordinates.
     #[inline]
     pub(crate) fn on_client_answer(&mut self, now: Time, from: NodeId, sent: Time) {
         if let Some(active) = &mut self.active {
@@ -159,8 +165,8 @@ impl Agent {
         let voters = record.next_voters(&is_up, &|node| self.has_lost_vote(node)).map(|_| LeaderTask::ReplaceVoters);
         let foreign = members().filter(|&node| self.membership.self_report(node).condition.has_foreign_data);
 
-        // A leader that has left the ring is about to end. A member that it restored would be left without any voter,
-        // while one that still lacks its vote gets it back when it is started alone.
+        // A leader that has left the ring is about to stop. A member that it restored would be left without any voter,
+        // whereas an unrestored member regains its vote when it is started alone.
         let stays = record.members.iter().any(|member| member.id == self.me);
         let restorable =
             members().filter(|&node| stays && self.is_recovering(node) && self.awaited_by(node).is_empty());
@@ -179,12 +185,12 @@ impl Agent {
         awaited_by(self.election.committed(), node, is_up, |node| self.is_recovering(node))
     }
 
-    /// Returns true if, by the gossip, `node` has lost its vote.
+    /// Returns true if gossip says that `node` has lost its vote.
     pub(crate) fn has_lost_vote(&self, node: NodeId) -> bool {
         self.membership.self_report(node).condition.lost_vote
     }
 
-    /// Returns true if, by the gossip, `node` has lost data and not got it back yet.
+    /// Returns true if gossip says that `node` has lost data and is not restored yet.
     pub fn is_recovering(&self, node: NodeId) -> bool {
         self.membership.self_report(node).condition.recovering
     }
@@ -197,7 +203,7 @@ impl Agent {
         }
 
         let record = self.election.committed().record();
-        // A single node is equal to itself, but only a repair purges its tombstones.
+        // Even a single node needs repairs, because only a repair purges tombstones.
         let needs_repair = now >= self.repair_at && record.change.is_none() && !record.members.is_empty();
         let repair = needs_repair.then_some(LeaderTask::Repair);
         let Some(task) = self.next_task(now).or(repair) else { return };
@@ -222,8 +228,8 @@ impl Agent {
         }
     }
 
-    /// Reacts to the election's events, those from `first_new` on in `out`. This node may have become the leader or been
-    /// deposed, or the topology that the change waits for may be committed.
+    /// Reacts to the election's events, those from `first_new` on in `out`. This node may have become the leader or
+    /// been deposed, or the topology that the change waits for may be committed.
     pub(super) fn follow_election(&mut self, now: Time, first_new: usize, out: &mut AgentOutbox) {
         let mut committed = None;
         let mut is_deposed = false;
@@ -249,7 +255,8 @@ impl Agent {
         self.take_over(now, out);
     }
 
-    /// Starts to lead, once a majority has accepted this leader's newest topology again. Resumes the change under way.
+    /// Starts to lead, once a majority has accepted this leader's newest topology again. Resumes the change in
+    /// progress.
     fn take_over(&mut self, now: Time, out: &mut AgentOutbox) {
         let term = self.election.hard_state().term;
         if !self.election.is_ready_to_propose() || self.ready_term == Some(term) {
@@ -282,7 +289,7 @@ impl Agent {
     /// Polls the change until it waits.
     fn drive(&mut self, now: Time, out: &mut AgentOutbox) {
         while let Some(ActiveChange { id: change, machine, proposed, runs, .. }) = &mut self.active {
-            // No timer runs while a topology waits for its commit, so the change may not know how late it is.
+            // No timer runs while a topology awaits its commit, so the change's clock may be stale.
             machine.set_time(now);
             match machine.poll() {
                 ChangeStep::Send { to, id, request } => {
@@ -313,7 +320,7 @@ impl Agent {
         let has_left_voters = record.change.is_none() && !record.voters.contains(&self.me);
         match (proposed, self.change()) {
             (Ok(()), _) => {}
-            // The change has removed this node, so it is through.
+            // The change has removed this node, so it is complete.
             (Err(_), Some((_, machine))) if has_left_voters => {
                 self.end(now, ChangeOutcome::Complete(machine.moved().clone()), out);
             }
@@ -333,7 +340,7 @@ impl Agent {
             self.backoffs.clear();
             return;
         };
-        // Gossip is late, and may still give the reason for this task. Without a back-off it would start again at once.
+        // Stale gossip may still call for this task. Without a backoff it would restart immediately.
         self.backoffs.insert(task, (self.incarnation_of(task), now.plus(BACKOFF)));
         self.start_due_task(now, out);
     }
@@ -355,8 +362,8 @@ impl Agent {
     }
 }
 
-/// Returns the nodes that the recovering `node` has to wait for: its fellow replicas that are down, if one of its ranges
-/// has too few sound ones.
+/// Returns the replicas that are down and block the restore of `node`. Empty if each of its ranges has enough healthy
+/// replicas.
 pub fn awaited_by(
     topology: &Topology,
     node: NodeId,
@@ -372,7 +379,7 @@ pub fn awaited_by(
     for (_, owners) in topology.ring().ranges().filter(|(_, owners)| owners.contains(node)) {
         let fellows = || owners.as_slice().iter().copied().filter(|&owner| owner != node);
         let sound = fellows().filter(|&fellow| is_up(fellow) && !is_recovering(fellow)).count();
-        // It takes N - W + 1 sound replicas to meet every write quorum.
+        // It takes N - W + 1 healthy replicas to overlap every write quorum.
         is_short |= sound <= owners.len() - Level::Quorum.need(owners.len());
         down.extend(fellows().filter(|&fellow| !is_up(fellow)));
     }

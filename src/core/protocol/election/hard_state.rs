@@ -9,11 +9,11 @@ use crate::protocol::quorum::Tally;
 use crate::ring::topology::{MAX_VOTERS, Need, Topology, TopologyRecord};
 use crate::types::{Epoch, Level, NodeId};
 
-/// The record that a log has in place of a hard state that it has lost.
+/// The WAL record that marks a lost hard state.
 pub const LOST_VOTE: &[u8] = &[];
 
-/// A voter's durable state. It is synced under every policy before any message that depends on it. A node that forgot
-/// its vote could vote twice; a node that forgot what it has accepted could undo a commit.
+/// A voter's durable state, fsynced before any message that depends on it, whatever the sync policy. A node that forgot
+/// its vote could vote twice; a node that forgot what it accepted could undo a commit.
 #[derive(Clone, Debug, Default)]
 pub struct HardState {
     /// The newest term that the node has entered.
@@ -48,11 +48,11 @@ pub struct TopologyOrder {
     pub epoch: Epoch,
 }
 
-/// A [`HardState`] in a log: term, vote, and the term, topology and former voters of what was accepted.
+/// A [`HardState`] in a WAL: term, vote, and the term, topology and former voters of what was accepted.
 type EncodedHardState = (u64, Option<NodeId>, Option<(u64, Vec<u8>, Vec<NodeId>)>);
 
 impl HardState {
-    /// Encodes the hard state for a log, with postcard.
+    /// Encodes the hard state for a WAL, with postcard.
     #[expect(clippy::expect_used, reason = "numbers and bytes of known length always fit a growing vector")]
     pub fn encode(&self) -> Vec<u8> {
         let accepted =
@@ -85,8 +85,8 @@ impl HardState {
         Some((term, vote, Some(TopologyOrder { term: proposed_in, epoch })))
     }
 
-    /// Returns the hard state for a log's last record of it: the default if there is no record, and `None` if the vote
-    /// is [lost](LOST_VOTE).
+    /// Decodes the last hard-state record in a WAL. Returns the default if there is none, and `None` if the vote is
+    /// [lost](LOST_VOTE).
     pub(crate) fn from_wal(record: Option<&[u8]>) -> Option<HardState> {
         match record {
             Some(bytes) => HardState::decode(bytes),
@@ -94,7 +94,8 @@ impl HardState {
         }
     }
 
-    /// Returns the accepted topology, if an [appointment](super#an-appointment) lies between it and the epoch `committed`.
+    /// Returns the accepted topology, if an [appointment](super#an-appointment) lies between it and the epoch
+    /// `committed`.
     pub fn appointment_after(&self, committed: Epoch) -> Option<&Arc<Topology>> {
         let accepted = &self.accepted.as_ref()?.topology;
         (accepted.epoch().0.saturating_sub(committed.0) >= APPOINTMENT_GAP).then_some(accepted)

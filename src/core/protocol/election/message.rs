@@ -17,21 +17,22 @@ pub enum ElectionMessage {
     /// From a voter whose election timer has fired, to the others: would you vote for me in term `prospective`? Nobody
     /// enters that term yet. If too many are lost, the voter asks again after its next timeout.
     PreVoteRequest { term: u64, prospective: u64, newest: TopologyOrder },
-    /// The answer to a `PreVoteRequest`, which binds nobody. It is `granted` if the sender hears no live leader, and has
+    /// The reply to a `PreVoteRequest`, which binds nobody. It is `granted` if the sender hears no live leader, and has
     /// accepted nothing newer than the candidate.
     PreVoteAnswer { term: u64, prospective: u64, granted: bool },
     /// From a candidate whose own vote is durable, to the other voters: vote for me. If too many are lost, a new
     /// campaign starts after a timeout.
     VoteRequest { term: u64, newest: TopologyOrder },
-    /// The answer to a `VoteRequest`. A `granted` vote is durable, and is the sender's only one in this term.
+    /// The reply to a `VoteRequest`. A `granted` vote is durable, and is the sender's only one in this term.
     VoteAnswer { term: u64, granted: bool },
     /// From the leader to the other voters, periodically and after each commit. `committed` is the epoch of the last
-    /// proposal, if that is committed. If one is lost, the next says the same; if all are, the voters elect a new leader.
+    /// proposal, if that is committed. If one is lost, the next says the same; if all are, the voters elect a new
+    /// leader.
     Heartbeat { term: u64, committed: Option<Epoch> },
     /// From the leader to the old and the new voters: accept this [topology](super::AcceptedTopology). Also counts as a
     /// heartbeat. If it is lost, the voter's next `Progress` shows that, and the leader sends it again.
     Propose { term: u64, topology: Arc<Topology>, former: Vec<NodeId> },
-    /// The answer to `Heartbeat` and `Propose`. `newest` is durable, so this is the acceptance itself. A leader steps
+    /// The reply to `Heartbeat` and `Propose`. `newest` is durable, so this is the acceptance itself. A leader steps
     /// down if it gets one of a newer term, or too few of them. If one is lost, the next heartbeat is answered too.
     Progress { term: u64, newest: TopologyOrder },
 }
@@ -52,9 +53,9 @@ impl ElectionMessage {
 pub(crate) struct ElectionOutbox {
     /// The messages to send, in any order.
     pub messages: Vec<(NodeId, ElectionMessage)>,
-    /// A serial number and a hard state. Sync it under every policy, then call
-    /// [`on_durable`](super::Election::on_durable) with the number. It replaces all earlier ones. A crash may leave any
-    /// of them on the disk, but none older than the last one synced.
+    /// A serial number and a hard state, which supersedes all earlier ones. Fsync it whatever the sync policy, then
+    /// call [`on_durable`](super::Election::on_durable) with the number. A crash may leave any hard state on disk, but
+    /// none older than the last one synced.
     pub persist: Option<(u64, HardState)>,
     /// The events, in order.
     pub events: Vec<ElectionEvent>,
@@ -67,6 +68,6 @@ pub(crate) enum ElectionEvent {
     Elected { term: u64 },
     /// This node no longer leads `term`. The next leader may still commit its open proposal.
     Deposed { term: u64 },
-    /// This topology is committed for good. It may be more than one epoch ahead of the previous one.
+    /// This topology is committed permanently. It may be more than one epoch ahead of the previous one.
     Committed(Arc<Topology>),
 }

@@ -11,8 +11,8 @@ use crate::types::{Epoch, NodeId, Time};
 
 /// The leader's side.
 impl Election {
-    /// Takes office, and proposes the newest topology again. A topology of an older term may or may not be on a
-    /// majority. Only once a majority has it under this term can no other take its place.
+    /// Becomes leader and re-proposes the newest topology. A topology from an older term can still be replaced until a
+    /// majority has accepted it in the current term (Raft, section 5.4.2).
     pub(super) fn lead(&mut self, now: Time, out: &mut ElectionOutbox) {
         out.events.push(ElectionEvent::Elected { term: self.state.term });
         self.leader = Some((self.me, now));
@@ -27,7 +27,7 @@ impl Election {
         self.state.accepted = Some(AcceptedTopology { term: self.state.term, topology: next, former });
         self.sync.persist(&self.state, out);
 
-        // The times of the answers carry over, or each proposal would extend the rule of a leader that is cut off.
+        // Keep the reply times, or each proposal would postpone the step-down of a partitioned leader.
         let mut last_heard = if let Role::Leader(old) = &self.role { old.last_heard.clone() } else { BTreeMap::new() };
         for peer in self.peers() {
             // A new voter counts as heard until it has had time to answer.
@@ -62,7 +62,7 @@ impl Election {
         }
     }
 
-    /// Handles a voter's answer of this term. A voter that lags gets the proposal again.
+    /// Handles a voter's reply in this term. A voter that lags gets the proposal again.
     pub(super) fn on_progress(&mut self, now: Time, from: NodeId, newest: TopologyOrder, out: &mut ElectionOutbox) {
         let is_voter = self.voters().contains(from);
         let has_proposal = newest == self.newest();
@@ -78,12 +78,12 @@ impl Election {
         leadership.acks.ack(voter);
         if !leadership.is_committed && leadership.acks.verdict() == VoteResult::Won {
             leadership.is_committed = true;
-            // The voters that this topology dismisses must hear of the commit too.
+            // Collect the peers before committing, because voters that this topology removes must be told too.
             let peers = self.peers();
             self.commit(out);
             self.send_heartbeats(peers, out);
 
-            // A leader that has dismissed itself leads until the commit, and no longer.
+            // A leader that has removed itself from the voters leads only until the commit.
             if !self.voters().contains(self.me) {
                 self.step_down(out);
             }
@@ -121,7 +121,7 @@ impl Election {
             self.state.accepted = Some(proposal);
             self.sync.persist(&self.state, out);
         }
-        // Persist before replying: this answer may complete the majority.
+        // Persist before replying: this reply may complete the majority.
         self.sync.send(from, Progress { term: self.state.term, newest: self.newest() }, out);
     }
 

@@ -47,7 +47,7 @@ impl Election {
         self.role = Role::Candidate(self.voters().tally());
         self.reset_timer(now, rng);
         for peer in self.peers() {
-            // Persist before sending: after a crash it must not campaign in this term with less than it claims here.
+            // Persist before sending, so that a crash cannot roll back the term or the topology claimed here.
             self.sync.send(peer, VoteRequest { term: self.state.term, newest: self.newest() }, out);
         }
     }
@@ -58,7 +58,7 @@ impl Election {
     }
 
     pub(super) fn vote(&mut self, now: Time, to: NodeId, rng: &mut dyn FnMut() -> u64, out: &mut ElectionOutbox) {
-        // A repeated request of the same candidate gets the same answer, without another sync.
+        // A repeated request of the same candidate gets the same reply, without another sync.
         if self.state.vote.is_none() {
             self.state.vote = Some(to);
             self.role = Role::Follower;
@@ -69,7 +69,7 @@ impl Election {
         self.sync.send(to, VoteAnswer { term: self.state.term, granted: true }, out);
     }
 
-    /// Counts the answer to a vote request of this term.
+    /// Counts the reply to a vote request of this term.
     pub(super) fn on_vote(&mut self, now: Time, from: NodeId, granted: bool, out: &mut ElectionOutbox) {
         let Role::Candidate(votes) = &mut self.role else { return };
         if granted {
@@ -79,7 +79,7 @@ impl Election {
         }
 
         match votes.verdict() {
-            // If its own vote is not synced yet, it takes office when it is.
+            // If its own vote is not synced yet, `on_durable` completes the election.
             VoteResult::Won if self.sync.is_idle() => self.lead(now, out),
             VoteResult::Lost => self.role = Role::Follower,
             VoteResult::Won | VoteResult::Pending => {}

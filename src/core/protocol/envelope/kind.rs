@@ -7,7 +7,8 @@ use crate::protocol::message::{Origin, Refusal, Reply, Request};
 use crate::types::{Key, named_enum};
 
 named_enum! {
-    /// The type of a message. The event hash covers its position in this list, so a new order changes the hash of every seed.
+    /// The type of a message. The event hash covers its position in this list, so a new order changes the hash of every
+    /// seed.
     #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
     pub enum MessageKind {
         Gossip = "gossip",

@@ -1,5 +1,5 @@
-//! One gossip exchange: a node sends a digest of its view, and the receiver merges it and answers with what it knows
-//! better.
+//! One push-pull gossip exchange: a node sends a digest of its view, and the receiver merges it and replies with any
+//! newer records.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::types::{NodeId, Time};
 
 /// The number of members that get the digest in an urgent round.
 const URGENT_TARGETS: usize = 4;
-/// The most new suspects that get the digest in one round, so that they can refute.
+/// The maximum number of new suspects that get the digest in one round, so that they can refute.
 const MAX_ACCUSED: usize = 8;
 
 impl Membership {
@@ -64,7 +64,7 @@ impl Membership {
         digest.encode(&self.outgoing)
     }
 
-    /// Handles a message of `from`, and answers it.
+    /// Handles a gossip message and replies to it.
     pub fn on_gossip(&mut self, now: Time, from: NodeId, bytes: &[u8], out: &mut MembershipOutbox) {
         let mut updates = std::mem::take(&mut self.incoming);
         match Gossip::decode(from, bytes, &mut updates) {
@@ -105,7 +105,7 @@ impl Membership {
         }
     }
 
-    /// Merges a message into this node's view, and refutes what it says against this node.
+    /// Merges a message into this node's view, and refutes any suspicion of this node.
     fn believe(&mut self, now: Time, gossip: &Gossip<'_>, updates: &[MemberUpdate], out: &mut MembershipOutbox) {
         self.notice_pause(now);
         // The members were not silent while this node was isolated: it could not hear them.
@@ -140,7 +140,7 @@ impl Membership {
         let mut at = 0;
         for update in updates.iter().filter(|update| update.node != self.me) {
             let node = update.node;
-            // Both lists are ascending, so the search goes on where the last one ended.
+            // Both lists are ascending, so the search continues where the last one ended.
             at += self.members.iter().skip(at).take_while(|member| member.node < node).count();
             if let Some(member) = self.members.get_mut(at).filter(|member| member.node == node) {
                 if update.record.incarnation > member.record.incarnation {
@@ -163,7 +163,7 @@ impl Membership {
         }
     }
 
-    /// Answers a digest with the news that its sender lacks, and an answer with the labels that it asks for.
+    /// Replies to a `Digest` with the records that its sender lacks, and to an `Answer` with the requested labels.
     fn reply(&mut self, now: Time, gossip: Gossip<'_>, updates: &[MemberUpdate], out: &mut MembershipOutbox) {
         let Gossip { head, mut wants, .. } = gossip;
         self.outgoing.clear();
@@ -199,7 +199,7 @@ impl Membership {
             self.outgoing.push(member.update());
         }
 
-        // One place stays free for an accusation of the sender, which can refute only what it hears of.
+        // Reserve a slot for a suspicion of the sender, which must learn of it to refute it.
         self.outgoing.truncate(MAX_UPDATES - 1);
         if let Some(accused) = self.member(sender.node)
             && accused.record.has_news_for(&sender.record)

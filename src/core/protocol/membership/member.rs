@@ -67,7 +67,7 @@ impl RemoteMember {
         (self.record.incarnation > 0 || self.record.removed) && !is_forgotten
     }
 
-    /// Returns `true` if the member's silence has reached a quarter of a conviction.
+    /// Returns `true` if phi has reached a quarter of the conviction threshold.
     pub fn is_silent(&self, now: Time, options: &MembershipOptions) -> bool {
         self.phi(now, options) >= options.detector.convict_at / 4.0
     }
@@ -78,7 +78,7 @@ impl RemoteMember {
         let before = self.state();
         let mut news = update.record;
 
-        // After a partition, the other side calls members dead that this side has heard all along. They may refute.
+        // After a partition, the other side reports members dead that this side heard all along. Let them refute.
         if news.state == Down && news.incarnation == old.incarnation && before < Down && !self.is_silent(now, options) {
             news.state = Suspect;
         }
@@ -96,11 +96,11 @@ impl RemoteMember {
             self.suspicion.first_hand = false;
         }
 
-        // Only a new suspicion starts the timeout. Otherwise repeated gossip would put the death off for ever.
+        // Only a new suspicion starts the timeout, or repeated gossip would postpone it forever.
         if self.record.state == Suspect && (is_reborn || old.state != Suspect) {
             self.suspicion = Suspicion { since: now, ..Suspicion::default() };
         }
-        // An accusation of an earlier incarnation has been refuted, and seconds nothing.
+        // A suspicion of an earlier incarnation is already refuted, so it does not count as confirmation.
         self.suspicion.seconded |= update.first_hand && news.incarnation == self.record.incarnation;
 
         if self.record.has_ended() && !old.has_ended() {
@@ -112,7 +112,7 @@ impl RemoteMember {
         self.event(before, now, options)
     }
 
-    /// Judges the member's silence, once per round. Returns an event if the believed state changes.
+    /// Runs the failure detector, once per round. Returns an event if the believed state changes.
     pub fn judge(&mut self, now: Time, is_isolated: bool, options: &MembershipOptions) -> Option<MembershipEvent> {
         if self.record.removed || self.record.state >= Down {
             return None;
@@ -136,7 +136,7 @@ impl RemoteMember {
         self.event(before, now, options)
     }
 
-    /// Takes `pause`, a time in which the observer could not listen, off the member's silence and suspicion.
+    /// Discounts `pause`, during which the observer could not listen, from the member's silence and suspicion time.
     pub fn forgive(&mut self, pause: Duration, now: Time) {
         self.arrivals.forgive(pause, now);
         self.suspicion.since = self.suspicion.since.plus(pause).min(now).max(self.suspicion.since);

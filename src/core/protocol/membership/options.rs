@@ -56,9 +56,9 @@ impl MembershipOptions {
     /// Returns the time in which all connected nodes see a crashed node as dead (MEM-1): by default 3.7 s for 2
     /// members, and 4.4 s for 100.
     ///
-    /// The last heartbeat spreads, then the silence is convicted, then nobody refutes. This assumes that messages take
-    /// less than a round, and that fewer than one in ten is lost. If the node's last heartbeats were lost or late, the
-    /// conviction takes up to 2.8 s longer by default: see [`DetectorOptions::most_mean`].
+    /// This is the time to spread the last heartbeat, convict the node, and wait for a refutation. It assumes that
+    /// messages take less than a round, and that under 10% are lost. If the node's last heartbeats were lost or late,
+    /// the conviction takes up to 2.8 s longer by default: see [`DetectorOptions::most_mean`].
     pub fn detection_bound(&self, members: usize) -> Duration {
         self.dissemination(members).plus(self.conviction()).plus(self.lone_suspicion())
     }

@@ -13,14 +13,14 @@ named_enum! {
     /// The state of a member, from best to worst. Gossip encodes it by its place in this list.
     #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
     pub enum MemberState {
-        /// It answers, as far as is known.
+        /// It is believed to be alive.
         #[default]
         Up = "up",
         /// A failure detector has convicted it. It still counts as a member, and may refute.
         Suspect = "suspect",
         /// It has not refuted in time.
         Down = "down",
-        /// It has announced that it leaves.
+        /// It has announced its shutdown.
         Left = "left",
     }
 }
@@ -71,7 +71,7 @@ impl MemberRecord {
         !other.removed && (self.removed || is_newer)
     }
 
-    /// Takes over what `other` knows better. Commutative, associative and idempotent.
+    /// Merges newer information from `other`. Commutative, associative and idempotent.
     pub(crate) fn merge(&mut self, other: &MemberRecord) {
         if other.incarnation > self.incarnation {
             *self = MemberRecord { removed: self.removed, ..*other };
@@ -93,7 +93,7 @@ impl MemberRecord {
 pub(crate) struct MemberUpdate {
     pub node: NodeId,
     pub record: MemberRecord,
-    /// Set if the sender's own detector convicts the suspect, so that it does not only repeat an accusation.
+    /// Set if the sender's own detector convicts the suspect, rather than the sender relaying a suspicion.
     pub first_hand: bool,
 }
 

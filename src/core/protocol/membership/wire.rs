@@ -9,9 +9,9 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::record::MemberUpdate;
 use crate::types::{MAX_NODES, NodeId, check_label};
 
-/// The most updates in one message. The rest wait for the next round.
+/// The maximum number of updates in one message. The rest wait for the next round.
 pub const MAX_UPDATES: usize = MAX_NODES;
-/// The most labels that one message carries or asks for. Each node needs each label only once.
+/// The maximum number of labels that one message carries or asks for. Each node needs each label only once.
 pub const MAX_LABELS: usize = 128;
 /// The size of the longest message, in bytes: all updates and labels, with every number at its longest.
 pub const MAX_MESSAGE_BYTES: usize = 64 + MAX_UPDATES * 36 + MAX_LABELS * (5 + 64 + 5);
@@ -29,7 +29,7 @@ pub enum GossipKind {
     /// The reply to a digest: newer records, and the labels that the other side cannot know. If it is lost, the next
     /// digest of either side brings it.
     Answer,
-    /// The reply to an answer that asks for labels. If it is lost, the next message asks again.
+    /// The reply to an `Answer` that asks for labels. If it is lost, the next message asks again.
     Labels,
 }
 
@@ -75,7 +75,7 @@ impl<'a> Gossip<'a> {
         bytes
     }
 
-    /// Decodes and checks a message of `from`. Replaces the content of `updates` by the message's, ascending by id.
+    /// Decodes and validates a message. Overwrites `updates` with the message's updates, ascending by id.
     pub fn decode(from: NodeId, bytes: &'a [u8], updates: &mut Vec<MemberUpdate>) -> Result<Gossip<'a>, InvalidGossip> {
         let mut rest = checked_body(bytes)?;
         let mut gossip = Gossip { head: take(&mut rest)?, labels: Vec::new(), wants: Vec::new() };

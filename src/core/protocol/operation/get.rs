@@ -1,23 +1,33 @@
 //! A get with read repair: reads a quorum, picks the newest entry, and writes it back to stale replicas.
 //!
-//! The two halves are those of an atomic register (Attiya, Bar-Noy, Dolev, "Sharing Memory Robustly in Message-Passing
-//! Systems", 1995).
+//! ```text
+//! Open (reading) --quorum and value, no write-back to wait for--> Answered --all replied, or deadline--> Closed
+//!   |         ^                                                      ^
+//!   | stale   | a floor refuses the winner                           |
+//!   v         |                                                      |
+//! Open (writing back) --a write quorum has the winner----------------+
 //!
-//! 1. **Read.** Every read quorum overlaps every write quorum. So the newest version among the answers, the *winner*,
+//! Open --a higher ballot--> Outvoted --> Closed        Open --quorum lost, or deadline--> Closed
+//! ```
+//!
+//! These are the two phases of an ABD read (Attiya, Bar-Noy, Dolev, "Sharing Memory Robustly in Message-Passing
+//! Systems", 1995):
+//!
+//! 1. **Read.** Every read quorum overlaps every write quorum. So the newest version among the replies, the *winner*,
 //!    is at least as new as every write acknowledged before the get began (KV-3).
 //! 2. **Write back** (`Get::read_repair`). The get answers only when a write quorum has the winner, so every later
 //!    read finds it too (KV-5). A replica that has a newer version counts as having it.
 //!
-//! Once the write-back has begun the winner is fixed, unless a floor refuses it. A version that turns up later was not
-//! acknowledged when the get began, so it may be ordered after the get. And acknowledgements of the write-back must not
-//! count for another version.
+//! Once the write-back begins, the winner is fixed unless a [floor](crate::protocol#terms) refuses it, because
+//! acknowledgements for one version must not count for another. A newer version that turns up later was not
+//! acknowledged when the get began, so it can be ordered after the get.
 //!
 //! If a replica has prepared a ballot above the winner, an update may be about to write without having seen the winner.
 //! The get is then outvoted: its driver reads again later, or continues it as an update (`update.rs`).
 //!
-//! Below a majority there is no such guarantee, and the client does not wait for the write-back. It goes to the stale
-//! replicas among those that were read. No replica is asked only to be compared, so a read at `one` costs one request and
-//! repairs nothing: hints and anti-entropy bring the replicas together.
+//! Reads below a majority give neither guarantee, so they repair in the background, and only the replicas that they
+//! read. A read at `one` therefore costs one request and repairs nothing; hints and anti-entropy make replicas
+//! converge.
 
 use std::collections::BTreeSet;
 
@@ -41,25 +51,25 @@ pub struct Get {
     repair: Option<Box<QuorumWrite>>,
     /// The plan for reading again, if the ring has changed during the write-back.
     newer_plan: Option<Box<ReadPlan>>,
-    /// The replicas that were read and have stored the write-back. Unlike its quorum, this outlasts a ring change.
+    /// The replicas that were read and have stored the write-back. Unlike the tally, this survives a ring change.
     written_back: NodeList,
     /// Set if the answer waits until a write quorum has the winner.
     is_blocking: bool,
     /// See [`Operation::heed_ballots`].
     pub(super) heeds_ballots: bool,
-    /// The highest ballot in the answers.
+    /// The highest ballot in the replies.
     ballot: Version,
     state: GetState,
     replan: PendingReplan,
     /// Set at the deadline. Nothing is sent afterwards.
     timed_out: bool,
     retry_at: Time,
-    /// The time after which further replicas are asked, and the moment at which that first happens.
+    /// The delay before the get asks additional replicas, and the time of the first such hedge.
     hedge: Duration,
     hedge_at: Time,
     /// The replicas that the last timer has asked in place of silent ones.
     hedged: NodeList,
-    /// Those of them whose requests the driver has [withheld](Operation::withhold), and the time of the next try.
+    /// The hedges that the driver has [withheld](Operation::withhold), and when to retry them.
     withheld: NodeList,
     withheld_until: Time,
     deadline: Time,
@@ -67,7 +77,7 @@ pub struct Get {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum GetState {
-    /// The client has no answer yet: the get reads, or writes back if it has a `repair`.
+    /// The get is reading, or writing back if `repair` is set. The client is waiting.
     Open,
     /// The client has its answer. Replies may still arrive.
     Answered,
@@ -112,7 +122,7 @@ impl Operation {
         })
     }
 
-    /// Sets the time after which a get that starts `now` asks further replicas. With `None` it waits for the first ones.
+    /// Sets the hedge delay of a get that starts `now`. `None` disables hedging.
     pub(crate) fn hedge_after(&mut self, now: Time, hedge: Option<Duration>) {
         let get = self.as_get();
         get.hedge = hedge.unwrap_or(Duration::MAX);
@@ -120,8 +130,8 @@ impl Operation {
         get.retry_at = get.hedge_at.min(now.plus(RETRY_EVERY));
     }
 
-    /// Reports that the driver has not sent the last request to `node`. If that was a hedge, the get tries again at the
-    /// time `until`. As a lost message it would wait for [`RETRY_EVERY`], and an early hedge would be slower than a late one.
+    /// Reports that the driver did not send the last request to `node`. A withheld hedge is retried at `until`.
+    /// Treating it as lost would delay it by [`RETRY_EVERY`], making an early hedge slower than a late one.
     pub(crate) fn withhold(&mut self, node: NodeId, until: Time) {
         if let Operation::Get(get) = self
             && get.hedged.contains(node)
@@ -162,7 +172,7 @@ impl Operation {
         versions.len()
     }
 
-    /// Returns the highest floor of the replicas at which a get has found nothing; zero for another operation.
+    /// Returns the highest floor among the replicas that had no entry; zero unless this is a get.
     pub(crate) fn floor(&self) -> Version {
         if let Operation::Get(get) = self { get.read.floor } else { Version::ZERO }
     }
@@ -220,7 +230,7 @@ impl Get {
         self.read.replan(plan, may_keep_answers)
     }
 
-    /// Moves an unanswered get forward. Returns `Won` when the client may have its answer.
+    /// Advances an open get. Returns `Won` once the client can be answered.
     #[inline]
     fn advance(&mut self) -> VoteResult {
         if let Some(repair) = &self.repair {
@@ -256,8 +266,9 @@ impl Get {
 
     /// Sends the winner to stale replicas.
     ///
-    /// If the level is a majority and no write quorum is known to have the winner, it goes to all replicas that may
-    /// lack it, and the answer must wait: returns `Pending`. Otherwise it goes only to those known to lack it.
+    /// If the level is a majority and no write quorum is known to have the winner, writes to every live replica that
+    /// may lack it, and returns `Pending` so that the client waits. Otherwise writes only to replicas known to be
+    /// stale.
     fn read_repair(&mut self) -> VoteResult {
         let Some(winner) = &self.winner else { return VoteResult::Won };
         let mut repair = self.new_repair(winner);
@@ -273,7 +284,7 @@ impl Get {
             return VoteResult::Pending;
         }
 
-        // The replicas that are up to date were counted above. So of those that answered, only the stale ones are idle.
+        // Up-to-date replicas were counted above and are no longer idle, so this reaches only the stale ones.
         repair.send_to(|node| self.read.progress.acks.contains(node));
         VoteResult::Won
     }
@@ -367,12 +378,12 @@ impl Get {
         }
     }
 
-    /// Handles a refusal that arrives after the read has ended. A refusal does not name its request, so it is taken to
-    /// be about the write-back, except for `Recovering`, which only reads get.
+    /// Handles a refusal that arrives after the read phase. Refusals do not name their request, so this assumes that
+    /// the write-back was refused, except for `Recovering`, which it attributes to the read.
     fn on_late_refusal(&mut self, from: NodeId, refusal: Refusal) {
         match (&mut self.repair, refusal) {
-            // A future owner already has the range's floor. The current owners were equal when that floor was raised,
-            // so the copy from any of them will bring it the winner.
+            // A future owner already has the range's floor. The current owners were in sync when that floor was raised,
+            // so the rebalance will copy the winner from whichever of them is the donor.
             (Some(repair), Refusal::BelowFloor { floor })
                 if floor >= repair.version && !self.repair_plan.current.replicas.contains(from) =>
             {
@@ -386,8 +397,8 @@ impl Get {
         // The refusal may have been about the read after all, so the get stops waiting for that answer.
         self.read.progress.set_state(ProgressState::Idle, |replica| replica.node == from && replica.is_pending());
 
-        // A sound replica lacks the winner, and its floor refuses it. So the key was deleted everywhere, and the
-        // tombstone has been collected (KV-7). The get treats the winner as deleted, and looks at the rest again.
+        // A healthy replica lacks the winner and its floor covers it, so the key was deleted and the tombstone purged.
+        // A deleted value must never reappear (KV-7): discard the winner and choose again.
         if self.state == GetState::Open
             && let Some(refused) = self.repair.take_if(|repair| repair.floor.is_some())
         {
@@ -401,7 +412,7 @@ impl Get {
         }
     }
 
-    /// Asks further replicas, and notes them as hedges. Returns `true` if the read tries something new.
+    /// Asks additional replicas and records them as hedges. Returns `false` if it could only resend.
     fn widen(&mut self) -> bool {
         let silent = self.read.progress.nodes(|replica| replica.is_pending());
         let widened = self.read.widen();

@@ -1,4 +1,13 @@
-//! The progress of one request at each replica of a plan. Reads and writes both track it.
+//! Tracks one request at each replica of a plan, for reads, writes and updates alike.
+//!
+//! ```text
+//! Idle --> Due --send--> Sent --reply--> Done, Failed, Floored, Outvoted or Outdated
+//!          ^ ^            | |
+//!          | +---retry----+ | the replica is in an older epoch
+//!          |                v
+//!          |           TopologyDue --send--> TopologySent --+
+//!          +-----------------Reply::Fenced------------------+
+//! ```
 
 use std::sync::Arc;
 
@@ -17,32 +26,32 @@ pub enum ProgressState {
     /// The replica is not being asked.
     #[default]
     Idle,
-    /// The request is to be sent.
+    /// The request is queued for sending.
     Due,
     /// The request is in flight.
     Sent,
-    /// The replica is in an older epoch, and the topology is to be sent.
+    /// The replica is in an older epoch, so the topology is queued for sending.
     TopologyDue,
     /// The topology is in flight.
     TopologySent,
     /// The replica is in a newer epoch. It is asked again under the next plan.
     Outdated,
-    /// The replica has carried out the request.
+    /// The replica has served the request.
     Done,
-    /// The replica will not carry it out.
+    /// The replica cannot serve the request.
     Failed(FailureReason),
     /// The replica's floor has refused the put. It may accept a higher version.
     Floored,
-    /// The replica has answered, but its answer is no vote: it knows a higher ballot.
+    /// The replica knows a higher ballot, so its reply does not count as a vote.
     Outvoted,
 }
 
-/// One replica of a plan. A read keeps the replica's answer in `vote`.
+/// One replica of a plan. A read keeps the replica's reply in `vote`.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ReplicaProgress<T = ()> {
     pub node: NodeId,
     pub state: ProgressState,
-    /// Set once the request has been sent. Answers of a replica that was not asked are ignored.
+    /// Set once the request has been sent. Unsolicited replies are ignored.
     pub asked: bool,
     /// The number of sent copies that the replica may have applied, or may still apply.
     pub open_sends: u8,
@@ -144,7 +153,7 @@ impl<T: Copy + Default> ProgressTracker<T> {
         }
     }
 
-    /// Returns `true` if nothing is to be sent, and no answer is awaited.
+    /// Returns `true` if no message is queued or in flight.
     #[inline]
     pub fn is_quiet(&self) -> bool {
         !self.iter().any(ReplicaProgress::is_pending)
@@ -203,11 +212,11 @@ impl<T: Copy + Default> ProgressTracker<T> {
         self.acks = self.acks.as_slice().iter().copied().filter(|node| acked.contains(*node)).collect();
     }
 
-    /// Switches to the newer `plan`, with every replica idle. Returns the old tracker, and `true` if the answers in it
+    /// Switches to the newer `plan`, with every replica idle. Returns the old tracker, and `true` if the replies in it
     /// still count. The caller copies those over, then calls [`ProgressTracker::recount`].
     ///
-    /// Answers count if the driver `allows` it and the epochs are adjacent: then a node that stays a replica still has
-    /// what it acknowledged. Across a wider gap it may have left the set, discarded the range, and gained it again.
+    /// Old replies count only if the driver `allows` it and the epochs are adjacent, which guarantees that a replica
+    /// still has what it acknowledged. Across a wider gap it may have lost the range, discarded it, and regained it.
     pub fn replan(&mut self, plan: WritePlan, allows: bool, vote: T) -> (ProgressTracker<T>, bool) {
         let is_adjacent = self.plan.epoch.0.checked_add(1) == Some(plan.epoch.0);
         let new = ProgressTracker { acks: self.acks, ..ProgressTracker::new(plan, self.absent, vote) };
@@ -227,7 +236,7 @@ impl<T: Copy + Default> ProgressTracker<T> {
 #[derive(Debug, Default)]
 pub struct PendingReplan {
     newest: Epoch,
-    /// The topology that the driver has not got yet.
+    /// The topology that has not been handed to the driver yet.
     pub topology: Option<Arc<Topology>>,
 }
 

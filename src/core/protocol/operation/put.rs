@@ -1,9 +1,34 @@
-//! A put or a delete: decides when to answer the client, and with what.
+//! The coordinator's side of a put or a delete: decides when to answer the client, and with what outcome.
 //!
-//! A replica may report a version or a floor from the future, which would hide the put until that time. The put then
-//! waits for the answers of a quorum, and starts over just above the highest version in them. These are the two rounds
-//! of a write in the register of Lynch and Shvartsman ("Robust emulation of shared memory using dynamic
-//! quorum-acknowledged broadcasts", 1997), so the puts of such a key keep their order without any clock.
+//! The coordinator sends a versioned entry (for a delete, a tombstone) to all live replicas of the key. Each replica
+//! appends the entry to its WAL before it acknowledges; the sync policy decides whether it also waits for fsync. The
+//! put succeeds once a quorum has acknowledged, by default 2 of 3. While the key is moving to new owners, the put needs
+//! a quorum of the old owners and one of the new. [`QuorumWrite`] does the counting.
+//!
+//! ```text
+//! AwaitingVersion
+//!   ^       |
+//!   | too   | set_version
+//!   | low   v
+//!   +----- Open --quorum: Stored--> Answered --all replied, or deadline--> Closed
+//!           |                                                                ^
+//!           +--no quorum: Failed or Indeterminate; or outvoted---------------+
+//! ```
+//!
+//! [`Put`] does no I/O. Its *driver*, a node or the embedded store, executes each [`Step`] that `poll` returns, and
+//! feeds back replies and time. A put is `Failed` only if no replica has applied it or ever will. Any other put without
+//! a quorum is `Indeterminate`, and may still take effect. Unless the put fails, the driver is asked to keep a *hint*
+//! for each replica that was not reached: a copy of the entry to deliver later.
+//!
+//! # Rare cases
+//! - **The ring has changed.** A replica refuses with its newer topology, and the put continues under a new plan.
+//! - **A floor refuses the put.** A [floor](crate::protocol#terms) is the version up to which a range's tombstones may
+//!   have been purged. If no replica has applied the put, it restarts above the floor.
+//! - **The put is hidden.** A fast clock has left a version from the future, which would win over the put. The put
+//!   waits for a quorum of replies and restarts above the highest version in them, so it is ordered without any clock
+//!   (Lynch and Shvartsman, "Robust emulation of shared memory using dynamic quorum-acknowledged broadcasts", 1997).
+//! - **The put is outvoted.** A concurrent compare-and-set has prepared a higher Paxos ballot, and may not have seen
+//!   the put. The driver reruns the put through Paxos (`update.rs`).
 
 use super::progress::PendingReplan;
 use super::write::QuorumWrite;
@@ -23,13 +48,13 @@ pub struct Put {
     /// Set at the deadline. Nothing is sent afterwards.
     timed_out: bool,
     new_versions: u8,
-    /// See [`Operation::set_horizon`].
+    /// Versions later than this count as being from the future.
     horizon: Time,
-    /// Set if a version from the future hides the put's present version.
+    /// Set if a version from the future hides the put's current version.
     is_hidden: bool,
-    /// Set once the version is above all that a quorum had. A slightly newer one belongs to a concurrent put.
+    /// Set once the put has restarted above a quorum's versions. A slightly newer version is then a concurrent put.
     is_above_quorum: bool,
-    /// Set once the replicas have had the time for a retry.
+    /// Set once the first retry interval has passed.
     has_waited: bool,
     retry_at: Time,
     deadline: Time,
@@ -46,13 +71,13 @@ enum PutState {
     Closed,
 }
 
-/// The most new versions that one put may take. Each is above all floors seen, so a second refusal needs a whole repair
-/// pass in between. The limit keeps a replica that refuses every version from occupying the driver.
+/// The maximum number of restarts with a higher version. Each new version is above all floors seen, so a second refusal
+/// takes a whole repair in between. The limit guards against a replica that refuses every version.
 pub const MAX_NEW_VERSIONS: u8 = 4;
 
 impl Operation {
-    /// Starts a put, or with a tombstone a delete. Replicas that are `absent` (believed dead) are asked only if the
-    /// others are silent. Without a quorum at `deadline`, the put is indeterminate.
+    /// Starts a put, or a delete if `entry` is a tombstone. `plan` names the replicas and the quorum. Replicas that are
+    /// `absent` (believed dead) are asked only on a retry.
     #[inline]
     pub fn put(plan: WritePlan, key: Key, entry: Entry, absent: NodeList, now: Time, deadline: Time) -> Operation {
         let mut write = QuorumWrite::new(plan, key, entry, Origin::Client, absent);
@@ -79,7 +104,7 @@ impl Operation {
 
     /// Sends the put again with a new version. Does nothing unless [`Step::NewVersion`] has asked for it.
     ///
-    /// If its network duplicates requests, the driver must from now on drop the answers to earlier sends. They would
+    /// If the network can duplicate requests, the driver must now drop replies to earlier sends, which would otherwise
     /// count for the new version.
     pub(crate) fn set_version(&mut self, version: Version) {
         let put = self.as_put();
@@ -93,9 +118,9 @@ impl Operation {
 
     /// Continues the put under a newer plan, with the same version. An older plan is ignored.
     ///
-    /// The acknowledgements so far stay if the plan has the next epoch and the driver says that it `may_keep_answers`:
-    /// no replica has been restored since. When new owners take over, an old owner must have acknowledged too. Otherwise
-    /// it returns `false`, and the driver must drop the answers to earlier sends.
+    /// Returns `false` if earlier acknowledgements no longer count; the driver must then drop replies to earlier sends.
+    /// They are kept only if the plan has the next epoch and no replica has been restored since (`may_keep_answers`).
+    /// When new owners take over, an old owner must also have acknowledged.
     pub(crate) fn replan_put(&mut self, plan: WritePlan, may_keep_answers: bool) -> bool {
         let put = self.as_put();
         if plan.epoch <= put.write.progress.plan.epoch {
@@ -105,8 +130,8 @@ impl Operation {
         put.write.replan(plan, may_keep_answers)
     }
 
-    /// Like [`Operation::replan_put`], for a topology that clears the put's version: the put starts over with
-    /// `version`. As after [`Operation::set_version`], the driver must drop the answers to earlier sends.
+    /// Like [`Operation::replan_put`], but restarts with `version`, because a `clear` in the new topology covers the
+    /// old version. The driver must drop replies to earlier sends.
     pub(crate) fn replan_put_above(&mut self, plan: WritePlan, version: Version) {
         let put = self.as_put();
         if put.state == PutState::Open && plan.epoch > put.write.progress.plan.epoch {
@@ -126,9 +151,9 @@ impl Operation {
 impl Put {
     /// Returns the next step.
     ///
-    /// The order matters. A newer topology comes before giving up, because the put may still succeed under it. Giving
-    /// up comes before sending, because an unsent put cannot be applied. Sending comes before the answer, because a
-    /// driver may be slow to poll again after it.
+    /// The order of the checks matters. Replanning precedes giving up, because the put may still succeed under the new
+    /// topology. Giving up precedes sending, because a put that was never sent can fail cleanly. Sending precedes
+    /// answering, because the driver may be slow to poll again once the client has its answer.
     #[inline]
     pub(super) fn poll(&mut self) -> Step<'_> {
         if self.state == PutState::Closed {
@@ -145,7 +170,7 @@ impl Put {
             return Step::Replan(topology);
         }
 
-        // Without the replicas that know a higher ballot, the put needs all others. It does not wait long for them.
+        // Replicas with a higher ballot do not count. The others get one retry interval to form a quorum without them.
         if (verdict == VoteResult::Lost || self.has_waited && !won)
             && self.state == PutState::Open
             && !self.timed_out
@@ -173,8 +198,8 @@ impl Put {
             return step;
         }
 
-        // A lost put goes to no further replica: that one might apply it, and the put could no longer fail cleanly.
-        // A hidden put does, because it needs the answers of a quorum.
+        // Once the quorum is lost, contact no new replica: it might apply the put, which could then not fail cleanly. A
+        // hidden put is the exception, because it needs a quorum of replies to choose its next version.
         let first_sends = verdict != VoteResult::Lost || self.is_hidden;
         if !self.timed_out
             && let Some(replica) = self.write.progress.next_send(first_sends)
@@ -192,7 +217,7 @@ impl Put {
     #[inline]
     pub(super) fn on_reply(&mut self, from: NodeId, mut answer: Result<Reply, Refusal>) {
         if let Some(floor) = self.future_version_in(&answer) {
-            // The replica has not applied the put, and will take a higher version: just as if a floor had refused it.
+            // Treat this like a refusal by a floor: the replica has not applied the put, but accepts a higher version.
             answer = Err(Refusal::BelowFloor { floor });
             self.is_hidden = true;
             self.write.floor = self.write.floor.max(Some(floor));
@@ -200,7 +225,7 @@ impl Put {
         self.write.on_reply(from, answer, &mut self.replan);
     }
 
-    /// Returns the version or the floor in an answer, if it is from the future and hides a put that is still open.
+    /// Returns the version or the floor in a reply, if it is from the future and hides a put that is still open.
     #[inline]
     fn future_version_in(&self, answer: &Result<Reply, Refusal>) -> Option<Version> {
         let own = self.write.version;
@@ -234,16 +259,16 @@ impl Put {
         Step::Answer(Outcome::Stored { version, acks: self.write.progress.acks, newer })
     }
 
-    /// Returns the next step of a put that cannot reach its quorum, or `None` if outstanding answers may still improve
+    /// Returns the next step of a put that cannot reach its quorum, or `None` if outstanding replies may still improve
     /// the outcome.
     fn give_up(&mut self) -> Option<Step<'static>> {
-        // A version that is above only a minority would be overtaken again and again on a busy key.
+        // Wait for a quorum of replies. On a busy key, a version chosen from a minority would keep being overtaken.
         if self.is_hidden && self.may_start_over() && self.write.wins_above_floor() {
             return None;
         }
 
-        // A replica may have applied the put. Until the deadline, its refusal may still show that it has not, or a
-        // retry may get past a floor. Either is better than an indeterminate outcome.
+        // A replica may have applied the put, so wait: a refusal may still prove otherwise, or a retry may get past the
+        // floor. Either is better than an indeterminate outcome.
         let untouched = self.write.is_untouched();
         if !untouched && !self.timed_out && (self.write.may_prove_untouched() || self.write.wins_above_floor()) {
             return None;
@@ -259,7 +284,7 @@ impl Put {
             return Some(Step::NewVersion { above });
         }
 
-        // An untouched put is about to fail, and a hint would make it visible later.
+        // A put that no replica applied is about to be reported as failed, so no hint may deliver it later.
         if let Some(target) = self.write.next_hint(true)
             && !untouched
         {
@@ -300,6 +325,7 @@ impl Put {
             // Only an open put can give up, and the client must get its answer at the deadline.
             PutState::AwaitingVersion if self.timed_out => self.state = PutState::Open,
             PutState::Open if !self.timed_out && now >= self.retry_at => {
+                // Resending is safe because replicas keep the newest version, so a duplicate changes nothing.
                 self.write.retry();
                 self.has_waited = true;
                 self.retry_at = now.plus(RETRY_EVERY);

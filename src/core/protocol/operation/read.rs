@@ -1,6 +1,25 @@
-//! The first half of a get: asks a quorum for its versions, and one replica for the value of the newest.
+//! The read phase of a get: asks a quorum for versions, but only one replica for the value, which saves bandwidth and
+//! disk reads. If another replica reports a newer version, its value is fetched next. `get.rs` acts on the result.
 //!
-//! `get.rs` decides what follows from the answers.
+//! Each replica goes through these states (`progress.rs` adds a detour for a replica in an older epoch):
+//!
+//! ```text
+//!                +---it has the newest version: fetch the value---+
+//!                v                                                |
+//! Idle --ask--> Due --send--> Sent --+--reply------------------> Done
+//!                ^             |     +--it cannot serve reads--> Failed    (another replica is asked)
+//!                +----retry----+     +--it has a newer epoch---> Outdated  (waits for the next plan)
+//! ```
+//!
+//! The state describes only the latest request. A replica can be asked twice, so its [`Vote`] adds two flags:
+//!
+//! | `wants_value` | `has_replied` | meaning while the replica is `Due` or `Sent` |
+//! |---|---|---|
+//! | no | no | it is asked for its version |
+//! | yes | no | it is asked for its version and value |
+//! | yes | yes | its version already counts towards the quorum, and its value is being fetched |
+//!
+//! The read is complete once a quorum has replied and the value of the newest version has arrived.
 
 use super::FailureReason::{ReadOnly, Recovering, Refused, Stopped};
 use super::progress::ProgressState::{Done, Due, Failed, Idle, Outdated, Sent};
@@ -11,7 +30,7 @@ use crate::protocol::quorum::VoteResult;
 use crate::ring::topology::{ReadPlan, WritePlan};
 use crate::types::{CacheMode, Entry, Key, NodeId, Version};
 
-/// The answers of the replicas to one read.
+/// The replies to one read.
 #[derive(Debug)]
 pub struct QuorumRead {
     pub key: Key,
@@ -19,20 +38,20 @@ pub struct QuorumRead {
     pub progress: ProgressTracker<Vote>,
     /// The newest entry that has arrived with its value, and the replica that sent it.
     best: Option<(Entry, NodeId)>,
-    /// The highest floor of a replica that has no entry. Versions at or below it count as deleted.
+    /// The highest [floor](crate::protocol#terms) among replicas without an entry. Versions up to it count as deleted.
     pub floor: Version,
-    /// Set once any replica has answered a request for the value.
+    /// Set once any replica has replied to a value request. Additional replicas are then asked only for versions.
     has_value_reply: bool,
     /// The request that the last [`Step::Send`] borrows.
     request: Option<Request>,
 }
 
-/// The question to one replica, and its answer.
+/// The kind of request sent to one replica, and the version that it reported.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Vote {
     /// Set if the replica is asked for the value, not only for the version.
     wants_value: bool,
-    /// Set once the replica has answered.
+    /// Set while `version` counts towards the quorum, even if a second request is in flight.
     has_replied: bool,
     /// The replica's version, or [`Version::ZERO`] if it has none. An `Option` would make a get a third larger.
     version: Version,
@@ -41,7 +60,7 @@ pub struct Vote {
 const NO_VOTE: Vote = Vote { wants_value: false, has_replied: false, version: Version::ZERO };
 
 impl ReplicaProgress<Vote> {
-    /// Schedules a new question. The replica may be behind for this one too.
+    /// Queues a new request.
     #[inline]
     fn ask(&mut self, wants_value: bool) {
         self.state = Due;
@@ -60,7 +79,7 @@ impl ReplicaProgress<Vote> {
 }
 
 impl QuorumRead {
-    /// Creates a read that asks nobody yet.
+    /// Creates a read in which every replica is idle.
     #[inline]
     pub fn new(
         ReadPlan { epoch, current, next, .. }: ReadPlan,
@@ -86,10 +105,10 @@ impl QuorumRead {
         replica.step(self.request.insert(request))
     }
 
-    /// Asks as many more replicas as each set needs, in preference order, those believed dead last. Only one of them is
-    /// asked for the value.
+    /// Asks just enough additional replicas for a quorum in each set, in preference order with those believed dead
+    /// last. At most one of them is asked for the value.
     pub fn ask_quorum(&mut self) {
-        // A get calls this before each of its messages. The call after the last one is enough.
+        // This runs on every poll, so skip the work until the queued requests have been sent.
         if self.progress.iter().any(|replica| replica.state == Due) {
             return;
         }
@@ -129,12 +148,12 @@ impl QuorumRead {
         }
     }
 
-    /// Asks those of `nodes` again that have not answered.
+    /// Resends the request to those of `nodes` that have not replied.
     pub fn ask_again(&mut self, nodes: NodeList) {
         self.progress.set_state(Due, |replica| replica.state == Sent && nodes.contains(replica.node));
     }
 
-    /// Asks the silent replicas again, and all idle ones. Returns `true` if the read tries something new.
+    /// Resends to the silent replicas and hedges to the idle ones. Returns `false` if it could only resend.
     pub fn widen(&mut self) -> bool {
         self.progress.retry();
 
@@ -191,8 +210,8 @@ impl QuorumRead {
         true
     }
 
-    /// Forgets the replicas that named the newest version but do not send its value, if the others are a quorum. That
-    /// is safe, because every quorum has all acknowledged writes. Returns `false` if the others are too few.
+    /// Discards the votes of replicas that reported the newest version but do not send its value. This is safe if the
+    /// others form a quorum, because every quorum has all acknowledged writes. Returns `false` if they do not.
     fn give_up_newest(&mut self) -> bool {
         let newest = self.newest();
         let others = self.versions().filter(|(_, version)| *version < newest).map(|(node, _)| node).collect();
@@ -223,7 +242,7 @@ impl QuorumRead {
         Some(entry)
     }
 
-    /// Handles `Reply::Value` of a replica that was asked.
+    /// Handles a `Reply::Value` from a replica that was asked.
     pub fn on_value(&mut self, from: NodeId, entry: Option<Entry>, floor: Version) {
         let version = entry.as_ref().map(|entry| entry.version);
         if let Some(entry) = entry
@@ -246,8 +265,8 @@ impl QuorumRead {
         }
         self.best.take_if(|(best, _)| best.version <= self.floor);
 
-        // Usually an older version is a late reply. But a replica that is asked for the value of a version may have
-        // dropped it since. It is believed, because this reply too was made after the get began.
+        // An older version usually means a reordered reply, and is ignored. The reply to a fetch is the exception: the
+        // replica may have dropped the entry since. Trusting it is safe, because it was sent after the get began.
         let is_fetched = with_value && replica.is_asked_for_value();
         let version = version.unwrap_or(Version::ZERO);
         replica.vote.version = if is_fetched { version } else { replica.vote.version.max(version) };
@@ -273,15 +292,15 @@ impl QuorumRead {
                 return replan.learn(topology);
             }
             Refusal::Recovering => Recovering,
-            // The replica has an entry for this key that its full disk could not take.
+            // The replica has an entry for this key that it could not persist, because its disk is full.
             Refusal::ReadOnly => ReadOnly,
             Refusal::Stopped => Stopped,
             Refusal::NotReplica => Refused,
-            // Late answers to an earlier plan, or to a write.
+            // Late replies to an earlier plan, or to a write.
             _ => return,
         };
 
-        // If it has named a version before, that no longer counts: the value must come from a quorum without it.
+        // Withdraw any version that the replica reported, or the read could wait for a value that it cannot send.
         replica.state = Failed(reason);
         replica.vote = NO_VOTE;
         self.recount();
@@ -301,7 +320,7 @@ impl QuorumRead {
         self.progress.recount(|replica| replica.vote.has_replied);
     }
 
-    /// Continues under a newer plan. Answers stay where [`ProgressTracker::replan`] allows it.
+    /// Continues under a newer plan. Replies stay where [`ProgressTracker::replan`] allows it.
     pub fn replan(&mut self, ReadPlan { epoch, current, next, .. }: ReadPlan, may_keep_answers: bool) -> bool {
         let (old, answers_stay) = self.progress.replan(WritePlan { epoch, current, next }, may_keep_answers, NO_VOTE);
         if answers_stay {
@@ -320,8 +339,7 @@ impl QuorumRead {
         answers_stay
     }
 
-    /// Describes the missing quorum: the replicas that were asked and have not answered, or not with the value that they
-    /// owe.
+    /// Describes the missing quorum: the replicas that were asked and still owe a version or a value.
     pub fn missing(&self) -> MissingReplicas {
         self.progress.missing(|replica| replica.is_pending() || (replica.state != Idle && !replica.vote.has_replied))
     }

@@ -1,23 +1,32 @@
-//! An update: reads a key and writes what follows from it, with no other write in between.
+//! An update: an atomic read-modify-write of one key.
 //!
-//! It is Paxos on one key (Rystsov, "CASPaxos: Replicated State Machines without logs", 2018). Each attempt takes a new
-//! version as its *ballot*, and needs a majority twice:
+//! ```text
+//! Queued --begin--> NeedsBallot --ballot--> Prepare --majority--> Accept --majority--> Answered
+//!                        ^                     | outvoted           | outvoted
+//!                        +---- BackingOff <----+--------------------+
+//! ```
 //!
-//! 1. **Prepare.** A replica stores the ballot, and returns its entry. The newest entry is the present state.
-//! 2. **Accept.** The result is put at the version of the ballot. This happens even if nothing changes: otherwise the
-//!    state that the answer rests on could still be replaced by an older write.
+//! The first defeat skips the backoff, and so does a new epoch. An update that gives up becomes `Closed`.
+//!
+//! The protocol is Paxos on one key (Rystsov, "CASPaxos: Replicated State Machines without logs", 2018). Each attempt
+//! takes a new version as its *ballot*, and needs a majority twice:
+//!
+//! 1. **Prepare.** Each replica stores the ballot and returns its entry. The newest entry is the current state.
+//! 2. **Accept.** The result is written with the ballot as its version, even if nothing changes. Otherwise an older
+//!    write could still replace the state that the client was told about.
 //!
 //! Replicas merge by version as always, and name their ballot in every reply. One rule makes updates, puts and gets
-//! linearizable together: **a reply is a vote for a version only if its ballot is not above that version.** A put or a get
-//! that lacks votes for this reason is [outvoted](Step::Outvoted), and may continue as an update.
+//! linearizable together: **a reply is a vote for a version only if its ballot is not above that version.** A put or a
+//! get that lacks votes for this reason is [outvoted](Step::Outvoted), and may continue as an update.
 //!
 //! # Retries
-//! An accept that fails may still be adopted by another update, and must not take effect twice. So the next attempt looks
-//! for its earlier ballots in the entry's [`Lineage`]. If that is too short to tell, the outcome is indeterminate.
+//! Another update may still adopt a failed accept, so a blind retry could apply a change twice. The next attempt
+//! therefore looks for its earlier ballots in the entry's [`Lineage`], the list of its most recent write ids. If the
+//! list is too short to tell, the outcome is indeterminate.
 //!
 //! # Caveats
-//! Two coordinators can outvote each other until their deadlines. They wait a random time between attempts, longer
-//! on a slow network, and a node runs the updates of one key in turn. A plain put has no lineage, so it can make a
+//! Two coordinators can outvote each other until their deadlines. To make that rare they back off randomly, for longer
+//! on a slow network, and each node serializes its updates of a key. A plain put has no lineage, so it can make a
 //! concurrent update indeterminate.
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -35,11 +44,11 @@ use crate::types::{Duration, Entry, IntentChange, Key, KeyChange, Lineage, NodeI
 /// The purpose of an update.
 #[derive(Clone, Debug)]
 pub enum Goal {
-    /// A client's change. A value that it writes `expires` then.
+    /// A client's change, and the expiry of the value that it writes.
     Change { change: KeyChange, expires: Option<Time> },
     /// A put that was outvoted. Replicas may have its entry already.
     Put(Entry),
-    /// A step of a transaction. It may be repeated, so it is never indeterminate for lack of a lineage.
+    /// A transaction step. It is idempotent, so a missing lineage never makes it indeterminate.
     Intent(IntentChange),
     /// A get that this `ballot` has outvoted.
     Get { ballot: Version },
@@ -48,11 +57,11 @@ pub enum Goal {
 /// The result of an update that a majority has accepted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Effect {
-    /// It has written `value`. A read reports `id` as its version.
+    /// The update wrote `value`. Reads report `id` as its version.
     Written { id: Version, value: Option<Value> },
-    /// Its change has written nothing.
+    /// The change did not apply.
     Unchanged(Unchanged),
-    /// It has only read, or changed an intent. A change does no more if it meets an intent.
+    /// The update only read the key or changed an intent. A client's change also ends this way if it finds an intent.
     Read,
 }
 
@@ -71,14 +80,14 @@ pub struct Update {
     defeats: u32,
     /// See [`Operation::give_way`].
     gives_way: bool,
-    /// The start of the last prepare, and the shortest time in which one has got its majority.
+    /// The start of the last prepare, and the shortest time that a prepare took to reach a majority.
     prepared_at: Time,
     round_trip: Option<Duration>,
     progress: ProgressTracker,
-    /// The request of the present round.
+    /// The request of the current round.
     request: Option<Request>,
     replan: PendingReplan,
-    /// The time by the monotonic clock, and by the clock with which values expire.
+    /// The monotonic time, and the time used for TTLs.
     now: Time,
     expiry_clock: Time,
     retry_at: Time,
@@ -89,11 +98,11 @@ pub struct Update {
 
 #[derive(Debug)]
 enum Round {
-    /// It waits for [`Operation::begin`].
+    /// Waiting for [`Operation::begin`].
     Queued,
-    /// It was outvoted, and waits until `retry_at`.
+    /// Outvoted, and waiting until `retry_at`.
     BackingOff,
-    /// The driver is to be asked for a ballot, or has been.
+    /// Waiting for the driver to supply a ballot.
     NeedsBallot,
     /// `newest` is the newest entry among the votes, and `floor` the highest floor of a voter without an entry.
     Prepare {
@@ -152,15 +161,15 @@ impl Operation {
         }
     }
 
-    /// Makes an update end as [`Outcome::Contended`] when it has met a rival. This is for clean-up: the rival is a client,
-    /// or does the same work.
+    /// Makes an update end as [`Outcome::Contended`] instead of backing off. Clean-up uses this, because its competitor
+    /// is either a client or another node doing the same work.
     pub(crate) fn give_way(&mut self) {
         if let Operation::Update(update) = self {
             update.gives_way = true;
         }
     }
 
-    /// Tells an update the monotonic time, and the time by which values expire. Call it before each poll.
+    /// Sets an update's monotonic time and the time used for TTLs. Call it before each poll.
     #[inline]
     pub(crate) fn set_clocks(&mut self, monotonic: Time, expiry_clock: Time) {
         if let Operation::Update(update) = self {
@@ -169,9 +178,9 @@ impl Operation {
         }
     }
 
-    /// Begins an attempt with the ballot that [`Step::NewBallot`] has asked for, under the driver's present `plan`.
+    /// Begins an attempt with the ballot that [`Step::NewBallot`] has asked for, under the driver's current `plan`.
     ///
-    /// The driver must drop the answers to earlier sends from now on.
+    /// The driver must drop the replies to earlier sends from now on.
     pub(crate) fn prepare(&mut self, plan: WritePlan, ballot: Version) {
         let Operation::Update(update) = self else { unreachable!("only an update asks for a ballot") };
         update.ballot = ballot;
@@ -233,7 +242,7 @@ impl Update {
                 self.round = Round::Accept { effect, is_announced: false };
             }
             (Round::Prepare { .. } | Round::Accept { .. }, VoteResult::Lost) => {
-                // A higher ballot helps only if the replicas that have not refused for good are a majority.
+                // A higher ballot helps only if a majority remains after the permanent failures.
                 if self.progress.tally_of(NodeList::NONE).verdict() == VoteResult::Lost {
                     return self.give_up();
                 }
@@ -273,8 +282,8 @@ impl Update {
         self.retry_at = self.now.plus(self.retry_every);
     }
 
-    /// Waits longer for answers if `entry` is large. Messages that are repeated faster than replicas can handle them would
-    /// only delay the first answer, until the deadline.
+    /// Lengthens the resend interval if `entry` is large. Resending faster than replicas can process the entry would
+    /// only delay the first reply past the deadline.
     fn allow_time_for(&mut self, entry: &Entry) {
         let retry_every = RETRY_EVERY.times(1 + (entry.data_bytes() / BYTES_PER_RETRY) as u64);
         if retry_every > self.retry_every {
@@ -283,8 +292,8 @@ impl Update {
         }
     }
 
-    /// Returns the entry that follows `newest`, and the effect for the client. Returns `None` if it is unknown whether a
-    /// write that was sent before has taken effect.
+    /// Returns the entry that follows `newest`, and the effect for the client. Returns `None` if it is unknown whether
+    /// a write that was sent before has taken effect.
     fn decide(&mut self, newest: Option<Entry>, floor: Version) -> Option<(Entry, Effect)> {
         let is_plain = newest.as_ref().is_some_and(|entry| entry.lineage.is_none());
         let mut old = newest.unwrap_or(Entry::new(None, floor, None));
@@ -296,12 +305,13 @@ impl Update {
         let kept = Entry { version: self.ballot, lineage: Some(lineage.clone()), ..old.clone() };
 
         let written = |(id, value): &(Version, Option<Value>)| Effect::Written { id: *id, value: value.clone() };
+        // An earlier attempt took effect after all. Report its result instead of applying the change again.
         if let Some(own) = self.sent.iter().find(|(id, _)| lineage.ids().contains(id)) {
             return Some((kept, written(own)));
         }
         if let Some(first) = self.sent.first().filter(|(id, _)| !lineage.reaches(*id)) {
-            // A put needs no old value, so it may count as overwritten by a newer put, which needed none either.
-            // But one from the future may have been acknowledged long before this put began.
+            // A put does not depend on the old value, so it can count as overwritten by a newer plain put. That does
+            // not hold for a put from the future, which may have been acknowledged long before this one began.
             let is_overwritten = is_plain && !is_from_future(old.version, self.expiry_clock);
             return (is_overwritten && matches!(self.goal, Goal::Put(_))).then(|| (kept, written(first)));
         }
@@ -325,14 +335,14 @@ impl Update {
         })
     }
 
-    /// Ends an attempt that was outvoted. The first may only have had too low a ballot, so the second follows at once.
+    /// Ends an outvoted attempt. The first retry is immediate, because the ballot may simply have been too low.
     fn back_off(&mut self) {
         self.round = if self.defeats == 0 { Round::NeedsBallot } else { Round::BackingOff };
         self.defeats += 1;
         // No two coordinators have the same ballot, so its hash is as good as a random number.
         let Version { time, coordinator, .. } = self.ballot;
         let random = xxh3_64_with_seed(&time.0.to_le_bytes(), coordinator.0.into());
-        // A rival needs two round trips without a new ballot. With shorter waits neither would ever get them.
+        // A competitor needs two undisturbed round trips. With shorter backoffs, neither side would ever finish.
         let round_trips = self.round_trip.unwrap_or(Duration::ZERO).times(1 << self.defeats.min(MAX_SLOW_DOUBLINGS));
         let limit = FIRST_BACKOFF.times(1 << self.defeats.min(MAX_DOUBLINGS)).max(round_trips);
         self.retry_at = self.now.plus(Duration::from_micros(1 + random % limit.as_micros()));
@@ -374,9 +384,9 @@ impl Update {
         let planned = self.progress.plan.epoch;
         let Some(replica) = self.progress.asked(from).filter(|replica| replica.is_pending()) else { return };
 
-        // Each arm gives the version that the ballot must reach for the answer to be a vote.
+        // `rival` is the version that our ballot must reach for this reply to count as a vote.
         let rival = match (answer, &mut self.round) {
-            // The driver's numbers for attempts wrap around. A reply to this attempt knows its ballot.
+            // The driver's attempt numbers wrap around, so also reject replies that predate our ballot.
             (Ok(Reply::Value { ballot, .. }), _) if ballot < self.ballot => return,
             (Ok(Reply::Stored { ballot, newer, .. }), _) if Some(ballot).max(newer) < Some(self.ballot) => return,
             (Ok(Reply::Value { entry, floor: own_floor, ballot, .. }), Round::Prepare { newest, floor }) => {
@@ -437,7 +447,7 @@ impl Update {
         match self.round {
             _ if now < self.retry_at || now >= self.deadline => {}
             Round::BackingOff => self.round = Round::NeedsBallot,
-            // The silent replicas would be needed all, and a higher ballot needs fewer.
+            // This attempt now depends on the silent replicas, whereas a higher ballot could succeed without them.
             Round::Prepare { .. } | Round::Accept { .. } if self.is_outvoted() => self.back_off(),
             Round::Prepare { .. } | Round::Accept { .. } => {
                 self.progress.retry();
@@ -449,11 +459,11 @@ impl Update {
     }
 }
 
-/// The wait after a defeat is random. Its limit starts here, near the time of an update, and doubles with each defeat.
+/// The base of the random backoff's limit, about the latency of an update. The limit doubles with each defeat.
 const FIRST_BACKOFF: Duration = Duration::from_millis(2);
-/// The limit stops at 64 ms, so that an update has about thirty attempts in a second.
+/// Caps the backoff at 64 ms, which allows about thirty attempts per second.
 const MAX_DOUBLINGS: u32 = 5;
-/// On a slow network the limit starts at a round trip instead, and stops at eight.
+/// On a slow network the backoff is measured in round trips instead, and capped at eight.
 const MAX_SLOW_DOUBLINGS: u32 = 3;
 /// The bytes of values that a slow replica handles in [`RETRY_EVERY`]: about 5 MB/s.
 const BYTES_PER_RETRY: usize = 256 << 10;

@@ -2,6 +2,16 @@
 //!
 //! [`QuorumWrite`] counts acknowledgements, and knows whether any replica may have applied the entry. `put.rs` and
 //! `get.rs` decide when to answer the client.
+//!
+//! Each replica goes through these states (`progress.rs` adds a detour for a replica in an older epoch):
+//!
+//! ```text
+//! Idle --> Due --send--> Sent --+--stored------------------> Done
+//!           ^             |     +--stored, higher ballot---> Outvoted  (does not count)
+//!           +----retry----+     +--version below its floor-> Floored   (may accept a higher version)
+//!                               +--it has a newer epoch----> Outdated  (waits for the next plan)
+//!                               +--any other refusal-------> Failed
+//! ```
 
 use super::FailureReason::{ReadOnly, Recovering, Refused, Stopped};
 use super::progress::ProgressState::{Done, Due, Failed, Floored, Idle, Outdated, Outvoted, Sent};
@@ -21,11 +31,11 @@ pub struct QuorumWrite {
     pub progress: ProgressTracker,
     /// The newest version above this one that a replica has.
     pub newer: Option<Version>,
-    /// The highest floor that has refused this version.
+    /// The highest [floor](crate::protocol#terms) that has refused this version.
     pub floor: Option<Version>,
     /// See [`Operation::heed_ballots`](super::Operation::heed_ballots).
     pub heeds_ballots: bool,
-    /// Set if answers from an epoch before that of the plan may count.
+    /// Set if replies from an earlier epoch may count towards the quorum.
     has_older_answers: bool,
     hinted: NodeList,
     /// Set if the write may have been applied in a way that `progress` no longer shows: by a node that has left the
@@ -69,8 +79,8 @@ impl QuorumWrite {
         self.send_to(|node| !absent.contains(node));
     }
 
-    /// Schedules the entry again for the silent replicas, and now also for those believed dead. If some replica may
-    /// have it, those whose floor refused it are asked again too: a repair may have copied it to them since.
+    /// Resends to the silent replicas, and now also sends to those believed dead. If any replica may have the entry,
+    /// also retries those whose floor refused it, because a repair may have copied it to them since.
     pub fn retry(&mut self) {
         self.progress.retry();
         self.send_to(|_| true);
@@ -80,7 +90,7 @@ impl QuorumWrite {
         }
     }
 
-    /// Returns the next replica that needs a hint: it lacks the entry, and has not refused it for good. Returns each
+    /// Returns the next replica that needs a hint: it lacks the entry, and has not refused it permanently. Returns each
     /// replica once. Without `is_over`, returns only replicas that were not asked.
     pub fn next_hint(&mut self, is_over: bool) -> Option<NodeId> {
         let needs_hint = |replica: &&ReplicaProgress| match replica.state {
@@ -99,7 +109,7 @@ impl QuorumWrite {
         self.progress.tally.ack(node);
     }
 
-    /// Handles the answer of a replica. A newer topology in it goes to `replan`.
+    /// Handles the reply from a replica. A newer topology in it goes to `replan`.
     #[inline]
     pub fn on_reply(&mut self, from: NodeId, answer: Result<Reply, Refusal>, replan: &mut PendingReplan) {
         match answer {
@@ -114,23 +124,23 @@ impl QuorumWrite {
         }
     }
 
-    /// Returns `true` if a reply with this ballot is no vote. Below a majority every reply is one.
+    /// Returns `true` if a reply with this ballot does not count as a vote. Writes below a majority ignore ballots.
     #[inline]
     pub fn is_below(&self, ballot: Version) -> bool {
         ballot > self.version && self.heeds_ballots && self.progress.plan.is_majority()
     }
 
-    /// Returns `true` if the answer of some replica was no vote.
+    /// Returns `true` if any replica replied with a higher ballot.
     pub fn is_outvoted(&self) -> bool {
         self.progress.iter().any(|replica| replica.state == Outvoted)
     }
 
     fn on_outvoted(&mut self, from: NodeId) {
-        // A vote that the replica cast before it prepared that ballot stays one: the prepare has seen the entry.
+        // An acknowledgement from before the prepare still counts, because the prepare has seen the entry.
         let Some(replica) = self.progress.asked(from).filter(|replica| replica.state != Done) else { return };
         replica.state = Outvoted;
         self.progress.tally.fail(from);
-        // The replica has merged the entry all the same.
+        // The replica has stored the entry anyway, so the write can no longer fail cleanly.
         self.left_behind = true;
     }
 
@@ -158,7 +168,7 @@ impl QuorumWrite {
                 self.floor = self.floor.max(Some(floor));
                 Floored
             }
-            // Late answers to an earlier plan or version.
+            // Late replies to an earlier plan or version.
             Refusal::Stale { .. } | Refusal::BelowFloor { .. } | Refusal::Behind { .. } => return,
             Refusal::NotReplica | Refusal::Restarted => Failed(Refused),
             Refusal::Recovering => Failed(Recovering),
@@ -177,8 +187,8 @@ impl QuorumWrite {
         }
     }
 
-    /// Continues under the newer `plan`. Acknowledgements stay where [`ProgressTracker::replan`] allows it; the other
-    /// replicas get the entry again. Returns `true` if they have stayed.
+    /// Continues under the newer `plan`, keeping acknowledgements where [`ProgressTracker::replan`] allows it and
+    /// resending to the other replicas. Returns `true` if the acknowledgements were kept.
     ///
     /// Starting over would be safe too, but could lose a quorum that this keeps: a replica may acknowledge and then
     /// die, and its death may be the reason for the new epoch.
@@ -189,8 +199,8 @@ impl QuorumWrite {
             *origin = Origin::Unconfirmed;
             may_keep_answers = false;
         }
-        // A vote from before the last epoch may be from before the copy, which brings a new owner the ballot. That was
-        // harmless while the old owners had to vote too.
+        // A new owner learns the key's ballot when the range is copied, and a vote from an older epoch may predate that
+        // copy. Such a vote was harmless only while the old owners had to vote too.
         if self.heeds_ballots && self.has_older_answers && self.new_owners(&plan).any(may_have_applied) {
             may_keep_answers = false;
         }
@@ -214,10 +224,11 @@ impl QuorumWrite {
         answers_stay
     }
 
-    /// Returns `true` if a new owner that may have the entry takes over in `plan`, and no old owner has acknowledged it.
+    /// Returns `true` if a new owner that may have the entry takes over in `plan`, and no old owner has acknowledged
+    /// it.
     ///
-    /// A new owner takes any version until the first page brings the floor. The entry may be below that floor, and then
-    /// the page or a later repair drops it. Only the acknowledgement of an old owner rules that out.
+    /// A new owner accepts any version until the first copied page brings the range's floor. If the entry is below that
+    /// floor, the page or a later repair drops it. Only an old owner's acknowledgement rules that out.
     fn rests_on_new_owner(&self, plan: &WritePlan) -> bool {
         let is_old = |replica: &ReplicaProgress| self.progress.plan.current.replicas.contains(replica.node);
         self.new_owners(plan).any(may_have_applied)
@@ -230,7 +241,8 @@ impl QuorumWrite {
         self.progress.iter().filter(move |replica| new.contains(replica.node))
     }
 
-    /// Starts over under `plan` with the higher `version`. No answer stays, but clients may have seen the old version.
+    /// Restarts under `plan` with a higher `version`. All replies are discarded, but readers may have seen the old
+    /// version.
     pub fn restart(&mut self, plan: WritePlan, version: Version) {
         self.left_behind |= !self.is_untouched();
         self.progress = ProgressTracker::new(plan, self.progress.absent, ());
@@ -240,7 +252,7 @@ impl QuorumWrite {
         self.resend();
     }
 
-    /// Updates the request to the present plan and version, and schedules it.
+    /// Updates the request to the current plan and version, and schedules it.
     fn resend(&mut self) {
         if let Request::Put { epoch, entry, .. } = &mut self.request {
             *epoch = self.progress.plan.epoch;
@@ -249,18 +261,18 @@ impl QuorumWrite {
         self.send_to_alive();
     }
 
-    /// Returns `true` if no replica has applied the write or ever will: nothing was sent, or every copy was refused
-    /// before it was applied (KV-6).
+    /// Returns `true` if no replica has applied the write or ever will: nothing was sent, or every copy was refused.
+    /// Only such a write may be reported as failed (KV-6).
     pub fn is_untouched(&self) -> bool {
         !self.left_behind && !self.progress.iter().any(may_have_applied)
     }
 
-    /// Returns `true` if outstanding answers can still show that no replica has applied the write.
+    /// Returns `true` if outstanding replies can still show that no replica has applied the write.
     pub fn may_prove_untouched(&self) -> bool {
         !self.left_behind && self.progress.iter().all(|replica| replica.is_pending() || !may_have_applied(replica))
     }
 
-    /// Returns `true` if a quorum has stored the entry, or has named a version that it must be above.
+    /// Returns `true` if a quorum has either stored the entry or reported a version that it must exceed.
     pub fn has_heard_quorum(&self) -> bool {
         let heard = self.progress.nodes(|replica| matches!(replica.state, Done | Floored));
         self.progress.tally_of(heard).verdict() == VoteResult::Won

@@ -1,41 +1,42 @@
-//! Rebalancing: takes the cluster from one ring to the next, without failing a read or a write.
+//! Rebalancing: moves the cluster from one ring to the next, without failing a read or a write.
 //!
-//! | stage | writes go to | reads ask | ends when |
+//! Only the token ranges whose replica set differs between the two rings move. [`Ring::diff`](crate::Ring::diff)
+//! computes them, and [`Topology::moves`] holds the result. On a join, the new node copies each range that it gains
+//! from the replica that it displaces, which later discards the range. All other data stays where it is.
+//!
+//! Nodes cannot all switch rings at the same instant, so the leader takes them through four stages:
+//!
+//! ```text
+//! old ring --> Fencing --> Copying --> ReadBoth --> Retiring --> new ring
+//!    ^            |           |
+//!    +------------+-----------+  abort: a required node is silent (it has timed out or refused)
+//! ```
+//!
+//! | stage | writes go to | reads ask | purpose |
 //! |---|---|---|---|
-//! | Fencing | old and new | old | a majority of both sets of every moving range has durably raised the epoch |
-//! | Copying | old and new | old | the last page is absorbed and synced |
-//! | ReadBoth | old and new | R of old and R of new | fenced as above |
-//! | Retiring | new | new | fenced, and the old owners have pushed what the new ones do not confirm, and discarded it |
+//! | Fencing | old and new owners | old | no more writes can bypass the new owners |
+//! | Copying | old and new | old | the new owners receive the existing data, and fsync it |
+//! | ReadBoth | old and new | old and new | no more reads can rely on the old owners alone |
+//! | Retiring | new | new | the old owners push whatever the new ones still lack, then discard the range |
 //!
-//! Each stage is a topology with the next epoch. It is published, then sent to every node as a fence, and only then acted
-//! on. The last topology has no stage, and only needs to be announced. Clearing the data and replacing voters consist of
-//! that last step alone, after a fence of the present topology.
+//! Each stage is a topology with the next *epoch*, or version number. The leader first *publishes* it, which commits it
+//! through Raft. It then *fences* the nodes: each persists the topology, and from then on refuses requests from older
+//! epochs. Once a majority of both the old and the new owners of every moving range is fenced, an outdated coordinator
+//! cannot reach a quorum, and the stage's work can begin. [`Rebalance::advance`] lists every transition. If the leader
+//! crashes, its successor resumes from the committed stage.
 //!
-//! A clear needs every member, as Cassandra's `TRUNCATE` does, because clocks may differ by any amount. At the first fence
-//! it learns which versions it must cover, and a write at level ONE may exist on any single node. At the second, each
-//! node learns the version above which it must write. A node that misses that could acknowledge a write below it, so it
-//! is reported as [left out](super::TransferStats::left_out), and the clear counts as indeterminate.
-//!
-//! A confirmation names every key, so for small values it takes more bytes than the copy did. If more than a page has
-//! moved, Retiring therefore compares digests first, and an old owner pushes only the ranges that differ. Those include the
-//! ranges that clients have written to since the fence.
-//!
-//! Until ReadBoth is published the change can abort, by publishing the old ring again. After that it only goes forward.
-//! A leaving node that falls silent before ReadBoth stays: a write acknowledged at level ONE may exist only there.
-//! It also stays if all other nodes have lost their votes.
-//!
-//! A forced removal may take away a majority of a range's owners, so only the new owners need a majority at a fence. Each
-//! new owner merges from all survivors, and the survivors merge from each other. Afterwards every quorum holds the
-//! newest version that survived.
-//!
-//! A change that only goes forward may lack a majority for ever. The operator then names the dead nodes in a forced
-//! removal, and the change gives up on them: a set of owners is also enough if all its other nodes answer. No node that
-//! runs is then left behind a fence, and every new owner that runs gets what the old ones hold. The new ring has had all
-//! acknowledged writes since ReadBoth, so it loses no more than if the nodes had died after the change. The removal
-//! follows as a change of its own. Only the leader knows whom it has given up: the next one waits until it is told again.
-//!
-//! The last node leaves only if it holds no value. It is checked behind the last fence, and otherwise the old ring
-//! returns. No other node can have served a read meanwhile, so this is the one safe abort after ReadBoth.
+//! # Special cases
+//! - **A removal** aborts if the leaving node falls silent before ReadBoth, because it may hold the only copy of a
+//!   write at level ONE. It also aborts if none of the remaining nodes can vote.
+//! - **The last node** may leave only if it holds no value, which is checked after the Retiring fence. No other node
+//!   can have served a read, so this is the one safe abort after ReadBoth.
+//! - **A forced removal** may take away most owners of a range, so a fence needs a majority of the new owners only. New
+//!   owners and survivors merge from all survivors, so that every quorum holds the newest surviving version.
+//! - **A stuck change** can no longer abort, but has lost a majority. When the operator force-removes the dead nodes,
+//!   the change gives up on them and requires all other owners instead; the removal then runs as a separate change. The
+//!   new ring has had every acknowledged write since ReadBoth, so it loses no more than if the nodes had died later.
+//!   The decision is not persisted, so a new leader must be told again.
+//! - **Clearing the data and replacing voters** have no stages: fence, publish one topology, and fence again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -47,16 +48,16 @@ use crate::protocol::message::Request;
 use crate::ring::topology::{Stage, Topology, TopologyRecord};
 use crate::types::{Level, NodeId, RangeDigest, Replicas, Time, TokenRange, Version};
 
-/// The machine that publishes topologies.
+/// The state of a rebalance. The current stage and phase, and the requests in flight, are in [`ChangeRun`].
 #[derive(Debug, Default)]
 pub struct Rebalance {
     /// True if copying was started before. Keys that arrive again must not be counted again.
     has_copied: bool,
-    /// The silent node because of which the old ring was published again.
+    /// The silent node that caused an abort.
     aborted_by: Option<NodeId>,
-    /// The least version of a clear, until its topology is published.
+    /// The minimum version that a clear must cover, until its topology is published.
     clears: Option<Version>,
-    /// True once that topology is published.
+    /// True once the clear's topology is published.
     has_cleared: bool,
     /// The digests that old and new owners have sent since the fence of [`Stage::Retiring`].
     digests: BTreeMap<NodeId, BTreeMap<TokenRange, RangeDigest>>,
@@ -90,7 +91,7 @@ impl Rebalance {
         RingChange { run: ChangeRun::new(topology, now), machine: ChangeMachine::Rebalance(self) }
     }
 
-    /// Starts the phase after the one that is complete. Returns false if the change has to wait.
+    /// Starts the next phase once the current one is complete. Returns false if the change has to wait.
     pub fn advance(&mut self, run: &mut ChangeRun) -> bool {
         let stage = run.topology.stage();
         if run.phase == ChangePhase::Fence
@@ -111,12 +112,14 @@ impl Rebalance {
         match (stage, &run.phase) {
             (Some(Stage::Fencing), ChangePhase::Fence) => publish_stage(run, Stage::Copying),
             (Some(Stage::Copying), ChangePhase::Fence) => self.start_copying(run),
+            // The copies must be durable before any read depends on them.
             (Some(Stage::Copying), ChangePhase::Stream) => run.sync(BTreeMap::new()),
             (Some(Stage::Copying), ChangePhase::Sync) => publish_stage(run, Stage::ReadBoth),
             (Some(Stage::ReadBoth), ChangePhase::Fence) => publish_stage(run, Stage::Retiring),
             (Some(Stage::Retiring), ChangePhase::Fence) => self.start_retiring(run),
             (Some(Stage::Retiring), ChangePhase::Digest) => self.push_differences(run),
             (Some(Stage::Retiring), ChangePhase::Stream) => self.sync_new_owners(run),
+            // Only now, after the new owners' fsync, is it safe to delete the old copies.
             (Some(Stage::Retiring), ChangePhase::Sync) => discard_lost_ranges(run),
             (Some(Stage::Retiring), ChangePhase::Finish) => publish_new_ring(run),
             (None, ChangePhase::Fence) => match self.clears.take() {
@@ -128,7 +131,7 @@ impl Rebalance {
         true
     }
 
-    /// Aborts, copies from other donors, goes on without `node`, or waits for it. `is_new`: it was not silent before.
+    /// Handles a silent node: aborts, switches donors, skips the node, or waits. `is_new` is false on repeated calls.
     pub fn on_silence(&mut self, run: &mut ChangeRun, node: NodeId, is_new: bool) {
         let receives = run.unfinished_streams().any(|stream| stream.receiver == node);
         let donates = run.unfinished_streams().any(|stream| stream.donor == node);
@@ -136,6 +139,7 @@ impl Rebalance {
             (Some(Stage::Copying), ChangePhase::Stream) if receives || is_leaving(run, node) => self.abort(run, node),
             (Some(Stage::Copying), ChangePhase::Stream) if donates && is_new => self.start_copying(run),
             (Some(Stage::Copying), ChangePhase::Sync) => self.abort(run, node),
+            // A node that misses its discard hands the ranges off when it returns.
             (_, ChangePhase::Finish) => run.leave_out(node),
             _ if is_handing_over(run) && new_owners_answer(run) => run.leave_out(node),
             _ => {}
@@ -145,7 +149,7 @@ impl Rebalance {
     /// Handles the digests with which `node` has answered `request`.
     pub fn on_digests(&mut self, run: &mut ChangeRun, node: NodeId, request: &Request, digests: Vec<RangeDigest>) {
         if is_last_node_leaving(run) {
-            // It stays if it holds a value, or may have lost one.
+            // The last node must stay if it holds a value, or may have lost one.
             let has_value = digests.iter().any(|digest| digest.versions > digest.tombstones);
             let stays = has_value || run.recovering.contains(&node);
             if stays { self.abort(run, node) } else { run.stream(StreamPlan::default()) }
@@ -174,16 +178,17 @@ impl Rebalance {
                     return Err(gainer);
                 }
                 let donors = choose_donors(run, &moved.old, losers.as_slice().get(index))?;
+                // Both kinds send every entry. `Merge` counts only new keys, because some may arrive twice.
                 let kind = if donors.len() == 1 && !self.has_copied { StreamKind::Copy } else { StreamKind::Merge };
                 for donor in donors {
-                    // A recovering node refuses pages of values: they would pass for those of a sound node.
+                    // A recovering donor refuses to serve full pages, because its data may be incomplete.
                     let kind = if is_forced(run) && run.recovering.contains(&donor) { StreamKind::Push } else { kind };
                     plan.add(kind, &[donor], &[gainer], moved.range);
                 }
             }
 
             if is_forced(run) {
-                // The quorum of a write may be gone with the dead, and a new quorum could miss the survivor that has it.
+                // A write may now be on a single survivor, which a new quorum could miss.
                 let survivors = moved.old.without(&losers);
                 plan.add(StreamKind::Push, survivors.as_slice(), survivors.as_slice(), moved.range);
             } else if gainers.is_empty() {
@@ -194,29 +199,31 @@ impl Rebalance {
         Ok(plan)
     }
 
-    /// Starts the last hand-over: each old owner pushes what the new ones do not confirm.
+    /// Starts the final handover: each old owner lists its keys, and pushes the entries that a new owner lacks.
     fn start_retiring(&mut self, run: &mut ChangeRun) {
-        // The stage begins again after a node has restarted, and that node may have lost what it had.
+        // The stage is repeated when a node restarts, and the restart may have invalidated that node's digests.
         self.digests.clear();
 
         let record = run.topology.record();
         let copied: u64 = run.moved.pairs.values().map(|pair| pair.keys).sum();
         if is_last_node_leaving(run) {
-            // The fence follows every write there was, so its digest is final.
+            // No write can succeed after the fence, so this digest is final.
             let request = Request::Digest { epoch: record.epoch, groups: vec![Arc::from([TokenRange::ALL])] };
             let requests: Vec<_> = record.members.iter().map(|member| (member.id, request.clone())).collect();
             run.enter(ChangePhase::Digest, requests);
         } else if copied > run.limits.page_keys as u64 {
+            // For small values, listing every key costs more than the copy did. Compare range digests (checksums)
+            // first.
             request_digests(run);
         } else {
             self.push_differences(run);
         }
     }
 
-    /// Streams each range from its old owners to its new ones, unless their digests have shown that they hold the same.
+    /// Streams each range from its old owners to its new ones, unless their digests match.
     ///
-    /// An old owner takes no write behind the fence, and a new one syncs before it sends a digest. So equal digests prove
-    /// as much as a confirmation.
+    /// An old owner accepts no writes after the fence, and a new owner fsyncs before it sends a digest. So matching
+    /// digests prove as much as a key-by-key comparison.
     fn push_differences(&self, run: &mut ChangeRun) {
         let mut plan = StreamPlan::default();
         for moved in run.topology.moves() {
@@ -233,13 +240,17 @@ impl Rebalance {
         run.stream(plan);
     }
 
-    /// Syncs the receivers. A node that has sent digests is asked too: its answer shows whether it has restarted since.
+    /// Makes the receivers fsync. Nodes that only sent digests are asked too, to detect whether they have restarted
+    /// since.
     fn sync_new_owners(&self, run: &mut ChangeRun) {
         let sync = Request::Sync { epoch: run.topology.epoch(), floors: Vec::new() };
         run.sync(self.digests.keys().map(|&node| (node, sync.clone())).collect());
     }
 
-    /// Publishes a clear, if every member has told its newest version.
+    /// Publishes a clear, if every member reported its newest version at the fence.
+    ///
+    /// Like Cassandra's `TRUNCATE`, this needs every member: clock skew is unbounded, and a write at level ONE may
+    /// exist on any single node.
     fn clear(&mut self, run: &mut ChangeRun, before: Version) {
         if let Some(&silent) = run.silent.first() {
             return run.give_up(silent);
@@ -252,6 +263,8 @@ impl Rebalance {
     /// Ends the change, once its last topology is announced. The new ring may need other voters first.
     fn finish(&self, run: &mut ChangeRun) {
         if self.has_cleared {
+            // A node that missed this fence could still acknowledge a write below the cleared version, so reporting it
+            // makes the clear indeterminate.
             run.moved.left_out = run.silent.clone();
         }
         let record = run.topology.next_record();
@@ -269,11 +282,11 @@ impl Rebalance {
     }
 }
 
-/// Returns a silent node without which a complete fence does not hold.
+/// Returns a silent node that the fence cannot do without.
 ///
-/// With a stage, the fence needs the leaving node, and a majority of the old and of the new owners of every moving range.
-/// Without a stage one node is enough: its log tells the others after a restart. With none, the decision would be lost,
-/// and files released that the logs still name.
+/// During a stage, the fence needs the leaving node and a majority of both the old and the new owners of every moving
+/// range. The final topology needs only one node, whose WAL informs the others after a restart. With none, the decision
+/// would be lost, and files that the WALs still refer to would be deleted.
 fn missing_at_fence(run: &ChangeRun) -> Option<NodeId> {
     let lacks = |set: &Replicas, node| set.contains(node) && !run.has_majority(set);
     let is_short = |node| {
@@ -285,8 +298,8 @@ fn missing_at_fence(run: &ChangeRun) -> Option<NodeId> {
     })
 }
 
-/// Returns a node that stays, if all that stay have lost their votes and the change can still abort. The new ring would
-/// have no voter.
+/// Returns a remaining node if the new ring would have no voter and the change can still abort. A node may not vote
+/// after losing its election state.
 fn staying_without_vote(run: &ChangeRun) -> Option<NodeId> {
     let record = run.topology.record();
     let stage = run.topology.stage();
@@ -295,10 +308,11 @@ fn staying_without_vote(run: &ChangeRun) -> Option<NodeId> {
     if can_abort && staying().all(|node| run.lost_vote.contains(&node)) { staying().next() } else { None }
 }
 
-/// Chooses the `old` owners that a new owner copies from (MOVE-2). An error names a silent node that is needed.
+/// Chooses the `old` owners that a new owner copies from, so that every new quorum has all acknowledged writes
+/// (MOVE-2). An error names a silent node that is needed.
 ///
-/// The new owner copies from the replica that it has `replaced`. If that one is silent, it merges from a majority. If it
-/// replaces nobody, it merges from all.
+/// The `replaced` replica is enough, because the new owner takes its place in every quorum. If that replica is silent,
+/// the new owner merges from a majority. If it replaces nobody, it merges from all old owners.
 fn choose_donors(run: &ChangeRun, old: &Replicas, replaced: Option<&NodeId>) -> Result<Vec<NodeId>, NodeId> {
     let answering = run.answering(old);
     let count = match (replaced, old.without(&answering).as_slice()) {
@@ -338,7 +352,7 @@ fn is_last_node_leaving(run: &ChangeRun) -> bool {
     run.topology.record().next_members().is_empty() && !is_forced(run)
 }
 
-/// Returns true during the last hand-over, from which there is no way back.
+/// Returns true during the final handover, which cannot be aborted.
 pub fn is_handing_over(run: &ChangeRun) -> bool {
     run.topology.stage() == Some(Stage::Retiring)
         && match run.phase {
@@ -348,8 +362,8 @@ pub fn is_handing_over(run: &ChangeRun) -> bool {
         }
 }
 
-/// Fences the nodes that were left out, if the last hand-over lacks a majority. One of them may be back, while the node
-/// that the change waits for never returns.
+/// Fences the skipped nodes again if the final handover lacks a majority. One of them may have recovered, whereas the
+/// node that the change is waiting for may never return.
 pub fn probe_silent_nodes(run: &mut ChangeRun) {
     if is_handing_over(run) && !new_owners_answer(run) {
         let left_out = run.silent_targets().filter(|&node| run.inflight.values().all(|sent| sent.to != node));

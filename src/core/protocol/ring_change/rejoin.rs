@@ -1,19 +1,25 @@
-//! Brings one node back in line with the ring in force: fence, stream, sync, finish.
+//! Brings one node up to date with the current ring.
+//!
+//! ```text
+//! hand-off:  Fence --> Stream --> Sync --> Finish (discard)
+//! restore:   Fence --> [Publish --> Fence] --> Stream --> Sync --> [Stream --> Sync] --> Finish (serve reads)
+//!                       online only                                 prune, if too few replicas are healthy
+//! ```
 //!
 //! A node that missed a ring change hands off the ranges that it no longer owns. A node that lost data restores its
 //! ranges from the other replicas. Neither changes the ring, so a new leader simply starts again.
 //!
-//! # Writes under way during a restore
+//! # Concurrent writes
 //! A node may acknowledge a write, lose it, and be restored before any donor has that write. If a donor then
 //! acknowledged it too, the coordinator would count a quorum with one copy missing (Michael et al., "Recovering Shared
-//! Objects Without Stable Storage", 2017). So a restore raises the epoch before it copies. A donor has either stored such
-//! a write before its fence, or refuses it. After a refusal the coordinator asks all replicas anew.
+//! Objects Without Stable Storage", 2017). So a restore raises the epoch before it copies. A donor has either stored
+//! such a write before the [fence](crate::protocol#terms), or refuses it, and the coordinator then starts over.
 //!
-//! # Deletes that a node has lost
-//! An old log may hold a value whose tombstone the donors have purged since. No page can replace that value, and it would
-//! come back once the donors leave the ring. So a restore also shows the node's versions to its donors, and the node
-//! drops those that their floors cover. If other replicas have lost data too, they may push such a value themselves. The
-//! versions are then shown last, to all replicas.
+//! # Lost deletes
+//! An old WAL may hold a value whose tombstone the donors have since purged. Copying cannot overwrite that value, and
+//! it would reappear once the donors left the ring. So a restore also *prunes*: the node sends its versions to the
+//! donors, and drops those that their floors prove deleted. Other replicas that have lost data may push such values
+//! themselves, so in that case pruning runs last, against all replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,14 +31,14 @@ use crate::protocol::message::Request;
 use crate::ring::topology::Topology;
 use crate::types::{Level, NodeId, Replicas, Time, TokenRange};
 
-/// The machine that serves one node.
+/// The state of a hand-off or a restore.
 #[derive(Debug)]
 pub struct Rejoin {
     node: NodeId,
     kind: RejoinKind,
-    /// True once a new epoch was published after the node's present run had answered.
+    /// True once a new epoch has been published since the node's last restart.
     has_raised_epoch: bool,
-    /// True if the deleted values have yet to be dropped when the running streams are synced.
+    /// True if pruning must still follow the current streams.
     prunes_last: bool,
 }
 
@@ -42,7 +48,7 @@ pub enum RejoinKind {
     /// The node pushes what it holds outside its ranges to the owners, and discards it.
     HandOff,
     /// The node merges its ranges from the replicas that answer, unless it has lost synced records and they are too
-    /// few. No operation is under way.
+    /// few. No operation is in progress.
     OfflineRestore,
     /// Like `OfflineRestore`, but raises the epoch first, and aborts rather than risk the loss of a write that a silent
     /// replica may hold.
@@ -54,7 +60,7 @@ impl Rejoin {
         Rejoin { node, kind, has_raised_epoch: false, prunes_last: false }
     }
 
-    /// Starts by fencing the node. A restore fences all its fellow replicas too, to learn which of them are sound.
+    /// Starts by fencing the node. A restore fences all its fellow replicas too, to learn which of them are healthy.
     pub fn start(self, topology: Arc<Topology>, now: Time) -> RingChange {
         let targets: BTreeSet<NodeId> = match self.kind {
             RejoinKind::HandOff => [self.node].into(),
@@ -65,7 +71,7 @@ impl Rejoin {
         RingChange { run, machine: ChangeMachine::Rejoin(self) }
     }
 
-    /// Starts the phase after the one that is complete. Returns false if the change has to wait.
+    /// Starts the next phase once the current one is complete. Returns false if the change has to wait.
     pub fn advance(&mut self, run: &mut ChangeRun) -> bool {
         let node = self.node;
         let epoch = run.topology.epoch();
@@ -101,7 +107,7 @@ impl Rejoin {
         true
     }
 
-    /// Gives up, goes on without `silent`, or chooses other donors. `is_new`: it was not silent before.
+    /// Handles a silent node: gives up, skips it, or switches donors. `is_new` is false on repeated calls.
     pub fn on_silence(&mut self, run: &mut ChangeRun, silent: NodeId, is_new: bool) {
         if silent == self.node {
             run.give_up(silent);
@@ -125,15 +131,15 @@ impl Rejoin {
         }
     }
 
-    /// Merges each range from N - W + 1 sound replicas, which meet every write quorum. If some range has fewer, the other
-    /// replicas send what they still have too, with their floors. Without those the node could acknowledge a put that the
-    /// next repair drops, or take a deleted value from a late hint.
+    /// Merges each range from N - W + 1 healthy replicas, which overlap every write quorum. If any range has fewer, the
+    /// other replicas also send their remaining data and their floors. Without the floors, the node could acknowledge a
+    /// put that the next repair drops, or accept a deleted value from a late hint.
     fn start_restoring(&mut self, run: &mut ChangeRun) {
         let node = self.node;
         let is_sound =
             |owner: &NodeId| *owner != node && !run.silent.contains(owner) && !run.recovering.contains(owner);
 
-        // One short range decides for all ranges, so both plans are built.
+        // One range with too few donors changes the plan for all ranges, so build both plans.
         let mut from_sound = StreamPlan::default();
         let mut from_all = StreamPlan::default();
         let mut is_short = false;
@@ -147,8 +153,8 @@ impl Rejoin {
             from_all.add(StreamKind::Salvage, owners.without(&donors).as_slice(), &[node], range);
         }
 
-        // A silent replica may hold an acknowledged write that the others lack. If the node has lost synced records, its
-        // floors could later pass for proof that this write was deleted.
+        // A silent replica may hold an acknowledged write that the others lack. If the node has lost synced records,
+        // its floors could later be mistaken for proof that this write was deleted.
         let is_online = self.kind == RejoinKind::OnlineRestore;
         let awaited = run.silent_targets().next();
         if is_short
@@ -160,7 +166,7 @@ impl Rejoin {
         }
 
         if is_online {
-            // The new epoch shuts out the writes under way: see the module's page. Its fence leads here again.
+            // Fence off concurrent writes first (see the module docs). This function runs again after that fence.
             if !self.has_raised_epoch {
                 self.has_raised_epoch = true;
                 run.publish(run.topology.next_record());

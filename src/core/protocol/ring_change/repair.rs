@@ -1,21 +1,26 @@
-//! Anti-entropy: compares the owners of each range by digests, makes them equal, and raises their floors.
+//! Anti-entropy: compares the owners of each range by digests, synchronizes them, and raises their floors.
 //!
-//! The comparison goes top down. Ranges with the same owners form a group, and each owner sends a digest of the group. If
-//! the digests differ, the group is cut into [parts](crate::types::Limits::repair_parts), which are compared in turn. This
-//! ends when a part has few entries or cannot be cut. Only these parts are streamed. So equal owners cost one message each
-//! way, and a missing entry costs a few more.
+//! ```text
+//! Fence --> Digest --> [Promise --> Digest] --> [Digest ...] --> Stream --> Sync --> [Finish]
+//!                       if floors will rise      narrow down                          raise floors, or expire values
+//! ```
 //!
-//! A group with tombstones gets a floor at the time when the pass began. That needs all members to take part, and none
-//! to be recovering or to hold foreign data: a former owner may have a write that no owner has. First the owners promise,
-//! durably, to refuse older writes. The comparison that follows therefore sees everything that can ever exist. Once every
-//! owner has synced, a key that it lacks at or below the floor is known to be deleted, so tombstones need no grace
-//! period. If a member falls silent before that, the pass raises no floor; the promises stay, and are harmless.
+//! The comparison is top-down, as in a Merkle tree. Ranges with the same owners form a group, and each owner sends a
+//! digest of the group. If the digests differ, the group is split into [parts](crate::types::Limits::repair_parts),
+//! recursively, until a part has few entries or cannot be split. Only those parts are streamed, so identical owners
+//! cost one round trip each, and a missing entry costs a few more.
 //!
-//! A pass without floors still frees the bytes of expired values: the owners replace them with tombstones. The slowest
-//! clock among at least two of them decides, so that one clock that is ahead destroys no value.
+//! A group with tombstones gets a [floor](crate::protocol#terms) at the start time of the pass. All members must take
+//! part, and none may be recovering or hold foreign data, because a former owner may have a write that the owners lack.
+//! The owners first promise durably to refuse older writes, so the next comparison sees every write that the floor will
+//! cover. Once all owners have fsynced, a key that is missing at or below the floor is known to be deleted, so
+//! tombstones need no grace period. If a member falls silent earlier, no floor is raised; the promises are harmless.
 //!
-//! Caveats: a digest is not a snapshot, so a write in flight may cause a needless stream. A put that meets the promise at
-//! only some replicas may end as indeterminate. The count of tombstones is that of the owner with the most.
+//! A pass that cannot raise floors still frees space by replacing expired values with tombstones. It uses the slowest
+//! clock of at least two owners, so that a single fast clock cannot destroy a value.
+//!
+//! Caveats: a digest is not a snapshot, so a write in flight may cause a needless stream. A put that only some replicas
+//! refuse because of the promise may be indeterminate. The reported tombstone count is the maximum over the owners.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -28,7 +33,7 @@ use crate::protocol::message::Request;
 use crate::ring::topology::Topology;
 use crate::types::{NodeId, RangeDigest, Time, Token, TokenRange, Version};
 
-/// The machine that makes owners equal.
+/// The state of one repair pass.
 #[derive(Debug, Default)]
 pub struct Repair {
     groups: Vec<OwnerGroup>,
@@ -36,7 +41,7 @@ pub struct Repair {
     parts: BTreeMap<Token, DigestPart>,
     /// The parts whose owners differ and that are not cut further.
     unequal: Vec<DigestPart>,
-    /// The time of the new floors, by the clock of versions.
+    /// The timestamp of the new floors. It is comparable with versions, not with monotonic time.
     floor: Time,
     may_raise_floors: bool,
     /// True if an owner has reported tombstones or expired values.
@@ -54,7 +59,7 @@ struct OwnerGroup {
     owners: Vec<NodeId>,
     ranges: Vec<TokenRange>,
     gets_floor: bool,
-    /// The most collectable tombstones at any one owner.
+    /// The largest number of purgeable tombstones at any one owner.
     tombstones: u64,
 }
 
@@ -79,7 +84,7 @@ impl Repair {
         RingChange { run, machine: ChangeMachine::Repair(self) }
     }
 
-    /// Starts the phase after the one that is complete. Returns true: a repair never waits for a silent node.
+    /// Starts the next phase once the current one is complete. Always returns true: a repair skips silent nodes.
     pub fn advance(&mut self, run: &mut ChangeRun) -> bool {
         let epoch = run.topology.epoch();
         let version = Version { time: self.floor, ..Version::ZERO };
@@ -100,10 +105,10 @@ impl Repair {
                 }
             }
             ChangePhase::Digest => self.narrow_down(run),
-            // The earlier digests do not count: only now can nothing be added unseen.
+            // Compare again, because an old write may have arrived between the first digests and the promise.
             ChangePhase::Promise => self.compare_groups(run, |group| group.gets_floor),
-            // A floor says that all owners have synced what it covers. A promise syncs too. A node that has lost power
-            // since its first promise refuses the second, and then no floor is raised.
+            // A floor asserts that everything it covers is durable on all owners. Repeating the promise forces an
+            // fsync, and a node that has lost power since the first one refuses it, so that no floor is raised.
             ChangePhase::Stream if self.has_promised => run.sync(self.floor_requests(promise)),
             ChangePhase::Stream => run.sync(self.floor_requests(|_| Request::Sync { epoch, floors: Vec::new() })),
             ChangePhase::Sync if self.may_raise_floors => {
@@ -111,7 +116,7 @@ impl Repair {
                 let raises = self.floor_requests(|ranges| Request::RaiseFloor { epoch, ranges, version });
                 run.enter(ChangePhase::Finish, raises);
             }
-            // It takes the clocks of two owners to expire values, so that one clock that is ahead destroys none.
+            // Expiry needs two owners' clocks, so that a single fast clock cannot destroy a value.
             ChangePhase::Sync if self.has_dead_entries && self.owners().len() > 1 => {
                 let expire = Request::Expire { epoch, by: self.floor };
                 run.enter(ChangePhase::Finish, self.owners().into_iter().map(|owner| (owner, expire.clone())));
@@ -121,7 +126,7 @@ impl Repair {
         true
     }
 
-    /// Goes on without `node`, and without raising floors.
+    /// Continues without `node`, and without raising floors.
     pub fn on_silence(&mut self, run: &mut ChangeRun, node: NodeId) {
         for group in &mut self.groups {
             group.owners.retain(|&owner| owner != node);
@@ -183,7 +188,7 @@ impl Repair {
     /// Requests digests of the whole of each group that `selects` accepts.
     fn compare_groups(&mut self, run: &mut ChangeRun, selects: impl Fn(&OwnerGroup) -> bool) {
         for (index, group) in self.groups.iter().enumerate().filter(|(_, group)| selects(group)) {
-            // A single owner is equal to itself, but its digest also reports its clock and its dead entries.
+            // A sole owner has nothing to compare with, but its digest also reports its clock and its tombstones.
             let chunks = group.ranges.chunks(run.limits.digest_ranges);
             self.parts.extend(chunks.filter_map(|ranges| new_part(index, ranges.into())));
         }
@@ -245,7 +250,7 @@ impl Repair {
         by_owner.into_iter().map(|(owner, ranges)| (owner, request(join_adjacent(ranges).into()))).collect()
     }
 
-    /// Cuts the parts whose owners differ and compares the pieces. If none is left to cut, streams the unequal parts.
+    /// Splits the parts whose digests differ and compares the pieces. When nothing is left to split, starts streaming.
     fn narrow_down(&mut self, run: &mut ChangeRun) {
         for part in mem::take(&mut self.parts).into_values() {
             let owners = self.groups[part.group].owners.iter();

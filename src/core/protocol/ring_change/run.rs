@@ -1,7 +1,11 @@
 //! The state that all three machines share: the phase, the requests in flight, the fence and the streams.
 //!
-//! A machine starts a phase by one call, such as [`ChangeRun::fence`] or [`ChangeRun::stream`]. It is asked for the next
-//! one when [`ChangeRun::is_phase_complete`].
+//! ```text
+//! Publish --poll--> Publishing --committed--> Fence --> Digest --> Promise --> Stream --> Sync --> Finish --> Over
+//! ```
+//!
+//! After `Fence`, each machine skips or repeats phases as it needs. It starts a phase with one call, such as
+//! [`ChangeRun::stream`], and is asked for the next when [`ChangeRun::is_phase_complete`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,7 +21,7 @@ use crate::types::{Duration, Level, Limits, NodeId, Replicas, Time, TokenRange, 
 /// An unanswered request is sent again after this time.
 pub const RESEND_AFTER: Duration = Duration::from_millis(100);
 
-/// The step that a change is at. Each stage of a rebalance goes through several of them.
+/// The current phase of a change. Each stage of a rebalance goes through several phases.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ChangePhase {
     /// The topology has yet to be handed to the driver.
@@ -26,13 +30,13 @@ pub enum ChangePhase {
     Publishing,
     /// Nodes durably raise their epoch, which shuts out coordinators with an older topology.
     Fence,
-    /// Owners summarise what they hold.
+    /// Owners send digests of their ranges.
     Digest,
     /// Owners promise to refuse old writes.
     Promise,
     /// Donors send pages to receivers.
     Stream,
-    /// Receivers make what they got durable.
+    /// Receivers fsync the streamed data.
     Sync,
     /// The last requests: discard ranges, end a recovery, raise floors, or expire values.
     Finish,
@@ -47,7 +51,7 @@ pub struct InflightRequest {
     pub request: Request,
     /// The index of the stream that it belongs to.
     pub stream: Option<usize>,
-    /// True if the node refused it for lack of the topology. A fence is then sent in its place, until that is answered.
+    /// True if the node refused the request because its topology is outdated. A fence is then sent first.
     pub is_behind: bool,
     /// [`Time::NEVER`] until the driver has taken it.
     pub first_sent: Time,
@@ -60,7 +64,7 @@ pub struct ChangeRun {
     pub topology: Arc<Topology>,
     pub phase: ChangePhase,
     pub moved: TransferStats,
-    /// Monotonic time, which says nothing about versions.
+    /// Monotonic time, which is not comparable with versions.
     pub now: Time,
     pub timeout: Duration,
     pub limits: Limits,
@@ -133,7 +137,7 @@ impl ChangeRun {
             // The request may have been answered or withdrawn since it became due.
             let Some(sent) = self.inflight.get_mut(&id) else { continue };
             sent.last_sent = self.now;
-            // A request that yields to clients is due again like a lost one, but its timeout has not begun.
+            // A throttled request is retried like a lost one, but its timeout does not start yet.
             if sent.stream.is_some() && sent.first_sent == Time::NEVER && !self.pace.admit(self.now, sent.to) {
                 continue;
             }
@@ -162,7 +166,7 @@ impl ChangeRun {
         }
     }
 
-    /// Starts `phase` with `requests`. Answers to the requests of earlier phases are ignored from now on.
+    /// Starts `phase` with `requests`. Replies to the requests of earlier phases are ignored from now on.
     pub fn enter(&mut self, phase: ChangePhase, requests: impl IntoIterator<Item = (NodeId, Request)>) {
         self.phase = phase;
         self.inflight.clear();
@@ -206,8 +210,8 @@ impl ChangeRun {
         self.enter(ChangePhase::Stream, []);
     }
 
-    /// Tells the receivers of the streams to sync, and gives them their donors' floors. A node in `requests` is sent its
-    /// request from there instead. Skips silent nodes.
+    /// Tells the receivers to fsync, and gives them their donors' floors. An entry in `requests` overrides the request
+    /// for that node. Skips silent nodes.
     pub fn sync(&mut self, mut requests: BTreeMap<NodeId, Request>) {
         let epoch = self.topology.epoch();
         for stream in &self.streams {
@@ -281,7 +285,7 @@ impl ChangeRun {
         timed_out
     }
 
-    /// Notes that a node has served a request. Its other requests may wait behind that one, so their timeouts begin anew.
+    /// Records that a node has served a request. Its other requests may be queued behind it, so their timeouts restart.
     pub fn on_progress(&mut self, node: NodeId) {
         self.silent.remove(&node);
         for sent in self.inflight.values_mut().filter(|sent| sent.to == node) {
@@ -289,7 +293,7 @@ impl ChangeRun {
         }
     }
 
-    /// Records an answer to a fence. Ignores other replies.
+    /// Records a reply to a fence. Ignores other replies.
     pub fn on_fenced(&mut self, from: NodeId, reply: Reply) {
         if let Reply::Fenced { epoch, condition, newest } = reply
             && epoch >= self.topology.epoch()
@@ -328,7 +332,7 @@ impl ChangeRun {
         running.chain(self.stream_queue.unstarted().map(|index| &self.streams[index]))
     }
 
-    /// Goes on without `node`: withdraws its requests and ends its streams.
+    /// Continues without `node`: withdraws its requests and ends its streams.
     pub fn leave_out(&mut self, node: NodeId) {
         self.inflight.retain(|_, sent| {
             let ended = sent.stream.map(|index| &self.streams[index]).filter(|stream| stream.involves(node));
@@ -352,7 +356,8 @@ impl ChangeRun {
         set.as_slice().iter().copied().filter(|node| !self.silent.contains(node)).collect()
     }
 
-    /// Returns true if more than half of `set` answers, or if it is empty. Such a majority holds every acknowledged write.
+    /// Returns true if more than half of `set` answers, or if it is empty. Such a majority holds every acknowledged
+    /// write.
     pub fn has_majority(&self, set: &Replicas) -> bool {
         set.is_empty() || self.answering(set).len() >= Level::Quorum.need(set.len())
     }

@@ -1,9 +1,17 @@
-//! Streams of pages: one donor sends ranges to one receiver.
+//! A stream copies ranges from one donor to one receiver, a page of entries at a time.
 //!
-//! A stream has one request in flight at a time, and every request can be sent again.
+//! ```text
+//! Copy, Merge:    Page (values)   --> Absorb                                    --> next page
+//! Push, Salvage:  Page (versions) --> Confirm          --> Entries --> Absorb   --> next page
+//! Repair:         Page (versions) --> Confirm --> Drop --> Entries --> Absorb   --> next page
+//! Prune:          Page (versions) --> Confirm --> Drop                          --> next page
+//! ```
 //!
-//! A floor moves with its range. The receiver of a copy promises what the donor has promised before it absorbs anything,
-//! and takes the donor's floors once all pages have arrived.
+//! Each step is a [`Request`] from the leader, and is skipped if it would be empty. One request is in flight at a time,
+//! and all are idempotent.
+//!
+//! A [floor](crate::protocol#terms) moves with its range. The receiver adopts the donor's promises before it absorbs
+//! anything, and the donor's floors once all pages have arrived. `Salvage` fetches both before its first page.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -68,7 +76,7 @@ impl StreamPlan {
 pub struct Stream {
     pub donor: NodeId,
     pub receiver: NodeId,
-    /// The donor's floors, from its first answer.
+    /// The donor's floors, from its first reply.
     pub floors: Vec<RangeFloor>,
     kind: StreamKind,
     epoch: Epoch,
@@ -107,7 +115,8 @@ impl Stream {
         if self.kind == StreamKind::Prune { (self.receiver, self.donor) } else { (self.donor, self.receiver) }
     }
 
-    /// Handles the reply to `request` and counts what arrived in `moved`. Returns the next request, or `None` at the end.
+    /// Handles the reply to `request` and counts what arrived in `moved`. Returns the next request, or `None` at the
+    /// end.
     pub fn on_reply(
         &mut self,
         request: &Request,
@@ -187,7 +196,7 @@ impl Stream {
     }
 
     fn turn_page(&mut self, last: Option<&Key>, more: bool) {
-        // An empty page that announces more would be requested for ever.
+        // An empty page that announces more would be requested forever.
         self.more = more && last.is_some();
         self.cursor = last.cloned();
     }

@@ -1,14 +1,19 @@
-//! Decides when each stream of a phase may run: all nodes work at once, and none has more than a few streams.
+//! Schedules the streams of a phase, so that all nodes work in parallel but none runs more than a few streams.
 //!
-//! A stream has one page under way. So the limit for a node bounds the work that a client's request can find before it,
-//! and the time of a phase depends on the busiest node, not on the number of streams.
+//! ```text
+//! waiting <--a node is at its limit-- ready --start--> running --end--> finished
+//!    +--a stream of that node ends------^
+//! ```
+//!
+//! Each stream has one page in flight, so the per-node limit bounds the work queued ahead of a client request. The
+//! duration of a phase depends on the busiest node, not on the number of streams.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::stream::Stream;
 use crate::types::NodeId;
 
-/// The most streams that run in the whole cluster. Their pages pass through the leader, and take up to 64 MiB there.
+/// The cluster-wide limit on running streams. Their pages pass through the leader, and take up to 64 MiB there.
 const MAX_RUNNING: usize = 256;
 
 /// The streams that have not ended, by their index in the phase's list.
@@ -16,7 +21,7 @@ const MAX_RUNNING: usize = 256;
 pub struct StreamQueue {
     /// The streams that may be able to start.
     ready: BTreeSet<usize>,
-    /// The streams that wait for a node. They are looked at again only when that node has room.
+    /// The streams blocked by each node's limit. They are reconsidered only when one of its streams ends.
     waiting: BTreeMap<NodeId, Vec<usize>>,
     /// The number of running streams that each node sends or receives.
     load: BTreeMap<NodeId, usize>,
@@ -49,7 +54,7 @@ impl StreamQueue {
         None
     }
 
-    /// Notes the end of a running stream.
+    /// Records the end of a running stream.
     pub fn end(&mut self, stream: &Stream) {
         self.running -= 1;
         for node in [stream.donor, stream.receiver] {

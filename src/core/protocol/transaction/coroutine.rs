@@ -1,7 +1,7 @@
 //! The interface between a procedure and its driver.
 //!
-//! A procedure is an `async` function, so that it reads as the list of its steps. It needs no runtime: each `await` leaves
-//! a [`Demand`] in a mailbox and returns to the driver, which polls again when it has the results.
+//! A procedure is an `async` function, so that it reads as the list of its steps. It needs no runtime: each `await`
+//! leaves a [`Demand`] in a mailbox and returns to the driver, which polls again when it has the results.
 
 use std::fmt;
 use std::future::poll_fn;
@@ -13,40 +13,41 @@ use crate::protocol::operation::{Outcome, Unavailable};
 use crate::types::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use crate::types::{Duration, Entry, IntentChange, Key, KeyChange, Time, TransactionId, Value, Version, named_enum};
 
-/// A procedure that ends with a `T`. Equal inputs give equal demands.
+/// A deterministic coroutine that returns a `T`.
 pub(crate) struct Procedure<T> {
     future: Pin<Box<dyn Future<Output = T> + Send>>,
     context: Context,
 }
 
-/// The next thing that the driver of a [`Procedure`] must do.
+/// The next action for the driver of a [`Procedure`].
 #[derive(Debug)]
 pub(crate) enum Demand<T> {
     /// Run these steps at a majority, all at once, and resume with their results in the same order.
     Run(Phase, Vec<(Key, KeyStep)>),
     /// Resume after this time, without results.
     Pause(Duration),
-    /// Run [`Procedure::unblock`], and resume with its [results](Blocker::results). One run may serve several procedures, and
-    /// go on after they have ended.
+    /// Run [`Procedure::unblock`], and resume with its [results](Blocker::results). One run may serve several
+    /// procedures, and continue after they have ended.
     Unblock(Blocker),
-    /// Resume at once, without results, and run this clean-up in the background. It may be dropped: a sweep does the same.
+    /// Resume at once, without results, and run this clean-up in the background. It may be dropped: a sweep does the
+    /// same.
     Defer(Procedure<Conclusion>),
     /// The procedure has ended. Do not resume it.
     Done(T),
 }
 
-/// A transaction whose intents are in the way of a request.
+/// A transaction whose intents block a request.
 #[derive(Clone, Debug)]
 pub(crate) struct Blocker {
     pub transaction: TransactionId,
-    /// The keys on which the request has met them.
+    /// The keys on which the request found them.
     pub keys: Vec<Key>,
-    /// The wait for the transaction on a fast network, if it is pending. With zero it is aborted at once on any network.
+    /// How long to wait for a pending transaction on a fast network. Zero aborts it immediately on any network.
     pub max_wait: Duration,
 }
 
 impl Blocker {
-    /// Returns the answer to a [`Demand::Unblock`] whose procedure has ended so: nothing, or the step that has failed.
+    /// Converts the conclusion of a [`Demand::Unblock`] into its results: the failed step, or nothing on success.
     pub(crate) fn results(conclusion: &Conclusion) -> Vec<StepResult> {
         if let Err(TransactionError::Failed(failure)) = conclusion { vec![Err(failure.clone())] } else { Vec::new() }
     }
@@ -122,13 +123,13 @@ impl StepFailure {
         matches!(self.outcome, Ok(Outcome::Indeterminate(_) | Outcome::Contended { may_have_written: true }))
     }
 
-    /// Returns `true` if other writes of the key, or the deadline, have kept the step from its end.
+    /// Returns `true` if concurrent writes or the deadline kept the step from finishing.
     pub(crate) fn is_contended(&self) -> bool {
         matches!(self.outcome, Ok(Outcome::Contended { .. }))
     }
 }
 
-/// The driver's clocks at the moment of a resumption.
+/// The driver's clocks when it resumes a procedure.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clocks {
     /// The time by which values expire.
@@ -166,7 +167,7 @@ impl<T> fmt::Debug for Procedure<T> {
     }
 }
 
-/// A procedure's way to its driver.
+/// A procedure's handle to its driver.
 #[derive(Clone)]
 pub(super) struct Context(Arc<Mutex<Mailbox>>);
 

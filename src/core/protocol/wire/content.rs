@@ -23,15 +23,15 @@ pub struct PeerAddr {
     pub label: String,
     /// The address that it listens on, in 1 to [`MAX_ADDRESS_BYTES`] bytes. It is not parsed here.
     pub address: String,
-    /// The time since which it listens there, by its own clock. The latest address wins.
+    /// When the node started listening there, by its own clock. The latest address wins.
     pub since: Time,
 }
 
 /// The longest address, in bytes: room for a host name and a port.
 pub const MAX_ADDRESS_BYTES: usize = 255;
 
-/// The longest content of a frame, in bytes. Beside the keys and values it has 4 MiB for the rest: the floors of all
-/// ranges of a node with the most virtual nodes and replicas take less than half of that.
+/// The maximum size of a frame's content, in bytes: the keys and values plus 4 MiB of metadata. Even with the maximum
+/// number of virtual nodes and replicas, a node's floors take less than half of that.
 pub const MAX_CONTENT_BYTES: usize = Limits::DEFAULT.frame_bytes + (4 << 20);
 
 /// A type that a frame can carry.

@@ -73,7 +73,7 @@ impl<'a> Frames<'a> {
         let incomplete = |needed: usize| FrameError::Incomplete { missing: needed.saturating_sub(bytes.len()) };
         let [.., kind, a, b, c, d] = *bytes.first_chunk::<HEADER_BYTES>().ok_or(incomplete(HEADER_BYTES))?;
         let length = u32::from_le_bytes([a, b, c, d]) as usize;
-        // Checked before the content is awaited, or a damaged length could make a reader buffer gigabytes.
+        // Checked before the content is awaited, or a corrupt length could make a reader buffer gigabytes.
         if length > MAX_CONTENT_BYTES {
             return Err(FrameError::TooLong);
         }
