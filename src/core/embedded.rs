@@ -1,10 +1,10 @@
-//! [`KeyValueStore`]: the cluster as an embedded library, on real threads and by the wall clock.
+//! [`KeyValueStore`]: the cluster as an embedded library, with real threads and wall-clock time.
 //!
 //! This module holds the API, the opening and recovery of a store, and the driver (`inline`) that runs the machines of
 //! `protocol` on the caller's thread. Votes, retries and the order of a ring change belong to `protocol`.
 //!
 //! Tests: `tests/integration/embedded` use the public API; `tests/shuttle/main.rs` explores thread schedules;
-//! `open/tests.rs` crashes at every step; `tests.rs` plays random programs against a model; `tests/bank.rs` ignores
+//! `open/tests.rs` crashes at every step; `tests.rs` runs random programs against a model; `tests/bank.rs` ignores
 //! errors while disks fail; `inline/tests.rs` covers the driver.
 
 mod batch;
@@ -40,25 +40,25 @@ pub use transaction::Txn;
 use inner::StoreInner;
 use maintenance::StoreHandle;
 
-/// A replicated key-value store inside this process. Thread-safe; clones are the same store.
+/// A replicated key-value store inside this process. It is thread-safe, and clones share the same data.
 ///
-/// Every server is a whole node, with its own log, table and cache. A consistent-hash ring chooses the servers that hold a
-/// key. A quorum of them acknowledges a write, and a read asks a quorum. Calls run on the calling thread. Any number of
-/// threads may call at once, even while servers are added and removed: a ring change moves requests to the new owners
-/// stage by stage, and fails none of them.
+/// Every server is a whole node, with its own WAL, table and cache. A consistent-hash ring chooses the servers that
+/// hold a key. A quorum of them acknowledges a write, and a read asks a quorum. Calls run on the calling thread. Any
+/// number of threads may call at once, even while servers are added and removed: a ring change moves requests to the
+/// new owners stage by stage, and fails none of them.
 ///
-/// With quorum reads and writes (the default) each key is linearizable, and calls that read and write a key, such as
-/// [`update`](KeyValueStore::update), are atomic. With [weaker levels](Builder::read_level) their read may miss an
-/// acknowledged write, which they then overwrite. All writes take their versions from one clock, so none is lost to clock
-/// skew. A [`transaction`](KeyValueStore::transaction) reads and writes several keys atomically. In its
-/// closure, and in that of `update`, the store refuses every call that reads or writes keys, or changes the servers.
+/// With quorum reads and writes (the default) each key is linearizable, and read-modify-write calls such as
+/// [`update`](KeyValueStore::update) are atomic. With [weaker levels](Builder::read_level) they may miss an
+/// acknowledged write and overwrite it. All writes take their versions from one clock, so none is lost to clock skew. A
+/// [`transaction`](KeyValueStore::transaction) reads and writes several keys atomically. Inside a `transaction` or
+/// `update` closure, the store refuses every call that accesses keys or changes the servers.
 ///
-/// Caveats: all servers share this process and its machine; [`Builder::sync`] says what that means for durability. Every
-/// server's table is in memory, so memory grows with the number of keys, and the log with the data.
+/// Caveats: all servers share this process and its machine; [`Builder::sync`] says what that means for durability.
+/// Every server's table is in memory, so memory grows with the number of keys, and the WAL with the data.
 ///
-/// A store belongs to the process that opened it, even in memory. In a child made by `fork`, every call fails with E111,
-/// or panics with the same text if it returns no `Result`. The child writes nothing, and dropping the store there leaves
-/// the parent's files and their lock alone. So open a store after the fork, in the process that uses it.
+/// A store belongs to the process that opened it, even in memory. In a child made by `fork`, every call fails with
+/// E111, or panics with the same text if it returns no `Result`. The child writes nothing, and dropping the store there
+/// leaves the parent's files and their lock alone. So open a store after the fork, in the process that uses it.
 ///
 /// ```
 /// # use kvsim_core as kvsim;
@@ -110,20 +110,20 @@ impl KeyValueStore {
         KeyValueStore { handle: Arc::new(StoreHandle::start(inner)) }
     }
 
-    /// Panics in a fork. Calls that return a `Result` use [`KeyValueStore::try_inner`].
+    /// Panics in a forked child. Methods that return a `Result` use [`KeyValueStore::try_inner`].
     fn inner(&self) -> &StoreInner {
         self.try_inner().unwrap_or_else(|error| panic!("{error}"))
     }
 
-    /// Fails in a fork. Every call begins here, before it takes a lock that a thread of the parent may have held.
+    /// Fails in a forked child. Every method checks this before taking a lock that a parent thread may have held.
     #[inline]
     fn try_inner(&self) -> Result<&StoreInner, ClusterError> {
         let inner = &self.handle.inner;
         if inner.owner.is_current() { Ok(inner) } else { Err(ClusterError::Forked) }
     }
 
-    /// Begins the method `call`, which reads or writes keys, or changes the ring. Fails in a fork, and in a closure of this
-    /// store, which then writes nothing.
+    /// The entry check for methods that access keys or change the ring. Fails in a forked child, and inside a
+    /// transaction or update closure of this store, which then writes nothing.
     #[inline]
     fn enter(&self, call: &'static str) -> Result<&StoreInner, Error> {
         let inner = self.try_inner()?;
@@ -131,8 +131,8 @@ impl KeyValueStore {
         Ok(inner)
     }
 
-    /// Like [`KeyValueStore::enter`], for a method that returns no `Result`. In a closure it goes on: the transaction or
-    /// update reports the refusal, so the answer cannot lead to a write.
+    /// Like [`KeyValueStore::enter`], for methods that return no `Result`. Inside a closure the call succeeds but the
+    /// enclosing transaction or update fails, so the result cannot lead to a write.
     fn enter_infallible(&self, call: &'static str) -> &StoreInner {
         let inner = self.inner();
         let _ = closure::check_outside(inner, call);
@@ -141,11 +141,12 @@ impl KeyValueStore {
 
     /// Writes `value` under `key`, replacing any earlier value.
     ///
-    /// When it returns `Ok`, a quorum of the key's servers holds the value, as durably as the [sync policy](Builder::sync) says.
+    /// When it returns `Ok`, a quorum of the key's servers holds the value, as durably as the
+    /// [sync policy](Builder::sync) says.
     ///
     /// # Errors
-    /// E130, E131: the key or value is outside the limits. E135: there is no server. E201: fewer servers than the write level
-    /// needs can take the write; nothing was written. E202: some server may have it.
+    /// E130, E131: the key or value is outside the limits. E135: there is no server. E201: fewer servers than the write
+    /// level needs can take the write; nothing was written. E202: some server may have it.
     ///
     /// ```
     /// # use kvsim_core as kvsim;
@@ -162,8 +163,8 @@ impl KeyValueStore {
     /// Returns the value of `key`, or `None` if it has none.
     ///
     /// # Errors
-    /// E130: the key is outside the limits. E135: there is no server. E201, E202: fewer servers than the read level needs
-    /// have answered.
+    /// E130: the key is outside the limits. E135: there is no server. E201, E202: fewer servers than the read level
+    /// needs have answered.
     ///
     /// ```
     /// # use kvsim_core as kvsim;
@@ -255,11 +256,12 @@ impl KeyValueStore {
         Ok(entry.map(|entry| entry.expires.map(left)))
     }
 
-    /// Syncs every server's log now, whatever the policy. Writes acknowledged before then survive a power loss, if the disk is
-    /// honest. Dropping the last clone does the same (unless the policy is `Never`), but cannot report an error.
+    /// Fsyncs every server's WAL now, whatever the policy. Writes acknowledged earlier then survive a power loss,
+    /// provided that the disk honours fsync. Dropping the last clone does the same (unless the policy is `Never`), but
+    /// cannot report an error.
     ///
     /// # Errors
-    /// E120, E121: a log failed; its server takes no more writes until the store is opened again.
+    /// E120, E121: a WAL failed; its server takes no more writes until the store is opened again.
     ///
     /// ```
     /// # use kvsim_core as kvsim;
@@ -273,9 +275,9 @@ impl KeyValueStore {
         Ok(self.try_inner()?.sync()?)
     }
 
-    /// Returns notes on what opening the store found and did, one sentence each: a torn last record that was dropped, a damaged
-    /// file that was set aside, data that may be lost. Empty after a clean recovery. A note is added when a new server has
-    /// moved aside a directory of its name.
+    /// Returns one sentence for each problem that recovery found: a torn write that was truncated, a corrupt file that
+    /// was set aside, or data that may be lost. Empty after a clean recovery. A note is also added when a new server
+    /// moves aside an existing directory with the same name.
     ///
     /// ```
     /// # use kvsim_core as kvsim;
@@ -307,8 +309,8 @@ impl KeyValueStore {
         let value = inner.check_value(value)?;
 
         inner.reservations.wait([key.token()]);
-        // The stripe keeps this write out of an update of the key. It is taken before the version, because garbage
-        // collection waits on the stripes for all writes that have an older version.
+        // The stripe lock keeps this write from interleaving with an update of the key. Lock before taking the version,
+        // because garbage collection uses the stripes to wait for all writes with older versions.
         let _shared = inner.stripes.share(key.token());
         Ok(inner.put(key, inner.entry(Some(value), ttl))?)
     }

@@ -1,4 +1,4 @@
-//! Many keys in one call: the requests share the commits of the logs they touch.
+//! Batch operations, which share one WAL commit per server among many keys.
 
 use std::collections::BTreeSet;
 
@@ -6,12 +6,12 @@ use super::{Error, KeyValueStore};
 use crate::types::{CacheMode, Duration, Key, Value};
 
 impl KeyValueStore {
-    /// Writes all pairs, in order: of two pairs with one key the later wins. Faster than as many calls of
-    /// [`set`](KeyValueStore::set), because each server's log is written once for up to 256 pairs.
+    /// Writes all pairs in order, so the last value for a key wins. Faster than calling [`set`](KeyValueStore::set) for
+    /// each pair, because each server writes its WAL once per 256 pairs.
     ///
     /// # Errors
-    /// As [`set`](KeyValueStore::set). A key or value outside the limits is found before anything is written. After
-    /// another error the pairs before the failing one are written, the rest may be.
+    /// As [`set`](KeyValueStore::set). Keys and values are validated before anything is written. After any other error,
+    /// the pairs before the failing one are written, and the rest may or may not be.
     ///
     /// ```
     /// # use kvsim_core as kvsim;
@@ -62,7 +62,7 @@ impl KeyValueStore {
         ttl: Option<Duration>,
     ) -> Result<(), Error> {
         let inner = self.enter(call)?;
-        // The user's iterator ends before a stripe is taken.
+        // Drain the iterator first, because user code must not run while a stripe is locked.
         let checked = pairs.map(|(key, value)| Ok((Key::new(key.as_ref())?, inner.check_value(value.as_ref())?)));
         let pairs: Vec<(Key, Value)> = checked.collect::<Result<_, Error>>()?;
 
@@ -78,12 +78,12 @@ impl KeyValueStore {
         Ok(())
     }
 
-    /// Deletes all keys and returns how many of them were there; a key given twice counts once. Faster than as many
-    /// calls of [`KeyValueStore::remove`].
+    /// Deletes the given keys and returns how many existed; duplicates count once. Faster than calling
+    /// [`KeyValueStore::remove`] for each key.
     ///
     /// # Errors
-    /// As [`KeyValueStore::remove`]. A key outside the limits is found before anything is deleted. After another error
-    /// each key may be gone or not; the same call deletes the rest.
+    /// As [`KeyValueStore::remove`]. Keys are validated before anything is deleted. After any other error, some keys
+    /// may remain; repeat the call to delete them.
     ///
     /// ```
     /// # use kvsim_core as kvsim;
@@ -148,6 +148,6 @@ impl KeyValueStore {
     }
 }
 
-/// The operations in one round: enough to share the cost of a log write, few enough to hold their stripes and buffers
+/// The operations in one round: enough to share the cost of a WAL write, few enough to hold their stripes and buffers
 /// only briefly.
 const CHUNK: usize = 256;

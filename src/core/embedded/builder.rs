@@ -41,21 +41,21 @@ impl Builder {
     /// Sets the virtual nodes of a server of weight 1: 1 to 4,096, by default 150. More of them spread the
     /// keys more evenly: with 10 servers of 150 each, the shares differ by about 8 % (one standard deviation).
     ///
-    /// A directory keeps the number it was made with.
+    /// The number is fixed when a directory is created.
     pub fn vnodes(self, vnodes: u16) -> Builder {
         Builder { tokens: Some(vnodes), ..self }
     }
 
-    /// Sets the replicas of each key, each on another server: 1 to 7, by default 3. With fewer servers there are fewer
-    /// replicas, until more are added.
+    /// Sets the number of servers that store each key: 1 to 7, by default 3. A store with fewer servers has fewer
+    /// replicas until more are added.
     ///
-    /// A directory keeps the number it was made with.
+    /// The number is fixed when a directory is created.
     pub fn replicas(self, replicas: u8) -> Builder {
         Builder { copies: Some(replicas), ..self }
     }
 
-    /// Keeps the data in `path`, which is created if need be, locked while the store is open, and recovered from.
-    /// Without it everything is in memory and ends with the store.
+    /// Stores the data in `path`. The directory is created or recovered as needed, and locked while the store is open.
+    /// By default all data is in memory, and is lost when the store is dropped.
     ///
     /// [`Builder::build`] resolves a relative path once: the process may change its working directory
     /// afterwards. On Unix the directory may also be renamed while the store is open.
@@ -83,34 +83,33 @@ impl Builder {
         Builder { directory: Some(path.into()), ..self }
     }
 
-    /// Limits each server's LRU cache to so many bytes: by default 32 MiB; 0 turns it off. A value counts with 96 bytes
-    /// more than its length. A read that misses the cache reads the log once.
+    /// Sets the size of each server's LRU cache in bytes: by default 32 MiB; 0 disables it. Each value counts as its
+    /// length plus 96 bytes. A cache miss costs one read from the WAL.
     pub fn cache_bytes(mut self, bytes: usize) -> Builder {
         self.settings.cache = CacheLimit::Bytes(bytes);
         self
     }
 
-    /// Limits each server's cache to so many values, whatever their size, in place of [`Builder::cache_bytes`].
+    /// Limits each server's cache by number of values, instead of by [`Builder::cache_bytes`].
     pub fn cache_entries(mut self, entries: usize) -> Builder {
         self.settings.cache = CacheLimit::Entries(entries);
         self
     }
 
-    /// Sets when logs are synced, and so what `Ok` means on a directory. The default is `Interval`.
+    /// Sets when WALs are fsynced, which determines how durable an acknowledged write is. The default is `Interval`.
     ///
     /// | policy | what `Ok` means |
     /// |---|---|
-    /// | `Always` | The disk reported the write flushed. Survives kill -9 and power loss if the drive is honest. |
+    /// | `Always` | The write is fsynced. Survives kill -9, and power loss if the drive honours fsync. |
     /// | `Interval` (100 ms) | The operating system has it. Survives kill -9. Power loss can lose about the last 100 ms of acknowledged writes, on every server at once. |
     /// | `Never` | The operating system has it. Survives kill -9. Power loss can lose what it had not flushed. |
     ///
-    /// All servers share this process and its machine: copies guard against a damaged log, not against the loss of
+    /// All servers share this process and its machine: copies guard against a corrupt WAL, not against the loss of
     /// the disk. In memory nothing survives, whatever the policy.
     ///
-    /// After a power loss under `Interval` or `Never` each server may lack other writes. Opening the store then merges
-    /// every key from all its copies and says so in its [notes](KeyValueStore::recovery_notes): what any copy still
-    /// has is there, what none has is gone. A power loss is detected by the machine's boot id (Linux; elsewhere every
-    /// process that was killed counts as one).
+    /// After a power loss under `Interval` or `Never`, each server may have lost different writes. Recovery then merges
+    /// all replicas and says so in its [notes](KeyValueStore::recovery_notes): a write survives if any replica kept it.
+    /// On Linux a power loss is detected by the boot id; elsewhere every killed process is treated as one.
     pub fn sync(mut self, policy: SyncPolicy) -> Builder {
         self.settings.sync = policy;
         self
@@ -118,7 +117,7 @@ impl Builder {
 
     /// Sets how many servers must answer a read. The default is a quorum.
     ///
-    /// A read sees every write acknowledged before it if read and write level add up to more than the copies.
+    /// A read sees every earlier acknowledged write if the read and write levels add up to more than the replica count.
     pub fn read_level(mut self, level: Level) -> Builder {
         self.settings.read_level = level;
         self
@@ -137,10 +136,11 @@ impl Builder {
         self
     }
 
-    /// Accepts a server's log that is damaged or missing, instead of refusing to open the store. The part before the damage is
-    /// kept, the damaged file is set aside, and the server gets the rest from the other copies.
+    /// Opens the store even if a server's WAL is corrupt or missing. The intact prefix is kept, the corrupt file is set
+    /// aside, and the server recovers the rest from the other replicas.
     ///
-    /// It is off by default, because data that no other copy has is lost. The [notes](KeyValueStore::recovery_notes) then say so.
+    /// It is off by default, because data that no other copy has is lost. The [notes](KeyValueStore::recovery_notes)
+    /// then say so.
     ///
     /// ```
     /// # use kvsim_core as kvsim;
@@ -166,12 +166,12 @@ impl Builder {
         self
     }
 
-    /// Opens the store; on a directory, recovers what is there and ends a ring change that was interrupted.
+    /// Opens the store. With a directory, recovers the existing data and finishes any interrupted ring change.
     ///
     /// # Errors
-    /// E401: a setting outside its limits, or an empty path. E140: tokens or copies are not those of the directory. E101 to E107: a log
-    /// is damaged, incomplete or foreign. E110: the directory is in use. E120 to E122: the system refuses. The
-    /// directory is as it was before.
+    /// E401: a setting is out of range, or the path is empty. E140: `vnodes` or `replicas` does not match the
+    /// directory. E101 to E107: a WAL is corrupt, incomplete or from another store. E110: the directory is in use. E120
+    /// to E122: an I/O error. The directory is left unchanged.
     ///
     /// ```
     /// # use kvsim_core as kvsim;

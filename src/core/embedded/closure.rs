@@ -1,10 +1,10 @@
-//! Runs the user's closure of a transaction or an update, and keeps its first failed step.
+//! Runs the user's transaction or update closure, and remembers its first failed step.
 //!
-//! A closure may run several times, and only its last run counts. A call that it makes on the store itself would be no
-//! part of that run: a read would not be validated, and a write would take effect once for each run. So the store refuses
-//! such a call, and the refusal is a failed step. A run with a failed step writes nothing, whatever the closure returns.
+//! A closure may run several times, and only its last run counts. A direct call on the store would escape that run: a
+//! read would not be validated, and a write would take effect on every retry. So the store refuses such calls, and
+//! counts the refusal as a failed step. A run with a failed step writes nothing, whatever the closure returns.
 //!
-//! Caveat: a closure is known by its thread. Another thread that works for it looks like any other caller.
+//! Caveat: the check uses a thread-local, so it does not catch calls from threads that the closure spawns.
 
 use std::cell::RefCell;
 use std::mem::ManuallyDrop;
@@ -44,7 +44,7 @@ impl ClosureRun {
         }
     }
 
-    /// Notes that `step` has failed, unless an earlier one has.
+    /// Records that `step` has failed, unless an earlier one has.
     pub fn fail(&self, step: &str, cause: &Error) {
         self.failure.get_or_init(|| LibraryError::step_failed(self.method, step, cause));
     }
@@ -84,6 +84,7 @@ impl Drop for EndOfRun {
 type Runs = Vec<(*const StoreInner, ClosureRun)>;
 
 thread_local! {
-    /// The closures that this thread is in. It has no destructor, so that those of other thread-locals can use a store.
+    /// The closures running on this thread. It has no destructor, so other thread-local destructors can still use a
+    /// store.
     static RUNS: RefCell<ManuallyDrop<Runs>> = const { RefCell::new(ManuallyDrop::new(Vec::new())) };
 }

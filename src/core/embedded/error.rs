@@ -1,7 +1,7 @@
 //! The errors of the library.
 //!
-//! An [`Error`] wraps the cluster's error. That one advises a user of the program, with commands and flags. Here the same error
-//! gets a text that advises a programmer, with the calls of the library.
+//! An [`Error`] wraps the cluster's error, whose message suggests CLI commands and flags. This module rewords those
+//! messages to suggest library calls instead.
 
 use std::fmt;
 
@@ -27,7 +27,7 @@ enum Origin {
     Library(Box<LibraryError>),
 }
 
-/// An error of a closure's run, which only the library can have.
+/// An error from a transaction or update closure, which has no equivalent in the cluster.
 #[derive(Clone, Debug)]
 pub(super) struct LibraryError {
     kind: ErrorKind,
@@ -50,7 +50,7 @@ impl LibraryError {
         LibraryError { kind: ErrorKind::InClosure, diagnostic: Diagnostic::new(ErrorCode::Usage, message).hint(hint) }
     }
 
-    /// Returns E203 for a closure that has given up after so many `runs`.
+    /// Returns E203 for a closure that conflicted in all of its `runs`.
     pub fn too_many_conflicts(runs: u32) -> LibraryError {
         let message = format!("the closure has run {runs} times, and each time a key changed after it was read");
         let hint =
@@ -62,26 +62,26 @@ impl LibraryError {
 
 /// The category of an [`Error`], for callers that act on it. Nothing was changed, unless the variant says otherwise.
 ///
-/// E141, a failed step of a transaction, has the category of its cause. It has never changed anything.
+/// E141, a failed transaction step, has the category of its cause, but never changes anything.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum ErrorKind {
-    /// E130, E131, E132, E401: a key, value, name or setting is outside its limits. E140: a setting is not that of the
+    /// E130, E131, E132, E401: a key, value, name or setting is outside its limits. E140: a setting does not match the
     /// directory.
     InvalidArgument,
     /// E133, E135: there is no server of that name, or none at all.
     NoServer,
     /// E134: another server has this name.
     NameTaken,
-    /// E137: the value is not a whole number of 64 bits, or would not be one.
+    /// E137: the value is not a 64-bit integer, or the result would overflow.
     NotANumber,
-    /// E201: fewer servers than the level needs can answer.
+    /// E201: too few servers are available for the consistency level.
     NoQuorum,
-    /// E202: fewer servers than the level needs have answered. A write may or may not take effect.
+    /// E202: too few servers replied for the consistency level. A write may or may not take effect.
     Timeout,
-    /// E203: every run of the closure of a transaction or an update has met a conflict.
+    /// E203: a transaction or an update conflicted on every attempt.
     Conflict,
-    /// E401: the closure of a transaction or an update has called its own store.
+    /// E401: a transaction or update closure called its own store.
     InClosure,
     /// E301: another thread is adding or removing a server.
     ChangeInProgress,
@@ -89,7 +89,7 @@ pub enum ErrorKind {
     LastServer,
     /// E136: a server that is needed has failed.
     ServerFailed,
-    /// E101 to E107: files of the directory are damaged, missing or not those of this store.
+    /// E101 to E107: files in the directory are corrupt, missing or from another store.
     Damaged,
     /// E110: the directory is open already.
     InUse,
@@ -97,7 +97,7 @@ pub enum ErrorKind {
     Forked,
     /// E120: the disk is full. A write may or may not take effect.
     DiskFull,
-    /// E121, E122, E123: the system refuses to write or read. A write may or may not take effect.
+    /// E121, E122, E123: an I/O error. A write may or may not take effect.
     Io,
 }
 
@@ -137,13 +137,13 @@ impl Error {
         }
     }
 
-    /// Returns true if a failed write may take effect all the same, as late as when the store is opened again. So a read
-    /// that does not find the write does not prove that it has failed.
+    /// Returns true if the failed write may still take effect, possibly only when the store is reopened. A read that
+    /// misses the write therefore does not prove that it failed.
     ///
-    /// Mend the disk and open the store again. Then repeat the call only if applying it twice does no harm, as with
-    /// [`set`](super::KeyValueStore::set) or [`remove`](super::KeyValueStore::remove). A change that must apply once, such as
-    /// an increment, belongs in a [`transaction`](super::KeyValueStore::transaction) that also writes a key of its own as a
-    /// mark, and that does nothing if the mark exists. Such a transaction can be repeated until it succeeds.
+    /// Fix the disk and reopen the store. Then retry only if the call is idempotent, like
+    /// [`set`](super::KeyValueStore::set) or [`remove`](super::KeyValueStore::remove). To apply a change such as an
+    /// increment exactly once, use a [`transaction`](super::KeyValueStore::transaction) that also writes a marker key,
+    /// and does nothing if the marker exists. Such a transaction can be retried until it succeeds.
     pub fn is_indeterminate(&self) -> bool {
         matches!(&self.0, Origin::Cluster(error) if error.is_indeterminate())
     }
@@ -180,7 +180,7 @@ impl fmt::Display for Error {
     }
 }
 
-/// Returns the text after the code, or `None` if the program's text suits the library too.
+/// Returns the text after the code, or `None` if the CLI's text suits the library too.
 fn library_text(error: &ClusterError) -> Option<String> {
     Some(match error {
         ClusterError::Storage(error) => storage_text(error)?,
@@ -255,7 +255,7 @@ fn library_text(error: &ClusterError) -> Option<String> {
     })
 }
 
-/// Like [`library_text`], for the errors of files.
+/// Like [`library_text`], for storage errors.
 fn storage_text(error: &StorageError) -> Option<String> {
     Some(match error {
         StorageError::Damaged { file, offset, why } | StorageError::BadCompaction { file, offset, why } => format!(
@@ -367,7 +367,7 @@ impl From<StorageError> for Error {
     }
 }
 
-/// Unwraps the error for the program, whose users need the text with commands and flags.
+/// Unwraps the error for the CLI, whose messages suggest commands and flags.
 impl From<Error> for ClusterError {
     fn from(Error(origin): Error) -> ClusterError {
         match origin {

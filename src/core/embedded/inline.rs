@@ -1,12 +1,18 @@
-//! The inline driver: runs operations and ring changes to their end on the calling thread, against replicas in the same
-//! process, by the wall clock.
+//! The inline driver: runs operations and ring changes to completion on the calling thread, against in-process
+//! replicas.
 //!
-//! The driver polls each operation and stages its requests directly at the replicas. It holds back the replies that depend
-//! on a log. When every operation waits, it commits each touched log once and delivers the replies. So the three copies of
-//! a put cost one write each, and a batch shares these writes.
+//! ```text
+//! poll each operation, staging its requests at the replicas --no reply is held back--> done
+//!    ^                             | all operations wait
+//!    |                             v
+//! deliver the held replies <-- commit each touched WAL once
+//! ```
 //!
-//! Threads wait for each other only at the locks of a replica. The topology and the table of nodes are swapped whole. An
-//! operation that planned with an old topology is refused by the replicas, and plans again.
+//! Replies that depend on a WAL are held back until the commit. So a put costs one write per replica, and a batch
+//! shares those writes.
+//!
+//! Threads contend only on replica locks. The topology and the node table are swapped atomically. Replicas refuse an
+//! operation that was planned with an old topology, and it replans.
 
 mod change;
 mod commit_round;
@@ -34,7 +40,8 @@ pub struct InlineDriver {
     nodes: ArcSwap<NodeTable>,
     clock: ProcessClock,
     missed: AtomicU64,
-    /// The most threads that a ring change uses. With one, its disk operations have the same order in every run.
+    /// The maximum number of threads that a ring change uses. With one, its disk operations have the same order in
+    /// every run.
     pub(super) max_threads: usize,
 }
 
@@ -86,7 +93,7 @@ impl InlineDriver {
         before.get(node).cloned()
     }
 
-    /// Runs all operations to their end. They share one commit per round of each log that they touch.
+    /// Runs all operations to completion. In each round they share one commit per WAL.
     pub fn run(&self, ops: &mut [RunningOp]) {
         let mut round = CommitRound::new(self);
         loop {
@@ -96,14 +103,14 @@ impl InlineDriver {
             if round.is_empty() {
                 return;
             }
-            // Persist before replying: no operation hears of an acknowledgement until its log is committed.
+            // Persist before replying: no operation hears of an acknowledgement until its WAL is committed.
             round.commit(|index, from, answer| ops[index].on_held_reply(from, answer));
         }
     }
 
-    /// Starts and runs operations with shared commits, and returns what `finish` makes of each.
+    /// Starts and runs operations with shared commits, and maps each through `finish`.
     ///
-    /// From the first operation without a plan on, none is run.
+    /// If an operation has no plan, neither it nor any later one is run.
     pub(crate) fn start_and_run<T>(
         &self,
         mut starts: impl Iterator<Item = Result<RunningOp, NoPlan>>,

@@ -26,8 +26,8 @@ pub struct StoreInner {
     pub settings: StoreSettings,
     pub stripes: LockStripes,
     pub reservations: Reservations,
-    /// Shared by the transactions that are committing. A get that meets an intent owns it, to wait for them, and so
-    /// does a clear.
+    /// Committing transactions hold this lock shared. A clear, or a get that finds an intent, takes it exclusively to
+    /// wait for them.
     pub commits: RwLock<()>,
     pub ring_lock: RingLock,
     /// The files of all servers.
@@ -36,11 +36,11 @@ pub struct StoreInner {
     pub directory: Option<Directory>,
     /// The process that opened the store. No other may use it.
     pub owner: OwnerProcess,
-    /// The notes of the recovery.
+    /// The problems that recovery found.
     pub notes: Vec<String>,
-    /// The epoch in which a count found all copies of all keys in place.
+    /// The epoch in which a full count found every key fully replicated.
     pub complete_at: AtomicU64,
-    /// The progress of the ring change under way, from 0 to 100.
+    /// The progress of the ring change in progress, from 0 to 100.
     pub progress: AtomicU8,
     /// True if the files will be thrown away, so that dropping the store need not sync them.
     pub is_scratch: AtomicBool,
@@ -66,7 +66,7 @@ impl StoreInner {
         }
     }
 
-    /// Returns the topology in force, to keep.
+    /// Returns an owned handle to the current topology.
     pub fn topology(&self) -> Arc<Topology> {
         Arc::clone(&self.driver.topology())
     }
@@ -76,7 +76,7 @@ impl StoreInner {
         self.driver.clock().now()
     }
 
-    /// Takes the right to change the ring. Fails with E301 while another caller has it.
+    /// Takes the ring lock. Fails with E301 while another caller holds it.
     pub fn try_ring_lock(&self) -> Result<RingGuard<'_>, Error> {
         self.ring_lock.try_lock().ok_or_else(|| Error::ChangeInProgress { percent: self.progress() })
     }
@@ -120,13 +120,13 @@ impl StoreInner {
         Ok(op)
     }
 
-    /// Writes entries in order, with one commit of each log, and returns what `finish` makes of each put.
+    /// Writes entries in order, with one commit per WAL, and maps each put through `finish`.
     pub fn put_all<T>(&self, puts: impl Iterator<Item = (Key, Entry)>, finish: impl Fn(FinishedOp) -> T) -> Vec<T> {
         let level = self.settings.write_level;
         self.driver.start_and_run(puts.map(|(key, entry)| self.driver.start_put(key, entry, level)), finish)
     }
 
-    /// Reads keys together, and returns what `finish` makes of each get.
+    /// Reads keys as a batch, and maps each get through `finish`.
     pub fn get_all<T>(&self, keys: &[Key], cache: CacheMode, finish: impl Fn(FinishedOp) -> T) -> Vec<T> {
         let level = self.settings.read_level;
         self.driver.start_and_run(keys.iter().map(|key| self.driver.start_get(key.clone(), level, cache)), finish)
@@ -160,7 +160,7 @@ impl StoreInner {
 
     /// Returns true if the entry has a value that has not expired.
     pub fn is_visible(&self, entry: &Entry) -> bool {
-        // Few values expire, and reading the clock takes a good part of the time of a cached read.
+        // Few values have a TTL, and reading the clock is a significant part of a cached read's cost.
         entry.value.is_some() && (entry.expires.is_none() || entry.visible(self.now()).is_some())
     }
 
@@ -169,7 +169,7 @@ impl StoreInner {
         outcome::error(failed, kind, op.coordinator(), &self.driver)
     }
 
-    /// Syncs every log, whatever the policy. Tries all of them, and returns the first error.
+    /// Syncs every WAL, whatever the policy. Tries all of them, and returns the first error.
     pub fn sync(&self) -> Result<(), StorageError> {
         let mut synced: Result<(), StorageError> = Ok(());
         for replica in self.driver.nodes().iter() {
@@ -194,9 +194,9 @@ impl Drop for StoreInner {
                 let _ = store.sync();
                 let _ = store.log_close(now);
             }
-            // After a failed opening the log still names an earlier boot. The next opening must see that.
+            // After a failed open, the WAL still names an earlier boot, which the next recovery must see.
             if store.boot() == self.settings.boot {
-                // A log that ends with this record lacks nothing, synced or not.
+                // This marks a clean shutdown: a WAL that ends with it is complete, even without an fsync.
                 let ended = store.log_boot(None);
                 if may_sync {
                     let _ = store.sync();
@@ -206,7 +206,7 @@ impl Drop for StoreInner {
             }
         }
 
-        // An opening that fails before it has compared all logs with their marks leaves no servers.
+        // If the open failed before checking every WAL against its mark, there are no servers. Keep the old marks then.
         if may_sync && self.driver.nodes().iter().next().is_some() {
             self.save_marks();
             self.note_closed();

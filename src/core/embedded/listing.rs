@@ -45,13 +45,13 @@ pub struct Iter {
 impl KeyValueStore {
     /// Returns an iterator over all keys and their values, in the order of the keys' hashes.
     ///
-    /// Other threads may write, and add and remove servers, meanwhile. A key that is there all the time is given exactly once;
-    /// one that comes or goes is given at most once. Each value is read when its key is given. The iterator holds at most 1,000
-    /// keys in memory.
+    /// Other threads may write and change the servers during the iteration. A key that exists throughout is yielded
+    /// exactly once; one that is added or removed is yielded at most once. Values are read lazily, and the iterator
+    /// holds at most 1,000 keys in memory.
     ///
     /// # Errors
-    /// An item is an error if its value cannot be read, as for [`KeyValueStore::get`]. The next item is that of the next key.
-    /// In the closure of a [transaction](KeyValueStore::transaction) or an update, the only item is an error.
+    /// Yields an error if a value cannot be read, as for [`KeyValueStore::get`], then continues with the next key.
+    /// Inside a [transaction](KeyValueStore::transaction) or update closure, the only item is an error.
     ///
     /// ```
     /// # use kvsim_core as kvsim;
@@ -67,8 +67,8 @@ impl KeyValueStore {
         self.scan("iter", Vec::new())
     }
 
-    /// Like [`KeyValueStore::iter`], but only for keys that begin with `prefix`. Takes O(all keys), because the ring scatters
-    /// them. The values of other keys are not read.
+    /// Like [`KeyValueStore::iter`], but only for keys that begin with `prefix`. Takes O(all keys), because the ring
+    /// scatters them. The values of other keys are not read.
     ///
     /// ```
     /// # use kvsim_core as kvsim;
@@ -88,12 +88,13 @@ impl KeyValueStore {
         Iter { store: self.clone(), prefix, page: Vec::new().into_iter(), last: None, more: true, is_refused: false }
     }
 
-    /// Returns the number of keys that have a value. Writes of other threads meanwhile may or may not be counted.
+    /// Returns the number of keys that have a value. Concurrent writes may or may not be counted.
     ///
-    /// It looks at each key the first time, after the servers have changed, and while any key has a TTL. Otherwise it
+    /// Scans all keys on the first call, after the servers have changed, and while any key has a TTL. Otherwise it
     /// takes microseconds.
     ///
-    /// A [transaction](KeyValueStore::transaction) or an update whose closure calls it fails: a commit cannot check a count.
+    /// Calling it inside a [transaction](KeyValueStore::transaction) or an update makes that fail, because a commit
+    /// cannot validate a count.
     ///
     /// ```
     /// # use kvsim_core as kvsim;
@@ -110,7 +111,7 @@ impl KeyValueStore {
 
     /// Returns true if no key has a value. Takes O(deleted keys before the first live one).
     ///
-    /// A transaction or an update whose closure calls it fails, as for [`KeyValueStore::len`].
+    /// Like [`KeyValueStore::len`], it makes an enclosing transaction or update fail.
     ///
     /// ```
     /// # use kvsim_core as kvsim;
@@ -158,7 +159,8 @@ impl KeyValueStore {
         Ok(keys)
     }
 
-    /// Returns at most `limit` keys after `after`, in (token, key) order, with their newest versions; and true if more follow.
+    /// Returns at most `limit` keys after `after`, in (token, key) order, with their newest versions; and true if more
+    /// follow.
     pub(crate) fn list(&self, after: Option<&Key>, limit: usize) -> (Vec<KeyListing>, bool) {
         let mut scan = StoreScan::new(self.inner(), after.cloned(), limit.saturating_add(1));
         let page = scan.by_ref().take(limit).collect();
@@ -171,8 +173,8 @@ impl Iterator for Iter {
     type Item = Result<(Vec<u8>, Vec<u8>), Error>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        // The error is given once, or a loop that skips errors would never end. No key is used up, so an iterator that
-        // was refused in a closure goes on after it.
+        // Yield the error only once, or a loop that skips errors would never end. No key is consumed, so the iterator
+        // can continue after the closure.
         let entered = self.store.enter("iter");
         let was_refused = mem::replace(&mut self.is_refused, entered.is_err());
         if let Err(error) = entered {
@@ -204,14 +206,14 @@ impl Iterator for Iter {
     }
 }
 
-/// Counts the keys with a visible value. Once a count has found all copies in place, later ones only add up the servers'
-/// totals, until the ring changes, a server fails or a key gets a TTL.
+/// Counts the keys with a visible value. Once a count has found all copies in place, later ones only add up the
+/// servers' totals, until the ring changes, a server fails or a key gets a TTL.
 pub fn count(inner: &StoreInner) -> u64 {
     let totals = ValueTotals::of(inner);
     if let Some(totals) = totals
         && inner.complete_at.load(Ordering::Relaxed) == totals.epoch.0
     {
-        // A write under way may have reached only some of its servers. Rounding up counts its key.
+        // A write in progress may have reached only some of its servers. Rounding up counts its key.
         return totals.values.div_ceil(totals.copies);
     }
 
@@ -270,8 +272,8 @@ impl ValueTotals {
     }
 }
 
-/// Calls `see` with the token of each key that has a visible value, and the servers that hold a value of it. The order is
-/// arbitrary, which is six times as fast as a [`StoreScan`]. Two keys with the same 64-bit token count as one.
+/// Calls `see` with the token of each key that has a visible value, and the servers that hold a value of it. The order
+/// is arbitrary, which is six times as fast as a [`StoreScan`]. Two keys with the same 64-bit token count as one.
 pub fn each_key(inner: &StoreInner, mut see: impl FnMut(Token, &[NodeId])) {
     let now = inner.now();
     // The top bits are the same within a slice, so the map's hash is rotated by 32 bits.
@@ -279,7 +281,8 @@ pub fn each_key(inner: &StoreInner, mut see: impl FnMut(Token, &[NodeId])) {
     // A slice has the tokens of one shard of a server's table, which fit into the processor's caches.
     for first in (0..=u8::MAX).map(|top| u64::from(top) << 56) {
         let slice = TokenRange { first: Token(first), last: Token(first | u64::MAX >> 8) };
-        // A slice is read within one epoch: a key that moves could be missed first at its new owner, then at its old one.
+        // A slice is read within one epoch: a key that moves could be missed first at its new owner, then at its old
+        // one.
         loop {
             let topology = inner.topology();
             keys.clear();
@@ -325,7 +328,7 @@ struct StoreScan<'a> {
     inner: &'a StoreInner,
     page_size: usize,
     now: Time,
-    /// The last key given.
+    /// The last key yielded.
     last: Option<Key>,
     /// The topology in force when the first of the current pages was read.
     topology: Arc<Topology>,
@@ -353,8 +356,8 @@ impl<'a> StoreScan<'a> {
                 list_page(store, &self.topology, TokenRange::ALL, self.last.as_ref(), self.page_size, self.now);
             self.merged.add_page(page, has_more);
 
-            // All pages must be of one epoch: a key that moves could be missing from an older page of its new owner, and
-            // from a newer page of its old owner.
+            // All pages must be of one epoch: a key that moves could be missing from an older page of its new owner,
+            // and from a newer page of its old owner.
             if self.inner.driver.topology().epoch() != self.topology.epoch() {
                 let restarted = StoreScan::new(self.inner, self.last.take(), self.page_size);
                 *self = StoreScan { now: self.now, ..restarted };
@@ -374,7 +377,7 @@ impl Iterator for StoreScan<'_> {
     }
 }
 
-/// The most keys read from a table under its locks at once.
+/// The maximum number of keys read from a table under its locks at once.
 const PAGE: usize = 1_000;
 
 #[cfg(test)]

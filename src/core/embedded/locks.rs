@@ -1,21 +1,21 @@
-//! The store's locks: stripes of keys, and the right to change the ring.
+//! The store's locks: striped key locks, and the ring lock.
 //!
-//! None of them guards data, so a thread that panics while it holds one leaves nothing half done, and poisoning is ignored.
-//! A ring change that panicked is found in the topology, and resumed from there.
+//! None of them guards data, so a thread that panics while it holds one leaves nothing half done, and poisoning is
+//! ignored. A ring change that panicked is found in the topology, and resumed from there.
 //!
-//! None of them may be held while code of the user runs: a closure, an iterator, `AsRef`, `From` or `Drop`. That code may
-//! wait for another thread, which in turn waits for the lock.
+//! None of them may be held while user code runs: a closure, an iterator, `AsRef`, `From` or `Drop`. That code could
+//! deadlock by waiting for a thread that needs the lock.
 
 use crate::types::Token;
 use crate::types::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError};
 
-/// Enough stripes that threads on different keys hardly ever meet. Under shuttle they are meant to.
+/// Enough stripes that different keys rarely contend. Shuttle tests use two, to force contention.
 const STRIPES: usize = if cfg!(shuttle) { 2 } else { 1_024 };
 
 /// Locks on keys, by the stripe of their token.
 ///
-/// A plain write shares its stripe. A read-modify-write owns it, so nothing is written between its read and its write.
-/// Reads take no stripe. Several stripes are always taken in ascending order, each once, which rules out deadlocks.
+/// A plain write locks its stripe shared. A read-modify-write locks it exclusively (*owns* it), so that no write can
+/// interleave. Reads take no lock. Multiple stripes are locked in ascending order, which prevents deadlocks.
 #[derive(Debug)]
 pub struct LockStripes {
     locks: Box<[RwLock<()>]>,
@@ -49,7 +49,7 @@ impl LockStripes {
         self.own_each((0..STRIPES as u64).map(Token))
     }
 
-    /// Waits for all writes that have begun. New ones go on meanwhile.
+    /// Waits for all writes that have begun. New ones continue meanwhile.
     pub fn wait_for_writes(&self) {
         for stripe in 0..STRIPES as u64 {
             // The lock is granted only after the writes that share the stripe have ended.
@@ -71,38 +71,38 @@ fn one_per_stripe(tokens: impl IntoIterator<Item = Token>) -> impl Iterator<Item
     tokens.into_iter()
 }
 
-/// The right to change the ring: one change at a time.
+/// Serializes ring changes.
 #[derive(Debug, Default)]
 pub struct RingLock {
     /// Held by one caller at a time. Another caller waits for it, or is refused.
     callers: Mutex<()>,
-    /// Held by that caller too, and between callers by the background repair, for which every caller waits.
+    /// Held by that caller or by the background repair. Callers always wait for this lock.
     ring: Mutex<()>,
 }
 
-/// Holds the right to change the ring until it is dropped.
+/// Holds the ring lock until it is dropped.
 pub struct RingGuard<'a> {
     _ring: MutexGuard<'a, ()>,
     _caller: Option<MutexGuard<'a, ()>>,
 }
 
 impl RingLock {
-    /// Waits until no other thread has the right.
+    /// Blocks until the lock is free.
     pub fn wait(&self) -> RingGuard<'_> {
         let caller = self.callers.lock().unwrap_or_else(PoisonError::into_inner);
         let ring = self.ring.lock().unwrap_or_else(PoisonError::into_inner);
         RingGuard { _ring: ring, _caller: Some(caller) }
     }
 
-    /// Returns `None` while another caller has the right.
+    /// Returns `None` while another caller holds the lock.
     pub fn try_lock(&self) -> Option<RingGuard<'_>> {
         let caller = try_lock(&self.callers)?;
-        // Only the background repair can hold this lock now. It is no reason to refuse the caller.
+        // Only the background repair can hold this lock now, so wait rather than fail.
         let ring = self.ring.lock().unwrap_or_else(PoisonError::into_inner);
         Some(RingGuard { _ring: ring, _caller: Some(caller) })
     }
 
-    /// Takes the right for the background repair. Returns `None` while a caller has it.
+    /// Takes the lock for the background repair. Returns `None` while a caller holds it.
     pub fn try_in_background(&self) -> Option<RingGuard<'_>> {
         Some(RingGuard { _ring: try_lock(&self.ring)?, _caller: None })
     }

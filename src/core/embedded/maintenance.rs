@@ -1,8 +1,8 @@
-//! The store's two background threads. One does the interval's sync and merges segments. The other repairs and collects
-//! garbage, which can take long.
+//! The store's two background threads. One runs the periodic fsync and compaction. The other runs repair and garbage
+//! collection, which can be slow.
 //!
-//! The threads hold the store only while they work on it. They end with the last clone of the store, which waits for them:
-//! when `drop` returns, nothing touches the directory any more.
+//! The threads hold a strong reference only while they work. Dropping the last clone of the store joins them, so
+//! nothing touches the directory after `drop` returns.
 
 use std::mem;
 use std::time::Duration;
@@ -13,12 +13,12 @@ use crate::types::sync::atomic::{AtomicBool, Ordering};
 use crate::types::sync::thread::{self, JoinHandle};
 use crate::types::sync::{Arc, Weak};
 
-/// Half of the sync interval, so that a sync is late by no more than that.
+/// Half of the sync interval, so that an fsync is late by no more than that.
 const INTERVAL: Duration = Duration::from_millis(50);
-/// Steps per server and interval, of a thousand records each: enough for merging to keep up with the fastest writers.
+/// Compaction steps per server and interval, of a thousand records each: enough to keep up with the fastest writers.
 const MAINTENANCE_STEPS: usize = 16;
 
-/// A store with its threads. Dropping it ends the threads, then closes the logs and unlocks the directory.
+/// A store with its threads. Dropping it ends the threads, then closes the WALs and unlocks the directory.
 pub struct StoreHandle {
     pub inner: Arc<StoreInner>,
     stopped: Arc<AtomicBool>,
@@ -44,12 +44,12 @@ impl StoreHandle {
         let inner = Arc::downgrade(&self.inner);
         let stopped = Arc::clone(&self.stopped);
         self.threads.push(thread::spawn(move || {
-            // Callers go first if processors are scarce; this thread keeps about a tenth of one. On Linux the call affects
-            // only this thread. If it is refused, the thread keeps its priority.
+            // Yield to callers when CPUs are scarce; this thread still gets about a tenth of one. On Linux, `nice`
+            // affects only the calling thread. A failure is harmless.
             #[cfg(all(target_os = "linux", not(miri)))]
             let _ = rustix::process::nice(10);
             loop {
-                // It may return early. A step that comes too soon finds little to do.
+                // Spurious wakeups are harmless: an early step finds little to do.
                 thread::park_timeout(INTERVAL);
                 let Some(inner) = Weak::upgrade(&inner) else { return };
                 if stopped.load(Ordering::Acquire) {
@@ -65,7 +65,8 @@ impl Drop for StoreHandle {
     fn drop(&mut self) {
         let threads = mem::take(&mut self.threads);
         if !self.inner.owner.is_current() {
-            // A fork does not have the threads. It can neither join them nor detach them, as dropping the handles would.
+            // A fork does not have the threads. It can neither join them nor detach them, as dropping the handles
+            // would.
             mem::forget(threads);
             return;
         }
@@ -73,13 +74,13 @@ impl Drop for StoreHandle {
         self.stopped.store(true, Ordering::Release);
         for thread in threads {
             thread.thread().unpark();
-            // A thread panics only if a log does, and the log reports that to the next writer.
+            // A thread panics only if a WAL does, and the WAL reports that to the next writer.
             let _ = thread.join();
         }
     }
 }
 
-/// Syncs, merges and expires on every server. A log that fails here reports it to the next writer.
+/// Runs fsync, compaction and expiry on every server. A WAL that fails here reports it to the next writer.
 fn maintain_wals(inner: &StoreInner) {
     let now = inner.now();
     for replica in inner.driver.nodes().iter() {

@@ -1,11 +1,13 @@
 //! Opens a store: in memory, or on a directory, which is recovered first.
 //!
-//! The logs alone say what a directory holds. Each server's log has the last topology that the server adopted. The newest
-//! of these is in force: every server is brought to it, and a change that is under way in it is resumed. A server's
-//! directory that this topology does not name is left over from a removal or from an unpublished join, and is moved
-//! aside. Then each server hands over what it no longer owns, and gets back what it has lost. After a crash the replicas
-//! are also made equal, because a write may have reached only some of them. Last, interrupted transactions are
-//! finished.
+//! ```text
+//! replay the WALs --> fence with the newest topology --> resume a ring change or clear --> hand off foreign data
+//!                 --> restore lost data --> repair (after a crash) --> finish interrupted transactions
+//! ```
+//!
+//! The WALs are the source of truth. Each holds the last topology that its server adopted, and the newest one wins. A
+//! server directory that this topology does not name is left over from a removal or an unpublished join, and is moved
+//! aside. The repair is needed because an interrupted write may have reached only some replicas.
 
 use std::path::Path;
 
@@ -28,7 +30,7 @@ use crate::types::clock::boot_id;
 use crate::types::sync::Arc;
 use crate::types::{Epoch, NodeId, RunId, Time, Version};
 
-/// The size limit of a segment in memory: 4 MiB. Small segments are merged sooner, and so take less memory.
+/// The segment size of an in-memory store. Small segments are compacted sooner, and so use less memory.
 const MEMORY_SEGMENT_BYTES: u32 = 4 << 20;
 
 /// Returns an empty store whose files are in memory.
@@ -39,7 +41,7 @@ pub fn in_memory(settings: StoreSettings) -> StoreInner {
     StoreInner::new(settings, Arc::new(MemoryDisk::new()), None)
 }
 
-/// Opens and recovers the store in `path`. Copies and tokens that the caller has `set` must be those of the directory.
+/// Opens and recovers the store in `path`. Replica and vnode counts that the caller has `set` must match the directory.
 pub fn on_disk(path: &Path, settings: StoreSettings, set: (Option<u8>, Option<u16>)) -> Result<StoreInner, Error> {
     let manifest = Manifest {
         clock: ClockKind::Wall,
@@ -63,7 +65,7 @@ pub fn on_disk(path: &Path, settings: StoreSettings, set: (Option<u8>, Option<u1
     recover(inner, &labels)
 }
 
-/// Fills an empty store from the servers' directories `labels`, and ends the ring change that was under way.
+/// Fills an empty store from the servers' directories `labels`, and ends the ring change that was in progress.
 pub fn recover(mut inner: StoreInner, labels: &[String]) -> Result<StoreInner, Error> {
     let mut found = StoreRecovery::default();
     if let Some(directory) = &inner.directory {
@@ -89,7 +91,7 @@ pub fn recover(mut inner: StoreInner, labels: &[String]) -> Result<StoreInner, E
     found.open_joiner(&mut inner, &newest)?;
     found.replace_missing(&mut inner, &newest)?;
 
-    // The logs are about to grow. With the note of the last close still there, a crash would make them look foreign.
+    // The WALs are about to grow. If the clean-shutdown marker stayed, they would look foreign after a crash.
     if let Some(directory) = &inner.directory {
         directory.forget_closed()?;
     }
@@ -112,8 +114,7 @@ pub fn recover(mut inner: StoreInner, labels: &[String]) -> Result<StoreInner, E
     };
     inner.notes.extend(note);
 
-    // This process may be killed before it saves the marks at its close. A backup from before this opening must still
-    // be detected as rolled back.
+    // Save the marks now in case the process is killed, so that restoring an older backup is still detected.
     inner.save_marks();
     if let Some(directory) = &inner.directory {
         inner.notes.extend(directory.finish_recovery());
@@ -137,13 +138,14 @@ impl StoreInner {
         Ok(replica)
     }
 
-    /// Returns the identity in every header of a server's log.
+    /// Returns the identity in every header of a server's WAL.
     pub fn wal_identity(&self, label: &str) -> WalIdentity {
         let cluster_uid = self.directory.as_ref().map_or(0, |directory| directory.format.cluster_uid);
         directory::wal_identity(cluster_uid, label)
     }
 
-    /// Saves how far each log is synced. A failure is no error: older marks only miss more rollbacks.
+    /// Saves each WAL's synced position, so that the directory can act as a [witness](crate::protocol::witness). Errors
+    /// are ignored, because stale marks only detect fewer rollbacks.
     pub fn save_marks(&self) {
         let Some(directory) = &self.directory else { return };
         let mut marks = Witness::default();
@@ -156,7 +158,7 @@ impl StoreInner {
         let _ = directory.update_note(Note::Marks, &marks.to_text());
     }
 
-    /// Notes where the logs end. The store must write nothing afterwards.
+    /// Writes the clean-shutdown marker, which records where each WAL ends. The store must write nothing afterwards.
     pub fn note_closed(&self) {
         let Some(directory) = &self.directory else { return };
         let topology = self.topology();
@@ -175,15 +177,15 @@ impl StoreInner {
         Replica::open_with(disk, node, label, uid, self.settings.store(), self.topology(), cache)
     }
 
-    /// Records this boot in the replica's log. That must precede the first acknowledged write.
+    /// Records this boot in the replica's WAL. That must precede the first acknowledged write.
     fn begin_boot(&self, replica: &Replica) -> Result<(), StorageError> {
         let Some(boot) = self.settings.boot else { return Ok(()) };
         let acknowledges_unsynced = self.settings.sync != SyncPolicy::Always;
         replica.begin_boot(boot, acknowledges_unsynced)
     }
 
-    /// Brings every server to `topology`, and finishes what the last process left undone. Returns a note if servers were
-    /// restored.
+    /// Brings every server to `topology`, and finishes what the last process left undone. Returns a note if servers
+    /// were restored.
     fn finish_recovery(
         &self,
         topology: &Arc<Topology>,
@@ -235,8 +237,8 @@ impl StoreInner {
         Ok(Some(format!("note: {}: {what}", restored.join(", "))))
     }
 
-    /// Finishes a clear that a log has recorded, if no topology has. That server has already dropped its keys, so the
-    /// clear cannot be undone. Returns the topology in force afterwards.
+    /// Finishes a clear that is in a WAL but not in the topology. That server has already dropped its keys, so the
+    /// clear cannot be undone. Returns the resulting topology.
     fn finish_clear(&self, topology: &Arc<Topology>, logged: Option<Version>) -> Result<Arc<Topology>, Error> {
         if let Some(version) = logged
             && version > topology.record().cleared_before
@@ -246,7 +248,7 @@ impl StoreInner {
         Ok(self.topology())
     }
 
-    /// Stops all logs, because their common disk had no room for `file`. Reads need nothing more. Returns the note.
+    /// Makes all WALs read-only, because their shared disk had no space for `file`. Returns the recovery note.
     fn stop_writes(&self, file: &str) -> String {
         for replica in self.driver.nodes().iter() {
             replica.store().stop(file, &std::io::ErrorKind::StorageFull.into());
@@ -260,33 +262,33 @@ type OpenedReplica = Result<(Replica, RecoveredState), StorageError>;
 /// The servers' directories, sorted by what was found in them.
 #[derive(Default)]
 struct StoreRecovery {
-    /// Every topology met so far. They agree on the number of each label: a label gets a new number only once the
-    /// directory of the old one is gone.
+    /// Every topology found so far. They agree on each label's node id, because a label gets a new id only after its
+    /// old directory is gone.
     topologies: Vec<Arc<Topology>>,
     cache: TopologyCache,
-    /// The synced end that each log is known to have reached.
+    /// The synced end that each WAL is known to have reached.
     marks: Witness,
     closed: ClosedWals,
-    /// The newest clear in any log.
+    /// The newest clear in any WAL.
     cleared_before: Option<Version>,
     opened: Vec<(String, Replica)>,
-    /// Directories of servers that no topology met before them names. Unless a later one does, they never joined.
+    /// Server directories that no topology found so far names. Unless a later one does, these servers never joined.
     orphans: Vec<String>,
-    /// The orphans whose log has lost data, and may have lost the topology that named them.
+    /// The orphans whose WAL has lost data, and may have lost the topology that named them.
     emptied: Vec<String>,
     /// Directories whose removal was interrupted.
     removed: Vec<String>,
 }
 
 impl StoreRecovery {
-    /// Opens the log in the directory `label`, if it is a server's.
+    /// Opens the WAL in the directory `label`, if it is a server's.
     fn open(&mut self, inner: &mut StoreInner, label: &str) -> Result<(), StorageError> {
         if Wal::is_removed(&*inner.disk, label)? {
             self.removed.push(label.to_owned());
             return Ok(());
         }
 
-        // Opening a directory without a log would begin a new one, which would pass for sound.
+        // Opening a directory without a WAL would create an empty one, and hide the data loss.
         let number = if Wal::exists(&*inner.disk, label)? { self.number(inner, label)? } else { None };
         let Some(node) = number else {
             self.orphans.push(label.to_owned());
@@ -298,7 +300,7 @@ impl StoreRecovery {
         replica.check_mark(&self.marks, &mut recovered)?;
         inner.notes.extend(recovered.wal.note(label).into_iter().chain(recovered.rollback_note(label)));
 
-        // New versions must be above those in the log, even if the machine's clock was set back since.
+        // New versions must be above those in the WAL, even if the machine's clock was set back since.
         let clock = Version { time: recovered.clock, ..Version::ZERO };
         inner.driver.clock().observe(clock.max(recovered.newest.unwrap_or(clock)));
 
@@ -308,13 +310,13 @@ impl StoreRecovery {
         Ok(())
     }
 
-    /// Returns the number of the server `label`, by a topology met before or by the last one in its own log.
+    /// Returns the node id of server `label`, from the topologies found so far or from its own WAL.
     fn number(&mut self, inner: &mut StoreInner, label: &str) -> Result<Option<NodeId>, StorageError> {
         if let Some(node) = self.find(label) {
             return Ok(Some(node));
         }
 
-        // A replica cannot be opened without its number, so the log is first read on its own.
+        // A replica cannot be opened without its number, so the WAL is first read on its own.
         let wal = WalSummary::read(Arc::clone(&inner.disk), inner.wal_identity(label), inner.settings.store().wal)?;
         inner.notes.extend(wal.recovery.note(label));
 
@@ -329,7 +331,7 @@ impl StoreRecovery {
         Ok(number)
     }
 
-    /// Fails if a log that ends with `topology` and `sequence` comes from a copy of the directory.
+    /// Fails if a WAL that ends with `topology` and `sequence` comes from a copy of the directory.
     fn check_origin(
         &self,
         label: &str,
@@ -345,7 +347,7 @@ impl StoreRecovery {
         members.filter(|member| *member.label == *label).map(|member| member.id).max()
     }
 
-    /// Fails if there have been servers. Call it when no log has a topology.
+    /// Fails if there have been servers. Call it when no WAL has a topology.
     fn expect_empty_store(&self, inner: &StoreInner) -> Result<(), StorageError> {
         // It may have been the only member, whose data was set aside.
         if let Some(label) = self.emptied.first() {
@@ -354,8 +356,8 @@ impl StoreRecovery {
         directory::expect_empty_cluster(inner.directory.as_ref(), &self.orphans)
     }
 
-    /// Opens the server that joins in `newest`, if it was taken for an orphan. A crash may come after another log has
-    /// recorded the join, and before its own has.
+    /// Opens the server that is joining in `newest`, if it was mistaken for an orphan. That happens after a crash in
+    /// which another server had logged the join, but the joiner had not.
     fn open_joiner(&mut self, inner: &mut StoreInner, newest: &Topology) -> Result<(), StorageError> {
         for joiner in newest.nodes().iter().filter(|node| !newest.record().members.contains(node)) {
             if let Some(index) = self.orphans.iter().position(|orphan| **orphan == *joiner.label) {
@@ -366,12 +368,12 @@ impl StoreRecovery {
         Ok(())
     }
 
-    /// Fails if the log of a server that `newest` names is gone. With `recover_prefix`, such a server gets an empty log
+    /// Fails if the WAL of a server that `newest` names is gone. With `recover_prefix`, such a server gets an empty WAL
     /// instead, and is marked as recovering. Unlike a node, it has no vote to give up.
     fn replace_missing(&mut self, inner: &mut StoreInner, newest: &Topology) -> Result<(), StorageError> {
         for member @ Member { id, label, .. } in &newest.nodes() {
             let found = self.opened.iter().map(|(_, replica)| replica).find(|replica| replica.id() == *id);
-            // A member has a topology in its log. A log without one is not the one that it left.
+            // A member's WAL always contains a topology, so a WAL without one is not the original.
             let was_member = newest.record().members.contains(member);
             if found.is_some_and(|replica| !was_member || replica.topology().epoch() != Epoch(0)) {
                 continue;
@@ -386,7 +388,7 @@ impl StoreRecovery {
                     if let Some(directory) = &inner.directory {
                         directory.vacate_if_removed(label)?;
                     }
-                    // The new log must be on neither list: `recover` moves aside what is removed or an orphan.
+                    // The new WAL must be on neither list: `recover` moves aside what is removed or an orphan.
                     self.removed.retain(|removed| **removed != **label);
                     let (replica, _) = inner.open_replica(*id, label, &mut self.cache)?;
                     replica.mark_recovering()?;

@@ -1,7 +1,7 @@
-//! Repair and garbage collection: the servers are made equal, and then drop what all of them know to be deleted or expired.
+//! Repair and garbage collection: synchronizes the servers, then purges deleted and expired entries.
 //!
-//! Until then a tombstone has to stay: otherwise an old value at a server that missed the deletion would look like the newest.
-//! A background thread repairs while there are tombstones or expiring values, so that memory and disk follow the live data.
+//! A tombstone must stay until all replicas have it, or a server that missed the delete would bring the value back. A
+//! background thread repairs while there are tombstones or TTLs, so that memory and disk use track the live data.
 
 use super::inner::StoreInner;
 use super::locks::RingGuard;
@@ -11,18 +11,18 @@ use crate::protocol::ring_change::{Change, RingChange, TransferStats};
 use crate::types::sync::Arc;
 use crate::types::{Duration, Epoch, Time};
 
-/// The epoch, and the number of writes that missed a server. While both stay the same, equal servers stay equal.
+/// The epoch, and the number of writes that missed a server. While neither changes, servers stay in sync.
 pub type WriteMark = (Epoch, u64);
 
 impl StoreInner {
-    /// Makes the servers whose logs work equal. Fails if there is no server (E135).
+    /// Synchronizes the servers whose WALs have not failed. Fails if there is no server (E135).
     pub fn repair(&self, _alone: &RingGuard) -> Result<TransferStats, Error> {
         let topology = self.settled_topology()?;
         if topology.record().members.is_empty() {
             return Err(Error::NoNodes);
         }
 
-        // A server whose log has failed gets the topology later.
+        // A server whose WAL has failed gets the topology later.
         let _ = self.driver.fence(&topology);
         let topology = self.changeable_topology()?;
         for node in self.servers_where(Replica::has_foreign_data) {
@@ -34,10 +34,10 @@ impl StoreInner {
         self.complete(&topology, repair)
     }
 
-    /// Lets the servers drop what is deleted or expired. Repairs them first, unless they were equal at the mark `equal` and
-    /// no write has missed one since. Returns the mark for the next call.
+    /// Purges deleted and expired entries. Repairs first, unless the servers were in sync at the mark `equal` and no
+    /// write has missed one since. Returns the mark for the next call.
     pub fn collect_garbage(&self, alone: &RingGuard, equal: Option<WriteMark>) -> Result<Option<WriteMark>, Error> {
-        // In this order: the writes before `quiet` have ended, so the mark counts those of them that missed a server.
+        // The order matters: all writes before `quiet` must have finished for the mark to include their misses.
         let quiet = self.quiet_time();
         let mark = self.write_mark();
         if mark.is_none() || mark != equal {
@@ -63,8 +63,8 @@ impl StoreInner {
         are_sound.then(|| (topology.epoch(), self.driver.missed()))
     }
 
-    /// Returns a time before which no write is under way: each has ended, or has a later version. A floor at that time
-    /// refuses no write at any replica.
+    /// Returns a time such that every write with an earlier version has finished. A [floor](crate::protocol#terms) at
+    /// that time cannot refuse a write in progress.
     fn quiet_time(&self) -> Time {
         let time = self.driver.clock().version().time;
         self.stripes.wait_for_writes();
@@ -114,14 +114,14 @@ impl GcSchedule {
             return_free_memory();
         }
 
-        // A pass looks at all entries. Waiting until a part of them is garbage bounds the cost for each one that goes.
+        // A pass scans all entries. Waiting until a fixed fraction is garbage bounds the cost per purged entry.
         let threshold = self.left * GROWTH_FACTOR + held / GARBAGE_DIVISOR + MIN_GARBAGE;
         if garbage == 0 || (started < self.next_pass && garbage <= threshold) {
             return;
         }
 
         let Some(alone) = inner.ring_lock.try_in_background() else { return };
-        // A log that has failed reports it to the next writer.
+        // A WAL that has failed reports it to the next writer.
         self.equal = inner.collect_garbage(&alone, self.equal).ok().flatten();
         let ended = inner.now();
         let (_, left) = inner.gc_counts();
@@ -131,8 +131,8 @@ impl GcSchedule {
     }
 }
 
-/// Returns free memory to the system. glibc keeps it for reuse: 600 MB after a million short-lived keys. Other allocators
-/// return it by themselves.
+/// Returns free memory to the system. glibc keeps it for reuse: 600 MB after a million short-lived keys. Other
+/// allocators return it by themselves.
 fn return_free_memory() {
     #[cfg(all(target_os = "linux", target_env = "gnu", not(miri)))]
     #[expect(unsafe_code, reason = "it takes a call of the C library to give memory back")]
@@ -140,15 +140,15 @@ fn return_free_memory() {
     let _ = unsafe { libc::malloc_trim(0) };
 }
 
-/// So many entries are not worth a pass of their own.
+/// Fewer entries than this do not justify an early pass.
 const MIN_GARBAGE: u64 = if cfg!(shuttle) { 2 } else { 20_000 };
-/// A pass starts early if the garbage exceeds this multiple of what the last pass left, plus a part of all entries.
+/// A pass starts early if the garbage exceeds this multiple of what the last pass left, plus a fraction of all entries.
 const GROWTH_FACTOR: u64 = 2;
-/// That part is one in so many.
+/// That fraction is one eighth.
 const GARBAGE_DIVISOR: u64 = 8;
-/// Memory is returned once the entries that are gone exceed one in so many of those that are left.
+/// Memory is returned once the purged entries exceed an eighth of the remaining ones.
 const TRIM_DIVISOR: u64 = 8;
-/// The pause after a pass is so many times its duration, so that passes take at most a twentieth of the time.
+/// The pause after a pass as a multiple of its duration, so that scheduled passes take at most 5% of the time.
 const PAUSE_FACTOR: u64 = 20;
 /// The shortest pause after a pass.
 const MIN_PAUSE: Duration = Duration::from_secs(10);

@@ -1,11 +1,16 @@
-//! Lets a transaction or an update through on busy keys, without a lock that is held while its closure runs.
+//! Keeps transactions and updates from starving on busy keys, without holding a lock while their closure runs.
 //!
-//! A closure first runs beside all other writes, and runs again after a conflict. So a slow closure would always lose
-//! against quick writers. After a few conflicts it therefore *reserves* its keys: it waits for the earlier reservations of
-//! these keys, and later writers of them wait for it.
+//! ```text
+//! optimistic --4th conflict--> queued --earlier reservations end--> leased --commit--> done
+//!     +--commit--> done           ^---conflict after the lease ends---+  (after the 3rd lease: E203)
+//! ```
 //!
-//! A reservation is a lease. It ends after [`LEASE`] even if its closure is still running, for example because that waits
-//! for one of the writers. So every wait ends. Reservations only make conflicts rare: each commit is still validated.
+//! A closure first runs optimistically, and is retried after a conflict. A slow closure would always lose to fast
+//! writers, so after a few conflicts it *reserves* its keys: it waits for earlier reservations of those keys, and later
+//! writers wait for it.
+//!
+//! A reservation expires after [`LEASE`] even if its closure is still running, so a closure that waits for a blocked
+//! writer cannot deadlock. Reservations only make conflicts rare: each commit is still validated.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -49,7 +54,7 @@ impl Reservations {
         }
     }
 
-    /// Waits for the present reservations of the keys with these tokens. The caller must hold no stripe, because the
+    /// Waits for the current reservations of the keys with these tokens. The caller must hold no stripe, because the
     /// holder of a reservation may need it to commit.
     #[inline]
     pub fn wait(&self, tokens: impl IntoIterator<Item = Token>) {
@@ -126,7 +131,7 @@ pub struct Retries<'a> {
     conflicts: u32,
     /// The number of reservations that it has made.
     leases: u32,
-    /// The ticket of its present reservation.
+    /// The ticket of its current reservation.
     ticket: Option<u64>,
 }
 
@@ -142,8 +147,8 @@ impl<'a> Retries<'a> {
         }
     }
 
-    /// Prepares the next run after a conflict of a run that has named these keys. Fails with E203 if there is to be none.
-    /// The caller must hold no stripe.
+    /// Prepares a retry after a conflict on these keys. Fails with E203 once the retries are exhausted. The caller must
+    /// hold no stripe.
     pub fn on_conflict(&mut self, tokens: impl IntoIterator<Item = Token>) -> Result<(), Error> {
         self.conflicts = self.conflicts.saturating_add(1);
         if self.conflicts < OPTIMISTIC_RUNS {
@@ -151,7 +156,7 @@ impl<'a> Retries<'a> {
         }
 
         let tokens = BTreeSet::from_iter(tokens);
-        // A conflict within the lease comes from a write that was under way, or from a key that is new in this run.
+        // A conflict within the lease comes from a write that was in progress, or from a key that is new in this run.
         if self.ticket.is_some_and(|ticket| self.reservations.extend(ticket, &tokens)) {
             return Ok(());
         }
@@ -181,5 +186,6 @@ impl Drop for Retries<'_> {
 const OPTIMISTIC_RUNS: u32 = 4;
 /// The longest time for which one reservation holds up other writers. The documentation and the text of E203 name it.
 const LEASE: Duration = Duration::SECOND;
-/// The reservations after which a closure gives up. One would be too few: a busy machine may pause a thread for a lease.
+/// The number of reservations before a closure gives up. One is too few: a busy machine may stall a thread for a whole
+/// lease.
 const MAX_LEASES: u32 = 3;

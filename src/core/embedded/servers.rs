@@ -20,16 +20,17 @@ use crate::types::{Key, MAX_NODES, MAX_VNODES, NodeId, check_label};
 type ChangeResult<T = TransferStats> = Result<T, ClusterError>;
 
 impl KeyValueStore {
-    /// Adds a server and waits until it holds its share of the keys. Returns false if it was there already. Ring
-    /// changes of other threads end first.
+    /// Adds a server and waits until it holds its share of the keys. Returns false if it already exists. Waits for any
+    /// ring change on another thread first.
     ///
-    /// Other threads read and write meanwhile, and none of their calls fails because of it. Only the keys that the new server
-    /// gains are copied. A directory of its name is moved aside, with a [note](KeyValueStore::recovery_notes).
+    /// Concurrent reads and writes keep working. Only the keys that the new server gains are copied. An existing
+    /// directory with the same name is moved aside, with a [note](KeyValueStore::recovery_notes).
     ///
     /// # Errors
-    /// E132: the name is invalid (use 1 to 63 of `A-Z a-z 0-9 . _ -`). E134: another server's name differs in case only. E401:
-    /// there are 1,024 servers. E120 to E122: its log cannot be made. The servers are as before. E120 or E121 also when
-    /// another server's log has failed, so that the change can neither end nor be undone: opening the store again ends it.
+    /// E132: the name is invalid (use 1 to 63 of `A-Z a-z 0-9 . _ -`). E134: another server's name differs only in
+    /// case. E401: there are already 1,024 servers. E120 to E122: the WAL cannot be created. These leave the servers
+    /// unchanged. E120 or E121 can also mean that another server's WAL has failed and the change is stuck; reopen the
+    /// store to end it.
     ///
     /// ```
     /// # use kvsim_core as kvsim;
@@ -45,8 +46,8 @@ impl KeyValueStore {
         Ok(inner.add(&inner.ring_lock.wait(), label, 1.0)?)
     }
 
-    /// Like [`add_server`](KeyValueStore::add_server), for a server that takes `weight` times the keys of one of weight
-    /// 1. Its tokens, `weight` times those of the [builder](super::Builder::vnodes), are rounded and kept within 1 to 4,096.
+    /// Like [`add_server`](KeyValueStore::add_server), but the server takes `weight` times the usual share of keys. It
+    /// gets `weight` times the [configured](super::Builder::vnodes) virtual nodes, rounded and clamped to 1 to 4,096.
     ///
     /// # Errors
     /// E401: the weight is not above zero. Others as for [`add_server`](KeyValueStore::add_server).
@@ -85,14 +86,14 @@ impl KeyValueStore {
         Ok(inner.add(&inner.try_ring_lock()?, label, 1.0)?)
     }
 
-    /// Removes a server once the others hold everything it held. Returns false if there was no server of that
-    /// name. Ring changes of other threads end first.
+    /// Moves a server's data to the other servers, then removes it. Returns false if there is no such server. Waits for
+    /// any ring change on another thread first.
     ///
-    /// Other threads read and write meanwhile, and none of their calls fails because of it. Its files are removed too.
+    /// Concurrent reads and writes keep working. The server's files are deleted.
     ///
     /// # Errors
-    /// E302: it is the last server and holds keys. The servers are as before. E120, E121: its log, or that of a server that
-    /// should take over, has failed; if the change had come too far to be undone, opening the store again ends it.
+    /// E302: it is the last server and holds keys; nothing was changed. E120, E121: its WAL or a new owner's WAL has
+    /// failed. If it was too late to roll back, reopening the store finishes the removal.
     ///
     /// ```
     /// # use kvsim_core as kvsim;
@@ -130,7 +131,7 @@ impl KeyValueStore {
         was_there(inner.remove(&inner.try_ring_lock()?, label))
     }
 
-    /// Returns the servers' names, sorted. A server that is being added or removed counts as before until that has ended.
+    /// Returns the servers' names, sorted. An addition or a removal shows only once it is complete.
     ///
     /// ```
     /// # use kvsim_core as kvsim;
@@ -198,7 +199,7 @@ impl KeyValueStore {
         Ok(replicas.iter().filter_map(|node| topology.label(*node)).map(|label| label.to_string()).collect())
     }
 
-    /// Returns the progress of the ring change under way, in percent, or `None` if there is none.
+    /// Returns the progress of the ring change in progress, in percent, or `None` if there is none.
     ///
     /// ```
     /// # use kvsim_core as kvsim;
@@ -210,11 +211,11 @@ impl KeyValueStore {
         inner.driver.topology().stage().map(|_| inner.progress())
     }
 
-    /// Removes all data and all servers, once ring changes of other threads have ended. Calls of other threads meanwhile
-    /// find no server (E135).
+    /// Removes all data and all servers, after waiting for any ring change on another thread. Concurrent calls find no
+    /// server (E135).
     ///
     /// # Errors
-    /// E136: a server's log has failed, so the server may be back when the store is opened again.
+    /// E136: a server's WAL has failed, so the server may be back when the store is opened again.
     ///
     /// ```
     /// # use kvsim_core as kvsim;
@@ -236,11 +237,11 @@ impl KeyValueStore {
         Ok(())
     }
 
-    /// Removes all keys, once ring changes of other threads have ended; the servers stay. Writes that run at the same time
-    /// may be kept or not; those that begin after it returned are kept. A transaction is kept or removed as a whole.
+    /// Removes all keys but keeps the servers, after waiting for any ring change on another thread. Concurrent writes
+    /// may or may not survive; later writes do. A transaction is kept or removed as a whole.
     ///
     /// # Errors
-    /// E136: a server's log has failed.
+    /// E136: a server's WAL has failed.
     ///
     /// ```
     /// # use kvsim_core as kvsim;
@@ -290,7 +291,7 @@ impl StoreInner {
             self.retire_if_known(member.id, &member.label);
         }
         joined?;
-        // If this fails, the next opening brings FORMAT up to date.
+        // If this fails, the next recovery brings FORMAT up to date.
         self.update_manifest();
         Ok(())
     }
@@ -314,13 +315,14 @@ impl StoreInner {
             .map_err(|rejection| rejected(rejection, topology))
     }
 
-    /// Removes the last server, if it has no keys. No write runs between the count and the fence, so the count decides,
-    /// and a refusal is invisible to other threads. Writes that waited are refused by the fence.
+    /// Removes the last server if it has no keys. Writes are blocked from the count until the fence, so the count is
+    /// exact and a refused removal is invisible to other threads. After a removal, the fence refuses the blocked
+    /// writes.
     fn remove_last(&self, topology: &Topology, last: NodeId) -> ChangeResult<()> {
         let _alone = self.stripes.own_all();
         self.check_removal(topology, last)?;
 
-        // A log that has failed could not record that its server is gone.
+        // A WAL that has failed could not record that its server is gone.
         self.sync()?;
         self.publish_empty_ring(topology)
     }
@@ -364,14 +366,14 @@ impl StoreInner {
 
     /// Returns the topology from which a change may start.
     ///
-    /// Fails while a server is kept that no topology names, because no log could record that it is gone. That is settled
-    /// once a log works again, or the store is opened again.
+    /// Fails while a server from an aborted join remains because no WAL could record the abort. That clears once a WAL
+    /// works again, or the store is reopened.
     pub fn changeable_topology(&self) -> ChangeResult<Arc<Topology>> {
         let topology = self.settled_topology()?;
         let is_kept = |replica: &&Arc<Replica>| topology.label(replica.id()).is_none();
         // Such a server knows its label from the change that failed.
         let with_label = |replica: &Arc<Replica>| Some((replica.id(), replica.topology().label(replica.id())?.clone()));
-        // They are collected first: `retire` would wait for ever while this thread holds the table of nodes.
+        // Collect first: `retire` would spin forever while this thread holds the node table.
         let kept: Vec<(NodeId, Arc<str>)> = self.driver.nodes().iter().filter(is_kept).filter_map(with_label).collect();
         for (node, label) in &kept {
             self.retire_if_known(*node, label);
@@ -383,8 +385,8 @@ impl StoreInner {
         Err(failure.map_or_else(|| self.aborted(kept.id(), &topology), ClusterError::Storage))
     }
 
-    /// Returns the topology with no change under way. A change that a panic or a crash interrupted is ended first, and the
-    /// server that it leaves behind is removed. The caller must hold the right to change the ring.
+    /// Finishes any change that a panic or a crash interrupted, removes the server that it leaves behind, and returns
+    /// the resulting topology. The caller must hold the ring lock.
     pub fn settled_topology(&self) -> ChangeResult<Arc<Topology>> {
         let found = self.topology();
         if found.stage().is_some() {
@@ -397,7 +399,7 @@ impl StoreInner {
         Ok(self.topology())
     }
 
-    /// Runs `change` on `topology` to its end. An abort is an error.
+    /// Runs `change` on `topology` to completion. An abort is an error.
     pub fn change(&self, topology: &Arc<Topology>, change: Change) -> ChangeResult {
         self.complete(topology, RingChange::new(Arc::clone(topology), change, self.now()))
     }
@@ -410,21 +412,21 @@ impl StoreInner {
         }
     }
 
-    /// Runs a change. After an error it stays under way.
+    /// Runs a change. After an error it stays in progress.
     fn drive(&self, topology: &Topology, change: RingChange) -> ChangeResult<ChangeOutcome> {
         self.progress.store(0, Ordering::Relaxed);
         let on_progress = |change: &RingChange| self.progress.store(change.percent(), Ordering::Relaxed);
         self.driver.change(change, on_progress).map_err(|silent| self.aborted(silent, topology))
     }
 
-    /// Returns the error of a change that needed the server `silent`: the failure of its log, or else E136.
+    /// Returns the error of a change that needed the server `silent`: the failure of its WAL, or else E136.
     pub fn aborted(&self, silent: NodeId, topology: &Topology) -> ClusterError {
         let failure = self.driver.nodes().get(silent).and_then(|replica| replica.store().failure());
         failure.map_or(ClusterError::ChangeAborted { label: label_in(topology, silent) }, ClusterError::Storage)
     }
 
-    /// Removes a server whose join has failed, if another log has recorded the abort. Otherwise the other logs still name
-    /// the server, and it must be there when the store is opened again. A join that is stuck still needs it too.
+    /// Removes a server whose join has failed, if another WAL has recorded the abort. Otherwise the other WALs still
+    /// name the server, and it must be there when the store is opened again. A join that is stuck still needs it too.
     fn retire_if_known(&self, node: NodeId, label: &str) {
         let topology = self.topology();
         if topology.label(node).is_none() && self.is_known_to_others(node, &topology) {
@@ -439,8 +441,8 @@ impl StoreInner {
         others.peek().is_none() || others.any(|store| store.epoch() >= topology.epoch() && store.sync().is_ok())
     }
 
-    /// Removes a server that no topology names any more, with its files. Waits for the calls that still use it: nothing
-    /// may write to its directory afterwards, because the name may be given again.
+    /// Removes a server that has left the topology, and its files. Waits for calls that still use it, because its
+    /// directory name may be reused afterwards.
     pub fn retire(&self, node: NodeId, label: &str) {
         let Some(mut replica) = self.driver.withdraw(node) else { return };
         while let Err(in_use) = Arc::try_unwrap(replica) {
@@ -450,7 +452,8 @@ impl StoreInner {
         self.remove_directory(label);
     }
 
-    /// Removes a server's files, or moves them aside during recovery. If that fails, the next opening moves them aside.
+    /// Removes a server's files, or moves them aside during recovery. If that fails, the next recovery moves them
+    /// aside.
     pub fn remove_directory(&self, label: &str) {
         if self.update_manifest() {
             let _ = match &self.directory {

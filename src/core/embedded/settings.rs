@@ -55,7 +55,7 @@ impl StoreSettings {
     }
 }
 
-/// The size of a full segment: 64 MiB. Under shuttle a few writes fill one, so that merges take part in the schedules.
+/// The segment size. Shuttle tests use tiny segments, so that their schedules include compaction.
 const SEGMENT_BYTES: u32 = if cfg!(shuttle) { 1 << 10 } else { 64 << 20 };
-/// The locks of a server's table, for many writing threads. Under shuttle each is a step, and two suffice for contention.
+/// The lock shards of a server's table. Under shuttle each lock is a scheduling point, and two suffice for contention.
 const SHARDS: usize = if cfg!(shuttle) { 2 } else { 256 };

@@ -29,16 +29,16 @@ pub struct Stats {
     pub servers: Vec<ServerStats>,
 }
 
-/// The figures of one server in [`Stats`].
+/// The metrics of one server in [`Stats`].
 #[derive(Clone, PartialEq, Debug)]
 pub struct ServerStats {
     /// Its name.
     pub label: String,
     /// The number of its virtual nodes.
     pub vnodes: u16,
-    /// Keys of which it holds a value.
+    /// The number of keys that it stores.
     pub keys: u64,
-    /// Keys of which it is the primary: the first in their preference list.
+    /// The number of keys for which it is the primary: the first in their preference list.
     pub primaries: u64,
     /// Its share of all primaries, 0 to 1; 0 while there is no key.
     pub share: f64,
@@ -46,7 +46,7 @@ pub struct ServerStats {
     pub cache_hits: u64,
     /// Reads of values that missed its cache. A read of a version alone is neither a hit nor a miss.
     pub cache_misses: u64,
-    /// Bytes of its log.
+    /// The size of its WAL, in bytes.
     pub log_bytes: u64,
 }
 
@@ -62,7 +62,7 @@ struct ServerCounts {
 impl KeyValueStore {
     /// Returns the numbers of keys and copies, and how they are spread. Takes O(keys).
     ///
-    /// It only inspects, so the closure of a transaction may call it. The commit does not check the figures.
+    /// A transaction closure may call this, but the commit does not validate the result.
     ///
     /// ```
     /// # use kvsim_core as kvsim;

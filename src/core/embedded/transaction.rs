@@ -1,7 +1,7 @@
-//! Transactions: the library's call, and the driver of their [procedures](crate::protocol::transaction).
+//! The library's transaction API, and the driver for the [commit protocol](crate::protocol::transaction).
 //!
-//! A commit owns the stripes of all its keys, so no other write comes between its steps, and an update is a read and a put.
-//! The intents and the record make it atomic across a crash: opening the store finishes what they describe.
+//! A commit locks the stripes of all its keys exclusively, so it needs no Paxos: each update is just a read and a put.
+//! The intents and the record make it atomic across a crash, because recovery finishes what they describe.
 //!
 //! A get takes no stripe. If it meets an intent, it waits for the running commits, and reads again.
 
@@ -28,8 +28,8 @@ use crate::types::{
 ///
 /// A key is read from the store at most once. Writes wait for the commit, and later reads of the same run see them.
 ///
-/// Each call is a *step*. Once a step has failed, all later steps fail with E141, and the transaction writes nothing, even
-/// if the closure ignores the errors.
+/// Each call is a *step*. Once a step has failed, all later steps fail with E141, and the transaction writes nothing,
+/// even if the closure ignores the errors.
 #[derive(Debug)]
 pub struct Txn<'a> {
     inner: &'a StoreInner,
@@ -56,8 +56,8 @@ impl Txn<'_> {
         self.step("exists", key.as_ref(), |txn, key| Ok(txn.read(&key, CacheMode::Fill)?.value.is_some()))
     }
 
-    /// Returns the time until `key` expires: `None` if it has no value, `Some(None)` if it does not expire. A TTL that this
-    /// transaction has set is returned whole, because it begins at the commit.
+    /// Returns the time until `key` expires: `None` if it has no value, `Some(None)` if it does not expire. A TTL set
+    /// by this transaction is returned in full, because it starts at the commit.
     ///
     /// # Errors
     /// As [`KeyValueStore::get`].
@@ -91,8 +91,8 @@ impl Txn<'_> {
         self.step("set_with_ttl", key.as_ref(), |txn, key| txn.write(key, value.as_ref(), Expiry::After(ttl.into())))
     }
 
-    /// Like [`Txn::set`], but the value expires when the key's present value would have, as with `KEEPTTL` in Redis. It
-    /// reads the key.
+    /// Like [`Txn::set`], but keeps the key's current expiry, like `KEEPTTL` in Redis. This counts as a read of the
+    /// key.
     ///
     /// # Errors
     /// As [`Txn::get`] and [`Txn::set`].
@@ -103,12 +103,11 @@ impl Txn<'_> {
         })
     }
 
-    /// Adds `by` to the number under `key` at the commit, and returns the sum. An absent key counts as 0, and a TTL stays as
-    /// it is, as for [`KeyValueStore::increment`].
+    /// Adds `by` to the number under `key` at the commit, and returns the sum. An absent key counts as 0, and a TTL
+    /// stays as it is, as for [`KeyValueStore::increment`].
     ///
     /// # Errors
-    /// E137: the value is not a whole number of 64 bits, or the sum would not be. Others as for [`Txn::get`] and
-    /// [`Txn::set`].
+    /// E137: the value is not a 64-bit integer, or the sum would overflow. Others as for [`Txn::get`] and [`Txn::set`].
     pub fn increment(&mut self, key: impl AsRef<[u8]>, by: i64) -> Result<i64, Error> {
         self.step("increment", key.as_ref(), |txn, key| {
             txn.read(&key, CacheMode::Peek)?;
@@ -132,8 +131,8 @@ impl Txn<'_> {
         })
     }
 
-    /// Does the `work` of the method `name`, unless an earlier step has failed. Every public method goes through here, so
-    /// that no error can be ignored.
+    /// Does the `work` of the method `name`, unless an earlier step has failed. Every public method goes through here,
+    /// so that no error can be ignored.
     fn step<T>(
         &mut self,
         name: &str,
@@ -167,8 +166,8 @@ impl Txn<'_> {
 }
 
 impl KeyValueStore {
-    /// Runs `body` as a transaction, and returns its result. All its reads and writes take effect at one moment, or none
-    /// does, even if the process is killed. After a power loss that holds only with [`SyncPolicy::Always`](crate::SyncPolicy).
+    /// Runs `body` as a transaction, and returns its result. Its reads and writes are atomic, even if the process is
+    /// killed. Atomicity across a power loss requires [`SyncPolicy::Always`](crate::SyncPolicy).
     ///
     /// Nothing is written if `body` returns an error or panics, or if a step of its [`Txn`] has failed.
     ///
@@ -191,28 +190,28 @@ impl KeyValueStore {
     /// ```
     ///
     /// # Conflicts
-    /// If a key that `body` has read changes before the commit, `body` runs again, also if it has failed. So it must have no
-    /// other effects, and a run that is discarded may see values that never held together.
+    /// If a key that `body` has read changes before the commit, `body` runs again, even if it returned an error. It
+    /// must therefore have no side effects. A discarded run may see an inconsistent snapshot.
     ///
-    /// The store holds no lock while `body` runs. After four conflicts the transaction reserves its keys: other writes of
-    /// these keys wait until it ends, but at most one second for each reservation. It gives up when three reservations have
-    /// run out. So a `body` that uses busy keys should take well under a second.
+    /// The store holds no lock while `body` runs. After four conflicts the transaction reserves its keys: other writes
+    /// of these keys wait until it ends, but at most one second for each reservation. It gives up when three
+    /// reservations have run out. So a `body` that uses busy keys should take well under a second.
     ///
     /// # Calls on the store
-    /// `body` must reach keys through its `Txn`. The store and its clones refuse with E401 every call from `body` that reads
-    /// or writes keys or changes the servers, including `transaction` and an [`Iter`](crate::Iter) that was made earlier. The
-    /// refusal is a failed step. [`len`](KeyValueStore::len) and [`is_empty`](KeyValueStore::is_empty) still answer, but
-    /// are failed steps too. Calls that only inspect, such as [`stats`](KeyValueStore::stats) and
+    /// `body` must reach keys through its `Txn`. The store and its clones refuse with E401 every call from `body` that
+    /// reads or writes keys or changes the servers, including `transaction` and an [`Iter`](crate::Iter) that was made
+    /// earlier. The refusal is a failed step. [`len`](KeyValueStore::len) and [`is_empty`](KeyValueStore::is_empty)
+    /// still answer, but are failed steps too. Calls that only inspect, such as [`stats`](KeyValueStore::stats) and
     /// [`servers`](KeyValueStore::servers), are allowed, and so is [`sync`](KeyValueStore::sync).
     ///
-    /// Two kinds of calls are neither refused nor part of the transaction: calls on another store, and calls from another
-    /// thread, even one that `body` has started. The commit does not check their reads. Their writes happen once in each
-    /// run, and stay if the transaction fails. To take part, a scoped thread can borrow the `Txn`.
+    /// Two kinds of calls are neither refused nor part of the transaction: calls on another store, and calls from
+    /// another thread, even one that `body` has started. The commit does not check their reads. Their writes happen
+    /// once in each run, and stay if the transaction fails. To take part, a scoped thread can borrow the `Txn`.
     ///
     /// # Errors
-    /// The error of `body`. E141: `body` has ignored a failed step, which the error names. E131: it names more than 100,000
-    /// keys. E201, E120: a key has no majority of working servers. E203: it has given up after conflicts. Nothing was written
-    /// after these.
+    /// The error from `body`. E141: `body` ignored a failed step, which the error names. E131: the transaction uses
+    /// more than 100,000 keys. E201, E120: a key has no majority of working servers. E203: too many conflicts. In all
+    /// these cases nothing was written.
     ///
     /// E202: it may have committed. The example above is safe to repeat then, because it marks itself as done: see
     /// [`Error::is_indeterminate`].
@@ -226,7 +225,7 @@ impl KeyValueStore {
             let steps = run.check();
 
             let mut transaction = txn.draft.into_transaction();
-            // A failed run is validated too: its error may come from values that never held together.
+            // Validate a failed run too, because an inconsistent snapshot may have caused its error.
             if result.is_err() || steps.is_err() {
                 transaction.writes.clear();
             }
@@ -250,7 +249,7 @@ impl KeyValueStore {
 }
 
 impl StoreInner {
-    /// Commits a transaction, and returns the values of its reads. The caller keeps other writes of its keys away.
+    /// Commits a transaction, and returns the values that it read. The caller must exclude other writes to its keys.
     pub fn commit(&self, transaction: Transaction) -> Result<Vec<Found>, ClusterError> {
         transaction.check_limits(self.settings.max_value)?;
         let _running = self.commits.read().unwrap_or_else(PoisonError::into_inner);
@@ -259,7 +258,7 @@ impl StoreInner {
         conclusion.map_err(|error| self.transaction_error(error))
     }
 
-    /// Reads a key again that had an intent. Returns its entry as it is once that intent is resolved.
+    /// Rereads a key that had an intent, and returns the entry that resolving the intent yields.
     #[cold]
     pub fn read_past_intent(&self, key: &Key) -> Result<Option<Entry>, ClusterError> {
         // A commit takes this lock after its stripes, so the caller may hold any stripe.
@@ -302,7 +301,7 @@ impl StoreInner {
         outcome::transaction_error(error, NodeId(0), &self.driver)
     }
 
-    /// Runs a procedure to its end.
+    /// Runs a procedure to completion.
     fn run_procedure<T>(&self, mut procedure: Procedure<T>) -> T {
         let mut results = Vec::new();
         loop {
@@ -317,7 +316,7 @@ impl StoreInner {
         }
     }
 
-    /// Reads the keys of all steps, and then writes those that change, with one commit of each log.
+    /// Reads the keys of all steps, and then writes those that change, with one commit of each WAL.
     fn run_steps(&self, steps: &[(Key, KeyStep)]) -> Vec<StepResult> {
         let level = self.majority();
         let gets = steps.iter().map(|(key, _)| self.driver.start_get(key.clone(), level, CacheMode::Peek));
@@ -354,7 +353,8 @@ impl StoreInner {
             KeyStep::Change { change, expires } => change.apply(Some(old), self.now(), *expires).ok()?,
             KeyStep::Intent(change) => {
                 let next = change.apply(old, self.driver.clock().version())?;
-                // Nothing is repeated here, so a new value needs no lineage. Without one it can be cached.
+                // The embedded store never retries a step, so a new value needs no lineage. Without one it can be
+                // cached.
                 return Some(if next.id() == next.version { Entry { lineage: None, ..next } } else { next });
             }
         };

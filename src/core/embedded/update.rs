@@ -1,4 +1,4 @@
-//! Atomic updates of one key: it is read and written, and no other write of the key comes between.
+//! Atomic read-modify-write operations on one key.
 
 use std::time::Duration;
 
@@ -10,10 +10,10 @@ use crate::error::Error as ClusterError;
 use crate::types::{CacheMode, Entry, Key, parse_integer};
 
 impl KeyValueStore {
-    /// Deletes `key`. Returns true if it was there. If several threads remove it at once, only one gets true.
+    /// Deletes `key`. Returns true if it existed. If several threads remove it concurrently, only one gets true.
     ///
     /// # Errors
-    /// As [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 the key may be gone or not.
+    /// As [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 the key may or may not be deleted.
     ///
     /// ```
     /// # use kvsim_core as kvsim;
@@ -96,16 +96,16 @@ impl KeyValueStore {
         })
     }
 
-    /// Replaces the value of `key` by what `change` makes of it, and returns the new value. `None` means no value: `change`
-    /// gets it where the key is absent, and returns it to remove the key.
+    /// Atomically replaces the value of `key` with the result of `change`, and returns the new value. `change` receives
+    /// `None` if the key is absent, and returns `None` to remove it.
     ///
-    /// A TTL stays as it is. `change` follows the rules for the closure of a [`transaction`](KeyValueStore::transaction): it
-    /// runs again if the value changes meanwhile, so it must have no other effects, and it must not read or write keys of
-    /// this store. If it panics, the key is unchanged.
+    /// The TTL is preserved. `change` follows the rules for a [`transaction`](KeyValueStore::transaction) closure: it
+    /// runs again after a conflict, so it must have no side effects, and it must not access this store's keys. If it
+    /// panics, the key is unchanged.
     ///
     /// # Errors
-    /// E141: `change` has called the store. E203: `change` is too slow for so busy a key. Nothing was written after these.
-    /// Others as for [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 some server may have the new value.
+    /// E141: `change` called the store. E203: too many conflicts. In both cases nothing was written. Others as for
+    /// [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 some server may have the new value.
     ///
     /// ```
     /// # use kvsim_core as kvsim;
@@ -151,13 +151,13 @@ impl KeyValueStore {
         }
     }
 
-    /// Adds `by` to the number under `key`, and returns the sum. An absent key counts as 0. The value is decimal text, as
-    /// for the Redis command `INCRBY`; a TTL stays as it is.
+    /// Adds `by` to the number under `key`, and returns the sum. An absent key counts as 0. The value is decimal text,
+    /// as for the Redis command `INCRBY`; a TTL stays as it is.
     ///
     /// # Errors
-    /// E137: the value is not a whole number of 64 bits, or the sum would not be; nothing was changed. Others as for
-    /// [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 the number may be increased or not, so a
-    /// repeated call may count twice: see [`Error::is_indeterminate`].
+    /// E137: the value is not a 64-bit integer, or the sum would overflow; nothing was changed. Others as for
+    /// [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 the increment may or may not have applied, so a
+    /// retry may count twice: see [`Error::is_indeterminate`].
     ///
     /// ```
     /// # use kvsim_core as kvsim;
@@ -183,8 +183,8 @@ impl KeyValueStore {
         })
     }
 
-    /// Makes `key` expire after `ttl`, or never if that is `None`. Its value stays, and is written again. Returns true if
-    /// the key was there.
+    /// Makes `key` expire after `ttl`, or never if that is `None`, by rewriting its value. Returns true if the key
+    /// exists.
     ///
     /// # Errors
     /// As [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 the TTL may be the old or the new one.
@@ -222,8 +222,8 @@ impl StoreInner {
         self.read_and_write(key, change)
     }
 
-    /// Reads a key and writes the entry that `change` returns, if any. No other write of the key comes between, so `change`
-    /// must run no code of the user.
+    /// Reads a key and writes the entry that `change` returns, if any. The stripe is locked throughout, so `change`
+    /// must not run user code.
     fn read_and_write<T>(
         &self,
         key: Key,
@@ -241,8 +241,8 @@ impl StoreInner {
     pub fn removal(&self, existed: bool) -> Option<Entry> {
         let read = self.settings.read_level;
         let write = self.settings.write_level;
-        // Unless R + W > N, the read may have missed the value that is to go. With few servers N is below `copies`,
-        // so every N up to that is checked.
+        // Unless R + W > N, the read may have missed the value to delete. With few servers N is below `copies`, so
+        // check every N up to that.
         let may_miss = || (1..=usize::from(self.settings.copies)).any(|n| read.need(n) + write.need(n) <= n);
         (existed || may_miss()).then(|| self.entry(None, None))
     }

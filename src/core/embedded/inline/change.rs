@@ -1,4 +1,4 @@
-//! Runs ring changes, and the fence that brings every node to a topology.
+//! Runs ring changes, and the [fence](crate::protocol#terms) that makes every node adopt a topology.
 
 use std::iter;
 use std::num::NonZero;
@@ -13,18 +13,18 @@ use crate::ring::topology::Topology;
 use crate::types::NodeId;
 use crate::types::sync::{Arc, Mutex, PoisonError, thread, try_spawn};
 
-/// A change is stuck after so many waits in a row without a reply: more than ten times its timeout for one node. Replicas
-/// in one process answer at once, so it waits for failed logs.
+/// The number of consecutive waits without a reply after which a change is stuck: over ten times its node timeout.
+/// In-process replicas reply immediately, so only a failed WAL can cause this.
 const MAX_FRUITLESS_WAITS: u32 = 100;
 
 impl InlineDriver {
-    /// Runs a ring change to its end. A joining node must have been inserted.
+    /// Runs a ring change to completion. A joining node must have been inserted.
     ///
-    /// `on_progress` sees the change after each published stage and each round of answers.
+    /// `on_progress` sees the change after each published stage and each round of replies.
     ///
     /// # Errors
-    /// Returns a node whose log has failed, and without which the change can neither end nor abort. The change
-    /// then stays under way, and must be resumed before the next one.
+    /// Returns a node whose WAL has failed, if the change can neither finish nor abort without it. The change then
+    /// remains in progress, and must be resumed before the next one.
     pub(crate) fn change(
         &self,
         mut change: RingChange,
@@ -60,9 +60,9 @@ impl InlineDriver {
                 ChangeStep::Done(outcome) => return Ok(outcome),
                 // The loop above has taken every request.
                 ChangeStep::Send { .. } => {}
-                // The new answers may end the wait, so the change is polled again first.
+                // The new replies may end the wait, so the change is polled again first.
                 ChangeStep::Wait if is_answered => {}
-                // No answer is held back, so none will come. Time jumps to the change's next timer.
+                // No reply is held back, so none will come. Time jumps to the change's next timer.
                 ChangeStep::Wait if round.is_empty() => {
                     fruitless += 1;
                     change.on_time(change.wake_at());
@@ -90,7 +90,7 @@ impl InlineDriver {
         }
     }
 
-    /// Delivers requests in parallel, on one thread per processor: nearly all the time of a change goes to its pages.
+    /// Delivers requests in parallel, on one thread per CPU, because a change spends nearly all its time on pages.
     fn deliver_all(
         &self,
         requests: Vec<(NodeId, u64, Request)>,
@@ -120,10 +120,10 @@ impl InlineDriver {
         })
     }
 
-    /// Brings every node to `topology`, durably. From then on none accepts a request of an older one.
+    /// Makes every node persist `topology`, and refuse requests from older epochs from then on.
     ///
     /// # Errors
-    /// Returns the first node that did not get there. All nodes were asked.
+    /// Returns the first node that failed. The remaining nodes are still fenced.
     pub fn fence(&self, topology: &Arc<Topology>) -> Result<(), NodeId> {
         self.adopt(Arc::clone(topology));
         let request = Request::Fence { topology: Arc::clone(topology) };

@@ -1,4 +1,4 @@
-//! Group commit: delivers requests to replicas, and holds their replies back until each touched log is committed once.
+//! Group commit: delivers requests to replicas, and holds their replies back until each touched WAL is committed once.
 
 use std::{iter, mem};
 
@@ -17,7 +17,7 @@ pub struct CommitRound<'a, T> {
     earlier: Vec<Guard<Arc<NodeTable>>>,
     /// The replies that are held back, with their tags and senders.
     held: Vec<(T, NodeId, Result<Reply, Refusal>)>,
-    /// Each touched log, and how far it must be committed. There are few, so they are searched in order.
+    /// Each touched WAL, and how far it must be committed. There are few, so they are searched in order.
     wals: Vec<(NodeId, Durability)>,
 }
 
@@ -55,8 +55,8 @@ impl<'a, T> CommitRound<'a, T> {
         replica.stage(now, request)
     }
 
-    /// Returns the reply of `from` if it depends on no log, and otherwise holds it back. A refusal is held back too, so
-    /// that it does not overtake the acknowledgements that were under way.
+    /// Returns the reply of `from` if it depends on no WAL, and otherwise holds it back. A refusal is held back too, so
+    /// that it does not overtake the acknowledgements that are already held.
     #[inline]
     pub fn take(&mut self, tag: T, from: NodeId, staged: Result<Staged, Refusal>) -> Option<Reply> {
         let answer = match staged {
@@ -83,12 +83,12 @@ impl<'a, T> CommitRound<'a, T> {
         self.held.is_empty()
     }
 
-    /// Commits every touched log, then passes on every answer. A reply from a log that failed becomes a refusal.
+    /// Commits every touched WAL, then passes on every reply. A reply from a WAL that failed becomes a refusal.
     pub fn commit(&mut self, mut on_answer: impl FnMut(T, NodeId, Result<Reply, Refusal>)) {
         let mut failed: Vec<(NodeId, Refusal)> = Vec::new();
         let replica = |node| iter::once(&self.nodes).chain(&self.earlier).find_map(|nodes| nodes.get(node));
 
-        // Logs that another thread is writing come last: by then it has often written this round's records too.
+        // WALs that another thread is writing come last: by then it has often written this round's records too.
         self.wals.retain(|&(node, durability)| {
             let Some(committed) = replica(node).and_then(|replica| replica.try_commit(durability)) else { return true };
             if let Err(refusal) = committed {

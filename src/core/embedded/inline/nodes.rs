@@ -1,4 +1,4 @@
-//! The table of nodes: the replicas that can be asked. Every change makes a new table.
+//! The copy-on-write table of reachable replicas.
 
 use crate::node::Replica;
 use crate::types::NodeId;

@@ -1,4 +1,4 @@
-//! One put or get, from its plan to its outcome.
+//! Drives one put or get: executes the steps of its [`Operation`] against in-process replicas.
 
 use super::InlineDriver;
 use super::commit_round::CommitRound;
@@ -26,7 +26,7 @@ struct InlineOpState {
     version: Option<Version>,
     /// The first replica of its first plan.
     coordinator: NodeId,
-    /// The number of replies that are held back until their logs are committed.
+    /// The number of replies that are held back until their WALs are committed.
     held_replies: u32,
     outcome: Option<Result<Outcome, Unavailable>>,
     is_over: bool,
@@ -39,7 +39,7 @@ impl InlineOpState {
         InlineOpState { level, version, coordinator, held_replies: 0, outcome: None, is_over: false }
     }
 
-    /// Delivers the reply to a request, or notes that it is held back.
+    /// Delivers the reply to a request, or records that it is held back.
     #[inline]
     fn on_sent(&mut self, operation: &mut Operation, to: NodeId, reply: Option<Reply>) {
         match reply {
@@ -99,7 +99,7 @@ impl InlineDriver {
     pub(crate) fn start_get(&self, key: Key, level: Level, cache: CacheMode) -> Result<RunningOp, NoPlan> {
         let (plan, repair) = self.topology.load().read_and_repair_plans(key.token(), level)?;
         let state = InlineOpState::new(&plan.current, level, None);
-        // A get needs no clock: replicas judge no read by the time, and its own time passes only if nobody answers.
+        // A get need not read the clock: replicas ignore the time for reads, and timers fire only if nobody replies.
         Ok(RunningOp {
             operation: Operation::get(plan, repair, key, cache, NodeList::NONE, Time(0), Time::after_start(TIMEOUT)),
             state,
@@ -131,7 +131,7 @@ impl InlineDriver {
                     state.version = Some(version);
                     operation.set_version(version);
                 }
-                // No hint is kept: a repair makes the replica equal to the others.
+                // The embedded store keeps no hints. It counts the miss, and the next repair updates the replica.
                 Step::Hint { .. } => {
                     self.missed.fetch_add(1, Ordering::Relaxed);
                 }
@@ -147,8 +147,8 @@ impl InlineDriver {
         }
     }
 
-    /// Goes on under the newest topology, or ends the operation if no member is left. A shrinking ring does not fail it: if
-    /// its level has become too high, all replicas must answer.
+    /// Continues under the newest topology, or ends the operation if no member is left. A shrinking ring does not fail
+    /// it: if its level has become too high, all replicas must answer.
     fn replan(&self, operation: &mut Operation, state: &mut InlineOpState) {
         let topology = self.topology.load();
         let level = state.level;
