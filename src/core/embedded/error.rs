@@ -46,15 +46,14 @@ impl LibraryError {
     /// Returns E401 for a `call` on a store in the closure of its `method`.
     pub fn in_closure(method: &str, call: &str) -> LibraryError {
         let message = format!("{call}() cannot be called in the closure of {method}() of the same store");
-        let hint = "call it outside the closure, or use the Txn of one transaction() for all keys";
+        let hint = "call it outside the closure, or access all keys through the Txn of a single transaction()";
         LibraryError { kind: ErrorKind::InClosure, diagnostic: Diagnostic::new(ErrorCode::Usage, message).hint(hint) }
     }
 
     /// Returns E203 for a closure that conflicted in all of its `runs`.
     pub fn too_many_conflicts(runs: u32) -> LibraryError {
-        let message = format!("the closure has run {runs} times, and each time a key changed after it was read");
-        let hint =
-            "other writers wait one second for a closure, so move slow work and waits for other threads out of it";
+        let message = format!("the closure ran {runs} times, and each time a key that it had read changed");
+        let hint = "move slow or blocking work out of the closure: other writers wait only one second for it";
         let diagnostic = Diagnostic::new(ErrorCode::Unavailable, message).unchanged().hint(hint);
         LibraryError { kind: ErrorKind::Conflict, diagnostic }
     }
@@ -215,7 +214,7 @@ fn library_text(error: &ClusterError) -> Option<String> {
         ),
         ClusterError::WriteTimeout { needed, acks, missing, .. } => format!(
             "the consistency level needs {needed} servers, {} answered{}: the write may or may not take effect; check \
-             the disk, then open the store again; repeat the write only if applying it twice does no harm",
+             the disk, then open the store again; retry the write only if it is safe to apply twice",
             acks.len(),
             reasons(missing)
         ),
@@ -237,8 +236,8 @@ fn library_text(error: &ClusterError) -> Option<String> {
             if *is_disk_full { "free some space" } else { "check the disk" }
         ),
         ClusterError::CommitUnknown { missing } => format!(
-            "the transaction may or may not have committed{}; check the disk, then open the store again; repeat it only \
-             if applying it twice does no harm, or if it checks a key that it writes to mark itself as done",
+            "the transaction may or may not have committed{}; check the disk, then open the store again; retry it only \
+             if it is safe to apply twice, or if it writes and checks a marker key",
             reasons(missing)
         ),
         ClusterError::ChangeInProgress { percent } => format!(
@@ -266,14 +265,14 @@ fn storage_text(error: &StorageError) -> Option<String> {
             format!("{file} is damaged; restore it from a backup, or choose another directory")
         }
         StorageError::MissingSegment { directory, .. } => format!(
-            "files of {directory} are missing; put them back, or restore the server from the others with \
+            "files are missing from {directory}; put them back, or restore the server from the others with \
              recover_prefix(true)"
         ),
         StorageError::AllWalsGone { directory } => {
             format!("the files of all servers in {directory} are missing; put them back, or choose another directory")
         }
         StorageError::NothingIntact { label } => format!(
-            "the log of {label} is lost from its start, and no other server is left to rebuild it from (damaged files \
+            "no part of the log of {label} is usable, and no other server is left to rebuild it from (damaged files \
              are kept as {label}/*.damaged-N); restore the whole directory from a backup, or choose another directory"
         ),
         StorageError::Foreign { file } => format!(
@@ -290,7 +289,7 @@ fn storage_text(error: &StorageError) -> Option<String> {
         ),
         StorageError::OtherNode { file, .. } => {
             format!(
-                "{file} is the log of another server or of another store; move it out of the directory, and put back the file that belongs there"
+                "{file} is the log of another server or store; move it out of the directory, and put back the file that belongs there"
             )
         }
         StorageError::FromCopy { label } => format!(
