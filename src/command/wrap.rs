@@ -1,37 +1,20 @@
 //! Fits text into a number of columns: measures it, breaks it into lines, or cuts it.
 
 use console::measure_text_width;
+use textwrap::{Options, WordSplitter};
 
 use super::escape;
 
 /// Breaks `text` between words into lines of at most `width` columns. Indents the lines after the first.
 ///
-/// Keeps runs of spaces within a line. Never breaks a word, or a number from its `%`: a longer one ends its line.
+/// Keeps runs of spaces within a line. Never splits a word, even at a hyphen, so that flags and paths can be copied.
 pub fn fold(text: &str, width: usize, indent: usize) -> Vec<String> {
-    let mut lines = Vec::new();
-    let mut rest = text.to_owned();
-    while let Some(edge) = first_beyond(&rest, width) {
-        // A break within the indent would not shorten the rest, and the loop would never end.
-        let spaces = rest.match_indices(' ').map(|(at, _)| at);
-        let mut breaks = spaces.filter(|at| *at > indent && !rest[at + 1..].starts_with('%'));
-        // If the first character beyond the width is a space, the line is exactly full.
-        let Some(at) = breaks.clone().take_while(|at| *at <= edge).last().or_else(|| breaks.next()) else { break };
-
-        let tail = rest.split_off(at);
-        lines.push(rest);
-        rest = " ".repeat(indent) + tail.trim_start();
-    }
-    lines.push(rest);
-    lines
-}
-
-/// Returns the offset of the first character that does not fit into `width` columns.
-fn first_beyond(text: &str, width: usize) -> Option<usize> {
-    let mut columns = 0;
-    text.char_indices().find_map(|(at, letter)| {
-        columns += if letter.is_ascii() { 1 } else { measure_text_width(letter.encode_utf8(&mut [0; 4])) };
-        (columns > width).then_some(at)
-    })
+    let indent = " ".repeat(indent);
+    let options =
+        Options::new(width).subsequent_indent(&indent).break_words(false).word_splitter(WordSplitter::NoHyphenation);
+    // A temporary no-break space keeps `39.9 %` on one line.
+    let text = text.replace(" %", "\u{a0}%");
+    textwrap::wrap(&text, options).iter().map(|line| line.replace("\u{a0}%", " %")).collect()
 }
 
 /// Joins `items` with `separator` after `prefix`, on lines of at most `width` bytes where the items allow it.
