@@ -1,22 +1,22 @@
 //! `kvsim benchmark`: throughput and latency on this machine, by the wall clock.
 //!
-//! A row of the results is one [`BenchWorkload`] on one [`Target`]: a simulated [`Cluster`](kvsim_sim::cluster::Cluster) in
-//! memory, or the library's [`KeyValueStore`](crate::KeyValueStore) with real threads and real log files in a scratch
+//! Each result row is one [`BenchWorkload`] on one [`Target`]: a simulated [`Cluster`](kvsim_sim::cluster::Cluster) in
+//! memory, or the library's [`KeyValueStore`](crate::KeyValueStore) with real threads and WAL files in a scratch
 //! directory. Each row gets a new cluster with the same [`Settings`].
 //!
-//! A workload first writes all keys, however long that takes, and then warms up caches and allocators. Neither is measured.
+//! Each workload first writes all keys and warms up caches and allocators. This setup is not measured.
 //!
-//! The figures:
+//! Metrics:
 //! - `ops` counts successful operations on one key. A batch of 64 counts as 64, and a transaction as one. For `addnode`
 //!   it counts the copies that move.
-//! - The hit rate is that of the replicas' caches, over the warm-up and the measurement.
-//! - A latency is the time from one answer to the next, so it includes making the request and checking the answer. The
-//!   loop is closed: a thread sends its next request when it has its answer.
+//! - The hit rate covers the replicas' caches, during both the warm-up and the measurement.
+//! - A latency is the time between two responses, so it includes building the request and checking the response. The
+//!   loop is closed: a thread sends its next request only after the previous response.
 //! - Every value that is read is compared with the written one. After a workload that writes, every key is read back.
-//! - Interval syncs run beside the measured work. The last sync, when the store is closed, is not measured.
+//! - Periodic fsyncs run during the measurement. The final fsync, when the store is closed, is not measured.
 //!
 //! Caveats: all nodes share one process, its cores and its disk. Cold reads miss kvsim's cache, but not the operating
-//! system's. A killed process leaves its scratch directory behind; the name has the number of the process.
+//! system's. A killed process leaves its scratch directory behind; the directory name contains the process id.
 //!
 //! Tests: `benchmark/tests.rs`; `tests/integration/cli/benchmark.rs` checks the formats,
 //! `tests/integration/embedded/durability.rs` that counted writes reach the files.

@@ -1,13 +1,13 @@
-//! Answers for choosing a store: which quorums, how many virtual nodes, and how long a ring change takes.
+//! Sizing calculators: quorum sizes, the number of virtual nodes, and the duration of a ring change.
 //!
-//! Each command is a module with one function, from a `QueryContext` to [`Findings`]. Its flags are in the grammar.
-//! The same seed gives the same figures on every machine and with any number of threads: work is cut into numbered
-//! parts, each with its own random numbers, and all functions are `libm`'s.
+//! Each command is a module with one function, from a `QueryContext` to [`Findings`]. Its flags are in the grammar. The
+//! same seed gives the same results on every machine and with any number of threads: work is split into numbered parts,
+//! each with its own random stream, and all math functions come from `libm`.
 //!
 //! `kvsim guide answers` explains the models.
 //!
 //! Tests: `tests.rs` of each command; `tests/integration/cli/calculators.rs` runs the examples of their help;
-//! `calculators/tests` compares their figures with the simulated cluster and with published ones.
+//! `calculators/tests` compares the results with the simulated cluster and with published ones.
 
 mod balance;
 mod compare;
@@ -38,7 +38,7 @@ const KEYS_PER_PART: usize = 10_000;
 /// A query, with the cluster, the seed and the threads that answer it.
 struct QueryContext<'a> {
     query: &'a Query,
-    /// The session's cluster. Its settings count where no flag is given.
+    /// The session's cluster, whose settings are the defaults for omitted flags.
     cluster: Option<&'a Cluster>,
     seed: u64,
     pool: Pool,
@@ -80,7 +80,7 @@ impl<'a> QueryContext<'a> {
 
 /// Answers a query, about the session's cluster if there is one. `plan` needs one. The cluster is not changed.
 ///
-/// Errors are E401 for a wrong value, E402 for a file, and [`CommandError::Stopped`] once `interrupt` is set.
+/// Errors are E401 for an invalid value, E402 for a file, and [`CommandError::Stopped`] once `interrupt` is set.
 pub fn answer(query: &Query, cluster: Option<&Cluster>, interrupt: Arc<AtomicBool>) -> Result<Findings, CommandError> {
     let context = QueryContext::new(query, cluster, interrupt)?;
     match (query.spec.name, cluster) {

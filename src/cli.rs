@@ -1,7 +1,7 @@
 //! The command line: the program's arguments, the subcommand that they select, and its exit code.
 //!
 //! The parser, `--help`, the shell completions and the man pages all come from the definitions here. Each subcommand
-//! declares the groups of flags that it takes. Such a flag may also stand before the subcommand.
+//! declares the flag groups that it accepts. These flags may also precede the subcommand.
 //!
 //! Tests: `tests/integration/cli/exit.rs` (arguments, streams, exit codes) and `tests/integration/cli/help.rs` (help,
 //! completions, man pages).

@@ -6,7 +6,7 @@
 //!    A backend that lacks what the command needs refuses it, and [`availability`] says what to do instead.
 //! 4. [`render`] turns the response into text or JSON.
 //!
-//! No step imports from a later one. Below them all are [`error`], [`units`] (reads numbers), [`numbers`] (writes
+//! No step imports from a later one. All of them build on [`error`], [`units`] (parses numbers), [`numbers`] (formats
 //! them) and [`wrap`] (breaks lines).
 //!
 //! A new command, its help and its output belong here. Terminals and sessions belong in `repl`: nothing here reads a

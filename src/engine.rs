@@ -1,15 +1,15 @@
 //! Real key-value stores behind the prompt: etcd, Valkey, Redis, and kvsim's own processes.
 //!
-//! An [`EngineCluster`] is a [`Backend`](kvsim_sim::api::Backend). Either it has started its nodes on this machine, and can
-//! break them, or it is connected to nodes that somebody else runs. On those it is a guest, unless they are
-//! kvsim's own: there it is the operator. It records every request in a history, except as the operator.
+//! An [`EngineCluster`] is a [`Backend`](kvsim_sim::api::Backend). It either starts a *local* cluster, where it can
+//! inject faults, or connects to an *external* one. On external kvsim nodes it acts as the *operator*; on any other
+//! external store it is a *guest* with limited rights. Every request is recorded in a history, except in operator mode.
 //!
 //! | module | purpose |
 //! |---|---|
 //! | `cluster` | the backend and its traits: requests, the history, failovers, nodes that join and leave |
-//! | `workload` | clients that work in the background |
-//! | `read_back` | the last read of every key, before a verdict |
-//! | `room` | the limit on the load of a guest |
+//! | `workload` | background clients |
+//! | `read_back` | the final read of every key, before a verdict |
+//! | `room` | a guest's space quota |
 //! | `local` | the nodes on this machine, and their faults |
 //! | `process`, `proxy` | their processes; the proxies that cut and delay their links |
 //! | `etcd`, `valkey`, `kvsim` | the adapters |
@@ -17,9 +17,9 @@
 //! | `adapter` | the traits that an adapter implements |
 //! | `live` | the client of kvsim's own nodes, and the messages that `server` shares with it |
 //!
-//! Nothing is retried unseen. An adapter sends a request again only if it knows that the first had no effect.
+//! There are no hidden retries. An adapter resends a request only if it knows that the first attempt had no effect.
 //!
-//! Caveats: nodes on this machine share one clock, one disk and its cores, and all their traffic passes a proxy.
+//! Caveats: local nodes share one clock, disk and CPU, and all their traffic passes through a proxy.
 //!
 //! Tests: `tests/integration/engines.rs` runs the real programs. The `tests` beside the files need none.
 
@@ -82,7 +82,7 @@ impl EngineKind {
     }
 }
 
-/// Checks that a text is the prefix of a session's own keys, such as `kvsim:0123abcd:`. No other keys may be removed.
+/// Validates a session's key prefix, such as `kvsim:0123abcd:`. Only keys under such a prefix may be removed.
 pub(crate) fn parse_prefix(text: &str) -> Result<String, &'static str> {
     let number = text.strip_prefix("kvsim:").and_then(|rest| rest.strip_suffix(':'));
     if number.is_some_and(|number| number.len() == 8 && number.bytes().all(|digit| digit.is_ascii_hexdigit())) {

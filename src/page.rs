@@ -1,9 +1,9 @@
-//! Pictures of a cluster: the page for the browser, its data, and SVG.
+//! Visualisation: the browser page, its data, and SVG rendering.
 //!
 //! The page is written in TypeScript, in `web/`. Its build is committed as `page.html`, so that building kvsim needs no
 //! Node; `.ci/test-page` builds it again, compares, and tests it in Chromium.
 //!
-//! The page places no key. It shows the ring in [`layers`] of SVG, which `save FILE.svg` puts into a file too.
+//! The page never computes key placement. It displays SVG [`layers`] drawn here, which `save FILE.svg` also uses.
 //!
 //! Tests: `svg/ring/tests.rs` covers the ring, `svg/plots/tests.rs` covers the plots, `tests/integration/cli/save.rs`
 //! the saved files, and `tests/integration/cli/ui.rs` the live page.
@@ -44,7 +44,7 @@ pub enum PageData<'a> {
     },
     /// The page shows real nodes, read-only.
     Watch,
-    /// The page shows the answer of `compare` or its like.
+    /// The page shows the result of a calculator such as `compare`.
     Findings(&'a FindingsPage),
 }
 
@@ -55,7 +55,7 @@ impl PageData<'_> {
     }
 }
 
-/// An answer with tables and plots, ready to be shown.
+/// A result with tables and plots, ready for display.
 #[derive(Debug, Serialize)]
 pub struct FindingsPage {
     command: String,
@@ -103,7 +103,7 @@ impl FindingsPage {
     }
 }
 
-/// Returns the text of a verdict without its diagrams, and as pictures the timeline of the history and these diagrams.
+/// Returns a verdict's text without diagrams, plus images of the timeline and the proofs.
 pub fn verdict_with_pictures(
     history: &RecordedHistory,
     verdict: &Verdict,
@@ -124,7 +124,7 @@ pub fn html(data: &PageData<'_>) -> String {
     include_str!("page/page.html").replacen(">KVSIM_DATA<", &format!(">{escaped}<"), 1)
 }
 
-/// Returns recordings as JSON Lines: for each its header, then one event a line.
+/// Returns recordings as JSON Lines: each has a header, then one event per line.
 pub fn json_lines(recordings: &[Recording]) -> String {
     #[derive(Serialize)]
     #[serde(tag = "type", rename = "recording")]
@@ -156,7 +156,7 @@ pub struct LiveState {
 /// The state of the controls of `kvsim ui`.
 #[derive(Debug, Default, Serialize)]
 pub struct Controls {
-    /// Virtual seconds for each real second.
+    /// Virtual seconds per real second.
     pub speed: f64,
     /// The step at which an open lesson waits: `question`, `exercise` or `end`.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -1,4 +1,4 @@
-//! The read-eval-print loop. [`Repl::run_line`] is its centre.
+//! The read-eval-print loop. [`Repl::run_line`] is the entry point for each line.
 //!
 //! ```text
 //! drivers   prompt    script    ui (the page)    lessons     read lines, and own their rules
@@ -12,9 +12,9 @@
 //!           simulation      engine                           a simulated cluster with its journal, or a real one
 //! ```
 //!
-//! Answers go to standard output. Errors and notes go to standard error, except at a prompt in text format. Ctrl-C stops
-//! the running command and leaves the cluster consistent: the prompt returns, and a script ends. The commands themselves
-//! are in [`command`](crate::command).
+//! Responses go to standard output. Errors and notes go to standard error, except at a prompt in text format. Ctrl-C
+//! stops the running command and leaves the cluster consistent: the prompt returns, and a script ends. The commands
+//! themselves are in [`command`](crate::command).
 //!
 //! Tests: `tests/integration/cli` with its golden scripts, `tests/integration/fuzzing`, and the `tests.rs` beside the files.
 
@@ -177,7 +177,7 @@ impl Repl {
     fn run_typed(&mut self, line: &[u8], driver: &mut dyn Driver) -> io::Result<Flow> {
         self.console.interrupt.set(false);
         let flow = self.run_line(line, driver)?;
-        // Ctrl-C discards all input behind the running command, and that may have steps.
+        // Ctrl-C discards typed-ahead input, which may contain steps of the open transaction.
         let is_intact = self.current().transactions().is_some_and(|open| open.failed_step().is_none());
         if self.console.interrupt.is_set() && self.current().is_in_transaction() && is_intact {
             self.lose_input(LostStep::of_line(&String::from_utf8_lossy(line), None));
@@ -310,8 +310,8 @@ impl Repl {
 
 /// Runs a session on a simulated cluster.
 ///
-/// A reader that goes away (`kvsim .. | head -1`) ends the session without an error. In every case the cluster is
-/// closed and its logs are synced before this returns.
+/// A broken pipe (`kvsim .. | head -1`) ends the session without an error. In every case the cluster is closed and its
+/// WALs are fsynced before this returns.
 pub(crate) fn run(options: &SessionOptions) -> Result<SessionStatus, ReplError> {
     open::simulated(options, options.printer(), false)?.run(options)
 }

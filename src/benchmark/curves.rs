@@ -1,8 +1,8 @@
-//! `kvsim benchmark --curve`: throughput against the number of nodes, and latency against load.
+//! `kvsim benchmark --curve`: throughput versus the number of nodes, and latency versus load.
 //!
-//! Unlike the rest of the benchmark, these figures are in virtual time. They follow from the nodes'
-//! [`Capacity`](kvsim_sim::cluster::Capacity), and are the same on every machine. Each point has a new simulated cluster, whose
-//! clients send half puts and half gets.
+//! Unlike the rest of the benchmark, the curves use virtual time. They depend on the nodes'
+//! [`Capacity`](kvsim_sim::cluster::Capacity), and are the same on every machine. Each point uses a new simulated
+//! cluster, whose clients send half puts and half gets.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -20,7 +20,7 @@ use crate::command::progress_bar;
 impl Curve {
     /// The default of `--capacity`.
     pub const DEFAULT_CAPACITY: u64 = 1_000;
-    /// The least `--capacity`. Below it, a queue of a few requests is as long as their timeout.
+    /// The minimum `--capacity`. Below it, even a few queued requests would time out.
     pub const MIN_CAPACITY: u64 = 100;
     /// The default of `--nodes` for [`Curve::Nodes`].
     pub const DEFAULT_MAX_NODES: usize = 48;

@@ -1,8 +1,8 @@
 //! The keys and values of a benchmark.
 //!
-//! Keys are made ahead. A value begins with the number of its key and of its round of writes. The rest is a slice of random
-//! bytes that these two numbers choose. So making a value costs one copy, checking it one comparison, and no two rounds of
-//! a key look alike.
+//! Keys are generated up front. A value starts with its key number and write round, followed by a slice of random bytes
+//! selected by those two numbers. Building a value therefore costs one copy, checking it costs one comparison, and
+//! every round writes a distinct value.
 
 use kvsim_core::types::rng::{Rng, RngStreams};
 
@@ -45,7 +45,7 @@ impl Dataset {
         self.streams.stream(&format!("keys of thread {thread}"))
     }
 
-    /// Chooses a key, each with the same chance.
+    /// Picks a key uniformly at random.
     pub fn choose(&self, rng: &mut Rng) -> u32 {
         rng.below(u64::from(self.len())) as u32
     }

@@ -54,7 +54,7 @@ fn cache_counts(store: &KeyValueStore) -> CacheCounts {
     }
 }
 
-/// Writes logs, closes the store, and measures how long it takes to open. Then every key must have its last value.
+/// Fills the WALs, closes the store and times its recovery. Then verifies the last value of every key.
 pub fn measure_recovery(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
     run.begin("loading");
     let store = open(run)?;
@@ -177,7 +177,7 @@ struct StoreWorker<'a> {
     store: &'a KeyValueStore,
     data: &'a Dataset,
     rng: Rng,
-    /// The keys and values of the last write, kept for their memory.
+    /// The keys and values of the last write, kept to reuse their allocations.
     batch: Vec<(u32, Vec<u8>)>,
     round: u32,
 }

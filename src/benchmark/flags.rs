@@ -61,7 +61,7 @@ named_enum! {
 }
 
 named_enum! {
-    /// A load that is measured.
+    /// A benchmark workload.
     #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
     #[value(rename_all = "snake_case")]
     pub enum BenchWorkload {
@@ -98,7 +98,7 @@ named_enum! {
 }
 
 named_enum! {
-    /// A figure of the simulated cluster as a function of another.
+    /// The curve that `--curve` measures on the simulated cluster.
     #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
     pub enum Curve {
         /// Throughput against the number of nodes, up to --nodes (48)
@@ -147,7 +147,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// The default of `--nodes`. It exceeds the replicas of a key, so that not every node has every key.
+    /// The default of `--nodes`. It exceeds the replication factor, so that not every node has every key.
     pub const DEFAULT_NODES: usize = 5;
 
     /// Returns the settings of the prompt's `benchmark [OPS]`: the default workloads, on the simulated cluster only.
@@ -223,7 +223,7 @@ impl Settings {
         Ok(())
     }
 
-    /// Returns the number of replicas that each key really has.
+    /// Returns the effective number of replicas per key.
     pub fn replicas(&self) -> usize {
         usize::from(self.cluster.replicas).min(self.cluster.nodes)
     }
@@ -243,7 +243,7 @@ impl Settings {
         self.cluster.levels.write.need(self.replicas())
     }
 
-    /// Returns the larger of the read and write quorums for a key with so many `replicas`.
+    /// Returns the larger of the read and write quorums for the given number of `replicas`.
     pub fn replicas_needed(&self, replicas: usize) -> usize {
         let levels = self.cluster.levels;
         levels.read.need(replicas).max(levels.write.need(replicas))

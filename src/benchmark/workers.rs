@@ -71,13 +71,13 @@ pub struct Measurement {
     /// The duration of each successful call, in nanoseconds.
     pub calls: Histogram<u64>,
     pub failures: Failures,
-    /// The share of the reads of values that a cache answered, from 0 to 1, if the workload has gets.
+    /// The cache hit rate, from 0 to 1, if the workload has gets.
     pub hit_rate: Option<f64>,
     /// The share of all copies that a join has moved, from 0 to 1.
     pub moved_share: Option<f64>,
 }
 
-/// The reads of values on all nodes so far.
+/// Cumulative cache counters, summed over all nodes.
 #[derive(Clone, Copy)]
 pub struct CacheCounts {
     pub hits: u64,

@@ -1,7 +1,7 @@
-//! `balance`: how evenly the ring and three other kinds of consistent hashing spread keys, and what they cost.
+//! `balance`: how evenly the ring and three other consistent hashing schemes spread keys, and what they cost.
 //!
-//! Every copy of a key counts. The other kinds place only one copy, so they stand beside the ring only with one replica.
-//! Shares are those of all hashes, unless keys are asked for; moves always are.
+//! Load counts every copy of a key. The other schemes place only one copy, so they appear only with `--replicas 1`.
+//! Load is computed over the whole hash space unless keys are given; data movement always is.
 
 mod hashing;
 mod keys;

@@ -1,8 +1,8 @@
-//! Sampled times, their percentiles, and the error of a sample.
+//! Sampled durations, their percentiles, and the sampling error.
 
 use hdrhistogram::Histogram;
 
-/// Counts times in microseconds, to four significant digits. The order of counting does not matter.
+/// A histogram of microseconds, with four significant digits. Insertion order does not matter.
 #[derive(Clone)]
 pub struct TimeCounter(Histogram<u32>);
 
@@ -29,7 +29,7 @@ impl TimeCounter {
 /// The distribution of a sample of times, in milliseconds. The default is always 0.
 #[derive(Default)]
 pub struct Distribution {
-    /// Each time with the share of the sample that is no longer, ascending.
+    /// The cumulative distribution, as ascending (time, share) pairs.
     steps: Vec<(f64, f64)>,
 }
 
@@ -50,7 +50,7 @@ impl Distribution {
         }
     }
 
-    /// Takes the times as lengths of intervals, and returns a quantile of how far a random moment is into its interval.
+    /// Treats the samples as interval lengths, and returns a quantile of an interval's age at a random instant.
     pub fn age_quantile(&self, share: f64) -> Option<f64> {
         // The density of an age is proportional to the share of intervals that are longer.
         let parts = || {
@@ -72,7 +72,7 @@ impl Distribution {
 
 /// Returns the range of `errors` standard errors around a share in a sample of `size`, widened by one observation.
 ///
-/// The arcsine transformation keeps it right near 0 and 1, where the error is not symmetric.
+/// The arcsine transformation keeps the range accurate near 0 and 1, where the error is not symmetric.
 pub fn share_range(share: f64, size: f64, errors: f64) -> [f64; 2] {
     [-1.0, 1.0].map(|side| {
         let angle = libm::asin(share.sqrt()) + side * errors / (2.0 * size.sqrt());

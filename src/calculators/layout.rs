@@ -1,4 +1,4 @@
-//! The cluster that `balance` and `plan` are about: the session's, or one that the flags of `balance` describe.
+//! The cluster that `balance` and `plan` analyse: the session's, or one that the flags of `balance` describe.
 
 use std::sync::Arc;
 
@@ -38,7 +38,7 @@ impl NodeLayout {
         self.labels.len()
     }
 
-    /// Returns true if a node has this label, in any case.
+    /// Returns true if a node has this label, ignoring case.
     pub fn has(&self, label: &str) -> bool {
         self.labels.iter().any(|known| known.eq_ignore_ascii_case(label))
     }
@@ -52,7 +52,7 @@ impl NodeLayout {
         self
     }
 
-    /// Returns each node's fair share of all copies, if a key has so many `copies`.
+    /// Returns each node's fair share of all copies, given `copies` replicas per key.
     pub fn fair_shares(&self, copies: u8) -> Vec<f64> {
         fair_shares(&self.weights, copies.into())
     }
@@ -68,13 +68,13 @@ impl NodeLayout {
         nodes.map(|((id, label), tokens)| Member { id: NodeId(id), label, vnodes: tokens as u16 }).collect()
     }
 
-    /// Returns the members of the `nth` random ring: the same nodes under other names, so with other tokens.
+    /// Returns the members of the `nth` random ring: the same nodes with different names, and thus different tokens.
     pub fn random_members(&self, vnodes: u64, seed: u64, nth: usize) -> Vec<Member> {
         let rename = |member: Member| Member { label: format!("{seed} {nth} {}", member.id.0).into(), ..member };
         self.members(vnodes).into_iter().map(rename).collect()
     }
 
-    /// Returns how many random rings to build for a mean. Rings with many tokens are slow to build, but differ little.
+    /// Returns how many random rings to average over. Large rings are slow to build, but vary little.
     pub fn rings_for_mean(&self, vnodes: u64) -> usize {
         (500_000 / self.tokens(vnodes).sum::<u64>()).clamp(1, 2_000) as usize
     }
@@ -114,17 +114,17 @@ impl NodeLayout {
     }
 }
 
-/// Returns the position of the number of virtual nodes that a headline is about: the session's, else the last.
+/// Returns the index of the vnode count to feature in the headline: the session's, or else the last.
 pub fn featured(context: &QueryContext<'_>, vnodes: &[u64]) -> usize {
     vnodes.iter().position(|count| Some(*count) == session_vnodes(context)).unwrap_or(vnodes.len() - 1)
 }
 
-/// Returns the copies of a key where `--replicas` is not given.
+/// Returns the default for `--replicas`.
 pub fn default_copies(context: &QueryContext<'_>) -> u64 {
     context.cluster.map_or(3, |cluster| cluster.config().replicas.into())
 }
 
-/// Returns a range's share of all hashes.
+/// Returns a range's share of the hash space.
 pub fn width(range: TokenRange) -> f64 {
     // Both ends belong to the range. The 1 is added as a float, because the whole ring would overflow a `u64`.
     ((range.last.0 - range.first.0) as f64 + 1.0) / u64::MAX as f64
@@ -140,9 +140,9 @@ fn session_vnodes(context: &QueryContext<'_>) -> Option<u64> {
     context.cluster.map(|cluster| cluster.config().vnodes.into())
 }
 
-/// The tokens of the largest ring that gets an interval.
+/// The maximum ring size, in tokens, for which an interval is computed.
 pub const MAX_INTERVAL_TOKENS: u64 = 50_000;
-/// The most nodes that flags can describe. A node's number fits a `u16`.
+/// The maximum number of nodes that flags can describe. Node numbers fit in a `u16`.
 pub const MAX_DESCRIBED_NODES: u64 = 10_000;
-/// The tokens of the largest real cluster. Its ring takes 180 MB.
+/// The token count of the largest real cluster. Its ring takes 180 MB.
 pub const MAX_TOKENS: u64 = MAX_NODES as u64 * MAX_VNODES as u64;

@@ -37,12 +37,12 @@ impl ChoiceLimits {
         Ok(is_given.then_some(ChoiceLimits { latencies, stale, within, survive: survive.unwrap_or(0) as usize }))
     }
 
-    /// Returns the numbers of replicas to try. To survive K dead nodes takes 2K + 1.
+    /// Returns the replica counts to try. Surviving K dead nodes takes 2K + 1 replicas.
     pub fn replicas(&self) -> Vec<u64> {
         (1..=(2 * self.survive as u64 + 1).max(5)).collect()
     }
 
-    /// Chooses among the rows. People see the `figures` of a possible choice, and the reasons against any other.
+    /// Picks the best row. The text output shows `figures` for feasible choices, and the missed limits for the rest.
     pub fn choose(&self, rows: &[QuorumTimes<'_>], figures: impl Fn(&QuorumTimes<'_>) -> Vec<Figure>) -> Findings {
         let (mut possible, mut others): (Vec<_>, Vec<_>) =
             rows.iter().copied().partition(|row| self.misses(row).is_empty());

@@ -1,8 +1,8 @@
-//! `plan --bandwidth`: the bytes that a change of the session's ring moves, and for how long.
+//! `plan --bandwidth`: estimates how much data a ring change moves, and how long it takes.
 //!
-//! The bytes come from the difference of two real rings. One ring's tokens are luck, so numbers of virtual nodes are
-//! compared by their means over random rings. The time is a lower bound: all transfers run at once, and only the bandwidth
-//! of the busiest node limits them.
+//! The byte count comes from diffing two real rings. Token placement varies by chance, so vnode counts are compared by
+//! averaging over random rings. The time is a lower bound: it assumes that all transfers run in parallel, limited only
+//! by the busiest node's bandwidth.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Long work on several threads, with a progress bar and Ctrl-C.
+//! A thread pool for long computations, with a progress bar and Ctrl-C handling.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};

@@ -1,9 +1,9 @@
-//! Latency and staleness of quorums by Monte Carlo: the WARS model of Bailis et al. (VLDB 2012).
+//! Monte Carlo estimates of quorum latency and staleness: the WARS model of Bailis et al. (VLDB 2012).
 //!
-//! A trial draws the four [`Delays`] for each of N replicas. The write is done at the W-th smallest w + a. A read asks the
-//! replicas that its [`ReadStrategy`] names, and takes the first R responses. It is fresh if one of those replicas had the
-//! write when the read arrived. One trial serves all R and W and every t, for it yields the earliest t at which its read is
-//! fresh.
+//! A trial draws the four [`Delays`] for each of N replicas. The write completes at the W-th smallest w + a. A read
+//! asks the replicas that its [`ReadStrategy`] names, and takes the first R responses. It is fresh if one of those
+//! replicas had the write when the read arrived. One trial serves all R and W and every t, because it yields the
+//! earliest t at which its read is fresh.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -35,7 +35,7 @@ impl Quorums {
         (1..=n).flat_map(move |r| (1..=n).map(move |w| Quorums { n, r, w }))
     }
 
-    /// Returns true if every read meets a replica of every finished write.
+    /// Returns true if every read quorum intersects every write quorum.
     pub fn overlap(self) -> bool {
         self.r + self.w > self.n
     }
@@ -65,7 +65,7 @@ pub enum ReadStrategy {
     All,
     /// Only R.
     Needed,
-    /// R at once. After this time, all that have not answered: the others, and the silent ones again.
+    /// R at first. After this delay, every replica that has not replied, including those already asked.
     Hedge(Duration),
 }
 
@@ -182,7 +182,7 @@ impl StalenessModel {
         ]
     }
 
-    /// Returns the inputs for people.
+    /// Describes the inputs for text output.
     pub fn remark(&self) -> String {
         let name = &self.name;
         let trials = grouped(self.trials);
@@ -348,15 +348,15 @@ pub struct QuorumTimes<'a> {
     pub trials: u64,
     pub read: &'a Distribution,
     pub write: &'a Distribution,
-    /// The time after the acknowledgement of a write from which a read is fresh.
+    /// The delay from a write's acknowledgement until reads are fresh.
     pub fresh_after: &'a Distribution,
 }
 
 impl QuorumTimes<'_> {
     /// Returns the chance of a fresh read, `within` milliseconds after a write.
     ///
-    /// A sample without a stale read does not prove that there is none. Then the text is a bound, with as many nines as the
-    /// trials can show.
+    /// A sample without stale reads does not prove that none can occur. In that case the text is a lower bound, with as
+    /// many nines as the trial count supports.
     pub fn fresh(&self, within: f64) -> Figure {
         let share = self.fresh_after.share_within(within);
         let text = if self.quorums.overlap() {
@@ -375,7 +375,7 @@ impl QuorumTimes<'_> {
     }
 }
 
-/// The quantiles of the columns of latencies.
+/// The quantiles shown in the latency columns.
 pub const QUANTILES: [f64; 3] = [0.5, 0.99, 0.999];
 
 /// Returns the [`QUANTILES`] of reads, then those of writes: field, heading and milliseconds.

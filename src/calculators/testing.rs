@@ -1,4 +1,4 @@
-//! Ways for tests to ask, and to read the answers.
+//! Test helpers that run queries and read their results.
 
 use kvsim_sim::api::RequestOptions;
 use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};

@@ -19,7 +19,7 @@ pub(super) fn first_screen() -> String {
     lines.map(|line| line + "\n").collect()
 }
 
-/// Returns the help on a subcommand, or else on a command of the prompt or a term.
+/// Returns the help for a subcommand, falling back to a prompt command or a term.
 pub(super) fn text(word: &str) -> Result<String, clap::Error> {
     if word.is_empty() {
         return Ok(first_screen());

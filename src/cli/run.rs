@@ -1,4 +1,4 @@
-//! Runs a subcommand, and prints the error that ends it.
+//! Runs a subcommand and reports fatal errors.
 
 use std::io::{self, IsTerminal, Write};
 use std::process::{self, Stdio};
@@ -16,7 +16,7 @@ use crate::guide;
 use crate::repl::{self, LineSource, OutputFormat, ReplError, SessionOptions, SessionStatus};
 use crate::server::node;
 
-/// Runs the subcommand of arguments that have been checked.
+/// Runs the subcommand. The arguments must already be validated.
 pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatus> {
     let Cli { action, commands, interactive, demo, no_pause, remove_prefix, shared } = cli;
     let session = |input| shared.session(input, format);

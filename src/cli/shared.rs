@@ -1,7 +1,7 @@
-//! The groups of flags that subcommands share, and the settings that they make.
+//! Flag groups shared by subcommands, and the settings built from them.
 //!
-//! A subcommand takes a group whole or not at all, so a flag that one of them takes alone is a group of its own. The
-//! groups that describe a simulated cluster are in [`crate::command::cluster_flags`].
+//! A subcommand accepts either all flags of a group or none, so some groups hold a single flag. The groups that
+//! describe a simulated cluster are in [`crate::command::cluster_flags`].
 
 use std::path::PathBuf;
 
@@ -19,7 +19,7 @@ use crate::engine::{EngineKind, EngineSettings};
 use crate::repl::{LineSource, OutputFormat, SessionOptions};
 use crate::server::node;
 
-/// All shared flags, as the prompt and scripts take them. Those of the other subcommands are parts of these.
+/// All shared flags, as accepted by the prompt and scripts. Other subcommands accept a subset.
 #[derive(Args, Clone, Debug, Default)]
 pub(super) struct SharedFlags {
     #[command(flatten)]
@@ -112,7 +112,7 @@ pub(super) struct EngineFlags {
     pub(super) set: Vec<(String, String)>,
 }
 
-/// The flags for a real cluster that somebody else runs.
+/// The flags for connecting to an external cluster.
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = SHARED)]
 pub(super) struct ConnectFlags {

@@ -1,6 +1,6 @@
-//! The refusal of a flag that would have no effect, and shared flags in front of the subcommand.
+//! Rejects flags that would have no effect, and allows shared flags before the subcommand.
 //!
-//! clap refuses a flag that the subcommand does not declare. `--demo`, `--engine` and `--connect` narrow a subcommand
+//! clap rejects a flag that the subcommand does not declare. `--demo`, `--engine` and `--connect` narrow a subcommand
 //! further, so each declares its groups here.
 
 use std::ffi::OsString;
@@ -15,9 +15,9 @@ use super::shared::{
 use crate::benchmark;
 use crate::command::cluster_flags::{NodesFlag, ReplicasFlag, SeedFlag};
 
-/// Moves the subcommand in front of the shared flags that stand before it, so that it parses them as its own.
+/// Moves the subcommand ahead of any leading shared flags, so that clap parses them as the subcommand's flags.
 ///
-/// Returns its name, if only shared flags stand before it.
+/// Returns the subcommand's name if only shared flags precede it.
 pub(super) fn move_subcommand_first(program: &Command, typed: &mut [OsString]) -> Option<String> {
     let shared = flags_of(&[SharedFlags::augment_args]);
     let mut at = 1;
@@ -33,14 +33,14 @@ pub(super) fn move_subcommand_first(program: &Command, typed: &mut [OsString]) -
     }
 }
 
-/// Returns the problem if `error` is about a shared flag that `subcommand` does not declare. clap only calls it unexpected.
+/// Returns a clearer message than clap's if `error` concerns a shared flag that `subcommand` does not declare.
 pub(super) fn undeclared_flag(subcommand: &str, error: &clap::Error) -> Option<String> {
     let flag = error.get(ContextKind::InvalidArg).filter(|_| error.kind() == ErrorKind::UnknownArgument)?.to_string();
     find(&flags_of(&[SharedFlags::augment_args]), &flag)?;
     Some(format!("{subcommand} does not take {flag}"))
 }
 
-/// Returns the problem if a flag was given that `--demo`, `--engine` or `--connect` would ignore.
+/// Returns an error message if a flag was given that `--demo`, `--engine` or `--connect` would ignore.
 ///
 /// `given` has the arguments of the subcommand, or those of the program if there is none.
 pub(super) fn ignored_flag(subcommand: Option<&str>, given: &ArgMatches) -> Option<String> {

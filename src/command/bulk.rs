@@ -1,4 +1,4 @@
-//! Commands on many keys: `fill N`, `load FILE` and `dump FILE`. Each format of a file has its own module.
+//! Bulk commands: `fill N`, `load FILE` and `dump FILE`. Each file format has its own module.
 
 mod input;
 mod json_lines;
@@ -151,7 +151,7 @@ fn format_record(
 
 /// Writes every key to a new file, or for `-` into the response.
 ///
-/// The file gets its name only when it is whole, because a partial dump would be taken for a whole one.
+/// The file is renamed into place only when complete, so a partial dump is never mistaken for a full one.
 pub(super) fn dump(
     backend: &mut impl Backend,
     path: &Path,

@@ -1,4 +1,4 @@
-//! The flags that make simulated nodes busy, and those for a coordinator's extra requests. They are part of
+//! Flags for simulated node capacity, hedged reads and re-sends. They are part of
 //! [`ClusterFlags`](super::cluster_flags::ClusterFlags).
 
 use std::fmt;
@@ -60,7 +60,7 @@ pub struct ResendFlags {
 pub(super) struct OrOff<T>(pub(super) Option<T>);
 
 impl CapacityFlags {
-    /// Returns the flags that make `config`. Those that have their default are left out.
+    /// Returns the flags that reproduce `config`, omitting defaults.
     pub fn of(config: &ClusterConfig) -> CapacityFlags {
         fn unless_usual<T: PartialEq>(value: T, usual: T) -> Option<T> {
             (value != usual).then_some(value)
@@ -81,7 +81,7 @@ impl CapacityFlags {
         }
     }
 
-    /// Takes the flags that were not given from `other`.
+    /// Fills in unset flags from `other`.
     pub(crate) fn or(self, other: CapacityFlags) -> CapacityFlags {
         CapacityFlags {
             capacity: self.capacity.or(other.capacity),
@@ -158,7 +158,7 @@ impl From<ResendFlags> for CapacityFlags {
     }
 }
 
-/// Writes the given flags as they can be typed, each with a space in front.
+/// Formats the given flags as command-line arguments, each preceded by a space.
 impl fmt::Display for CapacityFlags {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.given().try_for_each(|(name, value)| write!(f, " --{name} {value}"))

@@ -1,6 +1,6 @@
 //! The flags that describe a simulated cluster. The command line and a script's `# with:` line both take them.
 //!
-//! A flag that some subcommand takes without the others is a group of its own.
+//! A flag that some subcommand accepts on its own forms a separate group.
 
 use clap::{Args, value_parser};
 use kvsim_core::types::{MAX_COPIES, MAX_NODES};
@@ -71,7 +71,7 @@ pub(crate) struct SeedFlag {
 }
 
 impl ClusterFlags {
-    /// Takes the flags that were not given from `other`.
+    /// Fills in unset flags from `other`.
     pub(crate) fn or(self, other: ClusterFlags) -> ClusterFlags {
         ClusterFlags {
             nodes: NodesFlag { value: self.nodes.value.or(other.nodes.value) },
@@ -83,7 +83,7 @@ impl ClusterFlags {
         }
     }
 
-    /// Returns `usual` with the flags that were given.
+    /// Applies the given flags on top of `usual`.
     pub(crate) fn config(&self, usual: ClusterConfig) -> ClusterConfig {
         ClusterConfig {
             nodes: self.nodes.value.map_or(usual.nodes, usize::from),
@@ -110,7 +110,7 @@ pub(super) fn parse_latency(text: &str) -> Result<Latency, String> {
     })
 }
 
-/// The number of nodes of a new cluster, unless a flag or a script chooses another.
+/// The default number of nodes in a new cluster.
 pub(crate) const DEFAULT_NODES: usize = 3;
-/// The heading in `--help` of the flags that several subcommands take.
+/// The `--help` heading for flags shared by several subcommands.
 pub(crate) const SHARED: &str = "Shared options";

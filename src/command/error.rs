@@ -1,4 +1,4 @@
-//! The errors of commands: bad usage (E401), a bad file (E402), or a refusal by the cluster.
+//! Command errors: invalid usage (E401), file errors (E402), and errors from the cluster.
 
 use std::io;
 
@@ -18,7 +18,7 @@ pub enum UsageError {
     NotHere { command: &'static str, place: &'static str, instead: String },
     /// No command has this name. `meant` is the whole line with the command that was probably meant.
     UnknownCommand { typed: String, meant: Option<String> },
-    /// The line belongs in the shell. `line` is how it reads there.
+    /// A shell command was typed at the prompt. `line` is its shell form.
     ShellCommand { typed: String, line: String },
     /// Neither a command nor a topic has this name.
     UnknownTopic { typed: String, nearest: Option<&'static str> },
@@ -48,14 +48,14 @@ pub enum UsageError {
     LineTooLong { max: usize },
     /// A statement has more than `max` words.
     TooManyWords { max: usize },
-    /// `clients stop` has found no clients.
+    /// `clients stop` found no running clients.
     NoClients,
     /// `clear --data` or `reset` lacks `--yes`, and there is no terminal to ask at.
     NotConfirmed { command: &'static str },
     /// `remove` names a node, but it is an alias of `del` and deletes keys. A guest cannot remove nodes.
     NodeOrKey { name: String, is_guest: bool },
-    /// No transaction is current, or none has this `name`. `open` lists those there are. `indeterminate` is the
-    /// commit that the user may mean, whose outcome is unknown.
+    /// No transaction is current, or none has this `name`. `open` lists the open ones. `indeterminate` is a commit with
+    /// an unknown outcome that the user may mean.
     NoTransaction { name: Option<String>, open: Vec<String>, indeterminate: Option<String> },
     /// `begin` names a transaction that is open.
     TransactionExists { name: String },
@@ -218,7 +218,7 @@ pub enum CommandError {
     Fill { number: u64, last_sent: u64, source: Box<Error> },
     /// E142: the replay that `action` needs is not possible. The session is unchanged.
     CannotReplay { action: &'static str, why: String, remedy: String },
-    /// E142: the disk failed while an undo exchanged the files. The session takes no more commands.
+    /// E142: the disk failed while an undo was replacing the files. The session accepts no more commands.
     UndoFailed { why: String },
     /// E147: the command came over the network, and would open a file on the server.
     OpensFile { command: &'static str, instead: &'static str },

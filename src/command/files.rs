@@ -1,12 +1,12 @@
-//! The files that commands name: which of them a script may use, and how they are read and written.
+//! File access for commands: the script sandbox, and helpers for reading and writing.
 //!
-//! A script or lesson may come from a stranger. It may read visible files below its own directory and below the working
-//! directory, and create new, visible files below the working directory. A path is judged by where it leads, with all
-//! links followed. The user's own commands are not confined, and neither is a script that the user runs with `--trust`.
+//! Scripts and lessons are untrusted. A script may read visible files below its own directory and below the working
+//! directory, and create new, visible files below the working directory. Paths are checked after resolving symlinks.
+//! The user's own commands are not confined, and neither is a script that the user runs with `--trust`.
 //!
-//! `~/` is expanded before the check, so it gives a script no further file.
+//! `~/` is expanded before the check, so it cannot be used to escape the sandbox.
 //!
-//! The check comes before the command opens the file. Nothing can change in between, because no command creates a link.
+//! The check runs before the file is opened. A script cannot exploit that gap, because no command creates a link.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -21,12 +21,12 @@ use super::{CommandError, ParsedCommand, escape};
 /// The files that the commands of one source may use.
 #[derive(Clone, Debug, Default)]
 pub enum FileAccess {
-    /// All files of the user.
+    /// Any file that the user can access.
     #[default]
     Any,
     /// The files that a script may use.
     Confined {
-        /// The directory that the script lies in, without links. A pipe has none.
+        /// The script's directory, with symlinks resolved. `None` for a pipe.
         script_dir: Option<PathBuf>,
     },
 }
@@ -110,20 +110,20 @@ pub(crate) fn read_text_within(path: &Path, max_mib: u64) -> io::Result<String> 
     String::from_utf8(bytes).map_err(|_| io::Error::other("is not UTF-8"))
 }
 
-/// Creates a hidden file beside `path`. It takes that name once it is whole and synced, so that a crash never leaves a
-/// part of it there. Dropping it removes it.
+/// Creates a hidden temporary file next to `path`, which is deleted on drop. The caller fsyncs and renames it, so a
+/// crash never leaves a partial file at `path`.
 pub(crate) fn temporary_beside(path: &Path) -> io::Result<NamedTempFile> {
     // The library's own way of creating it would let only the owner read the file.
     tempfile::Builder::new().prefix(".kvsim-").suffix(".tmp").make_in(parent(path), |path| File::create_new(path))
 }
 
-/// Makes the name `path` durable. Without this a power loss could undo the rename that gave the file its name.
+/// Fsyncs the parent directory of `path`. Otherwise a power loss could undo the rename that created `path`.
 pub(crate) fn sync_name(path: &Path) -> io::Result<()> {
     // Windows cannot open a directory as a file.
     if cfg!(unix) { File::open(parent(path))?.sync_all() } else { Ok(()) }
 }
 
-/// Returns the directory that `path` lies in.
+/// Returns the directory that contains `path`.
 pub(crate) fn parent(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }

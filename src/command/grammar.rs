@@ -1,7 +1,7 @@
 //! The syntax of all commands: one table that the parser, `help`, completion and did-you-mean all read.
 //!
-//! To add a command, add a [`Spec`] to the table and a variant to its group of [`Command`]. The compiler then asks
-//! for the rest.
+//! To add a command, add a [`Spec`] to the table and a variant to its group of [`Command`]. The compiler then points
+//! out what is missing.
 
 mod args;
 mod command;
@@ -37,21 +37,21 @@ pub struct Spec {
     pub aliases: &'static [&'static str],
     /// The group in which `help` lists the command.
     pub group: HelpGroup,
-    /// What the command needs. One form of it may need something else: `keys NODE` looks into a node.
+    /// The capability that the command requires. Some forms require another: `keys NODE` inspects a node.
     pub need: Need,
-    /// The most that the command does. One form of it may do less: see [`ParsedCommand`](super::ParsedCommand).
+    /// The command's strongest effect. Some forms do less: see [`ParsedCommand`](super::ParsedCommand).
     pub effect: Effect,
-    /// The hint if live nodes refuse the command, where the one for its `need` does not fit.
+    /// Overrides the default hint shown when live nodes do not support the command.
     pub on_nodes: Option<&'static str>,
-    /// The same for a real engine.
+    /// Like `on_nodes`, for a real engine.
     pub on_engines: Option<&'static str>,
     /// The arguments in order, with the optional ones last.
     pub arguments: &'static [Argument],
     /// The number of trailing arguments that may be repeated together: 2 for `mput K V K V`.
     pub repeats: usize,
-    /// The flags. They may stand anywhere between the name and `--`.
+    /// The flags. They may appear anywhere between the name and `--`.
     pub flags: &'static [Flag],
-    /// A few words on what it does, for the lists of commands.
+    /// A one-line description for command lists.
     pub brief: &'static str,
     /// The description that `help COMMAND` shows.
     pub summary: &'static str,
@@ -61,10 +61,10 @@ pub struct Spec {
     pub(super) build: fn(&mut Args) -> Result<Command, UsageError>,
 }
 
-/// What a command needs of a backend.
+/// The backend capability that a command requires.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Need {
-    /// Only keys, which every backend has.
+    /// Key-value operations, which every backend supports.
     Data,
     Transactions,
     Inspection,
@@ -72,20 +72,20 @@ pub enum Need {
     Faults,
     /// Virtual time, with its events.
     Time,
-    /// The session answers the command itself.
+    /// None: the session handles the command itself.
     Session,
 }
 
-/// What a command does to the cluster.
+/// A command's effect on the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Effect {
     /// Nothing. `source` has the effects of its lines, but none of its own.
     Looks,
-    /// It reads keys as a client. That takes time, and changes caches.
+    /// Reads keys as a client, which takes time and changes caches.
     Reads,
-    /// It only moves time, forward or back.
+    /// Only moves time, forward or back.
     Waits,
-    /// It changes keys, a transaction, nodes, faults or settings.
+    /// Changes keys, a transaction, nodes, faults or settings.
     Writes,
 }
 
@@ -155,7 +155,7 @@ named_enum! {
         Size = units::SIZE_FORM,
         /// The exponent of a Zipf distribution.
         Exponent = "a number from 0 to 5 (0.99)",
-        /// A workload of YCSB.
+        /// A YCSB workload.
         Workload = "one of ycsb-load, ycsb-a, ycsb-b, ycsb-c, ycsb-d, ycsb-f (workload E needs range scans)",
         /// `addnode` or `removenode`.
         RingChange = "a change of the ring (addnode, removenode)",
@@ -175,7 +175,7 @@ named_enum! {
         Scope = "one of network, disk, clock, all",
         /// A percentage: `5%`.
         Percent = "a percentage from 0% to 100% (5%, 0.1%)",
-        /// A description of latencies.
+        /// A latency distribution.
         Latency = "a latency (const:1, uniform:1,3, exp:2)",
         /// A slowdown: `10x`.
         Factor = "how many times slower, from 1x to 10000x (10x, 1.5x)",
@@ -261,7 +261,7 @@ named_enum! {
     pub enum HelpGroup {
         /// Keys and values.
         Data = "data",
-        /// Nodes that come and go.
+        /// Commands that change or repair the ring.
         Ring = "ring",
         /// Commands that inspect the cluster.
         Look = "look",
@@ -357,7 +357,7 @@ impl Flag {
 pub enum HelpSubject {
     /// The commands that a beginner needs.
     Basics,
-    /// Those that a beginner needs on a real engine.
+    /// The basic commands on a real engine.
     Engine,
     /// All commands and terms.
     Everything,
@@ -397,7 +397,7 @@ pub(crate) fn nearest(typed: &str) -> Option<&'static str> {
     suggest::nearest(typed, SPECS.iter().flat_map(Spec::names))
 }
 
-/// Parses a consistency level, in any case: its name, a number of replicas, `strong` or `eventual`.
+/// Parses a consistency level, ignoring case: its name, a number of replicas, `strong` or `eventual`.
 pub(crate) fn level(name: &str) -> Option<Level> {
     let is_named = |level: &Level| {
         level_aliases(*level).into_iter().chain([level.name()]).any(|known| known.eq_ignore_ascii_case(name))
@@ -420,7 +420,7 @@ pub(crate) fn level_aliases(level: Level) -> Vec<&'static str> {
     }
 }
 
-/// The hint for a refused command that has no better one.
+/// The fallback hint for an unsupported command.
 pub(super) const USE_SIMULATOR: &str = "run kvsim in your shell to use it on a simulated cluster";
 
 #[cfg(test)]

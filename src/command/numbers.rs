@@ -1,4 +1,4 @@
-//! Formats numbers for people. The same number gives the same text on any machine.
+//! Human-readable number formatting. The output is the same on every machine.
 
 use kvsim_core::types::{Duration, Time};
 
@@ -64,7 +64,7 @@ pub(super) fn share(part: u64, whole: u64) -> String {
     percent(part as f64 / whole as f64)
 }
 
-/// Formats a size in powers of 1,000: `718 bytes`, `20 KB`, `1.2 MB`. A unit ends where rounding would reach the next.
+/// Formats a size in powers of 1,000: `718 bytes`, `20 KB`, `1.2 MB`. The unit is chosen after rounding.
 pub(crate) fn bytes(number: u64) -> String {
     match number {
         0..1_000 => counted(number, "byte"),
@@ -101,7 +101,7 @@ pub(crate) fn precise_clock(time: Time) -> String {
     format!("{}.{:06}", time.0 / 1_000_000, time.0 % 1_000_000)
 }
 
-/// Formats a duration so that it can be typed again: `90s`, `1500ms`.
+/// Formats a duration in the syntax that commands accept: `90s`, `1500ms`.
 pub(crate) fn duration_literal(time: Duration) -> String {
     match time.as_micros() {
         us if us.is_multiple_of(1_000_000) => format!("{}s", us / 1_000_000),

@@ -12,7 +12,7 @@ pub struct ParsedCommand {
     /// The specification. JSON shows its name.
     pub spec: &'static Spec,
     pub command: Command,
-    /// What this form of the command does to the cluster: `consistency` without a level only looks.
+    /// The effect of this form of the command: `consistency` without a level changes nothing.
     pub effect: Effect,
     /// The files that the command names.
     pub files: Vec<PathBuf>,

@@ -1,4 +1,4 @@
-//! The ways to name a file in a command: `-`, `~/NAME` and `file:NAME`.
+//! Special file names in commands: `-`, `~/NAME` and `file:NAME`.
 
 use std::path::{self, Path, PathBuf};
 
@@ -7,7 +7,7 @@ pub(crate) fn is_stream(path: &Path) -> bool {
     path.as_os_str() == "-"
 }
 
-/// Replaces the `~` of `~/NAME` by the home directory. Other names stay as they are, and so does this one without a home.
+/// Expands a leading `~/` to the home directory, if that is known.
 pub(crate) fn expand_home(name: &str) -> String {
     let rest = name.strip_prefix('~').filter(|rest| rest.is_empty() || rest.starts_with(path::is_separator));
     let Some(rest) = rest else { return name.to_owned() };

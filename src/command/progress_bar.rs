@@ -1,4 +1,4 @@
-//! Progress bars that Ctrl-C leaves no trace of.
+//! Progress bars that are cleared correctly after Ctrl-C.
 //!
 //! indicatif leaves the cursor in the last column. The terminal's echo of `^C` then wraps, and the wrong line is
 //! cleared. So these bars return the cursor to the first column.

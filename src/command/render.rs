@@ -1,4 +1,4 @@
-//! Turns responses into bytes: text for people, JSON for programs. Nothing here writes to a stream.
+//! Renders responses as text or JSON. Nothing here writes to a stream.
 
 mod axis;
 mod clients;

@@ -1,6 +1,6 @@
-//! The line `# with: --nodes 5` among a script's first comments: the cluster that the script is written for.
+//! The script header: a leading comment such as `# with: --nodes 5`, which describes the cluster to run on.
 //!
-//! A script cannot choose the data directory. The person who runs it does.
+//! Only the user can choose the data directory; a script cannot.
 
 use std::error::Error;
 use std::io::{BufRead, BufReader, Read};
@@ -29,7 +29,7 @@ pub(crate) struct ScriptHeader {
 }
 
 impl ScriptHeader {
-    /// Returns `usual` with the flags that were given.
+    /// Applies the given flags on top of `usual`.
     pub(crate) fn config(&self, usual: ClusterConfig) -> ClusterConfig {
         let sync = self.sync.unwrap_or(usual.sync);
         let cache_entries = self.cache_entries.unwrap_or(usual.cache_entries);

@@ -1,4 +1,4 @@
-//! The values of the settings that both `config` and the program's flags take, as they are typed.
+//! Parses and formats the settings shared by `config` and the command-line flags.
 
 use kvsim_core::storage::wal::SyncPolicy;
 use kvsim_core::types::{Duration, MAX_VNODES};

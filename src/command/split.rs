@@ -1,11 +1,11 @@
 //! Splits a line into statements and words.
 //!
-//! Double quotes know the escapes of redis-cli: `\n \r \t \b \a \\ \"` and `\xHH`. Any other is an error. Single quotes
-//! hold anything but a single quote, as in the shell. Outside quotes a backslash is an ordinary byte.
-//! A quote may begin inside a word, but must end the word. Outside quotes, `;` and newlines separate statements, and
-//! `#` at the start of a word begins a comment that runs to the end of the line. Words need not be UTF-8.
+//! Double quotes support redis-cli's escapes: `\n \r \t \b \a \\ \"` and `\xHH`. Any other is an error. Single quotes
+//! hold anything but a single quote, as in the shell. Outside quotes a backslash is an ordinary byte. A quote may begin
+//! inside a word, but must end the word. Outside quotes, `;` and newlines separate statements, and `#` at the start of
+//! a word begins a comment that runs to the end of the line. Words need not be UTF-8.
 //!
-//! Text that was copied from a web page runs too: a no-break space is a space, and a prompt before a command is skipped.
+//! Text pasted from a web page also works: no-break spaces count as spaces, and a leading prompt is skipped.
 //!
 //! [`statements`] checks the whole line first, so that a line with an unclosed quote runs nothing. It then yields one
 //! statement at a time, which bounds its memory.
@@ -25,7 +25,7 @@ pub struct Word {
 }
 
 impl Word {
-    /// Returns the word in a form that reads back the same. A flag stays a flag.
+    /// Returns the word quoted so that it parses back unchanged. A flag stays a flag.
     pub(crate) fn as_typed(&self) -> Cow<'_, str> {
         match escape::printable(&self.bytes) {
             Cow::Borrowed(plain) if !self.quoted => plain.into(),
@@ -54,10 +54,10 @@ pub struct Statement {
     pub commented: bool,
 }
 
-/// The most words in a statement. This bounds memory: a one-byte word costs some fifty bytes.
+/// The maximum number of words per statement. This bounds memory: a one-byte word costs about fifty bytes.
 pub(crate) const MAX_WORDS: usize = 65_536;
 
-/// The longest line, in bytes: the largest value with each byte written `\xHH`, and room for its command.
+/// The maximum line length in bytes: the largest value with every byte escaped as `\xHH`, plus its command.
 pub(crate) const MAX_LINE: usize = 4 * kvsim_core::types::MAX_VALUE_CAP + (64 << 10);
 
 /// Returns the statements of `line`.

@@ -8,7 +8,7 @@ use kvsim_core::types::{Duration, Time};
 /// The longest duration that can be typed: a hundred years. The sum of a few of them does not overflow.
 pub const MAX_DURATION: Duration = Duration::from_secs(100 * 365 * 86_400);
 
-/// The largest offset of a clock: 1,000 days.
+/// The maximum clock offset: 1,000 days.
 pub const MAX_OFFSET: Duration = Duration::from_secs(1_000 * 86_400);
 
 /// Describes the input of [`duration`] in error messages.

@@ -1,4 +1,4 @@
-//! Fits text into a number of columns: measures it, breaks it into lines, or cuts it.
+//! Measures, wraps and truncates text to fit a column width.
 
 use console::measure_text_width;
 use textwrap::{Options, WordSplitter};

@@ -1,12 +1,12 @@
 //! The traits of an adapter: [`Client`] talks to a cluster, and [`Engine`] knows how to run one.
 //!
-//! A request ends in one of three ways, and the errors here keep them apart. A timeout that counted as a failure would
-//! accuse a correct store, since the write may still take effect.
+//! A request succeeds, fails or is indeterminate, and the errors here preserve that distinction. A timed-out write may
+//! still take effect, so recording it as failed could make a correct store look faulty.
 //!
-//! An address that a node advertises may lead to another server from here, as `localhost` does. So an adapter sends a key
-//! only to an [`Endpoint`] that is named, or whose server has proven that it belongs to the cluster.
+//! An advertised address such as `localhost` may reach a different server from this machine. An adapter therefore sends
+//! keys only to an [`Endpoint`] that was named explicitly, or whose server is verified as a cluster member.
 //!
-//! A guest gets these errors too, so their hints must not name `heal` or `restart`, which it is refused.
+//! Guests see these errors too, so the hints must not suggest `heal` or `restart`, which guests cannot use.
 
 use std::cell::Cell;
 use std::fmt::Display;
@@ -31,12 +31,12 @@ pub trait Engine: Sync {
     /// Returns the consistency levels that the store's own clients use by default.
     fn default_levels(&self) -> Levels;
 
-    /// Refuses a request that the store cannot carry out.
+    /// Rejects a request that the store does not support.
     fn check(&self, _request: &Request) -> Result<(), Error> {
         Ok(())
     }
 
-    /// Returns the most requests for one call of [`Client::write_batch`].
+    /// Returns the maximum batch size for [`Client::write_batch`].
     fn max_batch(&self) -> usize {
         1
     }
@@ -50,13 +50,13 @@ pub trait Engine: Sync {
     /// Prepares the directory of a node. Returns the command that starts it, now and after each kill.
     fn prepare(&self, launch: &Launch) -> io::Result<Command>;
 
-    /// Returns the advice for a user who lacks the program.
+    /// Returns installation instructions for the store.
     fn how_to_install(&self) -> &'static str;
 
-    /// Returns byte strings by which a proxy knows the connections that `node` opens to other nodes.
+    /// Returns byte strings by which a proxy recognises the connections that `node` opens to other nodes.
     fn marks(&self, node: &Site) -> Vec<String>;
 
-    /// Makes one cluster of the first nodes, which have been started.
+    /// Forms a cluster from the initial nodes, which are already running.
     fn form(&self, _nodes: &[Site], _replicas: usize, _retry: &Retry) -> Result<(), Error> {
         Ok(())
     }
@@ -94,9 +94,9 @@ pub trait Engine: Sync {
     }
 }
 
-/// The connections of one client. Each method blocks until it has an answer, or until a timeout.
+/// The connections of one client. Each method blocks until it gets a response or times out.
 pub trait Client: Send {
-    /// Carries out a request. It must not be sent again once it may have had an effect.
+    /// Executes a request. It must not be retried once it may have had an effect.
     fn call(&mut self, request: &Request) -> Result<OpReport, Error>;
 
     /// Sends puts or deletes of different keys together, as far as it can. All have the same level, and none has `via`.
@@ -141,7 +141,7 @@ pub(crate) struct Request<'a> {
     pub reads_ttl: bool,
     /// The effect of a get on the caches of kvsim's nodes. Other stores ignore it.
     pub cache: CacheMode,
-    /// The name of the node that the client has tried last, for the history.
+    /// The last node that the client tried, for the history.
     pub sent_to: Cell<Option<String>>,
 }
 
@@ -161,7 +161,7 @@ impl<'a> Request<'a> {
         }
     }
 
-    /// Notes that the request goes to `node` now. A client calls it for each node that it tries.
+    /// Records that the request is being sent to `node`. Called for every attempt.
     pub(crate) fn note_node(&self, node: &Endpoint) {
         self.sent_to.set(Some(node.name.clone()));
     }
@@ -171,16 +171,16 @@ impl<'a> Request<'a> {
     }
 }
 
-/// The answer of etcd, Valkey or Redis to a successful [`Request`].
+/// The response from etcd, Valkey or Redis to a successful [`Request`].
 #[derive(Clone, Debug, Default)]
 pub struct Answer {
-    /// The value that a get has found, or that a change has written.
+    /// The value that a get read or a change wrote.
     pub value: Option<Value>,
     /// The version of that value, if the store has versions that a condition can name.
     pub version: Option<Version>,
-    /// The time that the value has left, for a get that `reads_ttl`.
+    /// The remaining TTL, if `reads_ttl` was set.
     pub ttl: Option<Duration>,
-    /// True if a delete, or a put `only_if_absent`, has found a value.
+    /// True if a delete or an `only_if_absent` put found an existing value.
     pub existed: bool,
     /// The replicas of the key.
     pub replicas: Vec<String>,
@@ -204,13 +204,13 @@ impl Answer {
     }
 }
 
-/// A node's report on itself and its cluster. A figure is `None` if the user has no right to see it.
+/// A node's view of itself and its cluster. A metric is `None` if the user lacks permission to read it.
 pub struct NodeView {
     pub version: Option<String>,
     pub role: Option<Role>,
     /// The number of keys that it holds.
     pub keys: Option<u64>,
-    /// The bytes that it uses for them, by the store's own measure.
+    /// The size of those keys in bytes, as measured by the store.
     pub bytes: Option<u64>,
     /// True if it serves requests, and follows its leader or its primary.
     pub is_ready: bool,
@@ -218,11 +218,11 @@ pub struct NodeView {
     pub outage: Option<NodeState>,
     /// All nodes that it knows.
     pub members: Vec<Endpoint>,
-    /// The nodes that it sends no requests, because it believes that they have failed.
+    /// The nodes that it suspects to have failed, and therefore avoids.
     pub suspected: Vec<String>,
     /// The leader, if the store elects one.
     pub leader: Option<String>,
-    /// The groups of nodes in which one leads. That one comes first, and the others are sorted.
+    /// The replication groups. Each lists its leader first, then the other nodes in sorted order.
     pub groups: Vec<Vec<String>>,
     pub placement: Placement,
 }
@@ -236,14 +236,14 @@ pub(crate) struct Endpoint {
     pub name: String,
     /// `HOST:PORT`
     pub address: String,
-    /// The text by which the node's server is recognized, if the cluster has told one.
+    /// The server's id, if the cluster reported one.
     pub id: Option<String>,
-    /// True if the address needs no proof: it is in the URL, or kvsim has started the node.
+    /// True if the address is trusted, because it is in the URL or kvsim started the node.
     pub is_named: bool,
 }
 
 impl Endpoint {
-    /// Returns a node at an address that needs no proof.
+    /// Creates an endpoint with a trusted address.
     pub(crate) fn named(name: &str, address: &str) -> Endpoint {
         Endpoint { name: name.to_owned(), address: address.to_owned(), id: None, is_named: true }
     }
@@ -257,17 +257,17 @@ pub struct Access {
     pub user: Option<String>,
     pub password: Option<String>,
     pub uses_tls: bool,
-    /// The number of the database, on Valkey and Redis.
+    /// The database number, on Valkey and Redis.
     pub database: u32,
-    /// The most copies of a key that a client has learned of, or 0. A consistency level counts these, so that it does not
-    /// shrink when a replica dies.
+    /// The highest replica count that any client has seen, or 0. Consistency levels use this count, so that a quorum
+    /// does not shrink when a replica dies.
     pub copies: AtomicUsize,
-    /// The sentence that says where requests go, while the URL names a replica.
+    /// A notice about where requests are redirected, while the URL points to a replica.
     pub detour: Mutex<Option<String>>,
 }
 
 impl Access {
-    /// Returns the access to no nodes yet, without a password.
+    /// Creates settings with no nodes and no password.
     pub fn new(timeout: Duration) -> Access {
         Access {
             endpoints: Mutex::default(),
@@ -319,12 +319,12 @@ pub struct Site {
     pub directory: PathBuf,
 }
 
-/// A port of a node on 127.0.0.1, and that of the proxy in front of it.
+/// A node's port on 127.0.0.1, and the port of its proxy.
 #[derive(Clone, Copy, Debug)]
 pub struct Port {
-    /// The node listens here.
+    /// The port that the node listens on.
     pub own: u16,
-    /// The node tells all others to connect here.
+    /// The proxy's port, which the node advertises.
     pub advertised: u16,
 }
 
@@ -335,7 +335,7 @@ impl Site {
     }
 }
 
-/// The circumstances in which a node is started for the first time.
+/// The parameters for a node's first start.
 pub struct Launch<'a> {
     pub node: &'a Site,
     /// All nodes, this one included.
@@ -347,7 +347,7 @@ pub struct Launch<'a> {
     pub settings: &'a [(String, String)],
 }
 
-/// Repeats the steps of an operator that must wait for the cluster.
+/// Retries administrative steps until the cluster is ready for them.
 #[derive(Clone, Default)]
 pub struct Retry {
     /// Set by Ctrl-C.
@@ -359,7 +359,7 @@ impl Retry {
         self.interrupt.load(Ordering::Relaxed)
     }
 
-    /// Calls `step` until it succeeds. Returns its last error after a minute, after Ctrl-C, or if trying cannot help.
+    /// Calls `step` until it succeeds. Returns its last error after a minute, after Ctrl-C, or if retrying cannot help.
     pub fn until<T>(&self, mut step: impl FnMut() -> Result<T, Error>) -> Result<T, Error> {
         let clock = MonotonicClock::start();
         loop {
@@ -373,19 +373,19 @@ impl Retry {
         }
     }
 
-    /// Waits a moment.
+    /// Sleeps briefly between attempts.
     #[expect(clippy::disallowed_methods, reason = "only asking again can find out when another program is ready")]
     pub fn pause(&self) {
         thread::sleep(RETRY_DELAY);
     }
 }
 
-/// Locks a mutex, even if a client has panicked with it.
+/// Locks a mutex, ignoring poisoning.
 pub fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Returns an error with a code, a message and a hint. It rules out an effect.
+/// Creates a definite error: the request had no effect.
 pub fn error(code: ErrorCode, message: impl Into<String>, hint: impl Into<String>) -> Error {
     Error::Relayed(Diagnostic::new(code, message).hint(hint))
 }
@@ -396,19 +396,19 @@ pub fn unreachable(node: &Endpoint, why: impl Display) -> Error {
     error(ErrorCode::NoAnswer, message, "check that the node is running, or wait for a failover (wait failover)")
 }
 
-/// Returns E136: the server at an advertised address has not proven that it is the node. It was sent no key.
+/// Returns E136: the server at an advertised address could not be verified, so no key was sent to it.
 pub fn unproven(node: &Endpoint) -> Error {
     let message = format!("the server at {} cannot prove that it is the cluster's node {}", node.address, node.name);
     error(ErrorCode::NodeState, message, "give --connect an address that leads to that node from here")
 }
 
-/// Returns E203: the node has answered that it does not carry the request out.
+/// Returns E203: the node rejected the request.
 pub fn refused(node: &Endpoint, why: impl Display) -> Error {
     let message = format!("{} refuses: {why}", node.name);
     error(ErrorCode::Unavailable, message, "if nodes are down or cut off: bring them back or wait failover")
 }
 
-/// Returns E124: the node takes no writes, because it has reached its limit.
+/// Returns E124: the node rejects writes because it is out of space.
 pub fn full(node: &Endpoint, why: impl Display, is_indeterminate: bool) -> Error {
     let effect = if is_indeterminate { ": the write may or may not take effect" } else { "" };
     let diagnostic = Diagnostic::new(ErrorCode::NoRoom, format!("{} is full: {why}{effect}", node.name));
@@ -469,13 +469,13 @@ pub fn no_response(node: &Endpoint, failure: &ureq::Error, is_write: bool) -> Er
     }
 }
 
-/// The node that a client asks, in a store where any node takes any request.
+/// The node that a client uses, in a store where any node can serve any request.
 ///
 /// A client stays with one node until a request fails there, and chooses only among the named nodes, as etcdctl does.
 pub struct PreferredNode(pub usize);
 
 impl PreferredNode {
-    /// Sends a request to the node `via`, or else to the preferred one. It goes on to the next only if nothing was sent.
+    /// Sends a request to the node `via`, or else to the preferred one. Tries the next node only if nothing was sent.
     pub fn send<T>(
         &mut self,
         access: &Access,
@@ -525,9 +525,9 @@ pub fn one_group(leader: Option<&String>, members: &[Endpoint]) -> Vec<Vec<Strin
     vec![names]
 }
 
-/// The timeout of one step of an operator.
+/// The timeout for one administrative step.
 pub const ADMIN_TIMEOUT: Duration = Duration::from_secs(5);
-/// The longest wait for a cluster. A failover of Valkey with its own default settings takes about 20 s.
+/// The maximum time to wait for a cluster. With default settings, a Valkey failover takes about 20 s.
 pub const MAX_WAIT: Duration = Duration::from_secs(60);
 const RETRY_DELAY: std::time::Duration = std::time::Duration::from_millis(100);
 const TOO_LATE: &str = "no answer in time";

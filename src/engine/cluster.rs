@@ -32,7 +32,7 @@ use super::room::{Demand, Permit, Room};
 use super::workload::{self, BackgroundClients, ClientsPlan, SharedHistory};
 use super::{EngineKind, EngineUrl, kvsim};
 
-/// The settings of a cluster. Where one is `None`, the engine's own default counts.
+/// Cluster settings. `None` selects the engine's default.
 #[derive(Clone, Debug, Default)]
 pub struct EngineSettings {
     /// The number of nodes to start.
@@ -43,28 +43,28 @@ pub struct EngineSettings {
     pub read: Option<Level>,
     /// The consistency level of writes.
     pub write: Option<Level>,
-    /// The time for which a client waits for an answer.
+    /// The client's request timeout.
     pub timeout: Duration,
     /// Settings of the engine's own program, by name.
     pub options: Vec<(String, String)>,
-    /// The bytes that kvsim may take in a cluster that somebody else runs.
+    /// kvsim's space quota on an external cluster, in bytes.
     pub room: Option<u64>,
-    /// `--static`: the virtual nodes of each of kvsim's own nodes, if these do not know each other.
+    /// `--static`: the number of virtual nodes per standalone kvsim node.
     pub static_vnodes: Option<u16>,
 }
 
-/// The way in which puts treat a cluster that somebody else runs.
+/// The behaviour of puts on an external cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum PutMode {
-    /// As they are typed.
+    /// Keys are written as typed.
     Plain,
     /// The keys get the [session's prefix](EngineCluster::prefix).
     Scratch,
-    /// A key that has another value is an error, unless an earlier put in this mode has `created` it.
+    /// Overwriting a different value is an error, unless an earlier put in this mode `created` the key.
     KeepExisting { created: BTreeSet<Key> },
 }
 
-/// A cluster of a real store, with the history of the requests that it was sent.
+/// A real cluster, with the history of the requests sent to it.
 pub struct EngineCluster {
     /// The store.
     pub kind: EngineKind,
@@ -72,16 +72,16 @@ pub struct EngineCluster {
     pub version: String,
     /// The mode of the running command's puts.
     pub put_mode: PutMode,
-    /// The text in front of the keys that kvsim makes up. It is empty if kvsim has started the cluster.
+    /// The prefix of generated keys. Empty if kvsim started the cluster.
     pub prefix: String,
     is_prefix_used: bool,
     /// The URL of the cluster, if kvsim is a guest there.
     url: Option<EngineUrl>,
-    /// The [detour](Access::detour) that the user was told of last.
+    /// The [detour](Access::detour) last reported to the user.
     announced_detour: Option<String>,
     /// Removes the keys with the prefix, if this process is killed.
     key_cleaner: Option<KeyCleaner>,
-    /// Limits the load on a cluster that somebody else runs.
+    /// The space quota on an external cluster.
     room: Option<Room>,
     /// The permit of the running `fill` or `load`. Its requests are charged to it.
     pub permit: Option<Permit>,
@@ -91,7 +91,8 @@ pub struct EngineCluster {
     levels: Levels,
     history: Arc<SharedHistory>,
     retry: Retry,
-    /// On another store than kvsim only spoiled ones: a `begin` is refused there, and its steps must not run one by one.
+    /// Other stores reject `begin`. The spoiled transaction is still tracked, so that its steps do not run on their
+    /// own.
     transactions: OpenTransactions,
     /// Dropped before `local`, so that the clients end while their nodes still answer.
     clients: Option<BackgroundClients>,
@@ -99,7 +100,7 @@ pub struct EngineCluster {
 }
 
 impl EngineCluster {
-    /// Starts a cluster on this machine, and waits until it serves. Dropping it ends its processes and removes its files.
+    /// Starts a local cluster and waits until it is ready. Dropping it kills the processes and removes their files.
     pub fn start(kind: EngineKind, settings: &EngineSettings) -> Result<EngineCluster, Error> {
         let mut cluster = EngineCluster::new(kind, Access::new(settings.timeout), settings)?;
         let (nodes, replicas) = cluster.engine.size(settings.nodes, settings.replicas)?;
@@ -147,7 +148,7 @@ impl EngineCluster {
         Ok(cluster)
     }
 
-    /// Ends the clients, and removes the keys with the session's prefix. Returns their number.
+    /// Stops the clients and removes the keys under the session's prefix. Returns the number removed.
     pub(crate) fn close(mut self) -> Result<u64, Error> {
         self.clients = None;
         if !self.is_prefix_used {
@@ -162,7 +163,7 @@ impl EngineCluster {
         removed
     }
 
-    /// Removes the keys with the prefix of a session, on a cluster that somebody else runs. Returns their number.
+    /// Removes the keys under a session's prefix from an external cluster. Returns the number removed.
     pub(crate) fn remove_prefix(&mut self, prefix: &str) -> Result<u64, Error> {
         self.delete_all(prefix).map_err(|failure| {
             let url = self.url.as_ref().map_or_else(String::new, EngineUrl::to_string);
@@ -196,12 +197,12 @@ impl EngineCluster {
         self.local.as_ref().map(LocalCluster::directory)
     }
 
-    /// Returns true on another store than kvsim that somebody else runs.
+    /// Returns true on an external etcd, Valkey or Redis cluster.
     pub(crate) fn is_guest(&self) -> bool {
         self.url.is_some()
     }
 
-    /// Returns true on kvsim's own nodes, if somebody else has started them.
+    /// Returns true on external kvsim nodes.
     pub(crate) fn is_operator(&self) -> bool {
         self.local.is_none() && !self.is_guest()
     }
@@ -549,7 +550,7 @@ impl EngineCluster {
         Ok(ClientsPlan { access, history, options, levels: self.levels, prefix, max_requests, permit })
     }
 
-    /// Tells the history and running clients which faults are on, and whether the ring `is_changing`.
+    /// Tells the history and running clients which faults are active, and whether the ring `is_changing`.
     pub(crate) fn note_faults(&mut self, is_changing: bool) {
         let Some(local) = &mut self.local else { return };
         let mut faults: Vec<String> = local.faults.iter().map(ToString::to_string).collect();
@@ -616,15 +617,15 @@ impl EngineCluster {
         Ok(keys.len() as u64)
     }
 
-    /// Returns true if kvsim has started the cluster, no node is down, and no fault other than a latency is on.
+    /// Returns true if the cluster is local, no node is down, and no fault other than latency is active.
     pub(crate) fn is_healed(&mut self) -> bool {
         let sites = self.local.as_ref().map(LocalCluster::sites);
         sites.is_some_and(|sites| self.prepare_change(&sites).is_ok())
     }
 
-    /// Reads every key of the history once more, as reliably as the engine can. Returns the number that it could not read.
+    /// Rereads every key in the history, as reliably as the engine allows. Returns the number of unreadable keys.
     ///
-    /// Meanwhile `progress` gets the number of keys so far, and of all.
+    /// Calls `progress` with the number of keys so far and the total.
     pub(crate) fn read_back(&mut self, progress: &mut dyn FnMut(u64, u64)) -> usize {
         // On kvsim's nodes, a write at level one may be on a single replica.
         let level = if self.kind == EngineKind::Kvsim { Level::All } else { self.engine.default_levels().read };

@@ -3,9 +3,9 @@
 //! Every member holds every key, and every write goes through Raft to a majority. A read at level one is
 //! *serializable*: the node answers from its own copy. A read at quorum is *linearizable*.
 //!
-//! A key with a TTL gets a lease of its own. Leases count whole seconds.
+//! Each key with a TTL gets its own lease. Leases have a resolution of one second.
 //!
-//! Keys go to the members in the URL. Another member gets one only if `--via` names it, and after a proof.
+//! Keys are sent to the members in the URL. Other members are used only with `--via`, after verifying their identity.
 //!
 //! The gateway writes 64-bit numbers as strings, and omits fields that are zero or false.
 

@@ -1,21 +1,21 @@
 //! The client of kvsim's own nodes. `kvsim client`, `--connect kvsim://` and `--engine kvsim` all use it.
 //!
-//! A request for a key goes to its primary. If that does not answer, it goes to the next node of the preference list,
-//! then to any other. A node that does not answer is reported once, and asked last for a while. A request for a key
-//! ends within twice the wait for one node, and at once on Ctrl-C.
+//! A request goes to the key's primary, then falls back to the rest of the preference list, then to any other node. An
+//! unresponsive node is reported once and tried last for a while. A request for a key takes at most twice the per-node
+//! timeout, and Ctrl-C ends it immediately.
 //!
-//! A write that a node may have received is never sent again: its result is indeterminate. A second put would get a
-//! newer version, and hide another client's write in between.
+//! A write that a node may have received is never retried: its result is indeterminate. A second put would get a newer
+//! version, and could hide another client's intervening write.
 //!
 //! Any node can report the ring's members, and the client computes the tokens with the nodes' own
-//! [`Ring`](kvsim_core::ring::Ring). It fetches the ring again every second while commands come, and at once when an answer
-//! does not fit it. So it finds nodes that join later. With `--static` the peers are the whole ring, with one copy of
-//! each key, and only a key's owner is asked.
+//! [`Ring`](kvsim_core::ring::Ring). It discovers new nodes by refreshing the ring every second while in use, and
+//! whenever a response contradicts it. With `--static` the peers are the whole ring, with one copy of each key, and
+//! only a key's owner is asked.
 //!
 //! # Caveats
 //! - `keys`, `count`, `stats` and `removenode` list the tables of all nodes that answer. This takes memory for every
 //!   key, and others may write meanwhile.
-//! - A node counts as silent after a quarter more than `--timeout`. It is given that timeout, and answers by then.
+//! - A node counts as unresponsive after 1.25 times `--timeout`. A healthy node replies within that timeout.
 //!
 //! Tests: `live/tests.rs` against fake nodes, `tests/integration/processes/client.rs` against real processes.
 
@@ -50,14 +50,14 @@ pub(crate) use self::routing_table::RoutingTable;
 use kvsim_core::types::{Duration, Time};
 use kvsim_sim::api::Error;
 
-/// A node that can be asked.
+/// A node's name, address and expected identity.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct NodeAddr {
     /// The name of the node.
     pub label: String,
     /// The address as `host:port`.
     pub address: String,
-    /// The node that must answer there; `None` accepts any.
+    /// The node expected at that address; `None` accepts any.
     pub identity: Option<Identity>,
 }
 
@@ -76,7 +76,7 @@ pub(crate) struct ClientSettings {
     pub is_static: bool,
     /// The virtual nodes of each peer in a static ring.
     pub vnodes: u16,
-    /// The time for which a node waits for the replicas.
+    /// The coordinator's timeout for replica responses.
     pub timeout: Duration,
     /// The command that starts a node again, for hints.
     pub restart_command: &'static str,
@@ -88,7 +88,7 @@ pub(crate) struct LiveClient {
     config: ClientSettings,
     http: HttpClient,
     routing: Arc<RoutingTable>,
-    /// The time at which the ring is fetched again; zero after an answer that did not fit it.
+    /// The time of the next ring refresh; zero after a response that contradicted the ring.
     refresh_at: Time,
     /// The addresses that did not answer, each with the time until which it is asked last.
     silent: BTreeMap<String, Time>,
@@ -102,7 +102,7 @@ pub(crate) struct LiveClient {
 }
 
 impl LiveClient {
-    /// Returns a client that has asked no node yet. Until it has a ring, it takes the peers for one.
+    /// Creates a client without contacting any node. The peers stand in for the ring until it is fetched.
     pub(crate) fn new(config: ClientSettings) -> LiveClient {
         let routing = Arc::new(RoutingTable::of_peers(&config.peers, config.vnodes));
         LiveClient::with_routing(config, routing)
@@ -139,7 +139,7 @@ impl LiveClient {
         self.routing.nodes()
     }
 
-    /// Returns the node that the last request for a key has tried last.
+    /// Takes the name of the last node tried by the latest key request.
     pub(crate) fn take_last_asked(&mut self) -> Option<String> {
         self.last_asked.take()
     }
@@ -152,7 +152,7 @@ impl LiveClient {
         response.map_err(|failure| unanswered(failure.describe(&node), &self.start_again("it")))
     }
 
-    /// Takes the ring of a cluster that has settled, and forgets which nodes have failed.
+    /// Adopts the ring of a settled cluster, and forgets which nodes have failed.
     pub(crate) fn start_over(&mut self, routing: RoutingTable) {
         self.routing = Arc::new(routing);
         self.silent.clear();
@@ -170,12 +170,12 @@ impl LiveClient {
         format!("Try put apple red, get apple or {overview}. help lists the commands.")
     }
 
-    /// Returns the sentences for the user that have collected since the last call.
+    /// Takes the user-facing notes collected since the last call.
     pub(crate) fn take_notes(&mut self) -> Vec<String> {
         std::mem::take(&mut self.notes)
     }
 
-    /// Asks all peers for the ring, takes the newest, and notes the peers that are of no use.
+    /// Asks all peers for the ring, adopts the newest, and reports unusable peers.
     ///
     /// # Errors
     /// E145 if no peer answers, or none knows a ring.
@@ -269,7 +269,7 @@ impl LiveClient {
         Ok(format!("{some_of}{nodes} ({}), {copies}, wall clock; {ring}", listed(&reached)))
     }
 
-    /// Fetches the ring if that is due. It waits only briefly, since the old ring still leads to nodes.
+    /// Refreshes the ring if due. The timeout is short, because a stale ring is still usable.
     pub(crate) fn refresh(&mut self) {
         if self.config.is_static || self.http.now() < self.refresh_at {
             return;
@@ -333,7 +333,7 @@ impl LiveClient {
         format!("start {nodes} again ({})", self.config.restart_command)
     }
 
-    /// Refuses `what` if the peers are those of `--static`, which have no leader and no gossip.
+    /// Rejects `what` in `--static` mode, which has no leader and no gossip.
     pub(crate) fn check_is_cluster(&self, what: &'static str) -> Result<(), Error> {
         if self.config.is_static {
             let instead = "start the nodes with --join, and the client without --static";

@@ -1,4 +1,4 @@
-//! A cluster that kvsim has started on this machine: its processes, its proxies, and the faults that are on.
+//! A local cluster: the processes that kvsim started, their proxies, and the active faults.
 
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
@@ -19,7 +19,7 @@ use super::proxy::Network;
 
 pub struct LocalCluster {
     engine: &'static dyn Engine,
-    /// The number of replicas of a key that the cluster was started with.
+    /// The replication factor that the cluster was started with.
     pub replicas: usize,
     settings: Vec<(String, String)>,
     nodes: Vec<LocalNode>,
@@ -156,7 +156,7 @@ impl LocalCluster {
         index.ok_or_else(|| Error::UnknownNode { label: name.to_owned(), known: known() })
     }
 
-    /// Returns the state that follows from the faults alone. The node is not asked.
+    /// Returns the state implied by the injected faults, without contacting the node.
     pub fn state(&mut self, name: &str) -> NodeState {
         let has_link = |other: &&LocalNode| {
             !self.network.is_cut(name, &other.site.name) && !self.network.is_cut(&other.site.name, name)
@@ -173,7 +173,7 @@ impl LocalCluster {
         }
     }
 
-    /// Returns E149 with the end of its log, if a node that should be running has ended.
+    /// Returns E149, with the tail of the node's output, if the node exited unexpectedly.
     pub fn check_running(&mut self, site: &Site) -> Result<(), Error> {
         if self.processes.is_running(&site.name) {
             return Ok(());

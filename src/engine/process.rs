@@ -1,9 +1,9 @@
-//! The processes of the nodes on this machine, and their temporary directory. Neither outlives kvsim.
+//! Local node processes and their temporary directory. Neither outlives kvsim.
 //!
-//! No code of kvsim runs after `kill -9`. So a shell cleans up instead: it reads the list of processes from a pipe, and
-//! when the pipe closes, for whatever reason, it kills them and removes the directory.
+//! kvsim cannot clean up after `kill -9`, so a watchdog shell does. The shell reads the process list from a pipe. When
+//! the pipe closes for any reason, it kills the processes and removes the directory.
 //!
-//! On a cluster that somebody else runs, a [`KeyCleaner`] removes kvsim's keys in the same way.
+//! On an external cluster, a [`KeyCleaner`] removes kvsim's keys in the same way.
 //!
 //! The shell and each node have a process group of their own, so that Ctrl-C at the terminal does not reach them.
 
@@ -68,7 +68,7 @@ impl Processes {
         }
     }
 
-    /// Returns true if a node has a process that has not ended.
+    /// Returns true if the node's process is alive.
     pub fn is_running(&mut self, name: &str) -> bool {
         let is_running = self.children.get_mut(name).is_some_and(|child| matches!(child.try_wait(), Ok(None)));
         if !is_running && self.children.remove(name).is_some() {
@@ -97,11 +97,11 @@ impl Drop for Processes {
     }
 }
 
-/// A second run of kvsim, which starts only if this one ends without cancelling it.
+/// A cleanup run of kvsim, which starts only if this process exits without cancelling it.
 pub struct KeyCleaner(Child);
 
 impl KeyCleaner {
-    /// Other users of the machine can read the `arguments`, but not the `variables` of the environment.
+    /// Schedules the cleanup. Pass secrets in `variables`, because other local users can read `arguments`.
     pub fn schedule(arguments: &[&str], variables: &[(&str, &str)]) -> io::Result<KeyCleaner> {
         let mut shell = Command::new("/bin/sh");
         shell.envs(variables.iter().copied());
@@ -116,7 +116,7 @@ impl KeyCleaner {
     }
 }
 
-/// Returns the lines of a node's log that best explain why it has ended.
+/// Returns the lines of a node's log that best explain why it exited.
 pub fn last_words(directory: &Path) -> String {
     let log = fs::read(directory.join(LOG)).unwrap_or_default();
     let log = String::from_utf8_lossy(&log);

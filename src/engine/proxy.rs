@@ -1,10 +1,11 @@
 //! Cuts and delays the links between nodes on this machine, without root.
 //!
-//! Each port of a node has a TCP proxy in front of it, and the node advertises the proxy's port. The proxy learns which
-//! node has opened a connection from a *mark* in its bytes. A connection without a mark is a client's, and always works.
+//! Each port of a node has a TCP proxy in front of it, and the node advertises the proxy's port. The proxy identifies
+//! the connecting node by a *mark*, a known string in the byte stream. Unmarked connections belong to clients and are
+//! never cut.
 //!
-//! A cut link holds bytes back and never drops them, as TCP does: they arrive when the link is healed. Each direction is
-//! judged by itself, because the node that has opened a connection may be the one that receives.
+//! Like TCP, a cut link delays bytes rather than dropping them: they arrive once the link heals. Each direction is cut
+//! independently, because the node that opened a connection may be the receiver.
 
 use std::collections::BTreeSet;
 use std::io;

@@ -1,4 +1,4 @@
-//! Reads every key of a history once more, so that a verdict can tell a lost write from a late one.
+//! Rereads every key in a history, so that the checker can tell a lost write from a late one.
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::thread;
@@ -9,7 +9,7 @@ use kvsim_sim::api::{Error, ErrorCode, KeyAction};
 use super::adapter::{Client, Request, Retry};
 use super::workload::SharedHistory;
 
-/// The keys to read, which several clients take in turn.
+/// A queue of keys to read, shared by several clients.
 pub struct ReadBack<'a> {
     history: &'a SharedHistory,
     level: Level,

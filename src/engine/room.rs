@@ -1,13 +1,13 @@
-//! Keeps the load of a guest inside the room that a store can spare. A prefix protects names, but not space.
+//! A guest's space quota (`--room`). The key prefix prevents name clashes, but does not stop kvsim filling the store.
 //!
-//! A session takes at most a tenth of what is free on the fullest node, and nothing once a node is half full. So no
-//! number of sessions fills a store. With `--room` the owner sets the session's share, and the ceiling is nine tenths.
+//! A session uses at most 10 % of the free space on the fullest node, and nothing once a node is half full, so repeated
+//! sessions cannot fill a store. `--room` sets the quota explicitly and raises the ceiling to 90 %.
 //!
-//! Two things hold a load to that. Each write is charged before it is sent, by an estimate that errs on the high side,
-//! since the store's own figures lag. And the nodes are measured again and again, since the owner writes too.
+//! The quota is enforced in two ways. Each write is charged a conservative estimate before it is sent, because the
+//! store's metrics lag. The nodes are also polled, because the owner writes too.
 //!
-//! Caveats: each write is charged to every node, even if only one shard gets it. Disks, and the limit of a container,
-//! cannot be seen from here.
+//! Caveats: each write is charged to every node, even if only one shard gets it. Free disk space and container limits
+//! are not visible to kvsim.
 
 #[cfg(test)]
 mod tests;
@@ -22,36 +22,36 @@ use kvsim_sim::api::{ClientsOptions, Diagnostic, Error, ErrorCode, Ycsb};
 
 use super::adapter::{Access, Endpoint, Request, error, full, locked};
 
-/// The way in which a kind of store uses up its room.
+/// A model of how a store uses space.
 pub struct Footprint {
-    /// The bytes that a key takes beside its name and its value.
+    /// The overhead per key, in bytes.
     pub per_key: u64,
-    /// The bytes that an idle connection takes, if connections count towards the limit.
+    /// The bytes per idle connection, if connections count towards the limit.
     pub per_client: Option<u64>,
-    /// True if a write takes new room even when it replaces a value.
+    /// True if overwriting a value uses additional space.
     pub keeps_revisions: bool,
     pub gauge: fn(Arc<Access>) -> Box<dyn Gauge>,
 }
 
-/// Measures one node, again and again.
+/// Polls the space usage of one node.
 pub trait Gauge: Send {
     fn measure(&mut self, node: &Endpoint) -> Result<Space, Error>;
 }
 
-/// A node's report on its room, in bytes.
+/// A node's space usage, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct Space {
     pub used: u64,
     pub limit: u64,
-    /// The bytes that the next new key may take at once, because a table of all keys has to grow.
+    /// The bytes that the next new key may allocate by resizing the store's hash table.
     pub leap: u64,
     /// The number of keys that it has ever evicted.
     pub evictions: u64,
-    /// True if it refuses writes until an operator has made room.
+    /// True if the node rejects writes until an operator frees space.
     pub has_alarm: bool,
 }
 
-/// The least that a load will write, as far as that is known before it begins.
+/// A lower bound on what a workload will write, known before it starts.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Demand {
     keys: u64,
@@ -63,7 +63,7 @@ pub(crate) struct Demand {
 }
 
 impl Demand {
-    /// Returns the demand of puts from the prompt: so many `keys`, which have so many `bytes` with their values.
+    /// Returns the demand for `keys` puts from the prompt, whose keys and values total `bytes`.
     pub(crate) fn of_puts(keys: u64, bytes: u64) -> Demand {
         Demand { keys, bytes, ..Demand::default() }
     }
@@ -78,7 +78,7 @@ impl Demand {
     }
 }
 
-/// The room of one session in a store that somebody else runs.
+/// One session's space quota on an external store.
 pub struct Room {
     access: Arc<Access>,
     account: Arc<Mutex<Account>>,
@@ -90,7 +90,7 @@ impl Room {
         Room { access, account: Arc::new(Mutex::new(Account::new(footprint, granted))) }
     }
 
-    /// Measures the nodes, and returns the permit for a load. Returns E124 if there is too little room, or if that is unknown.
+    /// Measures the nodes and returns a permit for a workload, or E124 if free space is insufficient or unknown.
     pub fn admit(&self, demand: Demand) -> Result<Permit, Error> {
         let footprint = locked(&self.account).footprint;
         let mut permit = Permit { account: Arc::clone(&self.account), is_free: false, watchers: Vec::new() };
@@ -137,16 +137,16 @@ impl Room {
     }
 }
 
-/// The permission to send the requests of one load. The nodes are watched as long as it lives.
+/// Permission to send one workload's requests. The nodes are polled until the permit is dropped.
 pub struct Permit {
     account: Arc<Mutex<Account>>,
-    /// True for a load that takes no room at all.
+    /// True if the workload uses no space.
     is_free: bool,
     watchers: Vec<Sender<()>>,
 }
 
 impl Permit {
-    /// Call it before a request is sent. After E124 the request must not be sent, and the load must end.
+    /// Charges a request to the quota before it is sent. On E124, the caller must drop it and stop the workload.
     pub(crate) fn charge(&self, request: &Request) -> Result<(), Error> {
         if self.is_free {
             return Ok(());
@@ -156,7 +156,7 @@ impl Permit {
     }
 }
 
-/// The bytes that a session has taken, and those that it may still take.
+/// A session's used and remaining quota, in bytes.
 struct Account {
     footprint: &'static Footprint,
     granted: Option<u64>,

@@ -1,7 +1,7 @@
-//! TLS to a cluster that somebody else runs. It needs the cargo feature `tls`.
+//! TLS connections to external clusters. Requires the `tls` feature.
 //!
-//! A server's certificate must name its host, and come from an authority that the system trusts. As in OpenSSL, the
-//! variables `SSL_CERT_FILE` and `SSL_CERT_DIR` name other authorities.
+//! A server's certificate must match its host name, and be signed by a CA that the system trusts. As in OpenSSL, the
+//! variables `SSL_CERT_FILE` and `SSL_CERT_DIR` select other CAs.
 
 use std::io;
 use std::net::TcpStream;
@@ -22,7 +22,7 @@ pub(crate) fn http_config() -> TlsConfig {
     TlsConfig::builder().root_certs(RootCerts::from(authorities)).build()
 }
 
-/// Completes the handshake with the server at `address`, so that a wrong certificate fails before any request is sent.
+/// Completes the handshake with `address` up front, so that a bad certificate fails before any request is sent.
 #[expect(deprecated, reason = "ring has no post-quantum key exchange, but ureq uses it too, and it builds everywhere")]
 pub(crate) fn secure(mut stream: TcpStream, address: &str) -> io::Result<Box<dyn Socket>> {
     let mut authorities = RootCertStore::empty();

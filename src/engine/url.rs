@@ -1,6 +1,6 @@
 //! The URL of `--connect`, in the forms that the stores' own clients take.
 //!
-//! It may hold a password. So no error repeats the text, and the URL is displayed without its login.
+//! The URL may contain a password, so errors never quote it and `Display` omits the credentials.
 
 use std::fmt;
 
@@ -9,7 +9,7 @@ use percent_encoding::percent_decode_str;
 use super::EngineKind;
 use crate::engine::live::{NodeAddr, parse_peer};
 
-/// A cluster that somebody else runs, such as `redis://USER:PASSWORD@HOST:PORT/0` or `etcd://HOST:PORT,HOST:PORT`.
+/// An external cluster, such as `redis://USER:PASSWORD@HOST:PORT/0` or `etcd://HOST:PORT,HOST:PORT`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct EngineUrl {
     pub(super) kind: EngineKind,
@@ -22,7 +22,7 @@ pub struct EngineUrl {
 }
 
 impl EngineUrl {
-    /// Parses a URL. Without a port it takes the engine's usual one.
+    /// Parses a URL. The port defaults to the engine's standard port.
     pub fn parse(text: &str) -> Result<EngineUrl, &'static str> {
         let (scheme, rest) = text.split_once("://").ok_or(FORM)?;
         let (kind, usual_port) = match scheme {

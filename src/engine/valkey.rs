@@ -1,7 +1,7 @@
 //! Valkey and Redis in cluster mode.
 //!
 //! A key belongs to one of 16,384 hash slots, and a slot to one primary. The primary acknowledges a write at once, and
-//! sends it to its replicas later. A write at a level above one is followed by `WAIT`. There is no quorum read.
+//! replicates it asynchronously. A write at a level above one is followed by `WAIT`. There is no quorum read.
 
 mod client;
 mod connection;
@@ -26,7 +26,7 @@ use super::adapter::{
     ADMIN_TIMEOUT, Access, Client, Engine, Launch, Request, Retry, Site, error, locked, refused, unsupported,
 };
 
-/// One of the two servers. They differ only in their packages, and in whether kvsim can move their slots.
+/// The engine for Valkey or Redis. They differ only in their packages, and in whether kvsim can move their slots.
 pub struct Valkey {
     program: &'static str,
     how_to_install: &'static str,

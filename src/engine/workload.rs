@@ -14,7 +14,7 @@ use kvsim_sim::history::{HistoryRecorder, Ticket};
 use super::adapter::{Access, Client, Request, Retry, error, locked};
 use super::room::Permit;
 
-/// A history that several threads add to, and the clock of its times.
+/// A history shared between threads, with the clock that timestamps it.
 pub struct SharedHistory {
     recorder: Mutex<HistoryRecorder>,
     clock: MonotonicClock,
@@ -29,7 +29,7 @@ impl SharedHistory {
         locked(&self.recorder)
     }
 
-    /// Sends a request, and records its start before it leaves and its end after the answer has come.
+    /// Sends a request, recording its start before sending and its end after the response.
     pub fn call(&self, client: &mut dyn Client, request: &Request) -> Result<OpReport, Error> {
         let ticket = self.begin(request);
         let result = call(client, request);
@@ -50,12 +50,12 @@ impl SharedHistory {
         recorder.end(ticket, result.as_ref(), self.clock.now());
     }
 
-    /// Records the faults that are on from now.
+    /// Records the currently active faults.
     pub fn note_faults(&self, faults: Vec<String>) {
         self.recorder().note_faults(faults, self.clock.now());
     }
 
-    /// Like [`call_batch`], and records each request. One that is left out has failed.
+    /// Like [`call_batch`], but records each request. Skipped requests are recorded as failed.
     pub fn call_batch(&self, client: &mut dyn Client, requests: &[Request]) -> Vec<Result<OpReport, Error>> {
         let tickets = Vec::from_iter(requests.iter().map(|request| self.begin(request)));
         let results = call_batch(client, requests);
@@ -66,8 +66,8 @@ impl SharedHistory {
     }
 }
 
-/// Sends the requests of a [batch](Client::write_batch) without recording them. Those that need a call of their own get it
-/// in order, until a request has failed. Each report has its share of the batch's time.
+/// Sends the requests of a [batch](Client::write_batch) without recording them. Requests that cannot be batched are
+/// sent in order, up to the first failure. Each report gets its share of the batch's time.
 pub fn call_batch(client: &mut dyn Client, requests: &[Request]) -> Vec<Result<OpReport, Error>> {
     let clock = MonotonicClock::start();
     let answers = client.write_batch(requests);
@@ -135,18 +135,18 @@ pub struct ClientsPlan {
     pub history: Arc<SharedHistory>,
     pub options: ClientsOptions,
     pub levels: Levels,
-    /// The text in front of each key.
+    /// The key prefix.
     pub prefix: String,
     /// The number of requests after which all clients end, even if they have time left.
     pub max_requests: u64,
-    /// The permit of a guest. With one, the clients end when the store has no more room for them.
+    /// A guest's permit. The clients stop when its quota runs out.
     pub permit: Option<Permit>,
 }
 
 /// Clients on threads of their own, each with its own connections.
 ///
-/// In a closed loop each sends a request, waits for its end, and sends the next. In an open loop they take the arrivals in
-/// turn, and a latency counts from the arrival, also if no client was free then (as in wrk2).
+/// In a closed loop, each client waits for a response before sending its next request. In an open loop, clients share
+/// an arrival schedule, and latency is measured from the scheduled arrival even if no client was free (as in wrk2).
 pub struct BackgroundClients {
     shared: Arc<SharedRun>,
     threads: Vec<JoinHandle<()>>,
@@ -170,7 +170,7 @@ struct RunState {
 }
 
 impl BackgroundClients {
-    /// `new_client` returns the client with a number.
+    /// Starts the clients. `new_client` creates the client with a given number.
     pub fn start(
         plan: ClientsPlan,
         mut new_client: impl FnMut(usize) -> Box<dyn Client>,
@@ -207,12 +207,12 @@ impl BackgroundClients {
         self.threads.iter().all(JoinHandle::is_finished)
     }
 
-    /// Notes the faults that are on from now, for the report.
+    /// Records the currently active faults, for the report.
     pub fn note_faults(&mut self, faults: Vec<String>) {
         self.faults.update(self.shared.clock.now(), faults);
     }
 
-    /// Ends each client after the answer that it waits for, and returns their report.
+    /// Stops each client after its outstanding request, and returns the report.
     pub fn finish(mut self) -> ClientsReport {
         self.stop();
         let RunState { workload, ended, .. } = &mut *locked(&self.shared.state);

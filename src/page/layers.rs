@@ -1,4 +1,4 @@
-//! The drawings that the page lays over each other to show the ring.
+//! The SVG layers that the page stacks to show the ring.
 //!
 //! The page asks for a layer by its name, which is made of the `id`s of events:
 //!
@@ -6,10 +6,10 @@
 //! |---|---|
 //! | `arcs/RING` | the ranges of the nodes |
 //! | `dots/RING/KEYS` | the keys |
-//! | `walk/RING/KEY` | the way from a key to its replicas; `KEY` is its text in the recording |
+//! | `walk/RING/KEY` | the path from a key to its replicas; `KEY` is its text in the recording |
 //! | `moved/MOVED` | a join or a removal |
 //!
-//! A live page gets each layer when it needs it. A saved page has no kvsim to ask, so it carries a selection.
+//! A live page fetches layers on demand. A saved page has no server, so it embeds a selection.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -71,7 +71,7 @@ pub fn draw(recording: &Recording, name: &str) -> Option<Layer> {
     }
 }
 
-/// Draws the layers that a recording needs, by name. Each kind has a budget, in which the later ones come first.
+/// Draws the layers that a recording needs, by name. Each kind has a budget, which favours later layers.
 pub fn for_saved_page(recording: &Recording) -> BTreeMap<String, Layer> {
     let names = LayerNames::of(recording);
     let mut layers = BTreeMap::new();
@@ -223,7 +223,7 @@ pub struct RingSettings {
 }
 
 impl RingSettings {
-    /// Returns the settings that `cluster` would have with these.
+    /// Returns the settings that `cluster` would have with the given `vnodes` and `replicas`.
     pub fn of(cluster: &Cluster, vnodes: u16, replicas: u8) -> RingSettings {
         let levels = cluster.config().levels;
         let holders = cluster.world_view().ring_members().len().min(replicas.into());

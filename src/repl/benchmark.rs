@@ -11,7 +11,7 @@ use crate::command::{CommandError, Response};
 
 /// Runs the prompt's `benchmark [OPS]` on a cluster like the session's.
 ///
-/// The figures go among the answers only at a prompt in text: a script's answers must be the same every time.
+/// The results go to standard output only at a text prompt, because a script's output must be deterministic.
 pub fn run(
     ops: Option<u64>,
     cluster: &Cluster,

@@ -1,6 +1,6 @@
-//! `kvsim check FILE`: judges a recorded history.
+//! `kvsim check FILE`: checks a recorded history for linearizability.
 //!
-//! It changes nothing, so Ctrl-C needs no handler: it ends the program.
+//! The check is read-only, so Ctrl-C needs no handler and simply exits.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -15,7 +15,7 @@ use crate::command::{CommandError, Milestone, Response, escape, files};
 
 /// Prints the verdict on the history in a file.
 ///
-/// A file that holds no history counts as a wrong argument, so that a script can tell it from a violation.
+/// An invalid history file counts as a usage error, so that a script can tell it from a violation.
 pub(crate) fn check_history(
     path: &Path,
     format: OutputFormat,

@@ -1,4 +1,4 @@
-//! Completion and hints for the word under the cursor. They come from the grammar, the nodes and the keys used last.
+//! Completion and hints for the word under the cursor, based on the grammar, node names and recently used keys.
 //!
 //! Inside quotes only files are offered.
 
@@ -16,16 +16,15 @@ use crate::command::{escape, paths};
 /// The number of keys that are remembered.
 const RECENT_KEYS: usize = 200;
 
-/// The names that the grammar does not know.
+/// Completion candidates that come from the session rather than the grammar.
 #[derive(Clone, Debug, Default)]
 pub struct KnownNames {
     pub nodes: Vec<String>,
-    /// The keys used last, the latest first, as they can be typed.
+    /// Recently used keys, newest first, quoted for the prompt.
     pub keys: Vec<String>,
 }
 
-/// The keys that commands have used, the latest last. A key may be in it several times, since a script is not to pay
-/// for a search with each command.
+/// Recently used keys, oldest first. Duplicates are allowed, so that scripts do not pay for a search per command.
 #[derive(Debug, Default)]
 pub struct UsedKeys(Vec<Key>);
 
@@ -37,7 +36,7 @@ impl UsedKeys {
         self.0.extend(Key::new(key).ok());
     }
 
-    /// Returns the keys used last, the latest first, as they can be typed.
+    /// Returns the recently used keys, newest first, quoted for the prompt.
     pub fn words(&self) -> Vec<String> {
         self.latest().into_iter().map(|key| escape::word(key.bytes())).collect()
     }
@@ -65,7 +64,7 @@ enum WordRole {
     Nothing,
 }
 
-/// Returns the word at the end of `text`. Behind a space it is empty.
+/// Returns the word at the end of `text`. After a space it is empty.
 pub fn word_at_end(text: &str) -> CursorWord<'_> {
     // The finished words of the last statement.
     let mut words: Vec<&str> = Vec::new();
@@ -209,7 +208,7 @@ impl CursorWord<'_> {
         all.into_iter().filter(|candidate| candidate.get(..self.word.len()).is_some_and(matches)).collect()
     }
 
-    /// Returns the names of the remaining arguments, if the cursor is behind a space.
+    /// Returns the names of the remaining arguments, if the cursor follows a space.
     pub fn hint(&self) -> Option<String> {
         let WordRole::Argument { spec, index } = self.role else { return None };
         let rest = spec.arguments.get(index..)?;

@@ -1,6 +1,6 @@
-//! Takes one statement from a driver to a session, and its result back: check, confirm, run, print.
+//! Passes one statement from a driver to a session: checks it, confirms it, runs it and prints the result.
 //!
-//! The commands that are about the terminal, or that ask for a file name to be confirmed, are answered here.
+//! Commands that use the terminal, or that need a file name confirmed, are handled here.
 
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
@@ -29,7 +29,7 @@ pub struct Console {
     pub used_keys: UsedKeys,
     /// The key that `ring` draws if it is given none.
     pub last_key: Option<Vec<u8>>,
-    /// The text in front of the name of each file that `save` writes.
+    /// The prefix for the names of files that `save` writes.
     pub save_prefix: String,
     data_dir: Option<PathBuf>,
     /// True if standard input is a pipe or a file that only `load -` reads.
@@ -37,7 +37,7 @@ pub struct Console {
     is_timing: bool,
 }
 
-/// The end of a statement, after everything is printed.
+/// The outcome of a statement, after its output is printed.
 pub struct Ran {
     pub flow: Flow,
     pub error: Option<CommandError>,
@@ -107,7 +107,7 @@ impl Console {
         Ok(Ran { flow: Flow::after(&result), error: result.err() })
     }
 
-    /// Prints an error that no session has returned. An error of the output ends the REPL instead.
+    /// Prints an error that arose outside the session. An output error ends the REPL instead.
     pub fn fail(&mut self, name: Option<&str>, error: CommandError, driver: &mut dyn Driver) -> io::Result<Flow> {
         if let CommandError::Output(error) = error {
             return Err(error);
@@ -122,7 +122,7 @@ impl Console {
         reports.into_iter().try_for_each(|report| progress.report(report))
     }
 
-    /// Says that Ctrl-C has stopped a script or a line between two commands.
+    /// Reports that Ctrl-C stopped a script or a line between two commands.
     pub fn stop_at(&mut self, line: Option<u64>) -> Flow {
         let place = line.map_or("the rest of the line".to_owned(), |line| format!("line {line}"));
         self.output.notice(&format!("stopped before {place}: all earlier commands have run"));

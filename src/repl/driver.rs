@@ -1,4 +1,4 @@
-//! The rules that differ between the sources of commands.
+//! [`Driver`]: the policy that differs between command sources.
 
 use std::io;
 
@@ -6,14 +6,14 @@ use super::Printer;
 use super::editor::LineEditor;
 use crate::command::{CommandError, CommandResult, ParsedCommand, UsageError};
 
-/// A source of commands: the prompt, a script, a lesson or the page. The defaults allow everything, and ask nobody.
+/// A source of commands: the prompt, a script, a lesson or the page. The defaults allow everything, and never prompt.
 pub trait Driver {
     /// Refuses a command that may not come from this source.
     fn allow(&self, _: &ParsedCommand) -> Result<(), CommandError> {
         Ok(())
     }
 
-    /// Returns the editor, if there is a person to ask.
+    /// Returns the line editor, if the driver is interactive.
     fn editor(&mut self) -> Option<&mut LineEditor> {
         None
     }
@@ -24,7 +24,7 @@ pub trait Driver {
         output.result(name, result, self.line())
     }
 
-    /// Like [`Driver::show`], for a result that the current line has not asked for.
+    /// Like [`Driver::show`], for the result of background work.
     fn show_unrelated(&mut self, output: &mut Printer, name: Option<&str>, result: &CommandResult) -> io::Result<()> {
         self.show(output, name, result)
     }

@@ -79,7 +79,7 @@ impl LineEditor {
         self.editor.readline(prompt)
     }
 
-    /// Adds a line to the history and to its file. Returns a note for the user, the first time that the file fails.
+    /// Adds a line to the history and to its file. Returns a warning the first time that the file cannot be written.
     pub fn add_to_history(&mut self, line: &str) -> rustyline::Result<Option<String>> {
         if self.editor.add_history_entry(line)?
             && let Some(path) = &self.history_file
@@ -91,7 +91,7 @@ impl LineEditor {
         Ok(None)
     }
 
-    /// Drops the input that has been read ahead. rustyline has no call for that, so a new editor takes the history over.
+    /// Discards typed-ahead input. rustyline has no API for this, so the history moves to a new editor.
     pub fn discard_input(&mut self) -> rustyline::Result<()> {
         self.editor = Editor::with_history(self.config.clone(), mem::take(self.editor.history_mut()))?;
         Ok(())
@@ -152,7 +152,7 @@ pub fn next_chapter(editor: Option<&mut LineEditor>) -> NextChapter {
     }
 }
 
-/// Returns the commands in a pasted text. In a piece of a session, these are the lines behind a prompt.
+/// Extracts the commands from pasted text. In a transcript, these are the lines that start with a prompt.
 pub fn typed_in(text: &str) -> Cow<'_, str> {
     let mut typed: Vec<String> = Vec::new();
     let mut offset = 0;
@@ -225,7 +225,7 @@ struct Helper {
     has_color: bool,
 }
 
-/// Goes on reading while a quote is open. In a pipe, that would silently swallow the remaining lines.
+/// Continues reading while a quote is open. In a pipe, that would silently swallow the remaining lines.
 impl Validator for Helper {
     fn validate(&self, context: &mut ValidationContext<'_>) -> rustyline::Result<ValidationResult> {
         let open = io::stdin().is_terminal() && split::is_open(typed_in(context.input()).as_bytes());

@@ -1,7 +1,6 @@
 //! The part of a session that only a real engine needs. [`command::execute()`] runs its commands.
 //!
-//! Around that, this reports what happens in the background, and asks for a guest's room. It also runs `check` and
-//! `benchmark`, which belong to the session.
+//! This module also reports background events, reserves a guest's quota, and runs `check` and `benchmark`.
 
 mod demand;
 mod reports;

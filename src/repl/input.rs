@@ -19,9 +19,9 @@ pub struct Input {
 #[derive(Clone, Default)]
 pub struct Typed {
     pub text: String,
-    /// The end of its line in a saved script.
+    /// The trailing comment for its line in a saved script.
     pub comment: &'static str,
-    /// True if a recording leaves its answer out.
+    /// True if recordings omit the response.
     pub is_quiet: bool,
 }
 
@@ -52,7 +52,7 @@ impl Input {
         Input { typed: text.into(), parsed: Err(Refusal { name, error: error.into(), step: Some(step) }) }
     }
 
-    /// Refuses the statement if it breaks `rule`. An earlier refusal stays.
+    /// Rejects the statement if it breaks `rule`. An earlier rejection takes precedence.
     pub fn check(&mut self, rule: impl FnOnce(&mut ParsedCommand, &str) -> Result<(), CommandError>) {
         if let Ok(parsed) = &mut self.parsed
             && let Err(error) = rule(parsed, &self.typed.text)
@@ -110,9 +110,10 @@ impl LostStep {
         &self.step.text
     }
 
-    /// Spoils the transactions that lack this step, and returns them.
+    /// Spoils the transactions that lost this step, so that they cannot commit, and returns them.
     ///
-    /// A failed `begin` or `switch` leads into a spoiled transaction. Otherwise the next steps would run one by one.
+    /// A failed `begin` or `switch` enters a spoiled transaction. Otherwise later steps would run outside any
+    /// transaction.
     pub fn spoil(&self, open: &mut OpenTransactions) -> Option<Spoils> {
         let which = match (open.current(), self.enters) {
             (Some(_), _) => Spoils::Current,

@@ -1,10 +1,10 @@
 //! Ctrl-C while a command runs, or while a script waits for its next line.
 //!
-//! The signal sets a flag. The [`Cluster`](kvsim_sim::cluster::Cluster) checks it between events, and the client of live
-//! nodes while it waits. At the prompt itself no signal comes: the line editor reads Ctrl-C as a key.
+//! The signal sets a flag. The [`Cluster`](kvsim_sim::cluster::Cluster) checks it between events, and the client of
+//! live nodes while it waits. The prompt itself gets no signal: the line editor reads Ctrl-C as a key.
 //!
-//! Work without events checks it too: a listing between shards, a replay between records, and `check` between logs. The
-//! third Ctrl-C in one command ends the program at once, which the logs survive like any other kill.
+//! Other long-running work also polls the flag: listings between shards, replays between records, and `check` between
+//! WALs. A third Ctrl-C during one command exits immediately, which the WALs survive like any other crash.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -26,15 +26,15 @@ pub enum LineSource {
     Text(String),
 }
 
-/// Lines without their ends; none after the last. An error of the kind `Interrupted` stands for Ctrl-C.
+/// A batch of lines without line endings; empty at the end of input. An `Interrupted` error means Ctrl-C.
 pub type NextLines = Vec<io::Result<Vec<u8>>>;
 
 /// A line of a script.
 #[derive(PartialEq, Eq, Debug)]
 pub struct ScriptLine {
-    /// Its text, without its end.
+    /// The text, without its line ending.
     pub bytes: Vec<u8>,
-    /// True if the input after it is known to need no wait.
+    /// True if more input is known to be available without blocking.
     pub has_next: bool,
 }
 
@@ -96,7 +96,7 @@ impl Script {
     }
 }
 
-/// Returns a path as errors show it: escaped, and cut if it is long.
+/// Returns a path as errors show it: escaped, and truncated if it is long.
 pub fn file_name(path: &Path) -> String {
     escape::abbreviated(path.as_os_str().as_encoded_bytes())
 }

@@ -1,4 +1,4 @@
-//! Opens a session on a simulated cluster, and prints its first lines.
+//! Opens a session on a simulated cluster, and prints the banner.
 
 use std::path::Path;
 

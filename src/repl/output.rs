@@ -1,4 +1,4 @@
-//! Prints answers, errors, notes and progress bars, as text or JSON.
+//! Prints responses, errors, notes and progress bars, as text or JSON.
 
 use std::collections::BTreeSet;
 use std::io::{self, IsTerminal, Write};
@@ -16,19 +16,19 @@ use crate::command::{CommandError, CommandResult, Milestone, Response, escape, p
 /// The value of `--format`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum OutputFormat {
-    /// Text for people.
+    /// Human-readable text.
     #[default]
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
-/// The output of a session: one stream for answers, one for errors and notes.
+/// The output of a session: one stream for responses, one for errors and notes.
 pub struct Printer {
     pub(super) format: OutputFormat,
     pub(super) answers: Box<dyn Write>,
     answer_style: TextStyle,
-    /// The unwritten answers, while [buffering](Printer::start_buffering).
+    /// The pending responses, while [buffering](Printer::start_buffering).
     buffer: Option<Vec<u8>>,
     pub(super) notes: Box<dyn Write>,
     note_style: TextStyle,
@@ -73,12 +73,12 @@ impl Printer {
         Printer::to(OutputFormat::Text, Box::new(io::sink()), Box::new(io::sink()))
     }
 
-    /// Returns the style of answers, with the present width of the terminal.
+    /// Returns the style for responses, with the terminal's current width.
     pub(super) fn style(&self) -> TextStyle {
         fitted(self.answer_style)
     }
 
-    /// Buffers the next answers to save system calls, unless they go to a terminal.
+    /// Buffers subsequent responses to save system calls, unless they go to a terminal.
     ///
     /// A note or a full buffer flushes them. The caller must [flush](Printer::flush) before it waits for anything.
     pub(super) fn start_buffering(&mut self) {
@@ -87,7 +87,7 @@ impl Printer {
         }
     }
 
-    /// Writes the buffered answers, and stops buffering.
+    /// Writes the buffered responses, and stops buffering.
     pub(super) fn flush(&mut self) -> io::Result<()> {
         let Some(buffer) = &self.buffer else { return Ok(()) };
         // After an error the buffer stays, so the next call fails too.
@@ -97,7 +97,7 @@ impl Printer {
         Ok(())
     }
 
-    /// Prints an answer. Unless buffering, it also flushes, since a program may be waiting for the answer.
+    /// Prints a response. Flushes unless buffering, because another program may be waiting for it.
     pub(super) fn answer(&mut self, command: &str, response: &Response) -> io::Result<()> {
         self.end_progress();
         if let Some(lines) = response.dumped_lines() {
@@ -121,7 +121,7 @@ impl Printer {
         Ok(())
     }
 
-    /// Prints the answer of a command, or its error with the number of its line.
+    /// Prints a command's response, or its error with the line number.
     pub(super) fn result(&mut self, name: Option<&str>, result: &CommandResult, line: Option<u64>) -> io::Result<()> {
         match result {
             Ok(response) => self.answer(name.unwrap_or_default(), response)?,
@@ -155,7 +155,7 @@ impl Printer {
         self.answers.flush()
     }
 
-    /// Prints the name of the part of the output that follows, among the answers.
+    /// Prints a heading for one engine's output to the response stream.
     pub(super) fn heading(&mut self, engine: &str) -> io::Result<()> {
         #[derive(serde::Serialize)]
         struct Heading<'a> {
@@ -168,18 +168,18 @@ impl Printer {
         }
     }
 
-    /// Prints an answer that no command asked for, as text among the notes.
+    /// Prints an unsolicited response as text to the notes stream.
     pub(super) fn answer_as_note(&mut self, response: &Response) {
         self.write_note(&text::render(response, fitted(self.note_style)));
     }
 
-    /// Prints an error among the notes.
+    /// Prints an error to the notes stream.
     pub(super) fn failure(&mut self, command: Option<&str>, error: &CommandError, line: Option<u64>) {
         self.end_progress();
         self.write_note(&self.render_error(command, error, line, self.note_style));
     }
 
-    /// Prints an error that a lesson is meant to show, among the answers.
+    /// Prints an error that a lesson expects to the response stream.
     pub(super) fn expected_failure(&mut self, command: Option<&str>, error: &CommandError) -> io::Result<()> {
         self.flush()?;
         self.answers.write_all(&self.render_error(command, error, None, self.answer_style))
@@ -231,7 +231,7 @@ impl Printer {
         }
     }
 
-    /// Prints the first lines of a session: what it runs on, the notes, and for a person what to try.
+    /// Prints the session banner: the cluster, any notes, and suggestions for interactive users.
     pub(super) fn greet(&mut self, opening: &[String], notes: &[String], suggestions: Option<String>) {
         for line in opening {
             self.notice(line);
@@ -259,14 +259,14 @@ impl Printer {
         }
     }
 
-    /// Prints a dim line among the notes.
+    /// Prints a dim line to the notes stream.
     pub(super) fn notice(&mut self, text: &str) {
         let mut writer = TextWriter::new(fitted(self.note_style));
         writer.dim(text);
         self.write_note(&writer.into_bytes());
     }
 
-    /// Prints a sentence behind `note: `.
+    /// Prints `text` prefixed with `note: `.
     pub(super) fn note(&mut self, text: &str) {
         self.notice(&with_prefix("note: ", text));
     }

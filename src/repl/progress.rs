@@ -1,23 +1,23 @@
-//! What a session tells its driver, apart from the result of a command.
+//! Progress updates and background events that a session reports to its driver.
 
 use std::io;
 
 use crate::command::{CommandResult, Milestone};
 
-/// The receiver of news from a running command.
+/// Receives progress updates from a running command.
 pub trait Progress {
-    /// Shows how far the command is.
+    /// Shows the command's progress.
     fn show(&mut self, milestone: Milestone);
 
     /// Shows a report that belongs before the result.
     fn report(&mut self, report: Report) -> io::Result<()>;
 }
 
-/// Something that has happened beside a command.
+/// A background event that occurred during a command.
 pub enum Report {
     /// A sentence for the user.
     Note(String),
-    /// The result of work that has outlived the command of this name: clients, a ring change or a request.
+    /// The result of background work started by the named command: clients, a ring change or a request.
     Ended(&'static str, Box<CommandResult>),
 }
 

@@ -1,11 +1,11 @@
 //! The driver of the prompt: it reads lines from the [editor](super::editor), allows every command, and asks the user.
 //!
 //! Enter inside quotes continues on another line. A paste of several lines arrives as one text and runs line by line.
-//! From a pasted session only the commands are run. Lines that are typed ahead run one after the other. Ctrl-C clears
-//! the line, Ctrl-D leaves.
+//! In a pasted transcript, only the commands run. Typed-ahead lines run in order. Ctrl-C clears the line, and Ctrl-D
+//! exits.
 //!
-//! Ctrl-C while a command runs also discards all input behind it: the rest of a paste, what the editor has read ahead,
-//! and what is still in the terminal's buffer.
+//! Ctrl-C during a command also discards typed-ahead input: the rest of a paste, and the editor's and terminal's
+//! buffers.
 
 use std::io::{self, IsTerminal};
 
@@ -22,7 +22,7 @@ use crate::command::CommandResult;
 /// The note on a line that the editor cannot decode.
 const NOT_UTF8: &str = r#"the line is not UTF-8 and was not run; write other bytes as in "caf\xe9""#;
 
-/// Runs lines until `exit`, Ctrl-D or the end of the terminal. The user has seen each failure, so none counts.
+/// Runs lines until `exit`, Ctrl-D or a hangup. Failed commands do not affect the exit status.
 pub fn run(repl: &mut Repl) -> Result<SessionStatus, ReplError> {
     repl.console.interrupt.install(None);
     let editor = LineEditor::for_prompt(repl.console.output.style().color, repl.console.interrupt.clone())?;
@@ -101,7 +101,7 @@ fn prompt(repl: &mut Repl) -> String {
     }
 }
 
-/// Finds the output in a pasted session on a terminal that does not mark pastes, so that the lines arrive one by one.
+/// Detects output lines in a pasted transcript on terminals without bracketed paste, where lines arrive one by one.
 #[derive(Default)]
 struct Paste {
     /// True from a line with a prompt until the next pause.

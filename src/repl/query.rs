@@ -1,4 +1,4 @@
-//! Runs a query of [`crate::calculators`], such as `compare`, or a curve of the benchmark, as a command of the program.
+//! Runs [`crate::calculators`] queries such as `compare`, and benchmark curves, as subcommands.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -19,7 +19,7 @@ pub(crate) fn run_query(query: &Query, format: OutputFormat) -> Result<SessionSt
     report(query.spec.name, findings, target, format)
 }
 
-/// Runs `kvsim benchmark --curve`, and perhaps saves it.
+/// Runs `kvsim benchmark --curve`, and optionally saves the result.
 pub(crate) fn run_curve(
     curve: Curve,
     settings: &Settings,

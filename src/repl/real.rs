@@ -13,7 +13,7 @@ use crate::command::CommandError;
 use crate::engine::{EngineCluster, EngineKind, EngineSettings, EngineUrl};
 use crate::server::limits::descriptors_for_connections;
 
-/// Runs a session on a cluster that somebody else runs.
+/// Runs a session on an external cluster.
 pub(crate) fn run_connected(
     url: &EngineUrl,
     settings: &EngineSettings,
@@ -22,7 +22,7 @@ pub(crate) fn run_connected(
     session(options, options.printer(), || connect(url, settings))?.run(options)
 }
 
-/// Removes the keys that an earlier session has left on a cluster that somebody else runs.
+/// Removes the keys that an earlier session left on an external cluster.
 pub(crate) fn remove_prefix(
     url: &EngineUrl,
     prefix: &str,

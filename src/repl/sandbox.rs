@@ -17,7 +17,7 @@ use crate::page::svg;
 
 /// Runs `kvsim demo`: shows or saves the tour, or the script of `options`.
 ///
-/// `only` selects one chapter, counted from 1. If it `pauses` on a terminal, it asks after each chapter for the next.
+/// `only` selects one chapter, counted from 1. With `pauses`, a terminal prompts between chapters.
 pub(crate) fn demo(only: Option<usize>, pauses: bool, options: &SessionOptions) -> Result<SessionStatus, ReplError> {
     let chapters = if let LineSource::File(path) = &options.input {
         read_chapters(path, options.trusts_scripts)?
@@ -41,7 +41,7 @@ pub(crate) fn demo(only: Option<usize>, pauses: bool, options: &SessionOptions) 
     }
 }
 
-/// Runs `kvsim lesson`: lists the lessons, or plays or saves the one called `name`, or marks an `answer` to it.
+/// Runs `kvsim lesson`: lists the lessons, or runs or saves the one called `name`, or grades an `answer` to it.
 pub(crate) fn lesson(
     name: Option<&str>,
     answer: Option<&Path>,
@@ -80,7 +80,7 @@ pub(crate) fn lesson(
     }
 }
 
-/// Saves the seed that `record` plays, for `cargo simulate --save`. The confirmation goes to standard error.
+/// Saves the seed that `record` runs, for `cargo simulate --save`. The confirmation goes to standard error.
 pub fn save_seed(path: &Path, record: impl FnOnce() -> Option<Cluster>) -> Result<(), ReplError> {
     let target = SaveTarget::of_flag(path, None)?;
     let cluster =

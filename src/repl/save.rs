@@ -1,4 +1,4 @@
-//! `save FILE` and `--save FILE`. The extension of the name decides what is written.
+//! `save FILE` and `--save FILE`. The file extension selects the format.
 
 use std::ffi::OsString;
 use std::io::{self, Write};
@@ -26,7 +26,7 @@ pub struct SessionExport {
 /// The commands of a session.
 pub struct SavedScript {
     pub text: String,
-    /// The reasons why the script alone cannot repeat the session.
+    /// The reasons why the script alone cannot reproduce the session.
     pub caveats: Vec<String>,
 }
 
@@ -34,12 +34,12 @@ pub struct SavedScript {
 pub struct SaveTarget {
     path: PathBuf,
     may_replace: bool,
-    /// For a query, its command line without the flags that change no figure.
+    /// For a query, its command line without the flags that do not affect the result.
     command: String,
 }
 
 impl SaveTarget {
-    /// Checks a name. If the file exists, `confirm` is asked a question, and `remedy` is the hint after a no.
+    /// Validates a path. If the file exists, asks `confirm`, and fails with the hint `remedy` if the user declines.
     pub fn new(path: &Path, remedy: &'static str, confirm: impl FnOnce(&str) -> bool) -> Result<Self, CommandError> {
         if !["html", "kvsim", "jsonl", "svg", "edn"].contains(&&*extension(path)) {
             let endings = "use the extension .html (a page), .kvsim (the commands), .jsonl (the events), .svg (a picture) \
@@ -187,7 +187,7 @@ impl SaveTarget {
         }
     }
 
-    /// Saves the answer to a query, as [`SaveTarget::write`] saves a session.
+    /// Saves a query's result, as [`SaveTarget::write`] saves a session.
     pub fn write_findings(&self, findings: &Findings) -> Result<Response, CommandError> {
         let (text, hint) = match &*extension(&self.path) {
             "svg" => (svg::findings(findings), "it shows the plots; a .html file also has the tables"),
@@ -222,7 +222,7 @@ impl SaveTarget {
     }
 }
 
-/// Refuses a new file in a data directory: the next start would not open a directory with a foreign file.
+/// Rejects a new file inside a data directory, because kvsim refuses to open a directory with unknown files.
 pub fn check_outside(path: &Path, data_dir: Option<&Path>) -> Result<(), CommandError> {
     let own = data_dir.and_then(|own| own.canonicalize().ok());
     let is_taken = |dir: &Path| Some(dir) == own.as_deref() || is_data_dir(dir);
@@ -232,7 +232,7 @@ pub fn check_outside(path: &Path, data_dir: Option<&Path>) -> Result<(), Command
     Ok(())
 }
 
-/// Puts a text in front of a file's name.
+/// Prepends `prefix` to the file name.
 pub fn add_prefix(path: &mut PathBuf, prefix: &str) {
     if let Some(name) = path.file_name().filter(|_| !prefix.is_empty()) {
         let mut prefixed = OsString::from(prefix);

@@ -1,6 +1,6 @@
 //! The driver of scripts: a file, a pipe, the text of `-c`, or the file of `source`.
 //!
-//! A script may come from a stranger, so its files are confined. Its errors have line numbers, and decide the exit code.
+//! Scripts are untrusted, so their file access is sandboxed. Errors carry line numbers and determine the exit code.
 
 use std::path::Path;
 use std::{io, mem};
@@ -16,7 +16,7 @@ use crate::command::grammar::SessionCommand;
 use crate::command::script_header::{self, ScriptHeader};
 use crate::command::{Command, CommandError, CommandResult, FileAccess, ParsedCommand, Response, UsageError, files};
 
-/// The program's own script, with the failures that decide its exit code.
+/// The top-level script, with the failures that determine the exit code.
 #[derive(Default)]
 pub struct Batch {
     /// True to stop at the first failure.
@@ -33,7 +33,7 @@ impl Batch {
         Batch { bail, ..Batch::default() }
     }
 
-    /// Waits for the clients of a real cluster, and returns the status of a script that `ran` like this.
+    /// Waits for the clients of a real cluster, and returns the exit status for the outcome `ran`.
     pub fn finish(mut self, repl: &mut Repl, ran: Result<Flow, CommandError>) -> Result<SessionStatus, CommandError> {
         match ran {
             // A reader that goes away, such as `head`, is no error. But the user must not count on writes that never ran.
@@ -98,7 +98,7 @@ pub fn source(repl: &mut Repl, path: &Path, outer: &mut dyn Driver) -> Result<Fl
     flow.map(|flow| if flow == Flow::Exit { Flow::Continue } else { flow })
 }
 
-/// Runs the lines of a script. `outer` answers its questions, and judges its results.
+/// Runs the lines of a script. `outer` handles confirmations and evaluates the results.
 pub fn run(repl: &mut Repl, script: Script, outer: &mut dyn Driver) -> Result<Flow, CommandError> {
     let flow = run_lines(repl, script, outer);
     repl.poll_sync_timer(outer)?;

@@ -1,4 +1,4 @@
-//! A session takes a command and returns its result. It prints nothing, and asks nobody.
+//! A session executes commands and returns their results. It never prints or prompts.
 
 mod roles;
 
@@ -25,7 +25,7 @@ pub enum Session {
 }
 
 impl Session {
-    /// Runs a statement. One that is refused only spoils its transaction, and returns its error.
+    /// Runs a statement. A rejected statement only spoils its transaction, and returns its error.
     pub fn run(&mut self, mut input: Input, progress: &mut dyn Progress) -> CommandResult {
         input.check(|parsed, text| {
             self.check_not_ambiguous(&parsed.command, text)?;
@@ -56,7 +56,7 @@ impl Session {
         }
     }
 
-    /// Takes note of a statement whose `result` is known, and returns that.
+    /// Records a statement whose `result` is already known, and returns the result.
     pub fn answer(&mut self, typed: Typed, step: Option<LostStep>, result: CommandResult) -> CommandResult {
         match (self.simulation(), step) {
             (Some(simulation), step) => simulation.add_answered(typed, step, Some(&result)),
@@ -66,7 +66,7 @@ impl Session {
         result
     }
 
-    /// Spoils the transaction that input was meant for, if a driver could not pass it on.
+    /// Spoils the affected transaction when a driver fails to deliver input.
     pub fn lose_input(&mut self, step: LostStep) {
         if let Session::Simulated(simulation) = self {
             simulation.add_answered(step.text().to_owned().into(), Some(step), None);
@@ -75,7 +75,7 @@ impl Session {
         }
     }
 
-    /// Returns what has happened beside the last command.
+    /// Takes the background events that occurred during the last command.
     pub fn take_reports(&mut self) -> Vec<Report> {
         match self {
             Session::Simulated(simulation) => simulation.take_reports(),
@@ -86,7 +86,7 @@ impl Session {
         }
     }
 
-    /// Returns the question that a person should answer before a destructive command runs.
+    /// Returns the confirmation prompt for a destructive command.
     pub fn question_before(&mut self, command: &Command) -> Result<Option<String>, Error> {
         let is_in_transaction = self.is_in_transaction();
         Ok(match (command, self) {
@@ -125,7 +125,7 @@ impl Session {
         }
     }
 
-    /// Closes the cluster. Returns a sentence for the user, if there is anything to say.
+    /// Closes the cluster. Returns a closing message, if there is one.
     pub fn close(self) -> Result<Option<String>, CommandError> {
         match self {
             Session::Simulated(simulation) => simulation.close(),

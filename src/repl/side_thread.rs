@@ -1,11 +1,11 @@
-//! A thread that does something from time to time, for as long as its owner lives.
+//! A background thread for periodic work, tied to its owner's lifetime.
 
 use std::io;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-/// A thread beside the session's. Dropping it ends the thread, and waits for that.
+/// A background thread that is stopped and joined on drop.
 pub struct SideThread(Option<(Sender<()>, JoinHandle<()>)>);
 
 impl SideThread {
@@ -30,7 +30,7 @@ impl Drop for SideThread {
 pub struct ThreadOwner(Receiver<()>);
 
 impl ThreadOwner {
-    /// Waits until the owner drops the thread, or for `time`. Returns true if it has not dropped it.
+    /// Waits for `time`, or until the owner drops the thread. Returns true if the thread should continue.
     pub fn outlasts(&self, time: Duration) -> bool {
         self.0.recv_timeout(time) == Err(RecvTimeoutError::Timeout)
     }

@@ -59,7 +59,7 @@ pub struct Simulation {
 }
 
 impl Simulation {
-    /// Opens a cluster in a directory or in memory. If it `records`, the recording is kept up to date.
+    /// Opens a cluster in a directory or in memory. If `records` is set, the recording is kept up to date.
     pub fn open(
         options: &SessionOptions,
         directory: Option<DataDir>,
@@ -96,7 +96,7 @@ impl Simulation {
         self.directory.as_ref().map(|directory| &*directory.path)
     }
 
-    /// Returns the commands that have led to the present state, the latest first.
+    /// Returns the commands that led to the current state, newest first.
     pub fn commands(&self) -> impl Iterator<Item = &Command> {
         self.journal.past().rev().filter_map(|entry| match &entry.action {
             Action::Execute(command, _) if entry.outcome.impact > Impact::None => Some(command),
@@ -178,13 +178,13 @@ impl Simulation {
         result
     }
 
-    /// Adds a statement to the journal that was answered or refused without the cluster.
+    /// Journals a statement that was handled or rejected without reaching the cluster.
     pub fn add_answered(&mut self, typed: Typed, step: Option<LostStep>, result: Option<&CommandResult>) {
         let answer = result.and_then(|result| self.kept(result));
         self.add(Entry { answer, ..Entry::new(typed, step.map_or(Action::Nothing, Action::Spoil)) });
     }
 
-    /// Adds a paragraph, a question or the like to the recording.
+    /// Adds narration, such as a paragraph or a question, to the recording.
     pub fn narrate(&mut self, event: RecordedEvent) {
         self.add(Entry { answer: Some(Rc::new(Narration { events: vec![event], picture: None })), ..Entry::default() });
     }
@@ -193,7 +193,7 @@ impl Simulation {
         mem::take(&mut self.player.reports)
     }
 
-    /// Lets time pass. All calls up to the next command count as one `advance`.
+    /// Advances virtual time. All calls up to the next command count as one `advance`.
     pub fn run_time(&mut self, duration: Duration) {
         let mut entry = self.running.take().unwrap_or_else(|| {
             self.discard_undone();
@@ -265,7 +265,7 @@ impl Simulation {
         Ok(SessionExport { recordings: vec![recording], script: Ok(script::write(self)), svg })
     }
 
-    /// Syncs the data directory, if there is one.
+    /// Fsyncs the data directory, if there is one.
     pub fn sync(&mut self) -> Result<(), Error> {
         let is_usable = self.directory.as_ref().is_some_and(|directory| directory.check_usable().is_ok());
         if is_usable { self.player.cluster.sync_host() } else { Ok(()) }
@@ -279,7 +279,7 @@ impl Simulation {
         if disk.take_timer_failure() { self.sync() } else { Ok(()) }
     }
 
-    /// Lets the cluster in a data directory finish its work, and reports how that has ended.
+    /// Lets a persistent cluster finish its in-flight work, and reports the outcome.
     pub fn shut_down(&mut self) -> Result<(), CommandError> {
         let Some(directory) = &self.directory else { return Ok(()) };
         directory.check_usable()?;
@@ -294,7 +294,7 @@ impl Simulation {
         Ok(result?)
     }
 
-    /// Closes the data directory, and returns a sentence on it.
+    /// Closes the data directory, and returns a closing message.
     pub fn close(self) -> Result<Option<String>, CommandError> {
         let Some(directory) = self.directory else { return Ok(None) };
         directory.check_usable()?;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::side_thread::{SideThread, ThreadOwner};
 use crate::command::progress_bar;
 
-/// A line on standard error with the name of the work and its seconds so far. It goes when it is dropped.
+/// A line on standard error with a task's name and elapsed seconds. It is cleared on drop.
 pub struct Spinner {
     _thread: Option<SideThread>,
 }

@@ -1,4 +1,4 @@
-//! How a command, a script and the REPL end.
+//! Control flow, exit statuses and fatal errors of the REPL.
 
 use std::io;
 
@@ -7,7 +7,7 @@ use kvsim_sim::api::Error;
 
 use crate::command::{CommandError, CommandResult, Response};
 
-/// The way to go on after a command.
+/// The control flow after a command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Flow {
     Continue,
@@ -30,15 +30,15 @@ impl Flow {
 /// The outcome of a session or another subcommand. Its number is the program's exit code.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SessionStatus {
-    /// Every command succeeded. A prompt always ends so, since the user has seen each failure.
+    /// Every command succeeded. An interactive session always exits this way, because the user saw each failure.
     Done = 0,
     /// A command or a check failed.
     Failed = 1,
-    /// An argument of the program is wrong.
+    /// A command-line argument is invalid.
     WrongArguments = 2,
     /// A check could not decide whether a history is linearizable, and nothing else has failed.
     Undecided = 3,
-    /// Ctrl-C stopped it: 128 plus the number of SIGINT.
+    /// Interrupted by Ctrl-C: 128 + SIGINT.
     Interrupted = 130,
 }
 
@@ -49,7 +49,7 @@ impl SessionStatus {
     }
 }
 
-/// An error that ends a session before its lines do. The cluster is closed.
+/// A fatal error that ends a session early. The cluster is closed.
 #[derive(Debug)]
 pub enum ReplError {
     /// The cluster could not be opened or closed.
@@ -60,7 +60,7 @@ pub enum ReplError {
     Port(u16, io::Error),
     /// The script cannot be read, or the session cannot be saved.
     Script(CommandError),
-    /// Answers cannot be written.
+    /// Responses cannot be written.
     Output(io::Error),
     /// The demo cannot be written.
     Demo(io::Error),

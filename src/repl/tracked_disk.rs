@@ -1,11 +1,11 @@
-//! The real disk of a session. It syncs files by the wall clock, and closes them while a replay replaces them.
+//! A session's real disk. It fsyncs files on a wall-clock timer, and closes them while a replay replaces them.
 //!
-//! The simulated nodes sync their logs every 100 ms of virtual time. But virtual time stands still while the session
-//! waits for a line or for the reader of its answers, and while a command only looks. So a thread syncs the files that
-//! were written, whatever the session does.
+//! Simulated nodes fsync their WALs every 100 ms of virtual time. However, virtual time stands still while the session
+//! blocks on input or output, or only inspects the cluster. A background thread therefore fsyncs dirty files regardless
+//! of what the session is doing.
 //!
-//! The nodes know nothing of this, so it cannot change the run. If such a sync fails, the file's next sync reports the
-//! error. An operating system does the same with the errors of its own background writes.
+//! These fsyncs are invisible to the nodes, so they cannot change the run. If one fails, the file's next fsync reports
+//! the error, just as an operating system reports writeback errors.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,7 +17,7 @@ use kvsim_core::storage::disk::{Disk, DiskFile, is_inside};
 
 use super::side_thread::SideThread;
 
-/// A disk that knows which of its files are open, and which are not synced.
+/// A disk that tracks its open files and its dirty files.
 #[derive(Debug)]
 pub struct TrackedDisk {
     inner: Arc<dyn Disk>,
@@ -43,8 +43,8 @@ pub struct ClosedFiles(Vec<(String, Arc<TrackedFile>)>);
 #[derive(Debug, Default)]
 struct FileState {
     is_unsynced: AtomicBool,
-    /// The error of a sync by the timer, until the next sync reports it. The lock is held during every sync, because of
-    /// two concurrent syncs only one may be told of an error.
+    /// A background fsync error, kept until the next fsync reports it. The lock is held during every fsync, because the
+    /// OS may report an error to only one of two concurrent calls.
     failure: Mutex<Option<io::Error>>,
     handles: Mutex<Vec<Weak<TrackedFile>>>,
 }
@@ -60,7 +60,7 @@ impl TrackedDisk {
         }
     }
 
-    /// Starts the thread that syncs written files. The timer is off at first.
+    /// Starts the thread that fsyncs dirty files. The timer is off at first.
     pub fn start_timer(self: &Arc<Self>) -> io::Result<SideThread> {
         let disk = Arc::clone(self);
         SideThread::start(move |session| {
@@ -74,12 +74,12 @@ impl TrackedDisk {
         self.is_on.store(is_on, Ordering::Release);
     }
 
-    /// Returns true if a sync by the timer has failed since the last call.
+    /// Returns true if a background fsync has failed since the last call.
     pub fn take_timer_failure(&self) -> bool {
         self.has_failed.swap(false, Ordering::AcqRel)
     }
 
-    /// Returns the first error of a write or a sync. A replay would take another course from there.
+    /// Returns the first write or fsync error. A replay would diverge from that point.
     pub fn error(&self) -> Option<String> {
         lock(&self.shared.error).clone()
     }
@@ -88,7 +88,7 @@ impl TrackedDisk {
         std::mem::replace(&mut lock(&self.shared.error), error)
     }
 
-    /// Runs `work` with all syncs turned off. The caller must sync or discard what it writes.
+    /// Runs `work` with fsync disabled. The caller must fsync or discard what it writes.
     pub fn without_syncs<T>(&self, work: impl FnOnce() -> T) -> T {
         // Earlier writes must not wait for the end of the work.
         self.sync_written();
@@ -110,7 +110,7 @@ impl TrackedDisk {
         ClosedFiles(closed)
     }
 
-    /// Makes closed handles work again. Their files must have their old names.
+    /// Reopens closed handles. The files must have their original names.
     pub fn reopen(&self, ClosedFiles(closed): ClosedFiles) -> io::Result<()> {
         for (name, handle) in closed {
             *lock(&handle.inner) = Some(self.inner.open(&name)?);

@@ -6,7 +6,7 @@ use kvsim_sim::history::{Omissions, RecordedHistory};
 use crate::command::numbers::counted;
 use crate::command::{Response, escape};
 
-/// Judges a history that ends with a read of every key. Of these reads, `unread` have failed.
+/// Checks a history that ends with a read of every key. `unread` is the number of those reads that failed.
 pub fn judge(history: &RecordedHistory, unread: usize) -> Response {
     let verdict = history.judge(&mut |_| ());
     let mut notes = caveats(history);
@@ -23,7 +23,7 @@ pub fn judge(history: &RecordedHistory, unread: usize) -> Response {
     Response::Judged { verdict: Box::new(verdict), is_own: true, notes }
 }
 
-/// Returns sentences on the requests that a history lacks.
+/// Describes the requests that are missing from a history.
 pub fn caveats(history: &RecordedHistory) -> Vec<String> {
     let mut notes = Vec::new();
     if history.begins_late {

@@ -1,24 +1,24 @@
-//! Histories: the record of what clients saw, whatever store they used, and the verdict on it.
+//! Records the operations that clients observed, on any store, and checks them for linearizability.
 //!
-//! A history is a list of [`RecordedOp`]s. Each key is a register that has no value at first. A key is *linearizable* if
-//! its operations can be put in one order, so that each takes effect between its start and its end, and each read
-//! returns the value of the write before it (Herlihy and Wing, 1990).
+//! A history is a list of [`RecordedOp`]s. Each key is an initially empty register. A key is *linearizable* if its
+//! operations can be put in a total order in which each takes effect between its start and its end, and each read
+//! returns the value of the preceding write (Herlihy and Wing, 1990).
 //!
 //! | module | purpose |
 //! |---|---|
 //! | `recorder` | records the history of a session |
 //! | `file`, `writer` | read and write a history in Jepsen's EDN or in JSON |
-//! | `verdict` | judges it key by key, with the modules below |
-//! | `anomalies` | finds stale reads and lost writes, of a register and of a counter |
+//! | `verdict` | checks a history key by key, using the modules below |
+//! | `anomalies` | finds stale reads and lost writes in registers and counters |
 //! | `outage` | finds the longest time without a success |
 //! | `proof` | reduces a key that is not linearizable to a few operations |
 //! | `search` | decides whether a key is linearizable, within a budget |
-//! | `zones` | decides that quickly, if each write has its own value |
-//! | `register` | the form of a key's operations that these checks work on |
+//! | `zones` | the fast path for keys whose written values are unique |
+//! | `register` | the per-key representation that these checks use |
 //!
-//! Caveat: a verdict is about the history alone. A store that passes may still break its promise in another run.
+//! Caveat: a verdict covers only this history. A store that passes may still violate linearizability in another run.
 //!
-//! Tests: the `tests.rs` beside the files compare with a search of all orders. `tests/integration/cli/check.rs` runs
+//! Tests: the `tests.rs` beside the files compare with a brute-force search. `tests/integration/cli/check.rs` runs
 //! `kvsim check`, also on histories that Jepsen recorded.
 
 mod anomalies;
@@ -49,7 +49,7 @@ use kvsim_core::types::{Duration, Time, Value};
 
 use crate::api::workload::FaultPeriod;
 
-/// One request of a client, and its outcome.
+/// A client request and its outcome.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RecordedOp {
     /// The number of the client.
@@ -60,16 +60,16 @@ pub struct RecordedOp {
     pub key: Option<Value>,
     pub action: Action,
     pub outcome: OpStatus,
-    /// The moment of the request.
+    /// The invocation.
     pub start: Moment,
-    /// The moment of the answer, or at which the client gave up. Without either, the end of the history.
+    /// The response, or the moment that the client gave up. If neither occurred, the end of the history.
     pub end: Moment,
     /// The line of the request in the history's file, from 1.
     pub line: usize,
 }
 
 impl RecordedOp {
-    /// Returns an operation between two ticks of any one clock, for a caller that knows no more. Ticks begin at 0.
+    /// Creates an operation from just its start and end ticks, which may come from any single zero-based clock.
     pub fn between(start: u64, end: u64, key: &[u8], action: Action, outcome: OpStatus) -> RecordedOp {
         let [start, end] = [start, end].map(|tick| Moment { tick: tick + 1, time: None });
         RecordedOp { client: 0, node: None, key: Some(key.into()), action, outcome, start, end, line: 0 }
@@ -79,15 +79,15 @@ impl RecordedOp {
 /// The action of a [`RecordedOp`]. A value of `None` means that the key has no value.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Action {
-    /// A read, with the value that it returned if it is done.
+    /// A read, with the returned value if it succeeded.
     Read(Option<Value>),
-    /// A write, or without a value a delete.
+    /// A write, or a delete if the value is `None`.
     Write(Option<Value>),
     /// Writes `new` if the key has the value `expected`.
     CompareAndSet { expected: Option<Value>, new: Option<Value> },
-    /// Adds to the key's number, and has returned the `sum` if it is done. A key without a value counts as 0.
+    /// Adds `by` to the key's number, with the returned `sum` if it succeeded. A missing value counts as 0.
     Increment { by: i64, sum: Option<i64> },
-    /// No request, but a value that the key may have had when the history began. It is judged as a write.
+    /// A value that the key may have had when the history began. It is not a request, but is checked as a write.
     Initial(Option<Value>),
 }
 
@@ -125,7 +125,7 @@ fn number_value(number: i64) -> Option<Value> {
 /// A fault, with the moments at which it began and ended. No verdict depends on it.
 pub type HistoryFault = FaultPeriod<Moment>;
 
-/// The names of the nodes, which millions of operations share.
+/// Interned node names, shared by millions of operations.
 #[derive(Debug, Default)]
 struct NodeNames(BTreeSet<Label>);
 
@@ -142,9 +142,9 @@ impl NodeNames {
 /// A point in a history.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Moment {
-    /// Its place in the order of all moments, at least 1. Operations that touch in one tick are concurrent.
+    /// The position in the order of all moments, from 1. Operations that share a tick are concurrent.
     pub tick: u64,
-    /// The time, if the history has times.
+    /// The time, if the history has timestamps.
     pub time: Option<Time>,
 }
 

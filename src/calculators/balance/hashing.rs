@@ -1,4 +1,4 @@
-//! Four ways to find a key's node. Only the ring also places further copies.
+//! Four consistent hashing schemes. Only the ring supports replication.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -12,7 +12,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::calculators::layout::{NodeLayout, normalized, width};
 
-/// A kind of consistent hashing.
+/// A consistent hashing scheme.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum HashScheme {
     /// kvsim's ring.
@@ -30,7 +30,7 @@ pub enum KeyLocator {
     Ring(Ring),
     /// The number of nodes.
     Jump(usize),
-    /// For each weight its nodes: the hash of the label, and the number.
+    /// The nodes grouped by weight, each as its label hash and node number.
     Rendezvous(Vec<(f64, Vec<(u64, usize)>)>),
     /// The node of each slot.
     Maglev(Vec<u16>),
@@ -47,7 +47,7 @@ impl HashScheme {
         HashScheme::Maglev(slots)
     }
 
-    /// Returns the copies of a key.
+    /// Returns the number of replicas per key.
     pub fn copies(self) -> u8 {
         if let HashScheme::Ring { copies, .. } = self { copies } else { 1 }
     }
@@ -137,7 +137,7 @@ impl KeyLocator {
         (moved, minimum)
     }
 
-    /// Returns the bytes of its tables.
+    /// Returns the size of the lookup tables, in bytes.
     pub fn bytes(&self) -> usize {
         match self {
             KeyLocator::Ring(ring) => ring.bytes(),
@@ -192,7 +192,8 @@ fn rendezvous(hash: u64, groups: &[(f64, Vec<(u64, usize)>)]) -> usize {
     winners.max_by(|one, other| score(one).total_cmp(&score(other))).map_or(0, |(_, draw)| usize::from(draw as u16))
 }
 
-/// The nodes take turns, heavier ones more often. Each takes the next free slot of its walk: a first slot and a step.
+/// Builds Maglev's lookup table. Nodes take turns, heavier ones more often, claiming the next free slot in their
+/// permutation. `walks` holds each permutation's offset and skip.
 pub fn maglev_table(slots: u64, mut walks: Vec<(u64, u64)>, weights: &[f64]) -> Vec<u16> {
     const FREE: u16 = u16::MAX;
     let mut table = vec![FREE; slots as usize];

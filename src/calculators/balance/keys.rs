@@ -1,4 +1,4 @@
-//! Counts keys by node, a few thousand at a time. Sums are whole numbers, so the order of threads does not matter.
+//! Counts keys per node, in batches of a few thousand. The sums are integers, so thread order cannot affect them.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Read};
@@ -18,13 +18,13 @@ use crate::command::{CommandError, bulk, escape, paths, units};
 pub enum KeySource {
     /// `key:000000000000` and so on. With `zipf`, the i-th key counts 1/i^zipf.
     Numbered { count: u64, zipf: Option<f64> },
-    /// A file with a key on each line. A tab ends the key, so a file of `dump` will do.
+    /// A file with one key per line. A tab ends the key, so `dump` output works too.
     File(PathBuf),
     /// The hashes of the session's keys.
     Session(Vec<u64>),
 }
 
-/// A key's hash, and how much the key counts.
+/// A key's hash and its weight.
 type WeightedHash = (u64, u64);
 
 impl KeySource {
@@ -53,7 +53,7 @@ impl KeySource {
         Ok(Some(own))
     }
 
-    /// Returns the number of keys, which is guessed from the size for a file.
+    /// Returns the number of keys. For a file, this is an estimate based on its size.
     pub fn rough_count(&self) -> u64 {
         match self {
             KeySource::Numbered { count, .. } => *count,
@@ -62,7 +62,7 @@ impl KeySource {
         }
     }
 
-    /// Returns the number of keys, and the shares of the nodes for each locator, which comes with its number of nodes.
+    /// Returns the key count and each locator's per-node shares. Each locator is paired with its node count.
     pub fn count(
         &self,
         context: &QueryContext<'_>,

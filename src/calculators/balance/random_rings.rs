@@ -1,8 +1,8 @@
-//! The loads that a ring could have had if its nodes had other names.
+//! The load distribution over rings with random node names.
 //!
-//! The gaps between random tokens are in proportion to independent exponential numbers. With one copy, a node's share is
-//! therefore in proportion to a sum of these, which has a gamma distribution. So a ring costs one draw a node, and no
-//! tokens. With more copies the shares of neighbours depend on each other, and the rings are built.
+//! The gaps between random tokens are proportional to independent exponential variables. With one replica, a node's
+//! share is proportional to their sum, which is gamma distributed, so sampling a ring takes one draw per node. With
+//! more replicas, neighbouring shares are correlated, so the rings are actually built.
 
 use kvsim_core::ring::Ring;
 use kvsim_core::types::rng::{Rng, RngStreams};
@@ -59,7 +59,7 @@ pub fn spread(loads: &[f64]) -> f64 {
     (loads.iter().map(|load| (load - 1.0) * (load - 1.0)).sum::<f64>() / loads.len() as f64).sqrt()
 }
 
-/// Returns the number that has this share of the others below it.
+/// Returns the `share` quantile of a sorted sample.
 pub fn quantile(sorted: &[f64], share: f64) -> f64 {
     sorted[((sorted.len() - 1) as f64 * share).round() as usize]
 }
@@ -84,7 +84,7 @@ fn gamma(shape: f64, rng: &mut Rng) -> f64 {
     }
 }
 
-/// The ends of an interval that holds 99 %.
+/// The quantiles that bound a 99 % interval.
 pub const INTERVAL: [f64; 2] = [0.005, 0.995];
 /// Rings beyond so many loads only add their fullest node.
 const MAX_LOADS: usize = 500_000;

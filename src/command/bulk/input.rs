@@ -1,4 +1,4 @@
-//! The lines of a file that is being loaded, and what the readers of all formats make of them.
+//! Line-by-line input for `load`, and the types shared by all format readers.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, ErrorKind, Read};
@@ -20,7 +20,7 @@ pub trait Records {
     fn describe(&self, report: &mut LoadReport);
 }
 
-/// A key and its value, with the time that it has left.
+/// A key, its value and its remaining TTL.
 pub struct Pair {
     pub key: Vec<u8>,
     pub value: Vec<u8>,

@@ -1,4 +1,4 @@
-//! JSON Lines: one object a line. A string is stored as its text, and any other value as it is written.
+//! JSON Lines: one object per line. Strings are stored unquoted, and other values verbatim.
 
 use std::collections::BTreeMap;
 

@@ -1,17 +1,17 @@
-//! kvsim's own format: one `key<TAB>value` a line. It holds any bytes, and TTLs.
+//! kvsim's native format: one `key<TAB>value` per line. It supports binary data and TTLs.
 //!
 //! The value is everything after the first tab, byte for byte. A line ends with `\n`.
 //!
 //! A key with a tab or a line end, or a value with a line end, does not fit on such a line. It is written as
 //! `<TAB>"key"<TAB>"value"`, quoted as at the prompt. No plain line begins with a tab, because no key is empty.
 //!
-//! A key with a TTL is quoted too, and followed by the time that it has left: `<TAB>ttl=90s`. A plain line has no room
-//! for that, because a further column is part of its value.
+//! A key with a TTL is quoted too, and followed by its remaining TTL: `<TAB>ttl=90s`. A plain line cannot carry a TTL,
+//! because any extra column belongs to the value.
 //!
-//! A spreadsheet on Windows writes a byte order mark and ends lines with `\r\n`. If the first line has these marks,
-//! `load` leaves them out and says so. It refuses UTF-16, archives, and lines that end in a lone `\r`. `dump` quotes a line that
-//! could be mistaken for any of these. A file that begins with `EXACT` is taken as it is. That line has no tab, so it
-//! cannot be taken for a key.
+//! Windows spreadsheets write a byte order mark and `\r\n` line endings. If the first line has these, `load` strips
+//! them and prints a note. UTF-16, archives and lone `\r` line endings are rejected. `dump` quotes any line that could
+//! be mistaken for one of these cases. A file that starts with the `EXACT` line is loaded verbatim; that line has no
+//! tab, so it cannot be mistaken for a record.
 
 use kvsim_core::types::{Duration, Key};
 
@@ -118,7 +118,7 @@ impl Records for LineReader {
     }
 }
 
-/// Returns the length of the longest line: a quoted one with each byte written `\xHH`, a TTL, and the marks of Windows.
+/// Returns the maximum line length: every byte escaped as `\xHH`, plus a TTL, a byte order mark and CRLF.
 pub(crate) const fn max_line(max_value: usize) -> usize {
     BYTE_ORDER_MARK.len() + 4 * (Key::MAX_LEN + max_value) + "\t\"\"\t\"\"\r\n".len() + TTL_FIELD.len() + MAX_TTL_LEN
 }

@@ -28,8 +28,8 @@ struct Columns {
     value: Option<usize>,
 }
 
-/// Gives the parser one line at a time. By itself it would take the rest of the file for a cell whose quote is not
-/// closed, and its line numbers are wrong after CRLF.
+/// Feeds the parser one line at a time. Otherwise an unclosed quote would swallow the rest of the file, and line
+/// numbers would be wrong after CRLF.
 struct LineFeed {
     input: Input,
     /// The bytes of the current line that the parser has.

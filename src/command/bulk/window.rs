@@ -1,7 +1,7 @@
-//! Keeps several puts of a `fill` or `load` in flight on a simulated cluster, and sends them in batches to a real store.
+//! Pipelines the puts of `fill` and `load` on a simulated cluster, and batches them on a real store.
 //!
-//! One put at a time would take 15 minutes of virtual time for a million keys. Each put would need its own commit on
-//! every replica, and the real disk would be synced for every 100 ms of that time.
+//! Sequential puts would take 15 minutes of virtual time for a million keys. Each put would need its own commit on
+//! every replica, and the real disk would need an fsync for every 100 ms of that time.
 
 use std::collections::{BTreeSet, HashSet, VecDeque};
 
@@ -36,7 +36,7 @@ struct PendingPut<B: Backend> {
     pending: B::Pending,
 }
 
-/// The first put that has failed. The later ones up to `last_sent` may have taken effect.
+/// The first put that failed. Later puts up to `last_sent` may have taken effect.
 pub(super) struct FailedPut {
     pub number: u64,
     pub last_sent: u64,
@@ -57,7 +57,7 @@ impl<B: Backend> PutWindow<B> {
         }
     }
 
-    /// Starts a put, and waits until there is room for the next. After an error no put is in flight.
+    /// Starts a put, and waits until the window has a free slot. After an error no put is in flight.
     ///
     /// An error names the put by its `number`, such as its line.
     pub fn put(
@@ -103,7 +103,7 @@ impl<B: Backend> PutWindow<B> {
         Ok(())
     }
 
-    /// Returns the number of different keys among the acknowledged puts.
+    /// Returns the number of distinct keys among the acknowledged puts.
     pub fn written_keys(&self) -> u64 {
         self.written.len() as u64
     }

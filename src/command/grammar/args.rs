@@ -11,13 +11,13 @@ use super::{ArgKind, Command, DataCommand, Effect, Flag, HelpSubject, Need, Quer
 use crate::command::split::Word;
 use crate::command::{UsageError, escape, paths, suggest, units};
 
-/// The arguments and flags of one command. Each is valid for its [`ArgKind`], and in its normal spelling.
+/// The arguments and flags of one command. Each is valid for its [`ArgKind`], and normalised.
 ///
 /// [`Spec::build`] takes the arguments from left to right, and looks the flags up by name.
 #[derive(Debug)]
 pub(in crate::command) struct Args {
     pub spec: &'static Spec,
-    /// The effect of the command. `build` lowers it for a form that does less than its row says.
+    /// The effect of the command. `build` lowers it for a form that does less than its specification declares.
     pub effect: Effect,
     /// The files that the arguments and flags name.
     pub files: Vec<PathBuf>,

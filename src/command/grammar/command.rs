@@ -1,4 +1,4 @@
-//! [`Command`]: the meaning of a statement, as the table builds it from the arguments.
+//! [`Command`]: the parsed form of a statement.
 //!
 //! Each variant of a group is documented by its syntax. A field `verbose` stands for `--verbose`.
 
@@ -25,7 +25,7 @@ pub enum Command {
     Session(SessionCommand),
 }
 
-/// A command on the keys that it names. It runs on every backend, and can be a step of a transaction.
+/// A command on named keys. It runs on every backend, and can be part of a transaction.
 #[derive(Clone, Debug)]
 pub enum DataCommand {
     /// `put KEY VALUE`
@@ -44,12 +44,12 @@ pub enum DataCommand {
     GetMany { keys: Vec<Vec<u8>>, options: RequestOptions },
 }
 
-/// A command on all keys, or on those of a file. It runs on every backend, but in no transaction.
+/// A command on all keys, or on the keys in a file. It runs on every backend, but not inside a transaction.
 #[derive(Clone, Debug)]
 pub enum BulkCommand {
     /// `fill N`
     Fill { keys: usize, options: RequestOptions },
-    /// `load FILE [--overwrite]`. Only a cluster that kvsim has not started keeps its values unless it `overwrites`.
+    /// `load FILE [--overwrite]`. On an external cluster, existing values are kept unless `overwrites` is set.
     Load { path: PathBuf, layout: FileLayout, options: RequestOptions, overwrites: bool },
     /// `dump FILE`
     Dump { path: PathBuf, format: Option<FileFormat>, options: RequestOptions },
@@ -60,20 +60,20 @@ pub enum BulkCommand {
 }
 
 kvsim_core::types::named_enum! {
-    /// A format of `load` and `dump` other than kvsim's own lines.
+    /// A format of `load` and `dump` other than kvsim's native format.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub enum FileFormat {
-        /// Cells between commas, quoted as in RFC 4180.
+        /// Comma-separated values, quoted as in RFC 4180.
         Csv = "csv",
-        /// The same between tabs.
+        /// Tab-separated values, with the same quoting.
         Tsv = "tsv",
-        /// One JSON object a line.
+        /// One JSON object per line.
         JsonLines = "jsonl",
     }
 }
 
 impl FileFormat {
-    /// Returns the format that a file's extension stands for. `.tsv` stands for kvsim's own lines.
+    /// Infers the format from the file extension. `.tsv` means kvsim's native format.
     pub(crate) fn of(path: &Path) -> Option<FileFormat> {
         match path.extension()?.to_ascii_lowercase().to_str()? {
             "csv" => Some(FileFormat::Csv),
@@ -111,7 +111,7 @@ pub enum TransactionCommand {
     Explain { name: Option<String>, options: RequestOptions, verbose: bool },
 }
 
-/// A command that looks at the ring or into the nodes.
+/// A command that inspects the ring or the nodes.
 #[derive(Clone, Debug)]
 pub enum InspectCommand {
     /// `where KEY`
@@ -122,7 +122,7 @@ pub enum InspectCommand {
     Nodes,
     /// `show`
     Show,
-    /// `show NODE` or `show KEY`. Unless it `is_key`, the name of a node wins.
+    /// `show NODE` or `show KEY`. A node name takes precedence unless `is_key` is set.
     ShowNamed { name: Vec<u8>, is_key: bool, verbose: bool },
     /// `stats`
     Stats,
@@ -136,7 +136,7 @@ pub enum InspectCommand {
     Metrics,
 }
 
-/// A command that needs administration: it changes the ring, all the data or a setting, or plans a change.
+/// An administrative command: it changes the ring, all the data or a setting, or plans a change.
 #[derive(Clone, Debug)]
 pub enum OperatorCommand {
     /// `addnode ID [--weight W] [--via NODE]`. An ordinary node has weight 1.
@@ -157,7 +157,7 @@ pub enum OperatorCommand {
     Consistency { read: Option<Level>, write: Option<Level> },
 }
 
-/// A command that breaks the network, a clock, a disk or a process, or repairs it.
+/// A command that injects or heals a network, clock, disk or process fault.
 #[derive(Clone, Debug)]
 pub enum FaultCommand {
     /// `kill ID [--at STAGE] [--power-loss]`
@@ -209,7 +209,7 @@ pub enum TimeCommand {
     Events { limit: usize, node: Option<String>, kind: Option<String> },
     /// `log NODE [N]`: the last `limit` records.
     Log { node: String, limit: usize, all: bool },
-    /// `cache NODE [N]`: the `limit` values that were used last.
+    /// `cache NODE [N]`: the `limit` most recently used values.
     Cache { node: String, limit: usize },
     /// `check [--all]`. With `lists` every invariant is listed.
     Check { lists: bool },
@@ -217,7 +217,7 @@ pub enum TimeCommand {
     Explain { operation: OperationKind, key: Vec<u8>, action: KeyAction, options: RequestOptions, verbose: bool },
 }
 
-/// A command that no backend can answer: it needs the terminal, the records of the session, or clusters of its own.
+/// A command that the session handles, because it needs the terminal, the session's records or a separate cluster.
 #[derive(Clone, Debug)]
 pub enum SessionCommand {
     /// `help [WORD]`
@@ -269,7 +269,7 @@ impl Command {
 
     /// Returns the names of the existing nodes that the command acts on, or sends its requests to.
     ///
-    /// No group that names nodes has a wildcard: a role such as `@leader` works only in the names that are listed here.
+    /// Roles such as `@leader` are resolved only in these names, so groups that name nodes are matched exhaustively.
     #[rustfmt::skip]
     pub(crate) fn nodes_mut(&mut self) -> Vec<&mut String> {
         use {BulkCommand as B, DataCommand as D, FaultCommand as F, InspectCommand as I, OperatorCommand as O};

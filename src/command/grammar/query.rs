@@ -7,7 +7,7 @@ use crate::command::{UsageError, escape, units};
 
 /// A command such as `compare`, with its values as they were typed.
 ///
-/// A method that reads a flag returns `None` if the flag was not given, and E401 if its value is wrong.
+/// A method that reads a flag returns `None` if the flag was not given, and E401 if its value is invalid.
 #[derive(Clone, Debug)]
 pub struct Query {
     /// The command.
@@ -50,7 +50,7 @@ impl Query {
         self.value(flag, &expected, |text| units::count(text).filter(|count| range.contains(count)))
     }
 
-    /// Reads up to eight whole numbers, `16,64,256`, and returns them sorted, each once.
+    /// Reads up to eight whole numbers, `16,64,256`, and returns them sorted and deduplicated.
     pub(crate) fn counts(&self, flag: &str, range: RangeInclusive<u64>) -> Result<Option<Vec<u64>>, UsageError> {
         let expected = format!("a whole number {}, or up to {MAX_LIST} of them separated by commas", from_to(&range));
         self.value(flag, &expected, |text| {
@@ -72,7 +72,7 @@ impl Query {
         })
     }
 
-    /// Reads a duration in milliseconds, which is the unit where none is given.
+    /// Reads a duration in milliseconds, which is also the default unit.
     pub(crate) fn milliseconds(&self, flag: &str) -> Result<Option<f64>, UsageError> {
         self.value(flag, units::DURATION_FORM, |text| {
             let time = units::duration(text).or_else(|| units::duration(&format!("{text}ms")))?;
@@ -85,7 +85,7 @@ impl Query {
         UsageError::BadQuery { command: self.spec.name, problem: problem.into(), hint: hint.into() }
     }
 
-    /// Returns the hint for an error that has no better one: it points to the command's help.
+    /// Returns the fallback hint, which points to the command's help.
     pub(crate) fn usual_hint(&self) -> String {
         let name = self.spec.name;
         match self.spec.group {

@@ -1,6 +1,6 @@
 //! The table of all commands. Within a group, `help all` lists them in this order.
 //!
-//! A row begins with the group in `help`, the name, what the command needs, and what it does to the cluster.
+//! Each row starts with the help group, the name, the required capability, and the effect on the cluster.
 
 use kvsim_core::types::KeyChange;
 use kvsim_sim::api::{

@@ -1,26 +1,27 @@
-//! The scales and ticks of plots, for the terminal and for SVG. A place is a number from 0 to 1 along an axis.
+//! Plot scales and ticks, for the terminal and for SVG. A *place* is a position along an axis, from 0 to 1.
 
 use crate::command::findings::Scale;
 use crate::command::numbers::grouped;
 
-/// The parts of a plot with curves, each at its place.
+/// The layout of a line plot.
 #[derive(Debug)]
 pub(crate) struct PlotLayout {
-    /// The labelled places of the horizontal axis, from the left.
+    /// The labelled ticks of the horizontal axis, from left to right.
     pub x_ticks: Vec<(f64, String)>,
-    /// The labelled places of the vertical axis, from the bottom. There is one at each end.
+    /// The labelled ticks of the vertical axis, from bottom to top. Both ends have one.
     pub y_ticks: Vec<(f64, String)>,
-    /// For each curve its entry in the legend, and its parts between the gaps.
+    /// Each curve's legend entry and continuous segments.
     pub curves: Vec<(String, Vec<Stroke>)>,
     /// The bands, each from its left place to its right.
     pub bands: Vec<(f64, f64, String)>,
 }
 
-/// Points that are joined by a line. Those that the scales cannot show are left out.
+/// A polyline. Points that the scales cannot show are omitted.
 type Stroke = Vec<(f64, f64)>;
 
 impl PlotLayout {
-    /// Chooses round ticks that cut the horizontal axis into at most `x_steps` parts. A linear vertical axis has zero.
+    /// Chooses round ticks that divide the horizontal axis into at most `x_steps` parts. A linear vertical axis
+    /// includes zero.
     pub(crate) fn new(
         (x_scale, y_scale): (Scale, Scale),
         curves: &[(String, Vec<(f64, f64)>)],

@@ -1,4 +1,4 @@
-//! The start and the report of `clients`.
+//! Renders the start message and the final report of `clients`.
 
 use kvsim_core::types::{Duration, Time};
 use kvsim_sim::api::workload::KEY_PREFIX;
@@ -97,7 +97,7 @@ fn errors(out: &mut TextWriter, report: &ClientsReport) {
     }
 }
 
-/// Returns the sentence on the most frequent error of a run.
+/// Describes the most frequent error of a run.
 pub(crate) fn frequent_error(FrequentError { error, count }: &FrequentError) -> String {
     format!("most frequent error ({}): {}", counted(*count, "request"), error.summary())
 }

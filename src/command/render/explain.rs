@@ -152,7 +152,7 @@ pub(crate) fn is_same_loss(one: &TracedMessage, other: &TracedMessage) -> bool {
         && (&one.from, &one.to, one.kind) == (&other.from, &other.to, other.kind)
 }
 
-/// Returns the nodes of a diagram: the coordinator if it is no replica, the replicas in preference order, then others.
+/// Returns a diagram's nodes: the coordinator unless it is a replica, the replicas in preference order, then the rest.
 pub(crate) fn participants(trace: &Explanation) -> Vec<&str> {
     let mut nodes: Vec<&str> = trace.placement.replicas.iter().map(String::as_str).collect();
     if !nodes.contains(&&*trace.coordinator) {

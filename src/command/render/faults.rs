@@ -1,4 +1,4 @@
-//! The responses of fault commands: the new state.
+//! Renders the responses to fault commands.
 
 use kvsim_core::types::Duration;
 use kvsim_sim::api::{DiskFault, Fault, FaultReport, HealReport};

@@ -1,4 +1,4 @@
-//! The requests in the middle of which `goto` has stopped.
+//! Renders the requests that `goto` left in flight.
 
 use kvsim_core::types::Time;
 use kvsim_sim::api::{InFlightReport, IntentReport};
@@ -7,7 +7,7 @@ use super::TextWriter;
 use crate::command::escape;
 use crate::command::numbers::{counted, precise_clock};
 
-/// Shows the virtual time to the microsecond, and how far each request is.
+/// Shows the virtual time to the microsecond, and the progress of each request.
 pub(super) fn moment(out: &mut TextWriter, now: Time, requests: &[InFlightReport]) {
     out.line(&format!("virtual time {} s", precise_clock(now)));
     for request in requests.iter().take(MAX_LISTED) {
@@ -26,7 +26,7 @@ pub(super) fn moment(out: &mut TextWriter, now: Time, requests: &[InFlightReport
     more(out, requests.len(), "more request");
 }
 
-/// Names the requests that a node has taken with it.
+/// Lists the requests whose coordinator crashed.
 pub(super) fn orphans(out: &mut TextWriter, requests: &[InFlightReport]) {
     for request in requests.iter().take(MAX_LISTED) {
         out.line(&format!("it was the coordinator of {}, whose client now waits for its timeout", name(request)));

@@ -1,4 +1,4 @@
-//! `leader` and `members`: the views that the nodes have of each other.
+//! `leader` and `members`: each node's view of the cluster.
 
 use std::borrow::Borrow;
 

@@ -151,7 +151,7 @@ pub(super) fn lost_writes(out: &mut TextWriter, writes: &[LostWrite]) {
     }
 }
 
-/// Shows the write that a stale read has missed, and the writes lost in a conflict that the read has settled.
+/// Shows the write that a stale read missed, and the writes lost in a conflict that the read resolved.
 pub(super) fn read_anomalies(out: &mut TextWriter, read: &ReadReport) {
     if let Some(missed) = &read.missed {
         let what = written(&missed.write, |value| value, "a delete", "a newer value");

@@ -1,4 +1,4 @@
-//! The answers of `config`.
+//! Renders the responses to `config`.
 
 use kvsim_core::storage::wal::{SYNC_INTERVAL, SyncPolicy};
 use kvsim_sim::api::{Setting, SettingChange};

@@ -1,4 +1,4 @@
-//! `show`: where the data is, in the whole cluster, on one node, or of one key.
+//! `show`: data placement for the whole cluster, one node or one key.
 
 use kvsim_sim::api::{CopyState, NodeReport, NodeState, ReplicaCopy, StatsReport};
 

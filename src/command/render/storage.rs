@@ -1,4 +1,4 @@
-//! `log` and `cache`, and the lines of `explain` about both.
+//! Renders `log`, `cache`, and the WAL and cache lines of `explain`.
 
 use anstyle::Style;
 use console::{Alignment, pad_str};
@@ -66,7 +66,7 @@ pub(super) fn log(out: &mut TextWriter, report: &LogReport) {
     garbage(out, report);
 }
 
-/// Returns how far the record number `sequence` has got on its way to the disk.
+/// Describes the durability of record `sequence`.
 pub(super) fn durability(progress: &WalProgress, sequence: u64) -> &'static str {
     if sequence <= progress.synced {
         "synced"
@@ -237,7 +237,7 @@ fn list(out: &mut TextWriter, rows: Vec<Row>) {
     }
 }
 
-/// Says what the replicas' caches and logs did for an operation that began at `started`. Ends with an empty line.
+/// Describes the cache and WAL activity of an operation that began at `started`. Ends with an empty line.
 pub(super) fn traced(out: &mut TextWriter, TracedStorage { sync, lookups, appends }: &TracedStorage, started: Time) {
     for TracedLookup { node, result, evicted } in lookups {
         let what = match result {

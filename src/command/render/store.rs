@@ -1,6 +1,6 @@
 //! The responses of a real store, as [`Findings`].
 //!
-//! Their JSON has every name that a simulated cluster's has. A figure that the store does not tell is null.
+//! The JSON has all the fields of a simulated cluster's response. Metrics that the store does not report are null.
 
 use kvsim_sim::api::{FailoverReport, NodeState, Role, ServerChangeReport, ServerReport, ServersReport};
 use serde_json::{Value, json};

@@ -1,6 +1,6 @@
-//! Text for people. The first line carries the answer; details are dim.
+//! Human-readable output. The first line carries the result; details are dimmed.
 //!
-//! The lines of a put grow in one string each, because a script may print a million of them.
+//! Each line of a put's output is built in a single string, because a script may print a million of them.
 
 use std::fmt::{self, Display, Write};
 

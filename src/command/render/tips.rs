@@ -1,4 +1,4 @@
-//! Tips for a person at the prompt: what to try after a command. They are no part of its response.
+//! Tips on what to try next, shown at the interactive prompt. They are not part of the response.
 
 use kvsim_core::protocol::hlc::MAX_AHEAD;
 use kvsim_core::types::Duration;

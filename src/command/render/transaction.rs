@@ -1,4 +1,4 @@
-//! The answers of `begin`, `switch`, `commit` and `abort`, and of the commands on keys between them.
+//! Renders the responses to `begin`, `switch`, `commit`, `abort`, and key commands inside a transaction.
 
 use super::TextWriter;
 use crate::command::escape;

@@ -11,7 +11,7 @@ use crate::command::escape;
 use crate::command::numbers::{clock, counted, grouped, share, timespan};
 use crate::command::wrap::widest;
 
-/// Writes a verdict. Hints on how to record a history are left out if it `is_own`.
+/// Writes a verdict. Omits the recording hints if kvsim recorded the history itself (`is_own`).
 pub(super) fn text(out: &mut TextWriter, verdict: &Verdict, is_own: bool) {
     let Verdict { done, failed, indeterminate, keys, violated, undecided, .. } = verdict;
     match verdict.is_linearizable() {
@@ -114,11 +114,11 @@ fn anomalies(out: &mut TextWriter, anomalies: &Anomalies, acknowledged: u64) {
     }
 }
 
-/// The content of the diagram of a proof, in the terminal and on the page.
+/// The content of a proof diagram, shared by the terminal and the page.
 pub(crate) struct ProofDiagram<'a> {
     /// The sentence that the diagram proves.
     pub claim: String,
-    /// The operations to draw, in the order of their starts.
+    /// The operations to draw, sorted by start.
     pub rows: Vec<&'a RecordedOp>,
     /// Their moments, in order.
     pub ticks: Vec<u64>,
@@ -146,7 +146,7 @@ impl ProofDiagram<'_> {
         ProofDiagram { claim, rows, ticks }
     }
 
-    /// Returns the place of a moment among all, from 0.
+    /// Returns the zero-based column of `tick`.
     pub(crate) fn column(&self, tick: u64) -> usize {
         self.ticks.partition_point(|other| *other < tick)
     }

@@ -8,7 +8,7 @@ use super::TimeBase;
 use crate::command::escape;
 use crate::command::wrap::{fold, widest};
 
-/// The properties of the output that text is written for.
+/// The properties of the output stream.
 #[derive(Clone, Copy, Debug)]
 pub struct TextStyle {
     /// True for a terminal. Values are then escaped too, and long lines are folded.
@@ -26,7 +26,7 @@ impl Default for TextStyle {
     }
 }
 
-/// A buffer for text output. It escapes all text, and only it adds colour.
+/// A buffer for text output. It escapes all text, and is the only place that adds colour.
 ///
 /// On a terminal, lines are folded between words at the edge of the window. Rows are never folded.
 #[derive(Debug)]
@@ -129,7 +129,7 @@ impl TextWriter {
 
     /// Adds a table without borders. The first `labels` columns are aligned left, the others right.
     ///
-    /// A narrow terminal loses columns from the right, and a line below the table names them.
+    /// On a narrow terminal, columns are dropped from the right and listed below the table.
     pub(super) fn table<const N: usize>(
         &mut self,
         header: [&str; N],

@@ -1,4 +1,4 @@
-//! The traits of a backend, as far as the store and kvsim's rights on it allow.
+//! Implements the backend traits, as far as the store and kvsim's permissions allow.
 
 use std::sync::Arc;
 

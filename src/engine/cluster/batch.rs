@@ -1,4 +1,4 @@
-//! The puts of a `load`: many at a time, and none over a value that somebody else has written.
+//! Batched puts for `load`, with protection against overwriting existing values.
 
 use kvsim_core::types::Key;
 use kvsim_sim::api::{Error, KeyRequest, OpReport};
@@ -7,7 +7,7 @@ use super::{EngineCluster, PutMode};
 use crate::engine::adapter::Request;
 
 impl EngineCluster {
-    /// Carries out [`Backend::put_batch`](kvsim_sim::api::Backend::put_batch). The puts differ in no option but their TTL.
+    /// Implements [`Backend::put_batch`](kvsim_sim::api::Backend::put_batch). The puts share all options except TTL.
     pub(super) fn send_batch(&mut self, puts: &[KeyRequest]) -> Vec<Result<OpReport, Error>> {
         let mut requests = Vec::from_iter(puts.iter().map(|put| Request {
             ttl: put.options.ttl,

@@ -1,4 +1,4 @@
-//! The start of a session on a cluster that somebody else runs.
+//! Connects a session to an external cluster.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::engine::process::KeyCleaner;
 use crate::engine::room::{Demand, Permit, Room};
 
 impl EngineCluster {
-    /// Connects to a running cluster, and finds its other nodes. `login` is a user and a password, for a URL without them.
+    /// Connects to a running cluster and discovers its nodes. `login` is used if the URL has no credentials.
     pub fn connect(
         url: &EngineUrl,
         login: (Option<String>, Option<String>),
@@ -74,7 +74,7 @@ impl EngineCluster {
         }
     }
 
-    /// Returns a sentence that says where requests go, once, when the URL has turned out to name a replica.
+    /// Returns a one-time notice about where requests go, if the URL turned out to point to a replica.
     pub(crate) fn take_detour(&mut self) -> Option<String> {
         let detour = locked(&self.access.detour).clone();
         if self.url.is_none() || detour == self.announced_detour {
@@ -84,12 +84,12 @@ impl EngineCluster {
         detour
     }
 
-    /// Returns the permit for a load, or E124 if it does not fit. A cluster that kvsim has started needs none.
+    /// Returns a permit for a workload, or E124 if it exceeds the quota. Local clusters need no permit.
     pub(crate) fn admit(&self, demand: Demand) -> Result<Option<Permit>, Error> {
         self.room.as_ref().map(|room| room.admit(demand)).transpose()
     }
 
-    /// Call it before the first write of a key with the prefix.
+    /// Must be called before the first write under the session's prefix.
     pub(super) fn use_prefix(&mut self) -> Result<(), Error> {
         let Some(url) = self.url.as_ref().filter(|_| !self.is_prefix_used) else { return Ok(()) };
         // Other errors pass: a cluster that is down now can serve again before the session ends.

@@ -1,4 +1,4 @@
-//! The things that only kvsim's own nodes offer, whoever has started them.
+//! Operations that only kvsim nodes support, whether local or external.
 
 use kvsim_core::types::Duration;
 use kvsim_core::types::clock::time::MonotonicClock;
@@ -13,7 +13,7 @@ use crate::engine::live::{Baseline, ClientSettings, LiveClient, parse_peer};
 use crate::engine::workload::SharedHistory;
 
 impl EngineCluster {
-    /// Connects to nodes that somebody else has started.
+    /// Connects to external kvsim nodes.
     pub(super) fn connect_as_operator(url: &EngineUrl, settings: &EngineSettings) -> Result<EngineCluster, Error> {
         let mut client = LiveClient::new(ClientSettings {
             // The URL has only valid addresses.
@@ -38,7 +38,7 @@ impl EngineCluster {
         self.client.own_nodes()
     }
 
-    /// Learns of the nodes that have joined or left. Call it before each command.
+    /// Refreshes the member list. Call this before each command.
     pub(crate) fn refresh(&mut self) {
         let is_operator = self.is_operator();
         let Some(own) = self.client.own_nodes() else { return };
@@ -97,7 +97,7 @@ impl EngineCluster {
         self.remove_own_nodes(labels, is_down)
     }
 
-    /// Removes nodes in one ring change. Those that kvsim has started lose their files too.
+    /// Removes nodes in one ring change. Also deletes the files of local nodes.
     pub(super) fn remove_own_nodes(&mut self, labels: Vec<String>, force: bool) -> Result<AdminResult, Error> {
         // A command that is refused here is no fault of the history.
         self.own_cluster("removenode")?;

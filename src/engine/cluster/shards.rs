@@ -1,4 +1,4 @@
-//! The replicas of a primary, which join and leave with it. So every shard keeps the same number of nodes.
+//! Adds and removes a primary's replicas along with it, so that all shards stay the same size.
 
 use kvsim_sim::api::Error;
 

@@ -38,7 +38,7 @@ pub enum Call<'a> {
 }
 
 impl Call<'_> {
-    /// An empty transaction. It needs neither a right nor a quorum, and its reply has the ids of cluster and member.
+    /// An empty transaction. It needs no permission or quorum, and its reply contains the cluster and member ids.
     pub const IDENTIFY: Call<'static> = Call::Transaction { compare: Vec::new(), success: Vec::new() };
 
     /// Returns the path below `/v3/`.
@@ -60,7 +60,7 @@ impl Call<'_> {
         }
     }
 
-    /// Returns `true` if it may change a key, so that its outcome is unknown without an answer.
+    /// Returns `true` if the call may change a key, which makes it indeterminate without a reply.
     pub fn is_write(&self) -> bool {
         match self {
             Call::Put(_) | Call::Delete(_) => true,
@@ -75,7 +75,7 @@ impl Call<'_> {
 pub struct Range<'a> {
     pub key: Bytes<'a>,
     pub range_end: Bytes<'a>,
-    /// The most keys in the reply, or 0 for all.
+    /// The maximum number of keys to return, or 0 for no limit.
     pub limit: u64,
     /// Lets the member answer from its own copy.
     pub serializable: bool,
@@ -88,7 +88,7 @@ pub struct Put<'a> {
     pub key: Bytes<'a>,
     pub value: Bytes<'a>,
     pub lease: Number,
-    /// Keeps the lease that the key has.
+    /// Keeps the key's current lease.
     pub ignore_lease: bool,
 }
 
@@ -148,7 +148,7 @@ impl Serialize for Bytes<'_> {
     }
 }
 
-/// A number of 64 bits, which the gateway takes as a string. Leases that users choose may be negative.
+/// A 64-bit integer, sent to the gateway as a string. User-chosen lease ids may be negative.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Number(pub i128);
 

@@ -1,7 +1,7 @@
 //! Requests to the JSON gateways of the members.
 //!
-//! The password goes only to a named member. Any other gets the token of that login, and only once it has shown the ids of
-//! the cluster and of the member.
+//! The password is sent only to explicitly named members. Other members get the auth token, and only after reporting
+//! the expected cluster and member ids.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::engine::live::peer_config;
 pub struct Gateway {
     pub access: Arc<Access>,
     agent: Agent,
-    /// The proof of the login, once there is one.
+    /// The auth token, once logged in.
     token: Option<String>,
 }
 
@@ -31,7 +31,7 @@ impl Gateway {
         Gateway { agent: config.build().into(), access, token: None }
     }
 
-    /// Returns the start of the nodes' URLs.
+    /// Returns the URL scheme.
     pub fn scheme(&self) -> &'static str {
         if self.access.uses_tls { "https://" } else { "http://" }
     }
@@ -58,7 +58,7 @@ impl Gateway {
         self.send(node, call, self.token.as_deref())
     }
 
-    /// Posts a request that changes nothing. Returns `None` if a user is given, and is denied it.
+    /// Posts a read-only request. Returns `None` if the configured user lacks permission.
     pub fn post_if_allowed(&mut self, node: &Endpoint, call: &Call) -> Result<Option<Json>, Error> {
         match self.post(node, call) {
             Err(error) if error.code() == ErrorCode::AccessDenied && self.access.password.is_some() => Ok(None),

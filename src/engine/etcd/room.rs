@@ -1,7 +1,7 @@
-//! The room in etcd: the size of a member's database, and its quota.
+//! Space usage in etcd: a member's database size and its quota.
 //!
-//! Every put adds a revision, which stays until the owner compacts the store. kvsim never does: that would take the
-//! owner's old revisions too.
+//! Every put adds a revision, which stays until the owner compacts the store. kvsim never compacts, because that would
+//! discard the owner's old revisions too.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ pub const FOOTPRINT: Footprint =
 
 struct QuotaGauge {
     gateway: Gateway,
-    /// The quota from the metrics. They are long, so they are fetched once.
+    /// The quota, cached because the metrics page is large.
     quota: Option<u64>,
 }
 

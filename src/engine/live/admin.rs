@@ -1,4 +1,4 @@
-//! Operators' commands. Any node passes them to the leader, and answers when they have ended.
+//! Administrative commands. Any node forwards them to the leader, and responds when they finish.
 //!
 //! Ctrl-C ends the client's wait, not the command.
 

@@ -1,6 +1,6 @@
 //! Reports on live nodes.
 //!
-//! For a report, all nodes are asked for their pages at once, and a node that does not answer counts as down.
+//! A report queries all nodes in parallel. A node that does not respond counts as down.
 
 use kvsim_core::error::leader::LostMajority;
 use kvsim_core::storage::directory::node_uid;

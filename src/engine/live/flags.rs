@@ -1,4 +1,4 @@
-//! The command line's flags of `kvsim client`.
+//! The command-line flags of `kvsim client`.
 
 use std::net::{IpAddr, Ipv6Addr};
 

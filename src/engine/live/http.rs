@@ -1,10 +1,10 @@
 //! HTTP requests to nodes, from a client or from another node. All go through [`NodeRequest::send`], and so through ureq.
 //!
-//! [`HttpClient`] sends each request on another thread, so that Ctrl-C or a timeout ends the wait, whatever the node does.
-//! It then closes the connection. That ends the thread, and tells a node that is late not to begin the request.
+//! [`HttpClient`] sends each request on another thread, so that Ctrl-C or a timeout ends the wait, whatever the node
+//! does. Closing the connection then ends the thread, and tells a slow node not to start the request.
 //!
-//! Otherwise the thread stays for the next request. Starting one for each would cost a fifth of a cluster's throughput.
-//! Handing it over still costs a few percent, so the clients of a load, which nothing interrupts, send their own.
+//! Threads are otherwise reused, because spawning one per request would cost a fifth of a cluster's throughput. The
+//! handoff still costs a few percent, so workload clients, which are never interrupted, send on their own thread.
 
 use std::cell::RefCell;
 use std::io::ErrorKind;
@@ -32,9 +32,9 @@ pub(crate) struct NodeRequest {
     pub method: &'static str,
     pub path: String,
     pub body: Vec<u8>,
-    /// The name and the value of a header field with a condition.
+    /// The name and value of a precondition header.
     pub condition: Option<(&'static str, String)>,
-    /// True if it changes nothing. Only such a request may be sent again after a node may have received it.
+    /// True if the request is read-only. Only these may be retried after a node may have received them.
     pub is_repeatable: bool,
     /// The limit of each step of the request, in place of the agent's.
     pub step_timeout: Option<Duration>,
@@ -103,7 +103,7 @@ pub(crate) struct NodeResponse {
 }
 
 impl NodeResponse {
-    /// Returns true if `node` has sent it, or if no node was expected.
+    /// Returns true if the response came from `node`, or if no particular node was expected.
     pub(crate) fn is_from(&self, node: Option<Identity>) -> bool {
         node.is_none_or(|node| Identity::from_headers(&self.headers).is_some_and(|sender| sender.matches(node)))
     }
@@ -127,7 +127,7 @@ impl NodeResponse {
         self.parse().map_or_else(|malformed| malformed, |reply: ErrorReply| Error::Relayed(reply.diagnostic()))
     }
 
-    /// Returns E199 for a response that cannot be read. It does not rule out that a write has taken effect.
+    /// Returns E199 for a malformed response. A write may still have taken effect.
     pub(crate) fn malformed(&self, problem: BadField) -> Error {
         let NodeResponse { sender, status, .. } = self;
         let effect = if self.is_to_write { "the request may have taken effect, but " } else { "" };
@@ -166,7 +166,7 @@ pub struct HttpClient {
     workers: RefCell<Workers>,
     clock: MonotonicClock,
     pub interrupt: Arc<AtomicBool>,
-    /// True if a single request blocks the caller, and does not see the `interrupt`.
+    /// True if a single request runs on the caller's thread, ignoring `interrupt`.
     pub blocks: bool,
 }
 
@@ -242,7 +242,7 @@ impl HttpClient {
 /// The threads that send a client's requests, and their connections.
 #[derive(Debug)]
 struct Workers {
-    /// It checks that a kept connection is open before it uses one, and drops an idle one sooner than a node does.
+    /// The connection pool. It checks connections before reuse, and closes idle ones before the node would.
     agent: Agent,
     /// The queue of each thread, with one job at most. The thread ends when it is dropped.
     threads: Vec<Sender<Job>>,
@@ -290,7 +290,8 @@ pub(crate) fn peer_agent(timeout: std::time::Duration) -> Agent {
     peer_config(timeout).build().into()
 }
 
-/// Like [`peer_agent`], for the node at `address`. Its requests name it, so that a proxy can tell whose they are.
+/// Like [`peer_agent`], for the node at `address`. Requests carry that address, so that a proxy can identify the
+/// sender.
 pub(crate) fn sender_agent(timeout: std::time::Duration, address: &str) -> Agent {
     peer_config(timeout).user_agent(sender_name(address)).build().into()
 }

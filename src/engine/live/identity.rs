@@ -1,5 +1,5 @@
-//! The identity of a node. A request names the node that it is for, and a response names the node that it is from, because
-//! another node may have taken over the address.
+//! Node identity. Requests name their intended recipient and responses name their sender, because another node may have
+//! taken over the address.
 
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -7,7 +7,7 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use kvsim_core::types::NodeId;
 
-/// A node of a cluster, wherever it listens.
+/// Identifies a cluster member independently of its address.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Identity {
     /// The cluster's number.
@@ -53,7 +53,7 @@ impl fmt::Display for Identity {
     }
 }
 
-/// Returns true if a node can listen at `address`: `127.0.0.1:PORT`. No other address that kvsim receives is used.
+/// Returns true if `address` has the form `127.0.0.1:PORT`. kvsim ignores any other address that it receives.
 pub(crate) fn is_node_address(address: &str) -> bool {
     address.parse::<SocketAddrV4>().is_ok_and(|parsed| *parsed.ip() == Ipv4Addr::LOCALHOST && parsed.port() != 0)
 }
@@ -67,7 +67,7 @@ pub(super) fn cluster_number(text: &str) -> Option<u64> {
     u64::from_str_radix(text, 16).ok()
 }
 
-/// Names the cluster, by 16 hexadecimal digits.
+/// The cluster id, as 16 hexadecimal digits.
 pub(crate) const CLUSTER: HeaderName = HeaderName::from_static("kvsim-cluster");
-/// Names the node, by its number.
+/// The node number.
 pub(crate) const NODE: HeaderName = HeaderName::from_static("kvsim-node");

@@ -52,7 +52,7 @@ impl MergedKeys {
 impl LiveClient {
     /// Lists the keys of one node, or of all that answer.
     ///
-    /// The nodes are read side by side, not as the merge needs their pages: silent nodes then share one timeout.
+    /// The nodes are read in parallel rather than on demand, so that unresponsive nodes share one timeout.
     pub(super) fn list(&mut self, label: Option<&str>) -> Result<MergedKeys, Error> {
         let nodes = self.select(label)?;
         let mut listings = BTreeMap::<&str, Vec<KeyListing>>::new();

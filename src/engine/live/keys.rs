@@ -1,4 +1,4 @@
-//! Requests for keys: the nodes that they go to, and the reports that their responses give.
+//! Routes key requests to nodes, and turns the responses into reports.
 
 use axum::http::HeaderName;
 use axum::http::header::ETAG;
@@ -101,12 +101,12 @@ impl NodeResponse {
             .map_err(|problem| self.malformed(problem))
     }
 
-    /// Returns true if the response is to a delete that has found a value.
+    /// Returns true if the delete found a value.
     pub(crate) fn existed(&self) -> Result<bool, Error> {
         self.parse::<WriteReply>()?.existed.ok_or_else(|| self.malformed(BadField::missing("existed")))
     }
 
-    /// Returns the time at which the value in the response to a get expires, and the time that it has left.
+    /// Returns the expiry time and the remaining TTL of the value that a get returned.
     pub(crate) fn expiry(&self) -> Result<Option<(Time, Duration)>, Error> {
         if !self.headers.contains_key(EXPIRES) && !self.headers.contains_key(TTL) {
             return Ok(None);
@@ -131,7 +131,7 @@ impl NodeResponse {
 }
 
 impl LiveClient {
-    /// Carries out a request for a key, or a transaction.
+    /// Executes a request for a key, or a transaction.
     pub(crate) fn request(
         &mut self,
         key: &Key,

@@ -1,7 +1,7 @@
 //! The messages of our HTTP protocol. A node writes these types, and clients and other nodes read the same ones.
 //!
-//! A field that is missing or has the wrong type is an error that names it: nothing reads as 0. So a field that may be
-//! null has `Option::deserialize`, without which serde would take a missing one for null. Unknown fields are ignored.
+//! A missing or mistyped field is an error that names the field; nothing defaults to 0. Nullable fields use
+//! `Option::deserialize`, because serde would otherwise treat a missing field as null. Unknown fields are ignored.
 //!
 //! The body of `POST /txn` is in [`transaction`](super::transaction).
 
@@ -26,7 +26,7 @@ pub(crate) struct StatusPage {
     pub address: Option<String>,
     #[serde(with = "own_state")]
     pub state: NodeState,
-    /// The reason why it serves no clients, with a hint.
+    /// The reason that the node is not serving clients, with a hint.
     #[serde(deserialize_with = "Option::deserialize")]
     pub outage: Option<String>,
     pub cluster: ClusterId,
@@ -40,7 +40,7 @@ pub(crate) struct StatusPage {
     pub keys: u64,
     pub tombstones: u64,
     pub log_bytes: u64,
-    /// The values that its replica has read from the cache, and from the log.
+    /// The number of values that the replica read from the cache, and from the WAL.
     pub cache_hits: u64,
     pub cache_misses: u64,
     pub in_flight: u64,
@@ -223,7 +223,7 @@ impl Quorum {
 /// The body of a response that reports an error: the JSON that the prompt prints for errors, and its parts.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct ErrorReply {
-    /// Null, since there is no command of the prompt. It is left out beside the report of a repair.
+    /// Always null, because no prompt command is involved. Omitted inside a repair report.
     #[serde(skip_serializing_if = "Option::is_none", skip_deserializing)]
     pub command: Option<()>,
     #[serde(skip_deserializing)]
@@ -231,7 +231,7 @@ pub(crate) struct ErrorReply {
     /// Null if a key was not found.
     #[serde(deserialize_with = "Option::deserialize")]
     pub code: Option<String>,
-    /// The whole text, for people. Programs read the fields after it.
+    /// The full human-readable text. Programs should use the fields below.
     #[serde(skip_deserializing)]
     message: String,
     problem: String,
@@ -286,7 +286,7 @@ pub(crate) struct Rpc {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum RpcRequest {
-    /// Adds the sender to the ring. A [`JoinResponse`] comes once a majority knows of it, so it must soon listen.
+    /// Adds the sender to the ring. A [`JoinResponse`] is sent once a majority knows the node, which must then listen.
     Join { label: String, address: String },
     /// Asks for the [`JoinResponse`] of a member that has lost its directory. It is `null` if no member has that name.
     Identify { label: String },
@@ -296,7 +296,7 @@ pub(crate) enum RpcRequest {
     Peers,
 }
 
-/// The answer to an [`RpcRequest`]. It has no tag on the wire: the sender knows what it has asked.
+/// The response to an [`RpcRequest`]. It is untagged on the wire, because the sender knows which type to expect.
 #[derive(Serialize)]
 #[serde(untagged)]
 pub(crate) enum RpcResponse {
@@ -307,7 +307,7 @@ pub(crate) enum RpcResponse {
     Cleared(ClearReply),
 }
 
-/// The facts that a joining node needs.
+/// The information that a joining node needs.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct JoinResponse {
     pub cluster: ClusterId,
@@ -351,7 +351,7 @@ pub(crate) struct ClearReply {
     pub cleared: bool,
 }
 
-/// The number of a cluster. It is written in hexadecimal, since readers of JSON round large numbers.
+/// A cluster id. Serialized as hexadecimal, because JSON parsers round large numbers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct ClusterId(pub u64);
 
@@ -368,7 +368,7 @@ impl<'de> Deserialize<'de> for ClusterId {
     }
 }
 
-/// A node says of itself `serving`, where the prompt says `up`.
+/// A node reports its own state as `serving`, which the prompt shows as `up`.
 mod own_state {
     use kvsim_sim::api::NodeState;
     use serde::de::IntoDeserializer;
@@ -391,7 +391,7 @@ fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Option<S
     Option::deserialize(deserializer).map(Some)
 }
 
-/// The reason why a message cannot be read. It names the field.
+/// A decoding error that names the offending field.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct BadField(String);
@@ -433,7 +433,7 @@ pub(crate) fn encode(message: &impl Serialize) -> serde_json::Value {
     serde_json::to_value(message).unwrap_or_default()
 }
 
-/// Parses a header that must be there.
+/// Parses a required header.
 pub(crate) fn header<T>(
     headers: &HeaderMap,
     name: &HeaderName,
@@ -443,7 +443,7 @@ pub(crate) fn header<T>(
     value.to_str().ok().and_then(parse).ok_or_else(|| BadField::invalid(name.as_str()))
 }
 
-/// Returns bytes for a field of text, or else for its twin that ends in `_base64`.
+/// Encodes bytes for a text field if they are UTF-8, or else for its `_base64` counterpart.
 pub(super) fn text_or_base64(bytes: &[u8]) -> (Option<String>, Option<String>) {
     match str::from_utf8(bytes) {
         Ok(text) => (Some(text.to_owned()), None),
@@ -465,9 +465,9 @@ pub(super) const MAX_PROBLEM_CHARS: usize = 200;
 const REPLICAS: HeaderName = HeaderName::from_static("kvsim-replicas");
 const ACKS: HeaderName = HeaderName::from_static("kvsim-acks");
 const NEEDED: HeaderName = HeaderName::from_static("kvsim-needed");
-/// The time at which a value with a TTL expires, in microseconds by the clock of the nodes.
+/// A value's expiry time, in microseconds on the nodes' clock.
 pub(crate) const EXPIRES: HeaderName = HeaderName::from_static("kvsim-expires-us");
-/// The time that a value with a TTL has left, in microseconds.
+/// A value's remaining TTL, in microseconds.
 pub(crate) const TTL: HeaderName = HeaderName::from_static("kvsim-ttl-us");
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! The report of a ring change on live nodes.
 //!
 //! The client lists the keys before the change, and the leader counts the transfers. The simulator's [`MoveTracker`]
-//! compares the two, so the figures mean the same on both. A failed count never fails the change.
+//! compares the two, so the metrics match the simulator's definitions. A failed count never fails the change.
 
 use kvsim_core::ring::Member;
 use kvsim_core::ring::topology::{Topology, TopologyRecord};
@@ -75,7 +75,7 @@ impl LiveClient {
         RingChangeReport { nodes, ..report }
     }
 
-    /// Fetches the ring, even if that is not due.
+    /// Refreshes the ring, even if no refresh is due.
     pub(crate) fn refresh_now(&mut self) {
         self.refresh_at = Time(0);
         self.refresh();

@@ -1,7 +1,7 @@
 //! The ring as a client knows it: the owners of a key, and their addresses.
 //!
-//! The tokens follow from the members' labels and virtual nodes alone, so they are the same as on the nodes. In a
-//! static ring the labels come from the addresses: neither the order of the peers nor their health moves a key.
+//! Tokens depend only on the members' labels and vnode counts, so they are the same as on the nodes. In a static ring
+//! the labels come from the addresses: neither the order of the peers nor their health moves a key.
 
 use std::collections::BTreeMap;
 

@@ -110,7 +110,7 @@ impl Item {
 /// Returns the body of the request.
 ///
 /// # Errors
-/// E131 if a node would refuse it for its length.
+/// E131 if the body exceeds the nodes' size limit.
 pub(crate) fn encode_request(transaction: &Transaction) -> Result<Vec<u8>, LimitError> {
     let mut body = RequestBody::default();
     for (key, condition) in &transaction.conditions {
@@ -221,7 +221,7 @@ fn invalid(problem: &str) -> Error {
     Error::Relayed(Diagnostic::new(ErrorCode::Usage, format!("the transaction is invalid: {problem}")).hint(hint))
 }
 
-/// The longest body of a request, in bytes. Parsing it may take a few times as much memory.
+/// The maximum size of a request body, in bytes. Parsing it may take a few times as much memory.
 pub(crate) const MAX_TRANSACTION_BODY: usize = 8 << 20;
 
 #[cfg(test)]

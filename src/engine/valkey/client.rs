@@ -31,7 +31,7 @@ pub struct ValkeyClient {
 /// The result of sending a request to one node.
 enum Attempt {
     Done(Answer),
-    /// The node has not run it, and names another. With `is_temporary`, the slot is only on its way there.
+    /// The node redirected the request without running it. `is_temporary` means that the slot is still migrating.
     Redirected {
         to: Endpoint,
         is_temporary: bool,

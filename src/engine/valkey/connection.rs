@@ -1,4 +1,4 @@
-//! A plain connection to one server. The cluster clients of other crates retry unseen, which would spoil a history.
+//! A plain connection to one server. Other crates' cluster clients retry silently, which would invalidate a history.
 //!
 //! The plain connection of the `redis` crate would replace about 60 lines here, and add 30 crates to the build.
 
@@ -93,7 +93,7 @@ impl Connection {
         replies.pop().ok_or_else(|| unconfirmed(&self.node, UNEXPECTED, is_write))
     }
 
-    /// Sends all `commands` before it waits for a reply. The `replies` that have come before an error stay.
+    /// Sends all `commands` before waiting for a reply. On error, `replies` keeps the replies received so far.
     pub fn pipeline<W: AsRef<[u8]>>(
         &mut self,
         commands: &[impl AsRef<[W]>],
@@ -111,7 +111,7 @@ impl Connection {
         }
     }
 
-    /// Like [`Connection::ask`], for a command that is answered with a text.
+    /// Like [`Connection::ask`], for a command with a text reply.
     pub fn text(&mut self, words: &[&str]) -> Result<String, Error> {
         self.text_if_allowed(words)?.ok_or_else(|| denied(&self.node, format!("it does not run {}", words.join(" "))))
     }
@@ -125,7 +125,7 @@ impl Connection {
         }
     }
 
-    /// Like [`Connection::ask_if_allowed`], for a command that is answered with a text.
+    /// Like [`Connection::ask_if_allowed`], for a command with a text reply.
     pub fn text_if_allowed(&mut self, words: &[&str]) -> Result<Option<String>, Error> {
         match self.ask_if_allowed(words)? {
             Some(Reply::BulkString(text)) => Ok(Some(String::from_utf8_lossy(&text).into_owned())),
@@ -190,9 +190,9 @@ pub fn field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
     info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
 }
 
-/// Returns the id of a server outside a cluster that has a `role`, and the same data as the server that has sent `info`.
+/// Returns the id of the non-cluster server with `role` in the replication group that `info` describes.
 ///
-/// A primary draws the replication id, and its replicas take it over. So the role must tell them apart.
+/// Replicas inherit their primary's replication id, so the role is needed to tell them apart.
 pub fn replication_id(info: &str, role: &str) -> Option<String> {
     Some(format!("{role} of {}", field(info, "master_replid")?))
 }

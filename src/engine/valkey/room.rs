@@ -1,4 +1,4 @@
-//! The room in Valkey and Redis: the memory that a server uses, and its `maxmemory`.
+//! Space usage in Valkey and Redis: a server's used memory and its `maxmemory`.
 
 use std::sync::Arc;
 

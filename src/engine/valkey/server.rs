@@ -1,4 +1,4 @@
-//! What a server tells about itself. `INFO` counts as dangerous, so many users may not run it. All may run `HELLO`.
+//! Server information. ACLs class `INFO` as dangerous, so many users cannot run it, but anyone can run `HELLO`.
 
 use kvsim_sim::api::Error;
 

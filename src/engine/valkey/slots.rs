@@ -1,4 +1,4 @@
-//! A node's picture of its cluster: which primary serves each of the 16,384 hash slots, and which nodes replicate it.
+//! A node's view of its cluster: which primary serves each of the 16,384 hash slots, and which nodes replicate it.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -17,13 +17,13 @@ pub const SLOTS: u16 = 16_384;
 #[derive(Clone, Debug)]
 pub struct SlotMap {
     pub members: Vec<Endpoint>,
-    /// The shards that have slots, in the order of their first.
+    /// The shards that own slots, ordered by their first slot.
     pub shards: Vec<Shard>,
-    /// True if the node serves requests: it reaches most primaries, and every slot has one.
+    /// True if the node serves requests: it reaches a majority of primaries, and every slot has one.
     pub is_ok: bool,
     /// The number of nodes that should hold a key. `None` if the user may not see the other nodes.
     pub copies: Option<usize>,
-    /// The slots that the node is handing over key by key, each with its receiver.
+    /// The slots being migrated key by key, each with its destination.
     pub migrating: BTreeMap<u16, Endpoint>,
 }
 
@@ -36,7 +36,7 @@ pub struct Shard {
 }
 
 impl SlotMap {
-    /// Asks a node, and tells the session what it has learned. A server that is not in cluster mode counts as one shard.
+    /// Fetches a node's slot map and updates `access`. A server that is not in cluster mode counts as one shard.
     pub fn fetch(connection: &mut Connection, access: &Access) -> Result<SlotMap, Error> {
         let server = Server::ask(connection)?;
         let asked = &connection.node.clone();
@@ -66,7 +66,7 @@ impl SlotMap {
         Ok(map)
     }
 
-    /// Returns the picture of a node that does not tell of the others.
+    /// Returns the slot map of a node that reports no other nodes.
     pub fn alone(node: &Endpoint) -> SlotMap {
         SlotMap { copies: None, ..SlotMap::of_shard(vec![node.clone()]) }
     }
@@ -172,7 +172,7 @@ impl SlotMap {
         SlotMap { members, shards, is_ok: false, copies, migrating }
     }
 
-    /// Returns a node of the session with its present id. A replication id changes, for example with a restart.
+    /// Returns `node` with its current id. Replication ids can change, for example on restart.
     pub fn current<'a>(&'a self, node: &'a Endpoint) -> &'a Endpoint {
         self.members.iter().find(|member| member.name == node.name && !node.is_named).unwrap_or(node)
     }

@@ -1,4 +1,4 @@
-//! The proof that a key is not linearizable, as a picture: a row for each operation, with a bar from its start to its end.
+//! Draws a linearizability violation: one row per operation, with a bar from its start to its end.
 
 use kvsim_sim::api::recording::PlotImage;
 use kvsim_sim::history::{Action, OpStatus, Proof, RecordedOp};
@@ -7,7 +7,7 @@ use super::{COLORS, DASHED, INK, Svg, short};
 use crate::command::numbers::precise_clock;
 use crate::command::render::{ProofDiagram, operation_label};
 
-/// Draws a proof. Only the order of the moments is to scale.
+/// Draws a proof. The horizontal axis shows order, not elapsed time.
 pub fn violation(violation: &Proof) -> PlotImage {
     let diagram = ProofDiagram::of(violation);
     let x = |tick: u64| LEFT + (RIGHT - LEFT) * diagram.column(tick) as f64 / diagram.ticks.len() as f64;

@@ -3,8 +3,8 @@
 //! | module | draws |
 //! |---|---|
 //! | `file` | whole files |
-//! | `movement`, `strip`, `flow` | a join or a removal: the keys that move, the reason, and the ribbons between the nodes |
-//! | `walk` | the way from a key to its replicas, with a magnifier if it is short |
+//! | `movement`, `strip`, `flow` | a join or a removal: the keys that move, the reason, and ribbons between nodes |
+//! | `walk` | the path from a key to its replicas, with a magnifier if it is short |
 //! | `dial` | the ring itself: an arc and a bead for each token, and a dot for each key |
 //! | `drawing` | shapes and text |
 //!

@@ -1,6 +1,6 @@
 //! A whole history on a time axis: the faults, the operations of the proofs, and the requests to each node.
 //!
-//! Requests are counted in a fixed number of columns, and the rows are limited. So the picture is small for any history.
+//! Requests are bucketed into a fixed number of columns and the rows are capped, so the image size is bounded.
 
 use std::collections::BTreeMap;
 

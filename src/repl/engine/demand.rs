@@ -1,4 +1,4 @@
-//! The room that `fill` and `load` will take. A guest asks for it first, so that it need not stop halfway.
+//! Estimates the space that `fill` and `load` need. A guest checks its quota up front, to avoid stopping halfway.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader};

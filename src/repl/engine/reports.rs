@@ -1,4 +1,4 @@
-//! The lines of a session on a real engine: its opening, a benchmark, and the comparison of engines.
+//! Output for sessions on real engines: the banner, benchmark results, and the engine comparison.
 
 use kvsim_core::types::Duration;
 use kvsim_sim::api::{Backend, ClientsReport, FrequentError, OperationMetrics};
@@ -74,13 +74,13 @@ pub fn benchmark(
     Response::Findings(Box::new(findings))
 }
 
-/// Returns the error that a single run has got most often, with the index of that run.
+/// Returns the error that occurred most often within one run, with that run's index.
 pub fn most_frequent_error(reports: &[ClientsReport]) -> Option<(usize, &FrequentError)> {
     let errors = reports.iter().enumerate().filter_map(|(run, report)| Some((run, report.frequent_error.as_ref()?)));
     errors.max_by_key(|(_, frequent)| frequent.count)
 }
 
-/// Returns the table that ends a script on several engines: for each its name, its version and its verdict.
+/// Returns the final table of a multi-engine script: each engine's name, version and verdict.
 ///
 /// `left_out` has the engines that could not be started, each with the reason.
 pub fn comparison(runs: &[(&str, String, Verdict)], left_out: &[(&str, String)]) -> Response {

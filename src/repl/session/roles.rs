@@ -1,6 +1,6 @@
-//! Roles, by which a script names a node that differs from run to run: `@leader`, `@primary:KEY`, `@replica:KEY`, `@last`.
+//! Roles let a script name a node that varies between runs: `@leader`, `@primary:KEY`, `@replica:KEY` and `@last`.
 //!
-//! A role is replaced with the name of its node just before its command runs. No name begins with `@`.
+//! A role is resolved just before its command runs. Node names never begin with `@`.
 
 use kvsim_sim::api::{Backend, Diagnostic, Error, ErrorCode};
 

@@ -1,7 +1,7 @@
 //! The data directory of a session.
 //!
-//! A replay starts from a snapshot of the files that the session found, and runs inside a [`rewrite`]. So a crash leaves
-//! the old files or the new ones. After a failure, the session continues with the old cluster and the old files.
+//! A replay starts from a snapshot of the session's initial files, and runs inside a [`rewrite`], so a crash leaves
+//! either the old files or the new ones. After a failure, the session continues with the old cluster and the old files.
 
 use std::io::{self, Read, Seek, Write};
 use std::path::{Path, PathBuf};
@@ -89,7 +89,7 @@ impl DataDir {
         })
     }
 
-    /// Like [`DataDir::rebuild`], but from no files at all. Later replays start there too.
+    /// Like [`DataDir::rebuild`], but starts from an empty directory, as do all later replays.
     pub fn reset<T>(
         &mut self,
         nodes: &[String],
@@ -180,7 +180,7 @@ pub fn disk_failed(error: impl ToString) -> ReplayError {
     ReplayError::impossible(error, "free some space: the new files are written before the old ones are removed")
 }
 
-/// A copy of the files of a data directory, in memory or, if it is large, in a temporary file without a name.
+/// A copy of a data directory's files, held in memory or, if large, in an anonymous temporary file.
 struct Snapshot {
     /// The name and size of each file, in the order of `bytes`.
     files: Vec<(String, u64)>,

@@ -49,13 +49,13 @@ pub struct Entry {
     pub stop: Option<Stop>,
     /// The files that the action reads.
     pub files: Vec<InputFile>,
-    /// The answer, if a replay cannot produce it again.
+    /// The response, if a replay cannot reproduce it.
     pub answer: Option<Rc<Narration>>,
-    /// What the entry did when it last ran.
+    /// The outcome of the entry's last run.
     pub outcome: Outcome,
 }
 
-/// What a replay does for an entry.
+/// The action that replays an entry.
 #[derive(Clone, Default)]
 pub enum Action {
     #[default]
@@ -74,7 +74,7 @@ pub enum Action {
 pub enum Stop {
     /// Ctrl-C was noticed at this poll.
     Poll(u64),
-    /// `goto` has stopped it this long after its start.
+    /// `goto` stopped the command this long after its start.
     After(Duration),
 }
 
@@ -91,17 +91,17 @@ pub struct Outcome {
     pub proof: Option<(RingShape, u64)>,
 }
 
-/// How much an entry has done. Each level includes the ones before it.
+/// The extent of an entry's effects. Each level includes the previous ones.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum Impact {
-    /// It has only looked, so only a recording needs it.
+    /// An inspection, which only a recording needs.
     #[default]
     None,
     /// A read or a refusal, which may change caches and counters. A replay needs it, and `back` names it.
     Read,
     /// A write that has certainly failed, or a read or a refusal that has changed a transaction. `back` counts it.
     Attempt,
-    /// It discards the undone entries.
+    /// A change, which discards the undone entries.
     Change,
 }
 
@@ -149,7 +149,7 @@ impl Journal {
         self.checkpoint
     }
 
-    /// Returns true if it takes no more entries. The past is incomplete from then on.
+    /// Returns true if the journal accepts no more entries, which leaves the past incomplete.
     pub fn is_full(&self) -> bool {
         self.bytes >= MAX_JOURNAL_MIB << 20
     }
@@ -170,7 +170,7 @@ impl Journal {
         }
     }
 
-    /// Describes what `redo` would bring back, if there is anything.
+    /// Describes what `redo` would restore, if anything.
     pub fn describe_undone(&self) -> Option<String> {
         let first = self.undone().iter().find(|entry| entry.outcome.impact > Impact::None)?;
         Some(match missing_commands(self.undone(), &self.detour).len() {
@@ -179,12 +179,12 @@ impl Journal {
         })
     }
 
-    /// Returns the last `begin` or `switch` of the detour that has failed.
+    /// Returns the last failed `begin` or `switch` in the detour.
     pub fn failed_begin(&self) -> Option<&Entry> {
         self.detour.iter().rfind(|entry| entry.outcome.spoiled.is_some() && entered_by(entry.text()).is_some())
     }
 
-    /// Makes the past the only course of the session.
+    /// Discards the undone entries, and moves the detour into their place.
     pub fn discard_undone(&mut self) {
         // A journal that has missed an entry must stay full.
         if !self.is_full() {
@@ -195,13 +195,13 @@ impl Journal {
         self.cursor = self.entries.len();
     }
 
-    /// Makes the past final.
+    /// Prevents the entries so far from being undone.
     pub fn set_checkpoint(&mut self) {
         self.discard_undone();
         self.checkpoint = self.cursor;
     }
 
-    /// Takes the `past` that a replay has run: the entries before `cursor` with their new outcomes, then the detour.
+    /// Adopts a replayed `past`: the entries before `cursor` with their new outcomes, then the detour.
     pub fn move_to(&mut self, cursor: usize, mut past: Vec<Entry>) {
         self.detour = past.split_off(cursor);
         self.entries.splice(..cursor, past);
@@ -210,7 +210,7 @@ impl Journal {
     }
 }
 
-/// Returns the text of those `entries` that did more than look, and are not among `others`.
+/// Returns the text of the `entries` that had an effect and are not in `others`.
 pub fn missing_commands<'a>(
     entries: impl IntoIterator<Item = &'a Entry>,
     others: impl IntoIterator<Item = &'a Entry>,
@@ -234,7 +234,7 @@ impl Entry {
         escape::abbreviated(self.text().as_bytes())
     }
 
-    /// Returns the time at which `goto` has stopped it. On another ring it may have finished before that.
+    /// Returns the time at which `goto` stopped the entry. On a different ring it may have finished earlier.
     pub fn stopped_at(&self) -> Option<Time> {
         let Outcome { began, ended, .. } = self.outcome;
         (self.stop == Some(Stop::After(ended.since(began)))).then_some(ended)
@@ -277,7 +277,7 @@ fn hash_of(path: &Path) -> Option<u64> {
     Some(hash.digest())
 }
 
-/// The limit of the journal: about 300,000 short commands.
+/// The journal's size limit: about 300,000 short commands.
 pub const MAX_JOURNAL_MIB: usize = 128;
 /// About the size of an entry. `size_of` would make the limit depend on the machine.
 const ENTRY_BYTES: usize = 384;

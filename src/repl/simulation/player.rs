@@ -124,7 +124,7 @@ impl Player {
         result
     }
 
-    /// Starts an entry. Unless it `may_stop`, it runs to its end.
+    /// Starts an entry. It runs to completion unless `may_stop` is set.
     pub fn begin(&mut self, entry: &mut Entry, may_stop: bool) {
         if let Some(typed) = &entry.typed {
             self.cluster.narrate(|| narration::command(&typed.text));
@@ -137,7 +137,7 @@ impl Player {
         }));
     }
 
-    /// Completes the outcome of an entry, and records its answer.
+    /// Completes the outcome of an entry, and records its response.
     pub fn end(&mut self, entry: &mut Entry, result: Option<&CommandResult>) {
         self.cluster.begin_command(None);
         entry.outcome.ended = self.cluster.now();
@@ -156,7 +156,7 @@ impl Player {
         self.report(ended);
     }
 
-    /// Takes a report on all work that has outlived its command, and has ended since.
+    /// Takes the reports of background work that has finished.
     pub fn take_ended(&mut self) -> Vec<Report> {
         let mut ended = Vec::from_iter(iter::from_fn(|| command::take_ended(&mut self.cluster)));
         // A `fill` or a `load` leaves a whole window of puts.
@@ -177,7 +177,7 @@ impl Player {
         ended.chain(notes.into_iter().map(Report::Note)).collect()
     }
 
-    /// Records such reports, and keeps them for the driver.
+    /// Records the `ended` reports, and queues them for the driver.
     pub fn report(&mut self, ended: Vec<Report>) {
         for report in ended {
             if let Report::Ended(_, result) = &report {

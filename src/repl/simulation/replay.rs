@@ -1,7 +1,7 @@
 //! Rebuilds a cluster from journal entries.
 //!
-//! A run follows from its seed, the files that it found and its commands. After each entry, the event hash proves that
-//! the replay is exact. On another ring nothing has to match, and the entries get new outcomes.
+//! A run is determined by its seed, initial files and commands. After each entry, the event hash verifies that the
+//! replay is exact. On a different ring that check is skipped, and the entries get new outcomes.
 
 use kvsim_sim::cluster::{Backing, ClusterConfig};
 
@@ -11,17 +11,17 @@ use crate::command::{Command, CommandError, escape};
 use crate::repl::interrupt::{self, CtrlC};
 use crate::repl::progress::Progress;
 
-/// The reason why a replay has failed. The session is unchanged, unless it is `DirectoryLost`.
+/// A replay failure. The session is unchanged, except after `DirectoryLost`.
 pub enum ReplayError {
-    /// Ctrl-C has stopped it.
+    /// Ctrl-C interrupted the replay.
     Interrupted,
-    /// The command that `goto` wants to stop can only run whole.
+    /// `goto` targets a command that cannot be stopped partway.
     CannotStop,
     Impossible {
         why: String,
         remedy: String,
     },
-    /// The disk has failed while the files were exchanged.
+    /// The disk failed while the files were being replaced.
     DirectoryLost(String),
 }
 
@@ -96,7 +96,7 @@ impl ReplayError {
         ReplayError::Impossible { why: why.to_string(), remedy: remedy.to_string() }
     }
 
-    /// Returns the error for a user who has tried to do `action`.
+    /// Converts this into a user-facing error about `action`.
     pub fn trying_to(self, action: &'static str) -> CommandError {
         match self {
             ReplayError::Interrupted | ReplayError::CannotStop => interrupt::stopped("the replay"),

@@ -1,4 +1,4 @@
-//! `sync` and `cache-entries`, which `config` stores in a data directory. Each line of the note is `NAME VALUE`.
+//! Persists the `sync` and `cache-entries` settings in a data directory, as a file of `NAME VALUE` lines.
 
 use std::io;
 
@@ -12,7 +12,7 @@ use crate::command::settings;
 
 const STORED: [SettingName; 2] = [SettingName::Sync, SettingName::CacheEntries];
 
-/// Applies the stored settings, except those that `flags` have set. Returns a warning if the note is damaged.
+/// Applies the stored settings, unless `flags` override them. Returns a warning if the file is corrupt.
 pub fn load(
     disk: &dyn Disk,
     flags: &[SettingName],
@@ -33,7 +33,7 @@ pub fn load(
     Ok(warning.map(str::to_owned))
 }
 
-/// Stores a setting durably. Returns false if it is one that lasts for a session.
+/// Stores a setting durably. Returns false for a session-only setting.
 pub fn store(disk: &dyn Disk, setting: Setting) -> io::Result<bool> {
     if !STORED.contains(&setting.name()) {
         return Ok(false);

@@ -86,7 +86,7 @@ impl Simulation {
         !self.journal.undone().is_empty()
     }
 
-    /// Returns a question if `goto` would take more than the last command out of a data directory.
+    /// Returns a confirmation prompt if `goto` would undo more than the last command in a data directory.
     pub fn question_before_goto(&self, time: Time) -> Option<String> {
         let directory = self.directory.as_ref()?.name();
         if time > self.cluster().now() {
@@ -103,7 +103,7 @@ impl Simulation {
 
     /// Goes back to a point on the page's timeline: after `commands` of the recorded commands, and at `time`.
     ///
-    /// Returns a sentence on what was undone, unless that point is the present.
+    /// Returns a summary of what was undone, unless that point is the present.
     pub fn continue_from(&mut self, commands: usize, time: Time) -> Result<Option<String>, CommandError> {
         self.stop_time();
         let past = self.past().map_err(cannot_go_back)?;

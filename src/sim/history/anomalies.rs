@@ -1,8 +1,8 @@
-//! Finds the effects that users notice: stale reads, lost writes, and values that vanish.
+//! Finds user-visible anomalies: stale reads, lost writes and vanished values.
 //!
-//! Only certain cases count. A value is *replaced* once a write has been acknowledged that began after the value was
-//! stored. If several writes could have stored the value that a read returned, the latest of them is assumed. So a key
-//! with an anomaly is never linearizable, but a key without one need not be.
+//! Only provable cases count. A value is *replaced* once a write that began after it was stored is acknowledged. If
+//! several writes could have stored the value that a read returned, the latest is assumed. An anomaly therefore rules
+//! out linearizability, but the absence of anomalies does not prove it.
 
 mod counter;
 
@@ -24,28 +24,28 @@ pub struct Anomalies {
     pub lost_writes: u64,
     /// Values that a read returned, and that the last read of their key missed in the same way.
     pub vanished_values: u64,
-    /// Keys on which neither loss can be seen: they have no read, or their last read has no answer.
+    /// Keys that cannot be checked for loss, because they were never read or their last read got no response.
     pub unread_keys: u64,
-    /// Acknowledged writes that may be lost unseen: the last read of their key neither returned nor missed them.
+    /// Acknowledged writes whose loss would go undetected: their key's last read neither returned nor missed them.
     pub unchecked_writes: u64,
-    /// The acknowledged writes that are the only write of their key, and were checked. No later write can hide a loss.
+    /// Checked, acknowledged writes that are their key's only write, so no later write can hide a loss.
     pub sole_writes: u64,
-    /// Those of them that are lost.
+    /// The number of `sole_writes` that were lost.
     pub lost_sole_writes: u64,
 }
 
 /// Operations that are known to make a key not linearizable.
 pub(super) enum Evidence {
-    /// A stale read with the write that it missed, or a read of a value that nobody had written. It may be empty.
+    /// A stale read with the write that it missed, or a read of a value that was never written. May be empty.
     WrongRead(Vec<Access>),
-    /// Two accesses of a counter that are a whole proof.
+    /// Two counter accesses that form a complete proof.
     Counter([Access; 2]),
 }
 
 impl Anomalies {
     /// Adds the anomalies of one key, in O(n log n). `accesses` are those of its `operations`.
     ///
-    /// Returns `None` if it has none.
+    /// Returns `None` if the key has no anomalies.
     pub(super) fn add_key(&mut self, operations: &[&RecordedOp], accesses: &[Access]) -> Option<Evidence> {
         // If the last read has no answer, the one before it may only have been stale.
         let tries = operations.iter().enumerate().filter(|(_, it)| matches!(it.action, Action::Read(_)));

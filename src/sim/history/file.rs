@@ -1,8 +1,8 @@
 //! Reads a history from a file in Jepsen's format: a list of events, in EDN or in JSON.
 //!
-//! An operation is two events of one `process`: an `invoke`, and later an `ok`, a `fail` or an `info`. The
-//! guide (`kvsim guide histories`) describes the fields. `edn` and `json` turn the text into [`Event`]s, and this
-//! file pairs them. `nemesis` finds the faults in the events that no client has made.
+//! An operation is two events of one `process`: an `invoke`, and later an `ok`, a `fail` or an `info`. The guide
+//! (`kvsim guide histories`) describes the fields. `edn` and `json` turn the text into [`Event`]s, and this file pairs
+//! them. `nemesis` extracts faults from the non-client events.
 
 mod cursor;
 mod edn;
@@ -17,7 +17,7 @@ use self::nemesis::NemesisEvent;
 use super::{Action, Moment, NodeNames, OpStatus, RecordedHistory, RecordedOp};
 use crate::api::recording::Label;
 
-/// The reason why a text is not a history.
+/// An error from parsing a history file.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("line {line}: {problem}")]
 pub struct MalformedHistory {
@@ -26,10 +26,10 @@ pub struct MalformedHistory {
     pub problem: String,
 }
 
-/// Reads a history in either format. Now and then `progress` gets the number of lines that are read.
+/// Parses a history in either format. Periodically calls `progress` with the number of lines read.
 ///
 /// # Errors
-/// The first event that is malformed or out of place. An empty text is refused too: it is more likely a mistake than a history.
+/// Fails at the first malformed or misplaced event. Empty input is rejected too, because it is probably a mistake.
 pub fn read(text: &str, progress: &mut dyn FnMut(usize)) -> Result<RecordedHistory, MalformedHistory> {
     // A program on Windows may write a byte order mark.
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);

@@ -1,10 +1,10 @@
-//! Finds the longest time in which clients tried, and no request succeeded: on all keys, or on one.
+//! Finds the longest outage: a period in which clients sent requests but none succeeded, overall or on one key.
 //!
-//! A store with shards can serve most keys while some are unavailable. A history does not know the shards, so each key
-//! is measured alone too.
+//! A sharded store can serve most keys while some are unavailable. A history does not record shards, so each key is
+//! also measured separately.
 //!
-//! A key may be tried only now and then, and two of its failures may belong to different faults. So an outage never
-//! spans a *calm* time: a second or more in which some request succeeds, and none of the measured kind fails.
+//! Two failures on a rarely used key may stem from different faults, so an outage never spans a *calm* period: a second
+//! or more in which some request succeeds, and none of the measured kind fails.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
@@ -13,13 +13,13 @@ use kvsim_core::types::{Duration, Time, Value};
 
 use super::{Action, Moment, OpStatus, RecordedOp};
 
-/// A time in which clients tried, and no request succeeded.
+/// A period in which clients sent requests but none succeeded.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Outage {
-    /// The time of its start, on the clock of the history.
+    /// The start time, on the history's clock.
     pub from: Time,
     pub length: Duration,
-    /// The key that it was seen on, if it was shorter on all keys together.
+    /// The affected key, if its outage was longer than the overall outage.
     pub key: Option<Value>,
 }
 

@@ -1,15 +1,16 @@
-//! Reduces a key that is not linearizable to a few operations that prove it.
+//! Shrinks a non-linearizable key's history to a few operations that prove the violation.
 //!
-//! Not any subset is a proof: without the write that a read saw, even a correct history fails. So a proof is a set of
-//! *chosen* accesses together with their *sources*: every write whose value a chosen access could have read. The other
-//! writes cannot help, and the other reads only add demands. If the whole key were linearizable, the proof would be too.
+//! Not every subset is a proof: without the write that a read saw, even a correct history fails. A proof is therefore a
+//! set of *chosen* accesses together with their *sources*: every write whose value a chosen access could have read. The
+//! other writes cannot help, and the other reads only add constraints. If the whole key were linearizable, the proof
+//! would be too.
 //!
-//! An indeterminate increment may have read and written any number. So while one has begun, every write that has begun
+//! An indeterminate increment may have read and written any number, so once one has begun, every write that has begun
 //! is a source.
 //!
-//! A stale read and the write that it missed are usually a proof. Otherwise all accesses are chosen at first. Then ever
-//! smaller runs of them are left out, as long as the rest still fails (Zeller and Hildebrandt, "Simplifying and Isolating
-//! Failure-Inducing Input", 2002).
+//! A stale read and the write that it missed are usually a proof. Otherwise all accesses are chosen at first. Delta
+//! debugging then removes ever smaller runs while the rest still fails (Zeller and Hildebrandt, "Simplifying and
+//! Isolating Failure-Inducing Input", 2002).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +19,7 @@ use super::search::{Budget, Decision, decide};
 
 /// Returns the indices of the operations that prove that `accesses` are not linearizable, ascending.
 ///
-/// `suspects` are tried first. The work is bounded, so the proof for a hard history may be longer than it need be.
+/// `suspects` are tried first. The work is bounded, so the proof for a hard history may be longer than necessary.
 pub fn find(accesses: &[Access], suspects: Vec<Access>) -> BTreeSet<usize> {
     let key = KeyAccesses::new(accesses);
     let mut budget = Budget::for_accesses(accesses.len());

@@ -1,7 +1,7 @@
 //! Records the history of a session: each request with its node, its times and its outcome, and the faults.
 //!
-//! A request gets the lowest number of a client that is not waiting. As in Jepsen, a client whose request was
-//! indeterminate is never used again, because that request may still be under way.
+//! Each request is assigned the lowest idle client number. As in Jepsen, a client is retired after an indeterminate
+//! request, because that request may still be in flight.
 
 mod origins;
 
@@ -14,7 +14,7 @@ use kvsim_core::types::{Condition, Duration, Key, KeyChange, Time, Value, Versio
 use super::{Action, HistoryFault, Moment, NodeNames, Omissions, OpStatus, RecordedOp, Verdict, judge};
 use crate::api::{Error, KeyAction, OpReport};
 
-/// A history that grows. The default has no room, and records nothing.
+/// Records a history. The default recorder has zero capacity and records nothing.
 #[derive(Debug, Default)]
 pub struct HistoryRecorder {
     operations: Vec<RecordedOp>,
@@ -24,7 +24,7 @@ pub struct HistoryRecorder {
     /// The clients that are not waiting, and the number of all clients so far.
     idle: BTreeSet<u64>,
     clients: u64,
-    /// The keys of the operations, which share them. That makes a pass over a long history much faster.
+    /// Interned keys. Sharing them makes a pass over a long history much faster.
     keys: KeyMap<Value>,
     /// The keys with a write that a history cannot express: a TTL, a transaction, or a condition on any value.
     inexpressible: BTreeSet<Value>,
@@ -40,7 +40,7 @@ pub struct HistoryRecorder {
     max_bytes: usize,
 }
 
-/// Stands for a request until it ends.
+/// A handle to an in-flight request.
 #[derive(Clone, Copy, Debug)]
 pub struct Ticket {
     /// The index of its operation, until the history is restarted.
@@ -49,20 +49,20 @@ pub struct Ticket {
     tick: u64,
 }
 
-/// The part of a session's history that can be judged, or the history in a file.
+/// The checkable part of a session's history, or a history read from a file.
 #[derive(Debug, Default)]
 pub struct RecordedHistory {
     /// The operations, with the lines that they have in a [saved file](super::write).
     pub operations: Vec<RecordedOp>,
-    /// The faults, in the order of their starts.
+    /// The faults, sorted by start.
     pub faults: Vec<HistoryFault>,
     pub omissions: Omissions,
-    /// True if it begins only after the session has deleted all keys.
+    /// True if the history was restarted when the session deleted all keys.
     pub begins_late: bool,
 }
 
 impl RecordedHistory {
-    /// Calls [`judge`] on it. With omissions it can fail, but not pass.
+    /// Calls [`judge`]. A history with omissions can fail, but cannot pass.
     pub fn judge(&self, progress: &mut dyn FnMut(usize)) -> Verdict {
         Verdict { omissions: self.omissions.clone(), ..judge(&self.operations, progress) }
     }
@@ -74,7 +74,7 @@ impl HistoryRecorder {
         HistoryRecorder { max_bytes, ownership, ..HistoryRecorder::default() }
     }
 
-    /// Forgets the operations, after all keys were deleted. Only the writes that may still take effect stay.
+    /// Clears the history after all keys were deleted, keeping only the writes that may still take effect.
     pub fn restart(&mut self) {
         let faults = self.faults.extract_if(.., |fault| fault.to.is_none()).collect();
         // The ticks go on, so that an old ticket cannot stand for a new request.
@@ -166,7 +166,7 @@ impl HistoryRecorder {
         (operation.start.tick == tick && operation.end == operation.start).then_some(index)
     }
 
-    /// Records the answer to a request. Call it after the answer has come.
+    /// Records the response to a request. Call it after the response arrives.
     pub fn end(&mut self, ticket: Option<Ticket>, answer: Result<&OpReport, &Error>, now: Time) {
         // In a full history, a read may have found a write that was not recorded. So it stays without an answer.
         if self.is_full() {
@@ -214,7 +214,7 @@ impl HistoryRecorder {
         BTreeSet::from_iter(self.keys.iter().map(|(_, bytes)| bytes)).into_iter().cloned().collect()
     }
 
-    /// Returns the history so far. A request without an answer is indeterminate.
+    /// Returns the history so far. A request without a response is indeterminate.
     pub fn history(&self) -> RecordedHistory {
         let mut operations = self.operations.clone();
         let mut inexpressible = self.inexpressible.clone();
@@ -276,7 +276,7 @@ impl HistoryRecorder {
         }
     }
 
-    /// Records that exactly these `faults` are on from `now`.
+    /// Records that exactly these `faults` are active from `now`.
     pub fn note_faults(&mut self, faults: Vec<String>, now: Time) {
         let last = self.last;
         let moment = self.next_moment(now);
@@ -286,7 +286,7 @@ impl HistoryRecorder {
         }
     }
 
-    /// Returns true if nothing more is recorded.
+    /// Returns true if the recorder has reached its size limit.
     pub(crate) fn is_full(&self) -> bool {
         self.bytes >= self.max_bytes
     }

@@ -1,4 +1,4 @@
-//! The operations of one key, reduced to what decides whether it is linearizable.
+//! One key's operations, reduced to the fields that linearizability depends on.
 
 use std::collections::HashMap;
 
@@ -6,10 +6,10 @@ use kvsim_core::types::{Value, parse_integer};
 
 use super::{Action, OpStatus, RecordedOp};
 
-/// Stands for a value of one key.
+/// A compact id for one of a key's values.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum ValueId {
-    /// No value, which a key has at first.
+    /// No value, the initial state.
     Nil,
     /// An integer, if the key has increments.
     Number(i64),
@@ -35,7 +35,7 @@ pub struct Access {
     pub reads: Option<ValueId>,
     /// The value that it has afterwards.
     pub writes: Option<ValueId>,
-    /// The amount of an increment. If that is indeterminate, neither of the two values is known.
+    /// The amount of an increment. For an indeterminate increment, `reads` and `writes` are unknown.
     pub adds: Option<i64>,
     /// The tick of the request.
     pub start: u64,
@@ -58,13 +58,13 @@ impl Access {
         self.adds.is_some() && !self.is_done()
     }
 
-    /// Returns the values that it may have found, if it tells. An increment does not tell 0 from no value.
+    /// Returns the values that the access may have observed, if known. An increment cannot tell 0 from no value.
     pub fn found(&self) -> impl Iterator<Item = ValueId> + use<> {
         let is_from_zero = self.adds.is_some() && self.reads == Some(ValueId::Number(0));
         self.reads.into_iter().chain(is_from_zero.then_some(ValueId::Nil))
     }
 
-    /// Returns the value of the key after it, or `None` if it cannot take effect while the key has `value`.
+    /// Returns the key's value after the access, or `None` if the access cannot apply to `value`.
     pub fn apply(&self, value: ValueId) -> Option<ValueId> {
         if self.reads.is_some() && self.found().all(|found| found != value) {
             return None;
@@ -76,7 +76,7 @@ impl Access {
     }
 }
 
-/// Returns the accesses of a key's operations. Failed operations and unanswered reads say nothing, and are left out.
+/// Converts a key's operations to accesses, omitting failed operations and unanswered reads.
 pub fn accesses(operations: &[&RecordedOp]) -> Vec<Access> {
     let has_increments = operations.iter().any(|operation| matches!(operation.action, Action::Increment { .. }));
     let mut ids: HashMap<&Value, u32> = HashMap::new();
@@ -112,7 +112,7 @@ pub fn accesses(operations: &[&RecordedOp]) -> Vec<Access> {
     accesses
 }
 
-/// The writes of each value, in the order of their starts.
+/// The writes of each value, sorted by start.
 #[derive(Debug)]
 pub struct WritesByValue(Vec<Access>);
 
@@ -131,7 +131,7 @@ impl WritesByValue {
     }
 }
 
-/// The done writes of a key. Each replaces the values that were written before it began.
+/// The acknowledged writes of a key. Each replaces the values that were written before it began.
 #[derive(Debug)]
 pub struct DoneWrites {
     /// The writes, in the order of their ends.
@@ -166,7 +166,7 @@ impl DoneWrites {
     }
 }
 
-/// Returns, for each number, the highest among it and the earlier ones.
+/// Returns the maximum of each prefix of `numbers`.
 pub fn running_max<T: Ord + Copy>(numbers: impl Iterator<Item = T>) -> Vec<T> {
     let mut highest: Option<T> = None;
     let raise = |number: T| *highest.insert(highest.map_or(number, |highest| highest.max(number)));

@@ -1,21 +1,22 @@
 //! Decides whether one key is linearizable.
 //!
-//! If each write has its own value, the check of [`zones`] takes O(n log n). With conditions, increments, deletes or
-//! repeated values the problem is NP-complete. Then a depth-first search looks for an order (Wing and Gong, 1993), and remembers
-//! the states that it has been in (Lowe, "Testing for Linearizability", 2017). It gives up when its budget is spent.
+//! If all written values are unique, the [`zones`] check takes O(n log n). With conditions, increments, deletes or
+//! repeated values the problem is NP-complete. Then a depth-first search looks for an order (Wing and Gong, 1993), and
+//! memoises visited states (Lowe, "Testing for Linearizability", 2017). It gives up when its budget is spent.
 //!
-//! Four rules keep the search small. None loses an order:
-//! - A read that matches the present value takes effect at once. It changes nothing, so waiting cannot help.
-//! - An indeterminate write takes effect only if another operation needs its value, or one that increments make of it.
-//! - Of several indeterminate writes that do the same, the earliest is taken.
-//! - A state is skipped if the same one was reached before, and with no other indeterminate writes used up.
+//! Four rules prune the search without losing a valid order:
+//! - A read that matches the current value takes effect at once. It changes nothing, so waiting cannot help.
+//! - An indeterminate write takes effect only if another operation needs its value, or one derived from it by
+//!   increments.
+//! - Of several equivalent indeterminate writes, the earliest is taken.
+//! - A state is skipped if it was already reached using a subset of the same indeterminate writes.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::register::{Access, NEVER, ValueId};
 use super::zones;
 
-/// The answer for one key.
+/// The result for one key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Decision {
     Linearizable,
@@ -24,13 +25,13 @@ pub enum Decision {
     Undecided,
 }
 
-/// The work that searches may still do. A unit is about one word that is stored or compared, so it bounds both time and
-/// memory, and the answer is the same on every machine.
+/// The remaining search budget. One unit is about one word stored or compared, so the budget bounds both time and
+/// memory, and the result is the same on every machine.
 #[derive(Clone, Copy, Debug)]
 pub struct Budget(pub usize);
 
 impl Budget {
-    /// Returns the budget for a key with so many accesses: a few seconds, and more for a long history.
+    /// Returns the budget for a key with this many accesses: a few seconds, and more for a long history.
     pub fn for_accesses(accesses: usize) -> Budget {
         Budget(BASE_BUDGET + BUDGET_PER_ACCESS * accesses)
     }

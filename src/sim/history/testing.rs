@@ -103,7 +103,7 @@ fn played_by(
     history
 }
 
-/// Returns a short history in which a few operations have read another value than a register would give.
+/// Returns a short history in which a few operations read a different value than a register would return.
 pub fn short(rng: &mut Rng) -> Vec<RecordedOp> {
     let length = 2 + rng.below(9);
     let values = (rng.below(4) > 0).then(|| 2 + rng.below(4));

@@ -1,4 +1,4 @@
-//! Judges a whole history, key by key.
+//! Checks a whole history, key by key.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -17,10 +17,10 @@ pub struct Verdict {
     pub done: u64,
     pub failed: u64,
     pub indeterminate: u64,
-    /// The same for the operations that are no reads.
+    /// The same counts, excluding reads.
     pub done_writes: u64,
     pub indeterminate_writes: u64,
-    /// The done operations that tell which value their key had. Without any, every store would pass.
+    /// The successful operations that reveal their key's value. Without any, every store would pass.
     pub observations: u64,
     /// The number of keys.
     pub keys: u64,
@@ -31,20 +31,20 @@ pub struct Verdict {
     /// The proofs for the first three violated keys.
     pub violations: Vec<Proof>,
     pub anomalies: Anomalies,
-    /// The longest outage of reads, if the history has times.
+    /// The longest read outage, if the history has timestamps.
     pub read_outage: Option<Outage>,
-    /// The same for all other operations.
+    /// The longest write outage, if the history has timestamps.
     pub write_outage: Option<Outage>,
     /// The requests of a session that are not in its history.
     pub omissions: Omissions,
 }
 
-/// The requests of a session that its history lacks. The keys are in byte order.
+/// The requests that are missing from a session's history. Keys are in byte order.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Omissions {
     /// The keys with a write that a history cannot express: a TTL, a transaction, or a condition on an unknown version.
     pub inexpressible_keys: Vec<Value>,
-    /// The keys that somebody else may change, and that had a value which the session cannot explain.
+    /// The shared keys that had a value which the session cannot account for.
     pub shared_keys: Vec<Value>,
     /// True if later requests were not recorded for lack of memory.
     pub is_full: bool,
@@ -54,15 +54,15 @@ pub struct Omissions {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Proof {
     pub key: Option<Value>,
-    /// Operations of the key, in the order of their starts. No order of them explains the values that they read, and
-    /// the other operations of the history cannot help.
+    /// Operations on the key, sorted by start. No ordering of them explains the values read, regardless of the rest of
+    /// the history.
     pub operations: Vec<RecordedOp>,
     /// True if the key seems to have had a value before the history began.
     pub suggests_initial_value: bool,
 }
 
 impl Verdict {
-    /// Returns whether all keys are linearizable, or `None` if that is undecided: a part was not judged, or nothing was read.
+    /// Returns whether all keys are linearizable, or `None` if part of the history was not decided or nothing was read.
     pub fn is_linearizable(&self) -> Option<bool> {
         if !self.violated.is_empty() {
             return Some(false);
@@ -71,9 +71,9 @@ impl Verdict {
     }
 }
 
-/// Judges a history. After each key, `progress` gets the number of operations that are judged so far.
+/// Checks a history. After each key, calls `progress` with the number of operations checked so far.
 ///
-/// A key takes O(n log n) if each of its writes has its own value. Any other key may take some seconds.
+/// A key takes O(n log n) if its written values are unique. Any other key may take several seconds.
 pub fn judge(history: &[RecordedOp], progress: &mut dyn FnMut(usize)) -> Verdict {
     let requests = || history.iter().filter(|operation| !matches!(operation.action, Action::Initial(_)));
     let writes = || requests().filter(|operation| operation.action.is_write());

@@ -1,4 +1,4 @@
-//! Writes a history in Jepsen's format, one event on each line.
+//! Writes a history in Jepsen's format, one event per line.
 
 use kvsim_core::types::{Value, escape};
 use serde_json::Value as Json;
@@ -7,14 +7,14 @@ use super::{
     Action, FULL, LEFT_OUT, Moment, Omissions, OpStatus, RecordedHistory, RecordedOp, START_FAULT, STOP_FAULT,
 };
 
-/// The notation of a history's file.
+/// The format of a history file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum HistoryFormat {
     Edn,
     JsonLines,
 }
 
-/// Returns the text of a history in which no two moments of operations have the same tick.
+/// Serializes a history. All start and end ticks of its operations must be distinct.
 pub fn write(history: &RecordedHistory, format: HistoryFormat) -> String {
     let mut events = Vec::new();
     for operation in &history.operations {

@@ -1,10 +1,10 @@
 //! Checks that the reads and writes of a key are linearizable, in O(n log n): the zone check of Gibbons and Korach
 //! ("Testing Shared Memories", 1997).
 //!
-//! Every write writes a value of its own. Take a write and the reads that returned its value, with f their earliest
-//! finish and s their latest start. If f < s, the value must have been the newest one from f to s: a forward zone.
-//! Otherwise some moment between s and f is enough: a backward zone. The history is legal exactly if no read finished
-//! before its write began, no two forward zones overlap, and no backward zone lies inside a forward one.
+//! Written values must be unique. Take a write and the reads that returned its value, with f their earliest finish and
+//! s their latest start. If f < s, the value must have been the newest one from f to s: a forward zone. Otherwise some
+//! moment between s and f is enough: a backward zone. The history is legal if and only if no read finished before its
+//! write began, no two forward zones overlap, and no backward zone lies inside a forward one.
 //!
 //! An indeterminate write may take effect at any time, or never, so it counts as finishing at the end of time.
 
@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 
 use super::register::{Access, ValueId};
 
-/// Returns whether the accesses are linearizable, or `None` unless each write is unconditional and has its own value.
+/// Returns whether the accesses are linearizable, or `None` unless all writes are unconditional and their values
+/// unique.
 pub fn is_linearizable(accesses: &[Access]) -> Option<bool> {
     // "No value" is written before all time.
     let mut zones = BTreeMap::from([(ValueId::Nil, ValueZone::default())]);

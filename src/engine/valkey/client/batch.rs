@@ -1,4 +1,4 @@
-//! Many writes at a time: one pipeline for each primary, followed by one `WAIT`.
+//! Batched writes: one pipeline per primary, followed by one `WAIT`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ struct Pipeline {
     commands: Vec<Vec<Vec<u8>>>,
 }
 
-/// Carries out [`Client::write_batch`](crate::engine::adapter::Client::write_batch).
+/// Implements [`Client::write_batch`](crate::engine::adapter::Client::write_batch).
 pub fn write(client: &mut ValkeyClient, requests: &[Request]) -> BatchResults {
     let mut results: BatchResults = requests.iter().map(|_| None).collect();
     // Without a result, each request is sent alone. That finds the error again, or a way around it.

@@ -16,7 +16,7 @@ use crate::page::svg::short;
 /// A ring that is being drawn.
 pub struct Dial {
     pub ring: Ring,
-    /// Ascending.
+    /// The tokens, in ascending order.
     pub(super) tokens: Vec<(Token, NodeId)>,
     members: BTreeMap<NodeId, RingMember>,
 }
@@ -158,13 +158,13 @@ fn name_keys<'a>(drawing: &mut Drawing, keys: impl Iterator<Item = &'a Key>) {
     }
 }
 
-/// Says in a corner how many keys a dot stands for.
+/// Draws the legend that says how many keys a dot represents.
 pub(super) fn dot_legend(drawing: &mut Drawing, zeros: u32) {
     let text = if zeros == 0 { "a dot is a key".to_owned() } else { format!("1 dot for {} keys", grouped(1 << zeros)) };
     drawing.text((-203.0, 196.0), "minor dim", &text);
 }
 
-/// Returns the data of a key's dot. Other bits of its token decide how far it is from the centre, so that dots spread.
+/// Returns the path data of a key's dot. Other bits of the token jitter the radius, to spread the dots.
 pub(super) fn dot(token: Token) -> String {
     dot_at(token, INNER_DOTS + (OUTER_DOTS - INNER_DOTS) * f64::from((token.0 >> 24) as u8) / 255.0)
 }
@@ -197,7 +197,7 @@ pub(super) fn bead_places(turns: &[f64]) -> Vec<f64> {
     places
 }
 
-/// Draws the bead of a token. The two turns are those of the token and of the bead.
+/// Draws the bead of a token. Takes the positions of both the token and the bead, in turns.
 pub(super) fn bead_on_stalk(
     drawing: &mut Drawing,
     (token, place): (f64, f64),
@@ -214,7 +214,7 @@ pub(super) fn bead_on_stalk(
 pub(super) const RADIUS: f64 = 156.0;
 pub(super) const WIDTH: f64 = 16.0;
 pub(super) const BEAD_ORBIT: f64 = 186.0;
-/// The least distance between the centres of two beads. Their labels need it.
+/// The minimum distance between bead centres, so that their labels fit.
 pub(super) const BEAD_GAP: f64 = 30.0;
 pub(super) const MAX_BEADS: usize = 24;
 pub(super) const MAX_ARCS: usize = 2_048;

@@ -1,4 +1,4 @@
-//! Shapes and text. A place on the ring is a *turn*: the share of the circle, clockwise from the top.
+//! Shapes and text. A position on the ring is a *turn*: a fraction of the circle, clockwise from the top.
 
 use std::f64::consts::TAU;
 
@@ -6,7 +6,7 @@ use kvsim_core::types::Token;
 
 use crate::page::svg::{Point, xml};
 
-/// Elements of SVG. Colours and sizes of text are classes of `ring.css`.
+/// SVG elements. Colours and font sizes come from classes in `ring.css`.
 #[derive(Default)]
 pub struct Drawing(pub String);
 
@@ -19,7 +19,7 @@ impl Drawing {
         self.add(&format!(r#"<text x="{x:.1}" y="{y:.1}" dy=".35em" class="{class}">{}</text>"#, xml(text)));
     }
 
-    /// Draws the line of a path's `data`, unless that is empty.
+    /// Strokes the path `data`, unless it is empty.
     pub fn stroke(&mut self, class: &str, width: f64, data: &str) {
         if !data.is_empty() {
             self.add(&format!(r#"<path class="stroke {class}" stroke-width="{width}" d="{data}"/>"#));
@@ -66,7 +66,7 @@ pub fn initials(name: &str) -> &str {
     }
 }
 
-/// Returns the turn of a token, or the length of so many tokens.
+/// Converts a token, or a distance between tokens, to turns.
 pub fn turn(token: Token) -> f64 {
     token.0 as f64 / u64::MAX as f64
 }
@@ -97,8 +97,8 @@ pub fn arc(from: f64, to: f64, radius: f64) -> String {
 
 /// Moves ascending `places` as little as possible, so that they are `gap` apart and between `low` and `high`.
 ///
-/// Without the gaps, the places only have to ascend. So runs that descend are replaced with their mean (pool adjacent
-/// violators: Ayer et al., 1955).
+/// Subtracting the gaps reduces this to isotonic regression, so descending runs are replaced with their mean (pool
+/// adjacent violators: Ayer et al., 1955).
 pub fn spread(places: &[f64], gap: f64, low: f64, high: f64) -> Vec<f64> {
     // The sum and the length of each run.
     let mut runs: Vec<(f64, usize)> = Vec::new();

@@ -1,4 +1,4 @@
-//! Whole files. They have a white sheet of their own, so they can be read on any background.
+//! Standalone SVG files. Each has a white background, so it is legible wherever it is embedded.
 
 use kvsim_core::types::Key;
 use kvsim_sim::api::recording::{KeySample, MarkKind, RecordedEvent, Recording, RingMember};

@@ -1,4 +1,4 @@
-//! A join or a removal: the keys that get a new primary on the ring, and beside them those under `hash mod N`.
+//! Draws a join or a removal: the keys that get a new primary on the ring, compared with `hash mod N`.
 //!
 //! All dots, bars and ribbons count primaries. Copies would hide the difference: when a fourth node joins three that
 //! hold all keys, it gets three quarters of the keys under any placement.
@@ -20,7 +20,7 @@ use crate::command::numbers::{counted, grouped, percent};
 pub struct Panel {
     pub title: String,
     pub subtitle: String,
-    /// The reason why so many keys move, in a sentence.
+    /// A sentence that explains how many keys move.
     pub reason: &'static str,
     /// The drawing of that reason, and its size. It is empty if the nodes have no hues.
     pub strip: String,
@@ -32,7 +32,7 @@ pub struct Panel {
     pub flow_size: (f64, f64),
 }
 
-/// Draws the change on the ring, and then under `hash mod N` if the comparison says anything.
+/// Draws the change on the ring, and then under `hash mod N` if the comparison is meaningful.
 pub fn panels(movement: &Movement) -> Vec<Panel> {
     let change = Change::of(movement);
     let primaries = &movement.primaries;

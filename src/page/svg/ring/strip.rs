@@ -1,4 +1,4 @@
-//! The reason why a placement moves few keys or many: some hashes, with their nodes before and after a change.
+//! Illustrates why a placement moves few keys or many: a strip of hashes, with their owners before and after a change.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use super::dial::Dial;
 use super::drawing::{Drawing, hue_class, initials};
 use crate::command::numbers::counted;
 
-/// Hashes that lie next to each other.
+/// A run of adjacent hashes.
 pub struct Strip {
     caption: String,
     pub(super) columns: Vec<Column>,
@@ -47,7 +47,7 @@ impl Strip {
         Some(Strip { caption: caption.to_owned(), columns })
     }
 
-    /// Takes the hashes from 0 until the pattern repeats. So the share of those that move is the true one.
+    /// Takes one full period of hashes from 0, so that the share shown as moving is exact.
     pub fn by_modulo(members: [&[RingMember]; 2]) -> Option<Strip> {
         // The order of `MemberSet::by_modulo`.
         let [old, new] = members.map(|members| {

@@ -1,4 +1,4 @@
-//! The walk: from a key clockwise, until it has met enough different nodes.
+//! Draws the clockwise walk from a key to its replicas, which ends after enough distinct nodes.
 
 use std::f64::consts::TAU;
 
@@ -16,7 +16,7 @@ pub struct Walk {
     pub svg: String,
     /// The key's token, in 16 hexadecimal digits.
     hash: String,
-    /// The replicas in their order, each with its hue. In a large cluster only they have one.
+    /// The replicas in preference order, each with its hue. In a large cluster, only replicas are coloured.
     pub replicas: Vec<(String, u8)>,
 }
 

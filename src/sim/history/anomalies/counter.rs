@@ -1,13 +1,13 @@
 //! Finds the stale reads and the lost increments of a counter, in O(n log n).
 //!
 //! A *counter* is a key whose increments all add at least 1, and begin after its other writes have ended. From then on
-//! its number never falls, and never passes the same number twice. That holds whatever indeterminate increments do, so
-//! two operations are enough to prove a loss.
+//! its value never decreases, and no two increments cover the same number. This holds even with indeterminate
+//! increments, so two operations are enough to prove a loss.
 
 use super::{Evidence, KeyFindings};
 use crate::history::register::{Access, running_max};
 
-/// Returns the anomalies of a key, or `None` if it is no counter.
+/// Returns the anomalies of a key, or `None` if it is not a counter.
 pub(super) fn findings(accesses: &[Access], last_read: Option<&Access>) -> Option<KeyFindings> {
     let increments = || accesses.iter().filter(|access| access.adds.is_some());
     let first_start = increments().map(|increment| increment.start).min()?;

@@ -2,7 +2,7 @@
 
 use super::MalformedHistory;
 
-/// The text that is not read yet, and the place at which it begins.
+/// The unread text and its position.
 #[derive(Clone, Copy)]
 pub(super) struct Cursor<'a> {
     pub rest: &'a str,
@@ -17,7 +17,7 @@ impl<'a> Cursor<'a> {
         Cursor { rest: text, line: 1, column: 0 }
     }
 
-    /// Moves on by `length` bytes, and returns them.
+    /// Consumes and returns `length` bytes.
     pub fn advance(&mut self, length: usize) -> &'a str {
         let (passed, rest) = self.rest.split_at(length);
         self.line += passed.bytes().filter(|byte| *byte == b'\n').count();
@@ -26,7 +26,7 @@ impl<'a> Cursor<'a> {
         passed
     }
 
-    /// Moves on to `rest`, which is an end of the text.
+    /// Advances to `rest`, which must be a suffix of the text.
     pub fn advance_to(&mut self, rest: &str) {
         self.advance(self.rest.len() - rest.len());
     }
@@ -43,6 +43,6 @@ impl<'a> Cursor<'a> {
     }
 }
 
-/// A file that was cut off lacks operations, so a verdict on it could be wrong.
+/// A truncated file lacks operations, so its verdict could be wrong.
 pub(super) const NOT_CLOSED: &str = "the list of events is not closed";
 pub(super) const TEXT_FOLLOWS: &str = "text follows the list of events";

@@ -1,7 +1,7 @@
-//! Reads events in EDN, the notation of Clojure: maps one after the other, or all in one vector or list.
+//! Parses events in EDN, Clojure's data notation: a sequence of maps, optionally inside one vector or list.
 //!
-//! Jepsen prints whatever Clojure can hold, such as exceptions and Java objects, and no parser of EDN reads all of that.
-//! So an event is first cut into its fields by brackets and quotes alone. Only the fields that matter are parsed.
+//! Jepsen prints arbitrary Clojure values, such as exceptions and Java objects, which no EDN parser fully supports.
+//! Each event is therefore split into fields by matching brackets and quotes, and only the relevant fields are parsed.
 
 use clojure_reader::edn::{self, Edn};
 use clojure_reader::error::Code;
@@ -11,7 +11,7 @@ use super::{Datum, Event, MalformedHistory};
 
 /// Passes each event to `on_event`.
 ///
-/// The maps are parsed one by one, so that each has its line, and a long history needs no tree in memory.
+/// Maps are parsed one at a time, to track line numbers and to avoid holding a whole syntax tree in memory.
 pub fn read(
     text: &str,
     on_event: &mut dyn FnMut(Event) -> Result<(), MalformedHistory>,

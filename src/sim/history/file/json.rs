@@ -1,4 +1,4 @@
-//! Reads events in JSON: one object on each line, or all in one array.
+//! Reads events in JSON: one object per line, or all in one array.
 
 use rayon::prelude::*;
 use serde::Deserialize;

@@ -1,7 +1,7 @@
-//! Finds the faults in the events of the process `nemesis`.
+//! Extracts faults from the events of `nemesis`, Jepsen's fault-injection process.
 //!
-//! kvsim's own events name the fault that they start or stop. In Jepsen each test chooses its words, so these are only
-//! conventions: an event that is not understood becomes a fault without duration. No event is ever an error.
+//! kvsim's own events name the fault that they start or stop. Jepsen tests choose their own event names, so matching
+//! relies on conventions. An unrecognised event becomes an instantaneous fault, never an error.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use kvsim_core::types::Time;
 use super::{Datum, Event, Place};
 use crate::history::{FULL, HistoryFault, LEFT_OUT, Moment, Omissions, START_FAULT, STOP_FAULT};
 
-/// The part of an event of the nemesis that matters.
+/// The relevant fields of a nemesis event.
 pub(super) struct NemesisEvent {
     function: String,
     value: Option<String>,
@@ -18,7 +18,7 @@ pub(super) struct NemesisEvent {
 }
 
 impl NemesisEvent {
-    /// Returns `None` for an event without `f`. It takes the tick of the `last` event of a client, and if need be its time.
+    /// Returns `None` for an event without `f`. Inherits the tick of the `last` client event, and its time if needed.
     pub fn new(event: &Event, last: Option<Place>) -> Option<NemesisEvent> {
         let own_time = if let Datum::Number(time) = event.time { Some(time) } else { None };
         let time = own_time.or(last.and_then(|last| last.nanoseconds)).map(|nanoseconds| Time(nanoseconds / 1_000));
@@ -28,7 +28,7 @@ impl NemesisEvent {
     }
 }
 
-/// Removes the events in which kvsim says what a saved history lacks, and returns that.
+/// Removes the events that describe a saved history's omissions, and returns those omissions.
 pub(super) fn take_omissions(events: &mut Vec<NemesisEvent>) -> Omissions {
     let left_out = events.extract_if(.., |event| event.function == LEFT_OUT);
     let inexpressible_keys = left_out.map(|event| event.value.unwrap_or_default().as_bytes().into()).collect();

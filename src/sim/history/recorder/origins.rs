@@ -1,8 +1,8 @@
-//! Explains the values that a session has found, but not written.
+//! Accounts for values that a session read but never wrote.
 //!
-//! The first value that it finds on a key may be older than the session. A later one may come from somebody else: another
-//! program, or an earlier session with its TTLs and its indeterminate writes. Where nobody else can be the cause, the
-//! value stays in the history for the verdict to find.
+//! The first value read from a key may predate the session. A later value may come from another program, or from an
+//! earlier session's TTLs and indeterminate writes. If no outside cause is possible, the value stays in the history, so
+//! that the checker reports it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -10,13 +10,13 @@ use kvsim_core::types::{Time, Value, parse_integer};
 
 use crate::history::{Action, Moment, OpStatus, RecordedOp};
 
-/// The session's knowledge of who else changes the store's keys. Such keys are *shared*.
+/// Describes which keys may be changed from outside the session. Such keys are *shared*.
 #[derive(Clone, Debug, Default)]
 pub enum Ownership {
-    /// Nobody does: the store is new, and only the session reaches it.
+    /// No keys are shared: the store is new, and only the session can reach it.
     #[default]
     Exclusive,
-    /// The store is a data directory that an earlier session has written. All keys are shared with that.
+    /// All keys are shared, because an earlier session wrote the data directory.
     Inherited,
     /// The session has started the store. Other programs may write the keys that lack this prefix.
     Host(String),
@@ -33,8 +33,8 @@ impl Ownership {
         }
     }
 
-    /// Puts initial values before the `operations`: those of shared keys, and of all if the history `begins_late`.
-    /// Removes the shared keys that somebody else has changed, and returns these in byte order.
+    /// Prepends initial values to `operations`: for shared keys, or for all keys if the history `begins_late`. Removes
+    /// the shared keys that were changed externally, and returns them in byte order.
     pub(super) fn explain_values(&self, operations: &mut Vec<RecordedOp>, begins_late: bool) -> Vec<Value> {
         let mut by_key: HashMap<&Value, Vec<&RecordedOp>> = HashMap::new();
         for operation in operations.iter() {
