@@ -179,7 +179,7 @@ struct Cli {
     #[arg(long, requires = "demo")]
     no_pause: bool,
 
-    /// With --connect: remove the keys that an earlier session has left, and exit
+    /// With --connect: remove the keys that an earlier session left behind, and exit
     #[arg(long, value_name = "PREFIX", value_parser = parse_prefix, requires = "connect")]
     remove_prefix: Option<String>,
 
@@ -399,7 +399,9 @@ impl Cli {
             }
             Some(CliCommand::Benchmark { .. }) if is_own => "benchmark does not take kvsim://: use --engine kvsim",
             Some(CliCommand::Benchmark { .. }) if self.shared.is_real() => match engine[..] {
-                _ if *format == benchmark::Format::Csv => "a benchmark of a real engine has no --format csv: use json",
+                _ if *format == benchmark::Format::Csv => {
+                    "a benchmark of a real engine does not support --format csv: use json"
+                }
                 [] | [EngineChoice(Some(_))] => return Ok(()),
                 _ => "benchmark takes one real engine: run it once for each, and without --engine for sim",
             },

@@ -21,7 +21,7 @@ pub struct Flags {
     #[arg(long, conflicts_with = "workloads")]
     pub all: bool,
 
-    /// Instead, draw a curve of simulated nodes that get busy, in virtual time
+    /// Instead, plot a curve for simulated nodes with limited capacity, in virtual time
     #[arg(long, value_enum, conflicts_with_all = ["workloads", "all", "ops", "threads", "in_flight"])]
     pub curve: Option<Curve>,
 

@@ -61,7 +61,7 @@ pub(super) struct StorageFlags {
     #[command(flatten)]
     pub(super) ephemeral: EphemeralFlag,
 
-    /// With `prefix`: rebuild a damaged or missing log from its intact part and the other replicas. With `alone`: the
+    /// With `prefix`: rebuild a corrupt or missing log from its intact part and the other replicas. With `alone`: the
     /// same for a `kvsim node` whose cluster has no other node
     #[arg(long, value_name = "HOW", value_parser = ["prefix", "alone"], conflicts_with = "ephemeral")]
     pub(super) recover: Option<String>,
@@ -107,7 +107,7 @@ pub(super) struct EngineFlags {
     #[arg(long, value_name = "NAME,..", value_delimiter = ',', value_parser = engine())]
     pub(super) engine: Vec<EngineChoice>,
 
-    /// With --engine: pass a setting on to the store's own program; may be repeated
+    /// With --engine: pass a setting to the store's server; may be repeated
     #[arg(long, value_name = "NAME=VALUE", value_parser = setting)]
     pub(super) set: Vec<(String, String)>,
 }
@@ -120,7 +120,7 @@ pub(super) struct ConnectFlags {
     #[arg(long, value_name = "URL")]
     pub(super) connect: Option<String>,
 
-    /// With --connect: the room that kvsim's load may take in the store [default: a tenth of what is free]
+    /// With --connect: the space that kvsim may use in the store [default: a tenth of what is free]
     #[arg(long, value_name = "SIZE", value_parser = room)]
     pub(super) room: Option<u64>,
 }

@@ -163,7 +163,7 @@ pub(super) fn dump(
     let failure = |problem: &str, remedy| CommandError::file(&name, problem, "no file was written", remedy);
     let unwritable = |error: io::Error| match error.kind() {
         ErrorKind::AlreadyExists => failure("the file exists", "choose another name"),
-        _ => failure(&error.to_string(), "check the name, the permissions and the space"),
+        _ => failure(&error.to_string(), "check the name, the permissions and the free space"),
     };
 
     // Checked before the long work too, not only when the file gets its name.
@@ -187,7 +187,7 @@ pub(super) fn dump(
         let mut lines = Vec::new();
         let size = write_lines(backend, found, &name, format, options, progress, |line| {
             if lines.len() + line.len() > MAX_PRINTED_BYTES {
-                return Err(failure("standard output takes a dump of at most 1 GiB", "name a file"));
+                return Err(failure("a dump to standard output is limited to 1 GiB", "name a file"));
             }
             lines.extend_from_slice(line);
             Ok(())

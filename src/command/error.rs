@@ -127,7 +127,7 @@ impl UsageError {
                 error(format!("{command} needs {name}")).hint(format!("usage: {usage}{}", comment_hint(*commented)))
             }
             Self::ExtraArgument { command: "check", typed, .. } => error(format!("check does not take '{typed}'"))
-                .hint("it checks this session; to judge a file, run kvsim check FILE in your shell"),
+                .hint("it checks this session; to check a file, run kvsim check FILE in your shell"),
             Self::ExtraArgument { command, usage, typed } => error(format!("{command} does not take '{typed}'"))
                 .hint(format!("usage: {usage} (quote arguments that contain spaces)")),
             Self::BadArgument { command, usage, typed, expected } => {
@@ -165,16 +165,17 @@ impl UsageError {
                     .hint(format!("do not begin again: repeat it with commit {name}"))
             }
             Self::NoTransaction { name, open, .. } => no_transaction(name.as_deref(), open),
-            Self::TransactionExists { name } => error(format!("the transaction '{name}' is open already"))
-                .hint(format!("choose another name, or go on in it: switch {name}")),
-            Self::CommitInFlight { name } => error(format!("the commit of '{name}' is still in flight"))
-                .hint("let time pass until it reports how it has ended: advance 3s"),
+            Self::TransactionExists { name } => error(format!("the transaction '{name}' is already open"))
+                .hint(format!("choose another name, or continue it: switch {name}")),
+            Self::CommitInFlight { name } => {
+                error(format!("the commit of '{name}' is still in flight")).hint("wait for its result: advance 3s")
+            }
             Self::NoOtherSide => {
                 error("partition: no node is left for the other side".to_owned()).hint("name fewer nodes")
             }
-            Self::LineTooLong { max } => error(format!("a line has at most {max} bytes: the line was not run"))
+            Self::LineTooLong { max } => error(format!("a line is limited to {max} bytes: the line was not run"))
                 .hint("use load to read large data from a file"),
-            Self::TooManyWords { max } => error(format!("a command has at most {max} words: the line was not run"))
+            Self::TooManyWords { max } => error(format!("a command is limited to {max} words: the line was not run"))
                 .hint("use load to read many keys from a file"),
             Self::NotConfirmed { command } => error(format!("{command} deletes every key"))
                 .unchanged()
@@ -282,10 +283,11 @@ impl CommandError {
             Self::CannotReplay { action, why, remedy } => {
                 Diagnostic::new(ErrorCode::CannotUndo, format!("cannot {action}: {why}")).unchanged().hint(remedy)
             }
-            Self::UndoFailed { why } => {
-                Diagnostic::new(ErrorCode::CannotUndo, format!("the disk failed while the files were replaced: {why}"))
-                    .hint("restart kvsim: it will recover either the old or the new state")
-            }
+            Self::UndoFailed { why } => Diagnostic::new(
+                ErrorCode::CannotUndo,
+                format!("the disk failed while the files were being replaced: {why}"),
+            )
+            .hint("restart kvsim: it will recover either the old or the new state"),
             Self::OpensFile { command, instead } => Diagnostic::new(
                 ErrorCode::Unsupported,
                 format!("{command} opens a file on the server, which a client may not do over the network"),
@@ -331,7 +333,7 @@ fn did_you_mean(nearest: Option<&str>, otherwise: &str) -> String {
 fn no_transaction(name: Option<&str>, open: &[String]) -> Diagnostic {
     let message = match name {
         Some(name) => format!("no open transaction is called '{name}'"),
-        None => "you are in no transaction".to_owned(),
+        None => "you are not in a transaction".to_owned(),
     };
     let hint = match open {
         [] => "start one with begin".to_owned(),

@@ -136,7 +136,7 @@ named_enum! {
         /// The name of a setting.
         Setting = "one of cache-entries, sync, capacity, queue, shed, hedge, timeout, vnodes",
         /// A whole number, which may be negative.
-        Integer = "an integer of 64 bits (1, 20, -5)",
+        Integer = "a 64-bit integer (1, 20, -5)",
         /// The version of a write.
         Version = "a version, as a failed condition or --format json shows it (1004210.1.0)",
         /// A number above zero.
@@ -158,7 +158,7 @@ named_enum! {
         /// A YCSB workload.
         Workload = "one of ycsb-load, ycsb-a, ycsb-b, ycsb-c, ycsb-d, ycsb-f (workload E needs range scans)",
         /// `addnode` or `removenode`.
-        RingChange = "a change of the ring (addnode, removenode)",
+        RingChange = "a ring change (addnode, removenode)",
         /// `put`, `get`, `incr` or `commit`.
         Operation = "an operation (put, get, incr, commit)",
         /// The name of a transaction.

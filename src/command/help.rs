@@ -43,7 +43,7 @@ const ON_ENGINES: [(&str, &str); 16] = [
     ("nodes", "show the nodes, with their roles and addresses"),
     ("addnode ID", "add a node; removenode removes one"),
     ("kill ID", "crash a node; restart starts it again"),
-    ("pause ID", "freeze a node; resume lets it go on"),
+    ("pause ID", "freeze a node; resume unfreezes it"),
     ("partition ID", "cut a node off from the others"),
     ("latency D", "delay the messages between the nodes"),
     ("heal", "end partitions and delays"),

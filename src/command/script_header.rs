@@ -96,7 +96,7 @@ fn describe(error: &clap::Error, parser: &Command) -> String {
         return format!("`# with:` does not take {flag}: only {}", taken.join(", "));
     }
 
-    let Some(reason) = error.source() else { return format!("`# with:` lacks the value of {flag}") };
+    let Some(reason) = error.source() else { return format!("`# with:` needs a value for {flag}") };
     let reason = reason.to_string().replace("\n  tip: ", "; ");
     let value = escape::abbreviated(context(ContextKind::InvalidValue).as_bytes());
     format!("`# with:` has an invalid value: {flag} {value} ({reason})")

@@ -420,7 +420,7 @@ pub fn full(node: &Endpoint, why: impl Display, is_indeterminate: bool) -> Error
 
 /// Returns E122: the node does not accept this user.
 pub fn denied(node: &Endpoint, why: impl Display) -> Error {
-    let hint = "set KVSIM_PASSWORD, and KVSIM_USER if it needs one, to a user with the rights for this";
+    let hint = "set KVSIM_PASSWORD, and KVSIM_USER if it needs one, to a user with the required permissions";
     error(ErrorCode::AccessDenied, format!("{} denies access: {why}", node.name), hint)
 }
 
@@ -512,7 +512,7 @@ impl PreferredNode {
 /// Returns E147 for a transaction, which only kvsim's own nodes run.
 pub fn no_transactions() -> Error {
     unsupported(
-        "kvsim runs no transactions on this store",
+        "kvsim does not support transactions on this store",
         "run kvsim --engine kvsim, or kvsim for a simulated cluster",
     )
 }

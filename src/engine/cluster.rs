@@ -168,7 +168,7 @@ impl EngineCluster {
         self.delete_all(prefix).map_err(|failure| {
             let url = self.url.as_ref().map_or_else(String::new, EngineUrl::to_string);
             let hint = format!(
-                "when the cluster serves again, and with the same login: kvsim --connect {url} --remove-prefix {prefix}"
+                "once the cluster is available, with the same login: kvsim --connect {url} --remove-prefix {prefix}"
             );
             Error::Relayed(failure.diagnostic().hint(hint).context("kvsim's own keys were not removed"))
         })
@@ -225,7 +225,7 @@ impl EngineCluster {
 
     fn local(&mut self) -> Result<&mut LocalCluster, Error> {
         self.local.as_mut().ok_or_else(|| {
-            let message = "kvsim does not break, mend, resize or clear a cluster that it has not started";
+            let message = "kvsim does not break, heal, resize or clear a cluster that it has not started";
             unsupported(message, &format!("try it on a new cluster: kvsim --engine {}", self.kind.name()))
         })
     }
@@ -400,7 +400,7 @@ impl EngineCluster {
             return Err(failure);
         }
         let joined = self.join(&site, &followers, &members);
-        joined.map_err(|failure| unfinished(&failure, format!("removenode {name} takes it out again")))?;
+        joined.map_err(|failure| unfinished(&failure, format!("removenode {name} removes the node again")))?;
         if self.kind == EngineKind::Kvsim {
             return self.report_own_join(name, baseline, clock.elapsed());
         }
@@ -471,7 +471,7 @@ impl EngineCluster {
     fn prepare_change(&mut self, needed: &[Site]) -> Result<Placement, Error> {
         let local = self.local()?;
         if let Some(fault) = local.faults.iter().find(|fault| !matches!(fault, kvsim_sim::api::Fault::Latency(_))) {
-            return Err(error(ErrorCode::NodeState, format!("a fault is on: {fault}"), "heal it first"));
+            return Err(error(ErrorCode::NodeState, format!("a fault is active: {fault}"), "heal it first"));
         }
         if let Some(site) = needed.iter().find(|site| local.state(&site.name) == NodeState::Down) {
             return Err(Error::NodeDown { label: site.name.clone() });
@@ -686,7 +686,7 @@ fn new_history(ownership: Ownership) -> Arc<SharedHistory> {
 }
 
 fn check_sees_roles(view: &NodeView) -> Result<(), Error> {
-    let hidden = || unsupported("this user may not see which node leads", "connect as a user with more rights");
+    let hidden = || unsupported("this user may not see which node leads", "connect as a user with more permissions");
     view.role.map(drop).ok_or_else(hidden)
 }
 

@@ -40,7 +40,7 @@ impl Engine for Kvsim {
     }
 
     fn how_to_install(&self) -> &'static str {
-        "install kvsim again: its own program file is gone"
+        "reinstall kvsim: its executable is missing"
     }
 
     fn marks(&self, node: &Site) -> Vec<String> {

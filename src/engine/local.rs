@@ -230,7 +230,7 @@ impl FaultInjection for LocalCluster {
     }
 
     fn cut_power(&mut self, _node: &str) -> Result<PowerLossReport, Error> {
-        let message = "a real node cannot lose its power here: the system keeps what it has written";
+        let message = "cannot simulate a power loss on a real node: the OS keeps its unsynced writes";
         Err(unsupported(message, "omit --power-loss, or use the simulated cluster"))
     }
 

@@ -131,7 +131,7 @@ impl Room {
             }
         };
         thread::Builder::new().spawn(watch).map_err(|failure| {
-            error(ErrorCode::Unavailable, format!("cannot watch the store's room: {failure}"), "try again")
+            error(ErrorCode::Unavailable, format!("cannot monitor the store's free space: {failure}"), "try again")
         })?;
         Ok(sender)
     }
@@ -191,7 +191,7 @@ impl Account {
                 Err(_) if self.granted.is_some() || self.spaces.contains_key(&name) => {}
                 Err(why) => {
                     let message =
-                        format!("kvsim cannot find out how much room the store has ({})", why.diagnostic().message);
+                        format!("kvsim cannot determine the store's free space ({})", why.diagnostic().message);
                     return Err(Error::Relayed(self.refusal(message, needed).unchanged()));
                 }
             }
@@ -204,7 +204,7 @@ impl Account {
         self.left = self.share().saturating_sub(self.taken).min(self.headroom(self.ceiling()));
         if needed > self.left {
             let message =
-                format!("too little room: this needs about {}, and kvsim may take {}", size(needed), size(self.left));
+                format!("not enough space: this needs about {}, and kvsim may take {}", size(needed), size(self.left));
             return Err(Error::Relayed(self.refusal(message, needed).unchanged()));
         }
         self.buffers += new_buffers;
@@ -227,7 +227,7 @@ impl Account {
         let growth = cost.saturating_sub(self.charges.get(&hash).copied().unwrap_or(0));
         if growth > self.left {
             let message =
-                format!("kvsim has used up its share of {}, by a high estimate", size(self.taken + self.left));
+                format!("kvsim has used up its share of {}, by a conservative estimate", size(self.taken + self.left));
             return Err(Error::Relayed(self.refusal(message, growth)));
         }
         if growth > 0 && !self.footprint.keeps_revisions {
@@ -279,7 +279,7 @@ impl Account {
         let is_at_ceiling = self.granted.is_some_and(|granted| granted.saturating_sub(self.taken) >= needed);
         let hint = if is_at_ceiling || needed > self.headroom(GRANTED_CEILING) {
             format!(
-                "write less, free some space or raise the store's limit: even --room ends at {GRANTED_CEILING} % of it"
+                "write less, free some space or raise the store's limit: even --room stops at {GRANTED_CEILING} % of it"
             )
         } else {
             let wanted = self.taken.saturating_add(needed).saturating_mul(2).max(10_000_000);
@@ -313,4 +313,4 @@ const MAX_SHARE: u64 = 250_000_000;
 /// The bytes of a client's key with its prefix, and of the shortest value.
 const CLIENT_KEY_BYTES: u64 = 48;
 const MEASURE_EVERY: Duration = Duration::from_millis(100);
-const HAS_ALARM: &str = "its alarm NOSPACE is on";
+const HAS_ALARM: &str = "its NOSPACE alarm is active";

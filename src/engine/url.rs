@@ -57,7 +57,7 @@ impl EngineUrl {
         let database = match database_in(query)?.unwrap_or(database) {
             "" => 0,
             _ if kind == EngineKind::Etcd => return Err("etcd has no databases"),
-            number => number.parse().map_err(|_| "expected the number of a database, as in redis://HOST:PORT/0")?,
+            number => number.parse().map_err(|_| "expected a database number, as in redis://HOST:PORT/0")?,
         };
         Ok(EngineUrl { kind, addresses, uses_tls, database, user: decoded(user)?, password: decoded(password)? })
     }
@@ -114,7 +114,7 @@ fn database_in(query: &str) -> Result<Option<&str>, &'static str> {
         match option.split_once('=').unwrap_or((option, "")) {
             ("db", number) => database = Some(number),
             (name, _) if name.to_ascii_lowercase().contains("timeout") || TUNING.contains(&name) => {}
-            _ => return Err("kvsim does not know an option after the ?: omit it; for TLS, use rediss:// and so on"),
+            _ => return Err("unknown option after the ?: omit it; for TLS, use rediss:// and so on"),
         }
     }
     Ok(database)

@@ -48,7 +48,7 @@ fn read_and_judge(path: &Path, output: &mut Printer) -> Result<(RecordedHistory,
     let failure = |problem: String, remedy| CommandError::file(&name, &problem, "nothing was checked", remedy);
     if path.is_dir() {
         let remedy = "to check a data directory, run kvsim --data-dir DIR -c check";
-        return Err(failure("it is a directory, not the file of a history".to_owned(), remedy));
+        return Err(failure("it is a directory, not a history file".to_owned(), remedy));
     }
     let clock = MonotonicClock::start();
     let mut report = |done: usize, all: usize| {

@@ -90,7 +90,7 @@ fn run_plain(
     match &command {
         Command::Time(TimeCommand::Clients(_)) => report_clients(cluster.take_clients(), progress)?,
         Command::Bulk(BulkCommand::Dump { .. }) if cluster.is_guest() => {
-            let note = "dump is no backup: it writes only plain values with keys of 1 to 1,024 bytes";
+            let note = "dump is not a backup: it writes only plain values with keys of 1 to 1,024 bytes";
             progress.report(Report::Note(note.to_owned()))?;
         }
         Command::Bulk(BulkCommand::Fill { .. }) => cluster.put_mode = PutMode::Scratch,

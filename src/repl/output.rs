@@ -147,7 +147,7 @@ impl Printer {
             self.answers.write_all(part)?;
             bytes = rest;
             if self.interrupt.is_set() && !rest.is_empty() {
-                self.note("the rest of the answer is not shown");
+                self.note("the rest of the output is not shown");
                 bytes = &[];
             }
         }

@@ -114,7 +114,7 @@ impl SaveTarget {
             "edn" => HistoryFormat::Edn,
             _ => HistoryFormat::JsonLines,
         };
-        let hint = format!("kvsim check {} judges it", escape::word(self.path.as_os_str().as_encoded_bytes()));
+        let hint = format!("kvsim check {} checks it", escape::word(self.path.as_os_str().as_encoded_bytes()));
         self.write_text(&history::write(recorded, format), &hint, notes)
     }
 
@@ -197,7 +197,7 @@ impl SaveTarget {
     }
 
     fn write_text(&self, text: &str, hint: &str, notes: Vec<String>) -> Result<Response, CommandError> {
-        let remedy = "check the name, the permissions and the space";
+        let remedy = "check the name, the permissions and the free space";
         self.write_atomically(text.as_bytes()).map_err(|error| not_written(&self.path, &error.to_string(), remedy))?;
         Ok(Response::Saved { path: escape::path(&self.path), bytes: text.len() as u64, what: hint.to_owned(), notes })
     }

@@ -18,7 +18,7 @@ pub fn judge(history: &RecordedHistory, unread: usize) -> Response {
         ));
     }
     if !verdict.violations.is_empty() {
-        notes.push("the lines are those of the file that save FILE.edn writes".to_owned());
+        notes.push("line numbers refer to the file that save FILE.edn writes".to_owned());
     }
     Response::Judged { verdict: Box::new(verdict), is_own: true, notes }
 }

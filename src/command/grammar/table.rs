@@ -44,7 +44,7 @@ pub static SPECS: &[Spec] = &[
             let key = args.bytes()?;
             args.write(key, None)
         }),
-    command(Data, "incr", Need::Data, Writes, "add to a number, and lose no other client's update", &[KEY, optional("N", ArgKind::Integer)])
+    command(Data, "incr", Need::Data, Writes, "atomically add to a number", &[KEY, optional("N", ArgKind::Integer)])
         .flags(&[CONSISTENCY, VIA])
         .summary("Adds N, or 1, to the number that a key holds, and prints the sum. A key without a value counts as 0. No other write comes between the read and the write: see help cas.")
         .example("incr visits")
@@ -54,20 +54,20 @@ pub static SPECS: &[Spec] = &[
             Ok(Command::Data(DataCommand::Change { key, change, options: args.request() }))
         }),
     command(Data, "begin", Need::Transactions, Writes, "begin a transaction over several keys", &[TRANSACTION])
-        .summary("Begins a transaction. The commands on keys that follow belong to it: their writes take effect together at commit, or not at all. Several transactions can be open at once: see switch.")
+        .summary("Begins a transaction. Later reads and writes belong to it, and its writes take effect together at commit, or not at all. Several transactions can be open at once: see switch.")
         .example("begin")
         .build(|args| Ok(Command::Transaction(TransactionCommand::Begin { name: args.optional_text() }))),
-    command(Data, "commit", Need::Transactions, Writes, "make a transaction's writes, unless its reads are out of date", &[TRANSACTION])
+    command(Data, "commit", Need::Transactions, Writes, "commit a transaction; fails if a key that it read has changed", &[TRANSACTION])
         .flags(&[CONSISTENCY, VIA])
-        .summary("Makes all writes of the current transaction, or of NAME, at one moment. If a key that it has read has changed since, it writes nothing. Either way the transaction ends. After KV-E202, commit NAME sends the same commit again.")
+        .summary("Atomically applies the writes of the current transaction, or of NAME. If a key that it read has changed, it writes nothing. Either way the transaction ends. After KV-E202, commit NAME sends the same commit again.")
         .example("begin; mput a 1 b 2; commit")
         .build(|args| Ok(Command::Transaction(TransactionCommand::Commit { name: args.optional_text(), options: args.request() }))),
-    command(Data, "abort", Need::Transactions, Writes, "drop a transaction's writes", &[TRANSACTION])
+    command(Data, "abort", Need::Transactions, Writes, "discard a transaction's writes", &[TRANSACTION])
         .aliases(&["rollback"])
         .summary("Ends the current transaction, or NAME, and writes nothing.")
         .example("begin; put a 1; abort")
         .build(|args| Ok(Command::Transaction(TransactionCommand::Abort { name: args.optional_text() }))),
-    command(Data, "switch", Need::Transactions, Writes, "go on in another open transaction, or outside any", &[TRANSACTION])
+    command(Data, "switch", Need::Transactions, Writes, "switch to another open transaction, or to none", &[TRANSACTION])
         .summary("Makes NAME the current transaction, so that you can interleave several. Without NAME, the commands that follow belong to none; the transactions stay open.")
         .example("begin t1; get a; begin t2; put a 2; commit; switch t1")
         .build(|args| Ok(Command::Transaction(TransactionCommand::Switch { name: args.optional_text() }))),
@@ -76,7 +76,7 @@ pub static SPECS: &[Spec] = &[
         .summary("Writes the keys key1 to keyN with the values value1 to valueN. N is at most 1,000,000.")
         .example("fill 1000")
         .build(|args| Ok(Command::Bulk(BulkCommand::Fill { keys: args.value(count)?, options: args.request() }))),
-    command(Data, "exists", Need::Data, Reads, "tell whether a key has a value", &[KEY])
+    command(Data, "exists", Need::Data, Reads, "check whether a key has a value", &[KEY])
         .flags(&[CONSISTENCY, VIA])
         .summary("Prints true if a key has a value, otherwise false.")
         .example("exists apple")
@@ -99,22 +99,22 @@ pub static SPECS: &[Spec] = &[
             let keys = std::iter::from_fn(|| args.optional_bytes()).collect();
             Ok(Command::Data(DataCommand::GetMany { keys, options: args.request() }))
         }),
-    command(Data, "load", Need::Data, Writes, "write the keys in a file", &[FILE])
+    command(Data, "load", Need::Data, Writes, "import keys from a file", &[FILE])
         .flags(&[
             FILE_FORMAT,
             option("--key", COLUMN, "the column or JSON field of the key (the first column, or the field key)"),
-            option("--value", COLUMN, "that of the value (the other column, the row as JSON, or the field value)"),
+            option("--value", COLUMN, "the column or field of the value (the other column, the row as JSON, or the field value)"),
             switch("--no-header", "the first row is data too; the columns are 1, 2 and so on"),
             switch("--overwrite", "with kvsim --connect: also replaces the values of keys that exist"),
             CONSISTENCY,
             VIA,
         ])
-        .summary("Writes the keys in a file: CSV, JSON Lines, or lines with a key, a tab and a value. Stops at the first record that fails.")
+        .summary("Imports keys from a file: CSV, JSON Lines, or lines with a key, a tab and a value. Stops at the first record that fails.")
         .example("put apple 1; dump apples.csv; load apples.csv")
         .build(load),
-    command(Data, "dump", Need::Data, Reads, "save all keys in a file", &[FILE])
+    command(Data, "dump", Need::Data, Reads, "export all keys to a file", &[FILE])
         .flags(&[FILE_FORMAT, CONSISTENCY, VIA])
-        .summary("Writes every key with its value to a new file that load reads. Only kvsim's own lines hold TTLs and binary data.")
+        .summary("Writes every key with its value to a new file that load reads. Only kvsim's native format holds TTLs and binary data.")
         .example("dump fruits.tsv")
         .build(dump),
     command(Data, "keys", Need::Data, Looks, "list all keys, or those of one node", &[optional("NODE", ArgKind::Node)])
@@ -175,7 +175,7 @@ pub static SPECS: &[Spec] = &[
                   the time for several numbers of virtual nodes, and ID is optional.")
         .example("fill 100; plan addnode node4 --bandwidth 1KB/s")
         .build(build_plan),
-    command(Ring, "repair", Need::Administration, Writes, "make all replicas equal", &[])
+    command(Ring, "repair", Need::Administration, Writes, "bring all replicas up to date", &[])
         .on_engines("use heal or restart, then wait failover")
         .summary("Compares the replicas of all keys and makes them equal. The newest versions win.")
         .build(|_| Ok(Command::Operator(OperatorCommand::Repair))),
@@ -202,13 +202,13 @@ pub static SPECS: &[Spec] = &[
                 None => Ok(Command::Inspect(InspectCommand::Show)),
             }
         }),
-    command(Look, "stats", Need::Inspection, Looks, "show what has happened", &[])
+    command(Look, "stats", Need::Inspection, Looks, "show operation, cache and log statistics", &[])
         .summary("Shows how many operations succeeded, and each node's cache and log.")
         .build(|_| Ok(Command::Inspect(InspectCommand::Stats))),
     command(Look, "log", Need::Time, Looks, "show the last writes in a node's write-ahead log", &[NAMED_NODE, OPTIONAL_COUNT])
         .on_nodes(INSIDE_NODES)
         .flags(&[switch("--all", "also lists internal records, such as votes and ring changes; without N, the last 5,000")])
-        .summary("Shows the last writes in a node's log (10 by default): which are obsolete, which are not synced, and which its last crash took. The node may be down. help explains each word in it: try help obsolete.")
+        .summary("Shows the last writes in a node's log (10 by default): which are obsolete, which are not synced, and which were lost in its last crash. The node may be down. help explains each word in it: try help obsolete.")
         .example("put apple red; put apple green; log node2")
         .build(listings::log),
     command(Look, "cache", Need::Time, Looks, "show a node's cache, and what it evicts next", &[NAMED_NODE, OPTIONAL_COUNT])
@@ -223,14 +223,14 @@ pub static SPECS: &[Spec] = &[
         .build(|args| Ok(Command::Inspect(InspectCommand::Where { key: args.bytes()?, verbose: args.has(VERBOSE.name) }))),
     command(Look, "ring", Need::Inspection, Looks, "draw the hash ring", &[optional("KEY", ArgKind::Key)])
         .flags(&[switch("--tokens", "lists the position of every virtual node, with its replicas"), VERBOSE])
-        .summary("Draws each node's share of the hash ring, and how a key finds its replicas on it. Without KEY, it takes the key that you read or wrote last.")
+        .summary("Draws each node's share of the hash ring, and how a key finds its replicas on it. Without KEY, it uses the key that you read or wrote last.")
         .example("ring apple")
         .build(|args| {
             let tokens = args.has("--tokens");
             let verbose = args.has(VERBOSE.name);
             Ok(Command::Inspect(InspectCommand::Ring { key: args.optional_bytes(), tokens, verbose }))
         }),
-    command(Look, "members", Need::Inspection, Looks, "show what the nodes believe of each other", &[])
+    command(Look, "members", Need::Inspection, Looks, "show each node's view of the cluster", &[])
         .flags(&[AS])
         .summary("Shows which nodes are believed to be up, suspect or down. Phi says how likely it is that a node has failed; at 8 it is suspected.")
         .example("kill node2; advance 2500ms; members; members --as node3")
@@ -259,9 +259,9 @@ pub static SPECS: &[Spec] = &[
         .on_nodes("use repair to compare the replicas, or run kvsim to check a simulated cluster")
         .flags(&[
             switch("--all", "lists every invariant, with the number of checks"),
-            switch("--history", "instead reads every key once more, and judges what the clients saw: lost writes, stale reads, linearizability"),
+            switch("--history", "instead reads every key once more, and checks what the clients saw: lost writes, stale reads, linearizability"),
         ])
-        .summary("Checks the current state: ring, logs, caches, replicas, and every acknowledged write. On a real engine it always judges the history.")
+        .summary("Checks the current state: ring, logs, caches, replicas, and every acknowledged write. On a real engine it always checks the history.")
         .build(|args| match (args.has("--all"), args.has("--history")) {
             (true, true) => Err(args.bad_flag("--all", "cannot be used with --history")),
             (false, true) => Ok(Command::Session(SessionCommand::CheckHistory)),
@@ -277,7 +277,7 @@ pub static SPECS: &[Spec] = &[
                 "kills it at this stage of the next ring change: fencing, copying, reading, retiring, settled",
             ),
         ])
-        .summary("Kills a node's process. Its log stays.")
+        .summary("Kills a node's process. Its log stays on disk.")
         .example("kill node2")
         .build(|args| {
             let id = args.text()?;
@@ -292,7 +292,7 @@ pub static SPECS: &[Spec] = &[
         .build(|args| Ok(Command::Operator(OperatorCommand::Restart { id: args.text()? }))),
     command(Break, "pause", Need::Faults, Writes, "freeze a node", &[NODE])
         .on_nodes("stop the node's process: kill -STOP PID")
-        .summary("Stops a node's process without killing it. Up to 10000 messages wait for it.")
+        .summary("Stops a node's process without killing it. Up to 10000 messages are queued for it.")
         .example("pause node2")
         .build(|args| Ok(Command::Fault(FaultCommand::Pause { id: args.text()? }))),
     command(Break, "resume", Need::Faults, Writes, "resume a paused node", &[NODE])
@@ -312,7 +312,7 @@ pub static SPECS: &[Spec] = &[
             Ok(Command::Fault(FaultCommand::Partition { sides, is_one_way }))
         }),
     command(Break, "heal", Need::Faults, Writes, "end the faults", &[optional("network|disk|clock|all", ArgKind::Scope)])
-        .summary("Ends faults and lists them: all, or only those of the network, of disks or of clocks.")
+        .summary("Ends all faults, or only network, disk or clock faults, and lists them.")
         .example("heal network")
         .build(|args| {
             let scope = args.optional(|name| HealScope::ALL.into_iter().find(|scope| scope.name() == name));
@@ -413,7 +413,7 @@ pub static SPECS: &[Spec] = &[
         .summary("Undoes the last command that changed something, or the last N, by replaying the session up to that point. redo brings them back.")
         .example("removenode node3; back")
         .build(|args| Ok(Command::Session(SessionCommand::Back { count: args.optional(count).unwrap_or(1).max(1) }))),
-    command(Time, "redo", Need::Session, Waits, "bring back what back or goto undid", &[OPTIONAL_COUNT])
+    command(Time, "redo", Need::Session, Waits, "restore what back or goto undid", &[OPTIONAL_COUNT])
         .on_nodes("run kvsim in your shell for a simulated cluster, which can undo")
         .on_engines(REAL_TIME)
         .summary("Replays everything that back or goto undid, or the next N changes. The next change, including advance and step, discards the undone commands, and so does exit. Reads do not.")
@@ -427,17 +427,17 @@ pub static SPECS: &[Spec] = &[
     command(Time, "clients", Need::Time, Writes, "start clients that read and write in the background", &[optional("N|stop", ArgKind::Clients)])
         .on_nodes("run kvsim --engine kvsim, which starts its own nodes")
         .flags(&[
-            option("--rate", required("R", ArgKind::Count), "instead of N: R requests arrive per second, whatever the answers"),
+            option("--rate", required("R", ArgKind::Count), "instead of N: R requests arrive per second, without waiting for responses"),
             option("--mix", required("R/W", ArgKind::Mix), "reads and writes in percent (50/50)"),
             option("--for", required("D", ArgKind::Lifetime), "how long; in virtual time on a simulated cluster (1s)"),
             CONSISTENCY,
             option("--keys", required("N", ArgKind::Count), "the number of keys (1000), all under the reserved prefix kvsim:client:. Simulated clients that only read use the keys that exist"),
             option("--zipf", required("S", ArgKind::Exponent), "key number i gets a share of 1/i^S of the requests (try 0.99)"),
             option("--value-size", required("SIZE", ArgKind::Size), "the size of a value (about 12 bytes; 1000 with --workload)"),
-            option("--workload", required("NAME", ArgKind::Workload), "a mix of YCSB with its skew: ycsb-a, b, c, d or f; ycsb-load writes each key once"),
-            option("--retries", required("N", ArgKind::Count), "how often a request is repeated after an error (0)"),
-            option("--backoff", required("D", ArgKind::Duration), "the longest wait before the first retry; it doubles with each further one (0ms)"),
-            option("--retry-budget", PERCENT, "allows only so many retries for 100 successes"),
+            option("--workload", required("NAME", ArgKind::Workload), "a YCSB mix and key distribution: ycsb-a, b, c, d or f; ycsb-load writes each key once"),
+            option("--retries", required("N", ArgKind::Count), "how many times a request is retried after an error (0)"),
+            option("--backoff", required("D", ArgKind::Duration), "the longest wait before the first retry; it doubles with each retry (0ms)"),
+            option("--retry-budget", PERCENT, "limits retries to this percentage of successes"),
             option("--every", required("D", ArgKind::Lifetime), "also reports each interval of this length, as a table and as plots"),
         ])
         .summary("Starts N clients that read and write while the next commands run; clients stop ends them early. When they finish, kvsim shows how long requests took and, on a simulated cluster, how many reads were stale. p99 is the time within which 99 of 100 requests were answered, and goodput is successes per second. Together they send at most 100,000 requests per virtual second. More: kvsim guide load.")
@@ -446,7 +446,7 @@ pub static SPECS: &[Spec] = &[
     command(Ring, "config", Need::Time, Writes, "show or change a setting", &[optional("NAME", ArgKind::Setting), optional("VALUE", ArgKind::Value)])
         .on_nodes("start each node with the flag, such as kvsim node PORT --sync always")
         .on_engines("start kvsim with --timeout D, or with --set NAME=VALUE for a setting of the store")
-        .summary("Shows the settings, or changes one on all nodes: cache-entries, sync, capacity, queue, shed, hedge or timeout. The values are those of the flags of kvsim. config vnodes N plays a session in memory again with N virtual nodes per node. A data directory stores sync and cache-entries; the others last for this session.")
+        .summary("Shows the settings, or changes one on all nodes: cache-entries, sync, capacity, queue, shed, hedge or timeout. Each takes the same values as its command-line flag. config vnodes N replays an in-memory session with N virtual nodes per node. A data directory stores sync and cache-entries; the others last for this session.")
         .example("config cache-entries 3")
         .build(config),
     command(Time, "clock", Need::Time, Looks, "show the virtual time", &[])
@@ -471,12 +471,12 @@ pub static SPECS: &[Spec] = &[
         .example("timing on")
         .build(|args| Ok(Command::Session(SessionCommand::Timing { on: args.text()? == "on" }))),
     command(Session, "history", Need::Session, Looks, "list the lines that you typed", &[OPTIONAL_COUNT])
-        .summary("Shows the lines that were typed last (20 by default).")
+        .summary("Shows the most recently typed lines (20 by default).")
         .example("history 5")
         .build(|args| Ok(Command::Session(SessionCommand::History { limit: args.optional(count).unwrap_or(20) }))),
     command(Learn, "benchmark", Need::Session, Looks, "measure the speed on this machine", &[optional("OPS", ArgKind::Count)])
         .on_nodes("run kvsim benchmark in your shell")
-        .summary("Measures write, read and mixed workloads on a separate cluster with this session's settings, for one second or OPS operations each. On a real engine it measures that cluster, with keys that it removes again.")
+        .summary("Measures write, read and mixed workloads on a separate cluster with this session's settings, for one second or OPS operations each. On a real engine it measures that cluster, using temporary keys.")
         .example("benchmark 2000")
         .build(|args| Ok(Command::Session(SessionCommand::Benchmark { ops: args.optional(whole_number) }))),
     command(Learn, "demo", Need::Session, Looks, "watch a short tour", &[OPTIONAL_COUNT])
@@ -512,7 +512,7 @@ pub static SPECS: &[Spec] = &[
         .build(|args| Ok(Command::Session(SessionCommand::Help { about: args.optional(HelpSubject::find).unwrap_or(HelpSubject::Basics) }))),
     command(Session, "exit", Need::Session, Looks, "leave", &[])
         .aliases(&["quit"])
-        .summary("Lets work in flight finish, syncs the logs and exits. So does Ctrl-D.")
+        .summary("Finishes in-flight work, syncs the logs and exits. So does Ctrl-D.")
         .build(|_| Ok(Command::Session(SessionCommand::Exit))),
 ];
 
@@ -637,8 +637,8 @@ fn config(args: &mut Args) -> Result<Command, UsageError> {
         Ok(setting) => Ok(Command::Time(TimeCommand::Configure(setting))),
         Err(expected) => Err(UsageError::BadQuery {
             command: args.spec.name,
-            problem: format!("'{}' is not a value of {}: {expected}", escape::abbreviated(&value), name.name()),
-            hint: "config lists the present values".to_owned(),
+            problem: format!("'{}' is not a valid value for {}: {expected}", escape::abbreviated(&value), name.name()),
+            hint: "config lists the current values".to_owned(),
         }),
     }
 }
@@ -740,15 +740,15 @@ const IN_THE_SHELL: &str = "run it in your shell, with kvsim in front";
 const OMIT_ARGUMENT: &str = "omit the argument, or use where KEY and get KEY --via NODE";
 const REAL_TIME: &str = "real nodes run in real time: advance D waits";
 
-const SAVE: Flag = option("--save", FILE, "saves the answer as a page (.html) or a picture (.svg)");
+const SAVE: Flag = option("--save", FILE, "saves the result as a page (.html) or a picture (.svg)");
 const SEED: Flag = setting("--seed", "N", "the seed of all random numbers (1, or the session's)");
-const THREADS: Flag = setting("--threads", "N", "threads to use (all cores); the figures do not depend on it");
+const THREADS: Flag = setting("--threads", "N", "threads to use (all cores); the results do not depend on it");
 
 const COLUMN: Argument = required("COLUMN", ArgKind::Value);
 const FILE_FORMAT: Flag = option(
     "--as",
     required("FORMAT", ArgKind::FileFormat),
-    "csv, tsv or jsonl (by the extension; .tsv and any other mean kvsim's own lines)",
+    "csv, tsv or jsonl (by the extension; .tsv and any other mean kvsim's native format)",
 );
 const FILE: Argument = required("FILE", ArgKind::Path);
 const LEVEL: Argument = required("L", ArgKind::Level);

@@ -39,7 +39,7 @@ pub(super) fn explained(
         out.line(&format!("{node} was not asked: {coordinator} believes it is down"));
     }
     if !trace.phases.is_empty() {
-        out.line("it has met the intent of a transaction, and resolved that first:");
+        out.line("it found a transaction's intent, and resolved that first:");
         phases(out, trace);
     } else if messages.iter().any(|message| message.kind == MessageKind::Prepare) {
         out.line("an update takes 2 round trips: prepare reserves the key and reads it, accept writes it");

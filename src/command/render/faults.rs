@@ -17,7 +17,7 @@ pub(super) fn faulted(out: &mut TextWriter, report: &FaultReport) {
 
 pub(super) fn healed(out: &mut TextWriter, report: &HealReport) {
     if report.ended.is_empty() {
-        out.lead("there is no such fault to heal");
+        out.lead("no matching faults are active");
     }
     for fault in &report.ended {
         out.line(&format!("ended: {fault}"));

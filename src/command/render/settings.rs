@@ -29,7 +29,7 @@ pub(super) fn changed(out: &mut TextWriter, change: &SettingChange) {
     }
     // A note names the logs that could not be synced.
     if matches!(new, Setting::Sync(_)) && change.notes.is_empty() {
-        out.dim("the logs were synced first, so a power loss takes no earlier write");
+        out.dim("the logs were synced first, so earlier writes survive a power loss");
     }
 }
 
@@ -41,7 +41,7 @@ pub(super) fn replayed(out: &mut TextWriter, change: &SettingChange, commands: u
     if commands == 0 {
         return out.dim("ring draws the new ring");
     }
-    out.dim(&format!("played {} again on a new cluster; ring draws it", counted(commands as u64, "command")));
+    out.dim(&format!("replayed {} on a new cluster; ring draws it", counted(commands as u64, "command")));
 }
 
 /// Returns a sentence on the effect of a setting.

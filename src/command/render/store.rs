@@ -55,7 +55,7 @@ fn stats(ServersReport { size_name, nodes, .. }: &ServersReport) -> Findings {
     let copies = (!told.is_empty()).then(|| told.iter().sum());
     let headline = match copies {
         Some(copies) => format!("{} on {}", counted(copies, "copy"), plural(told.len(), "node")),
-        None => "the number of copies is unknown: no node has told it".to_owned(),
+        None => "the number of copies is unknown: no node reported it".to_owned(),
     };
     let fields = with_unknown(("copies", json!(copies)), &["keys", "cv", "max_over_mean", "operations"]);
     Findings { fields, ..table(headline, nodes.iter().map(row).collect()) }

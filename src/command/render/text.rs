@@ -340,11 +340,11 @@ fn loaded(out: &mut TextWriter, load: &LoadReport) {
         out.dim(&format!("{} with a TTL, which counts from this load", counted(load.ttls, "line")));
     }
     if load.is_cleaned {
-        out.dim("note: ignored the file's marks of Windows (CRLF line ends, or a byte order mark)");
+        out.dim("note: ignored the file's Windows formatting (CRLF line ends, or a byte order mark)");
     }
     if load.kept_returns > 0 {
         let values = counted(load.kept_returns, "value");
-        out.line(&format!("note: the file mixes its line ends: a carriage return was kept at the end of {values}"));
+        out.line(&format!("note: the file has mixed line endings: a carriage return was kept at the end of {values}"));
     }
     out.dim(&out.base.timespan(load.took));
 }

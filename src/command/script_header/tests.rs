@@ -28,7 +28,7 @@ fn header_sets_cluster_options() {
         ("--help", "does not take --help: only --nodes, --replicas, "),
         ("five", "does not take five"),
         ("--nodes -1", "value: --nodes -1"),
-        ("--nodes", "lacks the value of --nodes"),
+        ("--nodes", "needs a value for --nodes"),
     ] {
         let error = shape(&format!("# with: {flags}\n")).unwrap_err();
         assert!(error.contains(said), "{error}");

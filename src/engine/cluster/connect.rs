@@ -137,7 +137,7 @@ fn with_advice(failure: Error, url: &EngineUrl) -> Error {
 
     let mut hint = "check the URL, and that the server is running".to_owned();
     if url.uses_tls {
-        hint += "; use the host that its certificate names, and set SSL_CERT_FILE to that of its authority";
+        hint += "; use the host that its certificate names, and set SSL_CERT_FILE to the CA certificate";
     }
     Error::Relayed(failure.diagnostic().hint(hint))
 }

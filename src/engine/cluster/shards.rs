@@ -42,8 +42,7 @@ impl EngineCluster {
     pub(super) fn remove_followers(&mut self, followers: &[Site], others: &[Site]) -> Result<(), Error> {
         for site in followers {
             let removed = self.engine.remove(site, false, others, &self.retry);
-            removed
-                .map_err(|failure| unfinished(&failure, format!("removenode {} takes its replica out", site.name)))?;
+            removed.map_err(|failure| unfinished(&failure, format!("removenode {} removes its replica", site.name)))?;
             self.local()?.discard(&site.name);
             self.update_endpoints();
         }

@@ -97,7 +97,7 @@ impl Gateway {
         if head.status.is_success() && reply["header"].is_object() {
             return Ok(reply);
         }
-        let why = reply["message"].as_str().unwrap_or("the response is not one of etcd");
+        let why = reply["message"].as_str().unwrap_or("not a valid etcd response");
         // These gRPC codes rule out an effect. After any other, even after "database space exceeded", it may be stored.
         Err(match reply["code"].as_u64() {
             Some(PERMISSION_DENIED | UNAUTHENTICATED) => denied(node, why),

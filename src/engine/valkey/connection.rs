@@ -214,6 +214,6 @@ fn connect(address: &str, access: &Access) -> io::Result<Box<dyn Socket>> {
     Ok(Box::new(stream))
 }
 
-pub const UNEXPECTED: &str = "the reply is not one of Valkey or Redis";
+pub const UNEXPECTED: &str = "not a valid Valkey or Redis reply";
 /// The limit of a reply: room for the largest value, or for a page of keys.
 const MAX_REPLY_BYTES: usize = 64 << 20;

@@ -36,7 +36,7 @@ pub fn violation(violation: &Proof) -> PlotImage {
         }
         svg.dot(start, 6.0, color);
     }
-    svg.text((24.0, bottom + 4.0), "dim", "A bar reaches from a request to its answer.");
+    svg.text((24.0, bottom + 4.0), "dim", "A bar spans from a request to its response.");
     PlotImage { title: diagram.claim, svg: svg.finish().into() }
 }
 

@@ -107,4 +107,4 @@ impl ReplayError {
 }
 
 /// The remedy for a journal that cannot be replayed.
-pub const NEW_SESSION: &str = "go on without undo; it works again in the next session";
+pub const NEW_SESSION: &str = "continue without undo; it works again in the next session";

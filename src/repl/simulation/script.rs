@@ -19,11 +19,12 @@ pub fn write(simulation: &Simulation) -> SavedScript {
     let mut text = header(start);
     let mut caveats = flag_caveats(start);
     if directory.as_ref().is_some_and(|directory| !directory.is_new()) {
-        let caveat = "the script is no backup: it lacks what the data directory held at the start; dump saves all keys";
+        let caveat =
+            "the script is not a backup: it lacks what the data directory held at the start; dump saves all keys";
         caveats.insert(caveat.to_owned());
     }
     if directory.as_ref().is_some_and(|directory| directory.disk.error().is_some()) {
-        caveats.insert("the disk has failed during this session, and the script does not repeat that".to_owned());
+        caveats.insert("the disk failed during this session, and the script does not repeat that".to_owned());
     }
     if journal.is_full() {
         caveats.insert(format!("the script ends where the commands had filled the journal of {MAX_JOURNAL_MIB} MiB"));

@@ -26,7 +26,7 @@ pub fn load(
             Some(Setting::CacheEntries(entries)) => config.cache_entries = entries,
             _ => {
                 warning =
-                    Some("a stored setting is damaged and was ignored: set sync and cache-entries again with config")
+                    Some("a stored setting is corrupt and was ignored: set sync and cache-entries again with config")
             }
         }
     }

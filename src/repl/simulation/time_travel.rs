@@ -32,7 +32,7 @@ impl Simulation {
             let why = format!("{time} is before {earliest}, the earliest time that this session can return to");
             return Err(cannot_go_back(ReplayError::impossible(
                 why,
-                "choose a later time; clock shows the present one",
+                "choose a later time; clock shows the current time",
             )));
         }
         let end = past.partition_point(|entry| entry.outcome.began < time);
@@ -222,7 +222,7 @@ impl Simulation {
         self.check_may_travel()?;
         check_files(&past[count..])?;
         if let Some(error) = self.directory.as_ref().and_then(|directory| directory.disk.error()) {
-            let why = format!("the disk has failed during this session ({error}), and a replay cannot repeat that");
+            let why = format!("the disk failed during this session ({error}), and a replay cannot repeat that");
             return Err(ReplayError::impossible(why, NEW_SESSION));
         }
         let past = Vec::from_iter(past[..count].iter().cloned().chain(detour));
@@ -232,7 +232,7 @@ impl Simulation {
     /// Replays the past on another ring. Returns a note on each command whose result differs.
     fn replay_on(&mut self, ring: RingShape, progress: &mut dyn Progress) -> Result<Vec<String>, CommandError> {
         let RingShape { vnodes, replicas } = ring;
-        let refusal = |error: ReplayError| error.trying_to("play the session on another ring");
+        let refusal = |error: ReplayError| error.trying_to("replay the session on another ring");
         if self.directory.is_some() {
             let remedy = format!("type exit, then run kvsim --ephemeral --vnodes {vnodes}");
             return Err(refusal(ReplayError::impossible("a data directory keeps its ring", remedy)));

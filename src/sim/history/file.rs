@@ -220,7 +220,7 @@ impl Requests {
         event.check_readable()?;
         let client = match &event.process {
             Datum::Number(client) => *client,
-            other => return Err(other.unexpected("process", "the number of a client")),
+            other => return Err(other.unexpected("process", "a client number")),
         };
         let outcome = event.kind.one_of("type", KINDS).map_err(|problem| problem + " (a timeout is info)")?;
         let function = event.function.one_of("f", FUNCTIONS)?;
@@ -280,7 +280,7 @@ impl Requests {
         };
         if let Some(last) = self.last {
             if nanoseconds.is_some() != last.nanoseconds.is_some() {
-                return Err("either all events of clients must have a time, or none".to_owned());
+                return Err("either all client events must have a time, or none".to_owned());
             }
             self.is_unsorted |= nanoseconds < last.nanoseconds;
         }
@@ -388,7 +388,7 @@ impl Request {
         };
         let integer = |datum: &Datum, place| {
             let number = parse_integer(datum.text().as_bytes());
-            number.ok_or_else(|| malformed(place, datum.unexpected("value", "an integer of 64 bits")))
+            number.ok_or_else(|| malformed(place, datum.unexpected("value", "a 64-bit integer")))
         };
 
         let action = match self.function {

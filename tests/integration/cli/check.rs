@@ -161,7 +161,7 @@ fn saved_page_draws_the_proof() {
     let (code, ..) = check(&history(ANOMALIES), &["--save", page.to_str().expect("a name")]);
     let page = fs::read_to_string(page).expect("the page is written");
     assert_eq!(code, Some(1));
-    assert!(page.contains("key apple: no order of these") && page.contains("A bar reaches from a request"));
+    assert!(page.contains("key apple: no order of these") && page.contains("A bar spans from a request"));
 }
 
 #[test]

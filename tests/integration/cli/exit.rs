@@ -355,7 +355,7 @@ fn load_handles_bom_and_crlf() {
     let on = |commands: &str| text(&kvsim(folder.path()).args(["-c", commands]).output().expect("the program").stdout);
     fs::write(folder.path().join("excel.tsv"), "\u{feff}apple\tred\r\npear\tgreen\r\n").expect("a file");
     let loaded = on("load excel.tsv; get apple -q; get pear -q; keys");
-    assert!(loaded.contains("marks of Windows") && loaded.contains("\nred\ngreen\napple\npear\n"), "{loaded:?}");
+    assert!(loaded.contains("Windows formatting") && loaded.contains("\nred\ngreen\napple\npear\n"), "{loaded:?}");
     fs::write(folder.path().join("wide.tsv"), b"\xff\xfea\0\t\0b\0").expect("a file");
     assert_eq!(on("load wide.tsv; count"), "0 keys\n");
     let dumped = on("put \"\u{feff}a\" \"1\\r\"; put b \"2\\r\"; dump odd.tsv");

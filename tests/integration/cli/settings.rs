@@ -198,8 +198,8 @@ fn directory_stores_two_settings() {
     assert!(text(&replay.stderr).contains(", sync always, cache-entries 2,"));
 
     std::fs::write(folder.path().join("data/_SETTINGS"), "sync alwaxs\n").unwrap();
-    assert!(run("config sync always", &[]).contains("damaged"));
-    assert!(!run("clock", &[]).contains("damaged"));
+    assert!(run("config sync always", &[]).contains("corrupt"));
+    assert!(!run("clock", &[]).contains("corrupt"));
 }
 
 #[test]

@@ -88,7 +88,7 @@ fn e124_flag_allows_the_load() {
 #[ignore = "needs etcd: .ci/test-engines runs it"]
 fn unknown_room_needs_the_flag() {
     let server = Server::etcd("etcd", "http", "--quota-backend-bytes=-1");
-    server.run("fill 5").assert_advises("cannot find out");
+    server.run("fill 5").assert_advises("cannot determine");
     assert_eq!(with_room(&server, "10MB", "fill 5").last("fill")["ok"], true);
 }
 

@@ -150,8 +150,8 @@ fn undo_is_refused_after_a_real_disk_error() {
     disk.faults.set_room(Some(1_000));
     world.error("fill 100");
     disk.faults.clear_faults();
-    assert!(world.error("back").contains("the disk has failed"));
-    assert!(script::write(&world.simulation).caveats[0].contains("the disk has failed"));
+    assert!(world.error("back").contains("the disk failed during"));
+    assert!(script::write(&world.simulation).caveats[0].contains("the disk failed during"));
 }
 
 #[test]

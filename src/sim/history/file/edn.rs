@@ -155,7 +155,7 @@ fn parse(text: &str) -> Datum {
     match edn::read(text).map_err(|error| error.code) {
         Ok((form, _)) if !is_shallow(&form, MAX_LEVELS) => Datum::Unreadable("it is nested too deeply"),
         Ok((form, "")) => datum(&form),
-        Err(Code::HashMapDuplicateKey) => Datum::Unreadable("a map has a key twice"),
+        Err(Code::HashMapDuplicateKey) => Datum::Unreadable("a map has a duplicate key"),
         Err(Code::InvalidEscape) => Datum::Unreadable("a string has an unknown escape"),
         Err(Code::InvalidNumber | Code::InvalidRadix(_)) => {
             Datum::Unreadable("a number is invalid, or has more than 64 bits")

@@ -138,12 +138,12 @@ fn errors_name_their_line() {
     line 2: process 1 has no operation to end
     line 2: the field 'f' differs from that of line 1, where this operation began
     line 2: the time is before that of line 1, where this operation began
-    line 2: either all events of clients must have a time, or none
+    line 2: either all client events must have a time, or none
     line 2: the field 'type' must be one of invoke, ok, fail, info, not 'done' (a timeout is info)
     line 1: the field 'f' must be one of read, write, delete, cas, incr, initial, not 'txn'
     line 1: the field 'value' must be a pair of an old and a new value, not '1'
     line 2: the field 'value' must be a pair of its key and a value, not '[2 1]'
-    line 1: the field 'process' must be the number of a client, not 'ann'
+    line 1: the field 'process' must be a client number, not 'ann'
     line 1: the field 'time' must be a whole number of nanoseconds, not '1.5'
     line 2: invalid JSON at column 14
     line 1: the field 'process' is missing
