@@ -184,8 +184,8 @@ impl Builder {
         settings.copies = copies.unwrap_or(settings.copies);
 
         let limits = [
-            ("tokens", settings.tokens.into(), MAX_VNODES.into()),
-            ("copies", settings.copies.into(), MAX_COPIES),
+            ("vnodes", settings.tokens.into(), MAX_VNODES.into()),
+            ("replicas", settings.copies.into(), MAX_COPIES),
             ("max_value", settings.max_value, MAX_VALUE_CAP),
         ];
         for (setting, given, most) in limits {

@@ -26,7 +26,7 @@ fn messages_avoid_cli_terms() {
         assert!(text.starts_with(error.code()), "{text}");
         assert_eq!(format!("{error:?}"), text);
         // `vnodes` is a method of the builder.
-        let words = text.replace("vnodes(", "");
+        let words = text.replace("vnodes", "");
         assert_eq!(foreign.iter().find(|word| words.contains(**word)), None, "{text}");
         kinds.entry(format!("{:?}", error.kind())).or_default().insert(error.code());
     }
