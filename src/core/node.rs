@@ -22,48 +22,44 @@
 
 mod admin;
 mod alone;
-mod closing;
 mod commit;
 mod control_plane;
 mod coordinator;
 mod hinted_handoff;
+mod local;
 mod merged_scan;
 mod outage;
-mod removed;
 mod replica;
-mod rollback;
-mod shared_reads;
 #[cfg(test)]
 mod tests;
-mod transactions;
-mod updates;
 mod wall_clock;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 
 pub(crate) use admin::admission;
 pub use admin::{
     AdminCommand, MemberHealth, Rejection, appointment, joiner, missing_voters, removal, vnodes_of_weight,
 };
 pub use commit::CommitResult;
-pub(crate) use coordinator::Task;
-pub use coordinator::{ClientAnswer, ClientOp, ClientRequest};
+pub use control_plane::MAX_LINGER;
+pub use coordinator::{ClientAnswer, ClientOp, ClientRequest, SWEEP_EVERY};
 pub use merged_scan::{MergedScan, hide_cleared, list_page};
 pub use outage::{NodeOutage, RestoreWait};
-pub use removed::MAX_LINGER;
 pub use replica::{Durability, Replica, Staged};
-pub use transactions::SWEEP_EVERY;
 
-use crate::protocol::agent::{Agent, AgentEvent, AgentOptions, DurableState};
+use crate::protocol::agent::{
+    Agent, AgentEvent, AgentMessage, AgentOptions, AgentOutbox, ChangeId, DurableState, DurableWrite,
+};
 use crate::protocol::election::HardState;
-use crate::protocol::envelope::{Body, Envelope, OperationId, RequestId, TaskId};
+use crate::protocol::envelope::{Body, Envelope, OperationId, RequestId};
 use crate::protocol::hints::{HintCounts, HintOptions, HintOutcome, Hints};
-use crate::protocol::hlc::{HybridClock, MAX_AHEAD, is_from_future};
+use crate::protocol::hlc::{HybridClock, is_from_future};
 use crate::protocol::message::{Refusal, Reply, Request};
-use crate::protocol::operation::{NodeList, Operation};
-use crate::protocol::resends::{ResendBudget, ResendOptions};
+use crate::protocol::operation::NodeList;
+use crate::protocol::resends::ResendOptions;
+use crate::protocol::ring_change::{Change, RingChange};
 use crate::protocol::transaction::{Conclusion, Phase};
-use crate::protocol::witness::{WalClaim, Witness};
+use crate::protocol::witness::Witness;
 use crate::ring::topology::{Topology, TopologyCache};
 use crate::storage::StorageError;
 use crate::storage::cache::CacheLimit;
@@ -73,10 +69,12 @@ use crate::storage::wal::SyncPolicy;
 use crate::types::rng::Rng;
 use crate::types::sync::Arc;
 use crate::types::{Duration, Entry, Epoch, Key, Limits, NodeId, RunId, Time, Version};
-use commit::{Deferred, GroupCommit};
-use shared_reads::SharedReads;
-use transactions::Procedures;
-use wall_clock::ClockWatch;
+use admin::{ClusterView, Decision};
+use commit::Deferred;
+use control_plane::ControlPlane;
+use coordinator::{Context, Coordinator, Task};
+use hinted_handoff::HintedHandoff;
+use local::Local;
 
 /// The current time at a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -171,9 +169,6 @@ pub struct NodeConfig {
     pub rng: Rng,
 }
 
-/// Boxed, because a map moves its entries and an operation has about a kilobyte.
-type RunningTask = (Box<Task>, Box<Operation>);
-
 /// One node. The docs of this module explain how a runtime drives it.
 ///
 /// # Invariants
@@ -182,49 +177,16 @@ type RunningTask = (Box<Task>, Box<Operation>);
 /// - At most one commit runs at a time.
 /// - Every message carries `run`, which is drawn anew at each start. An answer to another run's request is dropped.
 /// - `clock` sees the version of a put, and of the answer to a read, before the node acts on that message.
-/// - No two running tasks have the same id. A task has at most one entry in `timers`, at its `wake_at`.
-/// - Of the updates in the queue of a key, only the first has begun. `update_queues` has no empty queue.
 #[derive(Debug)]
 pub struct Node {
-    run: RunId,
-    replica: Replica,
-    agent: Agent,
-    witness: Witness,
-    /// The nodes that have just left the ring, each with the monotonic time until which its messages still count.
-    lingering: BTreeMap<NodeId, Time>,
-    /// The state of the log that the node's messages name.
-    claim: Option<WalClaim>,
-    clock: HybridClock,
-    clock_watch: ClockWatch,
-    hints: Hints,
-    /// See [`ResendOptions::hedge`].
-    hedge: Option<Duration>,
-    resends: ResendBudget,
-    rng: Rng,
-    /// A task that is being driven leaves `None` in its place. That is cheaper than removing it for every reply.
-    tasks: BTreeMap<TaskId, Option<RunningTask>>,
-    /// The time at which each task is due.
-    timers: BTreeSet<(Time, TaskId)>,
-    /// The updates of each key that have no answer yet. Only the first one runs.
-    update_queues: BTreeMap<Key, VecDeque<TaskId>>,
-    shared_reads: SharedReads,
-    procedures: Procedures,
-    next_task: u64,
+    coordinator: Coordinator,
+    control: ControlPlane,
+    handoff: HintedHandoff,
+    local: Local,
     late_answers: u64,
-    /// The time at which the agent is due.
-    agent_at: Time,
-    commits: GroupCommit,
-    /// The time of the next look at the hints; never while there are none.
-    hint_check_at: Time,
-    /// The time of the store's next maintenance; never while nothing has been committed.
-    maintenance_at: Time,
-    is_observed: bool,
-    takes_rare_branches: bool,
-    asks_all_once: bool,
-    shares_clock: bool,
-    outputs: Vec<NodeOutput>,
 }
 
+/// Startup, and the inputs that drive a node.
 impl Node {
     /// Opens the node's log, recovers from it, and starts the node. Nodes that share `cache` share equal topologies.
     ///
@@ -283,177 +245,24 @@ impl Node {
         agent.set_condition(replica.condition());
 
         let mut node = Node {
-            run,
-            replica,
-            agent_at: agent.wake_at(),
-            agent,
-            witness,
-            lingering: BTreeMap::new(),
-            claim: None,
-            clock,
-            clock_watch: ClockWatch::new(now),
-            hints: Hints::new(config.hints),
-            hedge: config.resends.hedge,
-            resends: ResendBudget::new(config.resends.budget),
-            rng,
-            tasks: BTreeMap::new(),
-            timers: BTreeSet::new(),
-            update_queues: BTreeMap::new(),
-            shared_reads: SharedReads::default(),
-            procedures: Procedures::default(),
-            next_task: 0,
+            coordinator: Coordinator::new(config.resends),
+            control: ControlPlane::new(agent, witness),
+            handoff: HintedHandoff::new(config.hints),
+            local: Local::new(now, run, replica, clock, rng),
             late_answers: 0,
-            commits: GroupCommit::default(),
-            hint_check_at: Time::NEVER,
-            maintenance_at: Time::NEVER,
-            is_observed: false,
-            takes_rare_branches: false,
-            asks_all_once: false,
-            shares_clock: false,
-            outputs: Vec::new(),
         };
         node.update_claim();
-        node.schedule_sweep(now);
+        node.coordinator.schedule_sweep(now, &node.local);
         if recovered.newest.is_some_and(|newest| is_from_future(newest, now.wall)) {
-            node.watch_recovered_values(now);
+            node.local.clock_watch.watch_recovered_values(now, node.local.replica.store());
         }
         Ok((node, recovered))
     }
 
-    /// Turns on the events that only the observers of a simulation need.
-    pub fn observe(&mut self) {
-        self.is_observed = true;
-    }
-
-    /// Sets the sizes of pages, windows and merge steps.
-    pub fn set_limits(&mut self, limits: Limits) {
-        self.replica.set_limits(limits);
-        self.agent.set_limits(limits);
-        self.hints.window = limits.hint_window;
-    }
-
-    /// Syncs the log, and changes its policy. `boot` is the [boot id](NodeConfig::boot) with which the node has started.
-    ///
-    /// # Errors
-    /// The log has failed, now or earlier.
-    pub fn set_sync(&mut self, policy: SyncPolicy, boot: u128) -> Result<(), StorageError> {
-        let result = self.replica.set_sync(policy, boot);
-        self.update_claim();
-        result
-    }
-
-    /// Changes the number of values in the cache. Returns the number that it has evicted.
-    pub fn set_cache_entries(&mut self, entries: usize) -> usize {
-        self.replica.resize_cache(CacheLimit::Entries(entries))
-    }
-
-    /// Sets [`ResendOptions::hedge`] for later reads.
-    pub fn set_hedge(&mut self, hedge: Option<Duration>) {
-        self.hedge = hedge;
-    }
-
-    /// Makes the node take legal but rare branches at random, like FoundationDB's `BUGGIFY`. It treats a live replica
-    /// as dead, closes a nearly empty segment, or fires its election timer early.
-    pub fn set_rare_branches(&mut self, on: bool) {
-        self.takes_rare_branches = on;
-    }
-
-    /// Makes the node coordinate as the model of Bailis et al. assumes. It sends a read to all replicas, answers from
-    /// the first replies without waiting for a repair, and repeats no request. KV-5 does not hold then.
-    pub fn set_asks_all_once(&mut self, on: bool) {
-        self.asks_all_once = on;
-    }
-
-    /// Tells the node that all nodes read the same clock. Then a version that is ahead by any amount is from before a step
-    /// back, and must not hide a write.
-    pub fn share_clock(&mut self) {
-        self.shares_clock = true;
-    }
-
-    pub fn id(&self) -> NodeId {
-        self.replica.id()
-    }
-
-    pub fn run(&self) -> RunId {
-        self.run
-    }
-
-    pub fn replica(&self) -> &Replica {
-        &self.replica
-    }
-
-    pub fn agent(&self) -> &Agent {
-        &self.agent
-    }
-
-    pub fn hints(&self) -> &Hints {
-        &self.hints
-    }
-
-    pub fn hints_mut(&mut self) -> &mut Hints {
-        &mut self.hints
-    }
-
-    /// Stops the node, which loses its hints. Returns their final counts.
-    pub fn end(mut self) -> HintCounts {
-        self.hints.lose_all();
-        self.hints.counts()
-    }
-
-    /// Returns the number of replies that were dropped because they were for an earlier run of this node.
-    pub fn late_answers(&self) -> u64 {
-        self.late_answers
-    }
-
-    /// Issues the version of a clear: above all that the node has issued or heard of, also those from the future.
-    fn clear_version(&mut self, now: &Now) -> Version {
-        self.watch_clock(now);
-
-        // After a step back, this is where the clock notices that its last version is from the future.
-        self.clock.observe(now.wall, Version::ZERO);
-        // The margin is for other coordinators, which may just have gone above the latest version from the future.
-        let above = self.clock.future().map(|time| Version { time: time.plus(MAX_AHEAD), ..Version::ZERO });
-        self.clock.next_above(now.wall, above.unwrap_or(Version::ZERO))
-    }
-
-    /// Exchanges the node's pending outputs for `outputs`, which should be empty.
-    pub fn swap_outputs(&mut self, outputs: &mut Vec<NodeOutput>) {
-        std::mem::swap(&mut self.outputs, outputs);
-    }
-
-    /// Returns the monotonic time of the store's next maintenance.
-    pub fn maintenance_at(&self) -> Time {
-        self.maintenance_at
-    }
-
-    /// Returns the monotonic time at which [`Node::on_time`] is due.
-    pub fn wake_at(&self) -> Time {
-        let task_at = self.timers.first().map_or(Time::NEVER, |(at, _)| *at);
-        let task_at = task_at.min(self.shared_reads.wake_at()).min(self.procedures.wake_at());
-        self.agent_at.min(task_at).min(self.hint_check_at).min(self.maintenance_at).min(self.clock_watch.wake_at())
-    }
-
-    /// Runs the timers that are due.
-    pub fn on_time(&mut self, now: &Now) {
-        self.watch_clock(now);
-        self.expire_overdue(now);
-
-        if self.agent_at <= now.monotonic {
-            if self.takes_rare_branch(50) && !self.agent.election().is_leader() {
-                self.agent.campaign_soon(now.monotonic);
-            }
-            self.with_agent(now, |agent, now, random, out| agent.on_time(now, random, out));
-        }
-
-        self.wake_tasks(now);
-        self.wake_shared_reads(now);
-        self.wake_procedures(now);
-        if self.hint_check_at <= now.monotonic {
-            self.check_hints(now);
-        }
-        if self.maintenance_at <= now.monotonic {
-            self.maintain(now);
-        }
+    /// Starts a client's request. Exactly one [`NodeOutput::Answer`] or [`NodeOutput::Conclusion`] follows.
+    pub fn request(&mut self, now: &Now, operation: OperationId, request: ClientRequest) {
+        let (coordinator, mut cx) = self.split(now);
+        coordinator.request(&mut cx, operation, request);
     }
 
     /// Handles a message. Ignores one that is for another node.
@@ -463,48 +272,52 @@ impl Node {
         }
 
         // A `RolledBack` is handled even from a distrusted node, or two rolled-back nodes would exchange it for ever.
-        let is_distrusted = self.distrusts(&envelope);
+        let is_distrusted = self.control.distrusts(self.id(), &envelope);
         if is_distrusted && !matches!(envelope.body, Body::RolledBack { .. }) {
-            self.send(envelope.from, RequestId::Agent, Body::RolledBack { run: envelope.run });
+            self.local.send(envelope.from, RequestId::Agent, Body::RolledBack { run: envelope.run });
             return;
         }
 
-        if self.shuns(now, envelope.from) {
+        if self.control.shuns(now, self.id(), envelope.from) {
             return self.turn_away(now, *envelope);
         }
 
         let Envelope { from, run, wal, future, request_id, body, .. } = *envelope;
         if !is_distrusted && let Some(claim) = wal {
-            self.witness.observe(from, run, claim.synced);
+            self.control.witness.observe(from, run, claim.synced);
         }
 
         // The clock sees every version that arrives, so that a later write is newer than what was read before it.
-        self.watch_clock(now);
+        self.local.watch_clock(now);
         if let Some(time) = future {
-            self.clock.observe_time(now.wall, time);
+            self.local.clock.observe_time(now.wall, time);
         }
         if let Some(version) = body.version() {
-            self.clock.observe(now.wall, version);
+            self.local.clock.observe(now.wall, version);
         }
 
         // Each run numbers its tasks from 0, so an answer to an earlier run could count for an unrelated task.
-        let is_of_earlier_run = request_id.run().is_some_and(|run| run != self.run);
+        let is_of_earlier_run = request_id.run().is_some_and(|run| run != self.local.run());
         match (body, request_id) {
             (Body::Request(request), _) => self.serve(now, from, request_id, &request),
             (Body::Answer(_), _) if is_of_earlier_run => self.late_answers += 1,
             (Body::Answer(answer), RequestId::Task { task, attempt, sent, .. }) => {
-                self.resends.on_answer(now.monotonic, from, sent);
-                self.agent.on_client_answer(now.monotonic, from, sent);
-                self.on_late_confirmation(from, request_id, &answer);
-                self.on_task_answer(now, from, (task, attempt), answer);
+                self.control.on_client_reply(now, from, sent);
+                self.handoff.on_late_confirmation(&mut self.local, from, request_id, &answer);
+                let (coordinator, mut cx) = self.split(now);
+                coordinator.on_reply(&mut cx, from, (task, attempt), sent, answer);
             }
             (Body::Answer(answer), RequestId::Hint { id, sent, .. }) => {
-                self.on_hint_answer(now, from, (id, sent), answer)
+                let membership = self.control.agent().membership();
+                if let Some(newer) = self.handoff.on_reply(now, &mut self.local, membership, from, (id, sent), answer) {
+                    self.adopt(now, &newer);
+                    self.handoff.deliver(now, &mut self.local, self.control.agent().membership());
+                }
             }
             (Body::Answer(answer), RequestId::Change { change, id, .. }) => {
                 self.with_agent(now, |agent, now, _, out| agent.on_answer(now, (from, run), (change, id), answer, out));
             }
-            (Body::RolledBack { run }, _) if run == self.run => self.on_rolled_back(now, from),
+            (Body::RolledBack { run }, _) if run == self.local.run() => self.on_rolled_back(now, from),
             (Body::Answer(_), RequestId::Agent) | (Body::RolledBack { .. }, _) => {}
             (Body::Agent(message), _) => {
                 self.with_agent(now, |agent, now, random, out| agent.on_message(now, from, message, random, out));
@@ -515,24 +328,26 @@ impl Node {
     /// Passes a request to the replica. The reply leaves at once, or after the commit that it depends on.
     fn serve(&mut self, now: &Now, from: NodeId, id: RequestId, request: &Request) {
         // The pages that this request builds on went to an earlier run, and may have been lost with it.
-        if matches!(id, RequestId::Change { receiver: Some(run), .. } if run != self.run) {
-            return self.answer(from, id, Err(Refusal::Restarted));
+        if matches!(id, RequestId::Change { receiver: Some(run), .. } if run != self.local.run()) {
+            return self.local.reply(from, id, Err(Refusal::Restarted));
         }
 
-        let mut staged = self.replica.stage(now.wall, request);
+        let mut staged = self.local.replica.stage(now.wall, request);
         if let Ok(Staged { reply: Reply::Fenced { newest, .. }, .. }) = &mut staged {
-            *newest = self.clock.newest();
+            *newest = self.local.clock.newest();
         }
         let is_done = staged.is_ok();
         match staged {
-            Ok(Staged { reply, durability: Durability::None }) => self.answer(from, id, Ok(reply)),
-            Ok(Staged { reply, durability }) => self.commits.add(durability, Some(Deferred::Reply(from, id, reply))),
-            Err(refusal) => self.answer(from, id, Err(refusal)),
+            Ok(Staged { reply, durability: Durability::None }) => self.local.reply(from, id, Ok(reply)),
+            Ok(Staged { reply, durability }) => {
+                self.local.commits.add(durability, Some(Deferred::Reply(from, id, reply)))
+            }
+            Err(refusal) => self.local.reply(from, id, Err(refusal)),
         }
 
         if matches!(request, Request::Fence { .. }) {
             // Even a replica whose log has failed knows the new topology.
-            self.on_adopted(now);
+            self.control.on_adopted(now, &mut self.local, &mut self.handoff);
         } else if is_done {
             self.on_staged(now, id, request);
         }
@@ -543,39 +358,334 @@ impl Node {
         match (request, id) {
             (Request::Restored { .. }, RequestId::Change { change, .. }) => {
                 self.with_agent(now, |agent, now, random, out| agent.on_restored(now, change.term, random, out));
-                self.report_health();
+                self.control.report_health(&self.local);
             }
             // The replica may have dropped the last of its foreign data.
-            (Request::Discard { .. }, _) => self.report_health(),
-            _ => self.watch_new_values(now, request),
+            (Request::Discard { .. }, _) => self.control.report_health(&self.local),
+            _ => self.local.clock_watch.watch_new_values(now, request),
         }
     }
 
-    fn answer(&mut self, to: NodeId, request_id: RequestId, answer: Result<Reply, Refusal>) {
-        self.send(to, request_id, Body::Answer(answer));
+    /// Handles a message from a removed node, which is only told that it has been removed.
+    fn turn_away(&mut self, now: &Now, envelope: Envelope) {
+        if let Body::Agent(message) = envelope.body {
+            self.with_agent(now, |agent, now, _, out| agent.turn_away(now, envelope.from, message, out));
+        }
     }
 
-    fn send(&mut self, to: NodeId, request_id: RequestId, body: Body) {
-        self.outputs.push(NodeOutput::Send(Box::new(Envelope {
-            from: self.id(),
-            run: self.run,
-            wal: self.claim,
-            future: self.clock.future(),
-            to,
-            request_id,
-            body,
-        })));
+    /// Stops voting and serving, because `witness` has seen this node's log further than it is now.
+    fn on_rolled_back(&mut self, now: &Now, witness: NodeId) {
+        self.local.mark_rolled_back();
+        self.with_agent(now, |agent, now, _, out| agent.on_rolled_back(now, out));
+        self.control.report_health(&self.local);
+        self.local.emit(NodeEvent::RolledBack { witness });
+
+        // The running tasks may have counted the answers of this node's own replica.
+        let (coordinator, mut cx) = self.split(now);
+        coordinator.time_out_tasks(&mut cx);
     }
 
-    fn send_topology(&mut self, to: NodeId, request_id: RequestId) {
-        self.send(to, request_id, Body::Request(Request::Fence { topology: self.replica.topology() }));
+    /// Starts a commit if one is needed and none is running, and returns its durability. [`Node::commit`] ends it.
+    pub fn begin_commit(&mut self) -> Option<Durability> {
+        self.local.commits.begin()
     }
 
-    fn emit(&mut self, event: NodeEvent) {
-        self.outputs.push(NodeOutput::Event(event));
+    /// Ends the running commit: writes or syncs the log, and releases the deferred effects. If the log fails, the
+    /// replies become refusals. Returns `None` if no commit is running.
+    ///
+    /// It reads the `clock` after the disk is done: the timeouts of the released messages count from then.
+    pub fn commit(&mut self, clock: impl FnOnce() -> Now) -> Option<CommitResult> {
+        let (durability, mut effects) = self.local.commits.take_running()?;
+
+        // Persist before replying: no acknowledgement leaves until this returns.
+        let committed = self.local.replica.commit(durability);
+        self.update_claim();
+        let now = &clock();
+
+        let mut replies = 0;
+        for deferred in effects.drain(..) {
+            match (deferred, &committed) {
+                (Deferred::Reply(to, request_id, reply), _) => {
+                    replies += 1;
+                    self.local.reply(to, request_id, committed.clone().map(|()| reply));
+                }
+                // A node with a full disk announces its incarnation anyway. Otherwise the others would declare it dead,
+                // and nobody could read from it. If its next run takes the same incarnation, that run hears of this one
+                // and takes a higher. A vote never leaves before it is durable.
+                (Deferred::Agent(write), Ok(()))
+                | (Deferred::Agent(write @ DurableWrite::Incarnation(_)), Err(Refusal::ReadOnly)) => {
+                    self.with_agent(now, |agent, now, _, out| agent.on_durable(now, &write, out));
+                }
+                (Deferred::Agent(_), Err(_)) => {}
+            }
+        }
+        self.local.commits.finish(now, effects);
+        Some(CommitResult { durability, replies, failure: committed.err() })
     }
 
-    fn takes_rare_branch(&mut self, one_in: u64) -> bool {
-        self.takes_rare_branches && self.rng.below(one_in) == 0
+    /// Returns the monotonic time at which [`Node::on_time`] is due.
+    pub fn wake_at(&self) -> Time {
+        let local_at = self.maintenance_at().min(self.local.clock_watch.wake_at());
+        self.coordinator.wake_at().min(self.control.wake_at()).min(self.handoff.wake_at()).min(local_at)
+    }
+
+    /// Runs the timers that are due.
+    pub fn on_time(&mut self, now: &Now) {
+        let Node { coordinator, control, handoff, local, .. } = self;
+        local.watch_clock(now);
+        local.clock_watch.expire_overdue(now, local.replica.store(), &mut local.commits);
+        control.on_time(now, local, handoff);
+        coordinator.on_time(&mut Context { now, control, handoff, local });
+        handoff.on_time(now, local, control.agent().membership());
+
+        if local.commits.maintenance_at() <= now.monotonic {
+            local.maintain(now);
+            local.update_claim(control.agent().adopted());
+            coordinator.schedule_sweep(now, local);
+        }
+    }
+
+    /// Exchanges the node's pending outputs for `outputs`, which should be empty.
+    pub fn swap_outputs(&mut self, outputs: &mut Vec<NodeOutput>) {
+        self.local.swap_outputs(outputs);
+    }
+
+    /// Begins an operator's command, if this node leads. Returns the change that carries it out. An
+    /// [event](crate::protocol::agent::AgentEvent::ChangeEnded) with the same id reports its end.
+    ///
+    /// # Errors
+    /// After [`Rejection::NotLeader`] the caller may ask the leader. After [`Rejection::Electing`] and
+    /// [`Rejection::ChangeInProgress`] it may ask again. Only a forced removal can have had an effect: see
+    /// [`Decision`].
+    pub fn administer(&mut self, now: &Now, command: &AdminCommand) -> Result<(ChangeId, Change), Rejection> {
+        let view = ClusterView { agent: self.control.agent() };
+        match view.decide(now, &mut self.local, command)? {
+            Decision::Start(change) => Ok((self.lead(now, change.clone()), change)),
+            Decision::Appoint(voters) => {
+                self.with_agent(now, |agent, now, random, out| agent.appoint(now, voters, random, out));
+                Err(Rejection::Electing)
+            }
+            Decision::GiveUpOn(dead) => {
+                self.with_agent(now, |agent, now, _, out| agent.give_up_on(now, &dead, out));
+                Err(Rejection::ChangeInProgress { percent: self.view().percent_done() })
+            }
+        }
+    }
+
+    fn lead(&mut self, now: &Now, change: Change) -> ChangeId {
+        let committed = Arc::clone(self.agent().election().committed());
+        let id = self.agent().next_change();
+        self.with_agent(now, |agent, now, _, out| agent.lead(now, RingChange::new(committed, change, now), out));
+        id
+    }
+
+    /// Makes the replica adopt a committed topology. The log has it before any reply of that epoch leaves.
+    pub fn adopt(&mut self, now: &Now, topology: &Arc<Topology>) {
+        self.control.adopt(now, &mut self.local, &mut self.handoff, topology);
+    }
+
+    /// Starts an election at once. If all nodes start together, there is no leader to wait for.
+    pub fn hurry(&mut self, now: &Now) {
+        self.with_agent(now, |agent, now, _, _| agent.campaign_soon(now));
+    }
+
+    /// Tells the other nodes that this one is leaving.
+    pub fn leave(&mut self, now: &Now) {
+        self.with_agent(now, |agent, now, random, out| agent.leave(now, random, out));
+    }
+
+    /// Records `time` in the log, so that the next run continues after it.
+    pub fn note_clock(&mut self, time: Time) {
+        // The error is not lost: a failed log refuses every later request.
+        if let Ok(position) = self.local.replica.store().log_clock(time) {
+            self.local.commits.add(Durability::Policy(position), None);
+        }
+    }
+
+    /// Stops the node, which loses its hints. Returns their final counts.
+    pub fn end(mut self) -> HintCounts {
+        self.handoff.hints.lose_all();
+        self.handoff.hints.counts()
+    }
+
+    /// Borrows the coordinator separately from the layers below it.
+    fn split<'a>(&'a mut self, now: &'a Now) -> (&'a mut Coordinator, Context<'a>) {
+        let Node { coordinator, control, handoff, local, .. } = self;
+        (coordinator, Context { now, control, handoff, local })
+    }
+
+    /// Calls the agent, and carries out its effects.
+    fn with_agent(
+        &mut self,
+        now: &Now,
+        call: impl FnOnce(&mut Agent, Time, &mut dyn FnMut() -> u64, &mut AgentOutbox),
+    ) {
+        self.control.with_agent(now, &mut self.local, &mut self.handoff, call);
+    }
+
+    fn update_claim(&mut self) {
+        self.local.update_claim(self.control.agent().adopted());
+    }
+}
+
+/// Settings.
+impl Node {
+    /// Turns on the events that only the observers of a simulation need.
+    pub fn observe(&mut self) {
+        self.local.is_observed = true;
+    }
+
+    /// Sets the sizes of pages, windows and merge steps.
+    pub fn set_limits(&mut self, limits: Limits) {
+        self.local.replica.set_limits(limits);
+        self.control.set_limits(limits);
+        self.handoff.hints.window = limits.hint_window;
+    }
+
+    /// Syncs the log, and changes its policy. `boot` is the [boot id](NodeConfig::boot) with which the node has started.
+    ///
+    /// # Errors
+    /// The log has failed, now or earlier.
+    pub fn set_sync(&mut self, policy: SyncPolicy, boot: u128) -> Result<(), StorageError> {
+        let result = self.local.replica.set_sync(policy, boot);
+        self.update_claim();
+        result
+    }
+
+    /// Changes the number of values in the cache. Returns the number that it has evicted.
+    pub fn set_cache_entries(&mut self, entries: usize) -> usize {
+        self.local.replica.resize_cache(CacheLimit::Entries(entries))
+    }
+
+    /// Sets [`ResendOptions::hedge`] for later reads.
+    pub fn set_hedge(&mut self, hedge: Option<Duration>) {
+        self.coordinator.hedge = hedge;
+    }
+
+    /// Makes the node take legal but rare branches at random, like FoundationDB's `BUGGIFY`. It treats a live replica
+    /// as dead, closes a nearly empty segment, or fires its election timer early.
+    pub fn set_rare_branches(&mut self, on: bool) {
+        self.local.takes_rare_branches = on;
+    }
+
+    /// Makes the node coordinate as the model of Bailis et al. assumes. It sends a read to all replicas, answers from
+    /// the first replies without waiting for a repair, and repeats no request. KV-5 does not hold then.
+    pub fn set_asks_all_once(&mut self, on: bool) {
+        self.coordinator.asks_all_once = on;
+    }
+
+    /// Tells the node that all nodes read the same clock. Then a version that is ahead by any amount is from before a step
+    /// back, and must not hide a write.
+    pub fn share_clock(&mut self) {
+        self.local.clock_watch.is_shared = true;
+    }
+}
+
+/// Inspection, for status reports and checkers.
+impl Node {
+    pub fn id(&self) -> NodeId {
+        self.local.replica.id()
+    }
+
+    pub fn run(&self) -> RunId {
+        self.local.run()
+    }
+
+    pub fn replica(&self) -> &Replica {
+        &self.local.replica
+    }
+
+    pub fn agent(&self) -> &Agent {
+        self.control.agent()
+    }
+
+    pub fn hints(&self) -> &Hints {
+        &self.handoff.hints
+    }
+
+    pub fn hints_mut(&mut self) -> &mut Hints {
+        &mut self.handoff.hints
+    }
+
+    /// Returns the number of replies that were dropped because they were for an earlier run of this node.
+    pub fn late_answers(&self) -> u64 {
+        self.late_answers
+    }
+
+    /// Returns the monotonic time of the store's next maintenance.
+    pub fn maintenance_at(&self) -> Time {
+        self.local.commits.maintenance_at()
+    }
+
+    /// Returns the running tasks, the oldest first.
+    pub fn tasks(&self) -> impl Iterator<Item = &Task> {
+        self.coordinator.tasks()
+    }
+
+    /// Returns the task that would accept a reply with `request_id`.
+    pub fn task_of(&self, request_id: &RequestId) -> Option<&Task> {
+        let RequestId::Task { run, task, attempt, .. } = *request_id else { return None };
+        self.coordinator.task(task, attempt).filter(|_| run == self.run())
+    }
+
+    /// Returns the requests that have a task or a procedure, some more than once. Clean-up is [`OperationId::BACKGROUND`].
+    pub fn operations(&self) -> impl Iterator<Item = OperationId> {
+        self.coordinator.operations()
+    }
+
+    /// Returns `true` if the client of `operation` is still to get its answer.
+    pub fn owes_answer(&self, operation: OperationId) -> bool {
+        self.coordinator.owes_answer(operation)
+    }
+
+    /// Returns the marks that this node knows, its own among them. The runtime may save them for the next start.
+    pub fn witness(&self) -> Witness {
+        let mut witness = self.control.witness.clone();
+        if let Some(claim) = self.local.claim() {
+            witness.observe(self.id(), self.run(), claim.synced);
+        }
+        witness
+    }
+
+    /// Returns `true` if the node would not look at the content of this message.
+    pub fn ignores(&self, now: &Now, envelope: &Envelope) -> bool {
+        let is_gossip = matches!(envelope.body, Body::Agent(AgentMessage::Gossip { .. }));
+        self.control.distrusts(self.id(), envelope) || (!is_gossip && self.control.shuns(now, self.id(), envelope.from))
+    }
+
+    /// Returns the reason why this node cannot serve clients, or `None` if it can.
+    ///
+    /// Only the node's own state counts. Whether enough replicas are up depends on the key and the consistency level.
+    pub fn outage(&self) -> Option<NodeOutage> {
+        outage::outage(self.replica(), self.agent())
+    }
+
+    /// Returns what the `recovering` nodes wait for, as far as this node knows from gossip.
+    pub fn restore_wait(&self, recovering: &[NodeId]) -> RestoreWait {
+        outage::restore_wait(self.id(), self.agent(), recovering)
+    }
+
+    /// Returns true if the node is in its ring, and its join can no longer be aborted.
+    pub fn is_member(&self) -> bool {
+        outage::is_member(self.replica())
+    }
+
+    /// Returns the node that takes commands, as far as this one knows.
+    pub fn leader(&self) -> Option<NodeId> {
+        self.view().leader()
+    }
+
+    /// Like [`missing_voters`], as far as this node knows from gossip.
+    pub fn missing_voters(&self) -> BTreeSet<NodeId> {
+        self.view().missing_voters()
+    }
+
+    /// Returns the health of a member, as far as this node knows from gossip.
+    pub fn health_of(&self, now: &Now, node: NodeId) -> MemberHealth {
+        self.view().health_of(now, node)
+    }
+
+    fn view(&self) -> ClusterView<'_> {
+        ClusterView { agent: self.agent() }
     }
 }

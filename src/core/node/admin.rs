@@ -1,4 +1,4 @@
-//! Administration: [`Node::administer`] turns an operator's command into a [`Change`], which the leader then runs.
+//! Administration: [`ClusterView::decide`] turns an operator's command into a [`Change`], which the leader then runs.
 //!
 //! The rules for joining and leaving are free functions because they have three callers. The leader decides by what it
 //! knows from gossip. The operator of a simulated cluster tries them first on what it sees, as `plan` does. In the
@@ -8,10 +8,11 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Node, Now, list_page};
-use crate::protocol::agent::ChangeId;
+use super::local::Local;
+use super::{Now, Replica, list_page};
+use crate::protocol::agent::Agent;
 use crate::protocol::membership::MemberState;
-use crate::protocol::ring_change::{Change, RingChange};
+use crate::protocol::ring_change::Change;
 use crate::ring::Member;
 use crate::ring::topology::{Topology, founding_voters};
 use crate::types::sync::Arc;
@@ -225,67 +226,126 @@ pub fn appointment(
     Ok(founding_voters(&candidates))
 }
 
-impl Node {
-    /// Begins an operator's command, if this node leads. Returns the change that carries it out. An
-    /// [event](crate::protocol::agent::AgentEvent::ChangeEnded) with the same id reports its end.
-    ///
-    /// # Errors
-    /// After [`Rejection::NotLeader`] the caller may ask the leader. After [`Rejection::Electing`] and
-    /// [`Rejection::ChangeInProgress`] it may ask again. Only a forced removal can have had an effect: see
-    /// [`Node::appoint_voters`] and [`Node::unblock_change`].
-    pub fn administer(&mut self, now: &Now, command: &AdminCommand) -> Result<(ChangeId, Change), Rejection> {
-        self.require_leadership(now, command)?;
+/// What a node does about a command that it accepts.
+#[derive(Debug)]
+pub(super) enum Decision {
+    /// Lead this change.
+    Start(Change),
+    /// Propose these voters in place of a lost majority.
+    Appoint(Vec<NodeId>),
+    /// Let the running change, which can no longer abort, finish without these dead nodes.
+    GiveUpOn(BTreeSet<NodeId>),
+}
 
-        let committed = self.agent.election().committed();
+/// Applies the rules above to what one node knows from gossip and elections. Read-only, so a rejected command cannot
+/// affect the cluster.
+pub(super) struct ClusterView<'a> {
+    pub agent: &'a Agent,
+}
+
+impl ClusterView<'_> {
+    /// Decides what to do about `command`. `local` is mutable only because a clear takes a version from the clock.
+    pub(super) fn decide(&self, now: &Now, local: &mut Local, command: &AdminCommand) -> Result<Decision, Rejection> {
+        let election = self.agent.election();
+        if !election.is_leader() {
+            return self.decide_as_follower(now, &local.replica, command);
+        }
+
+        let committed = election.committed();
         let change = match command {
             AdminCommand::AddNode { label, weight, .. } => Change::Add(joiner(committed, label, *weight)?),
-            AdminCommand::RemoveNodes { labels, force } => self.removal(now, &self.members_named(labels)?, *force)?,
+            AdminCommand::RemoveNodes { labels, force } => {
+                self.removal(now, &local.replica, &self.members_named(labels)?, *force)?
+            }
             AdminCommand::Repair => Change::Repair,
-            AdminCommand::ClearData => Change::Clear(self.clear_version(now)),
+            AdminCommand::ClearData => Change::Clear(local.clear_version(now)),
             AdminCommand::Restart { .. } => return Err(Rejection::NeedsHost),
         };
         if let Change::ForceRemove(dead) = &change
-            && !self.agent.election().committed().record().can_abort()
+            && !committed.record().can_abort()
         {
-            return Err(self.unblock_change(now, dead));
+            if committed.record().loses_next_ring(dead) {
+                // This node is the only survivor, and only an appointment can take it back to the old ring.
+                return self.appointment(now, &local.replica, dead).map(Decision::Appoint);
+            }
+            return Ok(Decision::GiveUpOn(dead.clone()));
         }
-        Ok((self.change_ring(now, change.clone())?, change))
+
+        if self.agent.change().is_some() || !election.is_ready_to_propose() || committed.stage().is_some() {
+            return Err(Rejection::ChangeInProgress { percent: self.percent_done() });
+        }
+        Ok(Decision::Start(change))
     }
 
-    /// Lets a change that can no longer abort end without the `dead` nodes. Returns the reason why their removal cannot
-    /// begin yet.
-    fn unblock_change(&mut self, now: &Now, dead: &BTreeSet<NodeId>) -> Rejection {
-        if self.agent.election().committed().record().loses_next_ring(dead) {
-            // This node is all that is left. Only an appointment can take it back to the old ring.
-            return self.appoint_voters(now, dead).err().unwrap_or(Rejection::Electing);
-        }
-        self.with_agent(now, |agent, now, _, out| agent.give_up_on(now, dead, out));
-        Rejection::ChangeInProgress { percent: self.agent.change().map_or(0, |(_, running)| running.percent()) }
-    }
-
-    /// Checks that this node leads. If no node does, a forced removal prepares the election of one.
-    fn require_leadership(&mut self, now: &Now, command: &AdminCommand) -> Result<(), Rejection> {
-        if self.agent.election().is_leader() {
-            return Ok(());
-        }
-        // A node without a vote may know from old gossip a leader that has stepped down for lack of a majority.
-        if let Some(leader) = self.leader().filter(|_| self.missing_voters().is_empty()) {
+    /// A follower rejects every command, except a forced removal that has to restore a majority first.
+    fn decide_as_follower(&self, now: &Now, replica: &Replica, command: &AdminCommand) -> Result<Decision, Rejection> {
+        let has_majority = self.missing_voters().is_empty();
+        // A non-voter's gossip may still name a leader that has stepped down for lack of a majority.
+        if has_majority && let Some(leader) = self.leader() {
             return Err(Rejection::NotLeader(Some(leader)));
         }
 
-        if let AdminCommand::RemoveNodes { labels, force: true } = command {
-            self.appoint_voters(now, &self.members_named(labels)?)?;
-        } else if !self.missing_voters().is_empty() {
-            return Err(Rejection::NotLeader(None));
+        match command {
+            AdminCommand::RemoveNodes { labels, force: true } => {
+                self.appointment(now, replica, &self.members_named(labels)?).map(Decision::Appoint)
+            }
+            // An election is under way, or this node has just started and has not heard from the leader yet.
+            _ if has_majority => Err(Rejection::Electing),
+            _ => Err(Rejection::NotLeader(None)),
         }
-        // An election is under way, or this node has just started and has not heard from the leader yet.
-        Err(Rejection::Electing)
     }
 
-    /// Returns the node that takes commands, as far as this one knows.
-    pub fn leader(&self) -> Option<NodeId> {
-        // Gossip may still name a leader that has lost its vote since.
-        self.agent.leader().filter(|leader| !self.agent.has_lost_vote(*leader))
+    /// Returns the voters that this node should propose, so that the survivors can elect a leader to remove `leavers`.
+    ///
+    /// # Errors
+    /// - Those of [`removal`] and [`appointment`].
+    /// - [`Rejection::Electing`] if no appointment is needed, or while a survivor is suspected or at another epoch: it
+    ///   may be dead, or know a newer topology.
+    /// - [`Rejection::NotLeader`] if another survivor must make the appointment.
+    pub(super) fn appointment(
+        &self,
+        now: &Now,
+        replica: &Replica,
+        leavers: &BTreeSet<NodeId>,
+    ) -> Result<Vec<NodeId>, Rejection> {
+        let committed = self.agent.election().committed();
+        let is_forced = matches!(self.removal(now, replica, leavers, true)?, Change::ForceRemove(_));
+        let has_voters = self.missing_voters().is_empty() && !committed.record().loses_next_ring(leavers);
+        if !is_forced || has_voters {
+            return Err(Rejection::Electing);
+        }
+
+        let health = |node| self.health_of(now, node);
+        let voters = appointment(committed, leavers, &health)?;
+        let is_in_step =
+            |node| !health(node).is_suspect && self.agent.membership().self_report(node).epoch == committed.epoch();
+        if !committed.record().survivors(leavers).iter().all(|member| is_in_step(member.id)) {
+            return Err(Rejection::Electing);
+        }
+
+        // Only one survivor appoints, whichever is asked. Two could each commit a topology of their own.
+        if voters.first() != Some(&replica.id()) {
+            return Err(Rejection::NotLeader(voters.first().copied()));
+        }
+        Ok(voters)
+    }
+
+    /// Like [`removal`], with the health of the members as this node knows it from gossip.
+    fn removal(
+        &self,
+        now: &Now,
+        replica: &Replica,
+        leavers: &BTreeSet<NodeId>,
+        forced: bool,
+    ) -> Result<Change, Rejection> {
+        let committed = self.agent.election().committed();
+        let health = |node| self.health_of(now, node);
+        // The store's own count includes values that have expired.
+        let keys = || {
+            let (keys, _) = list_page(replica.store(), committed, TokenRange::ALL, None, usize::MAX, now.wall);
+            keys.iter().filter(|key| key.visible).count() as u64
+        };
+        removal(committed, leavers, forced, &health, keys)
     }
 
     /// Returns the members or joiners with these names: at least one.
@@ -309,20 +369,12 @@ impl Node {
         Ok(nodes)
     }
 
-    /// Like [`removal`], with the health of the members as this node knows it from gossip.
-    fn removal(&self, now: &Now, leavers: &BTreeSet<NodeId>, forced: bool) -> Result<Change, Rejection> {
-        let committed = self.agent.election().committed();
-        let health = |node| self.health_of(now, node);
-        // The store's own count includes values that have expired.
-        let keys = || {
-            let (keys, _) = list_page(self.replica.store(), committed, TokenRange::ALL, None, usize::MAX, now.wall);
-            keys.iter().filter(|key| key.visible).count() as u64
-        };
-        removal(committed, leavers, forced, &health, keys)
+    pub(super) fn leader(&self) -> Option<NodeId> {
+        // Gossip may still name a leader that has lost its vote since.
+        self.agent.leader().filter(|leader| !self.agent.has_lost_vote(*leader))
     }
 
-    /// Like [`missing_voters`], as far as this node knows from gossip.
-    pub fn missing_voters(&self) -> BTreeSet<NodeId> {
+    pub(super) fn missing_voters(&self) -> BTreeSet<NodeId> {
         let can_vote = |node| self.agent.membership().is_up(node) && !self.agent.has_lost_vote(node);
         let election = self.agent.election();
         let missing = missing_voters(&election.committed().record().voters, can_vote);
@@ -333,41 +385,7 @@ impl Node {
         }
     }
 
-    /// Prepares the forced removal of `leavers`. If most voters are missing, the first voter of the [`appointment`]
-    /// proposes it. The survivors then elect a leader, which can remove the nodes.
-    ///
-    /// It does nothing while a survivor is suspected or at another epoch: that survivor may be dead, or know a newer
-    /// topology. The caller tries again until there is a leader.
-    ///
-    /// # Errors
-    /// Those of [`removal`] and [`appointment`], and [`Rejection::NotLeader`] with the node to ask. The voters are
-    /// unchanged then.
-    pub(super) fn appoint_voters(&mut self, now: &Now, leavers: &BTreeSet<NodeId>) -> Result<(), Rejection> {
-        let committed = self.agent.election().committed();
-        let is_forced = matches!(self.removal(now, leavers, true)?, Change::ForceRemove(_));
-        let has_voters = self.missing_voters().is_empty() && !committed.record().loses_next_ring(leavers);
-        if !is_forced || has_voters {
-            return Ok(());
-        }
-
-        let health = |node| self.health_of(now, node);
-        let voters = appointment(committed, leavers, &health)?;
-        let is_in_step =
-            |node| !health(node).is_suspect && self.agent.membership().self_report(node).epoch == committed.epoch();
-        if !committed.record().survivors(leavers).iter().all(|member| is_in_step(member.id)) {
-            return Ok(());
-        }
-
-        // Only one survivor appoints, whichever is asked. Two could each commit a topology of their own.
-        if voters.first() != Some(&self.id()) {
-            return Err(Rejection::NotLeader(voters.first().copied()));
-        }
-        self.with_agent(now, |agent, now, random, out| agent.appoint(now, voters, random, out));
-        Ok(())
-    }
-
-    /// Returns the health of a member, as far as this node knows from gossip.
-    pub fn health_of(&self, now: &Now, node: NodeId) -> MemberHealth {
+    pub(super) fn health_of(&self, now: &Now, node: NodeId) -> MemberHealth {
         let membership = self.agent.membership();
         MemberHealth {
             is_up: membership.is_up(node),
@@ -378,19 +396,8 @@ impl Node {
         }
     }
 
-    /// Starts a change that the rules have allowed: the last step of [`Node::administer`].
-    ///
-    /// # Errors
-    /// [`Rejection::ChangeInProgress`] if another change is running, or the node is not ready to propose.
-    pub(super) fn change_ring(&mut self, now: &Now, change: Change) -> Result<ChangeId, Rejection> {
-        let committed = Arc::clone(self.agent.election().committed());
-        let percent = self.agent.change().map(|(_, running)| running.percent());
-        if percent.is_some() || !self.agent.election().is_ready_to_propose() || committed.stage().is_some() {
-            return Err(Rejection::ChangeInProgress { percent: percent.unwrap_or(0) });
-        }
-
-        let id = self.agent.next_change();
-        self.with_agent(now, |agent, now, _, out| agent.lead(now, RingChange::new(committed, change, now), out));
-        Ok(id)
+    /// Returns the progress of the change that this node leads, or 0 if there is none.
+    pub(super) fn percent_done(&self) -> u8 {
+        self.agent.change().map_or(0, |(_, running)| running.percent())
     }
 }

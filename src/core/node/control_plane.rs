@@ -1,94 +1,182 @@
-//! Connects the [`Agent`] to the rest of the node: carries out its effects, and tells it what the replica has adopted.
+//! The control plane: runs the [`Agent`] (gossip, leader election, ring changes), installs the topologies that it
+//! commits, and decides which peers to ignore.
+//!
+//! Two kinds of peer are ignored:
+//! - A *rolled-back* node has lost synced WAL records without noticing, for example in a restore from backup. Every
+//!   node acts as a [`Witness`]: it remembers how far each peer's WAL was synced, and notices if that goes backwards.
+//! - A *removed* node that is restarted may form a second cluster with a higher epoch, whose topology would replace
+//!   ours and could clear all keys. A node that has just left gets a grace period, because it still has clients to
+//!   serve and may be leading its own removal.
+
+use std::collections::BTreeMap;
 
 use super::commit::Deferred;
-use super::{Durability, Node, NodeEvent, Now};
+use super::hinted_handoff::HintedHandoff;
+use super::local::Local;
+use super::{Durability, NodeEvent, Now};
 use crate::protocol::agent::{Agent, AgentEvent, AgentOutbox, ChangeRequest, DurableWrite};
-use crate::protocol::envelope::{Body, RequestId};
+use crate::protocol::envelope::{Body, Envelope, RequestId};
 use crate::protocol::membership::MembershipEvent::{Refuted, Returned};
 use crate::protocol::message::Request;
+use crate::protocol::witness::Witness;
 use crate::ring::topology::Topology;
-use crate::types::Time;
 use crate::types::sync::Arc;
+use crate::types::{Duration, Limits, NodeId, Time};
 
-impl Node {
-    /// Starts an election at once. If all nodes start together, there is no leader to wait for.
-    pub fn hurry(&mut self, now: &Now) {
-        self.with_agent(now, |agent, now, _, _| agent.campaign_soon(now));
+/// The time for which a node that has left the ring may finish its work.
+pub const MAX_LINGER: Duration = Duration::from_secs(15);
+/// Of the joins that a node has missed, only the last few can have ended within that time.
+const MAX_MISSED_JOINS: usize = 8;
+
+/// A node's view of the cluster.
+#[derive(Debug)]
+pub(super) struct ControlPlane {
+    agent: Agent,
+    /// Caches the agent's next timer.
+    wake_at: Time,
+    pub witness: Witness,
+    /// Nodes that have just left the ring, each with the monotonic time at which its grace period ends.
+    lingering: BTreeMap<NodeId, Time>,
+}
+
+impl ControlPlane {
+    pub(super) fn new(agent: Agent, witness: Witness) -> ControlPlane {
+        ControlPlane { wake_at: agent.wake_at(), agent, witness, lingering: BTreeMap::new() }
     }
 
-    /// Tells the other nodes that this one is leaving.
-    pub fn leave(&mut self, now: &Now) {
-        self.with_agent(now, |agent, now, random, out| agent.leave(now, random, out));
+    pub(super) fn agent(&self) -> &Agent {
+        &self.agent
+    }
+
+    pub(super) fn set_limits(&mut self, limits: Limits) {
+        self.agent.set_limits(limits);
+    }
+
+    pub(super) fn wake_at(&self) -> Time {
+        self.wake_at
+    }
+
+    /// Runs the agent's timers, if they are due.
+    pub(super) fn on_time(&mut self, now: &Now, local: &mut Local, handoff: &mut HintedHandoff) {
+        if self.wake_at > now.monotonic {
+            return;
+        }
+        if local.takes_rare_branch(50) && !self.agent.election().is_leader() {
+            self.agent.campaign_soon(now.monotonic);
+        }
+        self.with_agent(now, local, handoff, |agent, now, random, out| agent.on_time(now, random, out));
+    }
+
+    /// Reports the latency of a client request, by which a running ring change paces itself.
+    pub(super) fn on_client_reply(&mut self, now: &Now, from: NodeId, sent: Time) {
+        self.agent.on_client_answer(now.monotonic, from, sent);
     }
 
     /// Calls the agent, and carries out its effects.
     pub(super) fn with_agent(
         &mut self,
         now: &Now,
+        local: &mut Local,
+        handoff: &mut HintedHandoff,
         call: impl FnOnce(&mut Agent, Time, &mut dyn FnMut() -> u64, &mut AgentOutbox),
     ) {
         let mut out = AgentOutbox::default();
-        call(&mut self.agent, now.monotonic, &mut || self.rng.next_u64(), &mut out);
-        self.agent_at = self.agent.wake_at();
+        call(&mut self.agent, now.monotonic, &mut || local.rng.next_u64(), &mut out);
+        self.wake_at = self.agent.wake_at();
 
         for write in out.writes {
             let logged = match &write {
-                DurableWrite::Ballot { ballot, .. } => self.replica.store().log_ballot(&ballot.encode()),
-                DurableWrite::Incarnation(incarnation) => self.replica.store().log_incarnation(*incarnation),
+                DurableWrite::Ballot { ballot, .. } => local.replica.store().log_ballot(&ballot.encode()),
+                DurableWrite::Incarnation(incarnation) => local.replica.store().log_incarnation(*incarnation),
             };
             // Synced under every policy before the agent acts on it. For an incarnation, see `Node::commit`.
             if logged.is_ok() || matches!(write, DurableWrite::Incarnation(_)) {
-                self.commits.add(Durability::Synced, Some(Deferred::Agent(write)));
+                local.commits.add(Durability::Synced, Some(Deferred::Agent(write)));
             }
         }
 
         for (to, message) in out.messages {
-            self.send(to, RequestId::Agent, Body::Agent(message));
+            local.send(to, RequestId::Agent, Body::Agent(message));
         }
 
         for event in out.events {
             if let AgentEvent::Committed(topology) = &event {
-                self.adopt(now, topology);
+                self.adopt(now, local, handoff, topology);
             }
             let is_back = matches!(event, AgentEvent::Membership(Returned { .. } | Refuted { .. }));
-            self.emit(NodeEvent::Agent(event));
+            local.emit(NodeEvent::Agent(event));
             // Hints go only to nodes that are believed alive, so some may be due now.
             if is_back {
-                self.deliver_hints(now);
+                handoff.deliver(now, local, self.agent.membership());
             }
         }
 
         for ChangeRequest { to, receiver, change, id, request } in out.requests {
-            self.send(to, RequestId::Change { run: self.run, change, id, receiver }, Body::Request(request));
+            local.send(to, RequestId::Change { run: local.run(), change, id, receiver }, Body::Request(request));
         }
     }
 
     /// Makes the replica adopt a committed topology. The log has it before any reply of that epoch leaves.
-    pub fn adopt(&mut self, now: &Now, topology: &Arc<Topology>) {
+    pub(super) fn adopt(
+        &mut self,
+        now: &Now,
+        local: &mut Local,
+        handoff: &mut HintedHandoff,
+        topology: &Arc<Topology>,
+    ) {
         // A new version at or below the last clear would count as deleted.
-        self.clock.observe(now.wall, topology.record().cleared_before);
-        if topology.epoch() > self.replica.topology_epoch() {
+        local.clock.observe(now.wall, topology.record().cleared_before);
+        if topology.epoch() > local.replica.topology_epoch() {
             // A replica whose log has failed refuses. Operations are planned with the new topology anyway.
-            if self.replica.stage(now.wall, &Request::Fence { topology: Arc::clone(topology) }).is_ok() {
-                self.commits.add(Durability::Synced, None);
+            if local.replica.stage(now.wall, &Request::Fence { topology: Arc::clone(topology) }).is_ok() {
+                local.commits.add(Durability::Synced, None);
             }
-            self.on_adopted(now);
+            self.on_adopted(now, local, handoff);
         }
     }
 
     /// Tells the agent and the hints about the replica's new topology.
-    pub(super) fn on_adopted(&mut self, now: &Now) {
-        self.emit(NodeEvent::Adopted);
-        let topology = self.replica.topology();
+    pub(super) fn on_adopted(&mut self, now: &Now, local: &mut Local, handoff: &mut HintedHandoff) {
+        local.emit(NodeEvent::Adopted);
+        let topology = local.replica.topology();
         self.note_leavers(now, &topology);
-        self.with_agent(now, |agent, now, random, out| agent.on_adopted(now, &topology, random, out));
+        self.with_agent(now, local, handoff, |agent, now, random, out| agent.on_adopted(now, &topology, random, out));
         self.witness.retain(|node| !self.agent.membership().is_removed(node));
-        self.redirect_hints();
-        self.report_health();
+        handoff.redirect(local);
+        self.report_health(local);
     }
 
     /// Passes the health of the replica's data to the agent, which gossips it to the leader.
-    pub(super) fn report_health(&mut self) {
-        self.agent.set_condition(self.replica.condition());
+    pub(super) fn report_health(&mut self, local: &Local) {
+        self.agent.set_condition(local.replica.condition());
+    }
+
+    /// Returns `true` if the sender has lost synced records and does not know it. Its messages are ignored.
+    pub(super) fn distrusts(&self, me: NodeId, envelope: &Envelope) -> bool {
+        let is_disproved = |claim| self.witness.disproves(envelope.from, envelope.run, claim);
+        envelope.from != me && envelope.wal.as_ref().is_some_and(is_disproved)
+    }
+
+    /// Returns `true` if `node` was removed, and has had its time to finish.
+    pub(super) fn shuns(&self, now: &Now, me: NodeId, node: NodeId) -> bool {
+        self.agent.adopted().has_removed(node)
+            && node != me
+            && self.lingering.get(&node).is_none_or(|until| now.monotonic >= *until)
+    }
+
+    /// Notes the nodes that leave with the `next` topology, which the agent has not adopted yet.
+    fn note_leavers(&mut self, now: &Now, next: &Topology) {
+        let last = self.agent.adopted();
+        if next.epoch() <= last.epoch() {
+            return;
+        }
+
+        self.lingering.retain(|_, until| now.monotonic < *until);
+        // A member that was away may have missed a whole join that was aborted. That joiner has clients too.
+        let first_missed = if last.nodes().is_empty() { next.record().next_node } else { last.record().next_node };
+        let missed = (first_missed.0..next.record().next_node.0).rev().take(MAX_MISSED_JOINS).map(NodeId);
+        let nodes = last.nodes().into_iter().map(|member| member.id).chain(missed);
+        let leavers = nodes.filter(|node| next.has_removed(*node));
+        self.lingering.extend(leavers.map(|node| (node, now.monotonic.plus(MAX_LINGER))));
     }
 }

@@ -1,432 +1,302 @@
-//! The coordinator: turns a client's request into an [`Operation`], and carries out its steps.
+//! The coordinator: turns a client request into an [`Operation`], and carries out the operation's steps.
 //!
-//! The plan and the operation make all decisions, with one exception. If the coordinator believes that too few
-//! replicas are alive, it sends nothing and fails the request at once (KV-6).
+//! The plan and the operation make every decision but one. If too few replicas are believed alive, the coordinator
+//! fails the request without sending anything, because no node may hold a write that was reported as failed (KV-6).
+//!
+//! Each operation runs as a [`Task`]. A plain get or put only takes the top row:
+//!
+//! ```text
+//! request --plan--> running ---quorum or deadline---> answered --drained--> removed
+//!    |                 | outvoted by an update          ^   ^
+//!    |                 v                                |   |
+//!    |              waiting for a shared read --result--+   |
+//!    |                 | a put that is still undecided      |
+//!    |                 v                                    |
+//!    +---update---> queued --first for its key--> updating -+
+//! ```
+//!
+//! A task can time out in any state. Once answered, it stays to collect late replies and leave hints. See [`updates`],
+//! [`shared_reads`] and [`transactions`] for everything beyond plain gets and puts.
 
-use super::{Node, NodeEvent, NodeOutput, Now};
+mod request;
+mod shared_reads;
+mod task;
+mod transactions;
+mod updates;
+
+pub use request::{ClientAnswer, ClientOp, ClientRequest};
+pub use task::Task;
+pub use transactions::SWEEP_EVERY;
+
+use super::control_plane::ControlPlane;
+use super::hinted_handoff::HintedHandoff;
+use super::local::Local;
+use super::{NodeEvent, NodeOutput, Now};
 use crate::protocol::envelope::{Body, OperationId, RequestId, TaskId};
 use crate::protocol::message::{Refusal, Reply};
 use crate::protocol::operation::{
-    Effect, Goal, MissingReplicas, NodeList, Operation, Outcome, RETRY_EVERY, Step, Unavailable, all_replicas,
-    believed_dead,
+    Effect, Goal, MissingReplicas, NodeList, Operation, Outcome, RETRY_EVERY, Step, Unavailable, believed_dead,
 };
-use crate::protocol::resends::SentRequests;
+use crate::protocol::quorum::{Tally, VoteResult};
+use crate::protocol::resends::{ResendBudget, ResendOptions};
 use crate::protocol::transaction::{StepFailure, StepSuccess};
-use crate::ring::topology::Need;
+use crate::ring::topology::{Need, Topology};
 use crate::types::sync::Arc;
-use crate::types::{
-    CacheMode, Duration, Entry, Epoch, Key, KeyChange, Level, NodeId, Replicas, Time, Transaction, TransactionId,
-    Value, Version,
-};
+use crate::types::{CacheMode, Duration, Entry, Key, NodeId, Time, Version};
+use request::PlanSummary;
+use shared_reads::SharedReads;
+use task::{ProcedureId, RunningTask, StepId, TaskOwner, Tasks};
+use transactions::{Next, Procedures};
+use updates::UpdateQueues;
 
-/// A client's request to a node.
-#[derive(Clone, Debug)]
-pub struct ClientRequest {
-    pub key: Key,
-    pub op: ClientOp,
-    /// The consistency level: how many replicas must answer.
-    pub level: Level,
-    /// The effect of a get on the replicas' caches.
-    pub cache: CacheMode,
-    /// The monotonic time at which the client gives up.
-    pub deadline: Time,
-}
-
-/// The action of a [`ClientRequest`].
-#[derive(Clone, Debug)]
-pub enum ClientOp {
-    /// Reads the key.
-    Get,
-    /// Writes `value`, or a tombstone for `None`. `expires` is a time of the clock [`Now::wall`].
-    Put { value: Option<Value>, expires: Option<Time> },
-    /// Reads the key, then writes a tombstone. The answer says whether the key existed.
-    Delete,
-    /// Runs an update, at a majority whatever the level. A value that it writes `expires` as for a put.
-    Change { change: KeyChange, expires: Option<Time> },
-    /// Runs a transaction, at a majority whatever the level. The request's key is not used.
-    Transaction(Arc<Transaction>),
-}
-
-impl ClientOp {
-    /// Returns `true` unless it only reads.
-    pub fn is_write(&self) -> bool {
-        match self {
-            ClientOp::Get => false,
-            ClientOp::Transaction(transaction) => !transaction.writes.is_empty(),
-            _ => true,
-        }
-    }
-
-    /// Returns the time that it may take, if a request for one key may take `timeout`.
-    pub fn timeout(&self, timeout: Duration) -> Duration {
-        if let ClientOp::Transaction(transaction) = self { transaction.timeout(timeout) } else { timeout }
-    }
-}
-
-/// The answer to a [`ClientRequest`].
-#[derive(Clone, Debug)]
-pub struct ClientAnswer {
-    pub operation: OperationId,
-    /// The outcome, or an error if the operation could not start.
-    pub outcome: Result<Outcome, Unavailable>,
-    pub key: Key,
-    pub level: Level,
-    /// Set for a put, a change, and a delete whose read has succeeded.
-    pub is_write: bool,
-    /// Set for a change, and for a put or a get that a ballot has outvoted.
-    pub is_update: bool,
-    /// The effect of an update that has succeeded.
-    pub effect: Option<Effect>,
-    /// The entry with its final version; `None` for a read, and for a write that could not start. For an update it is the
-    /// last entry that was sent, unless the update has failed.
-    pub written: Option<Entry>,
-    /// Set if a delete has found a value.
-    pub existed: bool,
-    /// The last plan.
-    pub planned: PlanSummary,
-    /// The replicas that have confirmed the write.
-    pub confirmed: NodeList,
-    /// The replicas for which a hint is kept.
-    pub hinted: NodeList,
-    /// The number of distinct versions that a read has seen.
-    pub versions_seen: usize,
-}
-
-/// The replicas with which an operation is planned.
-#[derive(Clone, Copy, Debug)]
-pub struct PlanSummary {
-    pub epoch: Epoch,
-    /// The key's replicas, in preference order.
-    pub replicas: Replicas,
-    /// The number of them that must answer.
-    pub needed: u8,
-    /// During a ring change, the replicas of both rings.
-    pub all_replicas: NodeList,
-}
-
-impl PlanSummary {
-    pub(super) fn new(epoch: Epoch, current: &Need, next: Option<&Need>) -> PlanSummary {
-        let all_replicas = all_replicas(current, next);
-        PlanSummary { epoch, replicas: current.replicas, needed: current.need, all_replicas }
-    }
-}
-
-/// The receiver of a task's result.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum TaskOwner {
-    Client,
-    /// The client of a delete whose read has found a value.
-    ClientOfExisting,
-    /// A procedure. Boxed, because most tasks have none.
-    Step(Box<StepId>),
-    /// The requests that wait for the [shared read](super::shared_reads) of the task's key.
-    SharedRead,
-}
-
-/// A procedure, and the number by which it knows one of its present steps.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct StepId {
-    pub procedure: ProcedureId,
-    pub number: usize,
-}
-
-/// The purpose of a procedure. At most one runs for each.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum ProcedureId {
-    Client(OperationId),
-    /// `key` is the first on which requests have met an intent. An older transaction must not share a procedure that `is_patient`.
-    Unblock {
-        transaction: TransactionId,
-        key: Key,
-        is_patient: bool,
-    },
-    Background,
-}
-
-/// The coordinator's record of one running operation. The fields that it shares with [`ClientAnswer`] end up there.
+/// The client requests that a node is coordinating.
 #[derive(Debug)]
-pub struct Task {
-    pub(super) id: TaskId,
-    operation: OperationId,
-    owner: TaskOwner,
-    pub(super) request: ClientRequest,
-    pub(super) started: Time,
-    pub(super) is_update: bool,
-    /// Set while a get or a put waits for a shared read.
-    pub(super) is_waiting: bool,
-    pub(super) written: Option<Entry>,
-    existed: bool,
-    pub(super) planned: PlanSummary,
-    pub(super) confirmed: NodeList,
-    hinted: NodeList,
-    /// Rises with each new version, and whenever a new plan drops the answers so far. Replies to an earlier attempt do
-    /// not count.
-    attempt: u8,
-    sent: SentRequests,
-    /// True if the last plan was made during a ring change.
-    is_in_ring_change: bool,
-    is_answered: bool,
-    pub(super) wake_at: Time,
+pub(super) struct Coordinator {
+    tasks: Tasks,
+    next_task: u64,
+    updates: UpdateQueues,
+    shared_reads: SharedReads,
+    procedures: Procedures,
+    resends: ResendBudget,
+    /// See [`ResendOptions::hedge`].
+    pub hedge: Option<Duration>,
+    /// See [`Node::set_asks_all_once`](super::Node::set_asks_all_once).
+    pub asks_all_once: bool,
 }
 
-impl Task {
-    /// Returns the id of the client's request.
-    pub fn operation(&self) -> OperationId {
-        self.operation
-    }
+/// The current time and the node's lower layers, lent to the coordinator for one call.
+pub(super) struct Context<'a> {
+    pub now: &'a Now,
+    pub control: &'a mut ControlPlane,
+    pub handoff: &'a mut HintedHandoff,
+    pub local: &'a mut Local,
+}
 
-    pub fn key(&self) -> &Key {
-        &self.request.key
-    }
-
-    /// Returns the key and the version of a write, or `None` for a read.
-    pub fn write(&self) -> Option<(&Key, Version)> {
-        self.written.as_ref().map(|entry| (self.key(), entry.version))
-    }
-
-    /// Returns `true` if the task has its result.
-    pub fn is_answered(&self) -> bool {
-        self.is_answered
-    }
-
-    /// Returns `true` if `node` has stored the write, or the read's repair.
-    pub fn has_confirmed(&self, node: NodeId) -> bool {
-        self.confirmed.contains(node)
-    }
-
-    /// Returns `true` if it does not end with the request that has caused it.
-    pub(super) fn is_clean_up(&self) -> bool {
-        match &self.owner {
-            TaskOwner::Client | TaskOwner::ClientOfExisting => false,
-            TaskOwner::Step(step) => !matches!(step.procedure, ProcedureId::Client(_)),
-            TaskOwner::SharedRead => true,
+impl Coordinator {
+    pub(super) fn new(options: ResendOptions) -> Coordinator {
+        Coordinator {
+            tasks: Tasks::default(),
+            next_task: 0,
+            updates: UpdateQueues::default(),
+            shared_reads: SharedReads::default(),
+            procedures: Procedures::default(),
+            resends: ResendBudget::new(options.budget),
+            hedge: options.hedge,
+            asks_all_once: false,
         }
     }
 
-    /// Starts a new attempt, for which the replies so far do not count.
-    pub(super) fn next_attempt(&mut self) {
-        self.attempt = self.attempt.wrapping_add(1);
-        self.confirmed = NodeList::NONE;
-        self.sent.next_attempt();
-    }
-
-    fn answer(
-        &self,
-        outcome: Result<Outcome, Unavailable>,
-        effect: Option<Effect>,
-        versions_seen: usize,
-    ) -> Box<ClientAnswer> {
-        Box::new(ClientAnswer {
-            operation: self.operation,
-            outcome,
-            key: self.request.key.clone(),
-            level: self.request.level,
-            is_write: matches!(self.request.op, ClientOp::Put { .. } | ClientOp::Change { .. }),
-            is_update: self.is_update,
-            effect,
-            written: self.written.clone(),
-            existed: self.existed,
-            planned: self.planned,
-            confirmed: self.confirmed,
-            hinted: self.hinted,
-            versions_seen,
-        })
-    }
-}
-
-impl Node {
-    /// Starts a client's request. Exactly one [`NodeOutput::Answer`] or [`NodeOutput::Conclusion`] follows.
-    pub fn request(&mut self, now: &Now, operation: OperationId, request: ClientRequest) {
-        self.watch_clock(now);
+    /// Starts a client request.
+    pub(super) fn request(&mut self, cx: &mut Context<'_>, operation: OperationId, request: ClientRequest) {
+        cx.local.watch_clock(cx.now);
         match &request.op {
             ClientOp::Transaction(transaction) => {
-                self.start_transaction(now, operation, Arc::clone(transaction), &request);
+                self.procedures.add_transaction(cx.now, cx.local, operation, Arc::clone(transaction), &request);
+                self.resume_procedure(cx, ProcedureId::Client(operation));
             }
-            _ => _ = self.start_task(now, operation, request, TaskOwner::Client, None),
+            _ => _ = self.start_task(cx, operation, request, TaskOwner::Client, None),
         }
     }
 
-    /// Returns the running tasks, the oldest first.
-    pub fn tasks(&self) -> impl Iterator<Item = &Task> {
-        self.tasks.values().flatten().map(|(task, _)| task.as_ref())
+    /// Handles a replica's reply to the request that one attempt of a task `sent`.
+    pub(super) fn on_reply(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: NodeId,
+        (id, attempt): (TaskId, u8),
+        sent: Time,
+        answer: Result<Reply, Refusal>,
+    ) {
+        self.resends.on_answer(cx.now.monotonic, from, sent);
+        // `drive` puts the task back, unless this answer ends it.
+        let Some((mut task, mut operation)) = self.tasks.take_if(id, |task| task.attempt == attempt) else { return };
+        if matches!(&answer, Ok(Reply::Stored { token, .. }) if *token == task.key().token()) {
+            task.confirmed.push(from);
+        }
+        if task.written.is_some() && !task.is_update {
+            let wall = cx.now.wall;
+            operation.set_horizon(if cx.local.clock_watch.is_shared { wall } else { cx.local.clock.horizon(wall) });
+        }
+        // After a pause, replies come before the timer. A delete would go on to write its tombstone with a new version,
+        // and so delete what was written after its client had given up.
+        if matches!(task.request.op, ClientOp::Delete) && !task.is_answered && cx.now.monotonic > task.request.deadline
+        {
+            operation.on_time(cx.now.monotonic);
+        } else {
+            operation.on_reply(from, answer);
+        }
+        self.drive(cx, task, operation, false);
     }
 
-    /// Returns the task that would accept a reply with `request_id`.
-    pub fn task_of(&self, request_id: &RequestId) -> Option<&Task> {
-        let RequestId::Task { run, task, attempt, .. } = request_id else { return None };
-        let (task, _) = self.tasks.get(task)?.as_ref()?;
-        (*run == self.run && *attempt == task.attempt).then_some(task)
+    pub(super) fn wake_at(&self) -> Time {
+        self.tasks.wake_at().min(self.shared_reads.wake_at()).min(self.procedures.wake_at())
+    }
+
+    /// Runs the timers that are due.
+    pub(super) fn on_time(&mut self, cx: &mut Context<'_>) {
+        while let Some((mut task, mut operation)) = self.tasks.take_due(cx.now) {
+            // Its replicas may have left with an aborted ring change, so that no refusal brings the new topology.
+            let is_outdated = !task.is_answered && task.planned.epoch < cx.local.replica.topology_epoch();
+            if is_outdated {
+                cx.adopt(&cx.local.replica.topology());
+                task.replan(cx.local, &mut operation);
+            }
+            operation.on_time(cx.now.monotonic);
+            let is_retry = !task.is_answered && !is_outdated;
+            self.drive(cx, task, operation, is_retry);
+        }
+
+        while let Some((operation, get)) = self.shared_reads.take_due(cx.now, &self.tasks, TaskId(self.next_task)) {
+            self.start_task(cx, operation, get, TaskOwner::SharedRead, None);
+        }
+        while let Some(id) = self.procedures.take_due(cx.now) {
+            self.resume_procedure(cx, id);
+        }
+        self.procedures.sweep_if_due(cx.now, cx.local);
+    }
+
+    /// Ends all tasks as if their deadlines had come.
+    pub(super) fn time_out_tasks(&mut self, cx: &mut Context<'_>) {
+        for (task, mut operation) in self.tasks.take_all() {
+            operation.on_time(task.request.deadline);
+            self.drive(cx, task, operation, false);
+        }
+    }
+
+    /// Schedules a sweep for abandoned transactions, if the store may hold any.
+    pub(super) fn schedule_sweep(&mut self, now: &Now, local: &Local) {
+        self.procedures.schedule_sweep(now, local);
+    }
+
+    pub(super) fn tasks(&self) -> impl Iterator<Item = &Task> {
+        self.tasks.iter()
+    }
+
+    /// Returns a task, unless it has moved on from `attempt`.
+    pub(super) fn task(&self, id: TaskId, attempt: u8) -> Option<&Task> {
+        let (task, _) = self.tasks.get(id)?;
+        (task.attempt == attempt).then_some(task)
+    }
+
+    pub(super) fn operations(&self) -> impl Iterator<Item = OperationId> {
+        let of_task = |task: &Task| if task.is_clean_up() { OperationId::BACKGROUND } else { task.operation() };
+        self.tasks().map(of_task).chain(self.procedures.operations())
+    }
+
+    pub(super) fn owes_answer(&self, operation: OperationId) -> bool {
+        self.procedures.serves(operation)
+            || self.tasks().any(|task| task.operation() == operation && !task.is_answered() && !task.is_clean_up())
+    }
+
+    #[cfg(test)]
+    pub(super) fn has_tasks(&self) -> bool {
+        !self.tasks.is_empty()
+    }
+
+    #[cfg(test)]
+    pub(super) fn has_queued_updates(&self) -> bool {
+        !self.updates.is_empty()
     }
 
     /// Starts a task. With a `goal` it is an update, whatever its request says. Returns `None` if it has no plan.
-    pub(super) fn start_task(
+    fn start_task(
         &mut self,
-        now: &Now,
+        cx: &mut Context<'_>,
         operation: OperationId,
         request: ClientRequest,
         owner: TaskOwner,
         goal: Option<Goal>,
     ) -> Option<TaskId> {
         let id = TaskId(self.next_task);
-        let existed = owner == TaskOwner::ClientOfExisting;
-        let mut task = Box::new(Task {
-            id,
-            operation,
-            owner,
-            sent: SentRequests::new(now.monotonic, request.deadline),
-            request,
-            started: now.monotonic,
-            is_update: false,
-            is_waiting: false,
-            written: None,
-            existed,
-            planned: PlanSummary { epoch: Epoch(0), replicas: Replicas::NONE, needed: 0, all_replicas: NodeList::NONE },
-            confirmed: NodeList::NONE,
-            hinted: NodeList::NONE,
-            attempt: 0,
-            is_in_ring_change: false,
-            is_answered: false,
-            wake_at: Time::NEVER,
-        });
+        let mut task = Box::new(Task::new(cx.now, id, operation, request, owner));
 
         let planned = match goal {
-            Some(goal) => self.plan_update(&mut task, goal).map(Box::new),
-            None => self.plan(now, &mut task),
+            Some(goal) => self.plan_update(cx, &mut task, goal).map(Box::new),
+            None => self.plan(cx, &mut task),
         };
         match planned {
             Ok(mut operation) => {
                 self.next_task += 1;
                 operation.heed_ballots();
-                self.drive(now, task, operation, false);
+                self.drive(cx, task, operation, false);
                 Some(id)
             }
             Err(unavailable) => {
-                self.refuse(now, &task, unavailable);
+                self.refuse(cx, &task, unavailable);
                 None
             }
         }
     }
 
-    /// Ends a task for which there is no plan.
-    pub(super) fn refuse(&mut self, now: &Now, task: &Task, unavailable: Unavailable) {
-        if task.owner == TaskOwner::SharedRead {
-            return self.share_refusal(now, task, unavailable);
-        }
-        self.deliver(now, &task.owner, task.answer(Err(unavailable), None, 0), Version::ZERO);
-    }
-
     /// Plans the task with this node's topology, and creates its operation.
-    fn plan(&mut self, now: &Now, task: &mut Task) -> Result<Box<Operation>, Unavailable> {
+    fn plan(&mut self, cx: &mut Context<'_>, task: &mut Task) -> Result<Box<Operation>, Unavailable> {
         let ClientRequest { key, op, level, cache, deadline } = task.request.clone();
-        let topology = self.replica.topology();
+        let topology = cx.local.replica.topology();
         task.is_in_ring_change = topology.stage().is_some();
 
         if let ClientOp::Change { change, expires } = op {
-            return self.plan_update(task, Goal::Change { change, expires }).map(Box::new);
+            return self.plan_update(cx, task, Goal::Change { change, expires }).map(Box::new);
         }
         if let ClientOp::Put { value, expires } = op {
             let plan = topology.write_plan(key.token(), level)?;
-            let absent = self.absent(&plan.current, plan.next.as_ref())?;
+            let absent = cx.absent(&plan.current, plan.next.as_ref())?;
             task.planned = PlanSummary::new(plan.epoch, &plan.current, plan.next.as_ref());
             // A version at or below the last clear would count as deleted.
-            let entry = self.assign_version(now, task, value, expires, topology.record().cleared_before);
-            return Ok(Box::new(Operation::put(plan, key, entry, absent, now.monotonic, deadline)));
+            let entry = task.assign_version(cx.now, cx.local, value, expires, topology.record().cleared_before);
+            return Ok(Box::new(Operation::put(plan, key, entry, absent, cx.now.monotonic, deadline)));
         }
 
         // A delete begins as a read too. `on_outcome` then starts its write.
         let cache = if op.is_write() { CacheMode::Peek } else { cache };
         let (plan, repair) = topology.read_and_repair_plans(key.token(), level)?;
-        let absent = self.absent(&plan.current, plan.next.as_ref())?;
+        let absent = cx.absent(&plan.current, plan.next.as_ref())?;
         task.planned = PlanSummary::new(plan.epoch, &plan.current, plan.next.as_ref());
-        let mut get = Box::new(Operation::get(plan, repair, key, cache, absent, now.monotonic, deadline));
-        get.hedge_after(now.monotonic, self.hedge);
+        let mut get = Box::new(Operation::get(plan, repair, key, cache, absent, cx.now.monotonic, deadline));
+        get.hedge_after(cx.now.monotonic, self.hedge);
         if self.asks_all_once {
             get.ask_all();
         }
         Ok(get)
     }
 
-    /// Returns the replicas that are believed dead. A suspect counts as alive, because it may still refute.
-    pub(super) fn absent(&mut self, current: &Need, next: Option<&Need>) -> Result<NodeList, Unavailable> {
-        let mut absent = believed_dead(current, next, |node| self.agent.membership().is_up(node))?;
-        for &node in current.replicas.as_slice() {
-            if self.takes_rare_branch(20) {
-                absent.push(node);
-            }
-        }
-        Ok(absent)
-    }
-
-    /// Gives the task's write a new version that is `above` another, and returns its entry.
-    fn assign_version(
-        &mut self,
-        now: &Now,
-        task: &mut Task,
-        value: Option<Value>,
-        expires: Option<Time>,
-        above: Version,
-    ) -> Entry {
-        // The clock may not have seen the node's own version of the key: copied entries do not pass through it.
-        let store = self.replica.store();
-        if let Ok(lookup) = store.version(store.epoch(), task.key())
-            && let Some(own) = lookup.found
-        {
-            self.clock.observe(now.wall, own);
-        }
-
-        let version = self.clock.next_above(now.wall, above);
-        let entry = Entry::new(value, version, expires);
-        self.note_entry(task, entry.clone());
-        entry
-    }
-
-    /// Notes the entry that a task is about to send.
-    fn note_entry(&mut self, task: &mut Task, entry: Entry) {
-        if self.is_observed {
-            self.emit(NodeEvent::Versioned {
-                // The entry of a step is not the one that the client has asked for.
-                operation: if matches!(task.owner, TaskOwner::Step(_) | TaskOwner::SharedRead) {
-                    OperationId::BACKGROUND
-                } else {
-                    task.operation
-                },
-                key: task.key().clone(),
-                entry: entry.clone(),
-                replicas: task.planned.all_replicas,
-            });
-        }
-        task.written = Some(entry);
+    /// Plans the update that a client has asked for.
+    fn plan_update(&mut self, cx: &mut Context<'_>, task: &mut Task, goal: Goal) -> Result<Operation, Unavailable> {
+        // This fails if there are no nodes, or too few for the level.
+        cx.local.replica.topology().write_plan(task.key().token(), task.request.level)?;
+        let plan = task.majority_plan(cx.local);
+        let absent = cx.absent(&plan.current, plan.next.as_ref())?;
+        Ok(self.updates.enqueue(task, plan, goal, absent))
     }
 
     /// Carries out the operation's steps. If it has to wait, puts the task (back) into `self.tasks`.
     ///
     /// `is_retry` says that its timer has fired for lack of an answer. The budget then decides which requests leave.
-    pub(super) fn drive(&mut self, now: &Now, mut task: Box<Task>, mut operation: Box<Operation>, mut is_retry: bool) {
+    fn drive(&mut self, cx: &mut Context<'_>, mut task: Box<Task>, mut operation: Box<Operation>, mut is_retry: bool) {
         loop {
             // A step may have replaced the operation.
-            operation.set_clocks(now.monotonic, now.wall);
-            let run = self.run;
-            let sent = now.monotonic;
-            let id = RequestId::Task { run, task: task.id, operation: task.operation, attempt: task.attempt, sent };
+            operation.set_clocks(cx.now.monotonic, cx.now.wall);
+            let run = cx.local.run();
+            let sent = cx.now.monotonic;
+            let id = RequestId::Task { run, task: task.id, operation: task.operation(), attempt: task.attempt, sent };
             let step = operation.poll();
             // Any other step begins a new round, whose requests are first ones.
             is_retry &= matches!(step, Step::Send { .. } | Step::SendTopology { .. } | Step::Hint { .. });
             match step {
                 Step::Send { to, request } => {
-                    if self.resends.admit(now.monotonic, &mut task.sent, to, request, is_retry) {
-                        self.send(to, id, Body::Request(request.clone()));
+                    if self.resends.admit(cx.now.monotonic, &mut task.sent, to, request, is_retry) {
+                        cx.local.send(to, id, Body::Request(request.clone()));
                     } else {
-                        operation.withhold(to, task.sent.next_try(now.monotonic));
+                        operation.withhold(to, task.sent.next_try(cx.now.monotonic));
                     }
                 }
-                Step::SendTopology { to } => self.send_topology(to, id),
+                Step::SendTopology { to } => cx.local.send_topology(to, id),
                 Step::Replan(topology) => {
-                    self.adopt(now, &topology);
-                    self.replan(&mut task, &mut operation);
+                    cx.adopt(&topology);
+                    task.replan(cx.local, &mut operation);
                 }
                 Step::NewVersion { above } => {
                     let Some(Entry { value, expires, .. }) = task.written.take() else { continue };
-                    let version = self.assign_version(now, &mut task, value, expires, above).version;
+                    let version = task.assign_version(cx.now, cx.local, value, expires, above).version;
                     operation.set_version(version);
                     // A late reply about the old version must not count for the new one.
                     task.next_attempt();
@@ -434,109 +304,42 @@ impl Node {
                 Step::Hint { target } => {
                     task.hinted.push(target);
                     let Some(entry) = task.written.clone() else { continue };
-                    self.keep_hint(now, (task.operation, (task.id, task.attempt)), target, task.key().clone(), entry);
+                    let put = (task.operation(), (task.id, task.attempt));
+                    cx.handoff.keep(cx.now, cx.local, put, target, task.key().clone(), entry);
                 }
                 Step::Outvoted(goal) if task.owner != TaskOwner::SharedRead => {
-                    *operation = self.await_shared_read(now, &mut task, goal);
+                    *operation = self.shared_reads.join(cx.now, cx.local, &mut task, goal);
                 }
-                Step::Outvoted(Goal::Get { ballot }) if self.read_again(now, &task, ballot) => {
-                    return self.forget(&task);
+                Step::Outvoted(Goal::Get { ballot })
+                    if self.shared_reads.read_again(cx.now, cx.local, &task, ballot) =>
+                {
+                    return self.tasks.remove(&task);
                 }
-                Step::Outvoted(goal) => *operation = self.continue_as_update(&mut task, goal),
-                Step::NewBallot { above } => self.prepare(now, &mut task, &mut operation, above),
-                Step::Propose(entry) => self.note_entry(&mut task, entry),
-                Step::Answer(outcome) => self.on_outcome(now, &mut task, outcome, &operation),
+                Step::Outvoted(goal) => *operation = self.updates.continue_as_update(cx.local, &mut task, goal),
+                Step::NewBallot { above } => task.prepare(cx.now, cx.local, &mut operation, above),
+                Step::Propose(entry) => task.note_entry(cx.local, entry),
+                Step::Answer(outcome) => self.on_outcome(cx, &mut task, outcome, &operation),
                 // Its deadline may be a minute away, and nobody needs the answers that are missing.
-                Step::Wait if task.is_answered && task.owner == TaskOwner::SharedRead => return self.forget(&task),
+                Step::Wait if task.is_answered && task.owner == TaskOwner::SharedRead => {
+                    return self.tasks.remove(&task);
+                }
                 Step::Wait => break,
-                Step::Drained => return self.forget(&task),
+                Step::Drained => return self.tasks.remove(&task),
             }
         }
 
         // A node that repeats no request has nothing to do before the deadline.
         let wanted = if self.asks_all_once { task.request.deadline } else { operation.wake_at() };
-        // A timer in the past fires in the next microsecond, so that time passes.
-        let wake_at = wanted.max(now.monotonic.plus(Duration::from_micros(1)));
-        // A timer that is already due stays: a reply in the same microsecond must not postpone it.
-        if task.wake_at > now.monotonic && task.wake_at != wake_at {
-            self.timers.remove(&(task.wake_at, task.id));
-            self.timers.insert((wake_at, task.id));
-            task.wake_at = wake_at;
-        }
-        self.tasks.insert(task.id, Some((task, operation)));
-    }
-
-    /// Removes the timer and the place of a task that has ended.
-    pub(super) fn forget(&mut self, task: &Task) {
-        self.timers.remove(&(task.wake_at, task.id));
-        self.tasks.remove(&task.id);
-    }
-
-    /// Returns the key of a running task and the replicas that it lacks, if it has waited for them for a while.
-    pub(super) fn stall_of(&self, now: &Now, id: TaskId) -> Option<(&Key, MissingReplicas)> {
-        let (task, operation) = self.tasks.get(&id)?.as_ref()?;
-        if task.is_waiting {
-            return Some((task.key(), self.stall_of_shared_read(now, task)?));
-        }
-        let missing = operation.missing().filter(|_| now.monotonic.since(task.started) >= RETRY_EVERY)?;
-        Some((task.key(), missing))
-    }
-
-    /// Runs the tasks whose timers are due.
-    pub(super) fn wake_tasks(&mut self, now: &Now) {
-        while let Some(&(at, id)) = self.timers.first()
-            && at <= now.monotonic
-        {
-            self.timers.pop_first();
-            let Some((mut task, mut operation)) = self.tasks.get_mut(&id).and_then(Option::take) else { continue };
-            task.wake_at = Time::NEVER;
-
-            // Its replicas may have left with an aborted ring change, so that no refusal brings the new topology.
-            let is_outdated = !task.is_answered && task.planned.epoch < self.replica.topology_epoch();
-            if is_outdated {
-                self.adopt(now, &self.replica.topology());
-                self.replan(&mut task, &mut operation);
-            }
-            operation.on_time(now.monotonic);
-            let is_retry = !task.is_answered && !is_outdated;
-            self.drive(now, task, operation, is_retry);
-        }
-    }
-
-    /// Ends all tasks as if their deadlines had come.
-    pub(super) fn time_out_tasks(&mut self, now: &Now) {
-        for (task, mut operation) in std::mem::take(&mut self.tasks).into_values().flatten() {
-            operation.on_time(task.request.deadline);
-            self.drive(now, task, operation, false);
-        }
-    }
-
-    pub(super) fn on_task_answer(&mut self, now: &Now, from: NodeId, to: (TaskId, u8), answer: Result<Reply, Refusal>) {
-        let (task_id, attempt) = to;
-        let Some(slot) = self.tasks.get_mut(&task_id) else { return };
-        // `drive` puts the task back, unless this answer ends it.
-        let Some((mut task, mut operation)) = slot.take_if(|(task, _)| task.attempt == attempt) else { return };
-        if matches!(&answer, Ok(Reply::Stored { token, .. }) if *token == task.key().token()) {
-            task.confirmed.push(from);
-        }
-        if task.written.is_some() && !task.is_update {
-            operation.set_horizon(if self.shares_clock { now.wall } else { self.clock.horizon(now.wall) });
-        }
-        // After a pause, replies come before the timer. A delete would go on to write its tombstone with a new version,
-        // and so delete what was written after its client had given up.
-        if matches!(task.request.op, ClientOp::Delete) && !task.is_answered && now.monotonic > task.request.deadline {
-            operation.on_time(now.monotonic);
-        } else {
-            operation.on_reply(from, answer);
-        }
-        self.drive(now, task, operation, false);
+        self.tasks.park(cx.now, (task, operation), wanted);
     }
 
     /// Passes a task's result on; or unblocks its request; or, after the read of a delete, starts to write its tombstone.
-    pub(super) fn on_outcome(&mut self, now: &Now, task: &mut Task, mut outcome: Outcome, operation: &Operation) {
+    fn on_outcome(&mut self, cx: &mut Context<'_>, task: &mut Task, mut outcome: Outcome, operation: &Operation) {
         task.is_answered = true;
         if task.is_update {
-            self.dequeue(now, task);
+            if let Some(next) = self.updates.dequeue(task) {
+                self.tasks.begin_update(cx.now, next);
+            }
             if let (ClientOp::Change { change, .. }, Some(Effect::Written { .. })) =
                 (&task.request.op, operation.effect())
             {
@@ -547,7 +350,7 @@ impl Node {
                     outcome = Outcome::Found { entry: task.written.clone(), acks, repaired: NodeList::NONE };
                 }
                 Outcome::Contended { .. } if task.is_waiting => {
-                    outcome = self.stall_of_shared_read(now, task).map_or(outcome, Outcome::Indeterminate);
+                    outcome = self.stall_of_shared_read(cx.now, task).map_or(outcome, Outcome::Indeterminate);
                 }
                 // The entries that it has sent only repeat the writes of others.
                 Outcome::Failed(_) | Outcome::Contended { may_have_written: false } => task.written = None,
@@ -556,7 +359,7 @@ impl Node {
         }
 
         if task.owner == TaskOwner::SharedRead {
-            return self.share_outcome(now, task, &outcome, operation);
+            return self.share_outcome(cx, task, &outcome, operation);
         }
 
         // A read below a majority promises no order, so it returns the old value.
@@ -565,24 +368,32 @@ impl Node {
             && task.owner == TaskOwner::Client
             && 2 * usize::from(task.planned.needed) > task.planned.replicas.len()
         {
-            return self.unblock(now, task.operation, &task.request, intent.transaction);
+            return self.procedures.unblock(cx.now, cx.local, task.operation(), &task.request, intent.transaction);
         }
 
         if let (ClientOp::Delete, Outcome::Found { entry, .. }) = (&task.request.op, &outcome) {
-            let existed = entry.as_ref().is_some_and(|entry| entry.visible(now.wall).is_some());
+            let existed = entry.as_ref().is_some_and(|entry| entry.visible(cx.now.wall).is_some());
             let tombstone = ClientRequest { op: ClientOp::Put { value: None, expires: None }, ..task.request.clone() };
             // The new task answers the client. It keeps the request's level and deadline.
             let owner = if existed { TaskOwner::ClientOfExisting } else { TaskOwner::Client };
-            self.start_task(now, task.operation, tombstone, owner, None);
+            self.start_task(cx, task.operation(), tombstone, owner, None);
             return;
         }
         let answer = task.answer(Ok(outcome), operation.effect().cloned(), operation.versions_seen());
-        self.deliver(now, &task.owner, answer, operation.floor());
+        self.deliver(cx, &task.owner, answer, operation.floor());
+    }
+
+    /// Ends a task for which there is no plan.
+    fn refuse(&mut self, cx: &mut Context<'_>, task: &Task, unavailable: Unavailable) {
+        if task.owner == TaskOwner::SharedRead {
+            return self.share_refusal(cx, task, unavailable);
+        }
+        self.deliver(cx, &task.owner, task.answer(Err(unavailable), None, 0), Version::ZERO);
     }
 
     /// Gives a task's answer to its owner. `floor` is that of a get that has found nothing.
-    fn deliver(&mut self, now: &Now, owner: &TaskOwner, answer: Box<ClientAnswer>, floor: Version) {
-        let TaskOwner::Step(step) = owner else { return self.outputs.push(NodeOutput::Answer(answer)) };
+    fn deliver(&mut self, cx: &mut Context<'_>, owner: &TaskOwner, answer: Box<ClientAnswer>, floor: Version) {
+        let TaskOwner::Step(step) = owner else { return cx.local.output(NodeOutput::Answer(answer)) };
         let or_missing = |entry: &Option<Entry>| entry.clone().unwrap_or(Entry::new(None, floor, None));
         let result = match &answer.outcome {
             Ok(Outcome::Found { entry, .. }) => Ok(StepSuccess { entry: or_missing(entry), has_written: false }),
@@ -594,43 +405,121 @@ impl Node {
         };
 
         let is_new_value = answer.written.as_ref().is_some_and(|entry| entry.id() == entry.version);
-        if self.is_observed && result.is_ok() && is_new_value && !answer.key.is_hidden() {
-            self.emit(NodeEvent::Applied(answer));
+        if cx.local.is_observed && result.is_ok() && is_new_value && !answer.key.is_hidden() {
+            cx.local.emit(NodeEvent::Applied(answer));
         }
-        self.on_step_result(now, step, result);
+        self.procedures.on_step_result(cx.now, step, result);
     }
 
-    /// Continues an operation under this node's topology.
-    fn replan(&mut self, task: &mut Task, operation: &mut Operation) {
-        let topology = self.replica.topology();
-        if task.is_update {
-            // Its next attempt takes the new plan.
-            task.planned.epoch = topology.epoch();
-            if task.is_waiting {
-                task.next_attempt();
+    /// Resumes a transaction's procedure, and starts the work that it asks for.
+    fn resume_procedure(&mut self, cx: &mut Context<'_>, id: ProcedureId) {
+        let timeout = self.procedures.wait_failure(&id, |task| self.stall_of(cx.now, task));
+        match self.procedures.resume(cx.now, cx.local, id.clone(), timeout) {
+            Next::Nothing => {}
+            Next::Retry(operation, request) => self.request(cx, operation, request),
+            Next::Steps(operation, steps) => {
+                let mut tasks = Vec::with_capacity(steps.len());
+                for (number, (request, goal)) in steps.into_iter().enumerate() {
+                    let owner = TaskOwner::Step(Box::new(StepId { procedure: id.clone(), number }));
+                    tasks.push(self.start_task(cx, operation, request, owner, goal));
+                }
+                self.procedures.on_steps_started(&id, tasks);
             }
-            operation.replan_update();
-            return self.emit(NodeEvent::Replanned(topology.epoch()));
         }
-        let token = task.key().token();
-        let level = task.request.level;
+    }
 
-        // A new epoch outside a ring change may be that of a restore, whose node has lost what it answered before.
-        let may_keep_answers = task.is_in_ring_change || topology.stage().is_some();
-        task.is_in_ring_change = topology.stage().is_some();
-
-        let has_kept_answers = if task.written.is_some() {
-            let plan = topology.next_write_plan(token, level);
-            task.planned = PlanSummary::new(plan.epoch, &plan.current, plan.next.as_ref());
-            operation.replan_put(plan, may_keep_answers)
-        } else {
-            let (plan, repair) = topology.next_read_and_repair_plans(token, level);
-            task.planned = PlanSummary::new(plan.epoch, &plan.current, plan.next.as_ref());
-            operation.replan_get(plan, repair, may_keep_answers)
-        };
-        if !has_kept_answers {
-            task.next_attempt();
+    /// Gives the `outcome` of a shared read's `task` to the requests that came before it.
+    fn share_outcome(&mut self, cx: &mut Context<'_>, task: &Task, outcome: &Outcome, operation: &Operation) {
+        for id in self.shared_reads.on_outcome(cx.now, task, outcome) {
+            let Some((mut waiting, idle)) = self.take_waiting(cx.now, id) else { continue };
+            if waiting.write().is_some() {
+                let found = if let Outcome::Found { entry, .. } = outcome { entry.as_ref() } else { None };
+                self.resume_put(cx, (waiting, idle), found);
+            } else {
+                self.tasks.remove(&waiting);
+                waiting.planned = task.planned;
+                self.on_outcome(cx, &mut waiting, outcome.clone(), operation);
+            }
         }
-        self.emit(NodeEvent::Replanned(topology.epoch()));
+        self.shared_reads.end_or_repeat(cx.now, &self.tasks, task);
+    }
+
+    /// Fails the gets of a shared read whose `task` could not start.
+    fn share_refusal(&mut self, cx: &mut Context<'_>, task: &Task, unavailable: Unavailable) {
+        for id in self.shared_reads.on_refusal(task) {
+            let Some((waiting, idle)) = self.take_waiting(cx.now, id) else { continue };
+            // A put cannot fail any more: replicas have its entry.
+            if waiting.write().is_some() {
+                self.resume_put(cx, (waiting, idle), None);
+            } else {
+                self.tasks.remove(&waiting);
+                self.refuse(cx, &waiting, unavailable);
+            }
+        }
+        self.shared_reads.end_or_repeat(cx.now, &self.tasks, task);
+    }
+
+    /// Takes a task that waits, unless its deadline has come: a delete must not go on to write after that.
+    fn take_waiting(&mut self, now: &Now, id: TaskId) -> Option<RunningTask> {
+        self.tasks.take_if(id, |task| task.request.deadline > now.monotonic)
+    }
+
+    /// Acknowledges a put that is, or is overwritten by, the entry that the shared read has `found`. Otherwise continues it
+    /// as an update.
+    fn resume_put(&mut self, cx: &mut Context<'_>, (mut task, mut operation): RunningTask, found: Option<&Entry>) {
+        task.is_waiting = false;
+        let plan = task.current_plan(cx.local);
+        let mut holders = Tally::joint(&plan.current, plan.next.as_ref());
+        for &node in task.confirmed.as_slice() {
+            holders.ack(node);
+        }
+
+        if let Some((_, version)) = task.write()
+            && let Some(found) = found.filter(|found| found.lineage.is_none() && found.version >= version)
+            && found.version.time <= cx.local.clock.horizon(cx.now.wall)
+            && holders.verdict() == VoteResult::Won
+        {
+            self.tasks.remove(&task);
+            let newer = (found.version > version).then_some(found.version);
+            let outcome = Outcome::Stored { version, acks: task.confirmed, newer };
+            return self.on_outcome(cx, &mut task, outcome, &operation);
+        }
+        if let Some(entry) = task.written.clone() {
+            *operation = self.updates.continue_as_update(cx.local, &mut task, Goal::Put(entry));
+        }
+        self.drive(cx, task, operation, false);
+    }
+
+    /// Returns the key of a running task and the replicas that it lacks, if it has waited for them for a while.
+    fn stall_of(&self, now: &Now, id: TaskId) -> Option<(&Key, MissingReplicas)> {
+        let (task, operation) = self.tasks.get(id)?;
+        if task.is_waiting {
+            return Some((task.key(), self.stall_of_shared_read(now, task)?));
+        }
+        let missing = operation.missing().filter(|_| now.monotonic.since(task.started) >= RETRY_EVERY)?;
+        Some((task.key(), missing))
+    }
+
+    /// Returns the replicas that keep the shared read of a `waiting` task from its end, if there are any.
+    fn stall_of_shared_read(&self, now: &Now, waiting: &Task) -> Option<MissingReplicas> {
+        let running = self.shared_reads.task_for(waiting)?;
+        self.stall_of(now, running).map(|(_, missing)| missing)
+    }
+}
+
+impl Context<'_> {
+    fn adopt(&mut self, topology: &Arc<Topology>) {
+        self.control.adopt(self.now, self.local, self.handoff, topology);
+    }
+
+    /// Returns the replicas that are believed dead. A suspect counts as alive, because it may still refute.
+    fn absent(&mut self, current: &Need, next: Option<&Need>) -> Result<NodeList, Unavailable> {
+        let mut absent = believed_dead(current, next, |node| self.control.agent().membership().is_up(node))?;
+        for &node in current.replicas.as_slice() {
+            if self.local.takes_rare_branch(20) {
+                absent.push(node);
+            }
+        }
+        Ok(absent)
     }
 }

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::Node;
+use super::Replica;
 use super::admin::missing_voters;
-use crate::protocol::agent::awaited_by;
+use crate::protocol::agent::{Agent, awaited_by};
 use crate::protocol::membership::DataHealth;
 use crate::ring::topology::{Stage, Topology};
 use crate::storage::StorageError;
@@ -119,51 +119,45 @@ impl RestoreWait {
     }
 }
 
-impl Node {
-    /// Returns the reason why this node cannot serve clients, or `None` if it can.
-    ///
-    /// Only the node's own state counts. Whether enough replicas are up depends on the key and the consistency level.
-    pub fn outage(&self) -> Option<NodeOutage> {
-        if let Some(failure) = self.replica.store().failure() {
-            Some(NodeOutage::Wal(failure))
-        } else if self.is_removed() {
-            Some(NodeOutage::Removed)
-        } else if self.agent.election().has_lost_vote() {
-            Some(NodeOutage::RolledBack(self.restore_wait(&[self.id()])))
-        } else if !self.is_member() {
-            Some(NodeOutage::Joining)
-        } else if self.replica.is_recovering() {
-            Some(NodeOutage::Recovering(self.restore_wait(&[self.id()])))
-        } else {
-            None
-        }
+pub(super) fn outage(replica: &Replica, agent: &Agent) -> Option<NodeOutage> {
+    let wait = || restore_wait(replica.id(), agent, &[replica.id()]);
+    if let Some(failure) = replica.store().failure() {
+        Some(NodeOutage::Wal(failure))
+    } else if is_removed(replica, agent) {
+        Some(NodeOutage::Removed)
+    } else if agent.election().has_lost_vote() {
+        Some(NodeOutage::RolledBack(wait()))
+    } else if !is_member(replica) {
+        Some(NodeOutage::Joining)
+    } else if replica.is_recovering() {
+        Some(NodeOutage::Recovering(wait()))
+    } else {
+        None
     }
+}
 
-    /// Returns what the `recovering` nodes wait for, as far as this node knows from gossip.
-    pub fn restore_wait(&self, recovering: &[NodeId]) -> RestoreWait {
-        let membership = self.agent.membership();
-        let health = |node| {
-            let report = membership.self_report(node);
-            // A node that has just started takes all others for up, also those that it has never heard.
-            let is_heard = node == self.id() || report.incarnation > 0;
-            (is_heard && membership.is_up(node)).then_some(report.condition)
-        };
-        RestoreWait::new(self.agent.election().committed(), recovering, &health)
-    }
+pub(super) fn restore_wait(me: NodeId, agent: &Agent, recovering: &[NodeId]) -> RestoreWait {
+    let membership = agent.membership();
+    let health = |node| {
+        let report = membership.self_report(node);
+        // A node that has just started takes all others for up, also those that it has never heard.
+        let is_heard = node == me || report.incarnation > 0;
+        (is_heard && membership.is_up(node)).then_some(report.condition)
+    };
+    RestoreWait::new(agent.election().committed(), recovering, &health)
+}
 
-    /// Returns true if the node is in its ring, and its join can no longer be aborted.
-    pub fn is_member(&self) -> bool {
-        let topology = self.replica.topology();
-        let me = self.id();
-        // A joining node is not among the members before the change ends, but from here on the change goes forward.
-        let is_late = matches!(topology.stage(), Some(Stage::ReadBoth | Stage::Retiring));
-        topology.record().members.iter().any(|member| member.id == me) || (is_late && topology.label(me).is_some())
-    }
+pub(super) fn is_member(replica: &Replica) -> bool {
+    let topology = replica.topology();
+    let me = replica.id();
+    // A joining node is not among the members before the change ends, but from here on the change goes forward.
+    let is_late = matches!(topology.stage(), Some(Stage::ReadBoth | Stage::Retiring));
+    topology.record().members.iter().any(|member| member.id == me) || (is_late && topology.label(me).is_some())
+}
 
-    fn is_removed(&self) -> bool {
-        let topology = self.replica.topology();
-        // A ring that has not given out this ID yet is older than the node's join, so it says nothing of a removal.
-        let is_out = self.id() < topology.record().next_node && topology.label(self.id()).is_none();
-        is_out || self.agent.membership().is_removed(self.id())
-    }
+fn is_removed(replica: &Replica, agent: &Agent) -> bool {
+    let topology = replica.topology();
+    // A ring that has not given out this ID yet is older than the node's join, so it says nothing of a removal.
+    let is_out = replica.id() < topology.record().next_node && topology.label(replica.id()).is_none();
+    is_out || agent.membership().is_removed(replica.id())
 }

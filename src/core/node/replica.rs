@@ -20,6 +20,7 @@ use crate::protocol::witness::{WalMark, Witness};
 use crate::ring::topology::{Topology, TopologyCache};
 use crate::storage::StorageError;
 use crate::storage::cache::CacheLimit;
+use crate::storage::directory::WalState;
 use crate::storage::disk::Disk;
 use crate::storage::store::{Lookup, PutResult, RecoveredState, Store, StoreOptions, StoreRefusal};
 use crate::storage::wal::{SyncPolicy, WalIdentity, WalPosition};
@@ -193,6 +194,16 @@ impl Replica {
     pub fn mark(&self) -> Option<WalMark> {
         let is_sound = !self.is_recovering() && self.has_synced_epoch();
         is_sound.then(|| WalMark { epoch: self.store.epoch(), sequence: self.store.synced_sequence() })
+    }
+
+    /// Syncs the log and returns its state. Returns `None` if the log has failed, because its end is unknown then.
+    pub fn synced_state(&self) -> Option<WalState> {
+        let store = self.store();
+        let topology = self.topology();
+        if store.failure().is_some() || store.sync().is_err() {
+            return None;
+        }
+        Some(WalState::new(topology.epoch(), &topology.encode(), store.synced_sequence()))
     }
 
     /// Compares a log that was just opened with the mark that `witness` has of it. If the log ends earlier, it records

@@ -5,11 +5,13 @@ mod guards;
 mod recovery;
 mod updates;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use proptest::prelude::*;
 
 use super::*;
+use crate::protocol::envelope::TaskId;
 use crate::protocol::operation::{Outcome, RETRY_EVERY, Unavailable};
 use crate::protocol::ring_change::{Change, ChangeOutcome};
 use crate::ring::Member;
@@ -293,7 +295,7 @@ impl Net {
 #[test]
 fn restart_never_reuses_version() {
     let mut net = Net::of(3, 1);
-    let (topology, now) = (net.node(1).replica.topology(), net.now());
+    let (topology, now) = (net.node(1).replica().topology(), net.now());
     let mut versions = BTreeSet::new();
     for value in ["1", "2", "3"] {
         net.begin_put(1, "apple", value, Level::Quorum);
@@ -381,14 +383,14 @@ fn restarted_node_receives_missed_writes() {
     assert_eq!(net.get(3, "late", Level::Quorum).as_deref(), Some("2"));
     net.advance(Duration::from_secs(10));
     let all = net.begin_put(1, "all", "3", Level::All);
-    let replicas = *net.node(1).replica.topology().replicas(Key::new("all").unwrap().token());
+    let replicas = *net.node(1).replica().topology().replicas(Key::new("all").unwrap().token());
     assert_eq!(net.await_answer(all), Err(Unavailable::TooFewAlive(Need { replicas, need: 3 })));
     assert!(net.put(1, "later", "4", Level::Quorum), "the dead is not waited for");
     let nothing = Arc::new(Topology::empty(3, 16));
     net.start(2, nothing, None);
     net.advance(Duration::from_secs(5));
     assert_eq!(["early", "late", "later"].map(|key| net.value(2, key)), ["1", "2", "4"].map(|v| Some(v.to_owned())));
-    assert!(net.nodes.values().all(|node| node.hints().is_empty() && node.tasks.is_empty()));
+    assert!(net.nodes.values().all(|node| node.hints().is_empty() && !node.coordinator.has_tasks()));
 }
 
 /// The node gossips an incarnation that is not on its disk. It does not vote, because a vote must be durable first.
@@ -440,7 +442,7 @@ fn power_loss_puts_node_in_recovery() {
 #[test]
 fn reply_to_previous_run_is_dropped() {
     let mut net = Net::of(3, 4);
-    let topology = net.node(1).replica.topology();
+    let topology = net.node(1).replica().topology();
     let first_replica = |key: &String| topology.replicas(Key::new(key).unwrap().token()).as_slice()[0];
     let mut keys = (0..).map(|number| format!("key{number}")).filter(|key| first_replica(key) == NodeId(2));
     let [wanted, other] = [keys.next().unwrap(), keys.next().unwrap()];
@@ -475,7 +477,7 @@ fn join_and_leave_under_load() {
     }
     net.start(4, Arc::new(Topology::empty(3, 16)), Some(1));
     net.change(Change::Add(member(4)));
-    assert_eq!(net.node(4).replica.topology().record().members.len(), 4);
+    assert_eq!(net.node(4).replica().topology().record().members.len(), 4);
     let leaver = NodeId(if net.leader() == 2 { 3 } else { 2 });
     net.change(Change::Remove(leaver));
     net.kill(leaver.0);
@@ -529,10 +531,18 @@ fn put_below_floor_takes_higher_version() {
     assert!(net.put(1, "apple", "1", Level::All));
 }
 
+/// Runs only the coordinator's timers, so that no gossip is sent.
+fn wake_coordinator(node: &mut Node, now: &Now) {
+    let (coordinator, mut cx) = node.split(now);
+    coordinator.on_time(&mut cx);
+}
+
 /// Returns what `node` wants to send, and drops its other outputs.
 fn take_messages(node: &mut Node) -> Vec<Envelope> {
     let message = |output| if let NodeOutput::Send(envelope) = output { Some(*envelope) } else { None };
-    node.outputs.drain(..).filter_map(message).collect()
+    let mut outputs = Vec::new();
+    node.swap_outputs(&mut outputs);
+    outputs.into_iter().filter_map(message).collect()
 }
 
 #[test]
@@ -553,12 +563,12 @@ fn lagging_clock_still_exceeds_floor() {
 fn put_retry_uses_newest_epoch() {
     let mut net = Net::of(3, 1);
     net.begin_put(1, "apple", "1", Level::Quorum);
-    let (now, mut record) = (net.now(), net.node(1).replica.topology().record().clone());
+    let (now, mut record) = (net.now(), net.node(1).replica().topology().record().clone());
     let node = net.node(1);
     record.epoch = Epoch(2);
     node.adopt(&now, &Arc::new(Topology::new(record)));
     take_messages(node);
-    node.wake_tasks(&Now { monotonic: now.monotonic.plus(RETRY_EVERY), ..now });
+    wake_coordinator(node, &Now { monotonic: now.monotonic.plus(RETRY_EVERY), ..now });
     let is_new = |sent: &Envelope| matches!(sent.body, Body::Request(Request::Put { epoch: Epoch(2), .. }));
     assert!(take_messages(node).iter().any(is_new));
 }
@@ -575,7 +585,7 @@ fn silent_replica_gets_few_resends() {
     take_messages(node);
     let mut resends = 0;
     for round in 1..20 {
-        node.wake_tasks(&Now { monotonic: now.monotonic.plus(RETRY_EVERY.times(round)), ..now });
+        wake_coordinator(node, &Now { monotonic: now.monotonic.plus(RETRY_EVERY.times(round)), ..now });
         resends += take_messages(node).iter().filter(|sent| sent.to == NodeId(2)).count();
     }
     assert_eq!(resends, 10 + 19, "the tokens, and a probe in each round");
@@ -598,7 +608,7 @@ fn restart_resumes_after_noted_time() {
     net.collect();
     net.kill(1);
     net.start(1, Arc::new(Topology::empty(3, 16)), None);
-    assert!(net.node(1).clear_version(&now).time >= noted);
+    assert!(net.node(1).local.clear_version(&now).time >= noted);
 }
 
 /// Recording the boot is the last step of a start.
@@ -633,9 +643,10 @@ fn hint_is_sent_when_replica_returns() {
 fn periodic_hint_delivery_survives_epoch_change() {
     let mut net = Net::of(3, 1);
     let (now, (key, entry)) = (net.now(), net.apple());
-    net.node(1).keep_hint(&now, (OperationId(1), (TaskId(1), 0)), NodeId(2), key, entry);
+    let node = net.node(1);
+    node.handoff.keep(&now, &mut node.local, (OperationId(1), (TaskId(1), 0)), NodeId(2), key, entry);
     net.advance(Hints::CHECK_EVERY.minus(Duration::from_micros(1)));
-    let (now, mut record) = (net.now(), net.node(2).replica.topology().record().clone());
+    let (now, mut record) = (net.now(), net.node(2).replica().topology().record().clone());
     record.epoch = Epoch(2);
     net.node(2).adopt(&now, &Arc::new(Topology::new(record)));
     net.advance(MOMENT);
@@ -646,7 +657,7 @@ impl Net {
     /// Has the leader carry it out; meanwhile every put succeeds.
     fn change(&mut self, change: Change) {
         let (now, leader) = (self.now(), self.leader());
-        self.node(leader).change_ring(&now, change).unwrap();
+        self.node(leader).lead(&now, change);
         let mut puts = 0;
         while self.ended.is_empty() {
             assert!(self.put(1, &format!("key{}", puts % 50), "new", Level::Quorum));
@@ -701,7 +712,7 @@ fn repair_uses_configured_digest_limit() {
         let mut net = Net::of(5, 1);
         net.nodes.values_mut().for_each(|node| node.set_limits(Limits { digest_ranges, ..Limits::DEFAULT }));
         let (leader, now) = (net.leader(), net.now());
-        net.node(leader).change_ring(&now, Change::Repair).unwrap();
+        net.node(leader).lead(&now, Change::Repair);
         net.advance(Duration::SECOND);
         let Some(ChangeOutcome::Complete(moved)) = net.ended.pop() else { panic!("the repair has not ended") };
         moved.compared.digests

@@ -4,7 +4,7 @@
 //! gives such a value a deadline by the monotonic clock, and then replaces it with a tombstone of its version.
 //!
 //! A deadline must never be early, because that destroys the value. The node knows a value's age only if all nodes
-//! [share a clock](Node::share_clock) that has run steadily from the write to the step. For any other value with a version
+//! [share a clock](super::Node::share_clock) that has run steadily from the write to the step. For any other value with a version
 //! from the future, the whole TTL starts over when the node learns of it.
 //!
 //! # Caveats
@@ -13,15 +13,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::commit::DISK_RETRY_AFTER;
-use super::{Durability, Node, Now};
-use crate::protocol::hlc::{MAX_AHEAD, is_above_future, is_from_future};
+use super::commit::{DISK_RETRY_AFTER, GroupCommit};
+use super::{Durability, Now};
+use crate::protocol::hlc::{HybridClock, MAX_AHEAD, is_above_future, is_from_future};
 use crate::protocol::message::Request;
+use crate::storage::store::Store;
 use crate::types::{Entry, Key, Time, Version};
 
 /// The readings of the clocks, and the values whose TTL the wall clock does not count.
 #[derive(Debug)]
 pub(super) struct ClockWatch {
+    /// Set if all nodes read the same wall clock.
+    pub is_shared: bool,
     last: Now,
     /// The time of the wall clock since which it has made no step.
     steady_since: Time,
@@ -33,12 +36,90 @@ pub(super) struct ClockWatch {
 
 impl ClockWatch {
     pub(super) fn new(now: &Now) -> ClockWatch {
-        ClockWatch { last: *now, steady_since: now.wall, deadlines: BTreeMap::new(), timers: BTreeSet::new() }
+        ClockWatch {
+            is_shared: false,
+            last: *now,
+            steady_since: now.wall,
+            deadlines: BTreeMap::new(),
+            timers: BTreeSet::new(),
+        }
     }
 
     /// Returns the monotonic time at which the next value expires.
     pub(super) fn wake_at(&self) -> Time {
         self.timers.first().map_or(Time::NEVER, |(at, _)| *at)
+    }
+
+    /// Compares the wall clock with the monotonic one. O(keys) if it was set back.
+    pub(super) fn check(&mut self, now: &Now, clock: &mut HybridClock, store: &Store, commits: &mut GroupCommit) {
+        let ClockWatch { last, steady_since, .. } = *self;
+        self.last = *now;
+
+        let expected = last.wall.plus(now.monotonic.since(last.monotonic));
+        if expected.0.abs_diff(now.wall.0) <= MAX_AHEAD.as_micros() {
+            return;
+        }
+
+        self.steady_since = now.wall;
+        // A step forward needs no deadlines: the wall clock still ends each value, only sooner.
+        if now.wall >= expected {
+            return;
+        }
+
+        // Other coordinators may have issued versions up to that time.
+        clock.observe_time(now.wall, expected);
+        for (key, version, expires) in store.expiring() {
+            let is_age_known =
+                self.is_shared && (steady_since..=expected).contains(&version.time) && !is_above_future(version);
+            if is_age_known {
+                self.set_deadline(&key, version, now.monotonic.plus(expires.since(expected)));
+            } else {
+                self.restart_ttl(now, &key, version, expires);
+            }
+        }
+        self.expire_overdue(now, store, commits);
+    }
+
+    /// Gives deadlines to the values with versions from the future that the log had at the start. O(keys).
+    pub(super) fn watch_recovered_values(&mut self, now: &Now, store: &Store) {
+        for (key, version, expires) in store.expiring() {
+            self.restart_ttl(now, &key, version, expires);
+        }
+    }
+
+    /// Gives deadlines to the values with versions from the future that a request has brought.
+    pub(super) fn watch_new_values(&mut self, now: &Now, request: &Request) {
+        let mut watch = |key, entry: &Entry| {
+            if let Some(expires) = entry.expires {
+                self.restart_ttl(now, key, entry.version, expires);
+            }
+        };
+        match request {
+            Request::Put { key, entry, .. } => watch(key, entry),
+            Request::Absorb { entries, .. } => {
+                for (key, entry) in entries {
+                    watch(key, entry);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Replaces the values whose deadlines have come with tombstones.
+    pub(super) fn expire_overdue(&mut self, now: &Now, store: &Store, commits: &mut GroupCommit) {
+        while self.wake_at() <= now.monotonic
+            && let Some((_, key)) = self.timers.pop_first()
+            && let Some((version, _)) = self.deadlines.remove(&key)
+        {
+            match store.expire_value(&key, version) {
+                Ok(Some(position)) => commits.add(Durability::Policy(position), None),
+                Err(_) if store.failure().is_none() => {
+                    self.set_deadline(&key, version, now.monotonic.plus(DISK_RETRY_AFTER));
+                }
+                // The error is not lost: a failed log refuses every later request.
+                Ok(None) | Err(_) => {}
+            }
+        }
     }
 
     /// Sets the deadline of a value, unless it has an earlier one, or a newer version has one.
@@ -59,81 +140,6 @@ impl ClockWatch {
             // The version may have been ahead of the clock that the TTL was added to.
             let ttl = expires.plus(MAX_AHEAD).since(version.time);
             self.set_deadline(key, version, now.monotonic.plus(ttl));
-        }
-    }
-}
-
-impl Node {
-    /// Compares the wall clock with the monotonic one. O(keys) if it was set back.
-    pub(super) fn watch_clock(&mut self, now: &Now) {
-        let ClockWatch { last, steady_since, .. } = self.clock_watch;
-        self.clock_watch.last = *now;
-
-        let expected = last.wall.plus(now.monotonic.since(last.monotonic));
-        if expected.0.abs_diff(now.wall.0) <= MAX_AHEAD.as_micros() {
-            return;
-        }
-
-        self.clock_watch.steady_since = now.wall;
-        // A step forward needs no deadlines: the wall clock still ends each value, only sooner.
-        if now.wall >= expected {
-            return;
-        }
-
-        // Other coordinators may have issued versions up to that time.
-        self.clock.observe_time(now.wall, expected);
-        for (key, version, expires) in self.replica.store().expiring() {
-            let is_age_known =
-                self.shares_clock && (steady_since..=expected).contains(&version.time) && !is_above_future(version);
-            if is_age_known {
-                self.clock_watch.set_deadline(&key, version, now.monotonic.plus(expires.since(expected)));
-            } else {
-                self.clock_watch.restart_ttl(now, &key, version, expires);
-            }
-        }
-        self.expire_overdue(now);
-    }
-
-    /// Gives deadlines to the values with versions from the future that the log had at the start. O(keys).
-    pub(super) fn watch_recovered_values(&mut self, now: &Now) {
-        for (key, version, expires) in self.replica.store().expiring() {
-            self.clock_watch.restart_ttl(now, &key, version, expires);
-        }
-    }
-
-    /// Gives deadlines to the values with versions from the future that a request has brought.
-    pub(super) fn watch_new_values(&mut self, now: &Now, request: &Request) {
-        let mut watch = |key, entry: &Entry| {
-            if let Some(expires) = entry.expires {
-                self.clock_watch.restart_ttl(now, key, entry.version, expires);
-            }
-        };
-        match request {
-            Request::Put { key, entry, .. } => watch(key, entry),
-            Request::Absorb { entries, .. } => {
-                for (key, entry) in entries {
-                    watch(key, entry);
-                }
-            }
-            _ => {}
-        }
-    }
-
-    /// Replaces the values whose deadlines have come with tombstones.
-    pub(super) fn expire_overdue(&mut self, now: &Now) {
-        while self.clock_watch.wake_at() <= now.monotonic
-            && let Some((_, key)) = self.clock_watch.timers.pop_first()
-            && let Some((version, _)) = self.clock_watch.deadlines.remove(&key)
-        {
-            let store = self.replica.store();
-            match store.expire_value(&key, version) {
-                Ok(Some(position)) => self.commits.add(Durability::Policy(position), None),
-                Err(_) if store.failure().is_none() => {
-                    self.clock_watch.set_deadline(&key, version, now.monotonic.plus(DISK_RETRY_AFTER));
-                }
-                // The error is not lost: a failed log refuses every later request.
-                Ok(None) | Err(_) => {}
-            }
         }
     }
 }

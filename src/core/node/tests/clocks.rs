@@ -1,6 +1,7 @@
 //! The clock of the machine is set back.
 
 use super::*;
+use crate::protocol::hlc::MAX_AHEAD;
 use crate::protocol::message::Origin;
 
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -39,7 +40,7 @@ fn later_write_wins_through_any_node() {
 fn small_step_hides_no_write() {
     let mut net = Net::of(5, 1);
     net.nodes.values_mut().for_each(Node::share_clock);
-    let replicas = *net.node(1).replica.topology().replicas(Key::new("apple").unwrap().token());
+    let replicas = *net.node(1).replica().topology().replicas(Key::new("apple").unwrap().token());
     let strangers: Vec<u32> = (1..=5).filter(|id| !replicas.contains(NodeId(*id))).collect();
     assert!(net.put(strangers[0], "apple", "before", Level::Quorum));
     net.beginning = net.beginning.minus(Duration::from_millis(300));
@@ -54,7 +55,7 @@ fn first_request_detects_clock_step() {
     let before = net.now().wall;
     net.set_clock_back();
     net.begin_get(1, "apple", Level::One);
-    assert_eq!(net.node(1).clock.future(), Some(before));
+    assert_eq!(net.node(1).local.clock.future(), Some(before));
 }
 
 #[test]
@@ -66,18 +67,18 @@ fn first_message_detects_clock_step() {
     net.set_clock_back();
     let now = net.now();
     net.node(1).receive(&now, Box::new(request));
-    assert_eq!(net.node(1).clock.future(), Some(before));
+    assert_eq!(net.node(1).local.clock.future(), Some(before));
 }
 
 /// The coordinator is no replica of the key, so only the replies to its read tell it the version.
 #[test]
 fn put_follows_earlier_read() {
     let mut net = Net::of(5, 1);
-    let replicas = *net.node(1).replica.topology().replicas(Key::new("apple").unwrap().token());
+    let replicas = *net.node(1).replica().topology().replicas(Key::new("apple").unwrap().token());
     let strangers: Vec<u32> = (1..=5).filter(|id| !replicas.contains(NodeId(*id))).collect();
     let now = net.now();
     let ahead = Version { time: now.wall.plus(Duration::from_millis(300)), ..Version::ZERO };
-    net.node(strangers[0]).clock.observe(now.wall, ahead);
+    net.node(strangers[0]).local.clock.observe(now.wall, ahead);
     assert!(net.put(strangers[0], "apple", "before", Level::Quorum));
     assert_eq!(net.get(strangers[1], "apple", Level::Quorum).as_deref(), Some("before"));
     assert!(net.put(strangers[1], "apple", "after", Level::Quorum));
@@ -90,10 +91,10 @@ fn clear_after_small_step_is_above_earlier_versions() {
     let mut net = Net::of(1, 1);
     let now = net.now();
     let ahead = Version { time: now.wall.plus(Duration::from_millis(300)), ..Version::ZERO };
-    net.node(1).clock.observe(now.wall, ahead);
+    net.node(1).local.clock.observe(now.wall, ahead);
     net.beginning = net.beginning.minus(Duration::from_millis(400));
     let now = net.now();
-    assert!(net.node(1).clear_version(&now) > ahead);
+    assert!(net.node(1).local.clear_version(&now) > ahead);
 }
 
 #[test]
@@ -158,7 +159,7 @@ fn copied_future_value_gets_deadline() {
         let older =
             Entry { version: Version { time: entry.version.time.minus(MOMENT), ..entry.version }, ..entry.clone() };
         for entry in [older.clone(), entry.clone(), entry, older] {
-            let (now, epoch, key) = (net.now(), net.node(1).replica.topology_epoch(), key.clone());
+            let (now, epoch, key) = (net.now(), net.node(1).replica().topology_epoch(), key.clone());
             let request = if is_page {
                 Request::Absorb { epoch, floors: Vec::new(), entries: vec![(key, entry)] }
             } else {
@@ -185,6 +186,6 @@ fn clear_covers_remote_future_versions() {
     net.advance(Duration::from_secs(5));
     let now = net.now();
     for node in net.nodes.values_mut() {
-        assert!(node.clear_version(&now).time > written, "{:?}", node.id());
+        assert!(node.local.clear_version(&now).time > written, "{:?}", node.id());
     }
 }

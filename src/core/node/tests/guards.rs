@@ -69,12 +69,16 @@ fn voters_are_appointed_only_without_majority() {
         dead.iter().for_each(|node| net.kill(*node));
         net.advance(DETECTION);
         let now = net.now();
-        let result = net.node(1).appoint_voters(&now, &leavers.iter().copied().map(NodeId).collect());
+        let node = net.node(1);
+        let voters = node.view().appointment(&now, node.replica(), &leavers.iter().copied().map(NodeId).collect());
+        if let Ok(voters) = voters.clone() {
+            node.with_agent(&now, |agent, now, random, out| agent.appoint(now, voters, random, out));
+        }
         net.advance(DETECTION);
-        result.map(|()| net.node(1).replica().topology().record().voters.len())
+        voters.map(|_| net.node(1).replica().topology().record().voters.len())
     };
-    assert_eq!(appoint(&[3], &[3]), Ok(3));
-    assert_eq!(appoint(&[2], &[1]), Ok(3), "a live node leaves without force");
+    assert_eq!(appoint(&[3], &[3]), Err(Rejection::Electing));
+    assert_eq!(appoint(&[2], &[1]), Err(Rejection::Electing), "a live node leaves without force");
     assert!(matches!(appoint(&[], &[3]), Err(Rejection::SurvivorDown { node: NodeId(2), .. })));
     assert_eq!(appoint(&[], &[2, 3]), Ok(1));
 }
@@ -225,7 +229,7 @@ fn only_its_target_ends_a_hint() {
     let mut net = Net::of(3, 1);
     let (now, (key, entry)) = (net.now(), net.apple());
     let node = net.node(1);
-    node.keep_hint(&now, (OperationId(1), (TaskId(1), 0)), NodeId(2), key.clone(), entry);
+    node.handoff.keep(&now, &mut node.local, (OperationId(1), (TaskId(1), 0)), NodeId(2), key.clone(), entry);
     let id = node.hints().counts().created;
     let mut is_kept_after = |from, answer: Result<Reply, Refusal>| {
         node.receive(
@@ -245,7 +249,7 @@ fn late_confirmation_ends_the_hint_of_its_put() {
     let mut net = Net::of(3, 1);
     let (now, (key, entry)) = (net.now(), net.apple());
     let node = net.node(1);
-    node.keep_hint(&now, (OperationId(1), (TaskId(7), 1)), NodeId(2), key.clone(), entry);
+    node.handoff.keep(&now, &mut node.local, (OperationId(1), (TaskId(7), 1)), NodeId(2), key.clone(), entry);
     let mut is_kept_after = |from, task, attempt, answer: Result<Reply, Refusal>| {
         let id =
             RequestId::Task { run: node.run(), task: TaskId(task), operation: OperationId(1), attempt, sent: Time(0) };

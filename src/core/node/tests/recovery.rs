@@ -30,7 +30,7 @@ impl Net {
     pub(super) fn join(&mut self, id: u32) {
         self.start(id, Arc::new(Topology::empty(3, 16)), Some(1));
         let (now, leader) = (self.now(), self.leader());
-        self.node(leader).change_ring(&now, Change::Add(member(id))).unwrap();
+        self.node(leader).lead(&now, Change::Add(member(id)));
         self.advance(Duration::from_secs(3));
     }
 
@@ -100,7 +100,7 @@ fn join_recopies_after_power_loss() {
     assert!(net.put(1, "apple", "1", Level::All));
     net.start(2, Arc::new(Topology::empty(3, 16)), Some(1));
     let now = net.now();
-    net.node(1).change_ring(&now, Change::Add(member(2))).unwrap();
+    net.node(1).lead(&now, Change::Add(member(2)));
     net.await_request(2, is_sync);
     net.lose_power(2);
     assert_eq!(net.value(2, "apple"), None, "the copy was not synced");
@@ -126,7 +126,7 @@ fn repair_does_not_trust_lost_tombstone() {
     assert!(net.value(2, "apple").is_some());
 
     let (now, leader) = (net.now(), net.leader());
-    net.node(leader).change_ring(&now, Change::Repair).unwrap();
+    net.node(leader).lead(&now, Change::Repair);
     net.hold_until(|_| false, |net| net.value(2, "apple").is_none());
     net.lose_power(2);
     assert!(net.value(2, "apple").is_some(), "the tombstone was not synced");
@@ -145,7 +145,7 @@ fn repair_does_not_trust_lost_tombstone() {
 fn lost_acknowledgement_does_not_count_after_restore() {
     for is_late in [false, true] {
         let mut net = Net::of(4, 8);
-        let topology = net.node(1).replica.topology();
+        let topology = net.node(1).replica().topology();
         let is_elsewhere = |key: &String| !topology.replicas(Key::new(key).unwrap().token()).contains(NodeId(4));
         let key = (0..).map(|number| format!("key{number}")).find(is_elsewhere).unwrap();
         let (now, put, op) = (net.now(), OperationId(1), ClientOp::Put { value: Some(b"1"[..].into()), expires: None });

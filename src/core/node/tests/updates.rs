@@ -127,7 +127,7 @@ fn clear_deletes_a_rewritten_value() {
     let mut net = Net::of(3, 1);
     net.store(1, rewritten(10, 30), Origin::Accept).unwrap();
     let (now, leader) = (net.now(), net.leader());
-    net.node(leader).change_ring(&now, Change::Clear(at(20))).unwrap();
+    net.node(leader).lead(&now, Change::Clear(at(20)));
     net.advance(Duration::from_millis(100));
     net.store(2, rewritten(10, 30), Origin::ReadRepair).unwrap();
     assert_eq!([1, 2].map(|id| net.value(id, "apple")), [None, None]);
@@ -232,5 +232,5 @@ fn queued_update_ends_at_its_deadline() {
     let [first, second] = [(); 2].map(|()| net.begin_increment(1));
     assert!(matches!(net.await_answer(first), Ok(Outcome::Failed(_))));
     assert_eq!(net.await_answer(second), Ok(Outcome::Contended { may_have_written: false }));
-    assert!(net.node(1).update_queues.is_empty());
+    assert!(!net.node(1).coordinator.has_queued_updates());
 }

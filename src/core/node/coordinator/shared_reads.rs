@@ -23,13 +23,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::coordinator::{ClientOp, ClientRequest, Task, TaskOwner};
-use super::{Node, NodeEvent, Now, RunningTask};
+use super::request::{ClientOp, ClientRequest};
+use super::task::{Task, Tasks};
+use crate::node::local::Local;
+use crate::node::{NodeEvent, Now};
 use crate::protocol::envelope::{OperationId, TaskId};
-use crate::protocol::operation::{Goal, MissingReplicas, NodeList, Operation, Outcome, Unavailable};
-use crate::protocol::quorum::{Tally, VoteResult};
-use crate::ring::topology::WritePlan;
-use crate::types::{CacheMode, Duration, Entry, Key, Level, Time, Version};
+use crate::protocol::operation::{Goal, NodeList, Operation, Outcome};
+use crate::types::{CacheMode, Duration, Key, Level, Time, Version};
 
 /// The shared reads of a node. Each has either a timer or a running task.
 #[derive(Debug, Default)]
@@ -65,14 +65,12 @@ impl SharedReads {
     pub(super) fn wake_at(&self) -> Time {
         self.timers.first().map_or(Time::NEVER, |(at, _)| *at)
     }
-}
 
-impl Node {
     /// Makes an outvoted task wait for the shared read of its key. Returns an operation that only keeps its deadline.
-    pub(super) fn await_shared_read(&mut self, now: &Now, task: &mut Task, goal: Goal) -> Operation {
-        self.emit(NodeEvent::Blocked(task.operation()));
+    pub(super) fn join(&mut self, now: &Now, local: &mut Local, task: &mut Task, goal: Goal) -> Operation {
+        local.emit(NodeEvent::Blocked(task.operation()));
         let id = read_id(&task.request);
-        let SharedReads { reads, timers } = &mut self.shared_reads;
+        let SharedReads { reads, timers } = self;
         if let Some(read) = reads.get_mut(&id) {
             read.waiting.push(task.id);
         } else if reads.len() < MAX_SHARED_READS {
@@ -93,18 +91,23 @@ impl Node {
 
         task.is_update = true;
         task.is_waiting = true;
-        Operation::update(self.current_plan(task), task.key().clone(), goal, NodeList::NONE, task.request.deadline)
+        Operation::update(task.current_plan(local), task.key().clone(), goal, NodeList::NONE, task.request.deadline)
     }
 
-    /// Starts the gets of the shared reads whose pauses are over.
-    pub(super) fn wake_shared_reads(&mut self, now: &Now) {
-        while self.shared_reads.wake_at() <= now.monotonic
-            && let Some((_, id)) = self.shared_reads.timers.pop_first()
+    /// Returns the get of the next shared read whose pause is over. The caller starts it as task `next_task`.
+    pub(super) fn take_due(
+        &mut self,
+        now: &Now,
+        tasks: &Tasks,
+        next_task: TaskId,
+    ) -> Option<(OperationId, ClientRequest)> {
+        while self.wake_at() <= now.monotonic
+            && let Some((_, id)) = self.timers.pop_first()
         {
-            let Some(read) = self.shared_reads.reads.get_mut(&id) else { continue };
+            let Some(read) = self.reads.get_mut(&id) else { continue };
             read.served.append(&mut read.waiting);
-            read.served.retain(|task| self.tasks.contains_key(task));
-            if let Some(Some((oldest, _))) = read.served.first().and_then(|task| self.tasks.get(task)) {
+            read.served.retain(|task| tasks.contains(*task));
+            if let Some((oldest, _)) = read.served.first().and_then(|task| tasks.get(*task)) {
                 read.operation = oldest.operation();
             }
 
@@ -113,17 +116,17 @@ impl Node {
             // The waiting gets have already counted as hits or misses.
             let request =
                 ClientRequest { key: id.0, op: ClientOp::Get, level: read.level, cache: CacheMode::Peek, deadline };
-            let operation = read.operation;
-            read.task = Some(TaskId(self.next_task));
-            self.start_task(now, operation, request, TaskOwner::SharedRead, None);
+            read.task = Some(next_task);
+            return Some((read.operation, request));
         }
+        None
     }
 
     /// Schedules another get for a shared read whose `task` was outvoted by `ballot`. Returns `false` if it has waited long enough, so
     /// that the task must continue as an update.
-    pub(super) fn read_again(&mut self, now: &Now, task: &Task, ballot: Version) -> bool {
+    pub(super) fn read_again(&mut self, now: &Now, local: &Local, task: &Task, ballot: Version) -> bool {
         let id = read_id(&task.request);
-        let Some(read) = self.shared_reads.reads.get_mut(&id) else { return false };
+        let Some(read) = self.reads.get_mut(&id) else { return false };
         read.round_trip = now.monotonic.since(task.started);
 
         if read.ballot.0 != ballot {
@@ -134,115 +137,51 @@ impl Node {
         let patience = |round_trips| read.round_trip.times(round_trips).max(MIN_PATIENCE).times(doubling);
         // A replica has a ballot for one round trip before the accept arrives.
         let is_abandoned = now.monotonic.since(read.ballot.1) >= patience(2);
-        let members = self.replica.topology().record().members.len() as u64;
+        let members = local.replica.topology().record().members.len() as u64;
         let waited = now.monotonic.since(read.outvoted_at);
         if is_abandoned || waited >= patience((members / 2).max(2)) {
             return false;
         }
-        self.shared_reads.timers.insert((now.monotonic.plus(waited.clamp(FIRST_PAUSE, MAX_PAUSE)), id));
+        self.timers.insert((now.monotonic.plus(waited.clamp(FIRST_PAUSE, MAX_PAUSE)), id));
         true
     }
 
-    /// Gives the `outcome` of a shared read's `task` to the requests that came before it.
-    pub(super) fn share_outcome(&mut self, now: &Now, task: &Task, outcome: &Outcome, operation: &Operation) {
-        let Some(read) = self.shared_reads.reads.get_mut(&read_id(&task.request)) else { return };
-        // The requests have their own deadlines, so they take no outcome that another try could improve.
-        let mut served = Vec::new();
+    /// Records the `outcome` of a shared read's `task`, and returns the requests that should receive it.
+    pub(super) fn on_outcome(&mut self, now: &Now, task: &Task, outcome: &Outcome) -> Vec<TaskId> {
+        let Some(read) = self.reads.get_mut(&read_id(&task.request)) else { return Vec::new() };
+        // The requests have their own deadlines, so they keep waiting if a retry could do better.
         match outcome {
             Outcome::Contended { .. } => read.defeats += 1,
             Outcome::Indeterminate(_) => read.round_trip = now.monotonic.since(task.started),
             _ => {
                 read.defeats = 0;
-                served = std::mem::take(&mut read.served);
+                return std::mem::take(&mut read.served);
             }
         }
-
-        for id in served {
-            let Some((mut waiting, idle)) = self.take_waiting(now, id) else { continue };
-            if waiting.write().is_some() {
-                let found = if let Outcome::Found { entry, .. } = outcome { entry.as_ref() } else { None };
-                self.resume_put(now, (waiting, idle), found);
-            } else {
-                self.forget(&waiting);
-                waiting.planned = task.planned;
-                self.on_outcome(now, &mut waiting, outcome.clone(), operation);
-            }
-        }
-        self.end_or_repeat(now, task);
+        Vec::new()
     }
 
-    /// Fails the gets of a shared read whose `task` could not start.
-    pub(super) fn share_refusal(&mut self, now: &Now, task: &Task, unavailable: Unavailable) {
-        let Some(read) = self.shared_reads.reads.get_mut(&read_id(&task.request)) else { return };
-        for id in std::mem::take(&mut read.served) {
-            let Some((waiting, idle)) = self.take_waiting(now, id) else { continue };
-            // A put cannot fail any more: replicas have its entry.
-            if waiting.write().is_some() {
-                self.resume_put(now, (waiting, idle), None);
-            } else {
-                self.forget(&waiting);
-                self.refuse(now, &waiting, unavailable);
-            }
-        }
-        self.end_or_repeat(now, task);
-    }
-
-    /// Takes a task that waits, unless its deadline has come: a delete must not go on to write after that.
-    fn take_waiting(&mut self, now: &Now, id: TaskId) -> Option<RunningTask> {
-        self.tasks.get_mut(&id)?.take_if(|(task, _)| task.request.deadline > now.monotonic)
-    }
-
-    /// Acknowledges a put that is, or is overwritten by, the entry that the shared read has `found`. Otherwise continues it
-    /// as an update.
-    fn resume_put(&mut self, now: &Now, (mut task, mut operation): RunningTask, found: Option<&Entry>) {
-        task.is_waiting = false;
-        let plan = self.current_plan(&mut task);
-        let mut holders = Tally::joint(&plan.current, plan.next.as_ref());
-        for &node in task.confirmed.as_slice() {
-            holders.ack(node);
-        }
-
-        if let Some((_, version)) = task.write()
-            && let Some(found) = found.filter(|found| found.lineage.is_none() && found.version >= version)
-            && found.version.time <= self.clock.horizon(now.wall)
-            && holders.verdict() == VoteResult::Won
-        {
-            self.forget(&task);
-            let newer = (found.version > version).then_some(found.version);
-            let outcome = Outcome::Stored { version, acks: task.confirmed, newer };
-            return self.on_outcome(now, &mut task, outcome, &operation);
-        }
-        if let Some(entry) = task.written.clone() {
-            *operation = self.continue_as_update(&mut task, Goal::Put(entry));
-        }
-        self.drive(now, task, operation, false);
-    }
-
-    /// Plans a waiting task anew. Confirmations from another epoch do not count: a replica may have been restored since.
-    fn current_plan(&self, task: &mut Task) -> WritePlan {
-        if task.planned.epoch != self.replica.topology_epoch() {
-            task.next_attempt();
-        }
-        self.majority_plan(task)
+    /// Returns the requests that were waiting for a shared read's `task`, which could not start.
+    pub(super) fn on_refusal(&mut self, task: &Task) -> Vec<TaskId> {
+        self.reads.get_mut(&read_id(&task.request)).map(|read| std::mem::take(&mut read.served)).unwrap_or_default()
     }
 
     /// Ends the shared read of `task`, unless a request still waits for it.
-    fn end_or_repeat(&mut self, now: &Now, task: &Task) {
+    pub(super) fn end_or_repeat(&mut self, now: &Now, tasks: &Tasks, task: &Task) {
         let id = read_id(&task.request);
-        let Some(read) = self.shared_reads.reads.get_mut(&id) else { return };
+        let Some(read) = self.reads.get_mut(&id) else { return };
         read.task = None;
-        if read.served.iter().chain(&read.waiting).any(|task| self.tasks.contains_key(task)) {
+        if read.served.iter().chain(&read.waiting).any(|task| tasks.contains(*task)) {
             read.outvoted_at = now.monotonic;
-            self.shared_reads.timers.insert((now.monotonic.plus(FIRST_PAUSE), id));
+            self.timers.insert((now.monotonic.plus(FIRST_PAUSE), id));
         } else {
-            self.shared_reads.reads.remove(&id);
+            self.reads.remove(&id);
         }
     }
 
-    /// Returns the replicas that keep the shared read of a `waiting` task from its end, if there are any.
-    pub(super) fn stall_of_shared_read(&self, now: &Now, waiting: &Task) -> Option<MissingReplicas> {
-        let running = self.shared_reads.reads.get(&read_id(&waiting.request))?.task?;
-        self.stall_of(now, running).map(|(_, missing)| missing)
+    /// Returns the latest task of the shared read that `waiting` has joined.
+    pub(super) fn task_for(&self, waiting: &Task) -> Option<TaskId> {
+        self.reads.get(&read_id(&waiting.request))?.task
     }
 }
 

@@ -1,0 +1,99 @@
+//! Client requests and their responses.
+
+use crate::protocol::envelope::OperationId;
+use crate::protocol::operation::{Effect, NodeList, Outcome, Unavailable, all_replicas};
+use crate::ring::topology::Need;
+use crate::types::sync::Arc;
+use crate::types::{CacheMode, Duration, Entry, Epoch, Key, KeyChange, Level, Replicas, Time, Transaction, Value};
+
+/// A client's request to a node.
+#[derive(Clone, Debug)]
+pub struct ClientRequest {
+    pub key: Key,
+    pub op: ClientOp,
+    /// The consistency level: how many replicas must answer.
+    pub level: Level,
+    /// The effect of a get on the replicas' caches.
+    pub cache: CacheMode,
+    /// The monotonic time at which the client gives up.
+    pub deadline: Time,
+}
+
+/// The action of a [`ClientRequest`].
+#[derive(Clone, Debug)]
+pub enum ClientOp {
+    /// Reads the key.
+    Get,
+    /// Writes `value`, or a tombstone for `None`. `expires` is a time of the clock [`Now::wall`](crate::node::Now::wall).
+    Put { value: Option<Value>, expires: Option<Time> },
+    /// Reads the key, then writes a tombstone. The answer says whether the key existed.
+    Delete,
+    /// Runs an update, at a majority whatever the level. A value that it writes `expires` as for a put.
+    Change { change: KeyChange, expires: Option<Time> },
+    /// Runs a transaction, at a majority whatever the level. The request's key is not used.
+    Transaction(Arc<Transaction>),
+}
+
+impl ClientOp {
+    /// Returns `true` unless it only reads.
+    pub fn is_write(&self) -> bool {
+        match self {
+            ClientOp::Get => false,
+            ClientOp::Transaction(transaction) => !transaction.writes.is_empty(),
+            _ => true,
+        }
+    }
+
+    /// Returns the time that it may take, if a request for one key may take `timeout`.
+    pub fn timeout(&self, timeout: Duration) -> Duration {
+        if let ClientOp::Transaction(transaction) = self { transaction.timeout(timeout) } else { timeout }
+    }
+}
+
+/// The answer to a [`ClientRequest`].
+#[derive(Clone, Debug)]
+pub struct ClientAnswer {
+    pub operation: OperationId,
+    /// The outcome, or an error if the operation could not start.
+    pub outcome: Result<Outcome, Unavailable>,
+    pub key: Key,
+    pub level: Level,
+    /// Set for a put, a change, and a delete whose read has succeeded.
+    pub is_write: bool,
+    /// Set for a change, and for a put or a get that a ballot has outvoted.
+    pub is_update: bool,
+    /// The effect of an update that has succeeded.
+    pub effect: Option<Effect>,
+    /// The entry with its final version; `None` for a read, and for a write that could not start. For an update it is the
+    /// last entry that was sent, unless the update has failed.
+    pub written: Option<Entry>,
+    /// Set if a delete has found a value.
+    pub existed: bool,
+    /// The last plan.
+    pub planned: PlanSummary,
+    /// The replicas that have confirmed the write.
+    pub confirmed: NodeList,
+    /// The replicas for which a hint is kept.
+    pub hinted: NodeList,
+    /// The number of distinct versions that a read has seen.
+    pub versions_seen: usize,
+}
+
+/// The replicas with which an operation is planned.
+#[derive(Clone, Copy, Debug)]
+pub struct PlanSummary {
+    pub epoch: Epoch,
+    /// The key's replicas, in preference order.
+    pub replicas: Replicas,
+    /// The number of them that must answer.
+    pub needed: u8,
+    /// During a ring change, the replicas of both rings.
+    pub all_replicas: NodeList,
+}
+
+impl PlanSummary {
+    pub(super) fn new(epoch: Epoch, current: &Need, next: Option<&Need>) -> PlanSummary {
+        let all_replicas = all_replicas(current, next);
+        PlanSummary { epoch, replicas: current.replicas, needed: current.need, all_replicas }
+    }
+}

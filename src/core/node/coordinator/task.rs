@@ -1,0 +1,353 @@
+//! A task is the coordinator's bookkeeping for one [`Operation`]: who gets the result, the current plan, and the
+//! version being written. [`Tasks`] holds the tasks that are waiting for a reply or a timer.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::request::{ClientAnswer, ClientOp, ClientRequest, PlanSummary};
+use crate::node::local::Local;
+use crate::node::{NodeEvent, Now};
+use crate::protocol::envelope::{OperationId, TaskId};
+use crate::protocol::operation::{Effect, NodeList, Operation, Outcome, Unavailable};
+use crate::protocol::resends::SentRequests;
+use crate::ring::topology::WritePlan;
+use crate::types::{Duration, Entry, Epoch, Key, Level, NodeId, Replicas, Time, TransactionId, Value, Version};
+
+/// The receiver of a task's result.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum TaskOwner {
+    Client,
+    /// The client of a delete whose read has found a value.
+    ClientOfExisting,
+    /// A procedure. Boxed, because most tasks have none.
+    Step(Box<StepId>),
+    /// The requests that wait for the [shared read](super::shared_reads) of the task's key.
+    SharedRead,
+}
+
+/// A procedure, and the number by which it knows one of its present steps.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct StepId {
+    pub procedure: ProcedureId,
+    pub number: usize,
+}
+
+/// The purpose of a procedure. At most one runs for each.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum ProcedureId {
+    Client(OperationId),
+    /// `key` is the first on which requests have met an intent. An older transaction must not share a procedure that `is_patient`.
+    Unblock {
+        transaction: TransactionId,
+        key: Key,
+        is_patient: bool,
+    },
+    Background,
+}
+
+/// The coordinator's record of one running operation. The fields that it shares with [`ClientAnswer`] end up there.
+#[derive(Debug)]
+pub struct Task {
+    pub(super) id: TaskId,
+    operation: OperationId,
+    pub(super) owner: TaskOwner,
+    pub(super) request: ClientRequest,
+    pub(super) started: Time,
+    pub(super) is_update: bool,
+    /// Set while a get or a put waits for a shared read.
+    pub(super) is_waiting: bool,
+    pub(super) written: Option<Entry>,
+    pub(super) existed: bool,
+    pub(super) planned: PlanSummary,
+    pub(super) confirmed: NodeList,
+    pub(super) hinted: NodeList,
+    /// Rises with each new version, and whenever a new plan drops the answers so far. Replies to an earlier attempt do
+    /// not count.
+    pub(super) attempt: u8,
+    pub(super) sent: SentRequests,
+    /// True if the last plan was made during a ring change.
+    pub(super) is_in_ring_change: bool,
+    pub(super) is_answered: bool,
+    wake_at: Time,
+}
+
+impl Task {
+    pub(super) fn new(now: &Now, id: TaskId, operation: OperationId, request: ClientRequest, owner: TaskOwner) -> Task {
+        let existed = owner == TaskOwner::ClientOfExisting;
+        Task {
+            id,
+            operation,
+            owner,
+            sent: SentRequests::new(now.monotonic, request.deadline),
+            request,
+            started: now.monotonic,
+            is_update: false,
+            is_waiting: false,
+            written: None,
+            existed,
+            planned: PlanSummary { epoch: Epoch(0), replicas: Replicas::NONE, needed: 0, all_replicas: NodeList::NONE },
+            confirmed: NodeList::NONE,
+            hinted: NodeList::NONE,
+            attempt: 0,
+            is_in_ring_change: false,
+            is_answered: false,
+            wake_at: Time::NEVER,
+        }
+    }
+
+    /// Returns the id of the client's request.
+    pub fn operation(&self) -> OperationId {
+        self.operation
+    }
+
+    pub fn key(&self) -> &Key {
+        &self.request.key
+    }
+
+    /// Returns the key and the version of a write, or `None` for a read.
+    pub fn write(&self) -> Option<(&Key, Version)> {
+        self.written.as_ref().map(|entry| (self.key(), entry.version))
+    }
+
+    /// Returns `true` if the task has its result.
+    pub fn is_answered(&self) -> bool {
+        self.is_answered
+    }
+
+    /// Returns `true` if `node` has stored the write, or the read's repair.
+    pub fn has_confirmed(&self, node: NodeId) -> bool {
+        self.confirmed.contains(node)
+    }
+
+    /// Returns `true` if it does not end with the request that has caused it.
+    pub(super) fn is_clean_up(&self) -> bool {
+        match &self.owner {
+            TaskOwner::Client | TaskOwner::ClientOfExisting => false,
+            TaskOwner::Step(step) => !matches!(step.procedure, ProcedureId::Client(_)),
+            TaskOwner::SharedRead => true,
+        }
+    }
+
+    /// Starts a new attempt, for which the replies so far do not count.
+    pub(super) fn next_attempt(&mut self) {
+        self.attempt = self.attempt.wrapping_add(1);
+        self.confirmed = NodeList::NONE;
+        self.sent.next_attempt();
+    }
+
+    pub(super) fn answer(
+        &self,
+        outcome: Result<Outcome, Unavailable>,
+        effect: Option<Effect>,
+        versions_seen: usize,
+    ) -> Box<ClientAnswer> {
+        Box::new(ClientAnswer {
+            operation: self.operation,
+            outcome,
+            key: self.request.key.clone(),
+            level: self.request.level,
+            is_write: matches!(self.request.op, ClientOp::Put { .. } | ClientOp::Change { .. }),
+            is_update: self.is_update,
+            effect,
+            written: self.written.clone(),
+            existed: self.existed,
+            planned: self.planned,
+            confirmed: self.confirmed,
+            hinted: self.hinted,
+            versions_seen,
+        })
+    }
+
+    /// Gives the task's write a new version that is `above` another, and returns its entry.
+    pub(super) fn assign_version(
+        &mut self,
+        now: &Now,
+        local: &mut Local,
+        value: Option<Value>,
+        expires: Option<Time>,
+        above: Version,
+    ) -> Entry {
+        // The clock may not have seen the node's own version of the key: copied entries do not pass through it.
+        let store = local.replica.store();
+        if let Ok(lookup) = store.version(store.epoch(), self.key())
+            && let Some(own) = lookup.found
+        {
+            local.clock.observe(now.wall, own);
+        }
+
+        let version = local.clock.next_above(now.wall, above);
+        let entry = Entry::new(value, version, expires);
+        self.note_entry(local, entry.clone());
+        entry
+    }
+
+    /// Notes the entry that a task is about to send.
+    pub(super) fn note_entry(&mut self, local: &mut Local, entry: Entry) {
+        if local.is_observed {
+            local.emit(NodeEvent::Versioned {
+                // The entry of a step is not the one that the client has asked for.
+                operation: if matches!(self.owner, TaskOwner::Step(_) | TaskOwner::SharedRead) {
+                    OperationId::BACKGROUND
+                } else {
+                    self.operation
+                },
+                key: self.key().clone(),
+                entry: entry.clone(),
+                replicas: self.planned.all_replicas,
+            });
+        }
+        self.written = Some(entry);
+    }
+
+    /// Continues an operation under this node's topology.
+    pub(super) fn replan(&mut self, local: &mut Local, operation: &mut Operation) {
+        let topology = local.replica.topology();
+        if self.is_update {
+            // Its next attempt takes the new plan.
+            self.planned.epoch = topology.epoch();
+            if self.is_waiting {
+                self.next_attempt();
+            }
+            operation.replan_update();
+            return local.emit(NodeEvent::Replanned(topology.epoch()));
+        }
+        let token = self.key().token();
+        let level = self.request.level;
+
+        // A new epoch outside a ring change may be that of a restore, whose node has lost what it answered before.
+        let may_keep_answers = self.is_in_ring_change || topology.stage().is_some();
+        self.is_in_ring_change = topology.stage().is_some();
+
+        let has_kept_answers = if self.written.is_some() {
+            let plan = topology.next_write_plan(token, level);
+            self.planned = PlanSummary::new(plan.epoch, &plan.current, plan.next.as_ref());
+            operation.replan_put(plan, may_keep_answers)
+        } else {
+            let (plan, repair) = topology.next_read_and_repair_plans(token, level);
+            self.planned = PlanSummary::new(plan.epoch, &plan.current, plan.next.as_ref());
+            operation.replan_get(plan, repair, may_keep_answers)
+        };
+        if !has_kept_answers {
+            self.next_attempt();
+        }
+        local.emit(NodeEvent::Replanned(topology.epoch()));
+    }
+
+    /// Begins an attempt of an update, with a ballot `above` a version and in the present epoch.
+    pub(super) fn prepare(&mut self, now: &Now, local: &mut Local, operation: &mut Operation, above: Version) {
+        // A ballot below what this node has would only cost a round.
+        let store = local.replica.store();
+        let own = store.version(store.epoch(), self.key()).ok().and_then(|lookup| lookup.found);
+        let known = own.unwrap_or(Version::ZERO).max(store.key_ballot(self.key()));
+        let cleared = local.replica.topology().record().cleared_before;
+        let ballot = local.clock.next_above(now.wall, above.max(known).max(cleared));
+
+        self.next_attempt();
+        operation.prepare(self.majority_plan(local), ballot);
+    }
+
+    /// Plans a round at the task's level, or at quorum if that level is no majority.
+    pub(super) fn majority_plan(&mut self, local: &Local) -> WritePlan {
+        let topology = local.replica.topology();
+        let plan_at = |level| topology.next_write_plan(self.key().token(), level);
+        let plan = Some(plan_at(self.request.level)).filter(WritePlan::is_majority);
+        let plan = plan.unwrap_or_else(|| plan_at(Level::Quorum));
+        self.planned = PlanSummary::new(plan.epoch, &plan.current, plan.next.as_ref());
+        plan
+    }
+
+    /// Plans a waiting task anew. Confirmations from another epoch do not count: a replica may have been restored since.
+    pub(super) fn current_plan(&mut self, local: &Local) -> WritePlan {
+        if self.planned.epoch != local.replica.topology_epoch() {
+            self.next_attempt();
+        }
+        self.majority_plan(local)
+    }
+}
+
+/// Boxed, because a map moves its entries and an operation takes about a kilobyte.
+pub(super) type RunningTask = (Box<Task>, Box<Operation>);
+
+/// The running tasks and their timers. A task has at most one timer, at its `wake_at`.
+///
+/// The coordinator takes a task out to drive it, then either [parks](Tasks::park) or [removes](Tasks::remove) it.
+#[derive(Debug, Default)]
+pub(super) struct Tasks {
+    /// A task that is taken out leaves `None` in its slot, which is cheaper than removing the slot for every reply.
+    slots: BTreeMap<TaskId, Option<RunningTask>>,
+    timers: BTreeSet<(Time, TaskId)>,
+}
+
+impl Tasks {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Task> {
+        self.slots.values().flatten().map(|(task, _)| task.as_ref())
+    }
+
+    pub(super) fn get(&self, id: TaskId) -> Option<&RunningTask> {
+        self.slots.get(&id)?.as_ref()
+    }
+
+    /// Returns `true` until the task is removed, even while it is taken out.
+    pub(super) fn contains(&self, id: TaskId) -> bool {
+        self.slots.contains_key(&id)
+    }
+
+    #[cfg(test)]
+    pub(super) fn is_empty(&self) -> bool {
+        self.slots.is_empty()
+    }
+
+    pub(super) fn wake_at(&self) -> Time {
+        self.timers.first().map_or(Time::NEVER, |(at, _)| *at)
+    }
+
+    pub(super) fn take_if(&mut self, id: TaskId, is_wanted: impl FnOnce(&Task) -> bool) -> Option<RunningTask> {
+        self.slots.get_mut(&id)?.take_if(|(task, _)| is_wanted(task))
+    }
+
+    /// Takes the next task whose timer is due.
+    pub(super) fn take_due(&mut self, now: &Now) -> Option<RunningTask> {
+        while let Some(&(at, id)) = self.timers.first()
+            && at <= now.monotonic
+        {
+            self.timers.pop_first();
+            if let Some((mut task, operation)) = self.slots.get_mut(&id).and_then(Option::take) {
+                task.wake_at = Time::NEVER;
+                return Some((task, operation));
+            }
+        }
+        None
+    }
+
+    pub(super) fn take_all(&mut self) -> Vec<RunningTask> {
+        std::mem::take(&mut self.slots).into_values().flatten().collect()
+    }
+
+    /// Stores a task until a reply arrives or the `wanted` time comes.
+    pub(super) fn park(&mut self, now: &Now, (mut task, operation): RunningTask, wanted: Time) {
+        // A timer in the past fires in the next microsecond, so that time passes.
+        let wake_at = wanted.max(now.monotonic.plus(Duration::from_micros(1)));
+        // A timer that is already due stays: a reply in the same microsecond must not postpone it.
+        if task.wake_at > now.monotonic && task.wake_at != wake_at {
+            self.timers.remove(&(task.wake_at, task.id));
+            self.timers.insert((wake_at, task.id));
+            task.wake_at = wake_at;
+        }
+        self.slots.insert(task.id, Some((task, operation)));
+    }
+
+    /// Starts an update that has reached the front of its queue.
+    pub(super) fn begin_update(&mut self, now: &Now, id: TaskId) {
+        let Some(Some((task, operation))) = self.slots.get_mut(&id) else { return };
+        operation.begin();
+        // A timer starts it. A call from here would nest as deep as the queue is long, if all deadlines have come.
+        self.timers.remove(&(task.wake_at, task.id));
+        task.wake_at = task.wake_at.min(now.monotonic.plus(Duration::from_micros(1)));
+        self.timers.insert((task.wake_at, task.id));
+    }
+
+    /// Removes the timer and the place of a task that has ended.
+    pub(super) fn remove(&mut self, task: &Task) {
+        self.timers.remove(&(task.wake_at, task.id));
+        self.slots.remove(&task.id);
+    }
+}

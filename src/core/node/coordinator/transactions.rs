@@ -1,0 +1,370 @@
+//! Runs the [procedures](crate::protocol::transaction) of transactions, each step as a task of this node.
+//!
+//! A procedure serves a client, or cleans up. Clean-up has no deadline, and its steps give way to rivals. It has two kinds:
+//!
+//! - It *unblocks* a key on which requests have met an intent. They share one procedure, and wait until their deadlines.
+//! - In the background it finishes what a commit has left, or *sweeps*: it finishes the transactions whose intents or records
+//!   have lain unchanged in this node's store for a while. One such procedure runs at a time.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use super::request::{ClientOp, ClientRequest};
+use super::task::{ProcedureId, StepId};
+use crate::node::local::Local;
+use crate::node::{NodeEvent, NodeOutput, Now};
+use crate::protocol::envelope::{OperationId, TaskId};
+use crate::protocol::operation::{Goal, MissingReplicas, Outcome};
+use crate::protocol::transaction::{
+    Blocker, Clocks, Conclusion, Demand, KeyStep, Phase, Procedure, StepFailure, StepResult, max_wait,
+};
+use crate::types::sync::Arc;
+use crate::types::{CacheMode, Duration, Key, Level, Time, Transaction, TransactionId, Version};
+
+/// The time between two sweeps. It is also the time for one step of clean-up, unless a client that waits allows more.
+pub const SWEEP_EVERY: Duration = Duration::from_secs(10);
+
+/// The running procedures of a node.
+#[derive(Debug, Default)]
+pub(super) struct Procedures {
+    running: BTreeMap<ProcedureId, RunningProcedure>,
+    /// The time at which each procedure that waits for no step goes on.
+    timers: BTreeSet<(Time, ProcedureId)>,
+    /// The procedures that wait for their turn in the background: the newest sweep, then the clean-up of commits.
+    next_sweep: Option<Procedure<Conclusion>>,
+    deferred: VecDeque<Procedure<Conclusion>>,
+    /// The time of the next sweep; `None` while the store has nothing of a transaction.
+    sweep_at: Option<Time>,
+    /// The intents and records that the last sweep has seen, with their versions.
+    swept: BTreeSet<(Key, Version)>,
+}
+
+#[derive(Debug)]
+struct RunningProcedure {
+    procedure: Procedure<Conclusion>,
+    /// The request under which its steps are traced.
+    operation: OperationId,
+    /// The request that starts again when the procedure has succeeded.
+    blocked: Option<ClientRequest>,
+    level: Level,
+    /// The monotonic time from which no step begins, and the most time for one step.
+    deadline: Time,
+    step_timeout: Duration,
+    /// The results of the present steps, by their numbers.
+    results: BTreeMap<usize, StepResult>,
+    /// The tasks of the present steps.
+    tasks: Vec<Option<TaskId>>,
+    /// The procedure for whose end it waits.
+    awaited: Option<ProcedureId>,
+}
+
+impl RunningProcedure {
+    /// Returns a procedure without a client.
+    fn new(procedure: Procedure<Conclusion>, operation: OperationId) -> RunningProcedure {
+        RunningProcedure {
+            procedure,
+            operation,
+            blocked: None,
+            level: Level::Quorum,
+            deadline: Time::NEVER,
+            step_timeout: SWEEP_EVERY,
+            results: BTreeMap::new(),
+            tasks: Vec::new(),
+            awaited: None,
+        }
+    }
+}
+
+/// What the coordinator must do after resuming a procedure.
+pub(super) enum Next {
+    Nothing,
+    /// Start one task per step.
+    Steps(OperationId, Vec<(ClientRequest, Option<Goal>)>),
+    /// Restart this request, which is no longer blocked by an intent.
+    Retry(OperationId, ClientRequest),
+}
+
+impl Procedures {
+    /// Returns the request that each procedure serves. Cleanup counts as [`OperationId::BACKGROUND`].
+    pub(super) fn operations(&self) -> impl Iterator<Item = OperationId> {
+        self.running.keys().map(|id| match id {
+            ProcedureId::Client(operation) => *operation,
+            _ => OperationId::BACKGROUND,
+        })
+    }
+
+    pub(super) fn serves(&self, operation: OperationId) -> bool {
+        self.running.contains_key(&ProcedureId::Client(operation))
+    }
+
+    pub(super) fn wake_at(&self) -> Time {
+        let timer = self.timers.first().map_or(Time::NEVER, |(at, _)| *at);
+        timer.min(self.sweep_at.unwrap_or(Time::NEVER))
+    }
+
+    /// Adds the procedure that commits a client's transaction. The caller resumes it.
+    pub(super) fn add_transaction(
+        &mut self,
+        now: &Now,
+        local: &Local,
+        operation: OperationId,
+        transaction: Arc<Transaction>,
+        request: &ClientRequest,
+    ) {
+        let max_wait = max_wait(request.deadline.since(now.monotonic));
+        let procedure = Procedure::commit(transaction, max_wait, local.replica.limits().transaction_window);
+        self.add_client(local, operation, procedure, request, None);
+    }
+
+    /// Has the intent of `transaction` removed that a request has met, and then starts the request again.
+    pub(super) fn unblock(
+        &mut self,
+        now: &Now,
+        local: &mut Local,
+        operation: OperationId,
+        request: &ClientRequest,
+        transaction: TransactionId,
+    ) {
+        local.emit(NodeEvent::Blocked(operation));
+        // A request whose time is nearly over has no more right to abort the transaction.
+        let max_wait = max_wait(request.deadline.since(now.monotonic)).max(Duration::from_micros(1));
+        let procedure = Procedure::wait_for(Blocker { transaction, keys: vec![request.key.clone()], max_wait });
+        self.add_client(local, operation, procedure, request, Some(request.clone()));
+        self.resume_soon(now, ProcedureId::Client(operation));
+    }
+
+    fn add_client(
+        &mut self,
+        local: &Local,
+        operation: OperationId,
+        procedure: Procedure<Conclusion>,
+        request: &ClientRequest,
+        blocked: Option<ClientRequest>,
+    ) {
+        let running = RunningProcedure {
+            blocked,
+            level: request.level.or_quorum(local.replica.topology().record().copies),
+            deadline: request.deadline,
+            step_timeout: Duration::MAX,
+            ..RunningProcedure::new(procedure, operation)
+        };
+        self.running.insert(ProcedureId::Client(operation), running);
+    }
+
+    /// Records the tasks that the coordinator has started for [`Next::Steps`].
+    pub(super) fn on_steps_started(&mut self, id: &ProcedureId, tasks: Vec<Option<TaskId>>) {
+        if let Some(running) = self.running.get_mut(id) {
+            running.tasks = tasks;
+        }
+    }
+
+    /// Takes the result of a procedure's step.
+    pub(super) fn on_step_result(&mut self, now: &Now, step: &StepId, result: StepResult) {
+        let Some(running) = self.running.get_mut(&step.procedure) else { return };
+        running.results.insert(step.number, result);
+        if running.results.len() == running.tasks.len() {
+            self.resume_soon(now, step.procedure.clone());
+        }
+    }
+
+    /// Returns the next procedure whose timer is due.
+    pub(super) fn take_due(&mut self, now: &Now) -> Option<ProcedureId> {
+        self.timers.first().filter(|(at, _)| *at <= now.monotonic)?;
+        self.timers.pop_first().map(|(_, id)| id)
+    }
+
+    /// Runs a procedure until it waits. After its deadline all steps fail at once, so it ends.
+    /// `timeout` is the procedure's [`Self::wait_failure`].
+    pub(super) fn resume(
+        &mut self,
+        now: &Now,
+        local: &mut Local,
+        id: ProcedureId,
+        timeout: Option<Box<StepFailure>>,
+    ) -> Next {
+        let Some(mut running) = self.running.remove(&id) else { return Next::Nothing };
+        let mut results: Vec<StepResult> = std::mem::take(&mut running.results).into_values().collect();
+        results.extend(timeout.map(Err));
+        running.awaited = None;
+        running.tasks.clear();
+
+        let is_late = now.monotonic >= running.deadline;
+        loop {
+            // An intent at or below the last clear would count as deleted.
+            let above = local.replica.topology().record().cleared_before;
+            let clocks = Clocks { now: now.wall, version: local.clock.next_above(now.wall, above) };
+            match running.procedure.resume(clocks, std::mem::take(&mut results)) {
+                Demand::Run(_, steps) if is_late => {
+                    results = steps.into_iter().map(|(key, _)| Err(StepFailure::too_late(key))).collect();
+                }
+                Demand::Pause(_) if is_late => {}
+                Demand::Run(phase, steps) => return self.begin_steps(now, local, id, running, phase, steps),
+                Demand::Pause(time) => {
+                    self.timers.insert((now.monotonic.plus(time).min(running.deadline), id.clone()));
+                    self.running.insert(id, running);
+                    return Next::Nothing;
+                }
+                Demand::Unblock(blocker) => {
+                    self.await_unblocking(now, id, running, blocker);
+                    return Next::Nothing;
+                }
+                Demand::Defer(clean_up) if self.deferred.len() < MAX_DEFERRED => {
+                    self.deferred.push_back(clean_up);
+                    self.start_deferred(now);
+                }
+                Demand::Defer(_) => {}
+                Demand::Done(conclusion) => return self.conclude(now, local, &id, running.blocked, conclusion),
+            }
+        }
+    }
+
+    /// Returns the failure of a request whose deadline has come while it `awaited` the removal of an intent. It names the
+    /// replicas that keep that waiting, if there are any.
+    pub(super) fn wait_failure<'a>(
+        &self,
+        id: &ProcedureId,
+        stall_of: impl Fn(TaskId) -> Option<(&'a Key, MissingReplicas)>,
+    ) -> Option<Box<StepFailure>> {
+        let awaited = self.running.get(id)?.awaited.as_ref()?;
+        let ProcedureId::Unblock { key, .. } = awaited else { return None };
+        let tasks = self.running.get(awaited).into_iter().flat_map(|running| running.tasks.iter().flatten());
+        Some(match tasks.copied().find_map(stall_of) {
+            Some((key, missing)) => {
+                Box::new(StepFailure { key: key.clone(), outcome: Ok(Outcome::Indeterminate(missing)) })
+            }
+            None => StepFailure::too_late(key.clone()),
+        })
+    }
+
+    fn begin_steps(
+        &mut self,
+        now: &Now,
+        local: &mut Local,
+        id: ProcedureId,
+        running: RunningProcedure,
+        phase: Phase,
+        steps: Vec<(Key, KeyStep)>,
+    ) -> Next {
+        let RunningProcedure { operation, level, .. } = running;
+        if local.is_observed {
+            let round_trips = steps.first().map_or(0, |(_, step)| step.round_trips());
+            local.emit(NodeEvent::Phase { operation, phase, round_trips });
+        }
+        let deadline = running.deadline.min(now.monotonic.plus(running.step_timeout));
+        self.running.insert(id, RunningProcedure { tasks: vec![None; steps.len()], ..running });
+
+        let mut requests = Vec::with_capacity(steps.len());
+        for (key, step) in steps {
+            let (op, goal) = match step {
+                KeyStep::Get => (ClientOp::Get, None),
+                KeyStep::Put { value, expires } => (ClientOp::Put { value, expires }, None),
+                KeyStep::Change { change, expires } => (ClientOp::Change { change, expires }, None),
+                // Like a get, it ends with the key's entry.
+                KeyStep::Intent(change) => (ClientOp::Get, Some(Goal::Intent(change))),
+            };
+            requests.push((ClientRequest { key, op, level, cache: CacheMode::Peek, deadline }, goal));
+        }
+        Next::Steps(operation, requests)
+    }
+
+    fn conclude(
+        &mut self,
+        now: &Now,
+        local: &mut Local,
+        id: &ProcedureId,
+        blocked: Option<ClientRequest>,
+        conclusion: Conclusion,
+    ) -> Next {
+        match (id, blocked) {
+            (ProcedureId::Background, _) => self.start_deferred(now),
+            (ProcedureId::Unblock { .. }, _) => self.release(now, id, &conclusion),
+            (ProcedureId::Client(operation), Some(request)) if conclusion.is_ok() => {
+                return Next::Retry(*operation, request);
+            }
+            (ProcedureId::Client(operation), _) => {
+                local.output(NodeOutput::Conclusion(*operation, Box::new(conclusion)))
+            }
+        }
+        Next::Nothing
+    }
+
+    /// Schedules a sweep, if the store has an intent or a record.
+    pub(super) fn schedule_sweep(&mut self, now: &Now, local: &Local) {
+        if self.sweep_at.is_none() && local.replica.store().has_unfinished() {
+            self.sweep_at = Some(now.monotonic.plus(SWEEP_EVERY));
+        }
+    }
+
+    /// Finishes the transactions of the entries that have not changed since the last sweep. If only this node has missed
+    /// their end, the steps bring it up to date.
+    pub(super) fn sweep_if_due(&mut self, now: &Now, local: &Local) {
+        if self.sweep_at.take_if(|at| *at <= now.monotonic).is_none() {
+            return;
+        }
+        self.schedule_sweep(now, local);
+        let store = local.replica.store();
+        let topology = local.replica.topology();
+        let mut seen = store.unfinished();
+        // No step would reach an entry that the node holds as a former owner, or change it on a failed log.
+        seen.retain(|(key, _)| topology.is_replica(local.replica.id(), key.token()) && store.failure().is_none());
+
+        let old = seen.intersection(&self.swept).map(|(key, _)| key);
+        // A log that cannot be read refuses requests too, which reports the error.
+        let transactions = store.transactions_of(old).unwrap_or_default();
+        self.swept = seen;
+        self.next_sweep = (!transactions.is_empty())
+            .then(|| Procedure::sweep(transactions, local.replica.limits().transaction_window));
+        self.start_deferred(now);
+    }
+
+    /// A timer resumes it, because the caller is in the middle of a task or of another procedure.
+    fn resume_soon(&mut self, now: &Now, id: ProcedureId) {
+        self.timers.insert((now.monotonic.plus(Duration::from_micros(1)), id));
+    }
+
+    /// Starts the next procedure in the background, unless one is running.
+    fn start_deferred(&mut self, now: &Now) {
+        if !self.running.contains_key(&ProcedureId::Background)
+            && let Some(procedure) = self.next_sweep.take().or_else(|| self.deferred.pop_front())
+        {
+            self.running.insert(ProcedureId::Background, RunningProcedure::new(procedure, OperationId::BACKGROUND));
+            self.resume_soon(now, ProcedureId::Background);
+        }
+    }
+
+    /// Makes the procedure `id` wait until `blocker` is out of its way, or until its deadline.
+    fn await_unblocking(&mut self, now: &Now, id: ProcedureId, mut running: RunningProcedure, blocker: Blocker) {
+        let Some(key) = blocker.keys.first().cloned() else { unreachable!("a blocker was met on a key") };
+        let is_patient = blocker.max_wait > Duration::ZERO;
+        let shared = ProcedureId::Unblock { transaction: blocker.transaction, key, is_patient };
+        if !self.running.contains_key(&shared) && self.running.len() < MAX_PROCEDURES {
+            let step_timeout = running.deadline.since(now.monotonic).max(SWEEP_EVERY);
+            let unblock = RunningProcedure::new(Procedure::unblock(blocker), running.operation);
+            self.running.insert(shared.clone(), RunningProcedure { step_timeout, ..unblock });
+            self.resume_soon(now, shared.clone());
+        }
+
+        running.awaited = Some(shared);
+        self.timers.insert((running.deadline, id.clone()));
+        self.running.insert(id, running);
+    }
+
+    /// Resumes the procedures that wait for the one that has `ended`.
+    fn release(&mut self, now: &Now, ended: &ProcedureId, conclusion: &Conclusion) {
+        let mut released = Vec::new();
+        for (id, running) in &mut self.running {
+            if running.awaited.take_if(|awaited| awaited == ended).is_some() {
+                running.results = Blocker::results(conclusion).into_iter().enumerate().collect();
+                self.timers.remove(&(running.deadline, id.clone()));
+                released.push(id.clone());
+            }
+        }
+        for id in released {
+            self.resume_soon(now, id);
+        }
+    }
+}
+
+/// The number of procedures from which no further key is unblocked. Its requests then wait until their deadlines.
+const MAX_PROCEDURES: usize = 16_384;
+/// The most commits whose clean-up waits for its turn. The sweeps finish the others.
+const MAX_DEFERRED: usize = 64;

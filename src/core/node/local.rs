@@ -1,0 +1,140 @@
+//! The bottom layer of a node: its replica, clock and outbox. Every other part works through these.
+
+use super::commit::GroupCommit;
+use super::wall_clock::ClockWatch;
+use super::{Durability, NodeEvent, NodeOutput, Now, Replica};
+use crate::protocol::envelope::{Body, Envelope, RequestId};
+use crate::protocol::hlc::{HybridClock, MAX_AHEAD};
+use crate::protocol::message::{Refusal, Reply, Request};
+use crate::protocol::witness::WalClaim;
+use crate::ring::topology::Topology;
+use crate::types::rng::Rng;
+use crate::types::{NodeId, RunId, Version};
+
+/// A node's local resources. They never call into the layers above.
+#[derive(Debug)]
+pub(super) struct Local {
+    pub replica: Replica,
+    pub commits: GroupCommit,
+    pub clock: HybridClock,
+    pub clock_watch: ClockWatch,
+    pub rng: Rng,
+    /// See [`Node::observe`](super::Node::observe).
+    pub is_observed: bool,
+    /// See [`Node::set_rare_branches`](super::Node::set_rare_branches).
+    pub takes_rare_branches: bool,
+    /// Identifies this run of the node, from start to stop. Every outgoing message carries it.
+    run: RunId,
+    /// How far the WAL is synced. Every outgoing message carries it, so that peers can detect a rollback.
+    claim: Option<WalClaim>,
+    outputs: Vec<NodeOutput>,
+}
+
+impl Local {
+    pub(super) fn new(now: &Now, run: RunId, replica: Replica, clock: HybridClock, rng: Rng) -> Local {
+        Local {
+            replica,
+            commits: GroupCommit::new(),
+            clock,
+            clock_watch: ClockWatch::new(now),
+            rng,
+            is_observed: false,
+            takes_rare_branches: false,
+            run,
+            claim: None,
+            outputs: Vec::new(),
+        }
+    }
+
+    pub(super) fn run(&self) -> RunId {
+        self.run
+    }
+
+    pub(super) fn claim(&self) -> Option<WalClaim> {
+        self.claim
+    }
+
+    pub(super) fn send(&mut self, to: NodeId, request_id: RequestId, body: Body) {
+        self.outputs.push(NodeOutput::Send(Box::new(Envelope {
+            from: self.replica.id(),
+            run: self.run,
+            wal: self.claim,
+            future: self.clock.future(),
+            to,
+            request_id,
+            body,
+        })));
+    }
+
+    pub(super) fn reply(&mut self, to: NodeId, request_id: RequestId, answer: Result<Reply, Refusal>) {
+        self.send(to, request_id, Body::Answer(answer));
+    }
+
+    pub(super) fn send_topology(&mut self, to: NodeId, request_id: RequestId) {
+        self.send(to, request_id, Body::Request(Request::Fence { topology: self.replica.topology() }));
+    }
+
+    pub(super) fn emit(&mut self, event: NodeEvent) {
+        self.outputs.push(NodeOutput::Event(event));
+    }
+
+    pub(super) fn output(&mut self, output: NodeOutput) {
+        self.outputs.push(output);
+    }
+
+    pub(super) fn swap_outputs(&mut self, outputs: &mut Vec<NodeOutput>) {
+        std::mem::swap(&mut self.outputs, outputs);
+    }
+
+    /// Brings the claim in this node's messages up to date with its log.
+    pub(super) fn update_claim(&mut self, adopted: &Topology) {
+        let Some(synced) = self.replica.mark() else { return };
+        match &mut self.claim {
+            Some(claim) => claim.synced = synced,
+            // The number of a node that no ring has named may be given to another node, with another log.
+            None if adopted.label(self.replica.id()).is_none() => {}
+            None => self.claim = Some(WalClaim { first: synced, synced }),
+        }
+    }
+
+    /// Records that the WAL has lost synced records, and starts a new run.
+    pub(super) fn mark_rolled_back(&mut self) {
+        // As a new run it drops the answers to what it has asked so far, and a leader repeats what it has confirmed.
+        self.run = RunId(self.rng.next_u64());
+        self.claim = None;
+
+        // A failed log serves nothing either, and the witness tells the next run again.
+        if self.replica.mark_rolled_back().is_ok() {
+            self.commits.add(Durability::Synced, None);
+        }
+    }
+
+    /// Checks whether the wall clock has jumped.
+    pub(super) fn watch_clock(&mut self, now: &Now) {
+        self.clock_watch.check(now, &mut self.clock, self.replica.store(), &mut self.commits);
+    }
+
+    /// Issues the version of a clear: above all that the node has issued or heard of, also those from the future.
+    pub(super) fn clear_version(&mut self, now: &Now) -> Version {
+        self.watch_clock(now);
+
+        // After a step back, this is where the clock notices that its last version is from the future.
+        self.clock.observe(now.wall, Version::ZERO);
+        // The margin is for other coordinators, which may just have gone above the latest version from the future.
+        let above = self.clock.future().map(|time| Version { time: time.plus(MAX_AHEAD), ..Version::ZERO });
+        self.clock.next_above(now.wall, above.unwrap_or(Version::ZERO))
+    }
+
+    /// Runs one step of the store's maintenance.
+    pub(super) fn maintain(&mut self, now: &Now) {
+        if self.takes_rare_branch(10) {
+            self.replica.store().close_segment();
+        }
+        let is_done = self.commits.maintain(now, self.replica.store());
+        self.emit(NodeEvent::Maintained(is_done));
+    }
+
+    pub(super) fn takes_rare_branch(&mut self, one_in: u64) -> bool {
+        self.takes_rare_branches && self.rng.below(one_in) == 0
+    }
+}
