@@ -38,7 +38,7 @@ use std::collections::BTreeSet;
 
 pub(crate) use admin::admission;
 pub use admin::{
-    AdminCommand, MemberHealth, Rejection, appointment, joiner, missing_voters, removal, vnodes_of_weight,
+    AdminCommand, Admitted, MemberHealth, Rejection, appointment, joiner, missing_voters, removal, vnodes_of_weight,
 };
 pub use commit::CommitResult;
 pub use control_plane::MAX_LINGER;
@@ -450,24 +450,26 @@ impl Node {
         self.local.swap_outputs(outputs);
     }
 
-    /// Begins an operator's command, if this node leads. Returns the change that carries it out. An
-    /// [event](crate::protocol::agent::AgentEvent::ChangeEnded) with the same id reports its end.
+    /// Acts on an operator's command. Only the leader can start a ring change.
     ///
     /// # Errors
-    /// After [`Rejection::NotLeader`] the caller may ask the leader. After [`Rejection::Electing`] and
-    /// [`Rejection::ChangeInProgress`] it may ask again. Only a forced removal can have had an effect: see
-    /// [`Decision`].
-    pub fn administer(&mut self, now: &Now, command: &AdminCommand) -> Result<(ChangeId, Change), Rejection> {
+    /// A rejected command has no effect on the cluster. After [`Rejection::NotLeader`], ask the node that it names.
+    /// After [`Rejection::Electing`] or [`Rejection::ChangeInProgress`], retry later.
+    pub fn administer(&mut self, now: &Now, command: &AdminCommand) -> Result<Admitted, Rejection> {
         let view = ClusterView { agent: self.control.agent() };
         match view.decide(now, &mut self.local, command)? {
-            Decision::Start(change) => Ok((self.lead(now, change.clone()), change)),
+            Decision::Start(change) => Ok(Admitted::Started(self.lead(now, change.clone()), change)),
             Decision::Appoint(voters) => {
+                let appointed = |agent: &Agent| agent.election().appointment().map(|topology| topology.epoch());
+                let before = appointed(self.agent());
                 self.with_agent(now, |agent, now, random, out| agent.appoint(now, voters, random, out));
-                Err(Rejection::Electing)
+                // The election ignores a repeated appointment.
+                if appointed(self.agent()) == before { Err(Rejection::Electing) } else { Ok(Admitted::VotersAppointed) }
             }
             Decision::GiveUpOn(dead) => {
                 self.with_agent(now, |agent, now, _, out| agent.give_up_on(now, &dead, out));
-                Err(Rejection::ChangeInProgress { percent: self.view().percent_done() })
+                let nodes = self.agent().change().map(|(_, change)| change.given_up().clone()).unwrap_or_default();
+                Ok(Admitted::GaveUp { nodes, percent: self.view().percent_done() })
             }
         }
     }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::local::Local;
 use super::{Now, Replica, list_page};
-use crate::protocol::agent::Agent;
+use crate::protocol::agent::{Agent, ChangeId};
 use crate::protocol::membership::MemberState;
 use crate::protocol::ring_change::Change;
 use crate::ring::Member;
@@ -61,6 +61,29 @@ impl AdminCommand {
         let AdminCommand::RemoveNodes { labels, force: true } = self else { return false };
         labels.retain(|label| topology.find(label).is_some());
         labels.is_empty()
+    }
+}
+
+/// What a node did about a command. A forced removal may first have to unblock the cluster; the caller then repeats
+/// the command until the removal has started.
+#[derive(Debug)]
+pub enum Admitted {
+    /// The change has started. An [event](crate::protocol::agent::AgentEvent::ChangeEnded) with this id reports its end.
+    Started(ChangeId, Change),
+    /// The node has appointed new voters, which will now elect a leader.
+    VotersAppointed,
+    /// An earlier change, which is `percent` done, must finish first. It no longer waits for `nodes`.
+    GaveUp { nodes: BTreeSet<NodeId>, percent: u8 },
+}
+
+impl Admitted {
+    /// Returns the change, or why it has not started yet. For callers that will not repeat the command.
+    pub fn started(self) -> Result<(ChangeId, Change), Rejection> {
+        match self {
+            Admitted::Started(id, change) => Ok((id, change)),
+            Admitted::VotersAppointed => Err(Rejection::Electing),
+            Admitted::GaveUp { percent, .. } => Err(Rejection::ChangeInProgress { percent }),
+        }
     }
 }
 

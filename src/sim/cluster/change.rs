@@ -157,7 +157,7 @@ impl Cluster {
 
     /// Gives a job's command to an idle leader, which decides what change to make of it.
     pub(super) fn begin_change(&mut self, leader: NodeId, waiter: ChangeWaiter) {
-        let answer = self.world.step_node(leader, |node, now| node.administer(now, &waiter.command));
+        let answer = self.world.step_node(leader, |node, now| node.administer(now, &waiter.command)?.started());
         let (id, change) = match answer.unwrap_or(Err(Rejection::NotLeader(None))) {
             Ok(begun) => begun,
             Err(rejection) => {

@@ -93,11 +93,11 @@ fn only_the_first_survivor_appoints() {
     assert_eq!(net.node(4).administer(&now, &command).err(), Some(Rejection::NotLeader(Some(NodeId(3)))));
     assert!(net.node(4).agent().election().appointment().is_none());
 
-    let mut appoint = || {
-        assert_eq!(net.node(3).administer(&now, &command).err(), Some(Rejection::Electing));
-        net.node(3).agent().election().appointment().unwrap().epoch()
-    };
-    assert_eq!(appoint(), appoint(), "a second call changes nothing");
+    let epoch = |node: &Node| node.agent().election().appointment().unwrap().epoch();
+    assert!(matches!(net.node(3).administer(&now, &command), Ok(Admitted::VotersAppointed)));
+    let first = epoch(net.node(3));
+    assert_eq!(net.node(3).administer(&now, &command).err(), Some(Rejection::Electing));
+    assert_eq!(epoch(net.node(3)), first, "a second call changes nothing");
 }
 
 /// It was started again after a forced removal, and belongs to a second cluster.
@@ -159,7 +159,7 @@ fn only_the_leader_takes_commands() {
     net.advance(Duration::SECOND);
     let (now, leader) = (net.now(), net.leader());
     let add = |label: &str, weight| AdminCommand::AddNode { label: label.to_owned(), weight, via: None };
-    let mut ask = |node, command| net.node(node).administer(&now, &command).map(|(_, change)| change);
+    let mut ask = |node, command| net.node(node).administer(&now, &command)?.started().map(|(_, change)| change);
 
     assert_eq!(ask(leader % 3 + 1, add("node4", 1.0)).err(), Some(Rejection::NotLeader(Some(NodeId(leader)))));
     assert_eq!(ask(leader, add("node4", 0.0)).err(), Some(Rejection::InvalidWeight { vnodes: 0 }));
@@ -176,11 +176,11 @@ fn only_forced_removal_works_without_majority() {
     let mut ask = |command| {
         net.advance(DETECTION);
         let now = net.now();
-        net.node(1).administer(&now, &command).map(|(_, change)| change)
+        net.node(1).administer(&now, &command)
     };
     assert_eq!(ask(remove(&["node2", "node3"], false)).err(), Some(Rejection::NotLeader(None)));
-    assert_eq!(ask(remove(&["node2", "node3"], true)).err(), Some(Rejection::Electing));
-    assert!(matches!(ask(remove(&["node2", "node3"], true)), Ok(Change::ForceRemove(_))));
+    assert!(matches!(ask(remove(&["node2", "node3"], true)), Ok(Admitted::VotersAppointed)));
+    assert!(matches!(ask(remove(&["node2", "node3"], true)), Ok(Admitted::Started(_, Change::ForceRemove(_)))));
 }
 
 /// Nodes of different releases forward commands to each other, and a stranger may send any.

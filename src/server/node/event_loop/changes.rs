@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kvsim_core::error::leader::LostMajority;
 use kvsim_core::error::outcome::{self, NodeFacts, SilentNode};
-use kvsim_core::node::Rejection;
+use kvsim_core::node::{Admitted, Rejection};
 use kvsim_core::protocol::agent::{AgentEvent, ChangeId, LeaderTask};
 use kvsim_core::protocol::ring_change::{Change, ChangeOutcome, RepairStats, TransferStats};
 use kvsim_core::protocol::wire::PeerAddr;
@@ -118,7 +118,14 @@ impl NodeLoop {
             return drop(rpc.reply.send(Err(reword(self.leaderless()))));
         }
 
-        match self.node.administer(&now, &command) {
+        let admitted = self.node.administer(&now, &command);
+        let has_unblocked = matches!(admitted, Ok(Admitted::VotersAppointed | Admitted::GaveUp { .. }));
+        let is_too_early = matches!(admitted, Err(Rejection::Electing | Rejection::ChangeInProgress { .. }));
+        if may_wait && (has_unblocked || is_too_early) {
+            return self.changes.queued.push(QueuedRpc { has_waited: true, ..rpc });
+        }
+
+        match admitted.and_then(Admitted::started) {
             Ok((id, change)) => {
                 if let (Change::Add(member), RpcRequest::Join { label, address }) = (&change, rpc.request) {
                     // The others need its address before they hear of it, since they ask it at once.
@@ -126,9 +133,6 @@ impl NodeLoop {
                     self.changes.last_join = Some((id, JoinStatus { number: member.id, pairs: None }));
                 }
                 self.changes.running.insert(id, RunningRpc { command, change, reply: rpc.reply });
-            }
-            Err(Rejection::Electing | Rejection::ChangeInProgress { .. }) if may_wait => {
-                self.changes.queued.push(QueuedRpc { has_waited: true, ..rpc });
             }
             Err(Rejection::NotLeader(leader)) => {
                 let leader = leader.and_then(|leader| self.addresses.get(leader)).cloned();

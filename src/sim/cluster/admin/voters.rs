@@ -10,7 +10,7 @@
 use std::collections::BTreeSet;
 use std::task::Poll;
 
-use kvsim_core::node;
+use kvsim_core::node::{self, Admitted};
 use kvsim_core::protocol::agent::Agent;
 use kvsim_core::protocol::ring_change::Change;
 use kvsim_core::ring::topology::Stage;
@@ -99,7 +99,6 @@ pub(super) fn poll_unstuck(
 /// Asks `survivor` to remove the nodes that are `gone`, once it knows that they are. Returns true if it has just appointed
 /// voters.
 fn ask_to_appoint(cluster: &mut Cluster, survivor: NodeId, gone: &BTreeSet<NodeId>) -> bool {
-    let appointment = |world: &World| Some(world.agent(survivor)?.election().appointment()?.epoch());
     let world = &cluster.world;
     // A leader without a majority is about to step down. It would begin a change that cannot end.
     let leads = world.agent(survivor).is_some_and(|agent| agent.election().is_leader())
@@ -108,15 +107,14 @@ fn ask_to_appoint(cluster: &mut Cluster, survivor: NodeId, gone: &BTreeSet<NodeI
         return false;
     }
 
-    let before = appointment(world);
     let mut command = AdminCommand::RemoveNodes { labels: world.labels_of(gone), force: true };
     if let Some(agent) = world.agent(survivor) {
         // It may not have heard of a joiner.
         command.drop_removed(agent.election().committed());
     }
-    // It rejects the command in any case. The true reasons were checked before, so only its gossip can be late.
-    cluster.with_node(survivor, |node, now| drop(node.administer(now, &command)));
-    if appointment(&cluster.world) == before {
+    // The operator's rules were checked above, so a rejection only means that it is too early, or already done.
+    let admitted = cluster.with_node(survivor, |node, now| node.administer(now, &command));
+    if !matches!(admitted, Some(Ok(Admitted::VotersAppointed))) {
         return false;
     }
 
@@ -138,12 +136,10 @@ fn ask_to_give_up(cluster: &mut Cluster, gone: &BTreeSet<NodeId>) {
     }
 
     let command = AdminCommand::RemoveNodes { labels: cluster.world.labels_of(gone), force: true };
-    // It rejects the command in any case, because its change has to end first.
-    let given_up = cluster.world.step_node(leader, |node, now| {
-        drop(node.administer(now, &command));
-        node.agent().change().map(|(_, change)| change.given_up().clone())
-    });
-    give_up(&mut cluster.world, &given_up.flatten().unwrap_or_default());
+    let admitted = cluster.world.step_node(leader, |node, now| node.administer(now, &command));
+    if let Some(Ok(Admitted::GaveUp { nodes, .. })) = admitted {
+        give_up(&mut cluster.world, &nodes);
+    }
     cluster.handle_outputs(leader);
 }
 
