@@ -1,10 +1,10 @@
-//! The errors that the clients of a cluster can get, whether it is simulated, embedded or a set of processes.
+//! Client-facing errors, shared by simulated, embedded and real clusters.
 //!
-//! A variant holds the facts. [`Error::diagnostic`] puts them into words: a code, a message and a hint.
-//! Errors of a single layer, such as [`StorageError`], belong in that layer.
+//! Each variant holds the facts, and [`Error::diagnostic`] renders them as a code, a message and a hint. Layer-specific
+//! errors, such as [`StorageError`], are defined in their layer.
 //!
-//! Tests: `src/core/error/tests.rs` pins the messages; the golden scripts in `tests/integration/cli/scripts` and the tests in
-//! `tests/integration/cluster` cause the errors.
+//! Tests: `src/core/error/tests.rs` pins the messages. `tests/integration/cli/scripts` and `tests/integration/cluster`
+//! trigger the errors.
 
 mod absence;
 mod change;
@@ -21,9 +21,9 @@ use crate::types::{Diagnostic, ErrorCode, Key, LimitError, Unchanged, Value, Ver
 /// Any failure of a `Cluster`. [`KeyValueStore`](crate::KeyValueStore) has
 /// [an error type of its own](crate::Error).
 ///
-/// A failed call has changed nothing, unless its variant says otherwise. A field `label` is the name of a node,
-/// `percent` the progress of a ring change, and `remedy` the hint. An optional `remedy` is the step that brings the
-/// missing replicas back, if the runtime knows one.
+/// A failed call has changed nothing, unless its variant says otherwise. In all variants, `label` is a node name,
+/// `percent` is the progress of a ring change, and `remedy` is the hint. An optional `remedy` says how to bring the
+/// missing replicas back, if the runtime knows.
 ///
 /// # Examples
 ///
@@ -41,7 +41,7 @@ use crate::types::{Diagnostic, ErrorCode, Key, LimitError, Unchanged, Value, Ver
 pub enum Error {
     /// E130, E131, E132: the input is outside the limits.
     Limit(LimitError),
-    /// E133: no node has the name `label`. `known` lists the nodes there are.
+    /// E133: no node is named `label`. `known` lists the existing nodes.
     UnknownNode { label: String, known: Vec<String> },
     /// E134: a node with this name exists. Names are compared ignoring case.
     NodeExists { label: String },
@@ -55,10 +55,10 @@ pub enum Error {
     LeavingNodeSuspect { label: String },
     /// E136: one of several nodes to remove by force is up.
     LeavingNodeUp { label: String },
-    /// E136: the node to remove runs, but the leader does not hear it.
+    /// E136: the node to remove is running, but the leader cannot reach it.
     LeavingNodeUnheard { label: String },
-    /// E136: the node to restart has left the ring, or the other nodes have appointed voters in its place. `leavers` are the
-    /// nodes that have yet to be removed then.
+    /// E136: the node to restart has left the ring, or has been replaced as a voter. In the latter case, `leavers`
+    /// lists the nodes that still have to be removed.
     NodeGivenUp { label: String, leavers: Vec<String> },
     /// E136: the node to restart is already up.
     NodeUp { label: String },
@@ -74,11 +74,11 @@ pub enum Error {
     Overflow { key: String, number: i64, by: i64 },
     /// E139: the condition of a write does not hold. `found` is the key's value with its version. `key` is escaped.
     ConditionFailed { key: String, found: Option<(Value, Version)> },
-    /// E203: other writes of the key came first until the deadline. E202 if the request `may_have_written`: **then it
-    /// may have taken effect.**
+    /// E203: the request timed out competing with other writes to the key. E202 if it `may_have_written`: **then it may
+    /// have taken effect.**
     Contended { may_have_written: bool },
-    /// E201, or E120 if `is_disk_full`: a step of a transaction has found no majority for a key or a record, which `of`
-    /// names. The transaction was aborted. A request that has met an intent can get this too.
+    /// E201, or E120 if `is_disk_full`: a transaction aborted because it could not reach a majority for the key or
+    /// record named by `of`. Also returned for a request that is blocked by an intent.
     NoMajority {
         of: String,
         needed: usize,
@@ -89,10 +89,10 @@ pub enum Error {
     },
     /// E202: the commit of a transaction was not confirmed. **All its writes may take effect, or none.**
     CommitUnknown { missing: Vec<(String, Absence)> },
-    /// E120: the disks of all running nodes are full, or of too many replicas for an update. Nothing was written.
+    /// E120: the disk is full on all running nodes, or on too many replicas for an update. Nothing was written.
     DiskFull { nodes: Vec<String>, remedy: Option<String> },
-    /// E120 if `is_full`, otherwise E121: there is no quorum without the replicas `failed`, whose disks refuse. **A write
-    /// may still take effect**: another replica may have it, or a refusing disk a part of it.
+    /// E120 if `is_full`, otherwise E121: disk errors on the `failed` replicas prevent a quorum. **A write may still
+    /// take effect**, because it may have reached another replica, or partly reached a failing disk.
     ///
     /// The other fields are as for [`Error::WriteTimeout`].
     ReplicaDisks {
@@ -126,12 +126,12 @@ pub enum Error {
     NoNodeAnswered { asked: String, is_write: bool, remedy: String },
     /// E202: a live node stopped answering after it may have received a write. **The write may still take effect.**
     WriteUnanswered { asked: String },
-    /// E147: the backend does not offer `what`. It is described as `on`, and `instead` is the hint.
+    /// E147: the backend `on` does not support `what`. `instead` is the hint.
     Unsupported { what: &'static str, on: &'static str, instead: &'static str },
     /// E204: a ring change needs a leader, and none is elected.
     NoLeader { why: String, remedy: String },
-    /// E204: no node that would remain knows the last join, removal or clear. Only the nodes that are `gone` do; there are
-    /// none if the log of the only node has lost it.
+    /// E204: only the nodes in `gone` know of the last join, removal or clear. `gone` is empty if the only node has
+    /// lost that change from its WAL.
     ChangeForgotten { gone: Vec<String> },
     /// E204: the leader has stepped down during a ring change. **The change may still take effect.**
     LeaderSteppedDown,
@@ -161,13 +161,13 @@ pub enum Error {
     ChangeAborted { label: String },
     /// E136: nothing was cleared, because this node does not answer.
     ClearNeedsNode { label: String },
-    /// E202: this node fell silent during a clear, or stopped leading it. **The clear may still take effect**, also on
-    /// writes that come later.
+    /// E202: this node stopped responding or lost leadership during a clear. **The clear may still take effect**, and
+    /// may delete later writes too.
     ClearUnconfirmed { label: String },
-    /// E136: a join or a removal has had no effect, because `leader` stopped leading and its successor found nothing to
+    /// E136: a join or removal had no effect, because `leader` lost leadership and its successor found nothing to
     /// resume.
     ChangeLost { leader: String },
-    /// E136: a ring change was rolled back, because the queue of a simulated node has delayed or dropped its requests.
+    /// E136: a ring change was rolled back, because an overloaded simulated node delayed or dropped its requests.
     ChangeOverloaded { label: String },
     /// E136: a ring change was rolled back, because a node that it needs can only recover once `awaited` are up.
     ReceiverRecovering { label: String, awaited: Vec<String> },
@@ -181,7 +181,7 @@ pub enum Error {
     Forked,
     /// E401: the path of the store's directory is empty.
     EmptyPath,
-    /// E401: a request to join names an address at which no node can listen.
+    /// E401: a join request has an address that no node can listen on.
     NoNodeAddress,
     /// E101 to E140: the storage layer failed.
     Storage(StorageError),
@@ -190,7 +190,7 @@ pub enum Error {
 error_with_diagnostic!(Error, Limit(LimitError), Outage(NodeOutage), Storage(StorageError));
 
 impl Error {
-    /// Returns the error for a change of `key` that has written nothing.
+    /// Returns the error for an update that left `key` unchanged.
     #[doc(hidden)]
     pub fn unchanged(key: &Key, reason: Unchanged) -> Error {
         let key = key.bytes().escape_ascii().to_string();
@@ -277,13 +277,14 @@ impl Error {
         }
     }
 
-    /// Returns true if the request has waited in vain for its replicas, whether or not it may have had an effect.
+    /// Returns true if the request was sent but too few replicas replied, whether or not it may have had an effect.
     #[doc(hidden)]
     pub fn is_unanswered(&self) -> bool {
         self.code() == ErrorCode::Timeout || matches!(self, Error::ReplicaDisks { .. }) || self.is_indeterminate()
     }
 
-    /// Rewords the error of a forced removal that has had to wait. Meanwhile the cluster may have given up on its nodes.
+    /// Rewords the error of a forced removal that had to wait, because the cluster may already have given up on its
+    /// nodes.
     #[doc(hidden)]
     pub fn after_giving_up(self) -> Error {
         if !matches!(self.code(), ErrorCode::NoLeader | ErrorCode::ChangeInProgress)
@@ -299,7 +300,7 @@ impl Error {
         Error::Relayed(Diagnostic { message, says_unchanged: false, is_indeterminate: true, ..cause }.hint(hint))
     }
 
-    /// Returns true if an interrupt has ended the request before it had any effect.
+    /// Returns true if the request was interrupted before it had any effect.
     pub fn is_interrupt(&self) -> bool {
         matches!(self, Error::Storage(StorageError::Interrupted))
     }
@@ -545,7 +546,7 @@ impl Error {
     }
 }
 
-/// Returns the reassurance that a failed write needs, and a failed read does not.
+/// Returns the "nothing was changed" suffix for a failed write, or an empty string for a read.
 pub fn unchanged(is_write: bool) -> &'static str {
     if is_write { ": nothing was changed" } else { "" }
 }
@@ -597,7 +598,7 @@ fn quorum_hint(reachable: usize, missing: &[(String, Absence)], remedy: Option<&
     }
 }
 
-/// Lists the nodes there are, for the error about an unknown one. The library's `noun` for them is "server".
+/// Lists the existing nodes for an unknown-node error. The library passes "server" as the `noun`.
 pub(crate) fn known_nodes(known: &[String], noun: &str) -> String {
     match known {
         [] => format!("there are no {noun}s"),
@@ -614,7 +615,7 @@ pub fn first_names(names: &[impl Borrow<str>], max: usize) -> String {
     }
 }
 
-/// Returns the advice for full disks or missing nodes. It comes first, because nothing else helps before.
+/// Returns a hint prefix about full disks or missing nodes, which must be fixed before a retry can help.
 fn first_remedy(missing: &[(String, Absence)], remedy: Option<&str>) -> String {
     if missing.is_empty() { String::new() } else { format!("{}, then ", node_remedy(missing, remedy)) }
 }
@@ -669,7 +670,7 @@ pub(crate) fn node_remedy(missing: &[(String, Absence)], remedy: Option<&str>) -
         .unwrap_or_else(|| "wait a moment".to_owned())
 }
 
-/// Returns the remedy for a step of a transaction. Its coordinator may be the node that is cut off.
+/// Returns the remedy for a failed transaction step. The coordinator itself may be the partitioned node.
 fn step_remedy(missing: &[(String, Absence)], remedy: Option<&str>) -> String {
     let may_be_cut_off =
         |why: &Absence| matches!(why, Absence::PartitionedFrom(_) | Absence::BelievedDownBy(_) | Absence::NoAnswer);
@@ -686,12 +687,12 @@ pub(crate) fn reasons(missing: &[(String, Absence)]) -> String {
     if each.is_empty() { String::new() } else { format!(" ({})", each.join(", ")) }
 }
 
-/// The reasons why enough answers are no quorum.
+/// Explains why enough replies may still not form a quorum.
 const NOT_ALL_COUNT: &str = "a value is still missing, an update competes for the key, or a ring change needs more";
 const MAY_TAKE_EFFECT: &str = ": the write may or may not take effect";
-/// A hint or a single replica can bring a put or a delete to light at any time.
+/// A write that survives in a hint or on a single replica can surface at any time.
 const READ_PROVES_NOTHING: &str = "it can take effect even after a read";
-/// The most nodes that a message names.
+/// The maximum number of nodes listed in a message.
 const NAMED_NODES: usize = 16;
 
 #[cfg(test)]

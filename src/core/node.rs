@@ -1,15 +1,27 @@
-//! One node, without threads, sockets or a clock. `kvsim node` runs it on sockets, and the simulated cluster runs many
-//! in virtual time.
+//! A single node, with no threads, sockets or clock of its own. A runtime feeds it messages and the time, and carries
+//! out each [`NodeOutput`]. `kvsim node` does that on real sockets; the simulator runs many nodes in virtual time.
 //!
-//! A [`Node`] connects a [`Replica`], the control plane's [`Agent`], the operations that it coordinates, and its hints.
-//! The runtime passes it messages and the time, and carries out each [`NodeOutput`]. Code belongs here if it connects
-//! these parts to each other or to storage. Decisions belong in [`protocol`](crate::protocol): whom to ask, how many
-//! answers are enough, which version wins.
+//! A [`Node`] has four parts. Each owns its state, and calls only the parts below it:
+//!
+//! | part | job |
+//! |---|---|
+//! | [`Coordinator`] | runs client requests against the replicas of their keys |
+//! | [`ControlPlane`] | gossip, leader election and ring changes |
+//! | [`HintedHandoff`] | delivers the writes that a replica missed |
+//! | [`Local`] | this node's [`Replica`], group commit, clock and outbox |
+//!
+//! [`Node::receive`] dispatches each message to one of them. The parts only do the wiring. Whom to ask, how many
+//! replies are enough and which version wins is decided in [`protocol`](crate::protocol).
 //!
 //! # Durability
-//! No message leaves before the log records that it depends on are committed, as the sync policy defines it. The
-//! runtime starts a commit whenever [`Node::begin_commit`] asks for one, and ends it with [`Node::commit`]. Everything
-//! staged in between shares the next commit.
+//! No message is sent before the WAL records that it depends on are committed: written to the file, and fsynced if the
+//! sync policy requires it. The runtime polls [`Node::begin_commit`] and completes each commit with [`Node::commit`].
+//! Everything staged in between shares the next commit.
+//!
+//! # Restart
+//! [`Node::open`] rebuilds the data, the topology and the node's vote from the WAL. Hints, cached values and requests
+//! in flight are lost. If acknowledged writes may be missing too, the replica refuses reads until the leader has
+//! restored it from other replicas. Each start begins a new *run*, and replies addressed to an earlier run are dropped.
 //!
 //! # Caveats
 //! - An [`Envelope`] may be lost, late, duplicated or reordered. A message to the node itself is an output too, and the
@@ -81,12 +93,12 @@ use local::Local;
 pub struct Now {
     /// The monotonic clock, for timers and deadlines.
     pub monotonic: Time,
-    /// The machine's wall clock, which may jump. It is the clock for new versions and for expiry.
+    /// The machine's wall clock, which may jump. Used for new versions and for expiry.
     pub wall: Time,
 }
 
 impl Now {
-    /// Returns the readings of both clocks.
+    /// Combines readings of the two clocks.
     pub fn new(monotonic: Time, wall: Time) -> Now {
         Now { monotonic, wall }
     }
@@ -95,11 +107,11 @@ impl Now {
 /// An effect that the runtime must carry out.
 #[derive(Debug)]
 pub enum NodeOutput {
-    /// Deliver this message; at once if it is to the node itself.
+    /// Deliver this message, immediately if it is addressed to the node itself.
     Send(Box<Envelope>),
-    /// Answer a client. Each request gets one answer, at its deadline at the latest.
+    /// Respond to a client. Each request gets exactly one response, no later than its deadline.
     Answer(Box<ClientAnswer>),
-    /// Answer the client of a transaction, or of a request that could not get past an intent.
+    /// Respond to a transaction, or to a request that stayed blocked by an intent.
     Conclusion(OperationId, Box<Conclusion>),
     /// Pass this event to traces, metrics and checkers.
     Event(NodeEvent),
@@ -108,16 +120,14 @@ pub enum NodeOutput {
 /// Something that a node has done or noticed.
 #[derive(Debug)]
 pub enum NodeEvent {
-    /// An event of the control plane.
+    /// A control plane event.
     Agent(AgentEvent),
-    /// A client's write has taken a version: its first, or a higher one after replicas refused it. Or an update proposes
-    /// this entry. During a ring change `replicas` has the replicas of both rings.
-    /// Emitted only after [`Node::observe`].
+    /// A write was assigned a version (its first, or a higher one after a refusal), or an update proposes this entry.
+    /// During a ring change, `replicas` covers both rings. Emitted only after [`Node::observe`].
     Versioned { operation: OperationId, key: Key, entry: Entry, replicas: NodeList },
-    /// A request has met an intent or a ballot. It waits for work that it shares with other requests.
+    /// A request is blocked by a transaction's intent or an update's ballot.
     Blocked(OperationId),
-    /// A transaction or a clean-up begins steps that take so many round trips.
-    /// Emitted only after [`Node::observe`].
+    /// A transaction or cleanup enters a phase that takes `round_trips`. Emitted only after [`Node::observe`].
     Phase { operation: OperationId, phase: Phase, round_trips: u8 },
     /// A majority has stored a value that a transaction has committed. Emitted only after [`Node::observe`].
     Applied(Box<ClientAnswer>),
@@ -125,41 +135,41 @@ pub enum NodeEvent {
     Adopted,
     /// An operation continues in this newer epoch.
     Replanned(Epoch),
-    /// `operation` has left a hint for `target`; or, without an operation, an earlier hint has ended. `end` is `None`
-    /// if the hint is kept. Emitted only after [`Node::observe`].
+    /// `operation` stored a hint for `target` or, if `operation` is `None`, an earlier hint was removed. `end` is
+    /// `None` if the hint is kept. Emitted only after [`Node::observe`].
     Hint { target: NodeId, key: Key, operation: Option<OperationId>, end: Option<HintOutcome> },
-    /// The node `witness` has shown that this node's log lost synced records. The node waits to be restored.
+    /// The peer `witness` has detected that this node's WAL lost synced records. The node waits to be restored.
     RolledBack { witness: NodeId },
     /// The store's maintenance has run; `false` if it failed.
     Maintained(bool),
 }
 
-/// The settings with which a node starts.
+/// A node's startup configuration.
 #[derive(Debug)]
 pub struct NodeConfig {
-    /// The disk that has the node's log, in the directory `label`.
+    /// The disk that holds the node's WAL, in the directory `label`.
     pub disk: Arc<dyn Disk>,
     pub id: NodeId,
     pub label: Arc<str>,
-    /// Distinguishes the node's log from another with the same label.
+    /// Distinguishes this node's WAL from another with the same label.
     pub uid: u64,
     pub store: StoreOptions,
-    /// The store, if the caller has just opened it with these settings, to see what its log holds.
+    /// The store, if the caller has already opened it with these settings to inspect the WAL.
     pub opened: Option<(Store, RecoveredState)>,
-    /// The topology to adopt, unless the log has a newer one.
+    /// The topology to adopt, unless the WAL has a newer one.
     pub topology: Arc<Topology>,
     /// The member through which the node joins.
     pub contact: Option<NodeId>,
     pub agent: AgentOptions,
     pub hints: HintOptions,
     pub resends: ResendOptions,
-    /// The newest term in any log, if all nodes start together. No vote can be in flight then, so a node that has lost
-    /// its vote votes again after that term.
+    /// The highest term in any WAL, if all nodes start together. No vote can be in flight then, so a node that has lost
+    /// its vote may safely vote in later terms.
     pub newest_term: Option<u64>,
-    /// Set if the operator says that the cluster has no other node (`--recover alone`). A log that has lost records
-    /// cannot tell that. The node takes back its vote, and its place in the ring.
+    /// Set if the operator declares this the only node (`--recover alone`), which a truncated WAL cannot prove. The
+    /// node reclaims its vote and its place in the ring.
     pub is_alone: bool,
-    /// The saved marks of this node's log and of the others: see [`Node::witness`].
+    /// How far each node's WAL was known to be synced, as saved from [`Node::witness`].
     pub witness: Witness,
     /// The machine's boot id: see [`Replica::begin_boot`].
     pub boot: u128,
@@ -169,14 +179,14 @@ pub struct NodeConfig {
     pub rng: Rng,
 }
 
-/// One node. The docs of this module explain how a runtime drives it.
+/// A cluster node. The [module documentation](self) explains how a runtime drives it.
 ///
 /// # Invariants
-/// - The reply to a request, and a vote, leave only after the commit that they depend on. If that commit fails, the
-///   reply becomes a refusal, and the vote is dropped.
+/// - Replies and votes are sent only after the commit that they depend on. If that commit fails, a reply becomes a
+///   refusal and a vote is dropped.
 /// - At most one commit runs at a time.
-/// - Every message carries `run`, which is drawn anew at each start. An answer to another run's request is dropped.
-/// - `clock` sees the version of a put, and of the answer to a read, before the node acts on that message.
+/// - Every message carries the sender's [`RunId`], which is chosen at random on each start.
+/// - The hybrid clock observes the version in a put or a read reply before the node acts on the message.
 #[derive(Debug)]
 pub struct Node {
     coordinator: Coordinator,
@@ -188,11 +198,11 @@ pub struct Node {
 
 /// Startup, and the inputs that drive a node.
 impl Node {
-    /// Opens the node's log, recovers from it, and starts the node. Nodes that share `cache` share equal topologies.
+    /// Starts or restarts a node from its WAL. Nodes that share `cache` share one copy of each topology.
     ///
     /// # Errors
-    /// Fails if the log cannot be read or written. A disk that has no room to record the start is no error: the node
-    /// starts read-only.
+    /// Fails if the WAL cannot be read or written. If the disk is too full to record the start, the node starts
+    /// read-only instead.
     pub fn open(
         config: NodeConfig,
         now: &Now,
@@ -200,29 +210,31 @@ impl Node {
     ) -> Result<(Node, RecoveredState), StorageError> {
         let NodeConfig { disk, id, label, uid, store, topology, contact, mut witness, mut rng, .. } = config;
         let acks_unsynced = store.wal.sync != SyncPolicy::Always;
+
+        // Replay the WAL.
         let (replica, mut recovered) = match config.opened {
             Some(opened) => Replica::start(id, opened, topology, cache)?,
             None => Replica::open_with(disk, id, &label, uid, store, topology, cache)?,
         };
 
-        // Each check runs even if another fails: the node must know what it may have lost, also if the disk cannot
-        // record that.
+        // Find out whether data was lost. Each check runs even if an earlier one fails, because the node must know what
+        // it may have lost even when the disk cannot record it.
         let mut logged = replica.check_mark(&witness, &mut recovered);
         witness.retain(|node| node != id);
         logged = logged.and(replica.begin_boot(config.boot, acks_unsynced));
         if replica.store().is_ballot_lost() {
-            // Only a restore gives the vote back, and a crash at the end of the last one may have come between the two.
+            // Only a restore returns the vote, and the node may have crashed after the restore but before regaining it.
             logged = logged.and(replica.mark_recovering());
         }
         if config.is_alone {
             logged = logged.and_then(|()| alone::reclaim_ring(&replica, &label));
         }
-        // No term is as high as the wall clock in microseconds.
+        // The wall clock in microseconds exceeds any term.
         let newest_term = if config.is_alone { Some(now.wall.0) } else { config.newest_term };
         if let Some(term) = newest_term {
             logged = logged.and_then(|()| replica.replace_lost_vote(&mut recovered, term));
         }
-        // A full log takes nothing more, so no vote and no acknowledgement can depend on the missing records.
+        // A full WAL accepts no more writes, so no vote or acknowledgement can depend on the missing records.
         if !matches!(logged, Err(StorageError::DiskFull { .. })) {
             logged?;
         }
@@ -230,7 +242,7 @@ impl Node {
         let adopted = replica.topology();
         let run = RunId(rng.next_u64());
         let mut clock = HybridClock::new(id);
-        // New versions must be above the last clear and above the log's versions, or those would hide new writes.
+        // Advance the clock past the last clear and every recovered version, which would otherwise hide new writes.
         clock.observe(now.wall, adopted.record().cleared_before);
         clock.observe(now.wall, recovered.newest.unwrap_or(Version::ZERO));
         clock.observe(now.wall, Version { time: recovered.clock, ..Version::ZERO });
@@ -238,6 +250,7 @@ impl Node {
             clock.restart(run.0 as u16);
         }
 
+        // Rejoin gossip and elections with the saved incarnation and vote.
         let ballot = HardState::from_wal(recovered.ballot.as_deref());
         let durable = DurableState { ballot, incarnation: recovered.incarnation };
         let random = &mut || rng.next_u64();
@@ -265,13 +278,13 @@ impl Node {
         coordinator.request(&mut cx, operation, request);
     }
 
-    /// Handles a message. Ignores one that is for another node.
+    /// Dispatches an incoming message. Ignores messages addressed to other nodes.
     pub fn receive(&mut self, now: &Now, envelope: Box<Envelope>) {
         if envelope.to != self.id() {
             return;
         }
 
-        // A `RolledBack` is handled even from a distrusted node, or two rolled-back nodes would exchange it for ever.
+        // Accept `RolledBack` even from a distrusted node, or two rolled-back nodes would exchange it forever.
         let is_distrusted = self.control.distrusts(self.id(), &envelope);
         if is_distrusted && !matches!(envelope.body, Body::RolledBack { .. }) {
             self.local.send(envelope.from, RequestId::Agent, Body::RolledBack { run: envelope.run });
@@ -287,7 +300,7 @@ impl Node {
             self.control.witness.observe(from, run, claim.synced);
         }
 
-        // The clock sees every version that arrives, so that a later write is newer than what was read before it.
+        // The clock observes every incoming version, so that a write is newer than anything read before it.
         self.local.watch_clock(now);
         if let Some(time) = future {
             self.local.clock.observe_time(now.wall, time);
@@ -296,7 +309,7 @@ impl Node {
             self.local.clock.observe(now.wall, version);
         }
 
-        // Each run numbers its tasks from 0, so an answer to an earlier run could count for an unrelated task.
+        // Each run numbers its tasks from 0, so a reply to an earlier run could be credited to an unrelated task.
         let is_of_earlier_run = request_id.run().is_some_and(|run| run != self.local.run());
         match (body, request_id) {
             (Body::Request(request), _) => self.serve(now, from, request_id, &request),
@@ -325,7 +338,7 @@ impl Node {
         }
     }
 
-    /// Passes a request to the replica. The reply leaves at once, or after the commit that it depends on.
+    /// Passes a request to the replica. Replies immediately, unless the reply depends on a commit.
     fn serve(&mut self, now: &Now, from: NodeId, id: RequestId, request: &Request) {
         // The pages that this request builds on went to an earlier run, and may have been lost with it.
         if matches!(id, RequestId::Change { receiver: Some(run), .. } if run != self.local.run()) {
@@ -346,7 +359,7 @@ impl Node {
         }
 
         if matches!(request, Request::Fence { .. }) {
-            // Even a replica whose log has failed knows the new topology.
+            // The replica learns the new topology even if its WAL has failed.
             self.control.on_adopted(now, &mut self.local, &mut self.handoff);
         } else if is_done {
             self.on_staged(now, id, request);
@@ -373,14 +386,14 @@ impl Node {
         }
     }
 
-    /// Stops voting and serving, because `witness` has seen this node's log further than it is now.
+    /// Stops voting and serving, because `witness` has seen this node's WAL synced beyond its current end.
     fn on_rolled_back(&mut self, now: &Now, witness: NodeId) {
         self.local.mark_rolled_back();
         self.with_agent(now, |agent, now, _, out| agent.on_rolled_back(now, out));
         self.control.report_health(&self.local);
         self.local.emit(NodeEvent::RolledBack { witness });
 
-        // The running tasks may have counted the answers of this node's own replica.
+        // Running tasks may have counted replies from this node's own replica.
         let (coordinator, mut cx) = self.split(now);
         coordinator.time_out_tasks(&mut cx);
     }
@@ -390,10 +403,10 @@ impl Node {
         self.local.commits.begin()
     }
 
-    /// Ends the running commit: writes or syncs the log, and releases the deferred effects. If the log fails, the
+    /// Completes the running commit: writes or fsyncs the WAL, then releases the deferred effects. If the WAL fails,
     /// replies become refusals. Returns `None` if no commit is running.
     ///
-    /// It reads the `clock` after the disk is done: the timeouts of the released messages count from then.
+    /// `clock` is read after the I/O, so that disk latency does not count against the released messages' timeouts.
     pub fn commit(&mut self, clock: impl FnOnce() -> Now) -> Option<CommitResult> {
         let (durability, mut effects) = self.local.commits.take_running()?;
 
@@ -409,9 +422,9 @@ impl Node {
                     replies += 1;
                     self.local.reply(to, request_id, committed.clone().map(|()| reply));
                 }
-                // A node with a full disk announces its incarnation anyway. Otherwise the others would declare it dead,
-                // and nobody could read from it. If its next run takes the same incarnation, that run hears of this one
-                // and takes a higher. A vote never leaves before it is durable.
+                // A node with a full disk announces its incarnation anyway, or its peers would declare it dead and stop
+                // reading from it. If the next run reuses the incarnation, gossip tells it to pick a higher one. A vote
+                // is never sent before it is durable.
                 (Deferred::Agent(write), Ok(()))
                 | (Deferred::Agent(write @ DurableWrite::Incarnation(_)), Err(Refusal::ReadOnly)) => {
                     self.with_agent(now, |agent, now, _, out| agent.on_durable(now, &write, out));
@@ -445,7 +458,7 @@ impl Node {
         }
     }
 
-    /// Exchanges the node's pending outputs for `outputs`, which should be empty.
+    /// Swaps the node's pending outputs into `outputs`, which should be empty.
     pub fn swap_outputs(&mut self, outputs: &mut Vec<NodeOutput>) {
         self.local.swap_outputs(outputs);
     }
@@ -481,7 +494,7 @@ impl Node {
         id
     }
 
-    /// Makes the replica adopt a committed topology. The log has it before any reply of that epoch leaves.
+    /// Adopts a committed topology. It reaches the WAL before any reply is sent in the new epoch.
     pub fn adopt(&mut self, now: &Now, topology: &Arc<Topology>) {
         self.control.adopt(now, &mut self.local, &mut self.handoff, topology);
     }
@@ -496,9 +509,9 @@ impl Node {
         self.with_agent(now, |agent, now, random, out| agent.leave(now, random, out));
     }
 
-    /// Records `time` in the log, so that the next run continues after it.
+    /// Records `time` in the WAL, so that the next run's clock starts after it.
     pub fn note_clock(&mut self, time: Time) {
-        // The error is not lost: a failed log refuses every later request.
+        // Safe to ignore an error: a failed WAL refuses every later request.
         if let Ok(position) = self.local.replica.store().log_clock(time) {
             self.local.commits.add(Durability::Policy(position), None);
         }
@@ -532,29 +545,29 @@ impl Node {
 
 /// Settings.
 impl Node {
-    /// Turns on the events that only the observers of a simulation need.
+    /// Enables the events that only simulation observers need.
     pub fn observe(&mut self) {
         self.local.is_observed = true;
     }
 
-    /// Sets the sizes of pages, windows and merge steps.
+    /// Sets the sizes of pages, windows and compaction steps.
     pub fn set_limits(&mut self, limits: Limits) {
         self.local.replica.set_limits(limits);
         self.control.set_limits(limits);
         self.handoff.hints.window = limits.hint_window;
     }
 
-    /// Syncs the log, and changes its policy. `boot` is the [boot id](NodeConfig::boot) with which the node has started.
+    /// Fsyncs the WAL and changes the sync policy. `boot` must be the [boot id](NodeConfig::boot) given at startup.
     ///
     /// # Errors
-    /// The log has failed, now or earlier.
+    /// Fails if the WAL has failed, now or earlier.
     pub fn set_sync(&mut self, policy: SyncPolicy, boot: u128) -> Result<(), StorageError> {
         let result = self.local.replica.set_sync(policy, boot);
         self.update_claim();
         result
     }
 
-    /// Changes the number of values in the cache. Returns the number that it has evicted.
+    /// Resizes the cache, and returns the number of evicted values.
     pub fn set_cache_entries(&mut self, entries: usize) -> usize {
         self.local.replica.resize_cache(CacheLimit::Entries(entries))
     }
@@ -570,14 +583,14 @@ impl Node {
         self.local.takes_rare_branches = on;
     }
 
-    /// Makes the node coordinate as the model of Bailis et al. assumes. It sends a read to all replicas, answers from
-    /// the first replies without waiting for a repair, and repeats no request. KV-5 does not hold then.
+    /// Makes the coordinator follow the model of Bailis et al.: read from all replicas, respond without waiting for
+    /// read repair, and never retry. Quorum reads and writes are then no longer linearizable (KV-5).
     pub fn set_asks_all_once(&mut self, on: bool) {
         self.coordinator.asks_all_once = on;
     }
 
-    /// Tells the node that all nodes read the same clock. Then a version that is ahead by any amount is from before a step
-    /// back, and must not hide a write.
+    /// Declares that all nodes read the same clock. A version that is even slightly in the future must then predate a
+    /// backward clock step, and must not hide a new write.
     pub fn share_clock(&mut self) {
         self.local.clock_watch.is_shared = true;
     }
@@ -630,17 +643,18 @@ impl Node {
         self.coordinator.task(task, attempt).filter(|_| run == self.run())
     }
 
-    /// Returns the requests that have a task or a procedure, some more than once. Clean-up is [`OperationId::BACKGROUND`].
+    /// Returns the requests in progress, possibly with duplicates. Cleanup counts as [`OperationId::BACKGROUND`].
     pub fn operations(&self) -> impl Iterator<Item = OperationId> {
         self.coordinator.operations()
     }
 
-    /// Returns `true` if the client of `operation` is still to get its answer.
+    /// Returns `true` if the client of `operation` is still waiting for a response.
     pub fn owes_answer(&self, operation: OperationId) -> bool {
         self.coordinator.owes_answer(operation)
     }
 
-    /// Returns the marks that this node knows, its own among them. The runtime may save them for the next start.
+    /// Returns how far each WAL is known to be synced, including this node's. The runtime may save it for the next
+    /// start.
     pub fn witness(&self) -> Witness {
         let mut witness = self.control.witness.clone();
         if let Some(claim) = self.local.claim() {
@@ -649,13 +663,13 @@ impl Node {
         witness
     }
 
-    /// Returns `true` if the node would not look at the content of this message.
+    /// Returns `true` if the node would ignore this message's content.
     pub fn ignores(&self, now: &Now, envelope: &Envelope) -> bool {
         let is_gossip = matches!(envelope.body, Body::Agent(AgentMessage::Gossip { .. }));
         self.control.distrusts(self.id(), envelope) || (!is_gossip && self.control.shuns(now, self.id(), envelope.from))
     }
 
-    /// Returns the reason why this node cannot serve clients, or `None` if it can.
+    /// Returns why this node cannot serve clients, or `None` if it can.
     ///
     /// Only the node's own state counts. Whether enough replicas are up depends on the key and the consistency level.
     pub fn outage(&self) -> Option<NodeOutage> {
@@ -672,7 +686,7 @@ impl Node {
         outage::is_member(self.replica())
     }
 
-    /// Returns the node that takes commands, as far as this one knows.
+    /// Returns the leader, as far as this node knows.
     pub fn leader(&self) -> Option<NodeId> {
         self.view().leader()
     }

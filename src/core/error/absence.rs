@@ -1,44 +1,44 @@
-//! The reasons why a replica does not count for a request. Errors choose their hints by them.
+//! Reasons why a replica did not count towards a quorum. They determine an error's hint.
 
 use std::fmt;
 
-/// The reason why a node has not answered, or has refused.
+/// Why a node did not reply, or refused a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Absence {
-    /// Its process is not running.
+    /// The process is not running.
     Down,
-    /// The named coordinator believes that it is down, and has not asked it.
+    /// The named coordinator believes that the node is down, and did not contact it.
     BelievedDownBy(String),
-    /// Its process runs, but does not serve yet.
+    /// The process is running, but not serving yet.
     Starting,
-    /// Its process is paused.
+    /// The process is paused.
     Paused,
-    /// A partition keeps it from the named node.
+    /// The node is partitioned from the named node.
     PartitionedFrom(String),
-    /// It was silent until the deadline, and no more is known.
+    /// No reply arrived before the deadline; the cause is unknown.
     NoAnswer,
-    /// The request had failed before its answer was due.
+    /// The request failed before this node's reply was due.
     NotWaitedFor,
-    /// Its queue is long or full.
+    /// The node's queue is long or full.
     Overloaded,
-    /// It has refused the request, because its disk is full.
+    /// The node refused the request because its disk is full.
     DiskFull,
-    /// Its disk is known to be full, although it has not answered yet.
+    /// The node has not replied, but its disk is known to be full.
     ReadOnly,
-    /// It takes no writes, because one has failed or its log is damaged.
+    /// The node accepts no writes after a write error or WAL corruption.
     Stopped,
-    /// It has refused a read, because its disk has failed.
+    /// The node refused a read because its disk has failed.
     DiskFailed,
-    /// It may have lost data, and answers no reads.
+    /// The node may have lost data, and refuses reads.
     Recovering,
-    /// It has refused the request for another reason.
+    /// The node refused the request for another reason.
     Refused,
-    /// It was the coordinator, and was paused.
+    /// The node was paused while coordinating the request.
     CoordinatorPaused,
-    /// It was the coordinator, and has died.
+    /// The node died while coordinating the request.
     CoordinatorDied,
-    /// Its answer cannot be read, for this reason.
+    /// The response could not be parsed, for the given reason.
     Malformed(String),
 }
 

@@ -1,19 +1,20 @@
-//! The hints for a conditional write or an increment. Unlike a plain write, these must not simply be sent again.
+//! Error hints for conditional writes and increments, which unlike plain writes cannot be retried blindly.
 //!
-//! A conditional write is repeated with its condition, which the first attempt has used up if it took effect.
+//! A conditional write is retried with the same condition, which no longer holds if the first attempt took effect.
 //!
-//! An increment has no condition, so its first attempt must be settled instead. A coordinator sends an accept only after
-//! a majority has stored its ballot, and only before its deadline. So a get at a majority that begins after the deadline
-//! meets that ballot, and answers only when the increment is accepted or outvoted for good. The deadline has
-//! passed if the coordinator has answered; otherwise it is at most one timeout after the client has closed its connection.
+//! An increment has no condition, so the client must first learn its outcome. A coordinator sends an accept only after
+//! a majority has stored its ballot, and only before its deadline. A quorum get that starts after the deadline
+//! therefore sees the ballot, and returns only once the increment is accepted or permanently outvoted. The deadline has
+//! passed once the coordinator responds, or at most one timeout after the client disconnects.
 //!
-//! Tests: `tests/integration/cluster/late_effects.rs` and `tests/integration/processes/late_effects.rs` follow the hints.
+//! Tests: `tests/integration/cluster/late_effects.rs` and `tests/integration/processes/late_effects.rs` follow the
+//! hints.
 
 use super::{Error, disk_remedy, first_remedy, node_remedy};
 use crate::types::KeyChange;
 
 impl Error {
-    /// Replaces a hint that is right only for a plain write by the one for `change`.
+    /// Replaces a hint meant for plain writes with one that is safe for `change`.
     ///
     /// A relayed error keeps its hint: it comes from a node that has done this already, or from another store.
     #[doc(hidden)]

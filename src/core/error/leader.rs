@@ -1,18 +1,18 @@
-//! The advice for a cluster that has lost the majority of its voters. It is the same on every backend.
+//! Advice for a cluster that has lost a majority of its voters, shared by all backends.
 
-/// What the operator, or the node that was asked, knows about the nodes that keep a cluster from electing a leader.
+/// The nodes that prevent a leader election, as far as the caller knows.
 #[derive(Debug, Default)]
 pub struct LostMajority {
     /// The members that are down, voters first.
     pub down: Vec<String>,
-    /// The voters that are up, but have lost their votes with a part of their logs.
+    /// The voters that are up, but lost their vote along with part of their WAL.
     pub without_vote: Vec<String>,
-    /// True if a forced removal has appointed other voters. The former ones must not run beside them.
+    /// True if a forced removal has appointed new voters, in which case the old ones must not be restarted.
     pub has_appointment: bool,
 }
 
 impl LostMajority {
-    /// Returns the step that gives a majority again; `None` if neither a restart nor a removal does.
+    /// Returns advice on regaining a majority; `None` if neither a restart nor a removal would help.
     pub fn remedy(&self) -> Option<String> {
         let removal = format!("removenode {} --force", self.down.join(" "));
         let Some(first) = self.down.first() else {

@@ -10,7 +10,7 @@ use crate::ring::Member;
 use crate::ring::topology::NoPlan;
 use crate::types::{MAX_VNODES, NodeId, escape};
 
-/// The caller's knowledge of the nodes, for error messages.
+/// Supplies details about nodes for error messages.
 pub trait NodeFacts {
     /// Returns the name of a node.
     fn name(&self, node: NodeId) -> String;
@@ -18,8 +18,7 @@ pub trait NodeFacts {
     /// Returns true if the coordinator believes that the node is alive.
     fn is_alive(&self, node: NodeId) -> bool;
 
-    /// Returns the reason why a replica did not count.
-    /// `known` is all that the coordinator knows; the caller may know more.
+    /// Returns why a replica did not count. `known` is the coordinator's reason, which the caller may refine.
     fn why(&self, _node: NodeId, known: Absence) -> Absence {
         known
     }
@@ -29,7 +28,7 @@ pub trait NodeFacts {
         false
     }
 
-    /// Returns the step that gets the `recovering` nodes restored, if the caller knows one.
+    /// Returns advice on getting the `recovering` nodes restored, if there is any.
     fn restore_remedy(&self, _recovering: &[NodeId]) -> Option<String> {
         None
     }
@@ -59,7 +58,7 @@ pub fn error(
         Ok(Outcome::Failed(votes)) => {
             let needed = votes.needed.into();
             let missing = missing(votes, attempt, Absence::NotWaitedFor, facts);
-            // Full disks refuse the prepare of an update, also for a get that continues as one.
+            // A full disk refuses an update's prepare, even if that update started as a get.
             return match to_blame(votes, |reason| reason == FailureReason::ReadOnly, facts) {
                 Some(nodes) if is_write => Error::DiskFull { nodes, remedy: None },
                 Some(failed) => {
@@ -77,7 +76,7 @@ pub fn error(
             let needed = votes.needed.into();
             let missing = missing(votes, attempt, Absence::NoAnswer, facts);
 
-            // A read is refused by a full disk only if it finds a write that the disk did not take.
+            // A full disk fails a read only if the read finds a write that could not be committed.
             let is_disk = |reason| reason == FailureReason::ReadOnly || (is_write && reason == FailureReason::Stopped);
             if let Some(failed) = to_blame(votes, is_disk, facts) {
                 let is_full = has_full_disk(votes);
@@ -109,7 +108,7 @@ pub fn error(
     Error::NoQuorum { is_write, needed: need.into(), reachable, missing, remedy: restore(&recovering, facts) }
 }
 
-/// Returns the error of a transaction, or of a request that could not get past an intent.
+/// Returns the error for a failed transaction, or for a request that stayed blocked by an intent.
 pub fn transaction_error(failed: TransactionError, coordinator: NodeId, facts: &impl NodeFacts) -> Error {
     let StepFailure { key, outcome } = match failed {
         TransactionError::Condition { key, found } => {
@@ -126,7 +125,7 @@ pub fn transaction_error(failed: TransactionError, coordinator: NodeId, facts: &
         TransactionError::Failed(failure) => *failure,
     };
 
-    // Whatever the step has written does not count without the commit.
+    // Without a commit, nothing that the step wrote takes effect.
     let (needed, reachable, missing) = match &outcome {
         Ok(Outcome::Contended { .. }) => return Error::Contended { may_have_written: false },
         Ok(Outcome::Indeterminate(votes)) => {
@@ -192,7 +191,7 @@ pub fn rejected(rejection: Rejection, name: &impl Fn(NodeId) -> String) -> Error
     }
 }
 
-/// The caller's knowledge of the node for lack of which a change has aborted.
+/// The unresponsive node that caused a change to abort.
 pub struct SilentNode {
     pub id: NodeId,
     pub is_down: bool,
@@ -204,7 +203,7 @@ pub struct SilentNode {
     pub awaited: Vec<NodeId>,
     /// True if its queue has delayed or dropped the change's requests.
     pub is_overloaded: bool,
-    /// The number of its keys; 0 if that is not known.
+    /// The node's key count; 0 if unknown.
     pub keys: u64,
 }
 
@@ -242,7 +241,7 @@ pub fn aborted(change: &Change, silent: &SilentNode, members: &[Member], name: &
     }
 }
 
-/// Returns the error for a change that is complete, if it is a clear that has left a node out.
+/// Fails if a completed clear was not confirmed by every node.
 pub fn check_confirmed(change: &Change, moved: &TransferStats, name: &impl Fn(NodeId) -> String) -> Result<(), Error> {
     match (change, moved.left_out.first()) {
         (Change::Clear(_), Some(&silent)) => Err(Error::ClearUnconfirmed { label: name(silent) }),
@@ -250,7 +249,7 @@ pub fn check_confirmed(change: &Change, moved: &TransferStats, name: &impl Fn(No
     }
 }
 
-/// Returns the replicas that have refused for a reason that `is_disk`, if there is no quorum even with all others.
+/// Returns the replicas whose refusal matches `is_disk`, if a quorum is impossible without them.
 fn to_blame(
     votes: &MissingReplicas,
     is_disk: impl Fn(FailureReason) -> bool,
@@ -262,7 +261,7 @@ fn to_blame(
     (!refusing.is_empty() && others < usize::from(votes.needed)).then_some(refusing)
 }
 
-/// Returns the step that restores the replicas which have refused because they are recovering.
+/// Returns advice on restoring the replicas that refused because they are recovering.
 fn restore_for(votes: &MissingReplicas, facts: &impl NodeFacts) -> Option<String> {
     let refusing = votes.missing.iter().filter(|(_, reason)| *reason == FailureReason::Recovering);
     restore(&Vec::from_iter(refusing.map(|(node, _)| *node)), facts)

@@ -1,8 +1,7 @@
-//! Administration: [`ClusterView::decide`] turns an operator's command into a [`Change`], which the leader then runs.
+//! Admin commands, and the rules by which [`ClusterView::decide`] turns one into a [`Change`] for the leader to run.
 //!
-//! The rules for joining and leaving are free functions because they have three callers. The leader decides by what it
-//! knows from gossip. The operator of a simulated cluster tries them first on what it sees, as `plan` does. In the
-//! embedded store all members are up.
+//! The rules are free functions because three callers apply them to different facts: the leader to its gossip state,
+//! the simulated operator (and `plan`) to the true state, and the embedded store to members that are always up.
 
 use std::collections::BTreeSet;
 
@@ -18,8 +17,8 @@ use crate::ring::topology::{Topology, founding_voters};
 use crate::types::sync::Arc;
 use crate::types::{LimitError, MAX_NODES, MAX_VNODES, NodeId, TokenRange, check_label};
 
-/// A command of the operator. It has this shape from the prompt or from HTTP down to the leader.
-// Nodes forward it to the leader as JSON. The commands that need a new process are not accepted that way.
+/// An operator's command, as passed from the prompt or HTTP to the leader.
+// Forwarded to the leader as JSON, except for the commands that need a new process.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AdminCommand {
@@ -41,7 +40,7 @@ pub enum AdminCommand {
         /// Allows removing nodes that are down. Their ranges are copied from the surviving replicas.
         force: bool,
     },
-    /// Restarts a node that is down or whose log has failed.
+    /// Restarts a node that is down or whose WAL has failed.
     #[serde(skip)]
     Restart {
         /// The name of the node.
@@ -55,8 +54,8 @@ pub enum AdminCommand {
 }
 
 impl AdminCommand {
-    /// Takes the nodes that `topology` no longer has out of a forced removal. The change that it has waited for may have
-    /// ended without them. Returns true if none is left.
+    /// Drops the nodes that are no longer in `topology` from a forced removal, because an earlier change may have
+    /// removed them in the meantime. Returns true if none remain.
     pub fn drop_removed(&mut self, topology: &Topology) -> bool {
         let AdminCommand::RemoveNodes { labels, force: true } = self else { return false };
         labels.retain(|label| topology.find(label).is_some());
@@ -68,7 +67,8 @@ impl AdminCommand {
 /// the command until the removal has started.
 #[derive(Debug)]
 pub enum Admitted {
-    /// The change has started. An [event](crate::protocol::agent::AgentEvent::ChangeEnded) with this id reports its end.
+    /// The change has started. An [event](crate::protocol::agent::AgentEvent::ChangeEnded) with this id reports its
+    /// end.
     Started(ChangeId, Change),
     /// The node has appointed new voters, which will now elect a leader.
     VotersAppointed,
@@ -87,10 +87,10 @@ impl Admitted {
     }
 }
 
-/// The reason why a ring change was not started.
+/// Why a command was rejected.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Rejection {
-    /// This other node must be asked, or no leader can be elected.
+    /// Ask the given node instead. `None` means that no leader can be elected.
     NotLeader(Option<NodeId>),
     /// No leader is known, but one may soon be.
     Electing,
@@ -108,7 +108,7 @@ pub enum Rejection {
     NameTaken(NodeId),
     /// The ring has [`MAX_NODES`] members.
     RingFull,
-    /// None of these members, which would stay, can vote.
+    /// None of these remaining members can vote.
     NoVoterStays(Vec<NodeId>),
     /// The node does not answer, but is not known to be dead yet.
     Suspect(NodeId),
@@ -116,7 +116,7 @@ pub enum Rejection {
     Up(NodeId),
     /// The node is down, and the removal is not forced.
     Down(NodeId),
-    /// `node` would stay, but is down too. `leavers` includes it, and all others that are down.
+    /// `node` would remain, but is down too. `leavers` lists every node that is down, including `node`.
     SurvivorDown { node: NodeId, leavers: BTreeSet<NodeId> },
     /// All members are down.
     AllDown(NodeId),
@@ -128,7 +128,7 @@ pub enum Rejection {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MemberHealth {
     pub is_up: bool,
-    /// Set if it is silent, but not known to be dead yet.
+    /// Set if the member is unresponsive, but not yet declared dead.
     pub is_suspect: bool,
     pub has_lost_vote: bool,
 }
@@ -138,7 +138,7 @@ impl MemberHealth {
     pub(crate) const UP: MemberHealth = MemberHealth { is_up: true, is_suspect: false, has_lost_vote: false };
 }
 
-/// Like [`admission`], for a name and a weight that have not been checked.
+/// Like [`admission`], but validates the name and the weight first.
 pub fn joiner(topology: &Topology, label: &str, weight: f64) -> Result<Member, Rejection> {
     check_label(label).map_err(Rejection::InvalidName)?;
     admission(topology, label, vnodes_of_weight(topology, weight)?)
@@ -214,16 +214,17 @@ pub fn removal(
     Ok(Change::ForceRemove(leavers.clone()))
 }
 
-/// Returns those of `voters` that cannot vote, if the others are no majority. Otherwise the set is empty.
+/// Returns the voters that cannot vote, or an empty set if the rest still form a majority.
 pub fn missing_voters(voters: &[NodeId], can_vote: impl Fn(NodeId) -> bool) -> BTreeSet<NodeId> {
     let missing: BTreeSet<NodeId> = voters.iter().copied().filter(|voter| !can_vote(*voter)).collect();
     if missing.len() * 2 >= voters.len() { missing } else { BTreeSet::new() }
 }
 
-/// Returns the voters that take the place of a majority that is gone for good: the first members outside `gone` that
-/// have not lost their vote. If a change can no longer abort, they are from its next ring, as long as that has a survivor.
+/// Chooses voters to replace a permanently lost majority: the first members outside `gone` that can still vote. If a
+/// running change can no longer abort, they come from its new ring, provided that ring has a survivor.
 ///
-/// The former voters have no say in this, which is safe only if they never return. So every dead member must be in `gone`.
+/// This bypasses the old voters, which is safe only if they never return. Every dead member must therefore be in
+/// `gone`.
 ///
 /// # Errors
 /// [`Rejection::SurvivorDown`] or [`Rejection::NoVoterStays`].
@@ -346,7 +347,7 @@ impl ClusterView<'_> {
             return Err(Rejection::Electing);
         }
 
-        // Only one survivor appoints, whichever is asked. Two could each commit a topology of their own.
+        // The same survivor appoints no matter which is asked. Otherwise two could commit different topologies.
         if voters.first() != Some(&replica.id()) {
             return Err(Rejection::NotLeader(voters.first().copied()));
         }
@@ -401,7 +402,7 @@ impl ClusterView<'_> {
         let can_vote = |node| self.agent.membership().is_up(node) && !self.agent.has_lost_vote(node);
         let election = self.agent.election();
         let missing = missing_voters(&election.committed().record().voters, can_vote);
-        // The voters of an open proposal are needed too.
+        // An uncommitted proposal needs a majority of its own voters too.
         match election.uncommitted() {
             Some(open) if missing.is_empty() => missing_voters(&open.topology.record().voters, can_vote),
             _ => missing,

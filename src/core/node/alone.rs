@@ -1,7 +1,7 @@
-//! The start of a node whose operator says that the cluster has no other: `--recover alone`.
+//! Startup with `--recover alone`, by which the operator declares that the cluster has no other node.
 //!
-//! No other node is left to tell it the ring, or to make it a voter. A log that names other members is not overruled:
-//! the operator may be wrong, and has `removenode --force` for those.
+//! No peer is left to send this node the ring or make it a voter. If the WAL lists other members, the WAL wins: the
+//! operator may be mistaken, and can remove them with `removenode --force`.
 
 use super::Replica;
 use crate::ring::Member;
@@ -10,15 +10,15 @@ use crate::storage::StorageError;
 use crate::types::NodeId;
 use crate::types::sync::Arc;
 
-/// Makes the node the only member and voter, if its log has lost that or was about to say so. Durable on return.
+/// Makes the node the sole member and voter, if the WAL lost that fact or was about to record it. Durable on return.
 pub(super) fn reclaim_ring(replica: &Replica, label: &Arc<str>) -> Result<(), StorageError> {
     let id = replica.id();
     let next = replica.topology().next_record();
 
     let (members, next_node) = match next.next_members() {
-        // The only voter was leaving when this node lost its vote, so it could not hand its own over.
+        // This node lost its vote while the only voter was leaving, so the handover could not finish.
         [only] if only.id == id && next.voters != [id] => (vec![only.clone()], next.next_node),
-        // The log has lost every topology that names the node.
+        // The WAL has lost every topology that includes this node.
         _ if id >= next.next_node && replica.store().is_ballot_lost() => {
             (vec![Member { id, label: Arc::clone(label), vnodes: next.vnodes }], NodeId(id.0 + 1))
         }

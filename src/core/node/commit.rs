@@ -1,5 +1,9 @@
-//! Group commit: everything that is staged while one commit runs shares the next. Also the store's maintenance, which
-//! follows commits.
+//! Group commit: everything staged while one commit is running shares the next, so one fsync serves many writes.
+//! Commits also schedule the store's maintenance.
+//!
+//! ```text
+//! add --> next group --begin--> running group --WAL write or fsync--> deferred effects are released
+//! ```
 
 use super::{Durability, Now};
 use crate::protocol::agent::DurableWrite;
@@ -9,10 +13,10 @@ use crate::storage::store::Store;
 use crate::storage::wal::SYNC_INTERVAL;
 use crate::types::{Duration, ErrorCode, NodeId, Time};
 
-/// The pause between two merge steps of a thousand records each. The merge keeps up with the fastest writers, and no
-/// request waits long for it.
+/// The pause between compaction steps of a thousand records each. Compaction keeps up with the fastest writers without
+/// stalling requests.
 const COMPACT_EVERY: Duration = Duration::from_millis(5);
-/// The pause before background work is tried again, after a disk error that has not stopped the log.
+/// The retry delay for background work after a non-fatal disk error.
 pub(super) const DISK_RETRY_AFTER: Duration = Duration::SECOND;
 
 /// An effect that waits for a commit.
@@ -29,7 +33,7 @@ pub(super) enum Deferred {
 pub(super) struct GroupCommit {
     running: Option<CommitGroup>,
     next: CommitGroup,
-    /// The monotonic time at which the oldest unsynced commit is one sync interval old.
+    /// When the periodic fsync is due: one interval after the oldest unsynced commit.
     sync_at: Option<Time>,
     /// When maintenance is next due; never until something has been committed.
     maintenance_at: Time,
@@ -39,9 +43,9 @@ pub(super) struct GroupCommit {
 #[derive(Debug, Default)]
 struct CommitGroup {
     deferred: Vec<Deferred>,
-    /// The strongest durability that was asked for; `None` if nothing waits.
+    /// The strongest durability requested; `None` if nothing is waiting.
     wanted: Option<Durability>,
-    /// The strongest one below [`Durability::Synced`]: the commit includes the log up to this position.
+    /// The strongest request below [`Durability::Synced`]: the commit covers the WAL up to this position.
     covered: Option<Durability>,
 }
 
@@ -50,10 +54,10 @@ impl GroupCommit {
         GroupCommit { running: None, next: CommitGroup::default(), sync_at: None, maintenance_at: Time::NEVER }
     }
 
-    /// Asks for a commit with `durability`, and defers an effect until it is done. The running commit is enough if it
-    /// includes the log position.
+    /// Requests a commit with `durability`, and defers an effect until it completes. Joins the running commit if that
+    /// already covers the WAL position.
     pub(super) fn add(&mut self, durability: Durability, deferred: Option<Deferred>) {
-        // `Synced` names no position, so no running commit is known to include its records. It waits for the next.
+        // `Synced` has no position to compare, so it always waits for the next commit.
         let position = matches!(durability, Durability::Policy(_)).then_some(durability);
         let group = match &mut self.running {
             Some(running) if position.is_some() && running.covered >= position => running,
@@ -108,7 +112,7 @@ impl GroupCommit {
         let compact_at =
             if was_compacting || store.is_compacting() { now.monotonic.plus(COMPACT_EVERY) } else { Time::NEVER };
         self.maintenance_at = compact_at.min(self.sync_at.unwrap_or(Time::NEVER));
-        // A failed log refuses every later request. On a full disk, another try would only fill it again.
+        // Retry only transient errors. A failed WAL stays failed, and a retry on a full disk would only fill it again.
         if maintained.is_err_and(|error| error.code() != ErrorCode::DiskFull) && store.failure().is_none() {
             store.retry_compaction();
             self.maintenance_at = self.sync_at.unwrap_or(now.monotonic.plus(DISK_RETRY_AFTER));
@@ -123,6 +127,6 @@ pub struct CommitResult {
     pub durability: Durability,
     /// The number of replies that waited for it.
     pub replies: usize,
-    /// The reason why the log did not take it.
+    /// Why the commit failed, if it did.
     pub failure: Option<Refusal>,
 }

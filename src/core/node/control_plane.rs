@@ -23,9 +23,9 @@ use crate::ring::topology::Topology;
 use crate::types::sync::Arc;
 use crate::types::{Duration, Limits, NodeId, Time};
 
-/// The time for which a node that has left the ring may finish its work.
+/// How long a node that has left the ring may take to finish its work.
 pub const MAX_LINGER: Duration = Duration::from_secs(15);
-/// Of the joins that a node has missed, only the last few can have ended within that time.
+/// Bounds the missed joins to consider. Only the last few can have ended within [`MAX_LINGER`].
 const MAX_MISSED_JOINS: usize = 8;
 
 /// A node's view of the cluster.
@@ -89,7 +89,7 @@ impl ControlPlane {
                 DurableWrite::Ballot { ballot, .. } => local.replica.store().log_ballot(&ballot.encode()),
                 DurableWrite::Incarnation(incarnation) => local.replica.store().log_incarnation(*incarnation),
             };
-            // Synced under every policy before the agent acts on it. For an incarnation, see `Node::commit`.
+            // Fsync under every policy before the agent acts on the write. For incarnations, see `Node::commit`.
             if logged.is_ok() || matches!(write, DurableWrite::Incarnation(_)) {
                 local.commits.add(Durability::Synced, Some(Deferred::Agent(write)));
             }
@@ -116,7 +116,7 @@ impl ControlPlane {
         }
     }
 
-    /// Makes the replica adopt a committed topology. The log has it before any reply of that epoch leaves.
+    /// Installs a committed topology in the replica, unless it already has that epoch or a newer one.
     pub(super) fn adopt(
         &mut self,
         now: &Now,
@@ -127,7 +127,7 @@ impl ControlPlane {
         // A new version at or below the last clear would count as deleted.
         local.clock.observe(now.wall, topology.record().cleared_before);
         if topology.epoch() > local.replica.topology_epoch() {
-            // A replica whose log has failed refuses. Operations are planned with the new topology anyway.
+            // The replica refuses if its WAL has failed, but operations are still planned with the new topology.
             if local.replica.stage(now.wall, &Request::Fence { topology: Arc::clone(topology) }).is_ok() {
                 local.commits.add(Durability::Synced, None);
             }
@@ -157,14 +157,14 @@ impl ControlPlane {
         envelope.from != me && envelope.wal.as_ref().is_some_and(is_disproved)
     }
 
-    /// Returns `true` if `node` was removed, and has had its time to finish.
+    /// Returns `true` if `node` was removed and its grace period is over.
     pub(super) fn shuns(&self, now: &Now, me: NodeId, node: NodeId) -> bool {
         self.agent.adopted().has_removed(node)
             && node != me
             && self.lingering.get(&node).is_none_or(|until| now.monotonic >= *until)
     }
 
-    /// Notes the nodes that leave with the `next` topology, which the agent has not adopted yet.
+    /// Starts the grace period of the nodes that `next` removes. Must run before the agent adopts `next`.
     fn note_leavers(&mut self, now: &Now, next: &Topology) {
         let last = self.agent.adopted();
         if next.epoch() <= last.epoch() {
@@ -172,7 +172,7 @@ impl ControlPlane {
         }
 
         self.lingering.retain(|_, until| now.monotonic < *until);
-        // A member that was away may have missed a whole join that was aborted. That joiner has clients too.
+        // While it was down, this node may have missed an entire aborted join. That joiner has clients too.
         let first_missed = if last.nodes().is_empty() { next.record().next_node } else { last.record().next_node };
         let missed = (first_missed.0..next.record().next_node.0).rev().take(MAX_MISSED_JOINS).map(NodeId);
         let nodes = last.nodes().into_iter().map(|member| member.id).chain(missed);

@@ -98,7 +98,7 @@ impl Coordinator {
         }
     }
 
-    /// Handles a replica's reply to the request that one attempt of a task `sent`.
+    /// Handles a replica's reply to one attempt of a task. `sent` is when the request was sent.
     pub(super) fn on_reply(
         &mut self,
         cx: &mut Context<'_>,
@@ -108,7 +108,7 @@ impl Coordinator {
         answer: Result<Reply, Refusal>,
     ) {
         self.resends.on_answer(cx.now.monotonic, from, sent);
-        // `drive` puts the task back, unless this answer ends it.
+        // `drive` puts the task back, unless this reply completes it.
         let Some((mut task, mut operation)) = self.tasks.take_if(id, |task| task.attempt == attempt) else { return };
         if matches!(&answer, Ok(Reply::Stored { token, .. }) if *token == task.key().token()) {
             task.confirmed.push(from);
@@ -117,8 +117,8 @@ impl Coordinator {
             let wall = cx.now.wall;
             operation.set_horizon(if cx.local.clock_watch.is_shared { wall } else { cx.local.clock.horizon(wall) });
         }
-        // After a pause, replies come before the timer. A delete would go on to write its tombstone with a new version,
-        // and so delete what was written after its client had given up.
+        // After a process pause, replies arrive before the timer fires. A late delete must not write its tombstone with
+        // a new version, or it would delete values written after its client gave up.
         if matches!(task.request.op, ClientOp::Delete) && !task.is_answered && cx.now.monotonic > task.request.deadline
         {
             operation.on_time(cx.now.monotonic);
@@ -135,7 +135,7 @@ impl Coordinator {
     /// Runs the timers that are due.
     pub(super) fn on_time(&mut self, cx: &mut Context<'_>) {
         while let Some((mut task, mut operation)) = self.tasks.take_due(cx.now) {
-            // Its replicas may have left with an aborted ring change, so that no refusal brings the new topology.
+            // The task's replicas may have left in an aborted ring change, so no refusal would trigger a replan.
             let is_outdated = !task.is_answered && task.planned.epoch < cx.local.replica.topology_epoch();
             if is_outdated {
                 cx.adopt(&cx.local.replica.topology());
@@ -155,7 +155,7 @@ impl Coordinator {
         self.procedures.sweep_if_due(cx.now, cx.local);
     }
 
-    /// Ends all tasks as if their deadlines had come.
+    /// Times out every task immediately.
     pub(super) fn time_out_tasks(&mut self, cx: &mut Context<'_>) {
         for (task, mut operation) in self.tasks.take_all() {
             operation.on_time(task.request.deadline);
@@ -198,7 +198,7 @@ impl Coordinator {
         !self.updates.is_empty()
     }
 
-    /// Starts a task. With a `goal` it is an update, whatever its request says. Returns `None` if it has no plan.
+    /// Starts a task. A `goal` makes it an update regardless of the request. Returns `None` if planning fails.
     fn start_task(
         &mut self,
         cx: &mut Context<'_>,
@@ -259,7 +259,7 @@ impl Coordinator {
         Ok(get)
     }
 
-    /// Plans the update that a client has asked for.
+    /// Plans an update, and queues it behind other updates of the key.
     fn plan_update(&mut self, cx: &mut Context<'_>, task: &mut Task, goal: Goal) -> Result<Operation, Unavailable> {
         // This fails if there are no nodes, or too few for the level.
         cx.local.replica.topology().write_plan(task.key().token(), task.request.level)?;
@@ -268,9 +268,9 @@ impl Coordinator {
         Ok(self.updates.enqueue(task, plan, goal, absent))
     }
 
-    /// Carries out the operation's steps. If it has to wait, puts the task (back) into `self.tasks`.
+    /// Carries out the operation's steps until it finishes or has to wait.
     ///
-    /// `is_retry` says that its timer has fired for lack of an answer. The budget then decides which requests leave.
+    /// `is_retry` means that a timer fired because a reply is missing. Resends are then subject to the retry budget.
     fn drive(&mut self, cx: &mut Context<'_>, mut task: Box<Task>, mut operation: Box<Operation>, mut is_retry: bool) {
         loop {
             // A step may have replaced the operation.
@@ -279,7 +279,7 @@ impl Coordinator {
             let sent = cx.now.monotonic;
             let id = RequestId::Task { run, task: task.id, operation: task.operation(), attempt: task.attempt, sent };
             let step = operation.poll();
-            // Any other step begins a new round, whose requests are first ones.
+            // Any other step starts a new round, whose requests are not retries.
             is_retry &= matches!(step, Step::Send { .. } | Step::SendTopology { .. } | Step::Hint { .. });
             match step {
                 Step::Send { to, request } => {
@@ -319,7 +319,7 @@ impl Coordinator {
                 Step::NewBallot { above } => task.prepare(cx.now, cx.local, &mut operation, above),
                 Step::Propose(entry) => task.note_entry(cx.local, entry),
                 Step::Answer(outcome) => self.on_outcome(cx, &mut task, outcome, &operation),
-                // Its deadline may be a minute away, and nobody needs the answers that are missing.
+                // Nobody needs the remaining replies, and the deadline may be a minute away.
                 Step::Wait if task.is_answered && task.owner == TaskOwner::SharedRead => {
                     return self.tasks.remove(&task);
                 }
@@ -328,12 +328,12 @@ impl Coordinator {
             }
         }
 
-        // A node that repeats no request has nothing to do before the deadline.
+        // Without retries there is nothing to do before the deadline.
         let wanted = if self.asks_all_once { task.request.deadline } else { operation.wake_at() };
         self.tasks.park(cx.now, (task, operation), wanted);
     }
 
-    /// Passes a task's result on; or unblocks its request; or, after the read of a delete, starts to write its tombstone.
+    /// Delivers a task's outcome, unless the request has more to do: wait for an intent, or write a delete's tombstone.
     fn on_outcome(&mut self, cx: &mut Context<'_>, task: &mut Task, mut outcome: Outcome, operation: &Operation) {
         task.is_answered = true;
         if task.is_update {
@@ -352,7 +352,7 @@ impl Coordinator {
                 Outcome::Contended { .. } if task.is_waiting => {
                     outcome = self.stall_of_shared_read(cx.now, task).map_or(outcome, Outcome::Indeterminate);
                 }
-                // The entries that it has sent only repeat the writes of others.
+                // Any entries that the update sent only repeated other clients' writes.
                 Outcome::Failed(_) | Outcome::Contended { may_have_written: false } => task.written = None,
                 _ => {}
             }
@@ -362,7 +362,7 @@ impl Coordinator {
             return self.share_outcome(cx, task, &outcome, operation);
         }
 
-        // A read below a majority promises no order, so it returns the old value.
+        // A read below a majority guarantees no ordering, so it ignores the intent and returns the old value.
         if let Outcome::Found { entry: Some(entry), .. } = &outcome
             && let Some(intent) = entry.intent()
             && task.owner == TaskOwner::Client
@@ -383,7 +383,7 @@ impl Coordinator {
         self.deliver(cx, &task.owner, answer, operation.floor());
     }
 
-    /// Ends a task for which there is no plan.
+    /// Fails a task that could not be planned.
     fn refuse(&mut self, cx: &mut Context<'_>, task: &Task, unavailable: Unavailable) {
         if task.owner == TaskOwner::SharedRead {
             return self.share_refusal(cx, task, unavailable);
@@ -391,7 +391,8 @@ impl Coordinator {
         self.deliver(cx, &task.owner, task.answer(Err(unavailable), None, 0), Version::ZERO);
     }
 
-    /// Gives a task's answer to its owner. `floor` is that of a get that has found nothing.
+    /// Delivers a task's response to its owner. A step sees a missing key as a tombstone at `floor`, the version up to
+    /// which tombstones may have been purged.
     fn deliver(&mut self, cx: &mut Context<'_>, owner: &TaskOwner, answer: Box<ClientAnswer>, floor: Version) {
         let TaskOwner::Step(step) = owner else { return cx.local.output(NodeOutput::Answer(answer)) };
         let or_missing = |entry: &Option<Entry>| entry.clone().unwrap_or(Entry::new(None, floor, None));
@@ -428,7 +429,7 @@ impl Coordinator {
         }
     }
 
-    /// Gives the `outcome` of a shared read's `task` to the requests that came before it.
+    /// Passes the `outcome` of a shared read's `task` to the requests that arrived before it started.
     fn share_outcome(&mut self, cx: &mut Context<'_>, task: &Task, outcome: &Outcome, operation: &Operation) {
         for id in self.shared_reads.on_outcome(cx.now, task, outcome) {
             let Some((mut waiting, idle)) = self.take_waiting(cx.now, id) else { continue };
@@ -448,7 +449,7 @@ impl Coordinator {
     fn share_refusal(&mut self, cx: &mut Context<'_>, task: &Task, unavailable: Unavailable) {
         for id in self.shared_reads.on_refusal(task) {
             let Some((waiting, idle)) = self.take_waiting(cx.now, id) else { continue };
-            // A put cannot fail any more: replicas have its entry.
+            // A put can no longer be reported as failed, because some replicas have stored it.
             if waiting.write().is_some() {
                 self.resume_put(cx, (waiting, idle), None);
             } else {
@@ -459,13 +460,13 @@ impl Coordinator {
         self.shared_reads.end_or_repeat(cx.now, &self.tasks, task);
     }
 
-    /// Takes a task that waits, unless its deadline has come: a delete must not go on to write after that.
+    /// Takes a waiting task, unless it has timed out: a delete must not write its tombstone after its deadline.
     fn take_waiting(&mut self, now: &Now, id: TaskId) -> Option<RunningTask> {
         self.tasks.take_if(id, |task| task.request.deadline > now.monotonic)
     }
 
-    /// Acknowledges a put that is, or is overwritten by, the entry that the shared read has `found`. Otherwise continues it
-    /// as an update.
+    /// Acknowledges a put if the shared read `found` it, or a plain put that overwrote it. Otherwise retries it as an
+    /// update.
     fn resume_put(&mut self, cx: &mut Context<'_>, (mut task, mut operation): RunningTask, found: Option<&Entry>) {
         task.is_waiting = false;
         let plan = task.current_plan(cx.local);
@@ -490,7 +491,7 @@ impl Coordinator {
         self.drive(cx, task, operation, false);
     }
 
-    /// Returns the key of a running task and the replicas that it lacks, if it has waited for them for a while.
+    /// Returns a task's key and its missing replicas, if the task has been waiting for at least a retry interval.
     fn stall_of(&self, now: &Now, id: TaskId) -> Option<(&Key, MissingReplicas)> {
         let (task, operation) = self.tasks.get(id)?;
         if task.is_waiting {
@@ -500,7 +501,7 @@ impl Coordinator {
         Some((task.key(), missing))
     }
 
-    /// Returns the replicas that keep the shared read of a `waiting` task from its end, if there are any.
+    /// Returns the replicas, if any, that are stalling the shared read that `waiting` has joined.
     fn stall_of_shared_read(&self, now: &Now, waiting: &Task) -> Option<MissingReplicas> {
         let running = self.shared_reads.task_for(waiting)?;
         self.stall_of(now, running).map(|(_, missing)| missing)

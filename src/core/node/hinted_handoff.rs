@@ -1,4 +1,4 @@
-//! Hinted handoff: keeps entries for replicas that missed them, and delivers them when those are back.
+//! Hinted handoff: stores the writes that a replica missed, and delivers them when the replica is back.
 
 use super::local::Local;
 use super::{NodeEvent, Now};
@@ -65,7 +65,7 @@ impl HintedHandoff {
     pub(super) fn deliver(&mut self, now: &Now, local: &mut Local, membership: &Membership) {
         let due = self.hints.due(now.monotonic, |target| membership.is_up(target));
         for (id, Hint { target, key, entry, .. }) in due {
-            // The target would refuse it. The end of the ring change redirects the hint.
+            // The target would refuse the hint. It is redirected when the ring change ends.
             if !local.replica.topology().is_replica(target, key.token()) {
                 continue;
             }
@@ -89,7 +89,7 @@ impl HintedHandoff {
         self.schedule_check(now);
 
         let (target, key, _) = self.hints.kept(id)?;
-        // Only an answer from the hint's target, and about its key, may end the hint.
+        // Only a reply from the hint's target, for the hint's key, may remove the hint.
         let served = answer.as_ref().ok().and_then(Reply::token);
         if target != from || served.is_some_and(|token| token != key.token()) {
             return None;
@@ -106,14 +106,14 @@ impl HintedHandoff {
             Err(Refusal::Behind { .. }) => {
                 local.send_topology(from, RequestId::Hint { run: local.run(), id, sent: now.monotonic })
             }
-            // The hint stays. Sending it again at once would get the same refusal.
+            // Keep the hint for later. An immediate retry would get the same refusal.
             Err(_) => return None,
         }
         self.deliver(now, local, membership);
         None
     }
 
-    /// Ends the hint that a put has left for a replica, if this is that replica's late confirmation of the put.
+    /// Removes a hint if this reply is a late acknowledgement of the original put.
     pub(super) fn on_late_confirmation(
         &mut self,
         local: &mut Local,
@@ -141,7 +141,7 @@ impl HintedHandoff {
         if self.hints.is_empty() {
             self.check_at = Time::NEVER;
         } else {
-            // An earlier check stays, or a stream of new hints would postpone it for ever.
+            // Keep an earlier check, or a stream of new hints would postpone it forever.
             self.check_at = self.check_at.min(self.hints.next_check(now.monotonic));
         }
     }

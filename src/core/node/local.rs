@@ -86,12 +86,12 @@ impl Local {
         std::mem::swap(&mut self.outputs, outputs);
     }
 
-    /// Brings the claim in this node's messages up to date with its log.
+    /// Refreshes the WAL position that outgoing messages report.
     pub(super) fn update_claim(&mut self, adopted: &Topology) {
         let Some(synced) = self.replica.mark() else { return };
         match &mut self.claim {
             Some(claim) => claim.synced = synced,
-            // The number of a node that no ring has named may be given to another node, with another log.
+            // Until a ring includes this node, its id may be reassigned to a node with a different WAL.
             None if adopted.label(self.replica.id()).is_none() => {}
             None => self.claim = Some(WalClaim { first: synced, synced }),
         }
@@ -99,11 +99,12 @@ impl Local {
 
     /// Records that the WAL has lost synced records, and starts a new run.
     pub(super) fn mark_rolled_back(&mut self) {
-        // As a new run it drops the answers to what it has asked so far, and a leader repeats what it has confirmed.
+        // With a new run id, replies to earlier requests are dropped, and the leader resends what this node had
+        // confirmed.
         self.run = RunId(self.rng.next_u64());
         self.claim = None;
 
-        // A failed log serves nothing either, and the witness tells the next run again.
+        // If the WAL fails here, the node serves nothing anyway, and the witness will tell the next run again.
         if self.replica.mark_rolled_back().is_ok() {
             self.commits.add(Durability::Synced, None);
         }
@@ -114,13 +115,13 @@ impl Local {
         self.clock_watch.check(now, &mut self.clock, self.replica.store(), &mut self.commits);
     }
 
-    /// Issues the version of a clear: above all that the node has issued or heard of, also those from the future.
+    /// Issues the version for a clear. It exceeds every version that the node has issued or seen, even future ones.
     pub(super) fn clear_version(&mut self, now: &Now) -> Version {
         self.watch_clock(now);
 
-        // After a step back, this is where the clock notices that its last version is from the future.
+        // After a backward clock step, this makes the clock notice that its last version lies in the future.
         self.clock.observe(now.wall, Version::ZERO);
-        // The margin is for other coordinators, which may just have gone above the latest version from the future.
+        // Leave a margin, because other coordinators may have just issued versions above the latest future one.
         let above = self.clock.future().map(|time| Version { time: time.plus(MAX_AHEAD), ..Version::ZERO });
         self.clock.next_above(now.wall, above.unwrap_or(Version::ZERO))
     }

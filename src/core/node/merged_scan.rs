@@ -11,7 +11,7 @@ use crate::ring::topology::Topology;
 use crate::storage::store::{KeyListing, Store};
 use crate::types::{Key, Time, TokenRange};
 
-/// Gives each key of several replicas once, with its newest version, in (token, key) order.
+/// Yields each key once, with its newest version across replicas, in (token, key) order.
 ///
 /// The replicas are numbered from 0. Before each key, [add](MergedScan::add_page) every page that the scan
 /// [needs](MergedScan::needs_page_of).
@@ -20,7 +20,7 @@ pub struct MergedScan {
     pages: Vec<Page>,
     /// The first unread key of each page, with the number of its replica. The smallest is on top.
     fronts: BinaryHeap<Reverse<(KeyListing, usize)>>,
-    /// The replicas whose page is used up, and that have more keys.
+    /// The replicas that have more keys, but whose current page is exhausted.
     needed: Vec<usize>,
 }
 
@@ -32,7 +32,7 @@ struct Page {
 }
 
 impl MergedScan {
-    /// Begins a scan of this many `replicas`. It needs a page of each.
+    /// Starts a scan over `replicas` replicas. It initially needs a page from each.
     pub fn new(replicas: usize) -> MergedScan {
         MergedScan {
             pages: vec![Page::default(); replicas],
@@ -41,7 +41,7 @@ impl MergedScan {
         }
     }
 
-    /// Merges one page of each replica, and needs no further ones.
+    /// Merges a single, final page from each replica.
     pub fn of_pages(pages: Vec<Vec<KeyListing>>) -> MergedScan {
         let mut scan = MergedScan::new(pages.len());
         for page in pages {
@@ -50,12 +50,12 @@ impl MergedScan {
         scan
     }
 
-    /// Returns a replica whose next page is needed. That page begins after the last key that the scan has given.
+    /// Returns a replica whose next page is needed. That page starts after the last key yielded.
     pub(crate) fn needs_page_of(&self) -> Option<usize> {
         self.needed.last().copied()
     }
 
-    /// Adds the page of the replica that [`MergedScan::needs_page_of`] names.
+    /// Adds a page from the replica that [`MergedScan::needs_page_of`] returned.
     pub(crate) fn add_page(&mut self, page: Vec<KeyListing>, has_more: bool) {
         let Some(replica) = self.needed.pop() else { unreachable!("a page is added only if one is needed") };
         let mut rest = page.into_iter();
@@ -67,7 +67,7 @@ impl MergedScan {
         self.pages[replica] = Page { rest, has_more };
     }
 
-    /// Takes the smallest listing, and brings the next one of its page to the front.
+    /// Pops the smallest listing, and refills the heap from the same page.
     fn take_front(&mut self) -> Option<KeyListing> {
         let mut front = self.fronts.peek_mut()?;
         let Reverse((_, replica)) = *front;
@@ -91,7 +91,7 @@ impl Iterator for MergedScan {
     fn next(&mut self) -> Option<KeyListing> {
         assert!(self.needed.is_empty(), "a missing page may hold a smaller key, or a newer version");
 
-        // The listings of one key come in the order of their versions, so the last is the newest.
+        // A key's listings are ordered by version, so the last is the newest.
         let mut newest = self.take_front()?;
         while self.fronts.peek().is_some_and(|Reverse((next, _))| next.key == newest.key) {
             newest = self.take_front()?;
@@ -102,7 +102,7 @@ impl Iterator for MergedScan {
 
 /// Like [`Store::list`], for a page of a merged scan.
 ///
-/// Keys that `topology` has cleared are not visible, even if this replica has not heard of the clearing yet.
+/// Keys that `topology` has cleared are hidden, even if this replica has not seen the clear yet.
 pub fn list_page(
     store: &Store,
     topology: &Topology,

@@ -1,4 +1,4 @@
-//! The reasons why a running node cannot serve clients. `kvsim node` prints them, and `/healthz` reports them.
+//! Reasons why a running node cannot serve clients, as printed by `kvsim node` and reported by `/healthz`.
 
 use std::collections::BTreeSet;
 
@@ -10,36 +10,36 @@ use crate::ring::topology::{Stage, Topology};
 use crate::storage::StorageError;
 use crate::types::{Diagnostic, ErrorCode, NodeId, error_with_diagnostic};
 
-/// The reason why a node cannot serve.
+/// Why a node cannot serve.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum NodeOutage {
-    /// Its log takes no more writes. It may still answer reads.
+    /// The WAL accepts no more writes. Reads may still succeed.
     Wal(StorageError),
-    /// Its join has not begun, or can still be aborted.
+    /// The node's join has not begun, or can still be aborted.
     Joining,
-    /// It may have lost unsynced writes, and no leader has restored it yet. Its replica takes writes, but no reads.
+    /// The node may have lost unsynced writes. Until it is restored, its replica accepts writes but refuses reads.
     Recovering(RestoreWait),
-    /// It has lost synced records, and no leader has restored it yet.
+    /// The node has lost synced records, and has not been restored yet.
     RolledBack(RestoreWait),
-    /// It was removed, or its join was aborted.
+    /// The node was removed, or its join was aborted.
     Removed,
-    /// Its process is about to end, and only finishes the operations that run.
+    /// The process is finishing its running operations before it exits.
     ShuttingDown,
 }
 
-/// The nodes without which no leader can restore some recovering nodes.
+/// The unavailable nodes that block a restore.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RestoreWait {
-    /// The names of the nodes that have to come back. Without any, the restore only waits for a leader.
+    /// The nodes that must come back. If empty, the restore is only waiting for a leader.
     pub nodes: Vec<String>,
-    /// True if a forced removal of these nodes can end the wait too.
+    /// True if force-removing these nodes would also unblock the restore.
     pub can_remove: bool,
 }
 
 error_with_diagnostic!(NodeOutage);
 
 impl NodeOutage {
-    /// Returns the code of the error.
+    /// Returns the error code.
     pub fn code(&self) -> ErrorCode {
         if let NodeOutage::Wal(error) = self { error.code() } else { ErrorCode::Unavailable }
     }
@@ -58,7 +58,7 @@ impl NodeOutage {
             }
             Self::RolledBack(wait) => {
                 let message = "the node has lost part of its log, and is waiting for the other nodes to restore it";
-                // The log may have lost the ring too, and with it the names of the other members.
+                // The WAL may have lost the ring too, and with it the other members' names.
                 let unnamed = "start the nodes that are down, remove permanently lost ones with removenode --force, or \
                                use --recover alone if this is the only member (if all are up, POST /repair on another \
                                node shows what is missing)";
@@ -79,7 +79,7 @@ impl RestoreWait {
         health: &dyn Fn(NodeId) -> Option<DataHealth>,
     ) -> RestoreWait {
         let record = topology.record();
-        // These are asked for every range, and for every request that fails.
+        // Computed up front, because each failed request looks them up once per range.
         let everyone = topology.nodes();
         let nodes = || everyone.iter().map(|member| member.id).chain(record.voters.iter().copied());
         let down: Vec<NodeId> = nodes().filter(|node| health(*node).is_none()).collect();
@@ -100,7 +100,7 @@ impl RestoreWait {
         }
     }
 
-    /// Tells the operator of live nodes how to end the wait.
+    /// Returns advice on how to unblock the restore on real nodes.
     #[doc(hidden)]
     pub fn remedy(&self) -> String {
         let (noun, they_are) = match self.nodes.len() {
@@ -140,7 +140,7 @@ pub(super) fn restore_wait(me: NodeId, agent: &Agent, recovering: &[NodeId]) -> 
     let membership = agent.membership();
     let health = |node| {
         let report = membership.self_report(node);
-        // A node that has just started takes all others for up, also those that it has never heard.
+        // A freshly started node assumes that all peers are up, even those it has never heard from.
         let is_heard = node == me || report.incarnation > 0;
         (is_heard && membership.is_up(node)).then_some(report.condition)
     };
@@ -150,14 +150,14 @@ pub(super) fn restore_wait(me: NodeId, agent: &Agent, recovering: &[NodeId]) -> 
 pub(super) fn is_member(replica: &Replica) -> bool {
     let topology = replica.topology();
     let me = replica.id();
-    // A joining node is not among the members before the change ends, but from here on the change goes forward.
+    // A joiner becomes a member only when the change ends, but from these stages on the change cannot abort.
     let is_late = matches!(topology.stage(), Some(Stage::ReadBoth | Stage::Retiring));
     topology.record().members.iter().any(|member| member.id == me) || (is_late && topology.label(me).is_some())
 }
 
 fn is_removed(replica: &Replica, agent: &Agent) -> bool {
     let topology = replica.topology();
-    // A ring that has not given out this ID yet is older than the node's join, so it says nothing of a removal.
+    // A ring that has not assigned this id yet predates the node's join, so it does not imply a removal.
     let is_out = replica.id() < topology.record().next_node && topology.label(replica.id()).is_none();
     is_out || agent.membership().is_removed(replica.id())
 }

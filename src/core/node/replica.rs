@@ -1,13 +1,23 @@
 //! A replica: serves requests from its store. It is thread-safe, and never waits for another node.
 //!
-//! A request takes two steps. [`Replica::stage`] checks the epoch, applies the request and buffers its log records. It
-//! returns the reply together with the durability that the reply needs. [`Replica::commit`] provides that durability. A
-//! driver stages on all replicas, then commits each log once.
+//! A request takes two steps. [`Replica::stage`] checks the epoch, applies the request and buffers its WAL records. It
+//! returns the reply and the durability that the reply requires, which [`Replica::commit`] then provides. This lets a
+//! caller stage many requests and commit each WAL once.
 //!
-//! The epoch is checked twice. The check against the topology here can refuse with the newer topology. The check in the
-//! store runs under the key's shard lock, which makes a raised epoch final. A replica adopts a topology in the same
-//! order, so a stale sender always gets a topology newer than its own. From the raise of an epoch until its sync, every
-//! reply waits for that sync.
+//! To *fence* a replica is to raise its epoch, so that it refuses requests planned with an older ring. The epoch is
+//! checked twice: against the topology, which a refusal can pass on to the sender, and in the store under the shard
+//! lock, which closes the race with a fence. Adoption updates the two in the same order, so a stale sender always gets
+//! a newer topology. Until a new epoch is fsynced, every reply waits for that fsync.
+//!
+//! A replica that may have lost acknowledged writes is restricted until the leader has restored it:
+//!
+//! ```text
+//! serving --unsynced writes may be lost--> recovering (refuses reads) -------------+
+//!  ^   |                                       | synced records are lost           |
+//!  |   |                                       v                                   |
+//!  |   +---synced records are lost-------> rolled back (no reads, puts or vote) ---+
+//!  +-----------------------------------restored------------------------------------+
+//! ```
 
 mod foreign_ranges;
 mod transfer;
@@ -29,7 +39,7 @@ use crate::types::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use crate::types::sync::{Arc, ArcSwap, Mutex, PoisonError};
 use crate::types::{Entry, Epoch, Key, Limits, NodeId, Time, Version};
 
-/// A reply that may leave once its durability is reached.
+/// A reply that may be sent once `durability` is reached.
 #[derive(Debug)]
 pub struct Staged {
     pub reply: Reply,
@@ -37,20 +47,20 @@ pub struct Staged {
 }
 
 impl Staged {
-    /// Returns a reply that depends on the log up to `position`, if there is one.
+    /// Returns a reply that depends on the WAL up to `position`, if given.
     fn after(position: Option<WalPosition>, reply: Reply) -> Staged {
         Staged { reply, durability: position.map_or(Durability::None, Durability::Policy) }
     }
 }
 
-/// The part of the log that a reply depends on. Stronger is greater.
+/// How much of the WAL a reply depends on, ordered from weakest to strongest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Durability {
     /// Nothing: the reply was read from committed data.
     None,
-    /// The log up to this position, as durable as the sync policy promises.
+    /// The WAL up to this position, as durable as the sync policy promises.
     Policy(WalPosition),
-    /// The whole log, synced under every policy.
+    /// The whole WAL, fsynced regardless of policy.
     Synced,
 }
 
@@ -62,8 +72,8 @@ pub struct Replica {
     topology: ArcSwap<Topology>,
     /// Ensures that one topology is adopted at a time.
     adopting: Mutex<()>,
-    /// Twice the epoch that is being raised, plus one once the raise is staged; 0 if every raise is synced. A sync
-    /// clears only an odd value that it saw at its start, because it may not include a raise that was staged later.
+    /// Twice the epoch being adopted, plus one once its record is staged; 0 if the epoch is synced. An fsync clears
+    /// only an odd value that it read beforehand, because it may miss a record that is staged later.
     unsynced_raise: AtomicU64,
     recovering: AtomicBool,
     has_foreign_data: AtomicBool,
@@ -71,10 +81,10 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// Opens the log in the directory `label`. Adopts the newest topology in it, or `topology` if that is newer.
+    /// Opens the WAL in the directory `label`. Adopts its latest topology, or `topology` if that is newer.
     ///
     /// # Errors
-    /// Fails if the log cannot be recovered, or cannot take the newer topology.
+    /// Fails if WAL recovery fails, or the newer topology cannot be written.
     pub fn open(
         disk: Arc<dyn Disk>,
         id: NodeId,
@@ -86,7 +96,7 @@ impl Replica {
         Replica::open_with(disk, id, label, uid, options, topology, &mut TopologyCache::default())
     }
 
-    /// Like [`Replica::open`]. Replicas that share `cache` share equal topologies.
+    /// Like [`Replica::open`]. Replicas that share `cache` share one copy of each topology.
     pub(crate) fn open_with(
         disk: Arc<dyn Disk>,
         id: NodeId,
@@ -127,7 +137,7 @@ impl Replica {
         Ok((replica, recovered))
     }
 
-    /// Adopts a topology and waits for the disk. It is for a node that is starting.
+    /// Adopts a topology and fsyncs it. Used at startup.
     pub(super) fn adopt_durably(&self, topology: &Arc<Topology>) -> Result<(), StorageError> {
         self.adopt(topology).map_err(storage_error)?;
         self.sync_wal()
@@ -190,13 +200,14 @@ impl Replica {
         self.store.sync()
     }
 
-    /// Returns the synced end of the log; `None` while the replica is recovering, or its topology is not synced.
+    /// Returns how far the WAL is synced; `None` while the replica is recovering or its topology is unsynced.
     pub fn mark(&self) -> Option<WalMark> {
         let is_sound = !self.is_recovering() && self.has_synced_epoch();
         is_sound.then(|| WalMark { epoch: self.store.epoch(), sequence: self.store.synced_sequence() })
     }
 
-    /// Syncs the log and returns its state. Returns `None` if the log has failed, because its end is unknown then.
+    /// Fsyncs the WAL and returns its state, which the data directory records on close. Returns `None` if the WAL has
+    /// failed, because its end is then unknown.
     pub fn synced_state(&self) -> Option<WalState> {
         let store = self.store();
         let topology = self.topology();
@@ -206,8 +217,8 @@ impl Replica {
         Some(WalState::new(topology.epoch(), &topology.encode(), store.synced_sequence()))
     }
 
-    /// Compares a log that was just opened with the mark that `witness` has of it. If the log ends earlier, it records
-    /// that durably, and in `recovered`.
+    /// Detects a rollback at startup. If the WAL ends before the position that `witness` remembers, records the loss on
+    /// disk and in `recovered`.
     pub(crate) fn check_mark(&self, witness: &Witness, recovered: &mut RecoveredState) -> Result<(), StorageError> {
         let Some(own) = self.mark() else { return Ok(()) };
         if witness.mark(self.id).is_none_or(|seen| own >= seen) {
@@ -221,8 +232,8 @@ impl Replica {
         self.store.sync()
     }
 
-    /// Stages the records that say that the log has lost synced records. The replica serves nothing until it is rebuilt.
-    /// The caller syncs.
+    /// Marks the WAL as having lost synced records. The replica serves nothing until it is restored. The caller must
+    /// fsync.
     pub fn mark_rolled_back(&self) -> Result<(), StorageError> {
         self.recovering.store(true, Ordering::Release);
         self.store.set_rolled_back().map_err(storage_error)?;
@@ -232,7 +243,8 @@ impl Replica {
 
     /// Records the machine's `boot` id durably if this run acknowledges `unsynced` writes. A clean stop erases it.
     ///
-    /// If the log has another boot id, the machine went down with unsynced writes: the replica is recovering.
+    /// A different boot id in the WAL means that the machine went down with unsynced writes, so the replica needs a
+    /// restore.
     pub(crate) fn begin_boot(&self, boot: u128, unsynced: bool) -> Result<(), StorageError> {
         let logged = self.store.boot();
         // This comes first: once the old boot id is replaced, nothing else shows that writes may be lost.
@@ -248,10 +260,10 @@ impl Replica {
         self.store.sync()
     }
 
-    /// Changes the sync policy during the machine's `boot`. After an error the log has failed, and acknowledges nothing more.
+    /// Changes the sync policy. After an error the WAL has failed, and acknowledges no more writes.
     pub(super) fn set_sync(&mut self, policy: SyncPolicy, boot: u128) -> Result<(), StorageError> {
-        // The boot id may leave the log only after all writes that were acknowledged under it are on the disk. Otherwise a
-        // power loss could keep that record and take one of them, and the node would not know.
+        // Fsync acknowledged writes before erasing the boot id. Otherwise a power loss could persist the erasure but
+        // lose a write, and the node would never know.
         self.store.sync()?;
         self.begin_boot(boot, policy != SyncPolicy::Always)?;
         self.store.set_sync(policy);
@@ -262,8 +274,8 @@ impl Replica {
         self.store.resize_cache(limit)
     }
 
-    /// Returns `true` if the replica may have entries outside its own ranges that it has not handed over. No other
-    /// node may have them, so meanwhile it drops nothing unasked.
+    /// Returns `true` if the replica may hold *foreign data*: entries outside its ranges that it has not handed over.
+    /// These may be the only copies, so the replica drops nothing unless told to.
     pub fn has_foreign_data(&self) -> bool {
         self.has_foreign_data.load(Ordering::Acquire)
     }
@@ -284,17 +296,17 @@ impl Replica {
         DataHealth { has_foreign_data: self.has_foreign_data(), recovering: self.is_recovering(), lost_vote }
     }
 
-    /// Applies `request` and buffers its log records. May read from the disk, but does not write. `now` is the wall
-    /// clock, which decides about expiry.
+    /// Applies `request` and buffers its WAL records. May read from disk, but never writes. `now` is the wall-clock
+    /// time, used for expiry.
     ///
     /// # Errors
     /// The [`Refusal`] for the sender.
     pub fn stage(&self, now: Time, request: &Request) -> Result<Staged, Refusal> {
         match self.apply(now, request) {
             Ok(staged) if self.has_synced_epoch() => Ok(staged),
-            // A crash could still undo the raise of the epoch, and the replica would accept stale senders again.
+            // A crash could still undo the new epoch, and the replica would accept stale senders again.
             Ok(Staged { reply, .. }) => Ok(Staged { reply, durability: Durability::Synced }),
-            // The checks report any other epoch as `Behind`. If the sender's is the older one, the sender is stale.
+            // The checks report every epoch mismatch as `Behind`, even if the sender is the stale one.
             Err(Refusal::Behind { epoch }) if request.epoch() < epoch => {
                 Err(Refusal::Stale { topology: self.topology() })
             }
@@ -314,7 +326,7 @@ impl Replica {
         }
     }
 
-    /// Like [`Replica::commit`], but returns `None` instead of waiting for another writer of the log.
+    /// Like [`Replica::commit`], but returns `None` instead of waiting for another WAL writer.
     pub(crate) fn try_commit(&self, durability: Durability) -> Option<Result<(), Refusal>> {
         let Durability::Policy(position) = durability else { return Some(self.commit(durability)) };
         Some(self.store.try_commit(position)?.map_err(Refusal::from))
@@ -323,9 +335,9 @@ impl Replica {
     fn sync_wal(&self) -> Result<(), StorageError> {
         let raised = self.unsynced_raise.load(Ordering::Acquire);
         self.store.sync()?;
-        // With an even value the raise was not staged yet, so this sync may have missed it.
+        // An even value means that the epoch record was not staged yet, so this fsync may have missed it.
         if raised % 2 == 1 {
-            // The exchange fails if another raise has begun since. That raise needs a sync of its own.
+            // The exchange fails if another adoption has begun since, which needs its own fsync.
             let _ = self.unsynced_raise.compare_exchange(raised, 0, Ordering::AcqRel, Ordering::Acquire);
         }
         Ok(())
@@ -345,8 +357,8 @@ impl Replica {
                 let Lookup { found, floor, .. } = self.store.prepare(*epoch, key, *ballot)?;
                 let reply =
                     Reply::Value { token: key.token(), entry: found, floor, ballot: self.store.key_ballot(key) };
-                // Under every sync policy: after a power loss the replica takes puts before it is restored, and it must
-                // not vote for one below a ballot that it has forgotten.
+                // Always fsync a ballot. After a power loss the replica accepts puts before it is restored, and must
+                // not vote for one below a forgotten ballot.
                 Ok(Staged { reply, durability: Durability::Synced })
             }
             Request::Version { epoch, key } => {
@@ -369,11 +381,11 @@ impl Replica {
 
     fn put(&self, epoch: Epoch, key: &Key, entry: &Entry, origin: Origin) -> Result<Staged, Refusal> {
         self.check_replica(epoch, key)?;
-        // With its synced records it may have lost a newer topology, under which this write needs other replicas.
+        // The lost records may include a newer topology, in which this write belongs on other replicas.
         if self.is_recovering() && self.store.is_ballot_lost() {
             return Err(Refusal::Recovering);
         }
-        // A failed log could not record such a loss, and would still confirm the versions that it has.
+        // A failed WAL could not have recorded such a loss, yet would still acknowledge versions that it holds.
         if self.is_recovering()
             && let Some(failure) = self.store.failure()
         {
@@ -396,7 +408,7 @@ impl Replica {
         };
 
         let mut ballot = self.store.key_ballot(key);
-        // A rival may have won, and left no trace: a plain put has replaced its entry, and a floor has collected its ballot.
+        // A competing update may have won without a trace, if a plain put replaced its entry and its ballot was purged.
         if entry.lineage.is_some()
             && newer.is_some()
             && let Err(StoreRefusal::BelowFloor(promised)) = self.store.check_promise(epoch, key, entry.version)
@@ -406,14 +418,14 @@ impl Replica {
         Ok(Staged::after(position, Reply::Stored { token: key.token(), newer, ballot }))
     }
 
-    /// Returns a tombstone in place of a value from before the last clear that an update has stored again above it.
+    /// Returns a tombstone if `entry` is a cleared value that an update has rewritten with a version above the clear.
     #[inline]
     fn as_cleared(&self, entry: &Entry) -> Option<Entry> {
         entry.lineage.as_ref()?;
         entry.after_clear(self.topology.load().record().cleared_before)
     }
 
-    /// Raises the epoch to that of `topology`, unless it is there already. The caller syncs.
+    /// Raises the epoch to that of `topology`, if it is newer. The caller must fsync.
     fn adopt(&self, topology: &Arc<Topology>) -> Result<(), StoreRefusal> {
         let _one_at_a_time = self.adopting.lock().unwrap_or_else(PoisonError::into_inner);
         if topology.epoch() <= self.store.epoch() {
@@ -427,8 +439,8 @@ impl Replica {
         let may_have_foreign_data = had_foreign_data || has_missed(&known, topology);
         self.has_foreign_data.store(may_have_foreign_data, Ordering::Release);
 
-        // The order matters. The raise is marked first, so that no reply of the new epoch leaves before its sync.
-        // The topology comes before the store's epoch, so that a sender that the store refuses gets the new topology.
+        // Order matters. Mark the epoch as unsynced first, so that no reply in the new epoch is sent before the fsync.
+        // Publish the topology before the store's epoch, so that a sender refused by the store gets the new topology.
         let raise = topology.epoch().0 * 2;
         self.unsynced_raise.store(raise, Ordering::Release);
         self.topology.store(Arc::clone(topology));
@@ -461,7 +473,7 @@ fn check_epoch(requested: Epoch, own: Epoch) -> Result<(), Refusal> {
 }
 
 impl From<StoreRefusal> for Refusal {
-    /// Any other epoch becomes [`Refusal::Behind`]. [`Replica::stage`] corrects that if the sender is the stale one.
+    /// Maps an epoch mismatch to [`Refusal::Behind`]. [`Replica::stage`] corrects that if the sender is the stale one.
     fn from(refusal: StoreRefusal) -> Refusal {
         match refusal {
             StoreRefusal::Epoch(epoch) => Refusal::Behind { epoch },

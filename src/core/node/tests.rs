@@ -27,11 +27,11 @@ struct Net {
     disks: BTreeMap<NodeId, MemoryDisk>,
     /// The disk of each node's last process, which knows what that process has synced.
     process_disks: BTreeMap<NodeId, Arc<FaultyDisk>>,
-    /// Whose disk is full when it starts.
+    /// Selects which disks are full at startup.
     full: BTreeSet<NodeId>,
-    /// The boot of the machine.
+    /// The machine's boot id.
     boot: u128,
-    /// What is on its way, by when it arrives.
+    /// Messages in flight, by arrival time.
     under_way: BTreeMap<(Time, u64), Box<Envelope>>,
     monotonic: Time,
     /// The wall clock at the monotonic time zero.
@@ -46,13 +46,13 @@ struct Net {
     ended: Vec<ChangeOutcome>,
 }
 
-/// Bytes of a segment: few, so that there are several.
+/// A small segment size, so that tests span several segments.
 const SEGMENT: u32 = 1 << 17;
 
 /// Long enough for a few round trips, too short for a retry.
 const MOMENT: Duration = Duration::from_millis(10);
 
-/// Where the wall clock stands when the monotonic one stands at zero.
+/// The wall-clock time at monotonic time zero.
 const BEGINNING: Time = Time(1_700_000_000_000_000);
 
 fn member(id: u32) -> Member {
@@ -135,12 +135,12 @@ impl Net {
         }
     }
 
-    /// The process is gone, with what its log had not handed over.
+    /// Kills a process, which loses its buffered WAL records.
     fn kill(&mut self, id: u32) {
         self.nodes.remove(&NodeId(id));
     }
 
-    /// Does what the nodes want done.
+    /// Carries out the nodes' outputs.
     fn collect(&mut self) {
         let now = self.now();
         for node in self.nodes.values_mut() {
@@ -185,7 +185,7 @@ impl Net {
         }
     }
 
-    /// Plays what falls due next, by `until`. False when nothing does.
+    /// Runs the next event that is due by `until`. Returns false if there is none.
     fn step(&mut self, until: Time) -> bool {
         self.collect();
         let arrives = self.under_way.first_key_value().map_or(Time::NEVER, |((at, _), _)| *at);
@@ -332,7 +332,7 @@ fn any_node_coordinates() {
     }
 }
 
-/// The garbage from 0.1 s of heavy writes is merged away within another 0.5 s.
+/// The garbage from 0.1 s of heavy writes is compacted away within another 0.5 s.
 #[test]
 fn merging_keeps_up_with_writers() {
     let mut net = Net::of(3, 5);
@@ -654,7 +654,7 @@ fn periodic_hint_delivery_survives_epoch_change() {
 }
 
 impl Net {
-    /// Has the leader carry it out; meanwhile every put succeeds.
+    /// Runs a change on the leader, and checks that puts succeed meanwhile.
     fn change(&mut self, change: Change) {
         let (now, leader) = (self.now(), self.leader());
         self.node(leader).lead(&now, change);

@@ -1,15 +1,15 @@
-//! Keeps TTLs running when the wall clock cannot: it was set back, or the writer's clock was ahead.
+//! Enforces TTLs when the wall clock has been set back, or the writer's clock was ahead.
 //!
-//! A value expires at a time of the wall clock, so after a step back by an hour it would live an hour longer. The node
-//! gives such a value a deadline by the monotonic clock, and then replaces it with a tombstone of its version.
+//! Expiry times are wall-clock times, so setting the clock back an hour would extend every TTL by an hour. The node
+//! gives each affected value a monotonic deadline, at which it becomes a tombstone with the same version.
 //!
-//! A deadline must never be early, because that destroys the value. The node knows a value's age only if all nodes
-//! [share a clock](super::Node::share_clock) that has run steadily from the write to the step. For any other value with a version
-//! from the future, the whole TTL starts over when the node learns of it.
+//! A deadline must never be early, because expiry destroys the value. A value's age is known only if all nodes [share a
+//! clock](super::Node::share_clock) that did not jump between the write and the step. For any other value with a future
+//! version, the full TTL restarts when the node sees it.
 //!
 //! # Caveats
-//! - Where the TTL starts over, a value that had expired can be read again, and its replicas end it at different times.
-//! - The version of a write that went above one from the future says nothing about its TTL. Such a value has no deadline.
+//! - When a TTL restarts, an expired value can become readable again, and its replicas expire it at different times.
+//! - A write whose version was bumped past a future version gets no deadline, because its TTL cannot be derived.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,17 +20,17 @@ use crate::protocol::message::Request;
 use crate::storage::store::Store;
 use crate::types::{Entry, Key, Time, Version};
 
-/// The readings of the clocks, and the values whose TTL the wall clock does not count.
+/// Detects wall-clock jumps, and tracks the values that expire by the monotonic clock.
 #[derive(Debug)]
 pub(super) struct ClockWatch {
     /// Set if all nodes read the same wall clock.
     pub is_shared: bool,
     last: Now,
-    /// The time of the wall clock since which it has made no step.
+    /// The wall-clock time of the last jump, or of startup.
     steady_since: Time,
-    /// The version of each such value, and the monotonic time at which it expires.
+    /// Each tracked value's version and monotonic deadline.
     deadlines: BTreeMap<Key, (Version, Time)>,
-    /// The same, by time.
+    /// The same deadlines, ordered by time.
     timers: BTreeSet<(Time, Key)>,
 }
 
@@ -50,7 +50,7 @@ impl ClockWatch {
         self.timers.first().map_or(Time::NEVER, |(at, _)| *at)
     }
 
-    /// Compares the wall clock with the monotonic one. O(keys) if it was set back.
+    /// Detects a jump by comparing the wall clock with the monotonic clock. O(keys) after a backward jump.
     pub(super) fn check(&mut self, now: &Now, clock: &mut HybridClock, store: &Store, commits: &mut GroupCommit) {
         let ClockWatch { last, steady_since, .. } = *self;
         self.last = *now;
@@ -61,7 +61,7 @@ impl ClockWatch {
         }
 
         self.steady_since = now.wall;
-        // A step forward needs no deadlines: the wall clock still ends each value, only sooner.
+        // A forward jump needs no deadlines: values still expire, only sooner.
         if now.wall >= expected {
             return;
         }
@@ -80,14 +80,14 @@ impl ClockWatch {
         self.expire_overdue(now, store, commits);
     }
 
-    /// Gives deadlines to the values with versions from the future that the log had at the start. O(keys).
+    /// Sets deadlines for recovered values that have future versions. O(keys).
     pub(super) fn watch_recovered_values(&mut self, now: &Now, store: &Store) {
         for (key, version, expires) in store.expiring() {
             self.restart_ttl(now, &key, version, expires);
         }
     }
 
-    /// Gives deadlines to the values with versions from the future that a request has brought.
+    /// Sets deadlines for the values in `request` that have future versions.
     pub(super) fn watch_new_values(&mut self, now: &Now, request: &Request) {
         let mut watch = |key, entry: &Entry| {
             if let Some(expires) = entry.expires {
@@ -105,7 +105,7 @@ impl ClockWatch {
         }
     }
 
-    /// Replaces the values whose deadlines have come with tombstones.
+    /// Replaces overdue values with tombstones.
     pub(super) fn expire_overdue(&mut self, now: &Now, store: &Store, commits: &mut GroupCommit) {
         while self.wake_at() <= now.monotonic
             && let Some((_, key)) = self.timers.pop_first()
@@ -116,7 +116,7 @@ impl ClockWatch {
                 Err(_) if store.failure().is_none() => {
                     self.set_deadline(&key, version, now.monotonic.plus(DISK_RETRY_AFTER));
                 }
-                // The error is not lost: a failed log refuses every later request.
+                // Safe to ignore the error: a failed WAL refuses every later request.
                 Ok(None) | Err(_) => {}
             }
         }
@@ -134,7 +134,7 @@ impl ClockWatch {
         self.timers.insert((at, key.clone()));
     }
 
-    /// Starts the TTL of a value over, if its version is from the future.
+    /// Restarts a value's TTL if its version lies in the future.
     fn restart_ttl(&mut self, now: &Now, key: &Key, version: Version, expires: Time) {
         if is_from_future(version, now.wall) && !is_above_future(version) {
             // The version may have been ahead of the clock that the TTL was added to.

@@ -13,7 +13,7 @@ pub struct ClientRequest {
     pub op: ClientOp,
     /// The consistency level: how many replicas must answer.
     pub level: Level,
-    /// The effect of a get on the replicas' caches.
+    /// How a get affects the replicas' caches.
     pub cache: CacheMode,
     /// The monotonic time at which the client gives up.
     pub deadline: Time,
@@ -24,18 +24,18 @@ pub struct ClientRequest {
 pub enum ClientOp {
     /// Reads the key.
     Get,
-    /// Writes `value`, or a tombstone for `None`. `expires` is a time of the clock [`Now::wall`](crate::node::Now::wall).
+    /// Writes `value`, or a tombstone for `None`. `expires` is a [wall-clock](crate::node::Now::wall) time.
     Put { value: Option<Value>, expires: Option<Time> },
-    /// Reads the key, then writes a tombstone. The answer says whether the key existed.
+    /// Reads the key, then writes a tombstone. The response says whether the key existed.
     Delete,
-    /// Runs an update, at a majority whatever the level. A value that it writes `expires` as for a put.
+    /// Runs an atomic read-modify-write, which needs a majority at any level. `expires` is as for a put.
     Change { change: KeyChange, expires: Option<Time> },
-    /// Runs a transaction, at a majority whatever the level. The request's key is not used.
+    /// Runs a transaction, which needs a majority at any level. The request's key is unused.
     Transaction(Arc<Transaction>),
 }
 
 impl ClientOp {
-    /// Returns `true` unless it only reads.
+    /// Returns `true` if the operation may write.
     pub fn is_write(&self) -> bool {
         match self {
             ClientOp::Get => false,
@@ -44,13 +44,13 @@ impl ClientOp {
         }
     }
 
-    /// Returns the time that it may take, if a request for one key may take `timeout`.
+    /// Returns this operation's timeout, given the `timeout` for a single-key request.
     pub fn timeout(&self, timeout: Duration) -> Duration {
         if let ClientOp::Transaction(transaction) = self { transaction.timeout(timeout) } else { timeout }
     }
 }
 
-/// The answer to a [`ClientRequest`].
+/// The response to a [`ClientRequest`].
 #[derive(Clone, Debug)]
 pub struct ClientAnswer {
     pub operation: OperationId,
@@ -62,10 +62,10 @@ pub struct ClientAnswer {
     pub is_write: bool,
     /// Set for a change, and for a put or a get that a ballot has outvoted.
     pub is_update: bool,
-    /// The effect of an update that has succeeded.
+    /// The effect of a successful update.
     pub effect: Option<Effect>,
-    /// The entry with its final version; `None` for a read, and for a write that could not start. For an update it is the
-    /// last entry that was sent, unless the update has failed.
+    /// The written entry with its final version; `None` for a read, or a write that could not start. For an update, the
+    /// last entry sent, unless the update failed.
     pub written: Option<Entry>,
     /// Set if a delete has found a value.
     pub existed: bool,
@@ -79,13 +79,13 @@ pub struct ClientAnswer {
     pub versions_seen: usize,
 }
 
-/// The replicas with which an operation is planned.
+/// The replicas that an operation's plan involves.
 #[derive(Clone, Copy, Debug)]
 pub struct PlanSummary {
     pub epoch: Epoch,
     /// The key's replicas, in preference order.
     pub replicas: Replicas,
-    /// The number of them that must answer.
+    /// How many of them must reply.
     pub needed: u8,
     /// During a ring change, the replicas of both rings.
     pub all_replicas: NodeList,

@@ -1,25 +1,32 @@
-//! Serves the gets and puts that a ballot has outvoted. The node runs one *shared read* of their key, and they wait for it.
+//! Gets and puts that are outvoted by an update's ballot wait for one *shared read* of their key.
 //!
-//! A request that took a ballot of its own would outvote the next requests, and those the ones after them: one update would
-//! turn all requests for a hot key into updates for ever. So the shared read repeats a plain get, which disturbs nobody,
-//! until the update has been accepted. Only if it is outvoted for longer than an update takes does it continue as one. That
-//! settles the ballot of a dead coordinator, and gives readers their turn on a key that is updated without a pause.
+//! If each request took its own ballot, it would outvote the next, and a single update would turn all traffic on a hot
+//! key into updates forever. Instead, the shared read retries a plain get until the update is accepted. It becomes an
+//! update itself only after being outvoted for longer than an update takes. That resolves a dead coordinator's ballot,
+//! and keeps continuous updates from starving readers.
+//!
+//! ```text
+//! first request --> paused --timer--> reading --outvoted for too long--> updating
+//!                    ^  ^              |   | result                         | result
+//!                    |  +---outvoted---+   v                                |
+//!                    +--requests remain-- finished <------------------------+
+//! ```
 //!
 //! # Safety
-//! A request takes only the result of a get that began after it. That get runs entirely within the request, at the same
-//! level, so a waiting get can take effect at the same moment.
+//! A request only uses the result of a get that started after it. That get runs entirely within the request and at the
+//! same consistency level, so a waiting get can be linearized at the same point.
 //!
-//! A waiting put is done if that get finds the put, or a newer plain put, and enough replicas have merged its entry. The
-//! newer put needed no old value, so this one counts as overwritten by it. A majority has voted for the newer version, so
-//! the older cannot appear later. In every other case the put continues as an update. That includes a version from the
-//! future, which may have been written long before the put.
+//! A waiting put succeeds if enough replicas have acknowledged it, and the get finds it or a newer plain put. The newer
+//! put did not depend on the old value, so the waiting put counts as overwritten. It cannot resurface, because a
+//! majority has voted for the newer version. Otherwise the put is retried as an update. That includes finding a future
+//! version, which may have been written long before the put.
 //!
 //! # Progress
-//! A node takes at most one ballot for all its gets of a key and a level, and gives way to rivals. So the last node that
-//! prepares gets its accept through. The others wait twice as long after each defeat, and their plain gets then succeed.
-//! While the ballots change, they may be those of other readers. Each outvotes all gets for a round trip, so many nodes could
-//! keep each other outvoted for ever. A node therefore waits longer for its turn in a larger cluster.
-//! A shared read does not end at the deadline of a get: on a slow network each get would leave one more ballot behind.
+//! A node takes at most one ballot per key and level for all its gets, and yields to competing ballots, so the last
+//! node to prepare succeeds. The others back off exponentially, and their plain gets then succeed. Each reader's ballot
+//! outvotes all gets for a round trip, so many readers could livelock; while the ballots keep changing, a node
+//! therefore waits longer in a larger cluster. A shared read outlives its requests' deadlines, or on a slow network
+//! each get would leave another ballot behind.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,18 +53,19 @@ struct SharedRead {
     level: Level,
     /// The request under which its messages are traced.
     operation: OperationId,
-    /// Its last task.
+    /// The most recent task.
     task: Option<TaskId>,
-    /// The tasks that came before its running task, and those that came later. Some may have timed out since.
+    /// The requests that arrived before the running task started, and those that arrived later. Some may have timed
+    /// out.
     served: Vec<TaskId>,
     waiting: Vec<TaskId>,
-    /// The time since which it has been outvoted without a success or a ballot of its own.
+    /// When the read was first outvoted since its last success or its own last ballot.
     outvoted_at: Time,
-    /// The ballot that has outvoted it last, and the time at which it first did.
+    /// The latest competing ballot, and when it was first seen.
     ballot: (Version, Time),
-    /// The time that its last get has taken.
+    /// How long the last get took.
     round_trip: Duration,
-    /// The number of its updates that have given way since the last success.
+    /// How often its update has yielded since the last success.
     defeats: u32,
 }
 
@@ -66,7 +74,8 @@ impl SharedReads {
         self.timers.first().map_or(Time::NEVER, |(at, _)| *at)
     }
 
-    /// Makes an outvoted task wait for the shared read of its key. Returns an operation that only keeps its deadline.
+    /// Makes an outvoted task wait for its key's shared read. Returns an idle operation that only enforces the
+    /// deadline.
     pub(super) fn join(&mut self, now: &Now, local: &mut Local, task: &mut Task, goal: Goal) -> Operation {
         local.emit(NodeEvent::Blocked(task.operation()));
         let id = read_id(&task.request);
@@ -122,8 +131,8 @@ impl SharedReads {
         None
     }
 
-    /// Schedules another get for a shared read whose `task` was outvoted by `ballot`. Returns `false` if it has waited long enough, so
-    /// that the task must continue as an update.
+    /// Schedules another get after `ballot` outvoted a shared read's `task`. Returns `false` if the read has waited
+    /// long enough and must become an update.
     pub(super) fn read_again(&mut self, now: &Now, local: &Local, task: &Task, ballot: Version) -> bool {
         let id = read_id(&task.request);
         let Some(read) = self.reads.get_mut(&id) else { return false };
@@ -189,17 +198,17 @@ fn read_id(request: &ClientRequest) -> ReadId {
     (request.key.clone(), request.level.name())
 }
 
-/// The most shared reads of a node. A request that finds no room waits until its deadline.
+/// Limits the shared reads per node. Requests beyond the limit wait until they time out.
 const MAX_SHARED_READS: usize = 16_384;
-/// The pause between two gets doubles from the first to the last of these. An update usually ends within the first few.
+/// The pause between gets doubles from `FIRST_PAUSE` to `MAX_PAUSE`. An update usually finishes within a few pauses.
 const FIRST_PAUSE: Duration = Duration::MILLISECOND;
 const MAX_PAUSE: Duration = Duration::from_millis(16);
-/// The least wait for an update. Its prepare needs a sync, which may take far longer than the round trip of a get.
+/// The minimum wait for an update. Its prepare needs an fsync, which may take far longer than a get.
 const MIN_PATIENCE: Duration = Duration::from_millis(50);
-/// The wait stops growing at 64 times its first length.
+/// Caps the backoff at 64 times the initial wait.
 const MAX_DOUBLINGS: u32 = 6;
 /// A get and two attempts of an update take five round trips.
 const TIMEOUT_ROUND_TRIPS: u64 = 8;
-/// The limits of the time for one task. A replica that has refused is asked again only by the next.
+/// Bounds each task's timeout. A replica that refused is not asked again until the next task.
 const MIN_TIMEOUT: Duration = Duration::SECOND;
 const MAX_TIMEOUT: Duration = Duration::from_secs(60);

@@ -12,30 +12,31 @@ use crate::protocol::resends::SentRequests;
 use crate::ring::topology::WritePlan;
 use crate::types::{Duration, Entry, Epoch, Key, Level, NodeId, Replicas, Time, TransactionId, Value, Version};
 
-/// The receiver of a task's result.
+/// Who receives a task's result.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum TaskOwner {
     Client,
     /// The client of a delete whose read has found a value.
     ClientOfExisting,
-    /// A procedure. Boxed, because most tasks have none.
+    /// A transaction step. Boxed to keep other tasks small.
     Step(Box<StepId>),
     /// The requests that wait for the [shared read](super::shared_reads) of the task's key.
     SharedRead,
 }
 
-/// A procedure, and the number by which it knows one of its present steps.
+/// Identifies one of a procedure's current steps.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct StepId {
     pub procedure: ProcedureId,
     pub number: usize,
 }
 
-/// The purpose of a procedure. At most one runs for each.
+/// Identifies a procedure by its purpose. At most one runs per id.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum ProcedureId {
     Client(OperationId),
-    /// `key` is the first on which requests have met an intent. An older transaction must not share a procedure that `is_patient`.
+    /// `key` is the first key found blocked by `transaction`. An older transaction must not share a procedure that
+    /// `is_patient`, meaning that it waits before aborting the blocker.
     Unblock {
         transaction: TransactionId,
         key: Key,
@@ -44,7 +45,7 @@ pub(super) enum ProcedureId {
     Background,
 }
 
-/// The coordinator's record of one running operation. The fields that it shares with [`ClientAnswer`] end up there.
+/// The coordinator's state for one running operation. [`ClientAnswer`] documents the fields that they share.
 #[derive(Debug)]
 pub struct Task {
     pub(super) id: TaskId,
@@ -60,8 +61,8 @@ pub struct Task {
     pub(super) planned: PlanSummary,
     pub(super) confirmed: NodeList,
     pub(super) hinted: NodeList,
-    /// Rises with each new version, and whenever a new plan drops the answers so far. Replies to an earlier attempt do
-    /// not count.
+    /// Incremented for each new version, and whenever a replan discards the replies so far. Replies to earlier attempts
+    /// are ignored.
     pub(super) attempt: u8,
     pub(super) sent: SentRequests,
     /// True if the last plan was made during a ring change.
@@ -118,7 +119,7 @@ impl Task {
         self.confirmed.contains(node)
     }
 
-    /// Returns `true` if it does not end with the request that has caused it.
+    /// Returns `true` for background work that may outlive the request that caused it.
     pub(super) fn is_clean_up(&self) -> bool {
         match &self.owner {
             TaskOwner::Client | TaskOwner::ClientOfExisting => false,
@@ -127,7 +128,7 @@ impl Task {
         }
     }
 
-    /// Starts a new attempt, for which the replies so far do not count.
+    /// Starts a new attempt, discarding the replies so far.
     pub(super) fn next_attempt(&mut self) {
         self.attempt = self.attempt.wrapping_add(1);
         self.confirmed = NodeList::NONE;
@@ -157,7 +158,7 @@ impl Task {
         })
     }
 
-    /// Gives the task's write a new version that is `above` another, and returns its entry.
+    /// Assigns the write a new version greater than `above`, and returns its entry.
     pub(super) fn assign_version(
         &mut self,
         now: &Now,
@@ -166,7 +167,7 @@ impl Task {
         expires: Option<Time>,
         above: Version,
     ) -> Entry {
-        // The clock may not have seen the node's own version of the key: copied entries do not pass through it.
+        // The clock may not have seen the key's local version, because streamed entries bypass it.
         let store = local.replica.store();
         if let Ok(lookup) = store.version(store.epoch(), self.key())
             && let Some(own) = lookup.found
@@ -180,11 +181,11 @@ impl Task {
         entry
     }
 
-    /// Notes the entry that a task is about to send.
+    /// Records the entry that the task is about to send.
     pub(super) fn note_entry(&mut self, local: &mut Local, entry: Entry) {
         if local.is_observed {
             local.emit(NodeEvent::Versioned {
-                // The entry of a step is not the one that the client has asked for.
+                // A step's entry is internal, not the write that the client requested.
                 operation: if matches!(self.owner, TaskOwner::Step(_) | TaskOwner::SharedRead) {
                     OperationId::BACKGROUND
                 } else {
@@ -202,7 +203,7 @@ impl Task {
     pub(super) fn replan(&mut self, local: &mut Local, operation: &mut Operation) {
         let topology = local.replica.topology();
         if self.is_update {
-            // Its next attempt takes the new plan.
+            // The update's next attempt will use the new plan.
             self.planned.epoch = topology.epoch();
             if self.is_waiting {
                 self.next_attempt();
@@ -213,7 +214,7 @@ impl Task {
         let token = self.key().token();
         let level = self.request.level;
 
-        // A new epoch outside a ring change may be that of a restore, whose node has lost what it answered before.
+        // Outside a ring change, a new epoch may mean that a replica was restored and has lost what it acknowledged.
         let may_keep_answers = self.is_in_ring_change || topology.stage().is_some();
         self.is_in_ring_change = topology.stage().is_some();
 
@@ -232,9 +233,9 @@ impl Task {
         local.emit(NodeEvent::Replanned(topology.epoch()));
     }
 
-    /// Begins an attempt of an update, with a ballot `above` a version and in the present epoch.
+    /// Starts an update attempt in the current epoch, with a ballot greater than `above`.
     pub(super) fn prepare(&mut self, now: &Now, local: &mut Local, operation: &mut Operation, above: Version) {
-        // A ballot below what this node has would only cost a round.
+        // A ballot below the local replica's would only waste a round trip.
         let store = local.replica.store();
         let own = store.version(store.epoch(), self.key()).ok().and_then(|lookup| lookup.found);
         let known = own.unwrap_or(Version::ZERO).max(store.key_ballot(self.key()));
@@ -245,7 +246,7 @@ impl Task {
         operation.prepare(self.majority_plan(local), ballot);
     }
 
-    /// Plans a round at the task's level, or at quorum if that level is no majority.
+    /// Plans a round at the task's level, or at quorum if that level is less than a majority.
     pub(super) fn majority_plan(&mut self, local: &Local) -> WritePlan {
         let topology = local.replica.topology();
         let plan_at = |level| topology.next_write_plan(self.key().token(), level);
@@ -255,7 +256,8 @@ impl Task {
         plan
     }
 
-    /// Plans a waiting task anew. Confirmations from another epoch do not count: a replica may have been restored since.
+    /// Replans a waiting task. Discards acknowledgements from another epoch, because a replica may have been restored
+    /// since.
     pub(super) fn current_plan(&mut self, local: &Local) -> WritePlan {
         if self.planned.epoch != local.replica.topology_epoch() {
             self.next_attempt();
@@ -339,13 +341,13 @@ impl Tasks {
     pub(super) fn begin_update(&mut self, now: &Now, id: TaskId) {
         let Some(Some((task, operation))) = self.slots.get_mut(&id) else { return };
         operation.begin();
-        // A timer starts it. A call from here would nest as deep as the queue is long, if all deadlines have come.
+        // Use a timer. A direct call would recurse through the whole queue if every update in it had timed out.
         self.timers.remove(&(task.wake_at, task.id));
         task.wake_at = task.wake_at.min(now.monotonic.plus(Duration::from_micros(1)));
         self.timers.insert((task.wake_at, task.id));
     }
 
-    /// Removes the timer and the place of a task that has ended.
+    /// Removes a finished task and its timer.
     pub(super) fn remove(&mut self, task: &Task) {
         self.timers.remove(&(task.wake_at, task.id));
         self.slots.remove(&task.id);

@@ -1,10 +1,20 @@
-//! Runs the [procedures](crate::protocol::transaction) of transactions, each step as a task of this node.
+//! Schedules transaction [procedures](crate::protocol::transaction). The coordinator runs each step as a task.
 //!
-//! A procedure serves a client, or cleans up. Clean-up has no deadline, and its steps give way to rivals. It has two kinds:
+//! A procedure either serves a client or cleans up. Cleanup has no deadline, and yields to competing updates:
 //!
-//! - It *unblocks* a key on which requests have met an intent. They share one procedure, and wait until their deadlines.
-//! - In the background it finishes what a commit has left, or *sweeps*: it finishes the transactions whose intents or records
-//!   have lain unchanged in this node's store for a while. One such procedure runs at a time.
+//! - *Unblocking* removes an intent that blocks requests. They share one procedure, and wait until their deadlines.
+//! - Background cleanup finishes a commit's remaining work, or *sweeps*: it resolves transactions whose intents or
+//!   records have sat unchanged in the local store. One background procedure runs at a time.
+//!
+//! A procedure waits in one of three states, chosen by the [`Demand`] that it makes when resumed:
+//!
+//! ```text
+//! added --> resumed --Done--> removed
+//!            ^  +--Run------> running steps --all results are in----------+
+//!            |  +--Pause----> paused ---------timer-----------------------+
+//!            |  +--Unblock--> blocked --------cleanup ends, or deadline---+
+//!            +------------------------------------------------------------+
+//! ```
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -20,19 +30,19 @@ use crate::protocol::transaction::{
 use crate::types::sync::Arc;
 use crate::types::{CacheMode, Duration, Key, Level, Time, Transaction, TransactionId, Version};
 
-/// The time between two sweeps. It is also the time for one step of clean-up, unless a client that waits allows more.
+/// The sweep interval. Also the timeout for a cleanup step, unless a waiting client allows longer.
 pub const SWEEP_EVERY: Duration = Duration::from_secs(10);
 
 /// The running procedures of a node.
 #[derive(Debug, Default)]
 pub(super) struct Procedures {
     running: BTreeMap<ProcedureId, RunningProcedure>,
-    /// The time at which each procedure that waits for no step goes on.
+    /// When to resume each procedure that is not waiting for a step.
     timers: BTreeSet<(Time, ProcedureId)>,
-    /// The procedures that wait for their turn in the background: the newest sweep, then the clean-up of commits.
+    /// Queued background work. The latest sweep runs first, then post-commit cleanup.
     next_sweep: Option<Procedure<Conclusion>>,
     deferred: VecDeque<Procedure<Conclusion>>,
-    /// The time of the next sweep; `None` while the store has nothing of a transaction.
+    /// When the next sweep is due; `None` while the store has no intents or transaction records.
     sweep_at: Option<Time>,
     /// The intents and records that the last sweep has seen, with their versions.
     swept: BTreeSet<(Key, Version)>,
@@ -43,17 +53,17 @@ struct RunningProcedure {
     procedure: Procedure<Conclusion>,
     /// The request under which its steps are traced.
     operation: OperationId,
-    /// The request that starts again when the procedure has succeeded.
+    /// The request to retry once the procedure succeeds.
     blocked: Option<ClientRequest>,
     level: Level,
-    /// The monotonic time from which no step begins, and the most time for one step.
+    /// No step starts after this monotonic time.
     deadline: Time,
     step_timeout: Duration,
-    /// The results of the present steps, by their numbers.
+    /// The results of the current steps, by step number.
     results: BTreeMap<usize, StepResult>,
-    /// The tasks of the present steps.
+    /// The tasks that run the current steps.
     tasks: Vec<Option<TaskId>>,
-    /// The procedure for whose end it waits.
+    /// The procedure that this one is waiting for.
     awaited: Option<ProcedureId>,
 }
 
@@ -115,7 +125,7 @@ impl Procedures {
         self.add_client(local, operation, procedure, request, None);
     }
 
-    /// Has the intent of `transaction` removed that a request has met, and then starts the request again.
+    /// Resolves the intent of `transaction` that blocks `request`, then retries the request.
     pub(super) fn unblock(
         &mut self,
         now: &Now,
@@ -125,7 +135,7 @@ impl Procedures {
         transaction: TransactionId,
     ) {
         local.emit(NodeEvent::Blocked(operation));
-        // A request whose time is nearly over has no more right to abort the transaction.
+        // Never zero: being close to its deadline does not entitle a request to abort the transaction.
         let max_wait = max_wait(request.deadline.since(now.monotonic)).max(Duration::from_micros(1));
         let procedure = Procedure::wait_for(Blocker { transaction, keys: vec![request.key.clone()], max_wait });
         self.add_client(local, operation, procedure, request, Some(request.clone()));
@@ -157,7 +167,7 @@ impl Procedures {
         }
     }
 
-    /// Takes the result of a procedure's step.
+    /// Records a step's result, and resumes the procedure once all results are in.
     pub(super) fn on_step_result(&mut self, now: &Now, step: &StepId, result: StepResult) {
         let Some(running) = self.running.get_mut(&step.procedure) else { return };
         running.results.insert(step.number, result);
@@ -172,8 +182,8 @@ impl Procedures {
         self.timers.pop_first().map(|(_, id)| id)
     }
 
-    /// Runs a procedure until it waits. After its deadline all steps fail at once, so it ends.
-    /// `timeout` is the procedure's [`Self::wait_failure`].
+    /// Runs a procedure until it has to wait. Past its deadline every step fails immediately, so the procedure ends.
+    /// `timeout` is the result of [`Self::wait_failure`].
     pub(super) fn resume(
         &mut self,
         now: &Now,
@@ -217,8 +227,8 @@ impl Procedures {
         }
     }
 
-    /// Returns the failure of a request whose deadline has come while it `awaited` the removal of an intent. It names the
-    /// replicas that keep that waiting, if there are any.
+    /// Returns the timeout error for a procedure that is still waiting for an intent to be resolved. The error names
+    /// the replicas that are stalling the cleanup, if any.
     pub(super) fn wait_failure<'a>(
         &self,
         id: &ProcedureId,
@@ -258,7 +268,7 @@ impl Procedures {
                 KeyStep::Get => (ClientOp::Get, None),
                 KeyStep::Put { value, expires } => (ClientOp::Put { value, expires }, None),
                 KeyStep::Change { change, expires } => (ClientOp::Change { change, expires }, None),
-                // Like a get, it ends with the key's entry.
+                // Like a get, this step returns the key's entry.
                 KeyStep::Intent(change) => (ClientOp::Get, Some(Goal::Intent(change))),
             };
             requests.push((ClientRequest { key, op, level, cache: CacheMode::Peek, deadline }, goal));
@@ -294,8 +304,8 @@ impl Procedures {
         }
     }
 
-    /// Finishes the transactions of the entries that have not changed since the last sweep. If only this node has missed
-    /// their end, the steps bring it up to date.
+    /// Resolves the transactions whose entries are unchanged since the last sweep. If a transaction has finished and
+    /// only this node missed it, the same steps bring the node up to date.
     pub(super) fn sweep_if_due(&mut self, now: &Now, local: &Local) {
         if self.sweep_at.take_if(|at| *at <= now.monotonic).is_none() {
             return;
@@ -304,11 +314,11 @@ impl Procedures {
         let store = local.replica.store();
         let topology = local.replica.topology();
         let mut seen = store.unfinished();
-        // No step would reach an entry that the node holds as a former owner, or change it on a failed log.
+        // Skip entries that no step could change: this node no longer owns them, or its WAL has failed.
         seen.retain(|(key, _)| topology.is_replica(local.replica.id(), key.token()) && store.failure().is_none());
 
         let old = seen.intersection(&self.swept).map(|(key, _)| key);
-        // A log that cannot be read refuses requests too, which reports the error.
+        // Safe to ignore a read error: client requests will report it.
         let transactions = store.transactions_of(old).unwrap_or_default();
         self.swept = seen;
         self.next_sweep = (!transactions.is_empty())
@@ -316,7 +326,7 @@ impl Procedures {
         self.start_deferred(now);
     }
 
-    /// A timer resumes it, because the caller is in the middle of a task or of another procedure.
+    /// Resumes a procedure from a timer, because the caller is in the middle of a task or another procedure.
     fn resume_soon(&mut self, now: &Now, id: ProcedureId) {
         self.timers.insert((now.monotonic.plus(Duration::from_micros(1)), id));
     }
@@ -364,7 +374,7 @@ impl Procedures {
     }
 }
 
-/// The number of procedures from which no further key is unblocked. Its requests then wait until their deadlines.
+/// With this many procedures running, no more keys are unblocked, and blocked requests time out.
 const MAX_PROCEDURES: usize = 16_384;
-/// The most commits whose clean-up waits for its turn. The sweeps finish the others.
+/// Limits the queue of post-commit cleanups. Sweeps pick up the overflow.
 const MAX_DEFERRED: usize = 64;

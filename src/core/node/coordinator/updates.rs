@@ -34,7 +34,7 @@ impl UpdateQueues {
         operation
     }
 
-    /// Returns the update by which an outvoted put or shared read continues.
+    /// Converts an outvoted put or shared read into an update.
     pub(super) fn continue_as_update(&mut self, local: &Local, task: &mut Task, goal: Goal) -> Operation {
         task.next_attempt();
         let plan = task.majority_plan(local);

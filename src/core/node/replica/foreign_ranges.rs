@@ -1,8 +1,8 @@
-//! Decides what happens to data outside a node's own ranges when it goes from one topology to the next.
+//! Decides what happens to data outside a node's ranges when the topology changes.
 //!
-//! If a ring change is aborted, the node drops the ranges that it was to gain: their owners have all of that data. But
-//! a node that has missed changes, or has foreign data that it has not handed over, may have the only copy. Then it
-//! drops nothing, and reports foreign data to the leader.
+//! If a ring change aborts, the node drops the ranges that it would have gained, because their owners still have the
+//! data. But a node that has missed changes, or already holds foreign data, may have the only copy. That node drops
+//! nothing, and reports its foreign data to the leader.
 
 use crate::ring::Member;
 use crate::ring::topology::{Stage, Topology};

@@ -43,7 +43,7 @@ fn keyed_entry(key: &str, value: Option<&str>, time: u64) -> (Key, Entry) {
 #[test]
 fn sync_covers_only_staged_raise() {
     let replica = replica();
-    // As while `adopt` is between its two stores: what the raise will stage is not in the log yet.
+    // Mimics `adopt` between its two stores: the epoch record is not in the WAL yet.
     replica.unsynced_raise.store(2 * 7, Ordering::Release);
     replica.commit(Durability::Synced).unwrap();
     assert_eq!(replica.unsynced_raise.load(Ordering::Acquire), 2 * 7, "replies must wait for a later sync");
@@ -131,7 +131,7 @@ fn absorb_counts_arrived_and_fresh_values() {
     );
 }
 
-/// The donor drops its copy after this reply, so a crash must not take the confirmed one.
+/// The donor drops its copy after this reply, so the confirmed copy must survive a crash.
 #[test]
 fn confirmation_waits_for_the_commit() {
     let (replica, (key, entry)) = (owner(), keyed_entry("apple", Some("red"), 1));
@@ -161,7 +161,7 @@ fn recovering_replica_does_not_infer_deletes() {
     assert_eq!(replica.knows_deleted(&key, version_at(5)), None);
 }
 
-/// A full disk cannot record that the log was rolled back. The replica may have lost a newer topology with it.
+/// A full disk cannot record a WAL rollback, in which the replica may have lost a newer topology.
 #[test]
 fn recovering_replica_with_full_disk_confirms_nothing() {
     let (replica, (key, entry)) = (owner(), keyed_entry("apple", Some("red"), 5));
@@ -238,7 +238,7 @@ fn only_new_owner_drops_entries_below_donor_floor() {
     }
 }
 
-/// After damage, a key that is missing below the floor may never have been deleted.
+/// After corruption, a key that is missing below the floor may never have been deleted.
 #[test]
 fn damaged_replica_offers_floors_as_promises() {
     let replica = owner();

@@ -1,6 +1,7 @@
-//! The requests of a leader during a ring change or a repair: a replica sends pages, absorbs them, and is compared.
+//! Serves the leader's requests during a ring change or repair: sending pages, receiving them, and comparing replicas.
 //!
-//! The leader's epoch must equal the replica's, so no request outlives the topology that it was made for.
+//! The leader's epoch must equal the replica's, so no request outlives its topology. A range's *floor* is the version
+//! up to which tombstones may have been purged: a version at or below it that the replica lacks counts as deleted.
 
 use super::{Durability, Replica, Staged, check_epoch};
 use crate::protocol::message::{Refusal, Reply, Request};
@@ -17,7 +18,7 @@ impl Replica {
         let store = &self.store;
         let synced = |reply| Ok(Staged { reply, durability: Durability::Synced });
         match request {
-            // A replica that has lost data is no donor, and no longer equals the replicas that it was compared with.
+            // A replica that has lost data cannot be a donor, and earlier comparisons with it no longer hold.
             Request::Page { values: true, .. } | Request::Promise { .. } | Request::RaiseFloor { .. }
                 if self.is_recovering() =>
             {
@@ -35,7 +36,7 @@ impl Replica {
                 }
                 return synced(Reply::Dropped { dropped });
             }
-            // Synced, because an entry that is counted and then lost in a crash would pass as being on all replicas.
+            // Fsync first, or an entry that is counted and then lost in a crash would appear to be on all replicas.
             Request::Digest { groups, .. } => {
                 return synced(Reply::Digests { digests: store.digests(groups, now), now });
             }
@@ -47,8 +48,8 @@ impl Replica {
                 store.raise_floor(epoch, ranges, *version)?;
             }
             Request::Sync { floors, .. } => {
-                // A floor says that a missing key was deleted, so this run must have all pages. The node has checked that
-                // it is the run that they went to.
+                // A floor declares missing keys deleted, so no page may have been lost. The node has already checked
+                // that it has not restarted since receiving them.
                 for RangeFloor { range, floor, .. } in floors {
                     store.raise_floor(epoch, &[*range], *floor)?;
                 }
@@ -96,7 +97,8 @@ impl Replica {
         Staged::after(None, Reply::Page { entries: Vec::new(), more: false, floors })
     }
 
-    /// Returns true if the replica has every entry that its floors cover. Those were synced, so a power loss takes none.
+    /// Returns true if the replica has every entry that its floors cover. Those were fsynced, so they survive a power
+    /// loss.
     fn has_true_floors(&self) -> bool {
         !self.is_recovering() || self.store.has_lost_only_unsynced()
     }
@@ -130,7 +132,7 @@ impl Replica {
                 }
                 // The entry that supersedes it may not be committed yet. The reply waits for that one too.
                 Ok(PutResult::Superseded { staged, .. }) => (staged, false),
-                // The key was deleted here and its tombstone collected, which the donor has missed.
+                // The donor missed this key's deletion, and the tombstone has since been purged here.
                 Err(StoreRefusal::BelowFloor(_)) => continue,
                 Err(refusal) => return Err(refusal.into()),
             };
@@ -176,7 +178,7 @@ impl Replica {
 
     /// Returns the floor that proves that this version of `key` was deleted. A recovering replica proves nothing.
     pub fn knows_deleted(&self, key: &Key, version: Version) -> Option<Version> {
-        // The floor is at hand, whereas the key is in cold memory.
+        // Check the floor first, because looking up the key is likely to miss the CPU cache.
         if version > self.store.floor(key) || self.is_recovering() {
             return None;
         }

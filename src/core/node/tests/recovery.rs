@@ -34,7 +34,7 @@ impl Net {
         self.advance(Duration::from_secs(3));
     }
 
-    /// Plays events until `is_done`. Takes the messages that `is_held` off the network, and returns them.
+    /// Runs until `is_done`. Intercepts and returns the messages that match `is_held`.
     pub(super) fn hold_until(
         &mut self,
         is_held: impl Fn(&Envelope) -> bool,
@@ -51,7 +51,7 @@ impl Net {
         }
     }
 
-    /// Plays events until a request to `node` that `is_wanted` is on its way, and returns a copy of it.
+    /// Runs until a request to `node` that matches `is_wanted` is in flight, and returns a copy.
     fn await_request(&mut self, node: u32, is_wanted: fn(&Request) -> bool) -> Envelope {
         let find = |net: &Net| {
             let mut sent = net.under_way.values().filter(|envelope| envelope.to == NodeId(node));
@@ -109,7 +109,7 @@ fn join_recopies_after_power_loss() {
     assert_eq!(joined.pairs[&(NodeId(1), NodeId(2))].keys, 2, "the key arrived once in each run");
 }
 
-/// A repair brings node 2 a tombstone, and its power loss takes it. The others must not purge theirs.
+/// Node 2 gets a tombstone from a repair, then loses it in a power loss. The others must not purge theirs.
 #[test]
 fn repair_does_not_trust_lost_tombstone() {
     let mut net = Net::of(3, 8);
@@ -181,7 +181,7 @@ fn lost_acknowledgement_does_not_count_after_restore() {
     }
 }
 
-/// The first node's log ends where it was still alone, and says that it has lost the rest.
+/// The first node's WAL is truncated to when the node was still alone, and records that loss.
 #[test]
 fn rolled_back_founder_waits_for_peers() {
     let mut net = Net::of(1, 8);

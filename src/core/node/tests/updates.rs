@@ -1,4 +1,4 @@
-//! Updates beside power losses, floors and clears. `protocol/operation/scripts` has their rounds.
+//! Tests updates combined with power losses, floors and clears. `protocol/operation/scripts` tests their rounds.
 
 use super::*;
 use crate::protocol::message::Origin;

@@ -4,7 +4,7 @@ use super::*;
 use crate::ring::topology::Stage::{Copying, Fencing, ReadBoth, Retiring};
 use crate::types::Epoch;
 
-/// Of these members; a change under way is to those.
+/// Returns a topology with the given members, and optionally a ring change in progress.
 fn topology(epoch: u64, members: &[u32], change: Option<(Stage, &[u32])>) -> Topology {
     let member = |id: &u32| Member { id: NodeId(*id), label: Arc::from(format!("node{id}")), vnodes: 8 };
     let ring = |ids: &[u32]| -> Vec<Member> { ids.iter().map(member).collect() };
@@ -30,7 +30,7 @@ fn change_is_missed_only_if_ended_or_skipped() {
         assert!(!has_missed(&known, &topology(epoch, &[1, 2], Some((stage, to)))), "{stage:?}");
         assert!(has_missed(&known, &topology(epoch + 1, &[1, 2], Some((stage, to)))), "{stage:?} of a later change");
     }
-    // A change that ends takes ranges away, and so does one that is called off.
+    // Both a completed and an aborted change take ranges away.
     let retiring = topology(9, &[1, 2], Some((Retiring, to)));
     assert!(has_missed(&retiring, &topology(10, to, None)));
     let copying = topology(7, &[1, 2], Some((Copying, to)));
