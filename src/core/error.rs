@@ -296,7 +296,7 @@ impl Error {
 
         let cause = self.diagnostic();
         let message = format!("{}: the removal may have begun, so do not start its nodes again", cause.message);
-        let hint = "start any other node that is down, then repeat the removal with all nodes that are lost";
+        let hint = "start any other node that is down, then repeat the removal with all lost nodes";
         Error::Relayed(Diagnostic { message, says_unchanged: false, is_indeterminate: true, ..cause }.hint(hint))
     }
 
@@ -327,7 +327,7 @@ impl Error {
                  {label} --force)"
             )),
             Self::LeavingNodeSuspect { label } => {
-                error(format!("node '{label}' does not answer, but is not declared dead yet"))
+                error(format!("node '{label}' does not answer, but has not been declared dead yet"))
                     .hint("try again in a few seconds (at the prompt: advance 5s)")
             }
             Self::LeavingNodeUp { label } => error(format!("node '{label}' is up")).hint(format!(
@@ -339,9 +339,9 @@ impl Error {
                 )
             }
             Self::NodeGivenUp { label, leavers } if leavers.is_empty() => error(format!("node '{label}' has left the ring"))
-                .hint(format!("let it join anew (at the prompt: advance 20s; addnode {label})")),
+                .hint(format!("add it again (at the prompt: advance 20s; addnode {label})")),
             Self::NodeGivenUp { label, leavers } => error(format!(
-                "node '{label}' must not run again: removenode --force has given it up, and it could elect a second \
+                "node '{label}' must not run again: removenode --force has given up on it, and it could elect a second \
                  leader or serve old data"
             ))
             .hint(format!("finish its removal: removenode {} --force", leavers.join(" "))),
@@ -370,10 +370,10 @@ impl Error {
                 };
                 error(format!("the condition does not hold: '{key}' {state}"))
                     .unchanged()
-                    .hint("if the write is still right, repeat it with a condition on what the key has now")
+                    .hint("if you still want the write, retry with a condition on the current value")
             }
             Self::Contended { may_have_written: true } => {
-                error(format!("the write has competed with newer versions of the key{MAY_TAKE_EFFECT}"))
+                error(format!("the write conflicted with newer versions of the key{MAY_TAKE_EFFECT}"))
                     .hint("write it again; if no other client writes the key, correct the clocks (at the prompt: heal clock)")
             }
             Self::Contended { may_have_written: false } => {
@@ -433,13 +433,13 @@ impl Error {
             }
             Self::NoLeader { why, remedy } => error(format!("no leader: {why}")).unchanged().hint(remedy.to_owned()),
             Self::ChangeForgotten { gone } if gone.is_empty() => {
-                error("the log of the only node has lost the last addnode, removenode or clear".to_owned())
+                error("the only node's log has lost the last addnode, removenode or clear".to_owned())
                     .hint("exit, and reopen the directory with --recover prefix")
             }
             Self::ChangeForgotten { gone } => {
                 let each = |verb| Vec::from_iter(gone.iter().map(|label| format!("{verb} {label}"))).join("; ");
                 error("no remaining node has heard of the last addnode, removenode or clear".to_owned()).unchanged().hint(
-                    format!("try again in a few seconds; if that does not help, let them learn it first (at the prompt: {}; advance 5s; {})", each("restart"), each("kill")),
+                    format!("try again in a few seconds; if that does not help, let them catch up first (at the prompt: {}; advance 5s; {})", each("restart"), each("kill")),
                 )
             }
             Self::LeaderSteppedDown => {
@@ -451,7 +451,7 @@ impl Error {
                 .hint("try again in a moment, or use another node"),
             Self::Outage(inner) => inner.diagnostic(),
             Self::Busy { in_flight } => {
-                error(format!("busy: the limit of {in_flight} operations in flight is reached"))
+                error(format!("busy: the limit of {in_flight} operations in flight has been reached"))
                     .hint("try again when some have finished (at the prompt: advance 2s)")
             }
             Self::ClientsRunning { clients } => {
@@ -468,7 +468,7 @@ impl Error {
                 "the ring change ({percent} %) is waiting for node '{label}', which is down or has stopped"
             ))
             .hint(format!(
-                "restart the node to continue (at the prompt: restart {label}), or if it is down for good: removenode \
+                "restart the node to continue (at the prompt: restart {label}), or if it is permanently lost: removenode \
                  {label} --force"
             )),
             Self::ChangeNeeds { nodes, percent, remedy } => error(format!(
@@ -492,8 +492,8 @@ impl Error {
                     .hint("add another node first, or delete the keys")
             }
             Self::ChangeLost { leader } => {
-                error(format!("node '{leader}' stopped leading, and the ring change did not take effect"))
-                    .hint("a new leader is elected: repeat the addnode or removenode")
+                error(format!("node '{leader}' lost leadership, and the ring change did not take effect"))
+                    .hint("a new leader has been elected: repeat the addnode or removenode")
             }
             Self::ChangeOverloaded { label } => error(format!(
                 "node '{label}' is overloaded, so the ring change was rolled back"
@@ -524,11 +524,11 @@ impl Error {
                 .hint(format!("bring {pronoun} back first (at the prompt: restart {first})"))
             }
             Self::ReceiverNotRestored { label } => error(format!(
-                "node '{label}' has lost data and is not restored yet, so the ring change was rolled back"
+                "node '{label}' has lost data and has not been restored yet, so the ring change was rolled back"
             ))
             .hint("try again in a few seconds (at the prompt: advance 10s)"),
             Self::ReceiverDown { label, leavers } => {
-                error(format!("node '{label}' does not answer either, so the ring stays as it was"))
+                error(format!("node '{label}' does not answer either, so the ring is unchanged"))
                     .hint(format!("restart {label} first, or remove it too: removenode {} --force", leavers.join(" ")))
             }
             Self::Setting { setting, given, least, most } => {
@@ -538,7 +538,7 @@ impl Error {
                 .hint("open a store after the fork, in the process that uses it"),
             Self::EmptyPath => error("the directory path is empty".to_owned()).hint("specify a directory"),
             Self::NoNodeAddress => {
-                error("the joining node's address is not on this machine".to_owned()).hint("give it as 127.0.0.1:PORT")
+                error("the joining node's address is not on this machine".to_owned()).hint("use the form 127.0.0.1:PORT")
             }
             Self::Storage(inner) => inner.diagnostic(),
         };
@@ -627,7 +627,7 @@ fn read_timeout_hint(answers: usize, missing: &[(String, Absence)], remedy: Opti
             format!("{}, or try through another node (at the prompt: --via NODE)", node_remedy(missing, remedy))
         }
         0 if remedy.is_none() && missing.iter().all(|(_, why)| *why != Absence::Overloaded) => {
-            "try again, or through another node (at the prompt: --via NODE)".to_owned()
+            "try again, possibly through another node (at the prompt: --via NODE)".to_owned()
         }
         0 => quorum_hint(0, missing, remedy),
         _ => format!("{}, or lower the consistency level (--consistency {answers})", node_remedy(missing, remedy)),
@@ -660,7 +660,7 @@ pub(crate) fn node_remedy(missing: &[(String, Absence)], remedy: Option<&str>) -
 
     // A silent node may well be up.
     let is_believed_down = |why: &Absence| matches!(why, Absence::BelievedDownBy(_));
-    if_any(is_believed_down, "wait until the coordinator hears the nodes (restart any that are down)")
+    if_any(is_believed_down, "wait until the coordinator hears from the nodes (restart any that are down)")
         .or_else(|| {
             if_any(
                 |why| *why == Absence::NoAnswer,
@@ -688,7 +688,7 @@ pub(crate) fn reasons(missing: &[(String, Absence)]) -> String {
 }
 
 /// Explains why enough replies may still not form a quorum.
-const NOT_ALL_COUNT: &str = "a value is still missing, an update competes for the key, or a ring change needs more";
+const NOT_ALL_COUNT: &str = "a value is still missing, an update is competing for the key, or a ring change needs more";
 const MAY_TAKE_EFFECT: &str = ": the write may or may not take effect";
 /// A write that survives in a hint or on a single replica can surface at any time.
 const READ_PROVES_NOTHING: &str = "it can take effect even after a read";

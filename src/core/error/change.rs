@@ -37,8 +37,8 @@ impl Error {
             _ => return self,
         };
         let repeat = if is_increment {
-            "settle it by a get with --consistency quorum; repeat the incr only if that value lacks it; if others write the \
-             key too, the value cannot tell (kvsim guide updates)"
+            "check it with a get with --consistency quorum; repeat the incr only if it was not applied; if others write the \
+             key too, the value is inconclusive (kvsim guide updates)"
         } else {
             "repeat it with the same condition; if that fails, the first attempt may be the cause"
         };

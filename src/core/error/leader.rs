@@ -23,7 +23,7 @@ impl LostMajority {
             ));
         };
         if self.has_appointment {
-            return Some(format!("finish the forced removal: start the nodes that are to stay, or else {removal}"));
+            return Some(format!("finish the forced removal: start the nodes that should remain, or else {removal}"));
         }
 
         // A live node may not have heard of an appointment that another has made.

@@ -142,7 +142,7 @@ pub fn transaction_error(failed: TransactionError, coordinator: NodeId, facts: &
     let is_disk_full =
         matches!(&outcome, Ok(Outcome::Failed(votes) | Outcome::Indeterminate(votes)) if has_full_disk(votes));
     let of = match key.transaction() {
-        Some(_) => "the record of a transaction".to_owned(),
+        Some(_) => "a transaction record".to_owned(),
         None => format!("the key '{}'", escape::abbreviated(key.bytes())),
     };
     let remedy = match &outcome {
@@ -156,7 +156,7 @@ pub fn transaction_error(failed: TransactionError, coordinator: NodeId, facts: &
 pub fn rejected(rejection: Rejection, name: &impl Fn(NodeId) -> String) -> Error {
     match rejection {
         Rejection::NotLeader(_) | Rejection::Electing => Error::NoLeader {
-            why: "this node knows no leader".to_owned(),
+            why: "this node knows of no leader".to_owned(),
             remedy: "try again in a few seconds (at the prompt: advance 5s)".to_owned(),
         },
         Rejection::NeedsHost => {

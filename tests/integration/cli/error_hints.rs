@@ -100,7 +100,7 @@ fn e133_suggested_node_exists() {
 
 #[test]
 fn e139_condition_on_present_value_holds() {
-    advised("put a 1; put a 3 --if 2", "KV-E139", "a condition on what the key has now", "put a 3 --if 1");
+    advised("put a 1; put a 3 --if 2", "KV-E139", "a condition on the current value", "put a 3 --if 1");
 }
 
 #[test]
@@ -137,7 +137,7 @@ fn e201_update_needs_its_majority_back() {
 fn e202_increment_is_settled_by_a_get() {
     for incr in ["incr", "explain incr"] {
         let output = run(&format!("latency const:300; {incr} a --via node1"), &[]);
-        assert_advises(&text(&[output.stdout, output.stderr].concat()), "KV-E202", "settle it by a get");
+        assert_advises(&text(&[output.stdout, output.stderr].concat()), "KV-E202", "check it with a get");
     }
 }
 

@@ -179,10 +179,7 @@ impl Prompt {
     }
 
     fn repeat_increment(&mut self, hint: &str) {
-        assert!(
-            hint.contains("a get with --consistency quorum; repeat the incr only if that value lacks it"),
-            "{hint}"
-        );
+        assert!(hint.contains("a get with --consistency quorum; repeat the incr only if it was not applied"), "{hint}");
         let is_missing = self.number("ann") == 100;
         // The first attempt gets its chance between the read and the repeat.
         self.end_fault();
