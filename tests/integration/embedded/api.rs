@@ -183,7 +183,7 @@ fn builder_rejects_out_of_range_settings() {
         assert_eq!(code(refused.build()), "KV-E401");
     }
     let error = builder().replicas(8).build().unwrap_err();
-    let text = "KV-E401 copies must be from 1 to 7, not 8; choose another value";
+    let text = "KV-E401 replicas must be from 1 to 7, not 8; choose another value";
     assert_eq!(error.to_string(), text);
     builder().vnodes(1).replicas(7).max_value(MAX_VALUE_CAP).cache_entries(0).build().unwrap();
 }
