@@ -138,6 +138,7 @@ impl NodeLoop {
                 let leader = leader.and_then(|leader| self.addresses.get(leader)).cloned();
                 _ = rpc.reply.send(leader.map(RpcReply::Redirect).ok_or_else(|| reword(self.leaderless())));
             }
+            Err(rejection) if has_unblocked => _ = rpc.reply.send(Err(self.rejected(rejection).after_giving_up())),
             Err(rejection) => _ = rpc.reply.send(Err(reword(self.rejected(rejection)))),
         }
     }
