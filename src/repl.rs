@@ -51,7 +51,7 @@ mod verdict;
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 
-use kvsim_sim::api::{Error, RealTime};
+use kvsim_sim::api::{Error, Servers};
 
 pub(crate) use self::check::check_history;
 use self::complete::KnownNames;

@@ -1,10 +1,12 @@
 //! Executes commands on a [`Backend`]. The results are data; nothing is printed here.
 
-use kvsim_core::types::{Duration, Key, KeyChange, Level, Levels, LimitError, Time, Value};
+use kvsim_core::error::reword_for_plan;
+use kvsim_core::types::{DEFAULT_VNODES, Duration, Key, KeyChange, Level, Levels, LimitError, Time, Value};
+use kvsim_sim::Cluster;
 use kvsim_sim::api::backend::unsupported;
 use kvsim_sim::api::{
-    AdminCommand, Backend, ChangeUnderWay, Error, Explanation, Fault, Inspection, KeyAction, KeyRequest, MetricsView,
-    OpReport, RealTime, RequestOptions, RequestSender, Scanned, Setting, SettingName, StoppedRequest,
+    AdminCommand, Backend, Error, Explanation, Fault, Inspection, KeyAction, KeyRequest, MetricsView, OpReport,
+    RequestOptions, RequestSender, Scanned, Servers, Setting, SettingName, StoppedRequest,
 };
 
 use super::bulk::{get, put};
@@ -51,9 +53,9 @@ pub fn execute(
         Command::Inspect(command) => inspect(backend, command).map_err(CommandError::from),
         Command::Operator(command) => operate(backend, command, progress),
         Command::Fault(command) => change_fault(backend, command),
-        Command::Time(command) => match backend.real_time() {
-            Ok(store) => pass_real_time(store, command, progress),
-            Err(_) => simulate(backend, command, progress),
+        Command::Time(command) => match Cluster::downcast(backend) {
+            Some(cluster) => simulate(cluster, command, progress),
+            None => pass_real_time(backend.servers().map_err(|_| unsupported("virtual time"))?, command, progress),
         },
         Command::Session(_) => Err(unsupported("a command of the session").into()),
     };
@@ -72,18 +74,17 @@ pub(crate) fn repeat_dump(backend: &mut impl Backend, options: &RequestOptions) 
 
 /// Says which kind of command has sent the requests that `goto` has just left in flight, so that they can answer for it.
 fn name_sender(backend: &mut impl Backend, sender: Option<RequestSender>) {
-    if let (Some(sender), Ok(simulator)) = (sender, backend.simulator()) {
-        simulator.set_stopped_sender(sender);
+    if let (Some(sender), Some(cluster)) = (sender, Cluster::downcast(backend)) {
+        cluster.set_sender_of_left_requests(&sender);
     }
 }
 
 /// Takes a request that `goto` has left in flight, if it has ended since. Returns the name of its command, and the result
 /// that the command would have had. A command on many keys has none, so its request answers for itself.
-pub(crate) fn take_ended(backend: &mut impl Backend) -> Option<(&'static str, Result<Response, CommandError>)> {
-    let (StoppedRequest { operation, key, action, ttl, sender }, reply) =
-        backend.simulator().ok()?.take_ended_request()?;
+pub(crate) fn take_ended(cluster: &mut Cluster) -> Option<(&'static str, Result<Response, CommandError>)> {
+    let (StoppedRequest { operation, key, action, ttl, sender }, reply) = cluster.take_ended_request()?;
     if let (KeyAction::Transaction(sent), Some(RequestSender::Commit(name))) = (&action, &sender) {
-        let concluded = transaction::conclude_stopped(backend, name.clone(), (**sent).clone(), reply);
+        let concluded = transaction::conclude_stopped(cluster, name.clone(), (**sent).clone(), reply);
         return Some((operation.name(), concluded));
     }
 
@@ -165,9 +166,13 @@ fn operate(
         }
         OperatorCommand::PlanAddNode { id, weight } => {
             check_weight(backend, weight)?;
-            Ok(Response::Planned(backend.administration()?.addition_plan(&id, weight)?))
+            let cluster = Cluster::downcast(backend).ok_or_else(|| unsupported("plan"))?;
+            Ok(Response::Planned(cluster.plan_add_node(&id, weight).map_err(reword_for_plan)?))
         }
-        OperatorCommand::PlanRemoveNode { ids } => Ok(Response::Planned(backend.administration()?.removal_plan(&ids)?)),
+        OperatorCommand::PlanRemoveNode { ids } => {
+            let cluster = Cluster::downcast(backend).ok_or_else(|| unsupported("plan"))?;
+            Ok(Response::Planned(cluster.plan_remove_nodes(&ids).map_err(reword_for_plan)?))
+        }
         OperatorCommand::Consistency { read, write } => Ok(set_consistency(backend, read, write)?),
     }
 }
@@ -215,9 +220,10 @@ fn inspect(backend: &mut impl Backend, command: InspectCommand) -> Result<Respon
         InspectCommand::KeysOn { node } => {
             Response::Keys { keys: backend.inspection()?.keys_on(&node)?, notes: Vec::new() }
         }
-        InspectCommand::Nodes => {
-            Response::Nodes { nodes: backend.inspection()?.status_reports()?, change: running_change(backend) }
-        }
+        InspectCommand::Nodes => Response::Nodes {
+            nodes: backend.inspection()?.status_reports()?,
+            change: Cluster::downcast(backend).and_then(|cluster| cluster.change_under_way()),
+        },
         InspectCommand::Show => Response::Show(backend.inspection()?.stats_report()?),
         InspectCommand::ShowNamed { name, is_key, verbose } => {
             show_named(backend.inspection()?, name, is_key, verbose)?
@@ -228,10 +234,10 @@ fn inspect(backend: &mut impl Backend, command: InspectCommand) -> Result<Respon
             Response::Ring { ring: backend.inspection()?.ring_report(), key, tokens, verbose }
         }
         InspectCommand::Members { seen_by } => {
-            Response::Members(backend.node_views()?.members_report(seen_by.as_deref())?)
+            Response::Members(backend.inspection()?.members_report(seen_by.as_deref())?)
         }
-        InspectCommand::Leader => Response::Leader(backend.node_views()?.leader_report()?),
-        InspectCommand::Metrics => match backend.node_views()?.metrics_report()? {
+        InspectCommand::Leader => Response::Leader(backend.inspection()?.leader_report()?),
+        InspectCommand::Metrics => match backend.inspection()?.metrics_report()? {
             MetricsView::Cluster(report) => Response::Metrics(*report),
             MetricsView::Nodes(counters) => Response::NodeCounters(counters),
         },
@@ -239,7 +245,7 @@ fn inspect(backend: &mut impl Backend, command: InspectCommand) -> Result<Respon
 }
 
 fn pass_real_time(
-    store: &mut dyn RealTime,
+    store: &mut dyn Servers,
     command: TimeCommand,
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
@@ -273,42 +279,36 @@ fn pass_real_time(
     })
 }
 
-fn simulate(
-    backend: &mut impl Backend,
-    command: TimeCommand,
-    progress: ProgressFn<'_>,
-) -> Result<Response, CommandError> {
-    // This comes first. Otherwise the put of an `explain` would take effect, and only its explanation would be refused.
-    let simulator = backend.simulator()?;
-    let now = simulator.virtual_time();
+fn simulate(cluster: &mut Cluster, command: TimeCommand, progress: ProgressFn<'_>) -> Result<Response, CommandError> {
+    let now = cluster.now();
     Ok(match command {
-        TimeCommand::Advance { duration } => advance(backend, duration, progress)?,
-        TimeCommand::WaitFailover => advance(backend, SIMULATED_FAILOVER, progress)?,
+        TimeCommand::Advance { duration } => advance(cluster, duration, progress)?,
+        TimeCommand::WaitFailover => advance(cluster, SIMULATED_FAILOVER, progress)?,
         // A session goes back by a replay. Here the time has passed only if an earlier command was slower on another ring.
-        TimeCommand::GoTo { time } => advance(backend, time.max(now).since(now), progress)?,
+        TimeCommand::GoTo { time } => advance(cluster, time.max(now).since(now), progress)?,
         TimeCommand::Step { count } => {
-            let events = simulator.step_events(count);
-            Response::Stepped { events, now: simulator.virtual_time(), in_flight: simulator.in_flight() }
+            let events = cluster.step_events(count);
+            Response::Stepped { events, now: cluster.now(), in_flight: cluster.requests_in_flight() }
         }
         TimeCommand::Clients(options) => {
-            simulator.start_workload(options)?;
-            Response::ClientsStarted { options, until: simulator.virtual_time().plus(options.duration) }
+            cluster.start_clients(options)?;
+            Response::ClientsStarted { options, until: cluster.now().plus(options.duration) }
         }
-        TimeCommand::StopClients => stop_clients(backend)?,
+        TimeCommand::StopClients => stop_clients(cluster)?,
         TimeCommand::ShowSettings { name } => {
             let names = SettingName::ALL.into_iter().filter(|known| name.is_none_or(|name| name == *known));
-            Response::Settings(names.map(|name| simulator.setting(name)).collect())
+            Response::Settings(names.map(|name| cluster.setting(name)).collect())
         }
-        TimeCommand::Configure(setting) => configure(backend, setting)?,
-        TimeCommand::Clock => Response::Clock { now, event_hash: simulator.trace_hash() },
+        TimeCommand::Configure(setting) => configure(cluster, setting)?,
+        TimeCommand::Clock => Response::Clock { now, event_hash: cluster.event_hash() },
         TimeCommand::Events { limit, node, kind } => {
-            Response::Events(simulator.last_events(limit, node.as_deref(), kind.as_deref())?)
+            Response::Events(cluster.last_events(limit, node.as_deref(), kind.as_deref())?)
         }
-        TimeCommand::Log { node, limit, all } => Response::Log(Box::new(simulator.log_report(&node, limit, all)?)),
-        TimeCommand::Cache { node, limit } => Response::Cache(simulator.cache_report(&node, limit)?),
-        TimeCommand::Check { lists } => check_invariants(backend, lists, progress)?,
+        TimeCommand::Log { node, limit, all } => Response::Log(Box::new(cluster.log_report(&node, limit, all)?)),
+        TimeCommand::Cache { node, limit } => Response::Cache(cluster.cache_report(&node, limit)?),
+        TimeCommand::Check { lists } => check_invariants(cluster, lists, progress)?,
         TimeCommand::Explain { operation, key, action, options, verbose } => {
-            let explanation = Box::new(explain(backend, &key, &action, &options)?);
+            let explanation = Box::new(explain(cluster, &key, &action, &options)?);
             Response::Explained {
                 operation,
                 key,
@@ -320,26 +320,24 @@ fn simulate(
     })
 }
 
-fn stop_clients(backend: &mut impl Backend) -> Result<Response, CommandError> {
-    let simulator = backend.simulator()?;
-    if !simulator.stop_workload() {
+fn stop_clients(cluster: &mut Cluster) -> Result<Response, CommandError> {
+    if !cluster.stop_clients() {
         return Err(UsageError::NoClients.into());
     }
     let holds = ": their last requests end as virtual time advances".to_owned();
-    let report = simulator.workload_report().ok_or(CommandError::Stopped { command: "clients", holds })?;
+    let report = cluster.take_clients().ok_or(CommandError::Stopped { command: "clients", holds })?;
     Ok(Response::ClientsEnded(Box::new(report)))
 }
 
 /// Changes a setting, unless that would have no effect.
-fn configure(backend: &mut impl Backend, setting: Setting) -> Result<Response, CommandError> {
-    let simulator = backend.simulator()?;
-    let has_queues = simulator.setting(SettingName::Capacity) != Setting::Capacity(None);
+fn configure(cluster: &mut Cluster, setting: Setting) -> Result<Response, CommandError> {
+    let has_queues = cluster.setting(SettingName::Capacity) != Setting::Capacity(None);
     if matches!(setting, Setting::Queue(_) | Setting::Shed(Some(_))) && !has_queues {
         let problem = format!("{} requires a capacity: without one, no request waits", setting.name().name());
         let hint = "set one first, such as config capacity 1000".to_owned();
         return Err(UsageError::BadQuery { command: "config", problem, hint }.into());
     }
-    Ok(Response::Configured(simulator.configure(setting)?))
+    Ok(Response::Configured(cluster.configure(setting)?))
 }
 
 /// Turns a fault on or off.
@@ -370,21 +368,22 @@ fn change_fault(backend: &mut impl Backend, command: FaultCommand) -> Result<Res
 
 fn resume(backend: &mut impl Backend, node: String) -> Result<Response, Error> {
     let report = backend.faults()?.resume_node(&node)?;
-    // A real store does not tell how many messages have waited.
-    let is_real = backend.servers().is_ok();
-    Ok(if is_real { Response::Store(StoreResponse::Resumed(node)) } else { Response::Faulted(report) })
+    Ok(match report.waited {
+        Some(_) => Response::Faulted(report),
+        None => Response::Store(StoreResponse::Resumed(node)),
+    })
 }
 
 fn kill(backend: &mut impl Backend, node: String, power_loss: bool) -> Result<Response, Error> {
-    let mut orphans = backend.simulator().map(|simulator| simulator.in_flight()).unwrap_or_default();
+    let mut orphans = Cluster::downcast(backend).map(|cluster| cluster.requests_in_flight()).unwrap_or_default();
     orphans.retain(|request| request.coordinator == node && !request.is_orphan);
     orphans.iter_mut().for_each(|request| request.is_orphan = true);
     if power_loss {
         let report = backend.faults()?.cut_power(&node)?;
-        return Ok(Response::PowerLost { report, orphans, now: backend.time().unwrap_or_default() });
+        return Ok(Response::PowerLost { report, orphans, now: virtual_time(backend).unwrap_or_default() });
     }
     backend.faults()?.kill_node(&node)?;
-    Ok(Response::Killed { node, orphans, now: backend.time().unwrap_or_default() })
+    Ok(Response::Killed { node, orphans, now: virtual_time(backend).unwrap_or_default() })
 }
 
 /// Returns the nodes that are not on `side` of a partition, or E401 if there are none.
@@ -402,8 +401,7 @@ fn set_consistency(backend: &mut impl Backend, read: Option<Level>, write: Optio
     let administration = backend.administration()?;
     let old = administration.default_levels();
     let levels = Levels { read: read.unwrap_or(old.read), write: write.unwrap_or(old.write) };
-    administration.check_levels(levels)?;
-    administration.set_default_levels(levels);
+    administration.set_default_levels(levels)?;
     let notes = unreachable_level(backend, levels).into_iter().collect();
     Ok(Response::Consistency { levels, set: read.is_some() || write.is_some(), notes })
 }
@@ -431,8 +429,8 @@ fn show_named(cluster: &mut dyn Inspection, name: Vec<u8>, is_key: bool, verbose
     Ok(Response::NodeKeys { node: node.id.clone(), primaries, others })
 }
 
-fn running_change(backend: &mut impl Backend) -> Option<ChangeUnderWay> {
-    backend.inspection().ok()?.running_change()
+fn virtual_time(backend: &mut impl Backend) -> Option<Time> {
+    Cluster::downcast(backend).map(|cluster| cluster.now())
 }
 
 /// Executes a conditional write or an increment.
@@ -445,7 +443,7 @@ fn change_key(
     let request = KeyRequest::new(key, KeyAction::Change(change.clone()), options)?;
     let report = backend.call(request).map_err(|error| error.with_hint_for(change))?.into_written();
     Ok(match report.value.clone() {
-        Some(value) => Response::Put(PutResponse { value, report, ttl: backend.time().and(options.ttl) }),
+        Some(value) => Response::Put(PutResponse { value, report, ttl: virtual_time(backend).and(options.ttl) }),
         None => Response::Deleted(report),
     })
 }
@@ -483,45 +481,40 @@ fn put_many(
 
 /// Executes a request, and returns its course. One that is refused at once has none, and gives only its error.
 fn explain(
-    backend: &mut impl Backend,
+    cluster: &mut Cluster,
     key: &[u8],
     action: &KeyAction,
     options: &RequestOptions,
 ) -> Result<Explanation, Error> {
-    let started = backend.simulator()?.virtual_time();
+    let started = cluster.now();
     let with_hint = |error: Error| action.with_own_hint(error);
-    let mut pending = backend.start(KeyRequest::new(key, action.clone(), options)?).map_err(with_hint)?;
-    backend.simulator()?.trace_storage(&pending, Key::new(key)?);
-    let reply = backend.wait_for(&mut pending).map_err(with_hint);
-    backend.simulator()?.explain_request(&pending, key, started, reply)
+    let id = cluster.start(KeyRequest::new(key, action.clone(), options)?).map_err(with_hint)?;
+    cluster.trace_storage(id, Key::new(key)?);
+    let reply = cluster.wait_for(id).map_err(with_hint);
+    cluster.explain_request(id, key, started, reply)
 }
 
-fn advance(backend: &mut impl Backend, duration: Duration, progress: ProgressFn<'_>) -> Result<Response, CommandError> {
-    let simulator = backend.simulator()?;
-    let start = simulator.virtual_time();
+fn advance(cluster: &mut Cluster, duration: Duration, progress: ProgressFn<'_>) -> Result<Response, CommandError> {
+    let start = cluster.now();
     let mut events = 0_u64;
-    simulator.advance_time(duration, &mut |now| {
+    cluster.advance_with_progress(duration, |now| {
         events += 1;
         if events.is_multiple_of(EVENTS_PER_REPORT) {
             progress(Milestone::Advanced(now.since(start), duration));
         }
     });
 
-    let now = simulator.virtual_time();
+    let now = cluster.now();
     if now < start.plus(duration) {
         let holds = format!(" at virtual time {}: all earlier events have run", clock(now));
         return Err(CommandError::Stopped { command: "advance", holds });
     }
-    let in_flight = simulator.in_flight();
-    Ok(Response::Advanced { now, in_flight, change: running_change(backend) })
+    let in_flight = cluster.requests_in_flight();
+    Ok(Response::Advanced { now, in_flight, change: cluster.change_under_way() })
 }
 
-fn check_invariants(
-    backend: &mut impl Backend,
-    lists: bool,
-    progress: ProgressFn<'_>,
-) -> Result<Response, CommandError> {
-    match backend.simulator()?.check_invariants(&mut |percent| progress(Milestone::Percent(percent))) {
+fn check_invariants(cluster: &mut Cluster, lists: bool, progress: ProgressFn<'_>) -> Result<Response, CommandError> {
+    match cluster.check_with_progress(&mut |percent| progress(Milestone::Percent(percent))) {
         Some(report) => Ok(Response::Checked { report, lists }),
         None => Err(CommandError::Stopped { command: "check", holds: ": it has no result".to_owned() }),
     }
@@ -547,10 +540,11 @@ fn put_one(
     options: &RequestOptions,
 ) -> Result<PutResponse, Error> {
     let report = put(backend, key, Value::clone(&value), options)?;
-    Ok(PutResponse { value, report, ttl: backend.time().and(options.ttl) })
+    Ok(PutResponse { value, report, ttl: virtual_time(backend).and(options.ttl) })
 }
 
 /// Refuses a weight that gives a node no token, or too many.
 fn check_weight(backend: &mut impl Backend, weight: f64) -> Result<(), CommandError> {
-    Ok(UsageError::check_weight(weight, backend.administration()?.base_vnodes())?)
+    let vnodes = Cluster::downcast(backend).map_or(DEFAULT_VNODES, |cluster| cluster.config().vnodes);
+    Ok(UsageError::check_weight(weight, vnodes)?)
 }

@@ -10,6 +10,7 @@
 //! safe: it may read the writes of the first, and with other clients about no read can show whether that has committed.
 
 use kvsim_core::types::{CacheMode, Key, KeyChange, KeyWrite, Transaction, TransactionDraft, Value};
+use kvsim_sim::Cluster;
 use kvsim_sim::api::backend::unsupported;
 use kvsim_sim::api::{
     Backend, Diagnostic, Error, ErrorCode, FailedStep, KeyAction, KeyRequest, OpReport, OpenTransaction,
@@ -61,10 +62,9 @@ pub(super) fn control(backend: &mut impl Backend, command: TransactionCommand) -
             return commit(backend, sent, &options);
         }
         TransactionCommand::Explain { name, options, verbose } => {
-            // Otherwise the commit would take effect, and only its explanation would be refused.
-            backend.simulator()?;
-            let sent = end_for_commit(backend, name)?;
-            return explain(backend, sent, &options, verbose);
+            let cluster = Cluster::downcast(backend).ok_or_else(|| unsupported("virtual time"))?;
+            let sent = end_for_commit(cluster, name)?;
+            return explain(cluster, sent, &options, verbose);
         }
     };
     Ok(Response::Transaction(response))
@@ -164,19 +164,19 @@ fn conclude(
 }
 
 fn explain(
-    backend: &mut impl Backend,
+    cluster: &mut Cluster,
     sent: Commit,
     options: &RequestOptions,
     verbose: bool,
 ) -> Result<Response, CommandError> {
     let Some(request) = KeyRequest::transaction(sent.transaction.clone(), options) else {
-        return commit(backend, sent, options);
+        return commit(cluster, sent, options);
     };
     let key = request.key.bytes().to_vec();
-    let started = backend.time().unwrap_or_default();
-    let mut pending = backend.start(request).map_err(|error| sent.on_error(backend, &error))?;
-    let reply = backend.wait_for(&mut pending).map_err(|error| sent.on_error(backend, &error));
-    let explanation = Box::new(backend.simulator()?.explain_request(&pending, &key, started, reply)?);
+    let started = cluster.now();
+    let id = cluster.start(request).map_err(|error| sent.on_error(cluster, &error))?;
+    let reply = cluster.wait_for(id).map_err(|error| sent.on_error(cluster, &error));
+    let explanation = Box::new(cluster.explain_request(id, &key, started, reply)?);
     let operation = OperationKind::Transaction;
     Ok(Response::Explained { operation, key: sent.name.into_bytes(), put: None, explanation, verbose })
 }
@@ -186,9 +186,9 @@ impl Commit {
     fn on_error(&self, backend: &mut impl Backend, error: &Error) -> Error {
         let name = &self.name;
         if error.is_interrupt()
-            && let Ok(simulator) = backend.simulator()
+            && let Some(cluster) = Cluster::downcast(backend)
         {
-            simulator.set_stopped_sender(RequestSender::Commit(name.clone()));
+            cluster.set_sender_of_left_requests(&RequestSender::Commit(name.clone()));
             if let Ok(open) = backend.open_transactions() {
                 open.keep_in_flight(name.clone(), self.is_repeat);
             }

@@ -291,7 +291,7 @@ impl EngineCluster {
         self.settle(&mut |_, _| ()).map(drop)
     }
 
-    /// Carries out [`RealTime::wait_for_failover`](kvsim_sim::api::RealTime::wait_for_failover).
+    /// Carries out [`Servers::wait_for_failover`](kvsim_sim::api::Servers::wait_for_failover).
     fn settle(&mut self, progress: &mut dyn FnMut(Duration, Duration)) -> Result<FailoverReport, Error> {
         let clock = MonotonicClock::start();
         let retry = self.retry.clone();

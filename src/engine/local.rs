@@ -289,7 +289,7 @@ impl FaultInjection for LocalCluster {
 }
 
 fn report(fault: Fault, is_on: bool) -> FaultReport {
-    FaultReport { fault, is_on, bystanders: Vec::new(), waited: 0, notes: Vec::new(), now: Time(0) }
+    FaultReport { fault, is_on, bystanders: Vec::new(), waited: None, notes: Vec::new(), now: Time(0) }
 }
 
 /// Returns each sender and receiver whose link a partition cuts.

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 pub(super) use self::reports::{comparison, opening, removed_keys};
 use kvsim_core::error::unchanged;
 use kvsim_core::types::Duration;
-use kvsim_sim::api::{Backend, ClientsOptions, ClientsReport, Error, ErrorCode, Load, RealTime};
+use kvsim_sim::api::{Backend, ClientsOptions, ClientsReport, Error, ErrorCode, Load, Servers};
 
 use super::progress::{Progress, Report};
 use super::{check_range, verdict};

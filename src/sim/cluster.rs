@@ -379,7 +379,8 @@ impl Cluster {
     }
 
     /// Like [`Cluster::advance`], but calls `progress` with the virtual time after each event. An interrupt stops both.
-    pub(crate) fn advance_with_progress(&mut self, duration: Duration, mut progress: impl FnMut(Time)) {
+    #[doc(hidden)]
+    pub fn advance_with_progress(&mut self, duration: Duration, mut progress: impl FnMut(Time)) {
         let end = self.world.now.plus(duration);
         let until = if let Some(ReplayPoint::Time(at)) = self.interrupt.planned { end.min(at) } else { end };
         while self.world.has_event_by(until) {

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use kvsim_core::storage::disk::{Disk, MemoryDisk};
 use kvsim_core::types::{Duration, ErrorCode, Invariant, Time, Violation};
 use kvsim_sim::api::recording::RecordedEvent;
-use kvsim_sim::api::{Error, Simulator, TracedMessage};
+use kvsim_sim::api::{Error, TracedMessage};
 use kvsim_sim::cluster::{AdminJob, Backing, Cluster};
 
 use super::clients::PlanClients;
@@ -244,7 +244,7 @@ impl<'a> SeedRun<'a> {
             latency: clients.latency,
             terms: cluster.world_view().terms_led(),
             took: cluster.now(),
-            hash: cluster.trace_hash(),
+            hash: cluster.event_hash(),
             steps: outcome.step_times.len(),
             messages_about,
             ..outcome

@@ -6,6 +6,7 @@
 use std::collections::{BTreeSet, HashSet, VecDeque};
 
 use kvsim_core::types::{ByToken, Duration, Key, Time};
+use kvsim_sim::Cluster;
 use kvsim_sim::api::{Backend, Error, KeyAction, KeyRequest, OpReport, RequestOptions, Setting, SettingName};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -95,7 +96,8 @@ impl<B: Backend> PutWindow<B> {
 
         // Other backends have the answer when they return from `start`. Nodes with a capacity would queue the puts, and
         // might shed them or let them time out.
-        let overlaps = backend.simulator().is_ok_and(|it| it.setting(SettingName::Capacity) == Setting::Capacity(None));
+        let overlaps =
+            Cluster::downcast(backend).is_some_and(|it| it.setting(SettingName::Capacity) == Setting::Capacity(None));
         let max_puts = if overlaps { MAX_PUTS } else { 1 };
         while self.in_flight.len() >= max_puts || self.bytes >= MAX_BYTES {
             self.wait_for_oldest(backend)?;
@@ -155,11 +157,11 @@ impl<B: Backend> PutWindow<B> {
     }
 
     fn wait_for_oldest(&mut self, backend: &mut B) -> Result<(), FailedPut> {
-        let Some(mut oldest) = self.in_flight.pop_front() else { return Ok(()) };
+        let Some(oldest) = self.in_flight.pop_front() else { return Ok(()) };
         self.bytes -= oldest.bytes;
         self.keys.remove(&oldest.key);
         let before = virtual_time(backend);
-        match backend.wait_for(&mut oldest.pending) {
+        match backend.wait_for(oldest.pending) {
             Ok(report) => {
                 // The latencies of puts that overlap must not be added up.
                 let waited = virtual_time(backend).zip(before).map(|(now, before)| now.since(before));
@@ -170,9 +172,9 @@ impl<B: Backend> PutWindow<B> {
                 let number = oldest.number;
                 let last_sent = self.in_flight.back().map_or(number, |put| put.number);
                 self.keys.clear();
-                for mut put in self.in_flight.drain(..) {
+                for put in self.in_flight.drain(..) {
                     // The backend keeps an answer until it is taken.
-                    drop(backend.wait_for(&mut put.pending));
+                    drop(backend.wait_for(put.pending));
                 }
                 Err(FailedPut { number, last_sent, error: error.into() })
             }
@@ -181,7 +183,7 @@ impl<B: Backend> PutWindow<B> {
 }
 
 fn virtual_time(backend: &mut impl Backend) -> Option<Time> {
-    backend.simulator().ok().map(|simulator| simulator.virtual_time())
+    Cluster::downcast(backend).map(|cluster| cluster.now())
 }
 
 /// Enough for many records in each commit. More would no longer fit into the processor's cache.

@@ -61,7 +61,7 @@ fn effect(fault: &Fault) -> String {
 fn ended(report: &FaultReport) -> String {
     match &report.fault {
         Fault::Pause { node } => {
-            format!("{node} is running again; {} waited for it", counted(report.waited, "message"))
+            format!("{node} is running again; {} waited for it", counted(report.waited.unwrap_or(0), "message"))
         }
         Fault::Drop { .. } => "no message is lost at random".to_owned(),
         Fault::Duplicate { .. } => "no message arrives twice".to_owned(),

@@ -6,9 +6,9 @@ use kvsim_core::types::clock::time::MonotonicClock;
 use kvsim_core::types::{Duration, Key, Levels};
 use kvsim_sim::api::backend::unsupported;
 use kvsim_sim::api::{
-    AdminCommand, AdminResult, Administration, Backend, ClientsOptions, ClientsReport, ClusterSettings, Error,
-    ErrorCode, FailoverReport, FaultInjection, Inspection, KeyRequest, NodeViews, OpReport, OpenTransactions,
-    ReadReport, RealTime, Scanned, Servers, ServersReport,
+    AdminCommand, AdminResult, Administration, Backend, ClientsOptions, ClientsReport, Error, ErrorCode,
+    FailoverReport, FaultInjection, Inspection, KeyRequest, OpReport, OpenTransactions, ReadReport, Scanned, Servers,
+    ServersReport,
 };
 
 use super::{EngineCluster, check_sees_roles};
@@ -18,7 +18,7 @@ use crate::engine::workload::BackgroundClients;
 
 /// It blocks in `start`.
 impl Backend for EngineCluster {
-    type Pending = Option<OpReport>;
+    type Pending = OpReport;
 
     fn open_transactions(&mut self) -> Result<&mut OpenTransactions, Error> {
         if let Some(own) = self.client.own_nodes() {
@@ -32,7 +32,7 @@ impl Backend for EngineCluster {
     }
 
     fn start(&mut self, request: KeyRequest) -> Result<Self::Pending, Error> {
-        self.send(request, false).map(Some)
+        self.send(request, false)
     }
 
     fn max_batch(&mut self) -> usize {
@@ -47,8 +47,8 @@ impl Backend for EngineCluster {
         Ok(self.send(get, true)?.into_read())
     }
 
-    fn poll(&mut self, pending: &mut Self::Pending) -> Option<Result<OpReport, Error>> {
-        pending.take().map(Ok)
+    fn wait_for(&mut self, reply: OpReport) -> Result<OpReport, Error> {
+        Ok(reply)
     }
 
     /// Leaves out the keys with the session's prefix, and those that kvsim cannot name.
@@ -71,16 +71,8 @@ impl Backend for EngineCluster {
         Ok(self.client.own_nodes().ok_or_else(|| unsupported("inspection"))?)
     }
 
-    fn node_views(&mut self) -> Result<&mut dyn NodeViews, Error> {
-        Ok(self.client.own_nodes().ok_or_else(|| unsupported("the view of a node"))?)
-    }
-
     fn servers(&mut self) -> Result<&mut dyn Servers, Error> {
         if self.is_operator() { Err(unsupported("a report of the servers")) } else { Ok(self) }
-    }
-
-    fn real_time(&mut self) -> Result<&mut dyn RealTime, Error> {
-        if self.is_operator() { Err(unsupported("waiting")) } else { Ok(self) }
     }
 
     fn faults(&mut self) -> Result<&mut dyn FaultInjection, Error> {
@@ -118,20 +110,14 @@ impl Administration for EngineCluster {
         }
     }
 
-    fn base_vnodes(&mut self) -> u16 {
-        ClusterSettings::default().vnodes
-    }
-
     fn default_levels(&mut self) -> Levels {
         self.levels
     }
 
-    fn check_levels(&mut self, levels: Levels) -> Result<(), Error> {
-        self.check_request_levels(Some(levels.read), Some(levels.write))
-    }
-
-    fn set_default_levels(&mut self, levels: Levels) {
+    fn set_default_levels(&mut self, levels: Levels) -> Result<(), Error> {
+        self.check_request_levels(Some(levels.read), Some(levels.write))?;
         self.levels = levels;
+        Ok(())
     }
 }
 
@@ -162,9 +148,7 @@ impl Servers for EngineCluster {
         check_sees_roles(&view)?;
         view.leader.ok_or_else(|| error(ErrorCode::NoLeader, "no leader is elected", "wait failover"))
     }
-}
 
-impl RealTime for EngineCluster {
     fn wait(&mut self, duration: Duration, progress: &mut dyn FnMut(Duration)) -> bool {
         let clock = MonotonicClock::start();
         while clock.elapsed() < duration && !self.retry.is_interrupted() {

@@ -8,8 +8,8 @@ use kvsim_core::types::{Key, Level};
 use kvsim_sim::api::summary::outage_note;
 use kvsim_sim::api::{
     Error, Inspection, LeaderReport, LeaderView, MemberViewReport, MembersReport, MetricsView, NoLeaderReason,
-    NodeCounters, NodeReport, NodeState, NodeViews, OperationCounts, Placement, ReplicaCopy, RequestOptions,
-    RingReport, Scanned, StatsReport, StatusReport, StoredKeys, VoterReport,
+    NodeCounters, NodeReport, NodeState, OperationCounts, Placement, ReplicaCopy, RequestOptions, RingReport, Scanned,
+    StatsReport, StatusReport, StoredKeys, VoterReport,
 };
 
 use super::messages::{MembersPage, StatusPage};
@@ -105,9 +105,7 @@ impl Inspection for LiveClient {
         });
         Ok(reports.collect())
     }
-}
 
-impl NodeViews for LiveClient {
     fn members_report(&mut self, seen_by: Option<&str>) -> Result<MembersReport, Error> {
         self.check_is_cluster("members")?;
         let nodes = self.select(seen_by)?;

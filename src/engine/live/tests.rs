@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 
 use kvsim_core::types::{Condition, Key, KeyChange, KeyWrite, Level, Transaction};
-use kvsim_sim::api::{Inspection, NodeViews, RequestOptions};
+use kvsim_sim::api::{Inspection, RequestOptions};
 use serde_json::json;
 
 use super::messages::tests::status;

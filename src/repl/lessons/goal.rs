@@ -199,7 +199,7 @@ impl Measure {
             Measure::Seconds => format!("{:.3}", cluster.now().since(baseline.time).as_micros() as f64 / 1e6),
             Measure::Sync => cluster.config().sync.name().to_owned(),
             Measure::Cached(key, node) => {
-                let values = cluster.cache_of(node, usize::MAX).ok()?.newest;
+                let values = cluster.cache_report(node, usize::MAX).ok()?.newest;
                 if values.iter().any(|cached| cached.key.bytes() == key.as_bytes()) { "yes" } else { "no" }.to_owned()
             }
             Measure::Moved => format!("{:.1}%", baseline.moved(cluster)),

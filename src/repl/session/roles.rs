@@ -84,7 +84,7 @@ fn leader(backend: &mut impl Backend) -> Result<String, Error> {
         return servers.leader();
     }
     let absent = || Error::Relayed(Diagnostic::new(ErrorCode::NoLeader, "no leader is elected").hint("wait failover"));
-    backend.node_views()?.leader_report()?.leader.ok_or_else(absent)
+    backend.inspection()?.leader_report()?.leader.ok_or_else(absent)
 }
 
 fn replicas(backend: &mut impl Backend, key: &[u8]) -> Result<Vec<String>, Error> {

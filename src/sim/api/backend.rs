@@ -1,40 +1,39 @@
-//! The traits of a backend. [`Backend`] serves keys; each of the others is something that a backend may offer too.
+//! The backend traits. [`Backend`] serves keys, and the other traits are optional capabilities.
 //!
-//! A caller asks for what it needs, such as [`Backend::faults`], and gets E147 from a backend that lacks it.
+//! A caller asks for the capability that it needs, such as [`Backend::faults`], and gets E147 if the backend lacks it.
+//! Virtual time, tracing and dry runs exist only in the simulator, so they are plain methods of its `Cluster`.
 
-use kvsim_core::types::{Duration, Key, Levels, MAX_VALUE_CAP, Time};
+use std::any::Any;
+
+use kvsim_core::types::{Duration, Levels, MAX_VALUE_CAP};
 
 use super::Error;
 use super::open_transactions::OpenTransactions;
 use super::report::{
-    CacheReport, ChangeUnderWay, CheckReport, ClientsOptions, ClientsReport, EventReport, Explanation, FailoverReport,
-    Fault, FaultReport, HealReport, HealScope, InFlightReport, LeaderReport, LogReport, MembersReport, MetricsView,
-    NodeReport, OpReport, Placement, PowerLossReport, ReadReport, ReplicaCopy, RequestSender, RingPlan, RingReport,
-    ServersReport, StatsReport, StatusReport, StoppedRequest,
+    ClientsOptions, ClientsReport, FailoverReport, Fault, FaultReport, HealReport, HealScope, LeaderReport,
+    MembersReport, MetricsView, NodeReport, OpReport, Placement, PowerLossReport, ReadReport, ReplicaCopy, RingReport,
+    ServersReport, StatsReport, StatusReport,
 };
 use super::request::{AdminCommand, AdminResult, KeyRequest};
-use super::settings::{Setting, SettingChange, SettingName};
 
-/// A store of keys. It needs three methods: [`start`](Backend::start), [`poll`](Backend::poll) and
-/// [`scan`](Backend::scan).
+/// A key-value store. Only [`start`](Backend::start), [`wait_for`](Backend::wait_for) and [`scan`](Backend::scan) are
+/// required.
 ///
-/// A request is started and then polled, so that one thread can have many in flight. A backend that blocks does all its
-/// work in `start`, and keeps the reply in its `Pending`.
-pub trait Backend {
-    /// A request for a key that has been started.
+/// Starting a request is separate from waiting for it, so that one thread can have many in flight. A blocking backend
+/// does all its work in `start`, and uses the reply as its `Pending`.
+pub trait Backend: Any {
+    /// A request in flight.
     type Pending;
 
-    /// Starts a get, a put, a delete, a change or a transaction. A backend that cannot run one of the last two atomically
-    /// fails with E147. So does one that cannot expire a value, for a put with a TTL.
+    /// Starts a request.
     ///
     /// # Errors
-    /// Any error of the request may come here or from `poll`. [`Error::is_indeterminate`] tells whether it may have
-    /// had an effect.
+    /// E147 if the backend cannot run the request atomically, or does not support its TTL. Other errors may come from
+    /// here or from `wait_for`. [`Error::is_indeterminate`] tells whether the request may have taken effect.
     fn start(&mut self, request: KeyRequest) -> Result<Self::Pending, Error>;
 
-    /// Returns the reply to a request, once it has arrived: a read for a get, a commit for a transaction, and a write for
-    /// the others.
-    fn poll(&mut self, pending: &mut Self::Pending) -> Option<Result<OpReport, Error>>;
+    /// Waits for the reply to a request.
+    fn wait_for(&mut self, pending: Self::Pending) -> Result<OpReport, Error>;
 
     /// Returns all keys that have a value, in byte order.
     fn scan(&mut self) -> Result<Scanned<Vec<Vec<u8>>>, Error>;
@@ -47,8 +46,8 @@ pub trait Backend {
 
     /// Starts a request, and waits for its reply.
     fn call(&mut self, request: KeyRequest) -> Result<OpReport, Error> {
-        let mut pending = self.start(request)?;
-        self.wait_for(&mut pending)
+        let pending = self.start(request)?;
+        self.wait_for(pending)
     }
 
     /// Returns the most puts that [`put_batch`](Backend::put_batch) sends at a time. At 1, it is no faster than `call`.
@@ -67,27 +66,9 @@ pub trait Backend {
         Ok(self.call(get)?.into_read())
     }
 
-    /// Waits for the reply to a request that has been started.
-    fn wait_for(&mut self, pending: &mut Self::Pending) -> Result<OpReport, Error> {
-        loop {
-            if let Some(reply) = self.poll(pending) {
-                return reply;
-            }
-            self.pass_time();
-        }
-    }
-
-    /// Lets time pass while a request has no reply.
-    fn pass_time(&mut self) {}
-
     /// Returns true if the user has interrupted the running command.
     fn must_stop(&mut self) -> bool {
         false
-    }
-
-    /// Returns the time by which values expire, or `None` if it is not known here.
-    fn time(&mut self) -> Option<Time> {
-        None
     }
 
     /// Returns the size of the largest value that can be put, in bytes.
@@ -115,29 +96,14 @@ pub trait Backend {
         Err(unsupported("inspection"))
     }
 
-    /// Returns the means to ask each node for its own view.
-    fn node_views(&mut self) -> Result<&mut dyn NodeViews, Error> {
-        Err(unsupported("the view of a node"))
-    }
-
     /// Returns the means to ask the servers of a real store, which need not have a ring.
     fn servers(&mut self) -> Result<&mut dyn Servers, Error> {
         Err(unsupported("inspection"))
     }
 
-    /// Returns the means to wait while clients work, on a real store.
-    fn real_time(&mut self) -> Result<&mut dyn RealTime, Error> {
-        Err(unsupported("waiting"))
-    }
-
     /// Returns the means to break the cluster.
     fn faults(&mut self) -> Result<&mut dyn FaultInjection, Error> {
         Err(unsupported("fault injection"))
-    }
-
-    /// Returns the means to move virtual time, and to see every event.
-    fn simulator(&mut self) -> Result<&mut dyn Simulator<Self::Pending>, Error> {
-        Err(unsupported("virtual time"))
     }
 }
 
@@ -155,29 +121,11 @@ pub trait Administration {
     /// Runs a command to its end. During a long ring change it may call `progress` with the percent done.
     fn administer(&mut self, command: AdminCommand, progress: &mut dyn FnMut(u8)) -> Result<AdminResult, Error>;
 
-    /// Returns what adding a node would move.
-    fn addition_plan(&mut self, _label: &str, _weight: f64) -> Result<RingPlan, Error> {
-        Err(unsupported("plan"))
-    }
-
-    /// Returns what removing nodes would move.
-    fn removal_plan(&mut self, _labels: &[String]) -> Result<RingPlan, Error> {
-        Err(unsupported("plan"))
-    }
-
-    /// Returns the number of virtual nodes of a node of weight 1.
-    fn base_vnodes(&mut self) -> u16;
-
     /// Returns the consistency levels of requests that name none.
     fn default_levels(&mut self) -> Levels;
 
-    /// Refuses consistency levels that the store does not have.
-    fn check_levels(&mut self, _levels: Levels) -> Result<(), Error> {
-        Ok(())
-    }
-
-    /// Sets the consistency levels of requests that name none.
-    fn set_default_levels(&mut self, levels: Levels);
+    /// Sets the default consistency levels. Fails if the store does not support them.
+    fn set_default_levels(&mut self, levels: Levels) -> Result<(), Error>;
 }
 
 /// Reports on the ring, the nodes and the place of keys. They change nothing.
@@ -205,14 +153,6 @@ pub trait Inspection {
     /// Returns the state of each node, with its part of the ring and its host ID.
     fn status_reports(&mut self) -> Result<Vec<StatusReport>, Error>;
 
-    /// Returns the ring change in progress, if the backend can tell.
-    fn running_change(&mut self) -> Option<ChangeUnderWay> {
-        None
-    }
-}
-
-/// The knowledge of single nodes, in a cluster whose nodes gossip and elect a leader.
-pub trait NodeViews {
     /// Returns the membership view of every node, or of the node `seen_by`.
     fn members_report(&mut self, seen_by: Option<&str>) -> Result<MembersReport, Error>;
 
@@ -223,7 +163,7 @@ pub trait NodeViews {
     fn metrics_report(&mut self) -> Result<MetricsView, Error>;
 }
 
-/// The little that every real store can tell. [`Inspection`] and [`NodeViews`] tell more of kvsim's own nodes.
+/// The servers of a real store, which run in real time. kvsim's own nodes also support [`Inspection`].
 pub trait Servers {
     /// Returns the names of the nodes. It asks none of them.
     fn server_names(&mut self) -> Vec<String>;
@@ -236,10 +176,7 @@ pub trait Servers {
 
     /// Returns the name of the leader.
     fn leader(&mut self) -> Result<String, Error>;
-}
 
-/// Time on a real store, which passes by itself.
-pub trait RealTime {
     /// Waits, and calls `progress` with the time so far. Returns false after an interrupt.
     fn wait(&mut self, duration: Duration, progress: &mut dyn FnMut(Duration)) -> bool;
 
@@ -270,71 +207,6 @@ pub trait FaultInjection {
 
     /// Ends all faults of a scope.
     fn heal_faults(&mut self, scope: HealScope) -> HealReport;
-}
-
-/// Virtual time, and the knowledge that only a simulator has.
-pub trait Simulator<Pending> {
-    /// Returns the virtual time.
-    fn virtual_time(&self) -> Time;
-
-    /// Plays the events of the next `duration`, and calls `progress` with the time after each. An interrupt stops it.
-    fn advance_time(&mut self, duration: Duration, progress: &mut dyn FnMut(Time));
-
-    /// Plays events until the trace has `count` more, and returns those.
-    fn step_events(&mut self, count: u64) -> Vec<EventReport>;
-
-    /// Names the sender of the requests that the running command has left in flight, if it has left any.
-    fn set_stopped_sender(&mut self, sender: RequestSender);
-
-    /// Describes the requests that `goto` has left in flight, and that have no answer yet.
-    fn in_flight(&self) -> Vec<InFlightReport>;
-
-    /// Takes the oldest of those requests that have ended since, with its reply.
-    fn take_ended_request(&mut self) -> Option<(StoppedRequest, Result<OpReport, Error>)>;
-
-    /// Starts clients that work while virtual time passes.
-    fn start_workload(&mut self, options: ClientsOptions) -> Result<(), Error>;
-
-    /// Lets the clients begin no further request, and plays events until they have ended or an interrupt comes. Returns
-    /// false if there are none.
-    fn stop_workload(&mut self) -> bool;
-
-    /// Takes the report of the clients, if they have ended since the previous call.
-    fn workload_report(&mut self) -> Option<ClientsReport>;
-
-    /// Returns the present value of a setting.
-    fn setting(&self, name: SettingName) -> Setting;
-
-    /// Changes a setting for all nodes, including those that start later.
-    fn configure(&mut self, setting: Setting) -> Result<SettingChange, Error>;
-
-    /// Returns the hash of all events so far.
-    fn trace_hash(&self) -> u64;
-
-    /// Returns the last events, of one `node` and one `kind` if these are given.
-    fn last_events(&self, limit: usize, node: Option<&str>, kind: Option<&str>) -> Result<Vec<EventReport>, Error>;
-
-    /// Returns the state of a node's log, with its last `limit` writes, or records of `all` kinds. The node may be down.
-    fn log_report(&self, node: &str, limit: usize, all: bool) -> Result<LogReport, Error>;
-
-    /// Returns the state of a node's cache, with the `limit` values that were used last.
-    fn cache_report(&self, node: &str, limit: usize) -> Result<CacheReport, Error>;
-
-    /// Follows a request for `key` that has just been started into the caches and logs, for its explanation.
-    fn trace_storage(&mut self, request: &Pending, key: Key);
-
-    /// Checks every invariant on the present state. Returns `None` if it is interrupted. With much data, it calls
-    /// `progress` with the percent done.
-    fn check_invariants(&mut self, progress: &mut dyn FnMut(u8)) -> Option<CheckReport>;
-
-    /// Returns the course of a request for `key`, which began at the time `started` and has ended with `reply`.
-    fn explain_request(
-        &mut self,
-        request: &Pending,
-        key: &[u8],
-        started: Time,
-        reply: Result<OpReport, Error>,
-    ) -> Result<Explanation, Error>;
 }
 
 /// Returns E147 for something that a backend does not offer.

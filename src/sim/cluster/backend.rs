@@ -1,18 +1,17 @@
-//! The simulated cluster as a [`Backend`]. It offers everything.
+//! The simulated cluster as a [`Backend`].
 
-use kvsim_core::error::reword_for_plan;
+use std::any::Any;
+
 use kvsim_core::protocol::envelope::OperationId;
-use kvsim_core::types::{Duration, Key, Levels, Time};
+use kvsim_core::types::{Key, Levels, Time};
 
 use super::in_flight::STOPPED;
 use super::record::storage::StorageTracer;
 use super::{Cluster, ReplayPoint};
 use crate::api::{
-    AdminCommand, AdminResult, Administration, Backend, CacheReport, ChangeUnderWay, CheckReport, ClientsOptions,
-    ClientsReport, Error, EventReport, Explanation, FaultInjection, InFlightReport, Inspection, KeyRequest,
-    LeaderReport, LogReport, MembersReport, MetricsView, NodeViews, OpReport, OpenTransactions, Placement, ReplicaCopy,
-    RequestSender, RingPlan, RingReport, Scanned, Setting, SettingChange, SettingName, Simulator, StatsReport,
-    StatusReport, StoppedRequest,
+    AdminCommand, AdminResult, Administration, Backend, Error, Explanation, FaultInjection, Inspection, KeyRequest,
+    LeaderReport, MembersReport, MetricsView, OpReport, OpenTransactions, Placement, ReplicaCopy, RingReport, Scanned,
+    StatsReport, StatusReport, StoppedRequest,
 };
 
 /// The events between two reports of a ring change. They carry whole pages of keys, so they take long.
@@ -31,12 +30,6 @@ impl Backend for Cluster {
         self.start_recorded(key, action, &options)
     }
 
-    fn poll(&mut self, id: &mut OperationId) -> Option<Result<OpReport, Error>> {
-        let answer = self.take_answer(*id)?;
-        self.record_end(*id, &answer);
-        Some(answer)
-    }
-
     fn scan(&mut self) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
         Ok(Scanned { found: self.world.keys(None)?, skipped: self.world.down_nodes() })
     }
@@ -45,32 +38,20 @@ impl Backend for Cluster {
         Ok(Scanned { found: self.world.scan_keys()?.keys.len() as u64, skipped: self.world.down_nodes() })
     }
 
-    fn wait_for(&mut self, id: &mut OperationId) -> Result<OpReport, Error> {
+    fn wait_for(&mut self, id: OperationId) -> Result<OpReport, Error> {
         loop {
             if let Some(reply) = self.poll(id) {
                 return reply;
             }
             if !self.step_until_stop() {
-                self.leave_in_flight(*id);
+                self.leave_in_flight(id);
                 return Err(STOPPED);
             }
         }
     }
 
-    fn pass_time(&mut self) {
-        match self.interrupt.planned {
-            // A command that does not stop there is played on, beyond that time.
-            Some(ReplayPoint::Time(at)) if self.world.now < at => _ = self.step_until_stop(),
-            _ => assert!(self.step(), "a request without an answer has a timer or a message in the queue"),
-        }
-    }
-
     fn must_stop(&mut self) -> bool {
         self.is_interrupted()
-    }
-
-    fn time(&mut self) -> Option<Time> {
-        Some(self.world.now)
     }
 
     fn max_value(&mut self) -> usize {
@@ -89,15 +70,7 @@ impl Backend for Cluster {
         Ok(self)
     }
 
-    fn node_views(&mut self) -> Result<&mut dyn NodeViews, Error> {
-        Ok(self)
-    }
-
     fn faults(&mut self) -> Result<&mut dyn FaultInjection, Error> {
-        Ok(self)
-    }
-
-    fn simulator(&mut self) -> Result<&mut dyn Simulator<OperationId>, Error> {
         Ok(self)
     }
 }
@@ -127,24 +100,13 @@ impl Administration for Cluster {
         result
     }
 
-    fn addition_plan(&mut self, label: &str, weight: f64) -> Result<RingPlan, Error> {
-        self.plan_add_node(label, weight).map_err(reword_for_plan)
-    }
-
-    fn removal_plan(&mut self, labels: &[String]) -> Result<RingPlan, Error> {
-        self.plan_remove_nodes(labels).map_err(reword_for_plan)
-    }
-
-    fn base_vnodes(&mut self) -> u16 {
-        self.world.config.vnodes
-    }
-
     fn default_levels(&mut self) -> Levels {
         self.world.config.levels
     }
 
-    fn set_default_levels(&mut self, levels: Levels) {
+    fn set_default_levels(&mut self, levels: Levels) -> Result<(), Error> {
         self.world.config.levels = levels;
+        Ok(())
     }
 }
 
@@ -178,12 +140,6 @@ impl Inspection for Cluster {
         Ok(nodes.into_iter().map(|node| StatusReport::of(self.world.config.host_id(&node.id), node, &ring)).collect())
     }
 
-    fn running_change(&mut self) -> Option<ChangeUnderWay> {
-        self.change_under_way()
-    }
-}
-
-impl NodeViews for Cluster {
     fn members_report(&mut self, seen_by: Option<&str>) -> Result<MembersReport, Error> {
         self.member_views(seen_by)
     }
@@ -197,87 +153,53 @@ impl NodeViews for Cluster {
     }
 }
 
-impl Simulator<OperationId> for Cluster {
-    fn virtual_time(&self) -> Time {
-        self.world.now
+/// Requests as only the simulator can run them: event by event, or with an explanation.
+#[doc(hidden)]
+impl Cluster {
+    /// Returns `backend` as a simulated cluster, if it is one.
+    pub fn downcast(backend: &mut impl Backend) -> Option<&mut Cluster> {
+        (backend as &mut dyn Any).downcast_mut()
     }
 
-    fn advance_time(&mut self, duration: Duration, progress: &mut dyn FnMut(Time)) {
-        self.advance_with_progress(duration, progress);
+    /// Takes the reply to a request, if it has arrived.
+    pub fn poll(&mut self, id: OperationId) -> Option<Result<OpReport, Error>> {
+        let answer = self.take_answer(id)?;
+        self.record_end(id, &answer);
+        Some(answer)
     }
 
-    fn step_events(&mut self, count: u64) -> Vec<EventReport> {
-        self.step_traced(count)
+    /// Runs the next event while a request is waiting for its reply.
+    pub fn pass_time(&mut self) {
+        match self.interrupt.planned {
+            // A command that does not stop there is played on, beyond that time.
+            Some(ReplayPoint::Time(at)) if self.world.now < at => _ = self.step_until_stop(),
+            _ => assert!(self.step(), "a request without an answer has a timer or a message in the queue"),
+        }
     }
 
-    fn set_stopped_sender(&mut self, sender: RequestSender) {
-        self.set_sender_of_left_requests(&sender);
-    }
-
-    fn in_flight(&self) -> Vec<InFlightReport> {
-        self.requests_in_flight()
-    }
-
-    fn take_ended_request(&mut self) -> Option<(StoppedRequest, Result<OpReport, Error>)> {
+    /// Takes the oldest request that `goto` left in flight and that has finished since, with its reply.
+    pub fn take_ended_request(&mut self) -> Option<(StoppedRequest, Result<OpReport, Error>)> {
         self.stopped_requests.ended.pop_front()
     }
 
-    fn start_workload(&mut self, options: ClientsOptions) -> Result<(), Error> {
-        self.start_clients(options)
+    /// Traces the cache lookups and WAL appends of a request that has just started, for its explanation.
+    pub fn trace_storage(&mut self, id: OperationId, key: Key) {
+        self.observers.storage = Some(Box::new(StorageTracer::new(id, key)));
     }
 
-    fn stop_workload(&mut self) -> bool {
-        self.stop_clients()
-    }
-
-    fn workload_report(&mut self) -> Option<ClientsReport> {
-        self.take_clients()
-    }
-
-    fn setting(&self, name: SettingName) -> Setting {
-        Cluster::setting(self, name)
-    }
-
-    fn configure(&mut self, setting: Setting) -> Result<SettingChange, Error> {
-        Cluster::configure(self, setting)
-    }
-
-    fn trace_hash(&self) -> u64 {
-        self.event_hash()
-    }
-
-    fn last_events(&self, limit: usize, node: Option<&str>, kind: Option<&str>) -> Result<Vec<EventReport>, Error> {
-        self.events(limit, node, kind)
-    }
-
-    fn log_report(&self, node: &str, limit: usize, all: bool) -> Result<LogReport, Error> {
-        self.log_of(node, limit, all)
-    }
-
-    fn cache_report(&self, node: &str, limit: usize) -> Result<CacheReport, Error> {
-        self.cache_of(node, limit)
-    }
-
-    fn trace_storage(&mut self, id: &OperationId, key: Key) {
-        self.observers.storage = Some(Box::new(StorageTracer::new(*id, key)));
-    }
-
-    fn check_invariants(&mut self, progress: &mut dyn FnMut(u8)) -> Option<CheckReport> {
-        self.check_with_progress(progress)
-    }
-
-    fn explain_request(
+    /// Explains a request for `key` that began at `started` and ended with `reply`.
+    pub fn explain_request(
         &mut self,
-        id: &OperationId,
+        id: OperationId,
         key: &[u8],
         started: Time,
         reply: Result<OpReport, Error>,
     ) -> Result<Explanation, Error> {
         if let Some(recorder) = &mut self.observers.recorder {
-            recorder.on_explained(*id);
+            recorder.on_explained(id);
         }
-        let tracer = self.observers.storage.take_if(|tracer| tracer.operation == *id);
+        let tracer = self.observers.storage.take_if(|tracer| tracer.operation == id);
         let storage = tracer.map(|tracer| tracer.finish(&self.world)).unwrap_or_default();
-        Ok(Explanation { storage, ..self.observers.trace.explain(&self.world, *id, key, started, reply)? })
+        Ok(Explanation { storage, ..self.observers.trace.explain(&self.world, id, key, started, reply)? })
     }
 }

@@ -18,7 +18,8 @@ impl Cluster {
 
     /// Like [`Cluster::check`], but returns `None` after an interrupt. If the logs are large, it calls `progress` with the
     /// percent done.
-    pub(super) fn check_with_progress(&mut self, progress: &mut dyn FnMut(u8)) -> Option<CheckReport> {
+    #[doc(hidden)]
+    pub fn check_with_progress(&mut self, progress: &mut dyn FnMut(u8)) -> Option<CheckReport> {
         let is_long = self.world.log_bytes() > LONG_CHECK_BYTES;
         check_state(&self.world, &self.changes, &mut self.observers, &mut |percent| {
             if is_long {

@@ -60,7 +60,9 @@ impl Cluster {
         self.interrupt.first_left_request.get_or_insert(id);
     }
 
-    pub(super) fn set_sender_of_left_requests(&mut self, sender: &RequestSender) {
+    /// Records which command sent the requests that `goto` has just left in flight.
+    #[doc(hidden)]
+    pub fn set_sender_of_left_requests(&mut self, sender: &RequestSender) {
         let Some(first) = self.interrupt.first_left_request else { return };
         for (_, request) in self.stopped_requests.in_flight.range_mut(first..) {
             request.sender = Some(sender.clone());

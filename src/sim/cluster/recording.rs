@@ -33,12 +33,8 @@ impl Cluster {
     }
 
     /// Returns the latest `limit` events, oldest first, optionally only those of one node or kind.
-    pub(crate) fn events(
-        &self,
-        limit: usize,
-        node: Option<&str>,
-        kind: Option<&str>,
-    ) -> Result<Vec<EventReport>, Error> {
+    #[doc(hidden)]
+    pub fn last_events(&self, limit: usize, node: Option<&str>, kind: Option<&str>) -> Result<Vec<EventReport>, Error> {
         let node = node.map(|label| self.world.find(label)).transpose()?;
         let named = |name: &str| EventKind::ALL.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(name));
         let kind = match kind.map(named) {
@@ -57,7 +53,8 @@ impl Cluster {
     /// Runs until the trace has `count` new events, and returns them.
     ///
     /// It returns more if one step adds several, and fewer after [`STEP_TIMEOUT`] or an interrupt.
-    pub(crate) fn step_traced(&mut self, count: u64) -> Vec<EventReport> {
+    #[doc(hidden)]
+    pub fn step_events(&mut self, count: u64) -> Vec<EventReport> {
         let before = self.observers.trace.total();
         let until = self.world.now.plus(STEP_TIMEOUT);
         while self.observers.trace.total() - before < count && self.world.has_event_by(until) {
@@ -65,7 +62,7 @@ impl Cluster {
                 break;
             }
         }
-        self.events((self.observers.trace.total() - before) as usize, None, None).unwrap_or_default()
+        self.last_events((self.observers.trace.total() - before) as usize, None, None).unwrap_or_default()
     }
 
     /// Returns the messages of all operations on `key` that are still in the trace, in the order of sending.

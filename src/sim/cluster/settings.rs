@@ -13,7 +13,8 @@ use crate::api::{Error, Setting, SettingChange, SettingName};
 
 impl Cluster {
     /// Returns the present value of a setting. Without a capacity, those of the queues have their defaults.
-    pub(crate) fn setting(&self, name: SettingName) -> Setting {
+    #[doc(hidden)]
+    pub fn setting(&self, name: SettingName) -> Setting {
         let config = &self.world.config;
         let capacity = config.capacity.unwrap_or(Capacity::new(1));
         match name {
@@ -32,7 +33,8 @@ impl Cluster {
     ///
     /// # Errors
     /// E147 for the virtual nodes, and the error of a real disk that cannot be synced. The setting stays as it was.
-    pub(crate) fn configure(&mut self, setting: Setting) -> Result<SettingChange, Error> {
+    #[doc(hidden)]
+    pub fn configure(&mut self, setting: Setting) -> Result<SettingChange, Error> {
         let mut change = SettingChange::new(self.setting(setting.name()), setting);
         if change.old == setting {
             return Ok(change);

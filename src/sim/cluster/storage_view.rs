@@ -16,7 +16,8 @@ impl Cluster {
     ///
     /// # Errors
     /// E133 for an unknown node. An [interrupt](Cluster::set_interrupt) ends it.
-    pub(crate) fn log_of(&self, label: &str, limit: usize, all: bool) -> Result<LogReport, Error> {
+    #[doc(hidden)]
+    pub fn log_report(&self, label: &str, limit: usize, all: bool) -> Result<LogReport, Error> {
         let world = &self.world;
         let id = world.find(label)?;
         let Some(host) = world.nodes.get(&id) else {
@@ -76,7 +77,7 @@ impl Cluster {
     /// # Errors
     /// E133 for an unknown node, E136 for one that is down.
     #[doc(hidden)]
-    pub fn cache_of(&self, label: &str, limit: usize) -> Result<CacheReport, Error> {
+    pub fn cache_report(&self, label: &str, limit: usize) -> Result<CacheReport, Error> {
         let id = self.world.find(label)?;
         let store = self.world.store(id).ok_or_else(|| Error::NodeDown { label: label.to_owned() })?;
         let describe = |key| {

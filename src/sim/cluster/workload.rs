@@ -227,7 +227,8 @@ impl Cluster {
 
     /// Lets the simulated clients begin no further request, and plays events until their last one has ended. An interrupt
     /// ends only that wait. Returns false if no clients are running.
-    pub(crate) fn stop_clients(&mut self) -> bool {
+    #[doc(hidden)]
+    pub fn stop_clients(&mut self) -> bool {
         let were_running = self.workload.running.is_some();
         self.end_arrivals();
         // This ends, because each attempt has a timeout and none is repeated.

@@ -215,7 +215,7 @@ fn partition(is_one_way: bool) -> Fault {
 }
 
 fn fault(fault: Fault, is_on: bool) -> FaultReport {
-    FaultReport { fault, is_on, bystanders: labels("node4"), waited: 12, notes: Vec::new(), now: Time(412_999) }
+    FaultReport { fault, is_on, bystanders: labels("node4"), waited: Some(12), notes: Vec::new(), now: Time(412_999) }
 }
 
 /// Every answer there is, with the name of its command.

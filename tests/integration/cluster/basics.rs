@@ -4,7 +4,7 @@ use kvsim::simulator::{Error, RequestOptions};
 use kvsim::{Cluster, Duration, Level, Time};
 use kvsim_core::ring::topology::Stage;
 use kvsim_core::types::{CacheMode, Levels};
-use kvsim_sim::api::{Administration, Inspection, NodeState, Simulator};
+use kvsim_sim::api::{Administration, Inspection, NodeState};
 use kvsim_sim::cluster::{Backing, ClusterConfig, MAX_IN_FLIGHT};
 
 use super::workload::assert_sound;
@@ -66,7 +66,7 @@ fn consistency_level_sets_required_acks() {
         let read = cluster.get(b"key", &at(level)).unwrap();
         assert_eq!((read.needed, read.acks.len()), (needed, needed));
     }
-    cluster.set_default_levels(Levels::both(Level::All));
+    cluster.set_default_levels(Levels::both(Level::All)).unwrap();
     assert_eq!(cluster.put(b"key", b"x", &PLAIN).unwrap().needed, 3);
 }
 
@@ -95,7 +95,7 @@ fn bad_input_changes_nothing() {
     }
     assert_eq!(cluster.clear_data().unwrap(), 0);
     cluster.add_node("a", 1.0).unwrap();
-    let hash = cluster.trace_hash();
+    let hash = cluster.event_hash();
     assert_eq!(code(cluster.put(b"", b"v", &PLAIN)), "KV-E130");
     assert_eq!(code(cluster.get(&[b'k'; 1_025], &PLAIN)), "KV-E130");
     assert_eq!(code(cluster.put(b"k", &vec![0; (1 << 20) + 1], &PLAIN)), "KV-E131");
@@ -116,7 +116,7 @@ fn bad_input_changes_nothing() {
         assert_eq!(result.unwrap().code(), "KV-E133");
     }
     assert_eq!(code(cluster.restart("a")), "KV-E136");
-    assert_eq!(cluster.trace_hash(), hash);
+    assert_eq!(cluster.event_hash(), hash);
     assert_eq!(cluster.nodes().len(), 1);
     cluster.put(&[b'k'; 1_024], &vec![0; 1 << 20], &PLAIN).unwrap();
 }

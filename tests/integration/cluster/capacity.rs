@@ -4,8 +4,7 @@ use kvsim::simulator::RequestOptions;
 use kvsim::{Cluster, Duration, Level};
 use kvsim_sim::api::latency::Latency;
 use kvsim_sim::api::{
-    ClientsOptions, ClientsReport, Fault, FaultInjection, HintOutcome, Load, LoadInterval, ResendOptions, Simulator,
-    Ycsb,
+    ClientsOptions, ClientsReport, Fault, FaultInjection, HintOutcome, Load, LoadInterval, ResendOptions, Ycsb,
 };
 use kvsim_sim::cluster::{Backing, Capacity, ClusterConfig, MAX_IN_FLIGHT, ServiceTime};
 
@@ -45,7 +44,7 @@ fn puts_at_all(clients: usize, duration: Duration) -> ClientsOptions {
 }
 
 fn run(cluster: &mut Cluster, options: ClientsOptions) -> ClientsReport {
-    cluster.start_workload(options).unwrap();
+    cluster.start_clients(options).unwrap();
     finish(cluster)
 }
 
@@ -189,7 +188,7 @@ fn busy_node_gets_few_resends() {
 #[test]
 fn budget_fails_no_read_of_a_dead_replica() {
     let mut cluster = cluster_of(3, small(1));
-    cluster.start_workload(reads(2_000, Duration::SECOND)).unwrap();
+    cluster.start_clients(reads(2_000, Duration::SECOND)).unwrap();
     cluster.advance(Duration::from_millis(100));
     cluster.partition(&[vec!["node1".to_owned()], vec!["node2".to_owned()]], false).unwrap();
     let get = finish(&mut cluster).operations[1];
@@ -208,7 +207,7 @@ fn budget_fails_no_read_on_a_slow_network() {
     let slow = Latency::Constant { ms: 100.0 };
     for latency in [slow.clone(), Latency::NETWORK] {
         let mut cluster = cluster_of(3, ClusterConfig { latency, ..small(1) });
-        cluster.start_workload(reads(500, seconds(2))).unwrap();
+        cluster.start_clients(reads(500, seconds(2))).unwrap();
         cluster.advance(Duration::from_millis(200));
         cluster.inject(Fault::Latency(slow.clone())).unwrap();
         cluster.advance(Duration::SECOND);
@@ -224,7 +223,7 @@ fn storm(rate: usize, shed: Option<Duration>, retry_budget: Option<f64>, duratio
     let mut cluster = busy(1, Capacity { shed, ..Capacity::new(300) });
     let options =
         ClientsOptions { retries: 1, retry_budget, every: Some(seconds(1)), ..reads(rate, seconds(duration)) };
-    cluster.start_workload(options).unwrap();
+    cluster.start_clients(options).unwrap();
     cluster.advance(seconds(10));
     cluster.slow("node1", 100.0).unwrap();
     cluster.advance(seconds(10));
@@ -262,7 +261,7 @@ fn retry_budget_ends_a_storm_slowly() {
 fn every_request_has_one_fate() {
     let capacity = Some(Capacity { queue: 50, shed: Some(Duration::from_millis(300)), ..Capacity::new(100) });
     let mut cluster = cluster_of(3, ClusterConfig { capacity, ..small(1) });
-    cluster.start_workload(ClientsOptions { reads: 0.5, ..reads(500, seconds(2)) }).unwrap();
+    cluster.start_clients(ClientsOptions { reads: 0.5, ..reads(500, seconds(2)) }).unwrap();
     cluster.advance(Duration::SECOND);
     cluster.kill("node2").unwrap();
     let queues = cluster.metrics().queues.unwrap();
@@ -280,7 +279,7 @@ fn every_request_has_one_fate() {
 #[ignore = "slow"]
 fn queue_is_bounded_by_bytes_too() {
     let mut cluster = busy(1, Capacity::new(1));
-    cluster.start_workload(ClientsOptions { value_size: 1 << 20, ..puts_at_all(300, Duration::SECOND) }).unwrap();
+    cluster.start_clients(ClientsOptions { value_size: 1 << 20, ..puts_at_all(300, Duration::SECOND) }).unwrap();
     cluster.advance(Duration::from_millis(1));
     let queues = cluster.metrics().queues.unwrap();
     assert_eq!((queues.queued, queues.overflowed), (1 + 256, 43));
@@ -341,7 +340,7 @@ fn join_yields_to_clients() {
     let mut cluster = busy(4, Capacity { bandwidth: Some(3_000_000), ..Capacity::new(500) });
     run(&mut cluster, ClientsOptions { keys: 10_000, ..ClientsOptions::of_ycsb(Load::Clients(8), Ycsb::Load) });
     let load = ClientsOptions::of_ycsb(Load::Rate(690), Ycsb::B);
-    cluster.start_workload(ClientsOptions { keys: 10_000, duration: seconds(16), ..load }).unwrap();
+    cluster.start_clients(ClientsOptions { keys: 10_000, duration: seconds(16), ..load }).unwrap();
     cluster.advance(Duration::SECOND);
     let before = cluster.now();
     cluster.add_node("node5", 1.0).unwrap();
@@ -386,7 +385,7 @@ fn puts(rate: usize, duration: Duration) -> ClientsOptions {
 #[test]
 fn late_puts_cause_no_hint_storm() {
     let mut cluster = busy(3, Capacity::new(100));
-    cluster.start_workload(ClientsOptions { every: Some(seconds(5)), ..puts(60, seconds(15)) }).unwrap();
+    cluster.start_clients(ClientsOptions { every: Some(seconds(5)), ..puts(60, seconds(15)) }).unwrap();
     cluster.advance(seconds(1));
     for node in ["node2", "node3"] {
         cluster.pause(node).unwrap();
@@ -423,7 +422,7 @@ fn hints_yield_to_clients_and_end() {
 #[ignore = "slow"]
 fn restarted_coordinator_prolongs_no_overload() {
     let mut cluster = busy(3, Capacity::new(100));
-    cluster.start_workload(ClientsOptions { every: Some(seconds(10)), ..reads(127, seconds(60)) }).unwrap();
+    cluster.start_clients(ClientsOptions { every: Some(seconds(10)), ..reads(127, seconds(60)) }).unwrap();
     cluster.advance(seconds(5));
     cluster.kill("node2").unwrap();
     cluster.advance(seconds(10));

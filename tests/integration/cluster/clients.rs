@@ -3,7 +3,7 @@
 use kvsim::simulator::RequestOptions;
 use kvsim::{Cluster, Duration, Level};
 use kvsim_sim::api::latency::Latency;
-use kvsim_sim::api::{ClientsOptions, ClientsReport, Load, Simulator};
+use kvsim_sim::api::{ClientsOptions, ClientsReport, Load};
 use kvsim_sim::cluster::ClusterConfig;
 
 use super::workload::assert_sound;
@@ -19,7 +19,7 @@ fn clients(clients: usize, reads: f64) -> ClientsOptions {
 #[ignore = "slow"]
 fn ring_changes_fail_no_client_request() {
     let mut cluster = cluster_of(3, small(1));
-    cluster.start_workload(clients(100, 0.5)).unwrap();
+    cluster.start_clients(clients(100, 0.5)).unwrap();
     cluster.add_node("node4", 1.0).unwrap();
     cluster.remove_node("node1", false).unwrap();
     assert!(cluster.take_clients().is_none(), "the changes took less than half a second");
@@ -41,7 +41,7 @@ fn ring_changes_fail_no_client_request() {
 #[test]
 fn modulo_estimate_includes_concurrent_writes() {
     let mut cluster = cluster_of(3, small(1));
-    cluster.start_workload(clients(50, 0.0)).unwrap();
+    cluster.start_clients(clients(50, 0.0)).unwrap();
     let report = cluster.add_node("node4", 1.0).unwrap();
     assert_eq!(report.minimum, 0, "there were no keys when it began");
     assert!(report.copies > 100, "{report:?}");
@@ -53,7 +53,7 @@ fn modulo_estimate_includes_concurrent_writes() {
 #[test]
 fn join_under_load_counts_primaries_and_copies_of_the_same_keys() {
     let mut cluster = cluster_of(3, small(1));
-    cluster.start_workload(clients(50, 0.0)).unwrap();
+    cluster.start_clients(clients(50, 0.0)).unwrap();
     cluster.advance(Duration::from_millis(20));
     let keys_before = cluster.count();
     let report = cluster.add_node("node4", 1.0).unwrap();
@@ -65,7 +65,7 @@ fn join_under_load_counts_primaries_and_copies_of_the_same_keys() {
 #[test]
 fn client_outcomes_are_counted() {
     let mut cluster = cluster_of(3, small(1));
-    cluster.start_workload(clients(10, 0.0)).unwrap();
+    cluster.start_clients(clients(10, 0.0)).unwrap();
     cluster.advance(Duration::from_millis(100));
     for node in ["node1", "node2", "node3"] {
         cluster.kill(node).unwrap();
@@ -82,15 +82,15 @@ fn client_outcomes_are_counted() {
 
 #[test]
 fn invalid_client_runs_are_rejected() {
-    assert_eq!(cluster_of(0, small(1)).start_workload(clients(1, 0.5)).unwrap_err().code(), "KV-E135");
+    assert_eq!(cluster_of(0, small(1)).start_clients(clients(1, 0.5)).unwrap_err().code(), "KV-E135");
     let mut cluster = cluster_of(1, small(1));
-    assert_eq!(cluster.start_workload(clients(0, 0.5)).unwrap_err().code(), "KV-E401");
-    assert_eq!(cluster.start_workload(clients(1_001, 0.5)).unwrap_err().code(), "KV-E401");
-    cluster.start_workload(clients(1, 0.5)).unwrap();
-    assert_eq!(cluster.start_workload(clients(1, 0.5)).unwrap_err().code(), "KV-E203");
+    assert_eq!(cluster.start_clients(clients(0, 0.5)).unwrap_err().code(), "KV-E401");
+    assert_eq!(cluster.start_clients(clients(1_001, 0.5)).unwrap_err().code(), "KV-E401");
+    cluster.start_clients(clients(1, 0.5)).unwrap();
+    assert_eq!(cluster.start_clients(clients(1, 0.5)).unwrap_err().code(), "KV-E203");
     cluster.put(b"apple", b"1", &RequestOptions::default()).unwrap();
     cluster.advance(Duration::SECOND);
-    cluster.start_workload(clients(1, 0.5)).unwrap();
+    cluster.start_clients(clients(1, 0.5)).unwrap();
 }
 
 /// Without the cap, a thousand clients would take minutes to simulate.
@@ -98,7 +98,7 @@ fn invalid_client_runs_are_rejected() {
 #[ignore = "slow"]
 fn total_request_rate_is_capped() {
     let mut cluster = cluster_of(3, small(1));
-    cluster.start_workload(clients(1_000, 0.5)).unwrap();
+    cluster.start_clients(clients(1_000, 0.5)).unwrap();
     cluster.advance(Duration::SECOND);
     let ok: u64 = cluster.take_clients().unwrap().operations.iter().map(|kind| kind.ok).sum();
     assert!((45_000..51_000).contains(&ok), "{ok} in half a second");
@@ -110,7 +110,7 @@ fn total_request_rate_is_capped() {
 fn reads_go_stale_at_one_not_quorum() {
     let stale = |level| {
         let mut cluster = cluster_of(3, small(1));
-        cluster.start_workload(ClientsOptions { level: Some(level), ..clients(50, 0.5) }).unwrap();
+        cluster.start_clients(ClientsOptions { level: Some(level), ..clients(50, 0.5) }).unwrap();
         cluster.advance(Duration::from_millis(100));
         cluster.kill("node2").unwrap();
         cluster.advance(Duration::from_millis(100));
@@ -129,7 +129,7 @@ fn latency_at_one_includes_client_round_trip() {
     let latency = Latency::Constant { ms: 1.0 };
     let mut cluster = cluster_of(3, ClusterConfig { latency, ..small(1) });
     let options = ClientsOptions { level: Some(Level::One), duration: Duration::from_secs(5), ..clients(20, 0.5) };
-    cluster.start_workload(options).unwrap();
+    cluster.start_clients(options).unwrap();
     cluster.advance(Duration::from_secs(6));
     let report = cluster.take_clients().unwrap();
     assert!(report.operations.iter().all(|kind| kind.p50 >= Duration::from_micros(1_990)), "{report:?}");
@@ -138,7 +138,7 @@ fn latency_at_one_includes_client_round_trip() {
 
 /// Runs clients to their end.
 fn report_of(cluster: &mut Cluster, options: ClientsOptions) -> ClientsReport {
-    cluster.start_workload(options).unwrap();
+    cluster.start_clients(options).unwrap();
     cluster.advance(options.duration.plus(Duration::from_secs(5)));
     cluster.take_clients().unwrap()
 }
@@ -149,7 +149,7 @@ fn report_of(cluster: &mut Cluster, options: ClientsOptions) -> ClientsReport {
 fn pause_is_reported_as_stall() {
     for pause in [Duration::from_millis(300), Duration::from_secs(5)] {
         let mut cluster = cluster_of(3, small(1));
-        cluster.start_workload(ClientsOptions { duration: Duration::SECOND, ..clients(10, 0.5) }).unwrap();
+        cluster.start_clients(ClientsOptions { duration: Duration::SECOND, ..clients(10, 0.5) }).unwrap();
         cluster.advance(Duration::from_millis(100));
         cluster.pause("node2").unwrap();
         cluster.advance(pause);
@@ -195,10 +195,10 @@ fn client_runs_are_deterministic() {
     let run = |seed| {
         let mut cluster = cluster_of(3, small(seed));
         for _ in 0..2 {
-            cluster.start_workload(clients(20, 0.5)).unwrap();
+            cluster.start_clients(clients(20, 0.5)).unwrap();
             cluster.advance(Duration::SECOND);
         }
-        cluster.trace_hash()
+        cluster.event_hash()
     };
     assert_eq!(run(1), run(1));
     assert_ne!(run(1), run(2));

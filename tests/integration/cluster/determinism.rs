@@ -3,7 +3,6 @@
 use kvsim::simulator::Error;
 use kvsim::{Cluster, Duration, Level, Time};
 use kvsim_core::storage::directory::LockedDir;
-use kvsim_sim::api::Simulator;
 use kvsim_sim::cluster::Backing;
 
 use super::workload::{TestClients, assert_sound};
@@ -40,7 +39,7 @@ fn story(seed: u64, backing: Backing, look: bool) -> (u64, Time, Vec<Vec<u8>>) {
     clients.finish(&mut cluster);
     cluster.advance(Duration::SECOND);
     clients.judge();
-    (cluster.trace_hash(), cluster.now(), cluster.keys(None).unwrap())
+    (cluster.event_hash(), cluster.now(), cluster.keys(None).unwrap())
 }
 
 #[test]

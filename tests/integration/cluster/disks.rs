@@ -9,7 +9,7 @@ use kvsim_campaign::watcher::Watch;
 use kvsim_core::protocol::membership::MemberState;
 use kvsim_core::storage::disk::{Disk, DiskFile, FaultyDisk, MemoryDisk, SyncFault};
 use kvsim_core::types::CacheMode;
-use kvsim_sim::api::{DiskCorruption, FaultInjection, NodeState, NodeViews, OpenReport};
+use kvsim_sim::api::{DiskCorruption, FaultInjection, Inspection, NodeState, OpenReport};
 use kvsim_sim::cluster::{Backing, ClusterConfig};
 
 use super::workload::assert_sound;

@@ -8,7 +8,7 @@ use kvsim_core::protocol::membership::MembershipOptions;
 use kvsim_core::ring::topology::Stage;
 use kvsim_core::types::rng::Rng;
 use kvsim_sim::api::latency::Latency;
-use kvsim_sim::api::{Fault, FaultInjection, NodeState, Simulator};
+use kvsim_sim::api::{Fault, FaultInjection, NodeState};
 use kvsim_sim::cluster::ClusterConfig;
 
 use super::workload::{TestClients, assert_sound};
@@ -221,7 +221,7 @@ fn resumed_replica_processes_queued_messages() {
     assert_eq!(cluster.keys(Some("node3")).unwrap().len(), 0);
     assert_sound(&mut cluster);
     let resumed = cluster.resume_node("node3").unwrap();
-    assert!(resumed.waited > 10, "the second put was sent again and again: {}", resumed.waited);
+    assert!(resumed.waited > Some(10), "the second put was sent again and again: {:?}", resumed.waited);
     cluster.advance(Duration::from_millis(10));
     assert_eq!(cluster.keys(Some("node3")).unwrap().len(), 1);
     assert_sound(&mut cluster);
@@ -275,7 +275,7 @@ fn paused_node_queue_is_bounded() {
         .collect();
     cluster.advance(Duration::from_millis(400));
     assert_sound(&mut cluster);
-    assert_eq!(cluster.resume_node("node3").unwrap().waited, 10_000);
+    assert_eq!(cluster.resume_node("node3").unwrap().waited, Some(10_000));
     cluster.advance(Duration::from_secs(5));
     for id in started {
         cluster.take_answer(id).unwrap().unwrap();
@@ -447,7 +447,7 @@ fn campaign(seed: u64, with_skew: bool) -> u64 {
         assert_eq!(cluster.metrics().lost_to_skew.count, 0, "seed {seed}: no clock was wrong");
         workload.judge();
     }
-    cluster.trace_hash()
+    cluster.event_hash()
 }
 
 #[test]

@@ -171,7 +171,7 @@ fn rival_updaters_starve_no_reader() {
         }
         cluster.advance(Duration::MILLISECOND);
         for (client, id) in pending.iter_mut().enumerate() {
-            if cluster.poll(id).is_some() {
+            if cluster.poll(*id).is_some() {
                 *id = start(&mut cluster, client).unwrap();
             }
         }
@@ -183,7 +183,7 @@ fn rival_updaters_starve_no_reader() {
 fn rival_updates_end_on_a_slow_network() {
     let mut cluster = cluster_of(3, ClusterConfig { timeout: Duration::from_secs(20), ..small(1) });
     set_latency(&mut cluster, 150.0);
-    let mut pending = ["node1", "node2", "node3"].map(|via| cluster.start(increment(via)).unwrap());
+    let pending = ["node1", "node2", "node3"].map(|via| cluster.start(increment(via)).unwrap());
     cluster.advance(Duration::from_secs(10));
-    assert!(pending.iter_mut().all(|id| cluster.poll(id).is_some_and(|answer| answer.is_ok())));
+    assert!(pending.iter().all(|id| cluster.poll(*id).is_some_and(|answer| answer.is_ok())));
 }

@@ -6,9 +6,7 @@ use kvsim::simulator::{OpReport, RequestOptions};
 use kvsim::{Cluster, Duration, Level};
 use kvsim_core::ring::topology::Stage;
 use kvsim_core::types::CacheMode;
-use kvsim_sim::api::{
-    Explanation, Inspection, MessageEnd, MessageKind, NodeState, PlannedMember, Simulator, TracedMessage,
-};
+use kvsim_sim::api::{Explanation, Inspection, MessageEnd, MessageKind, NodeState, PlannedMember, TracedMessage};
 
 use super::{at, cluster_of, fill, small};
 
@@ -18,9 +16,9 @@ const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None
 fn plan_predicts_change_without_side_effects() {
     let mut cluster = cluster_of(4, small(1));
     fill(&mut cluster, 500);
-    let (hash, now) = (cluster.trace_hash(), cluster.now());
+    let (hash, now) = (cluster.event_hash(), cluster.now());
     let joining = cluster.plan_add_node("node5", 2.0).unwrap();
-    assert_eq!((cluster.trace_hash(), cluster.now()), (hash, now));
+    assert_eq!((cluster.event_hash(), cluster.now()), (hash, now));
     let added = cluster.add_node("node5", 2.0).unwrap();
     let leaving = cluster.plan_remove_nodes(&["node2"]).unwrap();
     let removed = cluster.remove_node("node2", false).unwrap();
@@ -76,10 +74,10 @@ fn planned_transfers_match_actual_join() {
 fn ring_change_reports_progress() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 100);
-    assert!(cluster.running_change().is_none());
+    assert!(cluster.change_under_way().is_none());
     cluster.start_add_node("node4", 1.0).unwrap();
     let mut seen = Vec::new();
-    while let Some(change) = cluster.running_change() {
+    while let Some(change) = cluster.change_under_way() {
         assert_eq!(change.what, "node4 joins");
         if seen.last().is_none_or(|(stage, _)| *stage != change.stage) {
             seen.push((change.stage, change.percent));

@@ -4,7 +4,7 @@ use kvsim::command::split::statements;
 use kvsim::command::{Response, execute, parse};
 use kvsim::simulator::{Diagnostic, Error, OpReport};
 use kvsim::{Cluster, Duration};
-use kvsim_sim::api::{Backend, KeyRequest, OpenTransactions, Scanned, Simulator};
+use kvsim_sim::api::{Backend, KeyRequest, OpenTransactions, Scanned};
 
 use super::workload::assert_sound;
 use super::{cluster_of, small};
@@ -76,7 +76,7 @@ fn late_write_replaces_no_newer_one() {
             assert!(hint.ends_with("write it again"), "{hint}");
             prompt.run("put ann 2 --via node2").unwrap();
             prompt.cluster.resume("node1").unwrap();
-            prompt.cluster.advance_time(Duration::from_millis(100), &mut |_| {});
+            prompt.cluster.advance_with_progress(Duration::from_millis(100), |_| {});
             assert_eq!(prompt.balances(), [2, 100]);
         });
     }
@@ -183,7 +183,7 @@ impl Prompt {
         let is_missing = self.number("ann") == 100;
         // The first attempt gets its chance between the read and the repeat.
         self.end_fault();
-        self.cluster.advance_time(Duration::from_millis(100), &mut |_| {});
+        self.cluster.advance_with_progress(Duration::from_millis(100), |_| {});
         if is_missing {
             self.run("incr ann -10 --via node2").unwrap();
         }
@@ -201,7 +201,7 @@ impl Prompt {
     /// Ends the fault, lets the first attempt do what it still can, and returns the balances.
     fn settled(&mut self) -> [i64; 2] {
         self.end_fault();
-        self.cluster.advance_time(Duration::from_millis(1_500), &mut |_| {});
+        self.cluster.advance_with_progress(Duration::from_millis(1_500), |_| {});
         let balances = self.balances();
         assert_sound(&mut self.cluster);
         balances
@@ -230,21 +230,17 @@ impl Backend for Prompt {
             return self.cluster.start(request);
         }
 
-        let mut pending = self.cluster.start(request)?;
+        let pending = self.cluster.start(request)?;
         self.cluster.step_events(events.saturating_sub(1));
-        self.early_answer = self.cluster.poll(&mut pending);
+        self.early_answer = self.cluster.poll(pending);
         if self.early_answer.is_none() {
             self.inject(fault);
         }
         Ok(pending)
     }
 
-    fn poll(&mut self, pending: &mut Self::Pending) -> Option<Result<OpReport, Error>> {
-        self.early_answer.take().or_else(|| self.cluster.poll(pending))
-    }
-
-    fn pass_time(&mut self) {
-        self.cluster.pass_time();
+    fn wait_for(&mut self, pending: Self::Pending) -> Result<OpReport, Error> {
+        self.early_answer.take().unwrap_or_else(|| self.cluster.wait_for(pending))
     }
 
     fn scan(&mut self) -> Result<Scanned<Vec<Vec<u8>>>, Error> {

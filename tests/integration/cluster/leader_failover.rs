@@ -4,7 +4,7 @@
 use kvsim::simulator::{Error, HealScope};
 use kvsim::{Cluster, Duration, Level, Time};
 use kvsim_core::protocol::election::ELECTION_BOUND;
-use kvsim_sim::api::{FaultInjection, KillStage, NodeState, Simulator};
+use kvsim_sim::api::{FaultInjection, KillStage, NodeState};
 
 use super::workload::{TestClients, assert_sound, none};
 use super::{assert_filled, cluster_of, fill, kill_at, small};

@@ -10,7 +10,7 @@ use kvsim::command::{Command, CommandError, Milestone, Response, execute, parse}
 use kvsim::simulator::RequestOptions;
 use kvsim_campaign::watcher::Watch;
 use kvsim_core::types::Limits;
-use kvsim_sim::api::{NodeState, Simulator};
+use kvsim_sim::api::NodeState;
 use kvsim_sim::cluster::ClusterConfig;
 
 use super::{cluster_of, small};
@@ -103,13 +103,13 @@ fn stopped_restart_changes_nothing() {
     cluster.watch(false);
     execute(&mut cluster, command("fill 10100"), &mut |_| {}).unwrap();
     cluster.kill("node1").unwrap();
-    let hash = cluster.trace_hash();
+    let hash = cluster.event_hash();
 
     let interrupt = Arc::new(AtomicBool::new(true));
     cluster.set_interrupt(Arc::clone(&interrupt));
     let error = run(&mut cluster, command("restart node1"), || {}).0.unwrap_err();
     assert!(error.to_string().contains("the command stopped: nothing was changed"), "{error}");
-    assert_eq!((cluster.nodes()[0].state, cluster.trace_hash()), (NodeState::Down, hash));
+    assert_eq!((cluster.nodes()[0].state, cluster.event_hash()), (NodeState::Down, hash));
 
     interrupt.store(false, Ordering::Relaxed);
     cluster.restart("node1").unwrap();

@@ -5,7 +5,6 @@ use kvsim::{Cluster, Duration, Level};
 use kvsim_core::ring::topology::Stage;
 use kvsim_core::types::CacheMode;
 use kvsim_core::types::rng::Rng;
-use kvsim_sim::api::Simulator;
 use kvsim_sim::cluster::ClusterConfig;
 
 use super::workload::{TestClients, assert_sound};

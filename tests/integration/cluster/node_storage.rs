@@ -10,7 +10,7 @@ use kvsim::simulator::RequestOptions;
 use kvsim::{Cluster, Duration, SyncPolicy};
 use kvsim_core::types::Key;
 use kvsim_core::types::rng::Rng;
-use kvsim_sim::api::{CacheResult, FaultInjection, LogRecord, LogReport, Simulator};
+use kvsim_sim::api::{CacheResult, FaultInjection, LogRecord, LogReport};
 use kvsim_sim::cluster::{Backing, ClusterConfig};
 
 use super::small;
@@ -247,7 +247,7 @@ fn looking_inside_changes_nothing() {
         }
         cluster.power_loss("node2").unwrap();
         let logs = ["node1", "node2"].map(|node| cluster.log_report(node, 100, true).unwrap());
-        (cluster.trace_hash(), logs, cluster.cache_report("node1", 3).unwrap())
+        (cluster.event_hash(), logs, cluster.cache_report("node1", 3).unwrap())
     };
     assert_eq!(play("log node1; log node2; cache node1"), play(""));
 }

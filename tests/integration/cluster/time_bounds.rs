@@ -7,7 +7,6 @@ use kvsim::{Cluster, Duration, Time};
 use kvsim_core::protocol::election::ELECTION_BOUND;
 use kvsim_core::protocol::membership::MembershipOptions;
 use kvsim_core::types::rng::Rng;
-use kvsim_sim::api::Simulator;
 use kvsim_sim::cluster::{Backing, ClusterConfig};
 
 use super::{cluster_of, small};

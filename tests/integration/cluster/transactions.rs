@@ -10,7 +10,7 @@ use kvsim_campaign::seed_run::play;
 use kvsim_core::storage::disk::MemoryDisk;
 use kvsim_core::types::Key;
 use kvsim_core::types::rng::Rng;
-use kvsim_sim::api::{Backend, Condition, KeyAction, KeyChange, KeyRequest, KeyWrite, Simulator, Transaction};
+use kvsim_sim::api::{Backend, Condition, KeyAction, KeyChange, KeyRequest, KeyWrite, Transaction};
 use kvsim_sim::cluster::{Backing, ClusterConfig};
 
 use super::hot_keys::{Load, set_latency};
@@ -75,7 +75,7 @@ fn sum_is_right_in_every_read() {
         }
         cluster.pass_time();
         for id in &mut pending {
-            let Some(answer) = cluster.poll(id) else { continue };
+            let Some(answer) = cluster.poll(*id) else { continue };
             let next = match answer.map(|report| report.into_committed().values) {
                 Ok(values) if !values.is_empty() => {
                     let balances = Vec::from_iter(values.iter().flatten().map(|(value, _)| number(value)));
@@ -100,9 +100,9 @@ fn sum_is_right_in_every_read() {
 fn amid_transfer(events: u64, backing: Backing) -> Option<Cluster> {
     let mut cluster = cluster_on(3, small(1), backing);
     open_accounts(&mut cluster);
-    let mut id = cluster.start(request(set(&[(0, 90), (1, 110)]), Some("node1"))).unwrap();
+    let id = cluster.start(request(set(&[(0, 90), (1, 110)]), Some("node1"))).unwrap();
     cluster.step_events(events);
-    cluster.poll(&mut id).is_none().then_some(cluster)
+    cluster.poll(id).is_none().then_some(cluster)
 }
 
 /// Runs `after` on a cluster that is stopped after every third event of a transfer. Checks that the balances which it
@@ -132,9 +132,9 @@ fn listing_shows_no_half_commit() {
         cluster.put(b"account0", b"100", &RequestOptions::default()).unwrap();
         let mut rename = set(&[(1, 100)]);
         rename.writes.insert(account(0), KeyWrite::DELETE);
-        let mut id = cluster.start(request(rename, Some("node1"))).unwrap();
+        let id = cluster.start(request(rename, Some("node1"))).unwrap();
         cluster.step_events(events);
-        cluster.poll(&mut id).is_none().then_some(cluster)
+        cluster.poll(id).is_none().then_some(cluster)
     });
     let mut listings = Vec::from_iter(stopped.map(|cluster| cluster.keys(None).unwrap()));
     listings.dedup();
@@ -159,7 +159,7 @@ fn replicas_finish_an_abandoned_transaction() {
     assert_all_or_nothing(|mut cluster, _| {
         cluster.kill("node1").unwrap();
         cluster.restart("node1").unwrap();
-        cluster.advance_time(Duration::from_secs(25), &mut |_| {});
+        cluster.advance_with_progress(Duration::from_secs(25), |_| {});
         assert!(!has_intents(&mut cluster));
         assert_eq!(cluster.count(), ACCOUNTS as u64, "a record is no key");
         assert_sound(&mut cluster);
@@ -203,12 +203,12 @@ fn commit_at_75_ms_fits_the_default_timeout() {
 #[test]
 fn readers_spare_a_slow_commit() {
     let mut cluster = slow_cluster(5, 300.0, Duration::from_secs(5));
-    let mut id = cluster.start(checked_transfer()).unwrap();
+    let id = cluster.start(checked_transfer()).unwrap();
     let mut answer = None;
     while answer.is_none() {
         cluster.start_get(b"account0", &RequestOptions::default()).unwrap();
         cluster.advance(Duration::from_millis(100));
-        answer = cluster.poll(&mut id);
+        answer = cluster.poll(id);
     }
     assert!(matches!(answer, Some(Ok(_))), "{answer:?}");
 }
@@ -303,10 +303,10 @@ fn sweep_takes_few_keys_at_a_time() {
 #[test]
 fn oversized_transaction_sends_no_message() {
     let mut cluster = cluster_of(3, small(1));
-    let before = cluster.trace_hash();
+    let before = cluster.event_hash();
     let too_many = set(&Vec::from_iter((0..100_001).map(|index| (index, 0))));
     assert_eq!(cluster.call(request(too_many, None)).unwrap_err().code(), ErrorCode::TooLarge);
-    assert_eq!((cluster.trace_hash(), cluster.count()), (before, 0));
+    assert_eq!((cluster.event_hash(), cluster.count()), (before, 0));
 }
 
 #[test]

@@ -34,7 +34,7 @@ fn increment(cluster: &mut Cluster, via: impl Fn(usize) -> Option<String>) -> Ve
     while pending.iter().any(Option::is_some) {
         cluster.pass_time();
         for client in 0..CLIENTS {
-            if let Some(answer) = pending[client].as_mut().and_then(|id| cluster.poll(id)) {
+            if let Some(answer) = pending[client].and_then(|id| cluster.poll(id)) {
                 answers[client].push(answer);
                 pending[client] = (cluster.now() < end).then(|| start(cluster, client));
             }

@@ -7,7 +7,7 @@ use kvsim::{Cluster, Duration};
 use kvsim_core::protocol::election::ELECTION_BOUND;
 use kvsim_core::protocol::membership::{MemberState, MembershipOptions};
 use kvsim_core::ring::topology::Stage;
-use kvsim_sim::api::{MembersReport, NodeState, NodeViews, Simulator};
+use kvsim_sim::api::{Inspection, MembersReport, NodeState};
 use kvsim_sim::cluster::record::trace::EventKind;
 
 use super::workload::assert_sound;
@@ -129,10 +129,10 @@ fn view_queries_have_no_side_effects() {
     let mut cluster = settled(7);
     cut(&mut cluster);
     cluster.advance(Duration::SECOND);
-    let before = (cluster.trace_hash(), cluster.now());
+    let before = (cluster.event_hash(), cluster.now());
     cluster.leader();
     cluster.members_report(None).unwrap();
-    assert_eq!((cluster.trace_hash(), cluster.now()), before);
+    assert_eq!((cluster.event_hash(), cluster.now()), before);
 }
 
 #[test]

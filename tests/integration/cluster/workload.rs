@@ -6,7 +6,7 @@ use kvsim::simulator::{Error, OpReport, OperationId, RequestOptions};
 use kvsim::{Cluster, Duration, Level, Time};
 use kvsim_core::types::Key;
 use kvsim_core::types::rng::Rng;
-use kvsim_sim::api::{KeyAction, Simulator};
+use kvsim_sim::api::KeyAction;
 use kvsim_sim::history::{HistoryRecorder, Ownership, Ticket};
 
 /// Clients at work on one cluster.
@@ -170,8 +170,8 @@ pub(crate) fn none(_: &Error, _: Level) -> bool {
 /// A cluster on which `check` finds nothing.
 #[track_caller]
 pub(crate) fn assert_sound(cluster: &mut Cluster) {
-    let hash = cluster.trace_hash();
+    let hash = cluster.event_hash();
     let report = cluster.check();
     assert_eq!(report.violations, [], "notes: {:?}", report.notes);
-    assert_eq!(cluster.trace_hash(), hash, "looking changes nothing");
+    assert_eq!(cluster.event_hash(), hash, "looking changes nothing");
 }

@@ -10,14 +10,14 @@ use kvsim_sim::api::{Backend, KeyAction, KeyRequest, Scanned};
 pub(super) struct MapBackend(BTreeMap<Vec<u8>, std::sync::Arc<[u8]>>);
 
 impl Backend for MapBackend {
-    type Pending = Option<OpReport>;
+    type Pending = OpReport;
 
     fn start(&mut self, request: KeyRequest) -> Result<Self::Pending, Error> {
         if request.options.ttl.is_some() {
             return Err(Error::Unsupported { what: "a TTL", on: "a map", instead: "omit it" });
         }
         let key = request.key.bytes().to_vec();
-        Ok(Some(match request.action {
+        Ok(match request.action {
             KeyAction::Get => {
                 OpReport::Read(ReadReport { value: self.0.get(&key).cloned(), key, ..Default::default() })
             }
@@ -26,11 +26,11 @@ impl Backend for MapBackend {
             KeyAction::Change(_) | KeyAction::Transaction(_) => {
                 return Err(Error::Unsupported { what: "a change", on: "a map", instead: "put" });
             }
-        }))
+        })
     }
 
-    fn poll(&mut self, pending: &mut Self::Pending) -> Option<Result<OpReport, Error>> {
-        pending.take().map(Ok)
+    fn wait_for(&mut self, reply: OpReport) -> Result<OpReport, Error> {
+        Ok(reply)
     }
 
     fn scan(&mut self) -> Result<Scanned<Vec<Vec<u8>>>, Error> {

@@ -135,8 +135,8 @@ pub struct FaultReport {
     pub is_on: bool,
     /// For a partition, the nodes that are on no side.
     pub bystanders: Vec<String>,
-    /// For a pause that has ended, the number of messages that were waiting.
-    pub waited: u64,
+    /// For a pause that has ended, the number of messages that were waiting, if the backend knows it.
+    pub waited: Option<u64>,
     /// Sentences about effects that outlast the fault.
     pub notes: Vec<String>,
     /// The current time.

@@ -375,7 +375,8 @@ impl World {
         let waited = inbox.messages as u64;
         self.note_fault(Some(id), "pause", waited, None, false, sink);
 
-        let report = FaultReport { waited, ..self.fault_report(Fault::Pause { node: label.to_owned() }, false) };
+        let report =
+            FaultReport { waited: Some(waited), ..self.fault_report(Fault::Pause { node: label.to_owned() }, false) };
         Ok((report, inbox.events))
     }
 
@@ -606,7 +607,7 @@ impl World {
     }
 
     fn fault_report(&self, fault: Fault, is_on: bool) -> FaultReport {
-        FaultReport { fault, is_on, bystanders: Vec::new(), waited: 0, notes: Vec::new(), now: self.now }
+        FaultReport { fault, is_on, bystanders: Vec::new(), waited: None, notes: Vec::new(), now: self.now }
     }
 
     pub(crate) fn stopped_log_note(&self, id: NodeId) -> Option<String> {
