@@ -2,7 +2,7 @@
 //!
 //! A backend only says that it lacks something. The words for the user come from the command's row of the table.
 
-use kvsim_sim::api::{Error, UNNAMED_BACKEND};
+use kvsim_sim::api::Error;
 
 use super::grammar::{InspectCommand, Need, OperatorCommand, Spec, USE_SIMULATOR};
 use super::{Command, CommandError, ParsedCommand};
@@ -19,14 +19,14 @@ pub(crate) enum RealCluster {
 impl RealCluster {
     /// Rewords a backend's generic refusal, so that it names the command and what to do instead.
     ///
-    /// Other errors stay. So does a refusal that the backend has worded itself, because it knows the reason.
+    /// Other errors are unchanged. A backend that knows a more specific reason reports it as [`Error::Relayed`].
     pub(crate) fn refusal(self, parsed: &ParsedCommand, error: CommandError) -> CommandError {
         let (what, on) = match self {
             RealCluster::Nodes => (parsed.spec.name, "live nodes"),
             RealCluster::Engine(name) => (refused_form(parsed), name),
         };
         match (error, self.alternative(parsed.spec)) {
-            (CommandError::Cluster(Error::Unsupported { on: UNNAMED_BACKEND, .. }), Some(instead)) => {
+            (CommandError::Cluster(Error::Unsupported { .. }), Some(instead)) => {
                 Error::Unsupported { what, on, instead }.into()
             }
             (error, _) => error,

@@ -48,7 +48,7 @@ use self::messages::{RingPage, StatusPage};
 pub(crate) use self::movement::Baseline;
 pub(crate) use self::routing_table::RoutingTable;
 use kvsim_core::types::{Duration, Time};
-use kvsim_sim::api::Error;
+use kvsim_sim::api::{Diagnostic, Error, ErrorCode};
 
 /// A node's name, address and expected identity.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -337,7 +337,8 @@ impl LiveClient {
     pub(crate) fn check_is_cluster(&self, what: &'static str) -> Result<(), Error> {
         if self.config.is_static {
             let instead = "start the nodes with --join, and the client without --static";
-            return Err(Error::Unsupported { what, on: "peers that do not know each other", instead });
+            let message = format!("{what} is not available on peers that do not know each other");
+            return Err(Error::Relayed(Diagnostic::new(ErrorCode::Unsupported, message).hint(instead)));
         }
         Ok(())
     }

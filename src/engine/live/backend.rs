@@ -7,9 +7,9 @@ use kvsim_core::storage::directory::node_uid;
 use kvsim_core::types::{Key, Level};
 use kvsim_sim::api::summary::outage_note;
 use kvsim_sim::api::{
-    Error, Inspection, LeaderReport, LeaderView, MemberViewReport, MembersReport, MetricsView, NoLeaderReason,
-    NodeCounters, NodeReport, NodeState, OperationCounts, Placement, ReplicaCopy, RequestOptions, RingReport, Scanned,
-    StatsReport, StatusReport, StoredKeys, VoterReport,
+    Diagnostic, Error, ErrorCode, Inspection, LeaderReport, LeaderView, MemberViewReport, MembersReport, MetricsView,
+    NoLeaderReason, NodeCounters, NodeReport, NodeState, OperationCounts, Placement, ReplicaCopy, RequestOptions,
+    RingReport, Scanned, StatsReport, StatusReport, StoredKeys, VoterReport,
 };
 
 use super::messages::{MembersPage, StatusPage};
@@ -44,7 +44,8 @@ impl Inspection for LiveClient {
 
     fn replica_copies(&mut self, _key: &[u8]) -> Result<Vec<ReplicaCopy>, Error> {
         let instead = "use where KEY to list a key's replicas, or show NODE to list a node's keys";
-        Err(Error::Unsupported { what: "show KEY", on: "live nodes", instead })
+        let refusal = Diagnostic::new(ErrorCode::Unsupported, "show KEY is not available on live nodes");
+        Err(Error::Relayed(refusal.hint(instead)))
     }
 
     fn keys_on(&mut self, node: &str) -> Result<Vec<Vec<u8>>, Error> {

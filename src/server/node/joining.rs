@@ -72,8 +72,7 @@ pub fn find_identity(
 /// Creates the directory of a member that has lost its own. Returns false if the cluster has no member of its name.
 fn reclaim_identity(settings: &NodeSettings, contact: &str, address: &str) -> Result<bool, NodeError> {
     let no_contact = |why: String| NodeError::NoContact { address: contact.to_owned(), why };
-    let answer = Rpc::new(RpcRequest::Identify { label: settings.label() }).send(contact, None);
-    let member: Option<JoinResponse> = answer.map_err(|error| no_contact(error.to_string()))?;
+    let member = find_member(contact, &settings.label()).map_err(|error| no_contact(error.to_string()))?;
     let Some(member) = member else { return Ok(false) };
 
     let mut addresses = AddressBook::default();
@@ -83,6 +82,11 @@ fn reclaim_identity(settings: &NodeSettings, contact: &str, address: &str) -> Re
     addresses.merge(&[own]);
     NodeDir::open(settings, Some(&member))?.become_lost_member(&addresses)?;
     Ok(true)
+}
+
+/// Asks `contact` for the member with exactly this name.
+fn find_member(contact: &str, label: &str) -> Result<Option<JoinResponse>, RpcError> {
+    Rpc::new(RpcRequest::Identify { label: label.to_owned() }).send(contact, None)
 }
 
 /// Asks the `contacts` of a returning node for the present addresses, and checks that no other process is this node.
@@ -196,8 +200,10 @@ fn join(
                     let refusal = refusal.unchanged_if(false);
                     // Only a new directory can become that of a member, and only under the member's exact name.
                     let can_rebuild = dir.is_none() && settings.data_dir.is_some();
-                    let own_name_taken = Error::NodeExists { label: label.clone() }.diagnostic();
-                    if can_rebuild && refusal == own_name_taken {
+                    if can_rebuild
+                        && refusal.code == Some(ErrorCode::NodeExists)
+                        && matches!(find_member(&address, &label), Ok(Some(_)))
+                    {
                         return Err(NodeError::NameTaken { label, address });
                     }
 

@@ -209,10 +209,7 @@ pub trait FaultInjection {
     fn heal_faults(&mut self, scope: HealScope) -> HealReport;
 }
 
-/// Returns E147 for something that a backend does not offer.
+/// Returns E147 for a capability that a backend lacks. A session rewords the error, because it knows the command.
 pub fn unsupported(what: &'static str) -> Error {
-    Error::Unsupported { what, on: UNNAMED_BACKEND, instead: "run kvsim in your shell for a simulated cluster" }
+    Error::Unsupported { what, on: "this cluster", instead: "run kvsim in your shell for a simulated cluster" }
 }
-
-/// The backend in a refusal by [`unsupported`]. A session rewords such a refusal, because it knows the command.
-pub const UNNAMED_BACKEND: &str = "this cluster";
