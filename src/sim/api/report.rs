@@ -8,6 +8,7 @@ mod clients;
 mod faults;
 pub mod fields;
 mod in_flight;
+mod membership;
 mod metrics;
 mod node_state;
 mod servers;
@@ -17,6 +18,7 @@ pub use clients::*;
 pub use faults::*;
 pub use in_flight::*;
 pub use kvsim_core::protocol::envelope::MessageKind;
+pub use membership::*;
 pub use metrics::*;
 pub use node_state::{NodeState, stage_name};
 pub use servers::*;
@@ -29,7 +31,7 @@ use kvsim_core::ring::topology::Stage;
 use kvsim_core::types::{Duration, Epoch, Found, Key, Time, Value, Version, Violation, named_enum, serde_by_name};
 use serde::{Deserialize, Serialize};
 
-use crate::api::{Absence, Error, MemberState};
+use crate::api::{Absence, Error};
 
 /// The result of opening a cluster.
 #[derive(Clone, Debug, Default)]
@@ -680,94 +682,6 @@ pub struct CheckReport {
     pub violations: Vec<Violation>,
     /// Limits of the check, such as nodes that are down or writes in flight.
     pub notes: Vec<String>,
-}
-
-/// The state of leader election.
-#[derive(Clone, Debug, Serialize)]
-pub struct LeaderReport {
-    /// The leader, if there is one.
-    pub leader: Option<String>,
-    /// The leader's term. Without a leader, the newest term that any node knows.
-    pub term: u64,
-    /// The epoch in force.
-    pub epoch: Epoch,
-    /// True if the leader accepts ring changes: a majority has accepted its newest topology.
-    #[serde(rename = "ready")]
-    pub is_ready: bool,
-    /// The voters, sorted by node id.
-    pub voters: Vec<VoterReport>,
-    /// The nodes that know the leader, including itself.
-    pub known_to: Vec<String>,
-    /// The responsive nodes that believe in another leader, or in none.
-    #[serde(skip)]
-    pub others: Vec<LeaderView>,
-    /// The reason why there is no leader.
-    #[serde(flatten)]
-    pub absence: Option<NoLeaderReason>,
-    /// The members that do not vote until they are restored, because they have lost synced records.
-    #[serde(rename = "forgetful", skip_serializing_if = "Vec::is_empty")]
-    pub lost_votes: Vec<String>,
-}
-
-/// A node that votes.
-#[derive(Clone, Debug, Serialize)]
-pub struct VoterReport {
-    /// The label of the node.
-    pub id: String,
-    /// Its state.
-    pub state: NodeState,
-}
-
-/// One node's belief about the leader.
-#[derive(Clone, Debug)]
-pub struct LeaderView {
-    /// The node that holds the belief.
-    pub node: String,
-    /// The leader, if the node knows one.
-    pub leader: Option<String>,
-    /// The newest term it knows.
-    pub term: u64,
-}
-
-/// The reason why a cluster has no leader.
-#[derive(Clone, Debug, Serialize)]
-pub struct NoLeaderReason {
-    /// The cause, such as voters that are down.
-    pub why: String,
-    /// The steps that would bring a leader back.
-    #[serde(skip)]
-    pub remedy: String,
-}
-
-/// The membership as the nodes know it from gossip.
-#[derive(Clone, Debug)]
-pub struct MembersReport {
-    /// One row per member and observer, sorted by member.
-    pub members: Vec<MemberViewReport>,
-    /// The leader that each observer believes in.
-    pub leaders: Vec<LeaderView>,
-    /// The only node that was asked; `None` if all were asked.
-    pub seen_by: Option<String>,
-    /// Sentences that name the nodes which could not be asked, or which are up and do not serve.
-    pub notes: Vec<String>,
-}
-
-/// One node's belief about one member.
-#[derive(Clone, PartialEq, Debug, Serialize)]
-pub struct MemberViewReport {
-    /// The member's label.
-    pub id: String,
-    /// The state that the observer believes it to be in.
-    pub state: MemberState,
-    /// The suspicion level of the failure detector. At 8 the member is suspected. It is 0 for the observer itself.
-    #[serde(serialize_with = "fields::one_decimal")]
-    pub phi: f64,
-    /// The member's incarnation; 0 if the observer has not heard from it yet.
-    pub incarnation: u64,
-    /// The epoch that the member last reported.
-    pub epoch: Epoch,
-    /// The observer's label.
-    pub as_seen_by: String,
 }
 
 /// The metrics that a backend can give.
