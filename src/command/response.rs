@@ -14,16 +14,24 @@ use super::grammar::HelpSubject;
 
 /// The response of one command. Each variant names the command; `now` is always virtual time.
 /// With `verbose`, the text has hashes, versions and epochs too.
-#[derive(Debug)]
+///
+/// The serialized fields are the JSON that users see, so their names and order must not change. A skipped variant has
+/// computed fields, and needs an arm in [`json`](super::render::json).
+#[derive(Debug, Serialize)]
+#[serde(untagged)]
 pub enum Response {
     /// `addnode`, `removenode`, `restart`, `repair` and `clear --data`
+    #[serde(skip)]
     Admin(AdminResult),
     /// `plan`
+    #[serde(skip)]
     Planned(RingPlan),
     /// `compare`, `balance` and the other queries
+    #[serde(skip)]
     Findings(Box<super::findings::Findings>),
     /// `explain` of the `operation` put, get, incr or commit. `put` is the value of a put. For a commit, `key` is the name
     /// of the transaction.
+    #[serde(skip)]
     Explained {
         operation: OperationKind,
         key: Vec<u8>,
@@ -34,119 +42,231 @@ pub enum Response {
     /// `begin`, `switch`, `commit`, `abort`, or a command on keys in a transaction
     Transaction(TransactionResponse),
     /// A command on the servers of a real store
+    #[serde(skip)]
     Store(StoreResponse),
     /// `put`
+    #[serde(skip)]
     Put(PutResponse),
     /// `get`. With `quiet` only the value is printed.
+    #[serde(skip)]
     Get { read: ReadReport, quiet: bool },
     /// `del`
+    #[serde(skip)]
     Deleted(WriteReport),
     /// `exists`
+    #[serde(skip)]
     Exists(ReadReport),
     /// One request of a command on many keys, in the middle of which `goto` has stopped
+    #[serde(skip)]
     Part { operation: OperationKind, key: Key, response: Box<Response> },
     /// `mput`
+    #[serde(skip)]
     PutMany(Vec<KeyResult<PutResponse>>),
     /// `mget`
+    #[serde(skip)]
     GetMany(Vec<KeyResult<ReadReport>>),
     /// `fill`, with the total duration of its puts, and the text in front of its keys
-    Filled { keys: u64, took: Duration, prefix: String },
+    Filled {
+        keys: u64,
+        #[serde(rename = "virtual_us")]
+        took: Duration,
+        #[serde(skip)]
+        prefix: String,
+    },
     /// `load`, while it runs and at its end
     Loaded(LoadReport),
     /// `where`
-    Where { key: Vec<u8>, placement: Placement, verbose: bool },
+    Where {
+        #[serde(flatten, serialize_with = "fields::key")]
+        key: Vec<u8>,
+        #[serde(flatten)]
+        placement: Placement,
+        #[serde(skip)]
+        verbose: bool,
+    },
     /// `keys`, in byte order. The notes name the nodes that were not asked.
+    #[serde(skip)]
     Keys { keys: Vec<Vec<u8>>, notes: Vec<String> },
     /// `count`. The notes name the nodes that were not asked.
-    Count { keys: u64, notes: Vec<String> },
+    Count {
+        #[serde(rename = "count")]
+        keys: u64,
+        #[serde(skip)]
+        notes: Vec<String>,
+    },
     /// `clear`
     ClearScreen,
     /// `nodes`, with the ring change in progress
+    #[serde(skip)]
     Nodes { nodes: Vec<StatusReport>, change: Option<ChangeUnderWay> },
     /// `show`
     Show(StatsReport),
     /// `show NODE`: the keys whose primary it is, and its other keys, each in byte order
+    #[serde(skip)]
     NodeKeys { node: String, primaries: Vec<Vec<u8>>, others: Vec<Vec<u8>> },
     /// `show KEY`, with the replicas in preference order
-    KeyCopies { key: Vec<u8>, copies: Vec<ReplicaCopy>, verbose: bool },
+    KeyCopies {
+        #[serde(flatten, serialize_with = "fields::key")]
+        key: Vec<u8>,
+        copies: Vec<ReplicaCopy>,
+        #[serde(skip)]
+        verbose: bool,
+    },
     /// `stats`
     Stats(StatsReport),
     /// `log`
+    #[serde(skip)]
     Log(Box<LogReport>),
     /// `cache`
+    #[serde(skip)]
     Cache(CacheReport),
     /// `members`
     Members(MembersReport),
     /// `leader`
     Leader(LeaderReport),
     /// `ring`, drawn around `key`. With `tokens` every token is listed instead.
-    Ring { ring: RingReport, key: Option<Key>, tokens: bool, verbose: bool },
+    Ring {
+        #[serde(flatten)]
+        ring: RingReport,
+        #[serde(skip)]
+        key: Option<Key>,
+        #[serde(skip)]
+        tokens: bool,
+        #[serde(skip)]
+        verbose: bool,
+    },
     /// `metrics`
     Metrics(MetricsReport),
     /// `metrics` on live nodes
+    #[serde(skip)]
     NodeCounters(Vec<NodeCounters>),
     /// `kill`, with the requests in flight that the node was coordinating
-    Killed { node: String, orphans: Vec<InFlightReport>, now: Time },
+    Killed {
+        node: String,
+        #[serde(rename = "virtual_us")]
+        now: Time,
+        #[serde(rename = "in_flight", skip_serializing_if = "Vec::is_empty")]
+        orphans: Vec<InFlightReport>,
+    },
     /// `kill --power-loss`
+    #[serde(skip)]
     PowerLost { report: PowerLossReport, orphans: Vec<InFlightReport>, now: Time },
     /// `partition`, `drop`, `slow`, `pause`, `resume` and the other fault commands
+    #[serde(skip)]
     Faulted(FaultReport),
     /// `heal`
     Healed(HealReport),
     /// `advance`
-    Advanced { now: Time, in_flight: Vec<InFlightReport>, change: Option<ChangeUnderWay> },
+    Advanced {
+        #[serde(rename = "virtual_us")]
+        now: Time,
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        in_flight: Vec<InFlightReport>,
+        #[serde(rename = "ring_change", skip_serializing_if = "Option::is_none")]
+        change: Option<ChangeUnderWay>,
+    },
     /// `step`
-    Stepped { events: Vec<EventReport>, now: Time, in_flight: Vec<InFlightReport> },
+    Stepped {
+        events: Vec<EventReport>,
+        #[serde(rename = "virtual_us")]
+        now: Time,
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        in_flight: Vec<InFlightReport>,
+    },
     /// `back`, `redo`, or `goto` into the past, with the undone or redone commands as they were typed
     Travelled {
+        #[serde(skip)]
         direction: Direction,
+        #[serde(skip)]
         commands: Vec<String>,
+        #[serde(rename = "virtual_us")]
         now: Time,
+        #[serde(skip_serializing_if = "Vec::is_empty")]
         in_flight: Vec<InFlightReport>,
+        #[serde(rename = "ring_change", skip_serializing_if = "Option::is_none")]
         change: Option<ChangeUnderWay>,
+        #[serde(skip)]
         notes: Vec<String>,
     },
     /// `reset`, with the nodes of the new cluster
     Reset { nodes: Vec<String> },
     /// `clients`, when they start. In real time, `until` counts from now.
+    #[serde(skip)]
     ClientsStarted { options: ClientsOptions, until: Time },
     /// `clients`, when they have ended
+    #[serde(skip)]
     ClientsEnded(Box<ClientsReport>),
     /// `config`, and `config NAME`
+    #[serde(skip)]
     Settings(Vec<Setting>),
     /// `config NAME VALUE`
+    #[serde(skip)]
     Configured(SettingChange),
     /// `config vnodes N`, with the largest share of the ring that a node had before, and has now
+    #[serde(skip)]
     Replayed { change: SettingChange, commands: usize, largest_share: [f64; 2] },
     /// `clock`
-    Clock { now: Time, event_hash: u64 },
+    Clock {
+        #[serde(rename = "virtual_us")]
+        now: Time,
+        #[serde(serialize_with = "fields::hex")]
+        event_hash: u64,
+    },
     /// `events`
+    #[serde(skip)]
     Events(Vec<EventReport>),
     /// `consistency`. `set` is true if the command changed a level.
+    #[serde(skip)]
     Consistency { levels: Levels, set: bool, notes: Vec<String> },
     /// `check`. With `lists` every invariant is listed.
+    #[serde(skip)]
     Checked { report: CheckReport, lists: bool },
     /// `kvsim check FILE`, and `check` on a history that `is_own`: kvsim has recorded it
+    #[serde(skip)]
     Judged { verdict: Box<Verdict>, is_own: bool, notes: Vec<String> },
     /// `timing`
     Timing { on: bool },
     /// `history`: numbered lines, oldest first. Empty without a terminal.
+    #[serde(skip)]
     History(Vec<(usize, String)>),
     /// `dump`. The notes name the nodes that were not asked. With `-` as its file, the `lines` are for standard output.
-    Dumped { size: DumpSize, lines: Option<Vec<u8>>, notes: Vec<String> },
+    Dumped {
+        #[serde(flatten)]
+        size: DumpSize,
+        #[serde(skip)]
+        lines: Option<Vec<u8>>,
+        #[serde(skip)]
+        notes: Vec<String>,
+    },
     /// `demo` and `lesson`: lines to show as they are
+    #[serde(skip)]
     Demonstrated(Vec<String>),
     /// `save`. The path is escaped, `what` says how to use the file, and the notes say why a replay may differ.
-    Saved { path: String, bytes: u64, what: String, notes: Vec<String> },
+    Saved {
+        path: String,
+        bytes: u64,
+        #[serde(skip)]
+        what: String,
+        #[serde(skip)]
+        notes: Vec<String>,
+    },
     /// `kvsim lesson --answer`, with the first `unsolved` exercise and its `missing` goals
-    Marked { solved: usize, exercises: usize, unsolved: Option<String>, missing: Vec<String> },
+    Marked {
+        solved: usize,
+        exercises: usize,
+        #[serde(skip)]
+        unsolved: Option<String>,
+        missing: Vec<String>,
+    },
     /// `benchmark`. It prints its wall-clock results itself.
     Benchmarked { ops: Option<u64> },
     /// `help`
+    #[serde(skip)]
     Help(HelpSubject),
     /// `exit`: the session ends.
     Exit,
     /// Any response from nodes that run in real time. Its durations are wall-clock time.
+    #[serde(skip)]
     Live(Box<Response>),
 }
 

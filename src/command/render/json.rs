@@ -10,14 +10,12 @@ mod storage;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use kvsim_core::protocol::hints::HintOutcome;
 use kvsim_core::types::{Level, Levels, Time, Version};
 use kvsim_sim::api::fields::{Hex, NamedBytes};
 use kvsim_sim::api::{
-    AdminResult, CheckReport, ClientsOptions, ClientsReport, Diagnostic, DiskFault, Explanation, Fault, FaultReport,
-    InFlightReport, MessageEnd, MetricsReport, NodeReport, OpReport, OperationKind, PlannedTraffic, ReadReport,
-    RepairReport, RingChangeReport, RingPlan, Setting, SettingChange, StatusReport, TracedMessage, TracedPhase,
-    WriteReport, Ycsb,
+    AdminResult, CheckReport, ClientsOptions, ClientsReport, Diagnostic, Explanation, Fault, FaultReport, MessageEnd,
+    MetricsReport, NodeState, OpReport, OperationKind, PlannedTraffic, ReadReport, RepairReport, RingChangeReport,
+    RingPlan, Setting, SettingChange, StatsReport, StatusReport, TracedMessage, TracedPhase, WriteReport, Ycsb,
 };
 use kvsim_sim::history::{Action, Omissions, Outage, Proof, RecordedOp, Verdict};
 use serde::Serialize;
@@ -29,9 +27,20 @@ use crate::command::escape;
 use crate::command::grammar::{HelpSubject, SPECS, Spec};
 use crate::command::response::{KeyResult, LoadReport, Response, StoreResponse};
 
+/// One line of output, with the `fields` of a response or an error.
+#[derive(Serialize)]
+struct Line<'a, T> {
+    command: Option<&'a str>,
+    ok: bool,
+    #[serde(flatten)]
+    fields: T,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    line: Option<u64>,
+}
+
 /// Returns the line for a command's response.
 pub fn render(command: &str, response: &Response) -> Vec<u8> {
-    line(&merge([json!({ "command": command, "ok": response.ok() }), fields(response, TimeBase::Virtual)]))
+    line(&Line { command: Some(command), ok: response.ok(), fields: fields(response, TimeBase::Virtual), line: None })
 }
 
 /// Returns the line for a command's error. See [`failure`] for the arguments.
@@ -43,13 +52,19 @@ pub(crate) fn error(command: Option<&str>, error: &CommandError, line: Option<u6
 ///
 /// `command` is `None` if there was no command, or its line could not be split into words. Scripts give `line_number`.
 pub(crate) fn failure(command: Option<&str>, error: &Diagnostic, line_number: Option<u64>) -> Vec<u8> {
-    line(&merge([json!({ "command": command, "ok": false }), json!(error), optional("line", line_number)]))
+    line(&Line { command, ok: false, fields: error, line: line_number })
 }
 
 /// Serializes `value` as one line that is safe for terminals, with its line end.
 pub fn line(value: &impl Serialize) -> Vec<u8> {
     // Serializing to memory fails only for a map whose keys are not text.
     (escape::json(&serde_json::to_string(value).unwrap_or_default()) + "\n").into_bytes()
+}
+
+/// Returns the JSON of `value`'s `Serialize` implementation.
+#[expect(clippy::expect_used, reason = "only a bug can cause it: a skipped variant without an arm in `fields`")]
+fn derived(value: impl Serialize) -> Value {
+    serde_json::to_value(value).expect("a serializable value")
 }
 
 /// Returns one object with the fields of all `objects`, in order. A null adds nothing.
@@ -60,12 +75,12 @@ pub(crate) fn merge(objects: impl IntoIterator<Item = Value>) -> Value {
 
 /// Returns an object with the field `name`, or with `name_base64` if `bytes` are not UTF-8.
 pub(crate) fn bytes(name: &str, bytes: &[u8]) -> Value {
-    json!(NamedBytes(name, Some(bytes)))
+    derived(NamedBytes(name, Some(bytes)))
 }
 
 /// Returns an object with the field `name`, or null if `value` is `None` or an empty list.
 fn optional(name: &str, value: impl Serialize) -> Value {
-    let value = json!(value);
+    let value = derived(value);
     if value.is_null() || value.as_array().is_some_and(Vec::is_empty) { Value::Null } else { json!({ name: value }) }
 }
 
@@ -74,7 +89,6 @@ fn list<T>(items: &[T], to_json: impl FnMut(&T) -> Value) -> Value {
 }
 
 /// Returns the fields that follow `command` and `ok`.
-#[expect(clippy::too_many_lines, reason = "one arm for each variant")]
 fn fields(response: &Response, base: TimeBase) -> Value {
     match response {
         Response::Live(response) => fields(response, TimeBase::Wall),
@@ -83,7 +97,7 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         Response::Planned(plan) => ring_plan(plan),
         Response::Admin(AdminResult::Repaired(report)) => repair(report, base),
         Response::Explained { operation, key, put, explanation, .. } => explained(*operation, key, put, explanation),
-        Response::Transaction(response) => timed(json!(response), base),
+        Response::Transaction(_) | Response::Filled { .. } => timed(derived(response), base),
         Response::Put(put) => write(&put.report, Some(&put.value), base),
         Response::Get { read, .. } => get(read, base),
         Response::Deleted(report) => merge([write(report, None, base), json!({ "existed": report.existed })]),
@@ -92,81 +106,55 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         Response::PutMany(results) => key_results(results, |put| write(&put.report, Some(&put.value), base)),
         Response::GetMany(results) => key_results(results, |read| get(read, base)),
         Response::Loaded(load) => loaded(load, base),
-        Response::Filled { keys, took, .. } => json!({ "keys": keys, base.field(): took }),
         Response::NodeKeys { node, primaries, others } => {
             merge([json!({ "node": node }), key_lists("primaries", primaries), key_lists("others", others)])
         }
-        Response::KeyCopies { key, copies, .. } => merge([bytes("key", key), json!({ "copies": copies })]),
-        Response::Where { key, placement, .. } => merge([bytes("key", key), json!(placement)]),
         Response::Admin(AdminResult::ServerChanged(report)) => findings::json(&super::store::changed(report)),
         Response::Admin(AdminResult::ServerStarted { node, answers }) => {
             findings::json(&super::store::started(node, *answers))
         }
         Response::Store(response) => store(response),
         Response::Keys { keys, .. } => key_lists("keys", keys),
-        Response::Count { keys, .. } => json!({ "count": keys }),
-        Response::ClearScreen | Response::Exit => Value::Null,
         Response::Admin(AdminResult::Cleared(keys)) => json!({ "cleared": keys }),
         Response::Nodes { nodes, change } => {
             merge([optional("ring_change", change), json!({ "nodes": list(nodes, node_state) })])
         }
-        Response::Show(stats) | Response::Stats(stats) => json!({
-            "keys": stats.keys, "copies": stats.copies, "nodes": list(&stats.nodes, node_figures),
-            "cv": stats.cv, "max_over_mean": stats.max_over_mean, "operations": stats.operations,
-        }),
+        Response::Show(stats) | Response::Stats(stats) => cluster_stats(stats),
         Response::Log(report) => storage::log(report),
         Response::Cache(report) => storage::cache(report),
-        Response::Members(report) => json!({ "members": report.members }),
-        Response::Leader(report) => json!(report),
-        Response::Ring { ring, tokens: false, .. } => json!(ring),
-        Response::Ring { ring, tokens: true, .. } => merge([json!(ring), json!({ "tokens": ring.tokens })]),
+        Response::Ring { ring, tokens: true, .. } => merge([derived(ring), json!({ "tokens": ring.tokens })]),
         Response::Metrics(report) => metrics(report),
         Response::NodeCounters(nodes) => json!({ "nodes": nodes }),
-        Response::Killed { node, orphans, now } => {
-            merge([json!({ "node": node }), virtual_time(*now, base), optional("in_flight", orphans)])
-        }
+        Response::Killed { node, .. } if base == TimeBase::Wall => json!({ "node": node }),
         Response::PowerLost { report, orphans, now } => {
             let loss = json!({
                 "node": report.node, "power_loss": true, "unsynced_bytes": report.unsynced_bytes, "virtual_us": now,
             });
             merge([loss, optional("in_flight", orphans)])
         }
-        Response::Admin(AdminResult::Restarted(report)) => json!(report),
+        Response::Admin(AdminResult::Restarted(report)) => derived(report),
         Response::Faulted(report) => merge([fault(report), virtual_time(report.now, base)]),
-        Response::Healed(report) => json!(report),
-        Response::Advanced { now, change, in_flight } => {
-            merge([moment(*now, in_flight), optional("ring_change", change)])
+        Response::Travelled { direction, commands, .. } => {
+            merge([json!({ direction.name(): commands }), derived(response)])
         }
-        Response::Stepped { events, now, in_flight } => merge([json!({ "events": events }), moment(*now, in_flight)]),
-        Response::Travelled { direction, commands, now, in_flight, change, .. } => {
-            merge([json!({ direction.name(): commands }), moment(*now, in_flight), optional("ring_change", change)])
-        }
-        Response::Reset { nodes } => json!({ "nodes": nodes }),
         Response::ClientsStarted { options, until } => clients_started(options, *until),
         Response::ClientsEnded(report) => clients_ended(report, base),
-        Response::Settings(settings) => settings.iter().copied().map(setting).collect(),
+        Response::Settings(settings) => merge(settings.iter().map(derived)),
         Response::Configured(change) => setting_change(change),
         Response::Replayed { change, commands, largest_share: [_, share] } => {
             merge([setting_change(change), json!({ "commands": commands, "largest_share": share })])
         }
-        Response::Clock { now, event_hash } => json!({ "virtual_us": now, "event_hash": Hex(*event_hash) }),
         Response::Events(events) => json!({ "events": events }),
         Response::Consistency { levels: Levels { read, write }, .. } => {
             json!({ "level": (read == write).then_some(read.name()), "read": read.name(), "write": write.name() })
         }
         Response::Checked { report, .. } => check(report),
         Response::Judged { verdict: judged, .. } => verdict(judged),
-        Response::Timing { on } => json!({ "on": on }),
-        Response::History(lines) => json!({ "lines": list(lines, |(_, line)| json!(line)) }),
+        Response::History(lines) => json!({ "lines": list(lines, |(_, line)| derived(line)) }),
         Response::Findings(findings) => findings::json(findings),
-        Response::Saved { path, bytes, .. } => json!({ "path": path, "bytes": bytes }),
-        Response::Marked { solved, exercises, missing, .. } => {
-            json!({ "solved": solved, "exercises": exercises, "missing": missing })
-        }
         Response::Demonstrated(lines) => json!({ "lines": lines }),
-        Response::Benchmarked { ops } => json!({ "ops": ops }),
-        Response::Dumped { size, .. } => json!(size),
         Response::Help(subject) => help(*subject),
+        _ => derived(response),
     }
 }
 
@@ -204,7 +192,7 @@ fn get(report: &ReadReport, base: TimeBase) -> Value {
 }
 
 fn value_or_null(value: Option<&[u8]>) -> Value {
-    json!(NamedBytes("value", value))
+    derived(NamedBytes("value", value))
 }
 
 /// Describes the verdict on a history. Bytes that are not UTF-8 are shown as replacement characters.
@@ -239,14 +227,14 @@ fn history_operation(RecordedOp { line, client, outcome, action, .. }: &Recorded
 }
 
 fn text_or_null(text: &Option<kvsim_core::types::Value>) -> Value {
-    json!(text.as_deref().map(String::from_utf8_lossy))
+    derived(text.as_deref().map(String::from_utf8_lossy))
 }
 
 /// Lists the keys of `mput` or `mget`. Each has its own `ok`, and its error if it failed.
 fn key_results<T>(results: &[KeyResult<T>], to_json: impl Fn(&T) -> Value) -> Value {
     let results = list(results, |KeyResult { key, result }| match result {
         Ok(report) => merge([json!({ "ok": true }), to_json(report)]),
-        Err(error) => merge([json!({ "ok": false }), bytes("key", key), json!(error.diagnostic())]),
+        Err(error) => merge([json!({ "ok": false }), bytes("key", key), derived(error.diagnostic())]),
     });
     Value::from_iter([("results", results)])
 }
@@ -262,7 +250,7 @@ fn key_lists(name: &str, keys: &[Vec<u8>]) -> Value {
 fn explained(operation: OperationKind, key: &[u8], put: &Option<Vec<u8>>, trace: &Explanation) -> Value {
     let subject = match operation {
         OperationKind::Transaction => merge([bytes("transaction", key), json!({ "operation": operation })]),
-        _ => merge([bytes("key", key), json!({ "operation": operation }), json!(trace.placement)]),
+        _ => merge([bytes("key", key), json!({ "operation": operation }), derived(&trace.placement)]),
     };
     let phase = |TracedPhase { phase, started, round_trips }: &TracedPhase| {
         let started = started.since(trace.started);
@@ -284,7 +272,7 @@ fn explained(operation: OperationKind, key: &[u8], put: &Option<Vec<u8>>, trace:
             merge([value_or_null(value.as_deref()), quorum])
         }
         Ok(OpReport::Committed(_)) => Value::Null,
-        Err(error) => json!(error.diagnostic()),
+        Err(error) => derived(error.diagnostic()),
     };
 
     let took = json!({ "virtual_us": trace.took });
@@ -326,7 +314,7 @@ fn removal(report: &RingChangeReport, base: TimeBase) -> Value {
 
 fn loaded(load: &LoadReport, base: TimeBase) -> Value {
     merge([
-        timed(json!(load), base),
+        timed(derived(load), base),
         json!({ "done": true }),
         optional("kept_returns", (load.kept_returns > 0).then_some(load.kept_returns)),
     ])
@@ -335,7 +323,7 @@ fn loaded(load: &LoadReport, base: TimeBase) -> Value {
 fn ring_plan(plan: &RingPlan) -> Value {
     let balance = |(cv, max_over_mean): (f64, f64)| json!({ "cv": cv, "max_over_mean": max_over_mean });
     // If nothing would move, there is no such node.
-    let traffic = |node: Option<PlannedTraffic>| merge([json!(node)]);
+    let traffic = |node: Option<PlannedTraffic>| merge([derived(node)]);
     let effects = json!({
         "members": plan.members, "bytes": plan.bytes(),
         "busiest_sender": traffic(plan.busiest_sender()), "busiest_receiver": traffic(plan.busiest_receiver()),
@@ -359,21 +347,22 @@ fn repair(RepairReport { pairs, left_out, compared, took, .. }: &RepairReport, b
 }
 
 fn node_state(StatusReport { node, owns, host_id, .. }: &StatusReport) -> Value {
+    let faults = Vec::from_iter(node.faults.iter().map(Fault::to_string));
     json!({
-        "id": node.id, "state": node.state, "tokens": node.tokens, "faults": node.faults,
+        "id": node.id, "state": node.state, "tokens": node.tokens, "faults": faults,
         "owns": owns, "host_id": Hex(*host_id),
     })
 }
 
 /// A node that is down cannot be asked, so its own figures are null and not 0.
-fn node_figures(node: &NodeReport) -> Value {
-    let mut figures = json!(node);
-    if node.state == kvsim_sim::api::NodeState::Down {
+fn cluster_stats(stats: &StatsReport) -> Value {
+    let mut object = derived(stats);
+    for (index, _) in stats.nodes.iter().enumerate().filter(|(_, node)| node.state == NodeState::Down) {
         for unknown in ["keys", "cache_hits", "cache_misses", "log_bytes"] {
-            figures[unknown] = Value::Null;
+            object["nodes"][index][unknown] = Value::Null;
         }
     }
-    figures
+    object
 }
 
 fn store(response: &StoreResponse) -> Value {
@@ -388,71 +377,33 @@ fn clients_started(options: &ClientsOptions, until: Time) -> Value {
 }
 
 fn clients_ended(report: &ClientsReport, base: TimeBase) -> Value {
-    merge([json!({ "done": true }), load(&report.options), timed(json!(report), base)])
-}
-
-/// Returns the name and the value of a setting's field. Off is null.
-fn setting(setting: Setting) -> (&'static str, Value) {
-    match setting {
-        Setting::CacheEntries(entries) => ("cache_entries", json!(entries)),
-        Setting::Sync(policy) => ("sync", json!(policy.name())),
-        Setting::Capacity(rate) => ("capacity", json!(rate)),
-        Setting::Queue(places) => ("queue", json!(places)),
-        Setting::Shed(age) => ("shed_virtual_us", json!(age)),
-        Setting::Hedge(delay) => ("hedge_virtual_us", json!(delay)),
-        Setting::Timeout(timeout) => ("timeout_virtual_us", json!(timeout)),
-        Setting::Vnodes(vnodes) => ("vnodes", json!(vnodes)),
-    }
+    merge([json!({ "done": true }), load(&report.options), timed(derived(report), base)])
 }
 
 fn setting_change(change: &SettingChange) -> Value {
-    let (_, was) = setting(change.old);
+    let was = derived(change.old).as_object().and_then(|old| old.values().next().cloned());
     let evicted = matches!(change.new, Setting::CacheEntries(_)).then_some(change.evicted);
-    merge([Value::from_iter([setting(change.new), ("was", was)]), optional("evicted", evicted)])
+    merge([derived(change.new), json!({ "was": was }), optional("evicted", evicted)])
 }
 
 fn load(options: &ClientsOptions) -> Value {
-    merge([json!(options.load), optional("workload", options.ycsb.map(Ycsb::name))])
+    merge([derived(options.load), optional("workload", options.ycsb.map(Ycsb::name))])
 }
 
 fn metrics(report: &MetricsReport) -> Value {
-    let MetricsReport { messages, repairs, hints, lost_to_skew, lost_to_conflict, .. } = report;
-    let ended = HintOutcome::ALL.iter().map(|outcome| (outcome.name().replace(' ', "_"), hints.ended(*outcome)));
-    let hints = merge([json!({ "created": hints.created }), ended.collect(), json!({ "pending": hints.pending })]);
-    let traffic = json!({
-        "operations": report.operations, "nodes": report.nodes, "in_flight": report.in_flight,
-        "messages": merge([json!(messages), optional("late_answers", report.late_answers)]),
-        "read_repairs": report.read_repairs,
-    });
-    let data = json!({
-        "hints": hints,
-        "lost_to_skew": lost_to_skew.count, "skewed": lost_to_skew.newest,
-        "lost_to_conflict": lost_to_conflict.count, "conflicts": lost_to_conflict.newest,
-        "cache_hits": report.cache_hits, "cache_misses": report.cache_misses,
-    });
-    merge([traffic, json!(repairs), data, optional("queues", report.queues)])
+    let mut object = derived(report);
+    object["messages"]["late_answers"] = report.late_answers.into();
+    object
 }
 
 fn fault(report: &FaultReport) -> Value {
-    match &report.fault {
-        Fault::Partition { sides, is_one_way } => {
-            json!({ "sides": sides, "one_way": is_one_way, "both": report.bystanders })
-        }
-        Fault::Drop { percent } | Fault::Duplicate { percent } => json!({ "probability": percent / 100.0 }),
-        Fault::Latency(latency) => json!({ "latency": latency.to_string() }),
-        Fault::Slow { node, factor } => json!({ "node": node, "factor": factor }),
-        Fault::Skew { node, us } => json!({ "node": node, "skew_us": us }),
-        Fault::Pause { node } if report.is_on => json!({ "node": node }),
-        Fault::Pause { node } => json!({ "node": node, "waited": report.waited }),
-        Fault::ScheduledKill { node, at, power_loss } => {
-            json!({ "node": node, "at": at.name(), "power_loss": power_loss })
-        }
-        Fault::Disk { node, fault } => json!({ "node": node, "disk": fault.map_or("ok", DiskFault::name) }),
+    let mut object = derived(&report.fault);
+    match report.fault {
+        Fault::Partition { .. } => object["both"] = derived(&report.bystanders),
+        Fault::Pause { .. } if !report.is_on => object["waited"] = report.waited.into(),
+        _ => {}
     }
-}
-
-fn moment(now: Time, in_flight: &[InFlightReport]) -> Value {
-    merge([json!({ "virtual_us": now }), optional("in_flight", in_flight)])
+    object
 }
 
 fn check(report: &CheckReport) -> Value {

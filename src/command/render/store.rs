@@ -3,7 +3,7 @@
 //! The JSON has all the fields of a simulated cluster's response. Metrics that the store does not report are null.
 
 use kvsim_sim::api::{FailoverReport, NodeState, Role, ServerChangeReport, ServerReport, ServersReport};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::command::escape;
 use crate::command::findings::{Figure, FigureTable, Findings};
@@ -16,16 +16,19 @@ pub(super) fn findings(response: &StoreResponse) -> Findings {
         StoreResponse::Stats(report) => stats(report),
         StoreResponse::Where { key, replicas } => {
             let nodes = if replicas.is_empty() { "no node".to_owned() } else { replicas.join(" ") };
-            let fields = with_unknown(("replicas", json!(replicas)), &["hash", "token"]);
+            let fields = with_unknown(("replicas", replicas.clone().into()), &["hash", "token"]);
             line(format!("{} belongs on {nodes}", escape::word(key)), fields)
         }
         StoreResponse::Leader(leader) => {
-            let fields = with_unknown(("leader", json!(leader)), &["term", "epoch", "ready", "voters", "known_to"]);
+            let fields =
+                with_unknown(("leader", leader.clone().into()), &["term", "epoch", "ready", "voters", "known_to"]);
             line(format!("{leader} is the leader"), fields)
         }
-        StoreResponse::Resumed(node) => line(format!("{node} is up"), with_unknown(("node", json!(node)), &["waited"])),
+        StoreResponse::Resumed(node) => {
+            line(format!("{node} is up"), with_unknown(("node", node.clone().into()), &["waited"]))
+        }
         StoreResponse::Waited(duration) => {
-            line(format!("waited {}", timespan(*duration)), vec![("took_us", json!(duration))])
+            line(format!("waited {}", timespan(*duration)), vec![("took_us", duration.as_micros().into())])
         }
         StoreResponse::Settled(report) => settled(report),
     }
@@ -52,12 +55,12 @@ fn stats(ServersReport { size_name, nodes, .. }: &ServersReport) -> Findings {
     };
 
     let told: Vec<u64> = nodes.iter().filter_map(|node| node.keys).collect();
-    let copies = (!told.is_empty()).then(|| told.iter().sum());
+    let copies = (!told.is_empty()).then(|| told.iter().sum::<u64>());
     let headline = match copies {
         Some(copies) => format!("{} on {}", counted(copies, "copy"), plural(told.len(), "node")),
         None => "the number of copies is unknown: no node reported it".to_owned(),
     };
-    let fields = with_unknown(("copies", json!(copies)), &["keys", "cv", "max_over_mean", "operations"]);
+    let fields = with_unknown(("copies", copies.into()), &["keys", "cv", "max_over_mean", "operations"]);
     Findings { fields, ..table(headline, nodes.iter().map(row).collect()) }
 }
 
@@ -76,12 +79,15 @@ fn settled(FailoverReport { heads, has_primaries, took }: &FailoverReport) -> Fi
         [primary] => format!("the primary is {primary}"),
         _ => format!("the primaries are {}", heads.join(" ")),
     };
-    line(format!("{state}, after {}", timespan(*took)), vec![("nodes", json!(heads)), ("took_us", json!(took))])
+    line(
+        format!("{state}, after {}", timespan(*took)),
+        vec![("nodes", heads.clone().into()), ("took_us", took.as_micros().into())],
+    )
 }
 
 pub(super) fn started(node: &str, answers: bool) -> Findings {
     let state = if answers { "is up" } else { "is running, but does not answer yet: it may be waiting for a majority" };
-    line(format!("{node} {state}"), vec![("node", json!(node)), ("records", Value::Null), ("answers", json!(answers))])
+    line(format!("{node} {state}"), vec![("node", node.into()), ("records", Value::Null), ("answers", answers.into())])
 }
 
 pub(super) fn changed(report: &ServerChangeReport) -> Findings {
@@ -109,17 +115,17 @@ pub(super) fn changed(report: &ServerChangeReport) -> Findings {
         "epoch",
         "new_primaries",
     ];
-    let mut fields = with_unknown(("node", json!(node)), &unknown);
+    let mut fields = with_unknown(("node", node.clone().into()), &unknown);
     fields.extend([
-        ("moved_keys", json!(report.changed)),
-        ("minimum", json!(report.minimum)),
-        ("took_us", json!(report.took)),
-        ("keys", json!(keys)),
-        ("on_ring", json!(on_ring)),
-        ("replicas", json!(followers)),
+        ("moved_keys", report.changed.into()),
+        ("minimum", report.minimum.into()),
+        ("took_us", report.took.as_micros().into()),
+        ("keys", keys.into()),
+        ("on_ring", on_ring.into()),
+        ("replicas", followers.clone().into()),
     ]);
     if address.is_none() {
-        fields.extend(with_unknown(("nodes", json!([node])), &["lost_keys", "lost"]));
+        fields.extend(with_unknown(("nodes", vec![node.clone()].into()), &["lost_keys", "lost"]));
     }
     Findings { remarks, ..line(format!("Node {verb}: {node}; {copied}"), fields) }
 }

@@ -636,11 +636,12 @@ pub struct NodeReport {
 }
 
 /// The size and balance of a cluster.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize)]
 pub struct StatsReport {
     /// Distinct keys.
     pub keys: u64,
     /// True if all replicas of some range are down, so that its keys cannot be counted.
+    #[serde(skip)]
     pub is_partial: bool,
     /// Copies on nodes that are up.
     pub copies: u64,
@@ -653,6 +654,7 @@ pub struct StatsReport {
     /// The client operations so far.
     pub operations: OperationCounts,
     /// Sentences about the nodes that are down, and about copies that are missing or in flight.
+    #[serde(skip)]
     pub notes: Vec<String>,
 }
 

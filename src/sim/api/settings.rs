@@ -4,6 +4,9 @@ use kvsim_core::protocol::hints::HintOptions;
 use kvsim_core::protocol::resends::ResendOptions;
 use kvsim_core::storage::wal::SyncPolicy;
 use kvsim_core::types::{DEFAULT_COPIES, DEFAULT_MAX_VALUE, DEFAULT_VNODES, Duration, Level, Levels, named_enum};
+use serde::Serialize;
+
+use super::report::fields;
 
 /// The settings of a live node, or of a client of live nodes. A simulated cluster has the same defaults.
 #[derive(Clone, Debug)]
@@ -48,21 +51,26 @@ impl Default for ClusterSettings {
 }
 
 /// A setting of a simulated cluster that can change during a session, with its value. `None` is off.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Setting {
     /// The number of values in each node's cache.
     CacheEntries(usize),
     /// The policy for syncing logs.
+    #[serde(serialize_with = "fields::sync")]
     Sync(SyncPolicy),
     /// The requests that each node serves per second.
     Capacity(Option<u64>),
     /// The number of requests that can wait at a node that has a capacity.
     Queue(usize),
     /// The age of an operation at which a queue drops its requests.
+    #[serde(rename = "shed_virtual_us")]
     Shed(Option<Duration>),
     /// The time after which a read asks further replicas.
+    #[serde(rename = "hedge_virtual_us")]
     Hedge(Option<Duration>),
     /// The timeout of a request.
+    #[serde(rename = "timeout_virtual_us")]
     Timeout(Duration),
     /// The number of virtual nodes of a node of weight 1. Only a new cluster can have another.
     Vnodes(u16),

@@ -6,7 +6,7 @@ use kvsim_sim::api::{
 };
 use serde_json::{Value, json};
 
-use super::{bytes, list, merge, optional};
+use super::{bytes, derived, list, merge, optional};
 use crate::command::render::storage::{durability, record_words};
 
 pub(super) fn log(report: &LogReport) -> Value {
@@ -14,7 +14,7 @@ pub(super) fn log(report: &LogReport) -> Value {
     let row = |(it, is_obsolete): &(LogRecord, bool)| {
         merge([record(it), json!({ "obsolete": is_obsolete, "state": durability(progress, it.sequence()) })])
     };
-    let lost = |loss: &LogLoss| merge([json!(loss), json!({ "records": list(&loss.records, record) })]);
+    let lost = |loss: &LogLoss| merge([derived(loss), json!({ "records": list(&loss.records, record) })]);
     json!({
         "node": report.node, "down": report.state == NodeState::Down, "sync": report.sync.name(),
         "total": report.records, "segments": size.segments, "log_bytes": size.bytes,

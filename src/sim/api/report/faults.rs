@@ -3,33 +3,38 @@
 use std::fmt;
 
 use kvsim_core::ring::topology::Stage;
-use kvsim_core::types::{Time, named_enum};
+use kvsim_core::types::{Time, named_enum, serde_by_name};
 use serde::{Serialize, Serializer};
 
-use super::LostWrite;
+use super::{LostWrite, fields};
 use crate::api::latency::Latency;
 
-/// An injected fault. It is displayed and serialized as the command that turns it on.
-#[derive(Clone, PartialEq, Debug)]
+/// An injected fault. It is displayed as the command that turns it on.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+#[serde(untagged)]
 pub enum Fault {
     /// No message gets from one side to another.
     Partition {
         /// The nodes of each side. A node on no side can talk to all.
         sides: Vec<Vec<String>>,
         /// True if only messages from the first side to the second are lost.
+        #[serde(rename = "one_way")]
         is_one_way: bool,
     },
     /// Messages are lost.
     Drop {
         /// The share of messages, from 0 to 100.
+        #[serde(rename = "probability", serialize_with = "fields::probability")]
         percent: f64,
     },
     /// Messages arrive twice.
     Duplicate {
         /// The share of messages, from 0 to 100.
+        #[serde(rename = "probability", serialize_with = "fields::probability")]
         percent: f64,
     },
     /// Messages have this latency instead of the configured one.
+    #[serde(serialize_with = "fields::latency")]
     Latency(Latency),
     /// A node's network and disk are slower.
     Slow {
@@ -43,6 +48,7 @@ pub enum Fault {
         /// The node.
         node: String,
         /// The clock's offset in microseconds: positive if it is ahead.
+        #[serde(rename = "skew_us")]
         us: i64,
     },
     /// A node's process is paused.
@@ -64,6 +70,7 @@ pub enum Fault {
         /// The node.
         node: String,
         /// The fault; `None` if it has just ended.
+        #[serde(rename = "disk", serialize_with = "disk_state")]
         fault: Option<DiskFault>,
     },
 }
@@ -84,6 +91,8 @@ named_enum! {
         Settled = "settled",
     }
 }
+
+serde_by_name!(KillStage);
 
 named_enum! {
     /// A fault of a running node's disk.
@@ -147,6 +156,7 @@ pub struct FaultReport {
 #[derive(Clone, Debug, Serialize)]
 pub struct HealReport {
     /// The faults that it ended.
+    #[serde(serialize_with = "fields::texts")]
     pub ended: Vec<Fault>,
     /// Acknowledged writes that were lost because both sides of a partition wrote the same key.
     pub lost: Vec<LostWrite>,
@@ -212,10 +222,8 @@ impl fmt::Display for Fault {
     }
 }
 
-impl Serialize for Fault {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
-    }
+fn disk_state<S: Serializer>(fault: &Option<DiskFault>, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(fault.map_or("ok", DiskFault::name))
 }
 
 impl KillStage {

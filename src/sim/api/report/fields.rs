@@ -5,7 +5,9 @@ use std::fmt::Display;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use kvsim_core::protocol::hints::{HintCounts, HintOutcome};
 use kvsim_core::ring::topology::Stage;
+use kvsim_core::storage::wal::SyncPolicy;
 use serde::{Serialize, Serializer};
 
 use super::node_state::stage_name;
@@ -49,7 +51,7 @@ pub(crate) fn intent<S: Serializer>(
     value(intent.as_ref().unwrap_or(&None), serializer)
 }
 
-pub(crate) fn hex<S: Serializer>(hash: &u64, serializer: S) -> Result<S::Ok, S::Error> {
+pub fn hex<S: Serializer>(hash: &u64, serializer: S) -> Result<S::Ok, S::Error> {
     Hex(*hash).serialize(serializer)
 }
 
@@ -59,6 +61,29 @@ pub(crate) fn text<S: Serializer>(shown: &impl Display, serializer: S) -> Result
 
 pub(crate) fn text_or_null<S: Serializer>(shown: &Option<impl Display>, serializer: S) -> Result<S::Ok, S::Error> {
     shown.as_ref().map(ToString::to_string).serialize(serializer)
+}
+
+pub(crate) fn texts<S: Serializer>(shown: &[impl Display], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(shown.iter().map(ToString::to_string))
+}
+
+pub(crate) fn latency<S: Serializer>(latency: &impl Display, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_map([("latency", latency.to_string())])
+}
+
+pub(crate) fn probability<S: Serializer>(percent: &f64, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_f64(percent / 100.0)
+}
+
+pub(crate) fn sync<S: Serializer>(policy: &SyncPolicy, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(policy.name())
+}
+
+pub(crate) fn hints<S: Serializer>(hints: &HintCounts, serializer: S) -> Result<S::Ok, S::Error> {
+    let mut counts = vec![("created".to_owned(), hints.created)];
+    counts.extend(HintOutcome::ALL.map(|outcome| (outcome.name().replace(' ', "_"), hints.ended(outcome))));
+    counts.push(("pending".to_owned(), hints.pending));
+    serializer.collect_map(counts)
 }
 
 pub fn stage<S: Serializer>(stage: &Option<Stage>, serializer: S) -> Result<S::Ok, S::Error> {

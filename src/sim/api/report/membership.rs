@@ -64,15 +64,18 @@ pub struct NoLeaderReason {
 }
 
 /// The membership as the nodes know it from gossip.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize)]
 pub struct MembersReport {
     /// One row per member and observer, sorted by member.
     pub members: Vec<MemberViewReport>,
     /// The leader that each observer believes in.
+    #[serde(skip)]
     pub leaders: Vec<LeaderView>,
     /// The only node that was asked; `None` if all were asked.
+    #[serde(skip)]
     pub seen_by: Option<String>,
     /// Sentences that name the nodes which could not be asked, or which are up and do not serve.
+    #[serde(skip)]
     pub notes: Vec<String>,
 }
 

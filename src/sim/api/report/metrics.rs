@@ -2,12 +2,13 @@
 
 use kvsim_core::protocol::hints::HintCounts;
 use kvsim_core::types::{Duration, Time, Version, named_enum, serde_by_name};
-use serde::Serialize;
+use serde::ser::SerializeMap;
+use serde::{Serialize, Serializer};
 
 use super::{RepairCounts, fields};
 
 /// The metrics of a cluster since it was opened.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize)]
 pub struct MetricsReport {
     /// `put`, `get`, `del`.
     pub operations: Vec<OperationMetrics>,
@@ -17,24 +18,30 @@ pub struct MetricsReport {
     pub in_flight: u64,
     /// The messages between nodes, by fate.
     pub messages: MessageCounts,
-    /// The requests in the queues of all nodes, by fate; `None` if nodes have no capacity.
-    pub queues: Option<QueueCounts>,
     /// Answers that were dropped because they were meant for an earlier process of a node (ID-1).
+    #[serde(skip)]
     pub late_answers: u64,
     /// Replicas that read repair updated, before or after the answer.
     pub read_repairs: u64,
     /// The totals of anti-entropy repair.
+    #[serde(flatten)]
     pub repairs: RepairCounts,
     /// The totals of hinted handoff.
+    #[serde(serialize_with = "fields::hints")]
     pub hints: HintCounts,
     /// Acknowledged writes that an earlier write hides because clocks were skewed.
+    #[serde(flatten, serialize_with = "LossesReport::to_skew")]
     pub lost_to_skew: LossesReport,
     /// Acknowledged writes that a conflicting write hides. This happens at levels below a quorum.
+    #[serde(flatten, serialize_with = "LossesReport::to_conflict")]
     pub lost_to_conflict: LossesReport,
     /// Reads of values answered by a node's cache.
     pub cache_hits: u64,
     /// Reads of values that went to the log, or found no value.
     pub cache_misses: u64,
+    /// The requests in the queues of all nodes, by fate; `None` if nodes have no capacity.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub queues: Option<QueueCounts>,
 }
 
 /// The requests that have reached the queues of simulated nodes. `arrived` is the sum of all other fields (STAT-1).
@@ -63,6 +70,23 @@ pub struct LossesReport {
     pub count: u64,
     /// The last twenty of them, oldest first.
     pub newest: Vec<LostWrite>,
+}
+
+impl LossesReport {
+    fn to_skew<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.serialize_as("lost_to_skew", "skewed", serializer)
+    }
+
+    fn to_conflict<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.serialize_as("lost_to_conflict", "conflicts", serializer)
+    }
+
+    fn serialize_as<S: Serializer>(&self, count: &str, newest: &str, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut map = serializer.serialize_map(Some(2))?;
+        map.serialize_entry(count, &self.count)?;
+        map.serialize_entry(newest, &self.newest)?;
+        map.end()
+    }
 }
 
 /// An acknowledged write that another hides.
