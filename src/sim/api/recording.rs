@@ -1,9 +1,11 @@
 //! The format of a recording: the events from which the page draws a session.
 //!
-//! The page in the browser reads them as JSON, by the types in `src/page/web/src/recording.ts`. The
-//! guide (`kvsim guide page`) describes each event.
+//! The page reads them as JSON. A test generates its TypeScript types, `src/page/web/src/events.ts`, from the types
+//! here. The guide (`kvsim guide page`) describes each event.
 
 mod placement;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::{fmt, ops::AddAssign, sync::Arc};
@@ -75,6 +77,7 @@ pub type Label = Arc<str>;
 /// An event of a recording.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 #[serde(tag = "type", rename_all = "lowercase")]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 pub enum RecordedEvent {
     /// A command begins.
     Command { text: String },
@@ -83,6 +86,7 @@ pub enum RecordedEvent {
         text: String,
         ok: bool,
         #[serde(skip_serializing_if = "Vec::is_empty")]
+        #[cfg_attr(test, ts(as = "Option<_>"))]
         plots: Vec<PlotImage>,
     },
     /// A chapter begins on the cluster of the one before.
@@ -124,7 +128,12 @@ pub enum RecordedEvent {
     /// The faults of the network that are on.
     Network { partitions: Vec<Sides>, faults: Vec<String> },
     /// A node's state and faults.
-    Node { node: Label, state: NodeState, faults: Vec<String> },
+    Node {
+        node: Label,
+        #[cfg_attr(test, ts(type = "string"))]
+        state: NodeState,
+        faults: Vec<String>,
+    },
     /// The view of the cluster that some nodes now share.
     Beliefs {
         nodes: Vec<Label>,
@@ -148,6 +157,7 @@ pub enum RecordedEvent {
     Clients {
         running: bool,
         #[serde(skip_serializing_if = "Option::is_none")]
+        #[cfg_attr(test, ts(as = "Option<u64>"))]
         until_us: Option<Time>,
     },
     /// The number of requests that wait at each node. Nodes without any are left out.
@@ -161,6 +171,7 @@ pub enum RecordedEvent {
         records: Vec<LogRecord>,
         synced: u64,
         #[serde(skip_serializing_if = "Vec::is_empty")]
+        #[cfg_attr(test, ts(as = "Option<_>"))]
         obsolete: Vec<u64>,
         #[serde(skip_serializing_if = "Option::is_none")]
         lost: Option<Box<LogLoss>>,
@@ -176,6 +187,7 @@ pub enum RecordedEvent {
     /// The client of an operation has its answer.
     End {
         op: u64,
+        #[cfg_attr(test, ts(type = "'ok' | 'failed' | 'indeterminate'"))]
         outcome: &'static str,
         acks: Vec<String>,
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -216,7 +228,11 @@ pub enum RecordedEvent {
         version: Option<AsText<Version>>,
     },
     /// A message arrives, or is lost.
-    Arrive { id: u32, fate: &'static str },
+    Arrive {
+        id: u32,
+        #[cfg_attr(test, ts(type = "'delivered' | 'dropped' | 'cut'"))]
+        fate: &'static str,
+    },
     /// A node holds another version of a key, or none.
     Store {
         node: Label,
@@ -226,6 +242,7 @@ pub enum RecordedEvent {
         #[serde(skip_serializing_if = "Option::is_none")]
         value: Option<AsText<ShortValue>>,
         #[serde(skip_serializing_if = "Option::is_none")]
+        #[cfg_attr(test, ts(as = "Option<u64>"))]
         expires_us: Option<Time>,
         /// The old value and that of the intent. Boxed, since a recording has many events and few intents.
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -277,6 +294,7 @@ impl RecordedEvent {
 
 /// A plot of an answer.
 #[derive(Clone, PartialEq, Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct PlotImage {
     /// The text for screen readers.
     pub title: String,
@@ -286,6 +304,7 @@ pub struct PlotImage {
 
 /// The state of a node's cache.
 #[derive(Clone, PartialEq, Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 pub struct CacheFigures {
     /// The number of values.
     pub entries: usize,
@@ -302,12 +321,14 @@ pub struct CacheFigures {
 
 /// The request of a client.
 #[derive(Clone, PartialEq, Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 pub struct OperationStart {
     /// The operation's number.
     pub op: u64,
     /// The coordinator.
     pub node: Label,
     /// `put`, `get` or `del`.
+    #[cfg_attr(test, ts(type = "'put' | 'get' | 'del' | 'commit'"))]
     pub what: &'static str,
     /// The key.
     pub key: AsText<ShortKey>,
@@ -326,6 +347,7 @@ pub struct OperationStart {
 
 /// A key and the nodes that store it.
 #[derive(Clone, PartialEq, Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct KeyReplicas {
     /// The key.
     pub key: AsText<ShortKey>,
@@ -335,6 +357,7 @@ pub struct KeyReplicas {
 
 /// A multiple-choice question.
 #[derive(Clone, PartialEq, Debug, Default, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct QuizQuestion {
     /// The question.
     pub text: String,
@@ -348,6 +371,7 @@ pub struct QuizQuestion {
 
 /// The sides of a partition.
 #[derive(Clone, PartialEq, Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct Sides {
     /// The nodes of each side.
     pub sides: Vec<Vec<String>>,
@@ -357,6 +381,7 @@ pub struct Sides {
 
 /// A node's view of the others.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 pub struct NodeView {
     /// The leader that it knows.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -371,6 +396,7 @@ pub struct NodeView {
 
 /// Counts of requests, recorded singly or not. A request with its retries counts once.
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct Activity {
     /// Requests that succeeded.
     pub ok: u64,
@@ -378,6 +404,7 @@ pub struct Activity {
     pub failed: u64,
     /// Writes that may or may not take effect.
     #[serde(skip_serializing_if = "is_zero")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub indeterminate: u64,
     /// Stale reads.
     pub stale: u64,
@@ -402,6 +429,7 @@ impl AddAssign for Activity {
 /// The reason for a [`RecordedEvent::Mark`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub enum MarkKind {
     /// A node begins to join or to leave.
     Ring,

@@ -1,4 +1,7 @@
 // The data of the page. src/sim/api/recording.rs writes it; `kvsim guide page` describes it.
+import type { PlotImage, RecordedEvent } from "./events";
+
+export type * from "./events";
 
 /** The JSON in `<script id="data">`. */
 export type PageData =
@@ -25,12 +28,6 @@ export interface PageTable {
   /** The number of columns that name a row. */
   key_columns: number;
   columns: { heading: string; has_words: boolean; cells: string[] }[];
-}
-
-export interface PlotImage {
-  title: string;
-  /** A whole SVG file. */
-  svg: string;
 }
 
 export interface Recording {
@@ -109,159 +106,4 @@ export type Version = string;
 /** Keys and values are escaped as at the prompt (`\\`, `\n`, `\xff`). Long ones are cut, and end in `..`. */
 export type Text = string;
 
-/** A node, its number of virtual nodes, and its hue from 1 to 8. In a larger cluster no node has a hue. */
-export type Member = [name: string, vnodes: number, hue: number | null];
-
-/** A record of a write-ahead log. Only a write of a key has that key and a version; its text is the value. */
-export type LogRecord = [sequence: number, kind: string, text: Text, key?: Text, version?: Version];
-
-/** A crash took the `count` records after the number `after`. `records` has the last of them. */
-export interface LogLoss {
-  virtual_us: number;
-  power_loss: boolean;
-  after: number;
-  count: number;
-  records: LogRecord[];
-}
-
-export interface KeyReplicas {
-  key: Text;
-  replicas: string[];
-}
-
-export type Event = { virtual_us: number } & (
-  | { type: "command"; text: string }
-  /** Lines for a fixed-width font. A command can have none or several. */
-  | { type: "answer"; text: string; ok: boolean; plots?: PlotImage[] }
-  /** A chapter begins on the cluster of the one before. */
-  | { type: "chapter"; text: string }
-  /** A paragraph of a chapter. A conclusion says what the chapter has shown. */
-  | { type: "say"; text: string; conclusion: boolean }
-  | { type: "question"; text: string; choices: string[]; correct: number; why: string }
-  | { type: "exercise"; text: string; hint: string; solution: string[] }
-  /** The ring in force. During a ring change, `next` is the ring to come. A node in neither is gone. */
-  | { type: "ring"; id: string; epoch: number; replicas: number; members: Member[]; next?: Member[]; stage?: string }
-  /** The keys that are drawn have changed. */
-  | { type: "keys"; id: string }
-  /** A join or a removal is complete. */
-  | { type: "moved"; id: string }
-  /** A command asks for the place of a key, or for the ring. */
-  | { type: "focus"; key?: Text }
-  /** The faults of the network that are on now. `faults` has all of them as commands. */
-  | { type: "network"; partitions: { sides: string[][]; one_way: boolean }[]; faults: string[] }
-  /** `state`: up, down, paused, joining, leaving, recovering, read-only, stopped or suspect. `faults`: "slow 10x". */
-  | { type: "node"; node: string; state: string; faults: string[] }
-  /** The beliefs that all `nodes` have from now on. They take the others for up. A node that names itself leads. */
-  | { type: "beliefs"; nodes: string[]; leader?: string; term: number; suspects: string[]; dead: string[] }
-  /**
-   * `hints` counts by the node that they are kept for. Real nodes do not tell everything. `expiring` values have a TTL,
-   * and `keys` counts them until the node removes them.
-   */
-  | {
-      type: "figures";
-      node: string;
-      keys: number;
-      expiring?: number;
-      log_bytes: number;
-      hints?: Record<string, number>;
-    }
-  /** The figures of a node may have changed. They are not known until it has new ones. */
-  | { type: "uncounted"; node: string }
-  /** Simulated clients begin or end. They begin no request after `until_us`. */
-  | { type: "clients"; running: boolean; until_us?: number }
-  /** A sample of the requests that wait at each node, if nodes have a capacity. Nodes without any are left out. */
-  | { type: "queues"; lengths: Record<string, number> }
-  /** The last of the `total` records in a node's files. `continues`: they directly follow those of its last event. */
-  | {
-      type: "log";
-      node: string;
-      total: number;
-      continues: boolean;
-      records: LogRecord[];
-      /** The number of the last record that is certain to survive a power loss. */
-      synced: number;
-      /** The numbers of the records that have become obsolete, in this event or in those that it continues. */
-      obsolete?: number[];
-      /** The first event after a crash has it, and the first after the restart. A kill that took nothing has none. */
-      lost?: LogLoss;
-    }
-  /** `newest` has the keys that were used last, the latest first. */
-  | {
-      type: "cache";
-      node: string;
-      entries: number;
-      capacity: number;
-      hits: number;
-      misses: number;
-      newest: Text[];
-      oldest?: Text;
-    }
-  /** `node` coordinates an operation. `sample`: it is one of a simulated client's, and was not typed. */
-  | {
-      type: "start";
-      op: number;
-      node: string;
-      what: "put" | "get" | "del" | "commit";
-      key: Text;
-      /** The key's hash: 16 hexadecimal digits. */
-      token: string;
-      value?: Text;
-      replicas: string[];
-      needed: number;
-      sample: boolean;
-    }
-  /** The client has its answer. `value` is the result of a get. Messages of the operation may follow. */
-  | {
-      type: "end";
-      op: number;
-      outcome: "ok" | "failed" | "indeterminate";
-      acks: string[];
-      version?: Version;
-      value?: Text;
-      error?: string;
-    }
-  /** The keys of a typed commit, the written ones first, and the number of those that are left out. */
-  | { type: "commit"; op: number; keys: KeyReplicas[]; omitted: number }
-  /** An attempt of that commit creates its record: a key whose value is "pending" or "committed". */
-  | ({ type: "record"; op: number } & KeyReplicas)
-  /** A commit, or a request that has met an intent, begins steps that take so many round trips. */
-  | { type: "phase"; op: number; name: string; round_trips: number }
-  /**
-   * A message leaves, perhaps for the same node. Requests of an operation are "put", "put tombstone", "get",
-   * "get version", "write back", "prepare" and "accept", the last two also of an "intent" or a "record"; replies are
-   * "stored", "value", "version" and "refused: ..". Others have no `op`:
-   * "hint", "gossip", "heartbeat", "vote", "page" and so on. Only a sample of those is kept.
-   */
-  | { type: "send"; id: number; from: string; to: string; what: string; op?: number; key?: Text; version?: Version }
-  /** A message ends: never while it is on its way, twice if duplicated. A loss can have the time of the sending. */
-  | { type: "arrive"; id: number; fate: "delivered" | "dropped" | "cut" }
-  /**
-   * The version of a key that a node holds has changed. Without `value` it is a tombstone; without `version` the node
-   * holds nothing any more. `cause`: "put", "write back", "hint", "copy", "restart" and so on. `intent` has the old
-   * value and that of an intent.
-   */
-  | {
-      type: "store";
-      node: string;
-      key: Text;
-      version?: Version;
-      value?: Text;
-      expires_us?: number;
-      intent?: [Text | null, Text | null];
-      cause: string;
-    }
-  /** The "store" with this version no longer holds. If it was the last one, the recording lacks what the node holds. */
-  | { type: "replaced"; node: string; key: Text; version?: Version }
-  /** `what` is "kept", or how the hint ended: "delivered", "expired" and so on. A node that dies loses its hints. */
-  | { type: "hint"; node: string; target: string; key: Text; what: string }
-  /** `ops` are the operations involved, if they were kept: the lost write or stale read first, then the newer write. */
-  | {
-      type: "mark";
-      kind: "fault" | "heal" | "election" | "ring" | "stale" | "lost" | "failed";
-      text: string;
-      key?: Text;
-      ops: number[];
-    }
-  /** Counts of all requests, kept or not, in the `ms` milliseconds up to this event. Empty spans are left out. */
-  | { type: "counts"; ms: number; ok: number; failed: number; indeterminate?: number; stale: number; lost: number }
-);
+export type Event = { virtual_us: number } & RecordedEvent;

@@ -13,6 +13,7 @@ use crate::api::movement::{MoveTracker, PrimaryMoves};
 
 /// A member with its colour. In JSON it is `[name, vnodes, hue]`.
 #[derive(Clone, PartialEq, Debug)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(type = "[name: string, vnodes: number, hue: number | null]"))]
 pub struct RingMember {
     pub member: Member,
     /// From 1 to 8. With more nodes than that, none has a colour of its own.

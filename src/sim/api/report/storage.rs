@@ -36,9 +36,11 @@ pub struct LogReport {
 
 /// The records that a crash took from the end of a log. Later records get their sequence numbers again.
 #[derive(Clone, PartialEq, Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct LogLoss {
     /// The time of the crash.
     #[serde(rename = "virtual_us")]
+    #[cfg_attr(test, ts(as = "u64"))]
     pub at: Time,
     /// True for a power loss. A kill takes only the records that were not written yet.
     pub power_loss: bool,
@@ -53,6 +55,7 @@ pub struct LogLoss {
 /// A record of a write-ahead log, as text. Keys and values are escaped, and long ones are cut.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 #[serde(untagged)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub enum LogRecord {
     /// The sequence number, `put`, `delete`, `prepare` or `intent`, the value, the key and the version.
     Write(u64, &'static str, String, String, String),
