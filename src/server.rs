@@ -13,7 +13,7 @@ pub mod service;
 
 use std::io;
 
-/// The signals that ask the process to end. They are caught once this exists; before that, they kill the process.
+/// The termination signals. Until this value is created, they kill the process.
 struct Termination {
     #[cfg(unix)]
     signals: (tokio::signal::unix::Signal, tokio::signal::unix::Signal),
@@ -22,14 +22,14 @@ struct Termination {
 }
 
 impl Termination {
-    /// Starts to catch the signals. Must be called within a tokio runtime.
+    /// Installs the signal handlers. Must be called within a tokio runtime.
     #[cfg(unix)]
     fn catch() -> io::Result<Termination> {
         use tokio::signal::unix::{SignalKind, signal};
         Ok(Termination { signals: (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?) })
     }
 
-    /// Starts to catch the signals. Must be called within a tokio runtime.
+    /// Installs the signal handlers. Must be called within a tokio runtime.
     #[cfg(windows)]
     fn catch() -> io::Result<Termination> {
         use tokio::signal::windows::{ctrl_break, ctrl_c};

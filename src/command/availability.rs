@@ -1,6 +1,6 @@
-//! The refusal of a command whose backend lacks what it needs.
+//! Errors for commands that a backend does not support.
 //!
-//! A backend only says that it lacks something. The words for the user come from the command's row of the table.
+//! A backend only reports a missing capability. The message and the hint come from the command table.
 
 use kvsim_sim::api::Error;
 

@@ -72,15 +72,15 @@ pub(crate) fn repeat_dump(backend: &mut impl Backend, options: &RequestOptions) 
     name_sender(backend, Some(RequestSender::ManyKeys));
 }
 
-/// Says which kind of command has sent the requests that `goto` has just left in flight, so that they can answer for it.
+/// Records which command sent the requests that `goto` has left in flight, so that their replies render correctly.
 fn name_sender(backend: &mut impl Backend, sender: Option<RequestSender>) {
     if let (Some(sender), Some(cluster)) = (sender, Cluster::downcast(backend)) {
         cluster.set_sender_of_left_requests(&sender);
     }
 }
 
-/// Takes a request that `goto` has left in flight, if it has ended since. Returns the name of its command, and the result
-/// that the command would have had. A command on many keys has none, so its request answers for itself.
+/// Takes a finished request that `goto` had left in flight, and returns its command's name and result. Each request of
+/// a multi-key command is reported separately.
 pub(crate) fn take_ended(cluster: &mut Cluster) -> Option<(&'static str, Result<Response, CommandError>)> {
     let (StoppedRequest { operation, key, action, ttl, sender }, reply) = cluster.take_ended_request()?;
     if let (KeyAction::Transaction(sent), Some(RequestSender::Commit(name))) = (&action, &sender) {
@@ -177,7 +177,7 @@ fn operate(
     }
 }
 
-/// Returns the name under which the prompt knows `command`.
+/// Returns the name of `command` at the prompt.
 pub(crate) fn admin_name(command: &AdminCommand) -> &'static str {
     match command {
         AdminCommand::AddNode { .. } => "addnode",
@@ -479,7 +479,7 @@ fn put_many(
     Ok(Response::PutMany(results))
 }
 
-/// Executes a request, and returns its course. One that is refused at once has none, and gives only its error.
+/// Executes a request, and returns its trace. A request that is rejected immediately returns only its error.
 fn explain(
     cluster: &mut Cluster,
     key: &[u8],

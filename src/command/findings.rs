@@ -9,15 +9,15 @@ use super::numbers;
 pub struct Findings {
     /// The answer in one sentence.
     pub headline: String,
-    /// Single figures for JSON, such as the inputs.
+    /// Top-level JSON fields, such as the inputs.
     pub fields: Vec<(&'static str, Value)>,
     /// The main table comes first.
     pub tables: Vec<FigureTable>,
     /// A terminal shows the first plot, a saved file all of them.
     pub plots: Vec<Plot>,
-    /// Sentences on how to read the figures, and where they come from.
+    /// Notes on how to read the numbers, and where they come from.
     pub remarks: Vec<String>,
-    /// True if the figures come from checks, and one of those has not passed.
+    /// True if the findings include a failed check.
     pub has_failed: bool,
 }
 
@@ -43,7 +43,7 @@ pub struct Figure {
     pub heading: &'static str,
     /// The value in JSON. Strings are aligned left, all else right.
     pub value: Value,
-    /// The value for people.
+    /// The value as displayed.
     pub text: String,
 }
 
@@ -79,7 +79,7 @@ impl Figure {
     }
 }
 
-/// A picture of figures.
+/// A chart.
 #[derive(Clone, Debug)]
 pub enum Plot {
     /// At most eight named curves over two axes, each with its points from left to right. A point whose height is
@@ -111,9 +111,9 @@ impl Plot {
 /// The scale of an axis. A logarithmic one leaves out points at or below zero.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Scale {
-    /// Numbers at equal distances.
+    /// Linear.
     Linear,
-    /// Powers of ten at equal distances.
+    /// Logarithmic, base 10.
     Log,
     /// Logarithmic, and 1 is shown as 100 %.
     LogPercent,

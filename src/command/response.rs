@@ -56,7 +56,7 @@ pub enum Response {
     /// `exists`
     #[serde(skip)]
     Exists(ReadReport),
-    /// One request of a command on many keys, in the middle of which `goto` has stopped
+    /// One request of a multi-key command that `goto` interrupted
     #[serde(skip)]
     Part { operation: OperationKind, key: Key, response: Box<Response> },
     /// `mput`
@@ -324,7 +324,7 @@ pub enum TransactionResponse {
     },
 }
 
-/// The response of a real store, where it tells less than a simulated cluster.
+/// A real store's response, where it has less detail than the simulator's.
 #[derive(Debug)]
 pub enum StoreResponse {
     /// `nodes`
@@ -397,7 +397,7 @@ pub struct LoadReport {
     /// True if the file was written on Windows, and its byte order mark and carriage returns were left out.
     #[serde(skip)]
     pub is_cleaned: bool,
-    /// Sentences on how the file was understood.
+    /// Notes on how the file was parsed.
     #[serde(skip)]
     pub notes: Vec<String>,
     /// The total duration of the puts.
@@ -458,22 +458,22 @@ impl Response {
     }
 }
 
-/// A callback that a long command calls now and then.
+/// A callback that a long command calls periodically.
 pub(crate) type ProgressFn<'a> = &'a mut dyn FnMut(Milestone);
 
 /// The progress of a long command.
 #[derive(Clone, Copy, Debug)]
 pub enum Milestone {
-    /// So many `records` are acknowledged, and `read` of `size` bytes are read. The size is 0 if it is unknown.
+    /// A `load` has stored `records`, and has `read` part of `size` bytes. The size is 0 if unknown.
     Loaded { records: u64, read: u64, size: u64 },
-    /// A `fill` has written the first number of keys out of the second.
+    /// The keys that `fill` has written, and the total.
     Filled(u64, u64),
-    /// A `dump` has read the first number of keys out of the second.
+    /// The keys that `dump` has read, and the total.
     Dumped(u64, u64),
-    /// A ring change, a repair or a `check` is this far.
+    /// The percentage done of a ring change, a repair or a `check`.
     Percent(u8),
-    /// `kvsim check` has read, or judged, the first number of lines or operations out of the second.
+    /// The lines that `kvsim check` has read or the operations that it has checked, and the total.
     Checked(u64, u64),
-    /// An `advance` or a `goto` has played the first duration out of the second.
+    /// The virtual time that `advance` or `goto` has covered, and the total.
     Advanced(Duration, Duration),
 }

@@ -1,13 +1,14 @@
 //! Transactions at the prompt: `begin`, `switch`, `commit`, `abort`, and the commands on keys between them.
 //!
-//! A read goes to the cluster at once, and its result becomes a condition of the commit. A write waits for the commit. So an
-//! open transaction holds nothing, and one person can interleave several.
+//! Transactions are optimistic. A read goes to the cluster immediately, and its result becomes a commit condition.
+//! Writes are buffered until the commit. An open transaction holds no locks, so one user can interleave several.
 //!
 //! A *step* is a command on keys, or a line that cannot be parsed. A step that fails *spoils* its transaction, as in
 //! PostgreSQL: later steps are refused, and the commit writes nothing. Otherwise the commit would apply half of the work.
 //!
-//! After an indeterminate commit, `commit NAME` sends the same conditions and writes again. A new transaction would not be
-//! safe: it may read the writes of the first, and with other clients about no read can show whether that has committed.
+//! After an indeterminate commit, `commit NAME` resends the same conditions and writes. Starting over would be unsafe:
+//! the new transaction might read the first one's writes, and with concurrent clients no read can tell whether the
+//! first one committed.
 
 use kvsim_core::types::{CacheMode, Key, KeyChange, KeyWrite, Transaction, TransactionDraft, Value};
 use kvsim_sim::Cluster;
@@ -288,8 +289,7 @@ fn without_flags(command: &DataCommand) -> String {
     }
 }
 
-/// Returns the name of a step that no transaction takes. A commit can check single keys, but not that a listing is
-/// unchanged.
+/// Returns the command's name if it is not allowed in a transaction. A commit can validate single keys, but not scans.
 pub(super) fn refused_name(command: &Command) -> Option<&'static str> {
     Some(match command {
         Command::Bulk(BulkCommand::Fill { .. }) => "fill",
@@ -307,7 +307,7 @@ pub(super) fn refused_name(command: &Command) -> Option<&'static str> {
     })
 }
 
-/// Refuses the step `command` of the current transaction, which is spoiled by that.
+/// Rejects `command`, and spoils the current transaction.
 pub(super) fn refuse_step(backend: &mut impl Backend, command: &'static str) -> Result<Response, CommandError> {
     let instead = "abort, and run it outside a transaction".to_owned();
     run_step(backend, command.to_owned(), |_| {

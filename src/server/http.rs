@@ -16,21 +16,23 @@
 //! | `POST /clear` | 200 with JSON |
 //! | `POST /peer/frames`, `POST /peer/join` | 204, 200: from nodes alone |
 //!
-//! A key is everything behind `/kv/`, including slashes, with `%XX` for any byte. An error has the same JSON as at the prompt;
-//! a mistake in HTTP itself has the code `KV-E401`. A head that hyper cannot parse, or that is too long, gets only a status from
-//! hyper: 400 or 431. hyper reserves the two largest 64-bit numbers, and answers 431 to such a `Content-Length` too. Its
-//! error is the same as for a long head, so the server cannot answer 413 instead.
+//! The key is everything after `/kv/`, including slashes, with `%XX` for any byte. Errors have the same JSON as at the
+//! prompt, and HTTP protocol errors have the code `KV-E401`. If a request head is malformed or too long, hyper responds
+//! with a bare 400 or 431. It also sends 431, not 413, if `Content-Length` is one of the two largest 64-bit numbers,
+//! which it reserves.
 //!
-//! A node names itself in its responses, by `kvsim-cluster` and `kvsim-node`. It rejects a request that names another with 421.
+//! A node identifies itself in the `kvsim-cluster` and `kvsim-node` response headers. A request addressed to another
+//! node gets 421.
 //!
 //! # Limits
 //!
-//! The requests of a connection are served one at a time. hyper parses them, and limits a head to [`MAX_HEAD_BYTES`]. The
-//! socket that it is given enforces the times in [`HttpLimits`]. A connection that breaks a rule is closed after the response.
+//! Each connection serves one request at a time. hyper limits the request head to [`MAX_HEAD_BYTES`], and a socket
+//! wrapper enforces the timeouts in [`HttpLimits`]. A connection that breaks a rule is closed after the response.
 //!
-//! A write or an operator's command is not begun once its client has closed the connection, or only its sending side.
+//! A write or an admin command does not start if its client has closed or half-closed the connection.
 //!
-//! Large bodies of requests and responses share [`HttpLimits::memory`]. One that does not fit gets 503, and changes nothing.
+//! Large request and response bodies share [`HttpLimits::memory`]. If a body does not fit, the request gets 503 and has
+//! no effect.
 //!
 //! A web page can make a browser send requests here, but it cannot choose `Host`, `Origin` and `Sec-Fetch-Site`. `Host` must
 //! name this machine, and the other two this server; only a link to `/` may come from elsewhere. For browsers that send
@@ -42,7 +44,7 @@
 //! complete: for each connection at most [`HttpLimits::max_value`] bytes, or [`MAX_PEER_BODY`] from a node. The connection is
 //! closed after a chunked body.
 //!
-//! Tests: `tests.rs` and `tests/hostile.rs` in this folder; `tests/integration/processes/http.rs`,
+//! Tests: `http/tests.rs`, `http/tests/hostile.rs`, `tests/integration/processes/http.rs` and
 //! `tests/integration/cli/ui.rs`.
 
 mod connection;
@@ -75,28 +77,28 @@ use super::limits::{ByteBudget, descriptors_for_connections};
 use super::service::Service;
 use crate::engine::live::Identity;
 
-/// The limits on what clients may take of the server.
+/// Resource limits and timeouts for clients.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct HttpLimits {
     /// The largest value, in bytes.
     pub max_value: usize,
-    /// The most bytes in the bodies of all requests and responses. Other nodes have as many again.
+    /// The memory budget for all request and response bodies, in bytes. Peers have a separate budget of this size.
     pub memory: usize,
-    /// The most connections at once. More get 503.
+    /// The maximum number of concurrent connections. Further ones get 503.
     pub connections: usize,
-    /// The extra connections that only other nodes may use at a node, so that clients cannot cut the nodes off from each other.
+    /// Extra connections reserved for peers, so that clients cannot cut the nodes off from each other.
     pub peer_connections: usize,
-    /// The most connections that are being sent a 503 at once. More are closed without a response.
+    /// The maximum number of connections being sent a 503. Further ones are closed without a response.
     pub turned_away: usize,
-    /// The time from the first byte of a head to its last. A head that begins behind an unanswered request also has `idle`.
+    /// The timeout for reading a request head, from its first byte. A pipelined request also gets the `idle` time.
     pub head: Duration,
-    /// The time from the end of a head to the last byte of its body.
+    /// The timeout for reading a request body.
     pub body: Duration,
-    /// The time that a connection may be idle before a request.
+    /// The idle timeout between requests.
     pub idle: Duration,
-    /// The time that a client has to read a response, from when it first stalls.
+    /// The timeout for writing a response, counted from the first stall.
     pub answer: Duration,
-    /// The time that running requests get to finish when the server stops.
+    /// The grace period for running requests at shutdown.
     pub finish: Duration,
 }
 
@@ -118,7 +120,7 @@ impl Default for HttpLimits {
 }
 
 impl HttpLimits {
-    /// Lowers the numbers of connections, all by the same factor, so that the system has file descriptors for them.
+    /// Scales the connection limits down to fit the available file descriptors.
     pub(super) fn within_system(self) -> HttpLimits {
         // Each connection has two handles, and a request that goes on to the leader takes a third.
         let wanted = 3 * (self.connections + self.peer_connections) + self.turned_away;
@@ -221,8 +223,8 @@ impl HttpServer {
     }
 }
 
-/// The connections beyond those of clients. Only its first request shows that one is from a node, so the others give way
-/// to newer connections: idle clients cannot keep the nodes out.
+/// The connections reserved for peers. A peer is only recognized by its first request, so unidentified connections are
+/// evicted for newer ones. Otherwise idle clients could lock the peers out.
 #[derive(Default)]
 struct PeerReserve {
     tasks: JoinSet<()>,
@@ -255,13 +257,13 @@ impl PeerReserve {
     }
 }
 
-/// The longest head of a request with its end, in bytes.
+/// The maximum size of a request head, including its terminator.
 pub const MAX_HEAD_BYTES: usize = 8 << 10;
 
-/// The most header fields of a request. From 101 on, hyper rejects the head as too long.
+/// The maximum number of request headers. Above 100, hyper itself rejects the head as too long.
 pub const MAX_HEADERS: usize = 64;
 
-/// The longest body of a request between nodes, in bytes: a batch of frames of 8 MiB, and one more of the longest.
+/// The maximum size of a peer's request body: an 8 MiB batch, plus one frame of the maximum size.
 pub const MAX_PEER_BODY: usize = (8 << 20) + MAX_CONTENT_BYTES;
 
 /// The default of [`HttpLimits::memory`], in bytes.

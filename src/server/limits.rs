@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Limits a queue or a set of buffers by bytes, since a few of its items can be as large as many others.
+/// Limits a queue or a set of buffers by bytes, because item sizes vary widely.
 #[derive(Clone, Debug)]
 pub struct ByteBudget {
     free: Arc<Semaphore>,
@@ -23,10 +23,10 @@ impl ByteBudget {
     }
 }
 
-/// Raises the limit of open files, often 256 or 1,024. Returns how many of the `wanted` descriptors connections may use.
+/// Raises the open file limit, often 256 or 1,024. Returns how many of the `wanted` descriptors connections may use.
 ///
-/// They get at most half of all. The rest is for the logs and for connections to other nodes: a log that cannot open its
-/// next segment stops.
+/// Connections get at most half. The rest is kept for peer connections and for the WAL, which stops if it cannot open
+/// its next segment.
 pub fn descriptors_for_connections(wanted: usize) -> usize {
     let needed = wanted + wanted.max(SPARE_DESCRIPTORS);
     let limit = raise_file_limit(needed as u64).and_then(|limit| usize::try_from(limit).ok());

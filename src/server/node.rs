@@ -1,12 +1,12 @@
-//! `kvsim node`: one node of a cluster as a process of its own.
+//! `kvsim node`: runs one node of a cluster as a separate process.
 //!
-//! It is the [`Node`](kvsim_core::node::Node) of the simulation, driven by the machine's clock, on real files. An
-//! acknowledged write survives `kill -9` under every sync policy. On a graceful stop the node informs the others,
-//! finishes its operations and syncs its log.
+//! This is the same [`Node`](kvsim_core::node::Node) as in the simulator, with the system clock and real files. An
+//! acknowledged write survives `kill -9` under every sync policy. On graceful shutdown the node notifies its peers,
+//! finishes its operations and fsyncs its WAL.
 //!
-//! One thread, the event loop, does all of the node's work, with one commit for everything that has arrived. Clients
-//! and other nodes reach it over HTTP. Its own messages go out over one persistent connection to each peer. They are
-//! frames of [`wire`](kvsim_core::protocol::wire), and may be lost.
+//! A single-threaded event loop does all the work, with one group commit per batch of inputs. Clients and peers reach
+//! it over HTTP. Outgoing messages are [`wire`](kvsim_core::protocol::wire) frames, sent best-effort over one
+//! persistent connection per peer.
 //!
 //! # Caveats
 //! - Loopback only, without encryption or users: every program on this machine can use the cluster.
@@ -90,7 +90,7 @@ pub struct NodeSettings {
     pub copies: Option<u8>,
     /// `--vnodes`, if it was given. The data directory must agree with it.
     pub vnodes: Option<u16>,
-    /// The settings of its log, its cache and its operations, and of the ring if it starts a new cluster.
+    /// The WAL, cache and request settings. The ring settings apply only to a new cluster.
     pub config: ClusterSettings,
     /// `--recover alone`: the operator says that no other node of its cluster runs, or ever will.
     pub is_alone: bool,
@@ -117,9 +117,9 @@ struct ProcessState {
     must_stop: AtomicBool,
 }
 
-/// Runs a node until the process gets a signal to end, or until the node has left its ring.
+/// Runs a node until it receives a termination signal or leaves the ring.
 ///
-/// A signal before the node serves ends the process at once, since no operation is running then.
+/// A signal during startup exits immediately, because no operation is running yet.
 pub fn run(settings: &NodeSettings) -> Result<(), NodeError> {
     let port = settings.flags.port;
     let print = settings.print;

@@ -1,4 +1,4 @@
-//! Writes metrics in the text format of Prometheus.
+//! Writes metrics in the Prometheus text format.
 
 /// Returns a family of samples, each with its labels in braces. A name that ends in `_total` is a counter.
 pub(super) fn family(name: &str, help: &str, samples: impl IntoIterator<Item = (impl AsRef<str>, u64)>) -> String {

@@ -12,10 +12,10 @@ use crate::engine::live::messages::{MembersPage, RingPage, RpcResponse, StatusPa
 pub use kvsim_core::storage::store::KeyListing;
 use kvsim_core::types::{Duration, Key};
 
-/// The requests of clients, operators and other nodes. A service is cheap to clone, may be called from any task, and answers each
-/// call by its deadline. It begins no write and no change once the `client` has closed its connection.
+/// Handles client, admin and peer requests. A service is cheap to clone, can be called from any task, and responds to
+/// each call by its deadline. It starts no write or ring change after the `client` has disconnected.
 pub trait Service: Clone + Send + Sync + 'static {
-    /// Carries out a request for a key, or a transaction. Without a `timeout`, the server's own counts.
+    /// Executes a key request or a transaction. Without a `timeout`, the server's default applies.
     fn request(
         &self,
         request: KeyRequest,
@@ -23,7 +23,7 @@ pub trait Service: Clone + Send + Sync + 'static {
         client: ClientConnection,
     ) -> impl Future<Output = Result<OpReport, Error>> + Send;
 
-    /// Returns the node's report on itself.
+    /// Returns the node's status.
     fn status(&self) -> impl Future<Output = Result<StatusPage, Error>> + Send;
 
     /// Returns the ring as the node knows it.
@@ -35,16 +35,16 @@ pub trait Service: Clone + Send + Sync + 'static {
     /// Returns the present state for the page in the browser.
     fn snapshot(&self) -> impl Future<Output = Result<Recording, Error>> + Send;
 
-    /// Returns the metrics in the text format of Prometheus.
+    /// Returns the metrics in the Prometheus text format.
     fn metrics(&self) -> impl Future<Output = String> + Send;
 
     /// Returns the reason why clients cannot be served, if there is one.
     fn health(&self) -> impl Future<Output = Result<(), Error>> + Send;
 
-    /// Lists at most `limit` keys behind `after`, from this node's own table.
+    /// Lists up to `limit` of this node's keys that follow `after`.
     fn keys(&self, after: Option<Key>, limit: usize) -> impl Future<Output = Result<ListedKeys, Error>> + Send;
 
-    /// Has the leader make a change, and returns the report when it is finished.
+    /// Runs an admin command on the leader, and returns its report.
     fn change(
         &self,
         change: AdminCommand,
@@ -61,19 +61,19 @@ pub trait Service: Clone + Send + Sync + 'static {
     fn admit(&self, joiner: Vec<u8>, client: ClientConnection) -> impl Future<Output = Result<Vec<u8>, Error>> + Send;
 }
 
-/// The connection of a request, by which any thread can tell that the client has given up.
+/// A request's connection, which lets any thread detect that the client has disconnected.
 #[derive(Clone, Debug)]
 pub struct ClientConnection(Arc<TcpStream>);
 
 impl ClientConnection {
-    /// Wraps a second handle of the connection's socket, which must not block.
+    /// Wraps a duplicate handle to the socket, which must be non-blocking.
     pub fn new(socket: TcpStream) -> ClientConnection {
         ClientConnection(Arc::new(socket))
     }
 
-    /// Returns E203 if the client has closed the connection, or only its sending side: TCP does not tell these apart.
+    /// Returns E203 if the client has closed or half-closed the connection. TCP does not distinguish the two.
     ///
-    /// It asks the system each time. After a pause of the process, no task need have noticed the end yet.
+    /// This queries the socket each time, because after a process pause no task may have noticed the close yet.
     pub fn check_open(&self) -> Result<(), Error> {
         let is_open = match self.0.peek(&mut [0]) {
             Ok(unread) => unread > 0,

@@ -1,10 +1,10 @@
-//! JSON for programs: one object a line, with its fields in a fixed order and `command` and `ok` first.
+//! JSON output: one object per line, with its fields in a fixed order and `command` and `ok` first.
 //!
 //! Bytes that are not UTF-8 go into `key_base64` and `value_base64`. Hashes are strings of 16 hexadecimal digits,
 //! because many JSON parsers round large numbers. Fields that end in `_us` are microseconds.
 //!
-//! A report that JSON shows as it is derives `Serialize`. This module puts such parts together, and adds the fields
-//! that no report has: those that are computed, or depend on the command or the backend.
+//! [`Response`] and its reports derive `Serialize`. This module adds the fields that are computed, or that depend on
+//! the command or the backend.
 
 mod storage;
 

@@ -1,4 +1,4 @@
-//! Serves one connection. hyper parses its requests, one at a time; each is checked here, and then goes to the router.
+//! Serves one connection: hyper parses each request, and this module validates it and passes it to the router.
 
 use std::convert::Infallible;
 use std::io;
@@ -28,7 +28,7 @@ use super::{
 use crate::engine::live::transaction::MAX_TRANSACTION_BODY;
 use crate::server::service::ClientConnection;
 
-/// Serves a client. Once `stopping` is true, no further request is begun.
+/// Serves a client. No new request starts once `stopping` is true.
 ///
 /// With `is_peer`, the client must be another node, and its first request sets the flag.
 pub async fn serve(
@@ -241,7 +241,7 @@ impl AsRef<[u8]> for ReservedBytes {
     }
 }
 
-/// Bodies of up to so many bytes are always allowed: the number of connections limits their sum.
+/// Bodies up to this size bypass the memory budget, because the connection limit already bounds their total.
 const SMALL_BODY: usize = 16 << 10;
 
 /// The most bytes that hyper reads ahead on a connection. They are outside the memory budget.

@@ -11,23 +11,23 @@ named_enum! {
     /// The reason why a request was rejected, or its connection cut, before it reached the service.
     #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
     pub enum HostileKind {
-        /// Its head was not complete in time.
+        /// Reading the request head timed out.
         SlowHead = "slow_head",
-        /// Its body was not complete in time.
+        /// Reading the request body timed out.
         SlowBody = "slow_body",
-        /// Its answer was not read in time.
+        /// Writing the response timed out.
         SlowReader = "slow_reader",
-        /// Its head or its body is too long.
+        /// The head or the body is too large.
         TooLarge = "too_large",
-        /// It has too many header fields.
+        /// The request has too many headers.
         TooManyHeaders = "too_many_headers",
-        /// It is not HTTP, or can be read in more than one way.
+        /// The request is not HTTP, or is ambiguous.
         Malformed = "malformed",
-        /// The connection ended in the middle of it.
+        /// The connection closed mid-request.
         Truncated = "truncated",
         /// It is for another host, as when a web page points its own name at this machine (DNS rebinding).
         ForeignHost = "foreign_host",
-        /// A page of another origin sent it.
+        /// The request is cross-origin.
         ForeignOrigin = "foreign_origin",
     }
 }
@@ -46,7 +46,7 @@ pub struct HttpCounts {
 }
 
 impl HttpCounters {
-    /// Locks the counts. They are consistent at every moment, so a panic of another thread does not matter.
+    /// Locks the counters. They are always consistent, so lock poisoning is ignored.
     pub fn lock(&self) -> MutexGuard<'_, HttpCounts> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -67,7 +67,7 @@ impl HttpCounters {
         }
     }
 
-    /// Returns the counts in the text format of Prometheus, always in the same order.
+    /// Returns the counters in the Prometheus text format, in a stable order.
     pub fn text(&self) -> String {
         let HttpCounts { requests, hostile, refused } = &*self.lock();
         let answered = requests.iter().flat_map(|(route, by_status)| {

@@ -16,7 +16,7 @@ use crate::engine::live::messages::{ErrorReply, encode};
 pub struct HttpError {
     pub status: StatusCode,
     error: Diagnostic,
-    /// The count of hostile requests that it adds to, if any.
+    /// The hostile-request counter to increment, if any.
     pub kind: Option<HostileKind>,
 }
 
@@ -25,7 +25,7 @@ impl HttpError {
         HttpError { status, error, kind: None }
     }
 
-    /// Returns the error for a mistake of the client that is not about a key, a value or a node.
+    /// Returns a client error that is not about a key, a value or a node.
     pub fn usage(status: StatusCode, what: &str, remedy: &str) -> HttpError {
         HttpError::new(status, Diagnostic::new(ErrorCode::Usage, what).hint(remedy))
     }
@@ -74,7 +74,7 @@ impl HttpError {
         HttpError { kind: Some(kind), ..self }
     }
 
-    /// Encodes the whole response, for a request that hyper has not parsed. The connection ends with it.
+    /// Encodes a complete response with `Connection: close`, for a request that hyper has not parsed.
     pub fn encode(&self) -> Vec<u8> {
         let status = self.status;
         let body = self.body();

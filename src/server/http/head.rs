@@ -1,4 +1,4 @@
-//! Checks a head that hyper has parsed, for the rules that hyper leaves to the server.
+//! Validates a parsed request head against the rules that hyper leaves to the server.
 //!
 //! hyper accepts three forms that RFC 9112 tolerates: lines that end in a bare line feed, a `Content-Length` that is repeated
 //! with the same number, and one beside `Transfer-Encoding`. The last is ignored, and the connection ends with that request.
@@ -10,7 +10,7 @@ use super::MAX_HEADERS;
 use super::counters::HostileKind;
 use super::error::HttpError;
 
-/// Rejects a request that has too many headers, could be read in two ways, or is for a proxy or for another host.
+/// Rejects a request that has too many headers, is ambiguous, or is meant for a proxy or another host.
 pub fn check<B>(request: &Request<B>) -> Result<(), HttpError> {
     let headers = request.headers();
     if headers.len() > MAX_HEADERS {

@@ -1,4 +1,4 @@
-//! Rejects a request that names another node.
+//! Checks the headers that address a request to a specific node.
 
 use axum::http::{HeaderMap, StatusCode};
 

@@ -1,4 +1,4 @@
-//! Reads the parts of a request: the key in its path, the parameters of its query, and its body.
+//! Parses a request's key, query parameters and body.
 
 use std::error::Error as _;
 use std::io;
@@ -16,7 +16,7 @@ use crate::command::grammar::{self, ArgKind};
 use crate::command::{escape, units};
 use crate::engine::live::transaction::{MAX_TRANSACTION_BODY, body_too_large};
 
-/// Rejects a request that a page of another origin makes.
+/// Rejects cross-origin requests.
 pub fn check_origin(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<(), HttpError> {
     // A link may lead to the page itself. It changes nothing, and the page that links to it cannot look into it.
     let is_link = *method == Method::GET
@@ -138,7 +138,7 @@ pub fn has_version(headers: &HeaderMap, etag: &str) -> bool {
     tags.any(|tag| tag == "*" || tag.strip_prefix("W/").unwrap_or(tag) == etag)
 }
 
-/// Returns the condition of a write (RFC 9110, section 13.1).
+/// Returns a write's precondition (RFC 9110, section 13.1).
 ///
 /// # Errors
 /// The request has a condition that cannot be checked. Writing without it could destroy a value.
@@ -158,7 +158,7 @@ pub fn condition(headers: &HeaderMap) -> Result<Option<Condition>, HttpError> {
         }
         _ => {
             let remedy = "send If-Match with * or one ETag in its double quotes, or else If-None-Match: *";
-            return Err(HttpError::bad_request("a write cannot have this condition", remedy));
+            return Err(HttpError::bad_request("this precondition is not supported for writes", remedy));
         }
     }))
 }

@@ -257,7 +257,7 @@ async fn not_found() -> impl IntoResponse {
     (Extension(Unrouted), HttpError::usage(StatusCode::NOT_FOUND, "unknown path", remedy))
 }
 
-/// Returns the pattern of the route that has answered, for the counters. Asking the router would cost a layer for each request.
+/// Returns the matched route pattern, for metrics. Getting it from the router would add a layer to every request.
 pub(super) fn pattern<'a>(path: &'a str, response: &Response) -> Option<&'a str> {
     if response.extensions().get::<Unrouted>().is_some() {
         return None;

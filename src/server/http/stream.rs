@@ -1,6 +1,6 @@
-//! A client's socket as hyper reads and writes it, with the deadlines for idle time, for a head and for a response.
+//! A socket wrapper that enforces the idle, request head and response timeouts.
 //!
-//! hyper has none for writing, and its one for reading a head includes the idle time before it. So they are kept here.
+//! hyper has no write timeout, and its header timeout includes the idle time before the request.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -17,7 +17,7 @@ use super::HttpLimits;
 use super::counters::HostileKind;
 use super::error::HttpError;
 
-/// The bytes that a connection waits for.
+/// The read state of a connection, which determines its deadline.
 #[derive(Clone, Copy, Debug)]
 pub enum Phase {
     /// Another request may come. The idle time starts when hyper reads again, which it does once the last response is sent.
@@ -30,7 +30,7 @@ pub enum Phase {
     Request,
 }
 
-/// The phase of a connection, which its stream and its handler both change. They run in one task, so the lock is always free.
+/// The phase, shared by a connection's stream and handler. Both run in one task, so the lock is never contended.
 pub struct SharedPhase(Mutex<Phase>);
 
 impl SharedPhase {
@@ -145,8 +145,7 @@ pub async fn reject(mut socket: TcpStream, error: &HttpError, within: Duration) 
     }
 }
 
-/// Closes the connection, but reads on for a while. Unread bytes would make the system send a reset, which can overtake the
-/// response.
+/// Performs a lingering close. Unread bytes would trigger a TCP reset, which can overtake the response.
 pub async fn close(mut socket: TcpStream) {
     if socket.shutdown().await.is_ok() {
         _ = timeout(LINGER, tokio::io::copy(&mut socket, &mut tokio::io::sink())).await;

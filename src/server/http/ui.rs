@@ -1,4 +1,4 @@
-//! The server of `kvsim ui`. It passes lines to a session, and the session's state to the page.
+//! The `kvsim ui` server. It forwards input to a session, and streams the session's state to the page.
 //!
 //! | request | answer |
 //! |---|---|
@@ -8,8 +8,8 @@
 //! | `POST /complete`, `/layer`, `/preview` | JSON |
 //! | `POST /save` | the session as a page of its own |
 //!
-//! Every request needs `?token=` with a secret, since other users of the machine can connect too. Pages of other origins
-//! are refused as by [every server](super).
+//! Every request needs a secret `?token=`, because other users of the machine can connect too. Cross-origin requests
+//! are rejected, as on [every server](super).
 
 use std::convert::Infallible;
 use std::net::Ipv4Addr;
@@ -48,17 +48,17 @@ use crate::server::Termination;
 /// An input from the page.
 #[derive(Debug)]
 pub enum PageInput {
-    /// A line for the prompt, with those that were `refused` since the line before.
+    /// A command line, with any lines that were `refused` since the previous one.
     Line { line: Vec<u8>, refused: Option<RefusedLines> },
-    /// The virtual seconds that are to pass in each real second.
+    /// Sets the speed, in virtual seconds per real second.
     Speed(f64),
-    /// The session is to go on from a moment in its past.
+    /// Resumes the session from an earlier point.
     Continue(PastMoment),
-    /// The commands that this has dropped are to come back.
+    /// Restores the commands that `Continue` discarded.
     Undo,
-    /// The session is to be replayed on a cluster with another ring.
+    /// Replays the session with different ring settings.
     Replay(OtherRing),
-    /// Such a ring is only to be drawn.
+    /// Draws the ring for different settings, without applying them.
     Preview(OtherRing, oneshot::Sender<Option<Preview>>),
 }
 
@@ -69,7 +69,7 @@ pub struct RefusedLines {
     pub code: ErrorCode,
 }
 
-/// A moment of a session, and perhaps a line to run there.
+/// A point in a session, and optionally a line to run there.
 #[derive(Debug, Deserialize)]
 pub struct PastMoment {
     /// The number of commands that have begun.
@@ -92,7 +92,7 @@ pub struct OtherRing {
 pub struct Completion {
     /// The unfinished word at the end.
     pub word: String,
-    /// The words that it can become.
+    /// The possible completions.
     pub candidates: Vec<String>,
     /// The arguments that are still to come.
     pub hint: Option<String>,
@@ -198,7 +198,7 @@ impl UiServer {
         format!("http://127.0.0.1:{}/?{}", self.port, self.shared.query)
     }
 
-    /// Lets all pages offer to stop the present input, until the next state is published.
+    /// Marks an input as running, so that pages offer to stop it, until the next state is published.
     pub fn begin_input(&self) {
         self.shared.is_running.store(true, Ordering::Relaxed);
     }
@@ -210,7 +210,7 @@ impl UiServer {
         self.shared.state.send_modify(|(number, shown)| (*number, *shown) = (*number + 1, Arc::new(state)));
     }
 
-    /// Returns true after a signal to end.
+    /// Returns true after a termination signal.
     pub fn is_ending(&self) -> bool {
         self.shared.is_ending.load(Ordering::Relaxed)
     }
@@ -237,7 +237,7 @@ impl UiState {
         let mut refused = self.refused.lock().unwrap_or_else(PoisonError::into_inner);
         let (text, code) = match &line {
             Ok(line) => (String::from_utf8_lossy(line).into_owned(), ErrorCode::Unavailable),
-            Err(_) => ("a line that did not arrive whole".to_owned(), ErrorCode::Usage),
+            Err(_) => ("an incomplete line".to_owned(), ErrorCode::Usage),
         };
         let sent = line.and_then(|line| self.send(PageInput::Line { line, refused: refused.clone() }));
         *refused = sent.is_err().then(|| {
@@ -282,17 +282,17 @@ async fn authorize(ui: Ui, request: Request, next: Next) -> Result<Response, Htt
     Ok(next.run(request).await)
 }
 
-/// Answers with the page.
+/// Responds with the page.
 pub(super) fn page(html: Bytes) -> Response {
     ([(CACHE_CONTROL, "no-store"), (REFERRER_POLICY, "same-origin")], Html(html)).into_response()
 }
 
-/// Answers with server-sent events.
+/// Responds with server-sent events.
 pub(super) fn event_stream(body: Body) -> Response {
     ([(CONTENT_TYPE, "text/event-stream"), (CACHE_CONTROL, "no-store")], body).into_response()
 }
 
-/// Answers with the drawing that the body names, or with `null` if the recording no longer has its subject.
+/// Responds with the layer named in the body, or with `null` if its data is no longer in the recording.
 pub(super) async fn layer(recording: &Recording, body: Body) -> Result<Response, HttpError> {
     let name = read(body).await?;
     Ok(([(CONTENT_TYPE, JSON)], json(&layers::draw(recording, &String::from_utf8_lossy(&name)))).into_response())
@@ -302,7 +302,7 @@ async fn save(ui: Ui) -> Result<Response, HttpError> {
     let (_, state) = ui.present();
     // Its drawings take a while, and this thread serves all pages.
     let html = tokio::task::spawn_blocking(move || html(&PageData::saved(slice::from_ref(&state.recording)))).await;
-    let html = html.map_err(|_| HttpError::busy("the file could not be made", "try again"))?;
+    let html = html.map_err(|_| HttpError::busy("the file could not be created", "try again"))?;
     Ok(page(html.into()))
 }
 

@@ -1,9 +1,9 @@
-//! The addresses of the cluster's nodes, as far as this node has heard them or saved them in its directory.
+//! The peer addresses that this node has learned or loaded from its data directory.
 //!
-//! Each address carries the time since which it holds, and the latest wins. So any node may pass it on, and a node that
-//! returns at another address is found through any other.
+//! Each address has a timestamp, and the latest wins. Any node can therefore relay addresses, and a node that restarts
+//! at a new address can be found through any peer.
 //!
-//! A node connects to every address in its book, so the book takes only [addresses of nodes](is_node_address).
+//! A node connects to every address in its book, so the book accepts only [valid node addresses](is_node_address).
 
 use std::collections::BTreeMap;
 
@@ -49,12 +49,12 @@ impl AddressBook {
         self.0.get(&node)
     }
 
-    /// Returns the addresses in the order of the nodes' numbers.
+    /// Returns the addresses, sorted by node ID.
     pub fn to_vec(&self) -> Vec<PeerAddr> {
         self.0.values().cloned().collect()
     }
 
-    /// Returns the form in which the book is saved: one line per node.
+    /// Serializes the book, one line per node.
     pub fn to_text(&self) -> String {
         let line = |peer: &PeerAddr| format!("{} {} {} {}\n", peer.node.0, peer.label, peer.address, peer.since.0);
         self.0.values().map(line).collect()

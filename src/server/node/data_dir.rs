@@ -1,16 +1,16 @@
-//! A node's data directory: what it finds there when it starts, and what a new node begins with.
+//! A node's data directory, whose contents decide how the node starts.
 //!
 //! | the directory | with `--join` | without |
 //! |---|---|---|
 //! | is missing or empty | it joins | it starts a new cluster |
-//! | has a log that names the node as a member | it returns, and asks there too | it returns |
-//! | has a log without the node: a join was cut off or aborted | it joins anew | it joins anew through the nodes it knows |
+//! | has a WAL that names the node as a member | it returns, and asks there too | it returns |
+//! | has a WAL without the node: a join was interrupted or aborted | it joins again | it joins again through the nodes it knows |
 //! | the same, but the node was a member | it has left: refused | refused |
-//! | has lost the log of a member | refused; with `--recover` it returns to be rebuilt | the same |
+//! | has lost the WAL of a member | refused; with `--recover` it returns to be rebuilt | the same |
 //! | is missing, and `--recover` is given | it is rebuilt if the cluster has its name, or else joins | refused |
 //!
-//! The file FORMAT says whether the node was a member (`nodes: some`). That is written once its join can no longer be
-//! aborted. A node that joins anew gets another number and an empty log.
+//! The FORMAT file records that the node is a member (`nodes: some`) once its join can no longer be aborted. A node
+//! that joins again gets a new ID and an empty WAL.
 
 use std::sync::Arc;
 
@@ -40,12 +40,12 @@ pub struct NodeDir {
     pub directory: Directory,
     pub settings: NodeSettings,
     pub label: Arc<str>,
-    /// The node's number according to its log; `None` before it has joined.
+    /// The node's ID according to its WAL; `None` before it has joined.
     pub number: Option<NodeId>,
-    pub has_log: bool,
+    pub has_wal: bool,
     /// The last topology in its log; an empty one if there is none.
     topology: Topology,
-    /// A sentence about damage that the recovery of the log has found.
+    /// A note on any corruption or torn write that WAL recovery found.
     pub recovery_note: Option<String>,
 }
 
@@ -71,26 +71,26 @@ impl NodeDir {
             [kept] => return Err(NodeError::OtherId { given, kept: kept.clone(), directory: settings.place() }),
             _ => return Err(NodeError::SeveralNodes { labels: labels.join(", "), directory: settings.place() }),
         };
-        let has_log = Wal::exists(&*directory.disk, &label)?;
+        let has_wal = Wal::exists(&*directory.disk, &label)?;
         let mut dir = NodeDir {
             directory,
             settings: settings.clone(),
             label,
             number: None,
-            has_log,
+            has_wal,
             topology: Topology::empty(copies, vnodes),
             recovery_note: None,
         };
 
         let was_member = dir.directory.has_nodes();
-        if was_member && !has_log {
+        if was_member && !has_wal {
             dir.directory.replace_missing_wal(&dir.label, dir.settings.config.recover_prefix)?;
-            dir.has_log = true;
+            dir.has_wal = true;
         } else {
             dir.directory.vacate_if_removed(&dir.label)?;
         }
 
-        let (topology, is_rolled_back) = if dir.has_log { dir.read_log()? } else { (None, false) };
+        let (topology, is_rolled_back) = if dir.has_wal { dir.read_wal()? } else { (None, false) };
         dir.topology = topology.unwrap_or(dir.topology);
         dir.number = dir.topology.find(&dir.label).map(|member| member.id);
         if dir.number.is_none() && was_member {
@@ -120,7 +120,7 @@ impl NodeDir {
         }
     }
 
-    /// Makes a new directory that of a member which has lost all its files. `addresses` has the member's number.
+    /// Turns a new directory into that of a member that lost all its files. `addresses` contains the member's ID.
     pub fn become_lost_member(self, addresses: &AddressBook) -> Result<(), StorageError> {
         Wal::mark_lost(&*self.directory.disk, &self.label)?;
         self.save_addresses(addresses)?;
@@ -129,20 +129,20 @@ impl NodeDir {
     }
 
     /// Returns the last topology in the log, and `true` if the log says that it has lost synced records.
-    fn read_log(&mut self) -> Result<(Option<Topology>, bool), StorageError> {
+    fn read_wal(&mut self) -> Result<(Option<Topology>, bool), StorageError> {
         let identity = self.directory.wal_identity(&self.label);
-        let wal = WalSummary::read(Arc::clone(&self.directory.disk), identity, self.log_options())?;
+        let wal = WalSummary::read(Arc::clone(&self.directory.disk), identity, self.wal_options())?;
         self.recovery_note = wal.recovery.note(&self.label);
         let is_rolled_back = wal.ballot.as_deref() == Some(LOST_VOTE);
         Ok((wal.topology.and_then(|encoded| Topology::decode(&encoded)), is_rolled_back))
     }
 
-    /// Returns the number of the cluster.
+    /// Returns the cluster ID.
     pub fn cluster(&self) -> u64 {
         self.directory.format.cluster_uid
     }
 
-    fn log_options(&self) -> WalOptions {
+    fn wal_options(&self) -> WalOptions {
         let config = &self.settings.config;
         WalOptions { sync: config.sync, recover_prefix: config.recover_prefix, ..WalOptions::default() }
     }
@@ -155,12 +155,12 @@ impl NodeDir {
         self.directory.write_note(Note::Peers, &addresses.to_text())
     }
 
-    /// Saves the marks that `node` knows. A failure is no error: older marks only miss more rollbacks.
+    /// Saves the WAL marks that `node` has seen. Errors are ignored, because stale marks only detect fewer rollbacks.
     pub fn save_marks(&self, node: &Node) {
         let _ = self.directory.update_note(Note::Marks, &node.witness().to_text());
     }
 
-    /// Opens the node `id`, which joins through `contact`. If it `is_founder` of a cluster, that is durable on return.
+    /// Opens node `id`, which joins through `contact`. If it `is_founder`, the new cluster is durable on return.
     pub fn open_node(
         &self,
         id: NodeId,
@@ -174,7 +174,7 @@ impl NodeDir {
             id,
             label: Arc::clone(&self.label),
             uid: self.directory.wal_identity(&self.label).uid,
-            store: StoreOptions { wal: self.log_options(), cache: CacheLimit::Entries(cache_entries), shards: SHARDS },
+            store: StoreOptions { wal: self.wal_options(), cache: CacheLimit::Entries(cache_entries), shards: SHARDS },
             opened: None,
             topology: Arc::new(Topology::new(self.first_topology(id, is_founder))),
             contact,

@@ -1,15 +1,15 @@
-//! The errors that keep a node from starting, or end it.
+//! A node's startup errors and fatal errors.
 
 use kvsim_core::storage::StorageError;
 use kvsim_core::types::{Diagnostic, ErrorCode, error_with_diagnostic};
 use kvsim_sim::api::Error;
 
-/// An error of `kvsim node`. Nothing was changed, unless it is one of the cluster.
+/// An error from `kvsim node`. All variants except `Cluster` mean that nothing was changed.
 #[derive(Debug)]
 pub enum NodeError {
-    /// An error that the client of a cluster can meet too.
+    /// An error that clients can get too.
     Cluster(Error),
-    /// The operating system refuses the port, or the threads that serve it.
+    /// The port cannot be bound, or its threads cannot be started.
     Port(u16, std::io::Error),
     /// The node to join through does not answer.
     NoContact { address: String, why: String },
@@ -21,19 +21,19 @@ pub enum NodeError {
     NameTaken { label: String, address: String },
     /// The directory belongs to a node that was removed.
     HasLeft { label: String, directory: String },
-    /// Neither the log nor the saved addresses say which member the directory belongs to.
+    /// Neither the WAL nor the saved addresses identify the directory's member.
     NoIdentity { label: String, directory: String },
     /// `--recover` was given without a directory, and without a node that could restore this one.
     NothingToRecover { directory: String },
-    /// The directory is that of an embedded store, or something else was put into it.
+    /// The directory belongs to an embedded store, or has foreign contents.
     SeveralNodes { labels: String, directory: String },
     /// `--join` names a node of another cluster than the directory's.
     OtherCluster { address: String, directory: String },
     /// `--recover alone` was given, and another node of the cluster answers.
     NotAlone { address: String },
-    /// Another process is this node already.
+    /// Another process is already running as this node.
     Running { label: String, address: String, directory: String },
-    /// `--id` differs from the name that the directory has kept.
+    /// `--id` differs from the name stored in the directory.
     OtherId { given: String, kept: String, directory: String },
 }
 

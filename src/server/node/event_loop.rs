@@ -1,5 +1,4 @@
-//! The node's thread: it passes all waiting inputs to the [`Node`], commits once for all of them, and sends the
-//! outputs.
+//! The event loop: passes all queued inputs to the [`Node`], does one group commit, and sends the outputs.
 //!
 //! Every request is answered: when its operation ends, at its deadline, or when the node stops. No output leaves before
 //! the commit that it depends on. The thread blocks only on the disk; meanwhile inputs wait in a bounded queue.
@@ -40,7 +39,7 @@ use crate::engine::live::messages::ClusterId;
 /// An input to the event loop. A permit holds its share of the queue's
 /// [`ByteBudget`](crate::server::limits::ByteBudget).
 pub enum NodeInput {
-    /// Messages of other nodes.
+    /// Messages from peers.
     Frames(Vec<Frame>, OwnedSemaphorePermit),
     /// A client's request.
     Request(QueuedRequest, OwnedSemaphorePermit),
@@ -48,14 +47,14 @@ pub enum NodeInput {
     Run(Box<dyn FnOnce(&mut NodeLoop) + Send>),
 }
 
-/// The reason why a node has ended.
+/// The reason for a node's exit.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum NodeExit {
     /// The process got a signal.
     Stopped,
     /// The node was removed from the ring.
     Left,
-    /// The ring has gone on without the joining node.
+    /// The cluster aborted the node's join.
     JoinAborted,
 }
 
@@ -136,7 +135,7 @@ impl NodeLoop {
         Ok((event_loop, sender))
     }
 
-    /// Returns the numbers of the cluster and of this node.
+    /// Returns the cluster ID and the node ID.
     pub fn identity(&self) -> Identity {
         Identity { cluster: self.dir.cluster(), node: Some(self.me()) }
     }
@@ -168,7 +167,7 @@ impl NodeLoop {
         }
     }
 
-    /// Runs until the node is stopped or is out of the ring, then syncs and closes its log.
+    /// Runs until the node is stopped or leaves the ring, then fsyncs and closes its WAL.
     pub fn run(mut self) -> Result<NodeExit, Error> {
         // A node that is alone has no leader to wait for.
         if matches!(&*self.topology().nodes(), [only] if only.id == self.me()) {
@@ -198,7 +197,7 @@ impl NodeLoop {
         }
     }
 
-    /// Begins a graceful stop: the running operations may still end.
+    /// Begins a graceful shutdown, which lets running operations finish.
     pub fn stop(&mut self) {
         if !self.is_stopping {
             self.is_stopping = true;

@@ -1,4 +1,4 @@
-//! The HTTP server's view of a running node: it queues each request for the event loop, and awaits the answer.
+//! The HTTP server's handle to a running node. It queues each request for the event loop, and awaits the response.
 
 use std::io::ErrorKind;
 use std::sync::mpsc::SyncSender;
@@ -78,7 +78,7 @@ impl NodeHandle {
         let answer = tokio::select! {
             answer = forwarded => answer.map_err(|_| unanswered("forwarding to the leader was interrupted"))?,
             () = self.await_down(leader.node) => {
-                return Err(unanswered(&format!("the leader at {} has fallen silent", leader.address)));
+                return Err(unanswered(&format!("the leader at {} stopped responding", leader.address)));
             }
         };
         answer.map_err(|error| forwarding_error(error, &leader.address))

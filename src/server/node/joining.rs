@@ -1,4 +1,4 @@
-//! Finds a starting node's identity: from its directory, from the cluster that it joins, or as the first of a new one.
+//! Determines a starting node's identity: from its directory, by joining a cluster, or by founding one.
 
 use std::sync::mpsc::channel;
 use std::thread;
@@ -19,9 +19,9 @@ use super::{NodeError, NodeSettings};
 use crate::engine::live::Identity;
 use crate::engine::live::messages::{JoinResponse, Rpc, RpcRequest};
 
-/// Opens the directory, and returns it with the node's number; with none if the node is to start a new cluster.
+/// Opens the data directory, and returns it with the node's ID, or with `None` if the node founds a new cluster.
 ///
-/// The node listens at `address`. If it `rejoins`, the number in its log no longer counts.
+/// The node listens at `address`. If it `rejoins`, the ID in its WAL is ignored.
 pub fn find_identity(
     settings: &NodeSettings,
     address: &str,
@@ -50,13 +50,13 @@ pub fn find_identity(
             find_peers(&dir, known, contacts, number, address)?;
             return Ok((dir, Some(number)));
         }
-        if !exists || (!dir.has_log && contacts.is_empty()) {
+        if !exists || (!dir.has_wal && contacts.is_empty()) {
             (settings.print)(&format!("starting a new cluster; to add a node: kvsim node PORT --join {address}"));
             return Ok((dir, None));
         }
 
         let joined = join(settings, &contacts, Some(&dir), address)?;
-        if dir.has_log {
+        if dir.has_wal {
             // The log is from a join that did not finish. The node has a new number now, and starts empty.
             dir.directory.remove_node(&dir.label)?;
         }
@@ -157,9 +157,9 @@ fn find_peers(
     }
 }
 
-/// Asks `contact` for the addresses until it answers, and passes them to the running node.
+/// Polls `contact` for peer addresses until it responds, and passes them to the running node.
 ///
-/// The contact may have been silent when this node started. If all nodes have moved, there is no other way to find them.
+/// The contact may have been down when this node started. If all peers have moved, it is the only way to find them.
 #[expect(clippy::disallowed_methods, reason = "only trying again can find a process that is back")]
 pub fn keep_asking(contact: &str, node: &NodeHandle) {
     let cluster = Identity { node: None, ..node.identity };
@@ -228,7 +228,7 @@ fn join(
     }
 }
 
-/// The errors that pass by themselves: there is no leader yet, or the ring is changing.
+/// Transient errors: there is no leader yet, or the ring is changing.
 const TRANSIENT_CODES: [ErrorCode; 4] =
     [ErrorCode::NodeState, ErrorCode::Unavailable, ErrorCode::NoLeader, ErrorCode::ChangeInProgress];
 /// The longest wait of a joining node for an election or another ring change.

@@ -1,10 +1,10 @@
 //! Sends frames to the other nodes. Each peer has a thread that posts batches over one persistent connection.
 //!
-//! Sending never blocks. A batch is lost if it cannot be delivered at once, or if too much waits for its peer. The
-//! protocol allows for that: every message may be lost, and is sent again if it is needed.
+//! Sending never blocks. A batch is dropped if it cannot be delivered immediately, or if the peer's queue is full. That
+//! is safe, because the protocol tolerates message loss and resends what it needs.
 //!
-//! A peer that accepts a connection and does not answer holds its batch up to [`TIMEOUT`], or twice that if it does not
-//! even read. The batches behind it are dropped.
+//! An unresponsive peer stalls a batch for up to [`TIMEOUT`], or twice that if it does not even read. The batches
+//! queued behind it are dropped.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -31,7 +31,7 @@ pub struct Peers {
     pub print: fn(&str),
 }
 
-/// The queue to one peer. When it is dropped, the thread sends what still waits and ends.
+/// The send queue for one peer. When it is dropped, its thread drains the queue and exits.
 pub struct PeerLink {
     address: String,
     queue: SyncSender<QueuedFrames>,
@@ -44,7 +44,7 @@ pub struct PeerLink {
 type QueuedFrames = (Vec<u8>, OwnedSemaphorePermit);
 
 impl Peers {
-    /// Sends to the peer at this address from now on.
+    /// Sets a peer's address.
     pub fn set_address(&mut self, peer: PeerAddr) {
         let node = peer.node;
         let address = peer.address.clone();
@@ -82,7 +82,7 @@ impl Peers {
         }
     }
 
-    /// Sends what still waits, and ends the threads.
+    /// Drains the queues, and stops the threads.
     pub fn finish(self) {
         // All queues are closed first, so that the threads finish at the same time.
         let threads: Vec<JoinHandle<()>> = self.links.into_values().map(|link| link.thread).collect();
@@ -138,10 +138,10 @@ const ACCEPTED: u16 = 204;
 /// The errors of a connection that the other side has closed.
 const CLOSED: [ErrorKind; 4] =
     [ErrorKind::UnexpectedEof, ErrorKind::ConnectionReset, ErrorKind::ConnectionAborted, ErrorKind::BrokenPipe];
-/// The limit of the keys, values and frames in one queue.
+/// The maximum total size of the keys, values and frames in one queue.
 pub const MAX_QUEUED_BYTES: usize = 64 << 20;
 const MAX_QUEUED_BATCHES: usize = 4_096;
-/// The size from which a batch takes no more frames.
+/// The size at which a batch is full.
 pub const BATCH_BYTES: usize = 1 << 20;
 /// The time that a peer may take for each step of a batch: an operation's default timeout.
 const TIMEOUT: Duration = Duration::from_secs(1);

@@ -1,7 +1,7 @@
-//! Requests to other nodes that wait for their answer: to join, to have the leader change the ring, and for addresses.
+//! Blocking RPCs between nodes: joins, admin commands for the leader, and address lookups.
 //!
-//! They are JSON, because they are rare, and come before both sides know that they speak the same frames. Frames go
-//! another way: see [`peers`](super::peers).
+//! RPCs use JSON, because they are rare and are sent before both sides know that their frame formats match.
+//! [`peers`](super::peers) sends the frames.
 
 use std::time::Duration;
 
@@ -42,7 +42,7 @@ impl Rpc {
         response.parse().map_err(|error| RpcError::Malformed(error.diagnostic()))
     }
 
-    /// Passes the request on to the `leader` at `address`, and waits for the answer.
+    /// Forwards the request to the `leader` at `address`, and waits for the response.
     pub fn forward(self, address: &str, leader: Identity) -> Result<RpcResponse, RpcError> {
         let rpc = Rpc { forwards: 1, ..self };
         let leader = Some(leader);

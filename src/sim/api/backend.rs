@@ -50,18 +50,18 @@ pub trait Backend: Any {
         self.wait_for(pending)
     }
 
-    /// Returns the most puts that [`put_batch`](Backend::put_batch) sends at a time. At 1, it is no faster than `call`.
+    /// Returns the maximum batch size for [`put_batch`](Backend::put_batch); 1 if the backend does not batch.
     fn max_batch(&mut self) -> usize {
         1
     }
 
-    /// Carries out puts of different keys, and returns their replies in order. After one has failed, the later ones may
-    /// fail without being sent, or have no reply at all.
+    /// Executes puts to distinct keys, and returns their replies in order. After a failure, the remaining puts may fail
+    /// without being sent, or get no reply.
     fn put_batch(&mut self, puts: Vec<KeyRequest>) -> Vec<Result<OpReport, Error>> {
         puts.into_iter().map(|put| self.call(put)).collect()
     }
 
-    /// Carries out a get, and reports the value's [TTL](ReadReport::ttl) even if that takes another request.
+    /// Executes a get, and reports the value's [TTL](ReadReport::ttl) even if that takes another request.
     fn read_with_ttl(&mut self, get: KeyRequest) -> Result<ReadReport, Error> {
         Ok(self.call(get)?.into_read())
     }
@@ -71,78 +71,78 @@ pub trait Backend: Any {
         false
     }
 
-    /// Returns the size of the largest value that can be put, in bytes.
+    /// Returns the maximum value size, in bytes.
     fn max_value(&mut self) -> usize {
         MAX_VALUE_CAP
     }
 
-    /// Returns the transactions of the prompt, if the backend has transactions.
+    /// Returns the session's open transactions.
     fn open_transactions(&mut self) -> Result<&mut OpenTransactions, Error> {
         Err(unsupported("a transaction"))
     }
 
-    /// Returns false if the backend can only keep transactions that are spoiled: those whose `begin` it has refused.
+    /// Returns false if the backend rejects `begin`, and only tracks the spoiled transactions that this leaves.
     fn runs_transactions(&mut self) -> bool {
         true
     }
 
-    /// Returns the means to change the ring and the settings.
+    /// Returns the interface for ring changes and settings.
     fn administration(&mut self) -> Result<&mut dyn Administration, Error> {
         Err(unsupported("administration"))
     }
 
-    /// Returns the means to see where the data is.
+    /// Returns the interface for inspecting the ring and its nodes.
     fn inspection(&mut self) -> Result<&mut dyn Inspection, Error> {
         Err(unsupported("inspection"))
     }
 
-    /// Returns the means to ask the servers of a real store, which need not have a ring.
+    /// Returns the interface to the servers of a real store, which need not have a ring.
     fn servers(&mut self) -> Result<&mut dyn Servers, Error> {
         Err(unsupported("inspection"))
     }
 
-    /// Returns the means to break the cluster.
+    /// Returns the interface for injecting faults.
     fn faults(&mut self) -> Result<&mut dyn FaultInjection, Error> {
         Err(unsupported("fault injection"))
     }
 }
 
-/// The result of a look at all keys.
+/// The result of a full key scan.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Scanned<T> {
     /// The keys, or their number.
     pub found: T,
-    /// The nodes that could not be asked. Keys that only they hold are missing.
+    /// The unreachable nodes. Keys that only they hold are missing.
     pub skipped: Vec<String>,
 }
 
-/// The commands and settings of an operator.
+/// Admin commands and settings.
 pub trait Administration {
-    /// Runs a command to its end. During a long ring change it may call `progress` with the percent done.
+    /// Runs a command to completion. A long ring change may call `progress` with the percentage done.
     fn administer(&mut self, command: AdminCommand, progress: &mut dyn FnMut(u8)) -> Result<AdminResult, Error>;
 
-    /// Returns the consistency levels of requests that name none.
+    /// Returns the default consistency levels.
     fn default_levels(&mut self) -> Levels;
 
     /// Sets the default consistency levels. Fails if the store does not support them.
     fn set_default_levels(&mut self, levels: Levels) -> Result<(), Error>;
 }
 
-/// Reports on the ring, the nodes and the place of keys. They change nothing.
+/// Read-only reports on the ring, the nodes and key placement.
 pub trait Inspection {
-    /// Returns the ring in force.
+    /// Returns the current ring.
     fn ring_report(&mut self) -> RingReport;
 
     /// Returns the replicas of a key.
     fn placement(&mut self, key: &[u8]) -> Result<Placement, Error>;
 
-    /// Returns what each replica of a key holds. It repairs nothing.
+    /// Returns each replica's copy of a key, without read repair.
     fn replica_copies(&mut self, key: &[u8]) -> Result<Vec<ReplicaCopy>, Error>;
 
     /// Returns the keys that have a value on one node, in byte order.
     fn keys_on(&mut self, node: &str) -> Result<Vec<Vec<u8>>, Error>;
 
-    /// Returns the figures of balance, caches and logs.
+    /// Returns balance, cache and WAL statistics.
     fn stats_report(&mut self) -> Result<StatsReport, Error>;
 
     /// Returns the state of each node.
@@ -165,7 +165,7 @@ pub trait Inspection {
 
 /// The servers of a real store, which run in real time. kvsim's own nodes also support [`Inspection`].
 pub trait Servers {
-    /// Returns the names of the nodes. It asks none of them.
+    /// Returns the node names, without contacting the nodes.
     fn server_names(&mut self) -> Vec<String>;
 
     /// Returns the address, the state and the load of each node.
@@ -180,29 +180,29 @@ pub trait Servers {
     /// Waits, and calls `progress` with the time so far. Returns false after an interrupt.
     fn wait(&mut self, duration: Duration, progress: &mut dyn FnMut(Duration)) -> bool;
 
-    /// Waits until the nodes that are up agree on leaders or primaries which are up too. Meanwhile `progress` gets the time
-    /// so far, and its limit.
+    /// Waits until the live nodes agree on a live leader or live primaries. Calls `progress` with the elapsed time and
+    /// the timeout.
     fn wait_for_failover(&mut self, progress: &mut dyn FnMut(Duration, Duration)) -> Result<FailoverReport, Error>;
 
-    /// Starts clients that work while the next commands run. Returns the options that they follow.
+    /// Starts background clients, and returns their effective options.
     fn start_clients(&mut self, options: ClientsOptions) -> Result<ClientsOptions, Error>;
 
-    /// Ends the clients, and returns their report. Returns `None` if there are none.
+    /// Stops the clients and returns their report, or `None` if there are none.
     fn stop_clients(&mut self) -> Option<ClientsReport>;
 }
 
-/// Faults of processes, the network, clocks and disks.
+/// Process, network, clock and disk faults.
 pub trait FaultInjection {
-    /// Ends the process of a node at once. [`AdminCommand::Restart`] starts it again.
+    /// Kills a node's process. [`AdminCommand::Restart`] starts it again.
     fn kill_node(&mut self, node: &str) -> Result<(), Error>;
 
-    /// Kills a node, and loses what it has not synced.
+    /// Cuts a node's power, which may lose writes that were not fsynced.
     fn cut_power(&mut self, node: &str) -> Result<PowerLossReport, Error>;
 
     /// Turns a fault on. A fault without an effect, such as a skew of 0, turns that fault off.
     fn inject(&mut self, fault: Fault) -> Result<FaultReport, Error>;
 
-    /// Ends the pause of a node.
+    /// Resumes a paused node.
     fn resume_node(&mut self, node: &str) -> Result<FaultReport, Error>;
 
     /// Ends all faults of a scope.

@@ -156,7 +156,7 @@ impl MoveTracker {
         }
     }
 
-    /// Returns true if a cluster with so many `copies` has gained keys during the change.
+    /// Returns true if the current number of `copies` shows that keys were added during the change.
     pub(crate) fn has_grown(&self, copies: u64) -> bool {
         copies > self.expected.copies
     }

@@ -1,8 +1,8 @@
-//! The transactions that a person has begun at the prompt, and not ended yet; and those whose commit was indeterminate.
+//! A session's open transactions and indeterminate commits.
 
 use kvsim_core::types::{ErrorCode, Transaction, TransactionDraft};
 
-/// The open transactions of a session. They are only notes of the client: no node knows of them before their commit.
+/// A session's open transactions. They are client-side state: no node sees a transaction before its commit.
 ///
 /// A backend keeps them, so that going back in time rewinds them too.
 #[derive(Debug, Default)]
@@ -21,7 +21,7 @@ pub struct OpenTransactions {
     changes: u64,
 }
 
-/// A transaction that has been begun.
+/// An open transaction.
 #[derive(Debug)]
 pub struct OpenTransaction {
     pub name: String,
@@ -35,30 +35,30 @@ pub struct OpenTransaction {
 /// The transactions that a failed line spoils.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Spoils {
-    /// The line was a step of the current one.
+    /// The line was a step of the current transaction.
     Current,
-    /// The line was a `begin`. A spoiled transaction takes the steps after it, or they would run one by one.
+    /// The line was a `begin`. A spoiled transaction absorbs the following steps, which would otherwise autocommit.
     New,
-    /// The line was a `switch` from outside any. The steps after it may be meant for each open one.
+    /// The line was a `switch` outside a transaction. The following steps could be meant for any open one.
     All,
 }
 
-/// A step of a transaction that has failed.
+/// A failed transaction step.
 #[derive(Clone, Debug)]
 pub struct FailedStep {
     /// The step as a person would type it, escaped and shortened.
     pub text: String,
-    /// The code of its error. Ctrl-C has none.
+    /// The error code; `None` for Ctrl-C.
     pub code: Option<ErrorCode>,
 }
 
 impl OpenTransactions {
-    /// Returns the name of the transaction that commands on keys belong to.
+    /// Returns the name of the current transaction.
     pub fn current(&self) -> Option<&str> {
         self.current.as_deref()
     }
 
-    /// Returns the names of all, the oldest first.
+    /// Returns the names of the open transactions, oldest first.
     pub fn names(&self) -> Vec<String> {
         self.open.iter().map(|open| open.name.clone()).collect()
     }
@@ -150,7 +150,7 @@ impl OpenTransactions {
         self.indeterminate.push((name, transaction));
     }
 
-    /// Notes a commit that goes on without its command. Its name stays taken, since the advice at its end may need it.
+    /// Records a commit that outlives its command. Its name stays reserved, because a retry hint may refer to it.
     pub fn keep_in_flight(&mut self, name: String, is_repeat: bool) {
         self.in_flight.push((name, is_repeat));
     }

@@ -81,7 +81,7 @@ pub type Label = Arc<str>;
 pub enum RecordedEvent {
     /// A command begins.
     Command { text: String },
-    /// A command is answered.
+    /// A command's output, for a fixed-width font. A command can have none or several.
     Answer {
         text: String,
         ok: bool,
@@ -89,7 +89,7 @@ pub enum RecordedEvent {
         #[cfg_attr(test, ts(as = "Option<_>"))]
         plots: Vec<PlotImage>,
     },
-    /// A chapter begins on the cluster of the one before.
+    /// A chapter begins, reusing the previous chapter's cluster.
     Chapter { text: String },
     /// A paragraph of a chapter.
     Say { text: String, conclusion: bool },
@@ -102,7 +102,7 @@ pub enum RecordedEvent {
         #[serde(skip_serializing_if = "Option::is_none")]
         key: Option<AsText<ShortKey>>,
     },
-    /// The ring in force, and during a ring change the one to come. Rings that look the same have the same `id`.
+    /// The current ring, and during a ring change the `next` one. Rings that look the same have the same `id`.
     Ring {
         id: String,
         epoch: u64,
@@ -125,7 +125,7 @@ pub enum RecordedEvent {
         #[serde(skip)]
         movement: Arc<Movement>,
     },
-    /// The faults of the network that are on.
+    /// The active network faults.
     Network { partitions: Vec<Sides>, faults: Vec<String> },
     /// A node's state and faults.
     Node {
@@ -134,13 +134,13 @@ pub enum RecordedEvent {
         state: NodeState,
         faults: Vec<String>,
     },
-    /// The view of the cluster that some nodes now share.
+    /// The view that all `nodes` now share. A node that names itself is the leader.
     Beliefs {
         nodes: Vec<Label>,
         #[serde(flatten)]
         view: NodeView,
     },
-    /// A node's keys, log and hints in figures.
+    /// A node's key count, WAL size, and hints per target.
     Figures {
         node: Label,
         keys: u64,
@@ -151,7 +151,7 @@ pub enum RecordedEvent {
         #[serde(skip_serializing_if = "Option::is_none")]
         hints: Option<BTreeMap<Label, u64>>,
     },
-    /// The figures of a node may have changed. They are not known until it has new ones.
+    /// A node's counts are unknown until its next `Figures` event.
     Uncounted { node: Label },
     /// Simulated clients begin or end. They begin no request after `until_us`.
     Clients {
@@ -162,8 +162,9 @@ pub enum RecordedEvent {
     },
     /// The number of requests that wait at each node. Nodes without any are left out.
     Queues { lengths: BTreeMap<Label, usize> },
-    /// The last records of a node's write-ahead log. `obsolete` has the numbers of the recorded ones that have become
-    /// obsolete. The first event after a crash, and the first after the restart, have the records that it took.
+    /// The tail of a node's WAL. If it `continues`, the records directly follow those of the previous event. `obsolete`
+    /// and `synced` are sequence numbers. The first event after a crash, and the first after the restart, list the
+    /// `lost` records.
     Log {
         node: Label,
         total: usize,
@@ -184,7 +185,7 @@ pub enum RecordedEvent {
     },
     /// An operation begins.
     Start(Box<OperationStart>),
-    /// The client of an operation has its answer.
+    /// An operation's client receives the reply. More of the operation's messages may follow.
     End {
         op: u64,
         #[cfg_attr(test, ts(type = "'ok' | 'failed' | 'indeterminate'"))]
@@ -202,7 +203,7 @@ pub enum RecordedEvent {
         op: u64,
         keys: Vec<KeyReplicas>,
         omitted: usize,
-        /// The sequence number from which on the page needs the `store` events of these keys.
+        /// The first sequence number for which the page needs these keys' `store` events.
         #[serde(skip)]
         first_store: u64,
     },
@@ -212,9 +213,9 @@ pub enum RecordedEvent {
         #[serde(flatten)]
         record: KeyReplicas,
     },
-    /// A commit, or a request that has met an intent, begins steps that take so many round trips.
+    /// A commit, or a request that found an intent, enters a new phase.
     Phase { op: u64, name: &'static str, round_trips: u8 },
-    /// A message leaves.
+    /// A message is sent. Background messages have no `op`, and are only sampled.
     Send {
         id: u32,
         from: Label,
@@ -227,13 +228,13 @@ pub enum RecordedEvent {
         #[serde(skip_serializing_if = "Option::is_none")]
         version: Option<AsText<Version>>,
     },
-    /// A message arrives, or is lost.
+    /// A message arrives or is lost. A duplicated message has two of these events.
     Arrive {
         id: u32,
         #[cfg_attr(test, ts(type = "'delivered' | 'dropped' | 'cut'"))]
         fate: &'static str,
     },
-    /// A node holds another version of a key, or none.
+    /// A node's copy of a key changes. Without `value` it is a tombstone, and without `version` it is gone.
     Store {
         node: Label,
         key: AsText<ShortKey>,
@@ -249,7 +250,7 @@ pub enum RecordedEvent {
         intent: Option<Box<[Option<AsText<ShortValue>>; 2]>>,
         cause: &'static str,
     },
-    /// The `Store` with this version no longer holds. The recording may lack what the node holds now.
+    /// The `Store` event with this version is superseded. The recording may lack the new version.
     Replaced {
         node: Label,
         key: AsText<ShortKey>,
@@ -258,7 +259,7 @@ pub enum RecordedEvent {
     },
     /// A node stores a hint, or is done with it.
     Hint { node: Label, target: Label, key: AsText<ShortKey>, what: &'static str },
-    /// A notable moment, to which the page can jump.
+    /// A notable moment that the page can jump to. `ops` has the lost write or stale read, then the newer write.
     Mark {
         kind: MarkKind,
         text: String,
@@ -308,11 +309,11 @@ pub struct PlotImage {
 pub struct CacheFigures {
     /// The number of values.
     pub entries: usize,
-    /// The most values that it holds.
+    /// The maximum number of values.
     pub capacity: usize,
     pub hits: u64,
     pub misses: u64,
-    /// The keys that were used last, the latest first.
+    /// The most recently used keys, newest first.
     pub newest: Vec<AsText<ShortKey>>,
     /// The least recently used key, unless the cache is empty.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -327,7 +328,7 @@ pub struct OperationStart {
     pub op: u64,
     /// The coordinator.
     pub node: Label,
-    /// `put`, `get` or `del`.
+    /// The kind of operation.
     #[cfg_attr(test, ts(type = "'put' | 'get' | 'del' | 'commit'"))]
     pub what: &'static str,
     /// The key.
@@ -444,7 +445,7 @@ pub enum MarkKind {
     Failed,
 }
 
-/// Serializes a value as the text that it displays. Most events are never saved, so the text is made late.
+/// Serializes a value through `Display`. Most events are never saved, so formatting is deferred.
 #[derive(Clone, PartialEq, Debug)]
 pub struct AsText<T>(pub T);
 
@@ -454,7 +455,7 @@ impl<T: fmt::Display> Serialize for AsText<T> {
     }
 }
 
-/// Displays a key. A long key is cut, and its hash tells it from others with the same beginning.
+/// Displays a key. A long key is truncated, and gets a hash suffix to distinguish it from similar keys.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ShortKey(pub Key);
 
@@ -465,7 +466,7 @@ impl fmt::Display for ShortKey {
     }
 }
 
-/// Displays a value, and holds no more of it than that takes.
+/// Displays a value, and stores only the prefix that is shown.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ShortValue(Value);
 

@@ -38,9 +38,9 @@ use crate::api::{Absence, Error};
 pub struct OpenReport {
     /// True if the directory or disk held no cluster before.
     pub is_new: bool,
-    /// The label of each recovered node, with the number of log records that it kept.
+    /// The label of each recovered node, with the number of WAL records that it kept.
     pub recovered: Vec<(String, u64)>,
-    /// Remarks for the user, such as a torn log tail, as complete sentences.
+    /// Notes for the user, such as on a torn write, as complete sentences.
     pub notes: Vec<String>,
 }
 
@@ -61,7 +61,7 @@ pub struct WriteReport {
     pub needed: usize,
     /// The version written; zero on a real engine.
     pub version: Version,
-    /// The value written, if an update has written one. That of an increment is the sum.
+    /// The value that an update wrote, if any. For an increment, this is the sum.
     pub value: Option<Value>,
     /// A newer version that makes this one invisible.
     pub newer: Option<Version>,
@@ -130,9 +130,9 @@ pub struct ReadReport {
     pub needed: usize,
     /// The version read, tombstones included.
     pub version: Option<Version>,
-    /// The expiry time of that version. It is by the clock of the nodes.
+    /// The version's expiry time, on the nodes' clock.
     pub expires: Option<Time>,
-    /// The time that the value has left, by the coordinator's clock. A real engine tells it only to
+    /// The remaining TTL, on the coordinator's clock. A real engine reports it only through
     /// [`read_with_ttl`](super::Backend::read_with_ttl).
     pub ttl: Option<Duration>,
     /// The replicas that read repair updated before the answer.
@@ -171,7 +171,7 @@ pub enum OpReport {
 pub struct TransactionReport {
     /// The results of its reads, in their order.
     pub values: Vec<Found>,
-    /// Its latency, with all attempts.
+    /// The latency, including retries.
     pub took: Duration,
 }
 
@@ -231,15 +231,15 @@ pub struct RingChangeReport {
     pub fair_share: f64,
     /// The number of `copies` that `hash mod N` placement would have moved.
     pub modulo_moved: u64,
-    /// The comparison of the ring with `hash mod N`. `None` if it would say nothing: with few keys, with one node
-    /// before or after, or with no more nodes than copies.
+    /// A comparison with `hash mod N` placement. `None` if it would be meaningless: with few keys, with a single node
+    /// before or after, or with no more nodes than replicas.
     pub new_primaries: Option<NewPrimaries>,
-    /// The number of copies that moved needlessly between uninvolved nodes. It should be 0.
-    /// `None` if such live nodes have exchanged copies, because they do not tell which ones.
+    /// The number of copies that moved needlessly between uninvolved nodes, which should be 0. `None` if uninvolved
+    /// live nodes exchanged copies, because they do not report which.
     pub between_others: Option<u64>,
     /// The data that each donor sent to each receiver.
     pub pairs: Vec<PairReport>,
-    /// The epoch now in force.
+    /// The epoch after the change.
     pub epoch: Epoch,
     /// The number of keys whose newest version was lost with nodes removed by force.
     /// `None` if that is unknown: only the simulator can look into a dead node.
@@ -274,7 +274,7 @@ pub struct NewPrimaries {
 /// The progress of a running ring change.
 #[derive(Clone, Debug, Serialize)]
 pub struct ChangeUnderWay {
-    /// The stage of the ring; `None` while that is settled.
+    /// The stage of the change; `None` while the ring is settled.
     #[serde(serialize_with = "fields::stage")]
     pub stage: Option<Stage>,
     /// The progress, from 0 to 100.
@@ -296,7 +296,7 @@ pub struct PairReport {
     pub bytes: u64,
 }
 
-/// The course of one operation, for the `explain` command.
+/// The trace of one operation, for `explain`.
 #[derive(Debug)]
 pub struct Explanation {
     /// The key's place on the ring.
@@ -317,27 +317,27 @@ pub struct Explanation {
     pub taken_for_dead: Vec<String>,
     /// The replicas for which the coordinator stored a hint.
     pub hinted: Vec<String>,
-    /// The work of the replicas' caches and logs. It is empty for a commit.
+    /// The replicas' cache lookups and WAL appends. Empty for a commit.
     pub storage: TracedStorage,
     /// The answer.
     pub answer: Result<OpReport, Error>,
 }
 
-/// Steps of a transaction that run at once.
+/// Transaction steps that run concurrently.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TracedPhase {
     /// Their purpose.
     pub phase: Phase,
     /// The start time.
     pub started: Time,
-    /// The round trips that they take, unless one is repeated or has to repair.
+    /// The number of round trips, excluding retries and repairs.
     pub round_trips: u64,
 }
 
 /// A message of an operation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TracedMessage {
-    /// The time of sending.
+    /// The send time.
     pub sent: Time,
     /// The fate of the message.
     pub end: MessageEnd,
@@ -375,7 +375,7 @@ pub struct RingPlan {
     pub members: Vec<PlannedMember>,
     /// [`StatsReport::cv`] and [`StatsReport::max_over_mean`] of the current ring.
     pub balance_before: (f64, f64),
-    /// The same figures for the new ring.
+    /// The same statistics for the new ring.
     pub balance_after: (f64, f64),
 }
 
@@ -395,7 +395,7 @@ pub struct PlannedTraffic {
 pub struct PlannedMember {
     /// The label of the node.
     pub id: String,
-    /// Its part in the change.
+    /// The node's role in the change.
     pub status: PlannedStatus,
     /// The share of the hash space for which it is the primary, from 0 to 1.
     pub ring: f64,
@@ -404,7 +404,7 @@ pub struct PlannedMember {
 }
 
 named_enum! {
-    /// The part of a [`PlannedMember`] in the change.
+    /// The role of a [`PlannedMember`] in the change.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub enum PlannedStatus {
         /// It stays, and is up.
@@ -429,11 +429,11 @@ pub struct StatusReport {
     pub primary: f64,
     /// The share of the hash space that it replicates, from 0 to 1. The shares add up to the number of copies.
     pub owns: f64,
-    /// The identifier in the headers of its log.
+    /// The ID in the node's WAL segment headers.
     pub host_id: u64,
 }
 
-/// The ring in force.
+/// The current ring.
 #[derive(Clone, Debug, Serialize)]
 pub struct RingReport {
     /// The epoch of the ring.
@@ -486,13 +486,13 @@ named_enum! {
         Stored = "stored",
         /// The replica has a tombstone.
         Deleted = "deleted",
-        /// The TTL of the value has ended.
+        /// The value has expired.
         Expired = "expired",
         /// The replica has no version of the key.
         Missing = "missing",
-        /// A write is on its way to the replica, or to its log.
+        /// A write is in flight to the replica, or to its WAL.
         Arriving = "arriving",
-        /// The replica is down, or cannot read its log.
+        /// The replica is down, or cannot read its WAL.
         Unknown = "unknown",
     }
 }
@@ -560,9 +560,9 @@ pub struct RepairCounts {
 pub struct PowerLossReport {
     /// The label of the node.
     pub node: String,
-    /// Bytes of its log that were not synced. Some or all of them are lost.
+    /// The WAL bytes that were not fsynced. Some or all of them are lost.
     pub unsynced_bytes: u64,
-    /// True if it has synced each write before acknowledging it, and so trusts its log when it restarts.
+    /// True if the node fsyncs each write before acknowledging it, and so trusts its WAL after a restart.
     pub syncs_always: bool,
 }
 
@@ -571,9 +571,9 @@ pub struct PowerLossReport {
 pub struct RestartReport {
     /// The label of the node.
     pub node: String,
-    /// The number of records recovered from its log.
+    /// The number of records recovered from the WAL.
     pub records: u64,
-    /// Remarks for the user, such as a torn log tail, as complete sentences.
+    /// Notes for the user, such as on a torn write, as complete sentences.
     #[serde(skip)]
     pub notes: Vec<String>,
 }
@@ -592,7 +592,7 @@ pub struct EventReport {
     pub detail: String,
 }
 
-/// The place of a key on the ring.
+/// A key's position on the ring.
 #[derive(Clone, Debug, Serialize)]
 pub struct Placement {
     /// xxh3-64 of the key.
@@ -628,7 +628,7 @@ pub struct NodeReport {
     pub cache_hits: u64,
     /// Cache misses.
     pub cache_misses: u64,
-    /// Bytes of its log.
+    /// The WAL size, in bytes.
     pub log_bytes: u64,
     /// The number of its tombstones.
     #[serde(skip)]
@@ -689,7 +689,7 @@ pub struct CheckReport {
 /// The metrics that a backend can give.
 #[derive(Clone, Debug)]
 pub enum MetricsView {
-    /// Figures on the whole cluster, from one observer of all nodes.
+    /// Cluster-wide metrics.
     Cluster(Box<MetricsReport>),
     /// The counters that each node keeps.
     Nodes(Vec<NodeCounters>),
@@ -704,13 +704,13 @@ pub struct NodeCounters {
     pub operations: OperationCounts,
     /// Values read from this replica's cache.
     pub cache_hits: u64,
-    /// Values read from the log, or not found.
+    /// Values read from the WAL, or not found.
     pub cache_misses: u64,
     /// Hints that wait for unreachable replicas.
     #[serde(rename = "hints_pending")]
     pub hints: u64,
     /// The number of its tombstones.
     pub tombstones: u64,
-    /// The size of its log, in bytes.
+    /// The WAL size, in bytes.
     pub log_bytes: u64,
 }

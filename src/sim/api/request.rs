@@ -13,7 +13,7 @@ use kvsim_core::types::{CacheMode, Duration, Key, KeyChange, Level, LimitError, 
 pub struct KeyRequest {
     /// The key. For a transaction it only chooses the coordinator.
     pub key: Key,
-    /// The thing to do with it.
+    /// The action.
     pub action: KeyAction,
     /// The consistency level, the coordinator and the TTL.
     pub options: RequestOptions,
@@ -88,12 +88,12 @@ impl KeyAction {
         }
     }
 
-    /// Gives an error of this action the hint that is safe for it.
+    /// Gives `error` a hint that is safe to follow for this action.
     pub fn with_own_hint(&self, error: Error) -> Error {
         if let KeyAction::Change(change) = self { error.with_hint_for(change) } else { error }
     }
 
-    /// Returns the operation of a node that carries the action out. A put `expires` at that time of the node's clock.
+    /// Converts the action into a node operation. `expires` is a time on the node's clock.
     pub fn into_op(self, expires: Option<Time>) -> ClientOp {
         match self {
             KeyAction::Get => ClientOp::Get,
@@ -128,7 +128,7 @@ pub enum AdminResult {
     Removed(RingChangeReport),
     /// A node has restarted.
     Restarted(RestartReport),
-    /// A server of another store than kvsim has joined or left.
+    /// A server of a third-party store has joined or left.
     ServerChanged(ServerChangeReport),
     /// A server of a real store is running again.
     ServerStarted {
@@ -137,7 +137,7 @@ pub enum AdminResult {
         /// False if it does not answer yet.
         answers: bool,
     },
-    /// The replicas are equal.
+    /// A repair has finished.
     Repaired(RepairReport),
     /// This many keys were deleted.
     Cleared(u64),

@@ -17,15 +17,15 @@ pub struct ClusterSettings {
     pub vnodes: u16,
     /// The number of values in each node's cache.
     pub cache_entries: usize,
-    /// The policy for syncing logs.
+    /// The WAL's fsync policy.
     pub sync: SyncPolicy,
-    /// The consistency levels of requests that name none.
+    /// The default consistency levels.
     pub levels: Levels,
     /// The timeout of a request.
     pub timeout: Duration,
     /// The size of the largest value, in bytes.
     pub max_value: usize,
-    /// True to keep the intact prefix of a damaged log (`--recover prefix`).
+    /// True to keep the intact prefix of a corrupt WAL (`--recover prefix`).
     pub recover_prefix: bool,
     /// The settings of hinted handoff.
     pub hints: HintOptions,
@@ -56,7 +56,7 @@ impl Default for ClusterSettings {
 pub enum Setting {
     /// The number of values in each node's cache.
     CacheEntries(usize),
-    /// The policy for syncing logs.
+    /// The WAL's fsync policy.
     #[serde(serialize_with = "fields::sync")]
     Sync(SyncPolicy),
     /// The requests that each node serves per second.
@@ -72,12 +72,12 @@ pub enum Setting {
     /// The timeout of a request.
     #[serde(rename = "timeout_virtual_us")]
     Timeout(Duration),
-    /// The number of virtual nodes of a node of weight 1. Only a new cluster can have another.
+    /// The number of virtual nodes of a node of weight 1. Changing it requires a new cluster.
     Vnodes(u16),
 }
 
 named_enum! {
-    /// The name of a [`Setting`], which is that of the program's flag.
+    /// The name of a [`Setting`], which matches its command-line flag.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub enum SettingName {
         /// See [`Setting::CacheEntries`].

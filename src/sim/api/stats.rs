@@ -6,12 +6,12 @@ use kvsim_core::types::Duration;
 use super::Error;
 use super::report::{OperationKind, OperationMetrics};
 
-/// The way in which a client's request has ended. Counters, reports and histories all take it from here.
+/// The outcome of a client request, shared by counters, reports and histories.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OpStatus {
-    /// It took effect before its end.
+    /// The request took effect before it returned.
     Ok,
-    /// It had no effect, and never will. A read that has timed out is one of these.
+    /// The request had no effect, and never will. This includes reads that timed out.
     Failed,
     /// A write may take effect at any time after its start, even after its end, or never.
     Indeterminate,

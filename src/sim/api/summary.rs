@@ -1,4 +1,4 @@
-//! Builds reports from rings and replicas. All backends share this, so that their figures mean the same.
+//! Builds reports from rings and replicas. All backends share this code, so their numbers are comparable.
 
 use std::collections::BTreeMap;
 

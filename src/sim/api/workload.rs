@@ -1,17 +1,16 @@
 //! The workload of `clients`, which is the same on every backend: its requests, their retries, and the report.
 //!
-//! A driver asks for a [request](Workload::begin), sends an [attempt](Workload::attempt), and passes on its
-//! [answer](Workload::on_answer). That says whether another attempt follows. All times count from the start of the
-//! run, so they are durations.
+//! A driver draws a [request](Workload::begin), sends an [attempt](Workload::attempt), and reports the
+//! [reply](Workload::on_answer), which decides whether to retry. All times are durations since the start of the run.
 //!
 //! Clients write only under [`KEY_PREFIX`]: to the keys `0`, `1` and so on, and their
 //! [probes](ClientsOptions::has_probes) to `once:..` and `counter:..`. Every attempt to write has a new value, so each
 //! key of their history can be judged by the fast check for unique values.
 //!
-//! A latency runs from the start of a request to its end, over all attempts. No sample is invented. In a closed loop a
-//! request that timed out counts with the time that its client waited. A waiting client sends nothing, so a long pause is
-//! only one slow request among thousands (coordinated omission). The report therefore lists such requests separately, as
-//! a [`Stall`]. An open loop has no such gap, and there only successes have a latency.
+//! A request's latency includes all its attempts, and no samples are synthesized. In a closed loop, a timeout counts
+//! with the time that its client waited. A waiting client sends nothing, so a long pause shows up as only one slow
+//! request among thousands (coordinated omission). The report therefore lists such requests separately, as a [`Stall`].
+//! An open loop has no such bias, and records latencies only for successes.
 
 mod errors;
 mod keys;
@@ -45,7 +44,7 @@ pub const MAX_CLIENTS: usize = 1_000;
 #[derive(Debug)]
 pub struct Workload {
     pub options: ClientsOptions,
-    /// The time of its start. It keeps the values of this run apart from those of other runs.
+    /// The start time, which distinguishes this run's values from those of other runs.
     pub(crate) started: Time,
     is_stopped: bool,
     /// The time of the last arrival of an open loop, in microseconds.
@@ -62,7 +61,7 @@ pub struct Workload {
     timeline: Timeline,
 }
 
-/// A request that has not ended.
+/// A request in progress.
 #[derive(Debug)]
 pub struct WorkloadRequest {
     /// The number of its key, from 0.
@@ -164,7 +163,7 @@ impl Workload {
         }
     }
 
-    /// Lets no further request and no retry begin, and makes `now` the end of the last interval.
+    /// Stops new requests and retries, and ends the last interval at `now`.
     pub fn stop_at(&mut self, now: Duration) {
         self.is_stopped = true;
         self.timeline.shorten(now);
@@ -225,8 +224,8 @@ impl Workload {
         }
     }
 
-    /// Takes the answer to an attempt, which its client has at the time `now`. Unless the request has ended, returns it
-    /// with the time to wait before its next attempt.
+    /// Handles the reply to an attempt, received at `now`. If the request needs another attempt, returns it with the
+    /// delay before that attempt.
     pub fn on_answer(
         &mut self,
         mut request: WorkloadRequest,

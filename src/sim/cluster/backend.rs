@@ -17,7 +17,7 @@ use crate::api::{
 /// The events between two reports of a ring change. They carry whole pages of keys, so they take long.
 const EVENTS_PER_REPORT: u64 = 2_000;
 
-/// Virtual time passes while a request has no reply, and only then.
+/// Virtual time advances only while the caller waits for a reply.
 impl Backend for Cluster {
     type Pending = OperationId;
 

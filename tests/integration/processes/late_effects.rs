@@ -59,7 +59,7 @@ fn change_does_not_wait_for_stopped_leader() {
     world.signal(leaders[0], "STOP");
     let (_, body) = Client::of(Duration::from_secs(60)).ask(others[0], "POST", "/clear", b"").unwrap();
     // On a slow machine the others may have a new leader already, which refuses.
-    assert!(body.contains("has fallen silent") || body.contains("KV-E201"), "{body}");
+    assert!(body.contains("stopped responding") || body.contains("KV-E201"), "{body}");
 }
 
 /// The client stays, so only its own timeout closes its connections.

@@ -1,6 +1,7 @@
-//! Answers RPCs. Joins and operators' commands go to [`Node::administer`](kvsim_core::node::Node::administer).
+//! Handles RPCs. Joins and admin commands go to [`Node::administer`](kvsim_core::node::Node::administer).
 //!
-//! The node decides. This file keeps an RPC that has to wait, names the leader's address, and answers when a change ends.
+//! The node makes the decisions. This module queues RPCs, redirects them to the leader, and responds when a change
+//! ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,13 +24,13 @@ use crate::server::service::ClientConnection;
 
 pub enum RpcReply {
     Done(RpcResponse),
-    /// The request is for the leader, which is this other node.
+    /// The request must go to this node, the leader.
     Redirect(PeerAddr),
 }
 
 type RpcResponder = oneshot::Sender<Result<RpcReply, Error>>;
 
-/// The RPCs that wait for an answer.
+/// The RPCs awaiting a response.
 #[derive(Default)]
 pub struct PendingChanges {
     /// The RPCs whose ring changes have begun. The next may begin before the event that ends the last one is handled.
@@ -49,7 +50,7 @@ pub struct QueuedRpc {
     reply: RpcResponder,
     /// The monotonic time until which it may wait.
     deadline: Time,
-    /// True if the node has taken its command for valid, and put it off.
+    /// True if the node has validated the command and deferred it.
     has_waited: bool,
 }
 
@@ -176,13 +177,13 @@ impl NodeLoop {
             return error;
         }
         Error::Relayed(error.diagnostic().hint(format!(
-            "it waits for {}: start what is down again, or remove nodes that are permanently lost: removenode {} --force",
+            "it waits for {}: restart the nodes that are down, or remove nodes that are permanently lost: removenode {} --force",
             down.join(", "),
             down.join(" ")
         )))
     }
 
-    /// Answers the RPCs that the event decides.
+    /// Responds to the RPCs that `event` completes.
     pub fn on_agent_event(&mut self, event: AgentEvent) {
         if let AgentEvent::Committed(_) = event {
             self.update_membership();

@@ -1,5 +1,4 @@
-//! Clients' requests for keys. Each becomes an operation of the [`Node`](kvsim_core::node::Node), and is answered at its
-//! end.
+//! Runs client requests as [`Node`](kvsim_core::node::Node) operations, and responds when they finish.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +26,7 @@ pub struct QueuedRequest {
 
 type ReplySender = oneshot::Sender<Result<OpReport, Error>>;
 
-/// The operations that this node coordinates, and the numbers of those that have ended.
+/// The operations that this node is coordinating, and counts of the finished ones.
 #[derive(Default)]
 pub struct PendingOperations {
     waiting: BTreeMap<OperationId, ReplySender>,

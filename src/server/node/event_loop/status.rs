@@ -1,4 +1,4 @@
-//! A node's reports on itself: its JSON pages, its keys, its picture of the cluster and its metrics.
+//! A node's status pages, key listing, cluster snapshot and metrics.
 
 use kvsim_core::error::outcome::NodeFacts;
 use kvsim_core::node::NodeOutage;
@@ -86,7 +86,7 @@ impl NodeLoop {
         self.addresses.get(node).map(|peer| peer.address.clone())
     }
 
-    /// Returns the cluster as this node sees it. It knows the figures and the views of no other node.
+    /// Returns the cluster as this node sees it, without the other nodes' metrics and views.
     pub fn snapshot(&self) -> Recording {
         let topology = self.topology();
         let label = |node| self.name(node).into();
@@ -139,7 +139,7 @@ impl NodeLoop {
         }
     }
 
-    /// Returns the metrics in the text format of Prometheus.
+    /// Returns the metrics in the Prometheus text format.
     pub fn metrics(&self) -> String {
         let agent = self.node.agent();
         let counts = &self.operations;

@@ -1,4 +1,4 @@
-//! The facts from which the ring is drawn: its members, a sample of its keys, and the keys that a change has moved.
+//! The data for drawing the ring: its members, a sample of its keys, and the keys that a change moved.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -43,7 +43,7 @@ impl Serialize for RingMember {
 
 /// The keys that are drawn: all of them up to 2,000, and else those whose token ends in `zeros` zero bits.
 ///
-/// So a key stays in the sample while others come and go, and its place on the ring has no influence.
+/// This keeps the sample stable as other keys come and go, and independent of ring position.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct KeySample {
     pub keys: BTreeSet<Key>,
@@ -71,7 +71,7 @@ impl KeySample {
         is_new
     }
 
-    /// Makes the changes that the recorder has seen.
+    /// Applies a recorded change.
     pub fn apply(&mut self, change: &SampleChange) {
         if change.is_reset {
             self.keys.clear();
@@ -93,7 +93,7 @@ pub struct SampleChange {
     /// True if the old keys are all gone.
     pub is_reset: bool,
     pub zeros: u32,
-    /// For each key that has come or gone, true if it has come.
+    /// The keys that were added (true) or removed (false).
     pub keys: BTreeMap<Key, bool>,
 }
 
@@ -105,7 +105,7 @@ pub struct Movement {
     pub replicas: u8,
     /// The counts of all keys.
     pub primaries: PrimaryMoves,
-    /// False if the comparison with `hash mod N` [would say nothing](RingChangeReport::new_primaries).
+    /// False if the comparison with `hash mod N` [would be meaningless](RingChangeReport::new_primaries).
     pub is_comparable: bool,
     /// The number of copies that were sent, and of all copies.
     pub copies: (u64, u64),
@@ -145,14 +145,14 @@ impl Movement {
     }
 }
 
-/// Returns a name for a thing that only equal things have. The page keeps its drawings under such names.
+/// Returns a content hash, which the page uses as the cache key of a drawing.
 pub(crate) fn content_id(content: &impl Debug) -> String {
     format!("{:012x}", xxh3_64(format!("{content:?}").as_bytes()) >> 16)
 }
 
 /// The number of colours that people can tell apart.
 const HUES: u8 = 8;
-/// So few keys are drawn with their names. Each can be followed through a ring change, and shares say nothing.
+/// Up to this many keys are drawn by name. Percentages would be meaningless for so few.
 pub const MAX_NAMED_KEYS: usize = 12;
 /// More dots would hide each other.
 const MAX_DOTS: usize = 2_000;

@@ -5,21 +5,21 @@ use serde::Serialize;
 
 use super::OperationMetrics;
 
-/// The most requests per second. A simulation of so many runs in about real time.
+/// The maximum request rate, per second. At this rate the simulation runs at about real time.
 pub const MAX_RATE: usize = 100_000;
 
 /// The workload of clients.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct ClientsOptions {
-    /// The moments at which requests begin.
+    /// The arrival model.
     pub load: Load,
     /// The share of requests that are reads, from 0 to 1.
     pub reads: f64,
-    /// The workload of YCSB that chooses the keys, and the requests that are no reads.
+    /// The YCSB workload, which determines the key distribution and the kind of writes.
     pub ycsb: Option<Ycsb>,
     /// The consistency level; `None` for the cluster's default.
     pub level: Option<Level>,
-    /// The time in which requests begin.
+    /// The period during which new requests start.
     pub duration: Duration,
     /// The number of keys, at least 1.
     pub keys: u64,
@@ -31,25 +31,24 @@ pub struct ClientsOptions {
     pub value_size: usize,
     /// The number of times that a request is repeated after an error.
     pub retries: usize,
-    /// The longest wait before the first retry. It doubles with each further one, up to a minute. The wait is a random
-    /// part of it.
+    /// The maximum delay before the first retry. It doubles with each retry, up to a minute, with full jitter.
     pub backoff: Duration,
     /// The retries that each success earns, from 0 to 1; `None` for no limit.
     pub retry_budget: Option<f64>,
-    /// The length of the intervals in the report, if it is to have any.
+    /// The reporting interval, if any.
     pub every: Option<Duration>,
     /// True if some writes are probes, whose loss no later write can hide: one in 8 goes to a key that is written only
     /// once, as in Jepsen's set workload, and one in 16 is an increment of a counter.
     pub has_probes: bool,
 }
 
-/// The way in which requests begin (Schroeder et al., "Open Versus Closed: A Cautionary Tale", 2006).
+/// The arrival model (Schroeder et al., "Open Versus Closed: A Cautionary Tale", 2006).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Load {
-    /// A closed loop: each of so many clients sends its next request when the last one has ended.
+    /// A closed loop with this many clients. Each sends its next request when the previous one finishes.
     Clients(usize),
-    /// An open loop: so many requests arrive per second, at random moments (a Poisson process), whatever the answers.
+    /// An open loop with this many requests per second. Arrivals are a Poisson process, independent of responses.
     Rate(usize),
 }
 
@@ -94,7 +93,7 @@ impl ClientsOptions {
         }
     }
 
-    /// Returns the defaults of a workload of YCSB. Its record of ten fields with 100 bytes each is one value here.
+    /// Returns the defaults of a YCSB workload. A YCSB record, ten fields of 100 bytes, is one value here.
     pub fn of_ycsb(load: Load, ycsb: Ycsb) -> ClientsOptions {
         let reads = match ycsb {
             Ycsb::Load => 0.0,
@@ -122,7 +121,7 @@ pub struct ClientsReport {
     /// The number of reads that missed a write which was acknowledged before they began. Only a simulated
     /// cluster knows it at once.
     pub stale: Option<u64>,
-    /// The requests with which reads wrote a value back to a replica, if simulated nodes have a capacity.
+    /// The number of read repair write-backs, if simulated nodes have a capacity.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub write_backs: Option<u64>,
     /// The number of keys, if the clients have read those of the cluster instead of their own.
@@ -135,21 +134,21 @@ pub struct ClientsReport {
     pub empty_reads: u64,
     /// The number of requests that failed unsent, because all connections to a real engine were in use until their timeout.
     pub unsent: u64,
-    /// All requests, whenever they have ended. Its time is that of the arrivals under [`Load::Rate`], and otherwise
+    /// The totals of all requests. The interval is the arrival period under [`Load::Rate`], and otherwise
     /// [`ClientsReport::took`].
     pub total: LoadInterval,
-    /// The number of successes that came after that time.
+    /// The number of successes after that interval.
     pub late_successes: u64,
-    /// The error with which most requests have ended, if any has.
+    /// The most frequent error, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub frequent_error: Option<FrequentError>,
-    /// The error that has ended the run early: a store that somebody else runs had no more room.
+    /// The error that stopped the run early, because an external store ran out of space.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stopped_by: Option<Diagnostic>,
-    /// Its parts, if [`ClientsOptions::every`] is set.
+    /// The results per interval, if [`ClientsOptions::every`] is set.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub intervals: Vec<LoadInterval>,
-    /// The faults and ring changes during those parts.
+    /// The faults and ring changes during those intervals.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub faults: Vec<FaultSpan>,
 }
@@ -160,14 +159,14 @@ impl ClientsReport {
         self.total.failures > 0 && self.total.successes == 0
     }
 
-    /// Returns the total without the late successes. Queues that drain at the end raise its goodput above the capacity
-    /// otherwise.
+    /// Returns the total without late successes. Otherwise, queues draining at the end would push goodput above
+    /// capacity.
     pub fn without_late_successes(&self) -> LoadInterval {
         LoadInterval { successes: self.total.successes - self.late_successes, ..self.total.clone() }
     }
 }
 
-/// A kind of error that clients have got.
+/// A kind of error that clients received.
 #[derive(Clone, Debug, Serialize)]
 pub struct FrequentError {
     /// The first error of this kind. The others may name other nodes and keys.
@@ -177,7 +176,7 @@ pub struct FrequentError {
     pub count: u64,
 }
 
-/// The load on a cluster during some time, which counts from the start of the clients.
+/// The load during one interval. Times are relative to the start of the run.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct LoadInterval {
     /// Its start.
@@ -200,7 +199,7 @@ pub struct LoadInterval {
     /// Their 99th percentile.
     #[serde(rename = "p99_us")]
     pub p99: Option<Duration>,
-    /// The node that has worked the most, if nodes have a capacity.
+    /// The busiest node, if nodes have a capacity.
     pub busiest: Option<NodeUtilisation>,
 }
 
@@ -226,13 +225,13 @@ impl LoadInterval {
 pub struct NodeUtilisation {
     /// Its label.
     pub node: String,
-    /// The share of the time in which it has worked, from 0 to 1.
+    /// The fraction of the time that the node was busy, from 0 to 1.
     pub utilisation: f64,
     /// The number of requests in its queue at the end.
     pub queue: u64,
 }
 
-/// The time for which a fault was on. It counts from the start of the clients.
+/// The period during which a fault was active, relative to the start of the run.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct FaultSpan {
     /// The fault, such as `slow node1 10x`, `node2 down` or `ring change`.
@@ -245,7 +244,7 @@ pub struct FaultSpan {
     pub to: Duration,
 }
 
-/// Requests of clients that took far longer than the median.
+/// Client requests that took far longer than the median.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct Stall {
     /// The number of requests.

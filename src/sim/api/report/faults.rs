@@ -1,4 +1,4 @@
-//! Injected faults, and the reports of turning them on and off.
+//! Injected faults and their reports.
 
 use std::fmt;
 
@@ -102,20 +102,20 @@ named_enum! {
         Full = "full",
         /// Commits take a hundred times as long.
         Slow = "slow",
-        /// Its syncs fail.
+        /// Every fsync fails.
         Failing = "failing",
     }
 }
 
 named_enum! {
-    /// Damage to the disk of a node that is switched off.
+    /// Corruption of a stopped node's disk.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub enum DiskCorruption {
-        /// A bit of a log flips.
+        /// A bit flips in the WAL.
         Rot = "bit rot",
         /// All files are gone.
         Wiped = "disk wiped",
-        /// The files are those of the last backup.
+        /// The files are restored from the last backup.
         Backup = "backup put back",
     }
 }
@@ -227,7 +227,7 @@ fn disk_state<S: Serializer>(fault: &Option<DiskFault>, serializer: S) -> Result
 }
 
 impl KillStage {
-    /// Returns the words for the trace and for `nodes`.
+    /// Returns the description shown in the trace and by `nodes`.
     pub(crate) fn description(self) -> &'static str {
         ["dies at fencing", "dies at copying", "dies at reading", "dies at retiring", "dies at settled"][self as usize]
     }

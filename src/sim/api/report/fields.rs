@@ -1,5 +1,5 @@
-//! The forms of a field in JSON, for `#[serde(serialize_with)]`. [`key`] and [`value`] choose the field's name too,
-//! so they need `#[serde(flatten)]`.
+//! Field serializers for `#[serde(serialize_with)]`. [`key`] and [`value`] also choose the field's name, so they need
+//! `#[serde(flatten)]`.
 
 use std::fmt::Display;
 

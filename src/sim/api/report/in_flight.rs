@@ -1,4 +1,4 @@
-//! Requests in the middle of which `goto` has stopped.
+//! Requests that `goto` has left in flight.
 
 use kvsim_core::types::{Duration, Key};
 use serde::Serialize;
@@ -13,15 +13,15 @@ pub struct StoppedRequest {
     pub operation: OperationKind,
     /// Its key. For a transaction it has only chosen the coordinator.
     pub key: Key,
-    /// The thing to do with it.
+    /// The action.
     pub action: KeyAction,
     /// The time to live of the value that it writes.
     pub ttl: Option<Duration>,
-    /// The command that has sent it, if the request alone does not tell.
+    /// The command that sent it, if that cannot be inferred from the request.
     pub sender: Option<RequestSender>,
 }
 
-/// A command whose answer is not that of its request alone.
+/// A command whose response differs from the plain reply to its request.
 #[derive(Clone, Debug)]
 pub enum RequestSender {
     /// `get -q`
@@ -55,7 +55,7 @@ pub struct InFlightReport {
     pub intents: Vec<IntentReport>,
 }
 
-/// The places of the intent for one key.
+/// The replicas that hold the intent for one key.
 #[derive(Clone, Debug, Serialize)]
 pub struct IntentReport {
     /// The key.

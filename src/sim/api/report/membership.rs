@@ -13,7 +13,7 @@ pub struct LeaderReport {
     pub leader: Option<String>,
     /// The leader's term. Without a leader, the newest term that any node knows.
     pub term: u64,
-    /// The epoch in force.
+    /// The current epoch.
     pub epoch: Epoch,
     /// True if the leader accepts ring changes: a majority has accepted its newest topology.
     #[serde(rename = "ready")]
@@ -42,10 +42,10 @@ pub struct VoterReport {
     pub state: NodeState,
 }
 
-/// One node's belief about the leader.
+/// One node's view of the leader.
 #[derive(Clone, Debug)]
 pub struct LeaderView {
-    /// The node that holds the belief.
+    /// The observing node.
     pub node: String,
     /// The leader, if the node knows one.
     pub leader: Option<String>,
@@ -74,12 +74,12 @@ pub struct MembersReport {
     /// The only node that was asked; `None` if all were asked.
     #[serde(skip)]
     pub seen_by: Option<String>,
-    /// Sentences that name the nodes which could not be asked, or which are up and do not serve.
+    /// Notes on nodes that are unreachable, or up but not serving.
     #[serde(skip)]
     pub notes: Vec<String>,
 }
 
-/// One node's belief about one member.
+/// One node's view of one member.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub struct MemberViewReport {
     /// The member's label.

@@ -18,7 +18,7 @@ pub struct MetricsReport {
     pub in_flight: u64,
     /// The messages between nodes, by fate.
     pub messages: MessageCounts,
-    /// Answers that were dropped because they were meant for an earlier process of a node (ID-1).
+    /// Replies that were dropped, because a node must not accept those meant for its earlier process (ID-1).
     #[serde(skip)]
     pub late_answers: u64,
     /// Replicas that read repair updated, before or after the answer.
@@ -37,7 +37,7 @@ pub struct MetricsReport {
     pub lost_to_conflict: LossesReport,
     /// Reads of values answered by a node's cache.
     pub cache_hits: u64,
-    /// Reads of values that went to the log, or found no value.
+    /// Value reads that went to the WAL, or found no value.
     pub cache_misses: u64,
     /// The requests in the queues of all nodes, by fate; `None` if nodes have no capacity.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -198,6 +198,6 @@ pub struct MessageCounts {
     pub delivered: u64,
     /// Lost: at random, to a partition, or at a node whose process is down.
     pub dropped: u64,
-    /// On their way.
+    /// Still in flight.
     pub in_flight: u64,
 }

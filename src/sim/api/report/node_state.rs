@@ -31,9 +31,9 @@ named_enum! {
         Paused = "paused",
         /// Its process is shutting down.
         Stopping = "stopping",
-        /// The live node that reports on it suspects that it has failed.
+        /// The reporting node suspects that it has failed.
         Suspect = "suspect",
-        /// It has told the live node that reports on it that it leaves.
+        /// It has announced its departure to the reporting node.
         Left = "left",
         /// A partition keeps a real node from the majority.
         CutOff = "cut off",
@@ -47,12 +47,12 @@ named_enum! {
 serde_by_name!(NodeState);
 
 impl NodeState {
-    /// Returns the state of a node whose log has failed with `failure`.
+    /// Returns the state of a node whose WAL has failed with `failure`.
     pub fn of_failed_log(failure: &StorageError) -> NodeState {
         if matches!(failure, StorageError::DiskFull { .. }) { NodeState::ReadOnly } else { NodeState::Stopped }
     }
 
-    /// Returns true if the node runs, but its log takes no writes until it is restarted.
+    /// Returns true if the node is running, but its WAL rejects writes until a restart.
     pub fn has_failed_log(self) -> bool {
         matches!(self, NodeState::ReadOnly | NodeState::Stopped)
     }

@@ -1,4 +1,4 @@
-//! Reports on the servers of a real store. A figure that the store does not tell is `None`, never 0.
+//! Reports on the servers of a real store. A number that the store does not report is `None`, never 0.
 
 use kvsim_core::types::{Duration, named_enum};
 
@@ -33,7 +33,7 @@ pub struct ServerReport {
 }
 
 named_enum! {
-    /// The role of a node, in its store's word.
+    /// A node's role, in its store's terminology.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub enum Role {
         /// It leads all nodes.
@@ -47,7 +47,7 @@ named_enum! {
     }
 }
 
-/// The end of a wait for a real store to settle.
+/// The result of waiting for a failover on a real store.
 #[derive(Clone, Debug)]
 pub struct FailoverReport {
     /// The leader, or the primaries.

@@ -1,4 +1,4 @@
-//! The inside of one node: its write-ahead log and its cache.
+//! Reports on a node's write-ahead log (WAL) and cache.
 
 use kvsim_core::storage::cache::CacheStats;
 use kvsim_core::storage::wal::{SyncPolicy, TornTail, WalProgress, WalSize};
@@ -18,7 +18,7 @@ pub struct LogReport {
     pub size: WalSize,
     /// The last sequence numbers that are appended, written and synced.
     pub progress: WalProgress,
-    /// The number of records, including those that are only in memory. A merge makes it less than the last number.
+    /// The number of records, including buffered ones. After compaction it is less than the last sequence number.
     pub records: u64,
     /// The number of obsolete records.
     pub obsolete: u64,
@@ -28,13 +28,13 @@ pub struct LogReport {
     pub tail: Vec<(LogRecord, bool)>,
     /// The number of internal records, such as votes and ring changes, if the tail has only writes.
     pub hidden: u64,
-    /// The records that the node's last crash took.
+    /// The records lost in the node's last crash.
     pub loss: Option<LogLoss>,
-    /// The bytes that the node's last start cut off, if it is still up.
+    /// The torn write that the last recovery truncated, if the node is still up.
     pub torn: Option<TornTail>,
 }
 
-/// The records that a crash took from the end of a log. Later records get their sequence numbers again.
+/// The records lost from the end of a WAL in a crash. Their sequence numbers are reused.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 pub struct LogLoss {
@@ -42,7 +42,7 @@ pub struct LogLoss {
     #[serde(rename = "virtual_us")]
     #[cfg_attr(test, ts(as = "u64"))]
     pub at: Time,
-    /// True for a power loss. A kill takes only the records that were not written yet.
+    /// True for a power loss. A kill loses only the records that were still buffered.
     pub power_loss: bool,
     /// The sequence number of the last record that survived.
     pub after: u64,
@@ -95,7 +95,7 @@ pub struct CachedValue {
     pub is_expired: bool,
 }
 
-/// The work of the replicas' caches and logs for one operation, until its answer.
+/// The replicas' cache lookups and WAL appends for one operation, up to its reply.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct TracedStorage {
     /// The sync policy.
@@ -111,9 +111,9 @@ pub struct TracedStorage {
 pub struct TracedLookup {
     /// The replica.
     pub node: String,
-    /// The answer of its cache.
+    /// The result of the cache lookup.
     pub result: CacheResult,
-    /// The key whose value had to make room.
+    /// The evicted key, if any.
     pub evicted: Option<Key>,
 }
 
@@ -123,18 +123,18 @@ named_enum! {
     pub enum CacheResult {
         /// The cache had the value.
         Hit = "hit",
-        /// The value was read from the log, and is cached now.
+        /// The value was read from the WAL, and is now cached.
         Miss = "miss",
-        /// The value was read from the log, but the cache has no capacity.
+        /// The value was read from the WAL, because the cache is disabled.
         Disabled = "disabled",
-        /// The value was read from the log. An update wrote it, and the cache does not hold its lineage.
+        /// The value was read from the WAL, because an update wrote it and the cache holds no update metadata.
         Uncacheable = "uncacheable",
         /// The replica has no value.
         NoValue = "no value",
     }
 }
 
-/// A record that a replica has appended to its log.
+/// A record that a replica appended to its WAL.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TracedAppend {
     /// The replica.
@@ -143,8 +143,8 @@ pub struct TracedAppend {
     pub sequence: u64,
     /// The time at which it was appended, in memory.
     pub appended: Time,
-    /// The time at which the operating system got it.
+    /// The time at which it was written to the operating system.
     pub written: Option<Time>,
-    /// The time at which the disk got it.
+    /// The time at which it was fsynced.
     pub synced: Option<Time>,
 }

@@ -1,4 +1,4 @@
-//! Counts the errors of clients by kind, to find the most frequent one.
+//! Counts client errors by kind, to find the most frequent one.
 
 use std::mem::{Discriminant, discriminant};
 

@@ -1,4 +1,4 @@
-//! The course of a run over time: its load in intervals, and the faults that were on. Times count from its start.
+//! A run's timeline: its load per interval, and its active faults. Times are relative to the start of the run.
 
 use kvsim_core::types::{Duration, Time};
 
@@ -50,7 +50,7 @@ impl Timeline {
         }
     }
 
-    /// Lets the last interval end at `end`, unless it ends earlier.
+    /// Ends the last interval no later than `end`.
     pub fn shorten(&mut self, end: Duration) {
         self.duration = self.duration.min(end);
     }
@@ -107,7 +107,7 @@ impl FaultLog {
         FaultLog { started, periods: Vec::new() }
     }
 
-    /// Notes the faults that are on from `now`, a time of the driver's clock.
+    /// Records the faults that are active from `now`, on the driver's clock.
     pub fn update(&mut self, now: Time, faults: Vec<String>) {
         FaultPeriod::update(&mut self.periods, now.since(self.started), faults);
     }
@@ -134,7 +134,7 @@ pub struct FaultPeriod<T> {
 }
 
 impl<T: Copy> FaultPeriod<T> {
-    /// Ends and begins `periods`, so that exactly `faults` are on from `now`. Returns true if that has changed any.
+    /// Closes and opens `periods`, so that exactly `faults` are active from `now`. Returns true if anything changed.
     pub(crate) fn update(periods: &mut Vec<Self>, now: T, mut faults: Vec<String>) -> bool {
         let mut has_ended_one = false;
         for period in periods.iter_mut().filter(|period| period.to.is_none()) {
