@@ -30,7 +30,6 @@ pub(crate) use explain::{is_same_loss, participants};
 pub(crate) use findings::Column;
 pub(crate) use tips::tip;
 pub(crate) use verdict::{ProofDiagram, operation_label};
-pub(crate) use writer::with_prefix;
 pub use writer::{TextStyle, TextWriter};
 
 use kvsim_core::types::Duration;

@@ -287,7 +287,7 @@ impl KeyValueStore {
     pub fn recovery_notes(&self) -> Vec<String> {
         let inner = self.inner();
         let later = inner.directory.iter().flat_map(|directory| directory.notes());
-        inner.notes.iter().cloned().chain(later).collect()
+        inner.notes.iter().cloned().chain(later).map(|note| format!("note: {note}")).collect()
     }
 
     /// Declares that the files will be thrown away. Dropping the store then skips the sync, which can take long.

@@ -10,7 +10,7 @@ use indicatif::ProgressBar;
 use super::interrupt::CtrlC;
 use super::spinner::Spinner;
 use crate::command::numbers::{bytes, grouped, seconds};
-use crate::command::render::{TextStyle, TextWriter, json, text, tip, with_prefix};
+use crate::command::render::{TextStyle, TextWriter, json, text, tip};
 use crate::command::{CommandError, CommandResult, Milestone, Response, escape, progress_bar};
 
 /// The value of `--format`.
@@ -268,7 +268,7 @@ impl Printer {
 
     /// Prints `text` prefixed with `note: `.
     pub(super) fn note(&mut self, text: &str) {
-        self.notice(&with_prefix("note: ", text));
+        self.notice(&format!("note: {text}"));
     }
 
     /// Ignores errors: a closed stream for notes does not end the session.

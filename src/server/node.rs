@@ -178,7 +178,7 @@ fn serve(
     let (dir, number) = joining::find_identity(settings, &address, rejoins)?;
     let directory_notes = dir.directory.finish_recovery();
     for note in dir.recovery_note.iter().chain(&directory_notes) {
-        (settings.print)(note);
+        (settings.print)(&format!("note: {note}"));
     }
 
     let (event_loop, inputs) = NodeLoop::open(dir, number, &address)?;

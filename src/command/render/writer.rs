@@ -123,7 +123,7 @@ impl TextWriter {
     /// Adds a dim line for each note.
     pub(super) fn notes(&mut self, notes: &[String]) {
         for note in notes {
-            self.dim(&with_prefix("note: ", note));
+            self.dim(&format!("note: {note}"));
         }
     }
 
@@ -181,11 +181,6 @@ impl TextWriter {
         let line = if self.style.color { &format!("{style}{text}{style:#}") } else { text };
         self.raw(line.as_bytes());
     }
-}
-
-/// Returns `text` with `prefix` in front, unless it is there already.
-pub(crate) fn with_prefix(prefix: &str, text: &str) -> String {
-    if text.starts_with(prefix) { text.to_owned() } else { format!("{prefix}{text}") }
 }
 
 /// The width of an ordinary terminal, in columns.

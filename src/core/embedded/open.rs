@@ -234,7 +234,7 @@ impl StoreInner {
         } else {
             "restored the lost writes from the other replicas."
         };
-        Ok(Some(format!("note: {}: {what}", restored.join(", "))))
+        Ok(Some(format!("{}: {what}", restored.join(", "))))
     }
 
     /// Finishes a clear that is in a WAL but not in the topology. That server has already dropped its keys, so the
@@ -253,7 +253,7 @@ impl StoreInner {
         for replica in self.driver.nodes().iter() {
             replica.store().stop(file, &std::io::ErrorKind::StorageFull.into());
         }
-        "note: the disk is full: the store is read-only. Free some space, then open the store again.".to_owned()
+        "the disk is full: the store is read-only. Free some space, then open the store again.".to_owned()
     }
 }
 

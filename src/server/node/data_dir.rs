@@ -193,7 +193,7 @@ impl NodeDir {
         let (mut node, recovered) = Node::open(config, &now, &mut TopologyCache::default())?;
         node.set_limits(Limits::REAL_TIME);
         if let Some(note) = recovered.rollback_note(&self.label) {
-            (self.settings.print)(&note);
+            (self.settings.print)(&format!("note: {note}"));
         }
         if self.directory.is_new {
             self.directory.finish_creation()?;

@@ -80,7 +80,7 @@ impl Cluster {
         notes.extend(log.note(label));
         if self.world.has_lost_vote(id) {
             let lost_vote = "it has lost synced records. It neither votes nor serves until the leader has restored it.";
-            notes.push(format!("note: {label}: {lost_vote}"));
+            notes.push(format!("{label}: {lost_vote}"));
         }
         if self.world.topology.record().dead.contains(&id) {
             notes.push(format!("the forced removal of {label} goes on, and will lose the keys that only it holds"));

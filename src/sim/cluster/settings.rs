@@ -53,7 +53,7 @@ impl Cluster {
             Setting::Sync(policy) => change.notes = set_sync(&mut self.world, policy)?,
             Setting::Capacity(None) => {
                 if config.capacity.take().is_some_and(|old| old != Capacity::new(old.rate)) {
-                    change.notes.push("note: the other settings of busy nodes have their defaults again.".to_owned());
+                    change.notes.push("the other settings of busy nodes have their defaults again.".to_owned());
                 }
             }
             Setting::Capacity(Some(rate)) => config.capacity.get_or_insert(Capacity::new(rate)).rate = rate,
@@ -92,5 +92,5 @@ fn set_sync(world: &mut World, policy: SyncPolicy) -> Result<Vec<String>, Error>
         return Ok(Vec::new());
     }
     let nodes = unsynced.join(", ");
-    Ok(vec![format!("note: the logs were synced first, except on {nodes}: down or failed. A restart syncs them.")])
+    Ok(vec![format!("the logs were synced first, except on {nodes}: down or failed. A restart syncs them.")])
 }

@@ -323,7 +323,7 @@ fn answers() -> Vec<(&'static str, Response)> {
             Response::Admin(AdminResult::Restarted(RestartReport {
                 node: "node2".to_owned(),
                 records: 214,
-                notes: vec!["note: node2: dropped an incomplete last record".to_owned()],
+                notes: vec!["node2: dropped an incomplete last record".to_owned()],
             })),
         ),
         ("partition", Response::Faulted(fault(partition(false), true))),

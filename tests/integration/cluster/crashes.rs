@@ -256,7 +256,7 @@ fn torn_tail_is_truncated_and_reported() {
     disk.plant(&name, &bytes[..bytes.len() - 5]);
     let (mut cluster, opened) = reopen(&config, &disk);
     assert_eq!(opened.notes.len(), 1);
-    assert!(opened.notes[0].starts_with("note: node2: dropped an incomplete last record ("), "{:?}", opened.notes);
+    assert!(opened.notes[0].starts_with("node2: dropped an incomplete last record ("), "{:?}", opened.notes);
     assert_filled(&mut cluster, 10);
 }
 
@@ -338,7 +338,7 @@ fn opening_notices_log_from_backup() {
     drop(cluster);
     disk.plant(&name, &backup);
     let (cluster, opened) = reopen(&config, &disk);
-    assert!(opened.notes[0].starts_with("note: node2: its log was rolled back"), "{:?}", opened.notes);
+    assert!(opened.notes[0].starts_with("node2: its log was rolled back"), "{:?}", opened.notes);
     assert_eq!(cluster.keys(Some("node2")).unwrap().len(), 30);
     cluster.close().unwrap();
     assert_eq!(reopen(&config, &disk).1.notes, [""; 0]);

@@ -82,8 +82,7 @@ impl Directory {
         }
 
         let place = self.move_aside(label)?;
-        let note =
-            format!("note: the directory {label} {why}, and was moved to {place}. Delete it if you do not need it.");
+        let note = format!("the directory {label} {why}, and was moved to {place}. Delete it if you do not need it.");
         lock(&self.aside).notes.push(note);
         Ok(true)
     }

@@ -102,7 +102,7 @@ pub fn expect_empty_cluster(directory: Option<&Directory>, without_wal: &[String
 
 /// Returns the notice for a member that starts without its WAL.
 pub fn missing_wal_note(label: &str) -> String {
-    format!("note: {label}: its log is missing. The node recovers from the others.")
+    format!("{label}: its log is missing. The node recovers from the others.")
 }
 
 impl Directory {
