@@ -64,20 +64,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 
 use kvsim_core::node::NodeOutput;
-use kvsim_core::protocol::agent::AgentOptions;
 use kvsim_core::protocol::envelope::OperationId;
-use kvsim_core::protocol::hints::HintOptions;
-use kvsim_core::storage::directory::LockedDir;
-use kvsim_core::storage::disk::Disk;
-use kvsim_core::storage::wal::SyncPolicy;
-use kvsim_core::types::{Duration, Levels, Limits, MAX_COPIES, MAX_VNODES, Time};
+use kvsim_core::types::{Duration, Time};
 
 use self::observers::Observers;
 use self::world::World;
 use self::world::event::SimEvent;
 use self::world::observation::{LossCause, Observation, Sink};
-use crate::api::latency::Latency;
-use crate::api::{ClusterSettings, Error, OpReport, OpenReport, ResendOptions};
+use crate::api::{Error, OpReport, OpenReport};
 
 pub use crate::api::workload::MAX_CLIENTS;
 pub use admin::job::AdminJob;
@@ -85,139 +79,9 @@ pub use builder::ClusterBuilder;
 pub use record::trace::EventKind;
 pub use requests::MAX_IN_FLIGHT;
 pub use world::capacity::{Capacity, ServiceTime};
+pub use world::config::{Backing, ClusterConfig, TestOptions};
 pub use world::delays;
 pub use world::trap::{Trap, TrapEffect, TrapEvent};
-
-/// The settings of a simulated cluster. Most are flags of the command line, with the same defaults.
-#[derive(Clone, Debug)]
-pub struct ClusterConfig {
-    /// The replication factor, from 1 to `MAX_COPIES`.
-    pub replicas: u8,
-    /// The number of tokens (virtual nodes) of a node of weight 1.
-    pub vnodes: u16,
-    /// The number of nodes of a new cluster, up to `MAX_NODES`. They are named `node1`, `node2` and so on. The default
-    /// is 0; the command line's is 3.
-    pub nodes: usize,
-    /// The number of values in each node's cache.
-    pub cache_entries: usize,
-    /// The policy for syncing logs.
-    pub sync: SyncPolicy,
-    /// The consistency levels of requests that name none.
-    pub levels: Levels,
-    /// The timeout of a client operation.
-    pub timeout: Duration,
-    /// The seed of all randomness.
-    pub seed: u64,
-    /// The largest value, in bytes.
-    pub max_value: usize,
-    /// The size in bytes at which a log segment is closed.
-    pub segment_bytes: u32,
-    /// The number of shards of each node's table, a power of two. A page of keys costs as much as its shard, so ring
-    /// changes with many keys need many shards.
-    pub table_shards: usize,
-    /// True to keep the intact prefix of a damaged log (`--recover prefix`).
-    pub recover_prefix: bool,
-    /// The latency of a message between two nodes.
-    pub latency: Latency,
-    /// The work that each node can do. With `None`, nodes never get busy.
-    pub capacity: Option<Capacity>,
-    /// The settings of hinted handoff.
-    pub hints: HintOptions,
-    /// The settings of hedged reads and re-sends.
-    pub resends: ResendOptions,
-    /// The intervals and timeouts of gossip, failure detection and elections.
-    pub agents: AgentOptions,
-    /// Sizes of pages, windows and steps.
-    pub limits: Limits,
-    /// True if nodes take rare branches on purpose.
-    pub rare_branches: bool,
-    /// True if coordinators ask all replicas, once, and repeat no request. Tests use this to compare the cluster with
-    /// the model of `compare`.
-    pub asks_all_once: bool,
-    /// True if the fate of a message, and the duration of a commit, depend only on the seed, the time and the thing itself.
-    /// Leaving out one request then changes little else, so that a race survives shrinking.
-    pub draws_per_message: bool,
-}
-
-impl Default for ClusterConfig {
-    fn default() -> ClusterConfig {
-        let shared = ClusterSettings::default();
-        ClusterConfig {
-            replicas: shared.replicas,
-            vnodes: shared.vnodes,
-            cache_entries: shared.cache_entries,
-            sync: shared.sync,
-            levels: shared.levels,
-            timeout: shared.timeout,
-            max_value: shared.max_value,
-            recover_prefix: shared.recover_prefix,
-            hints: shared.hints,
-            resends: shared.resends,
-            nodes: 0,
-            seed: 1,
-            segment_bytes: 64 << 20,
-            table_shards: 64,
-            latency: Latency::NETWORK,
-            capacity: None,
-            agents: AgentOptions::default(),
-            limits: Limits::DEFAULT,
-            rare_branches: false,
-            asks_all_once: false,
-            draws_per_message: false,
-        }
-    }
-}
-
-impl ClusterConfig {
-    /// Returns E401 if the ring's settings are out of range. No topology with them could be read back from a log.
-    fn validate(&self) -> Result<(), Error> {
-        let settings =
-            [("replicas", self.replicas.into(), MAX_COPIES), ("vnodes", self.vnodes.into(), MAX_VNODES.into())];
-        for (setting, given, most) in settings {
-            if !(1..=most).contains(&given) {
-                return Err(Error::Setting { setting, given, least: 1, most });
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns the settings that live nodes have too.
-    pub fn settings(&self) -> ClusterSettings {
-        ClusterSettings {
-            replicas: self.replicas,
-            vnodes: self.vnodes,
-            cache_entries: self.cache_entries,
-            sync: self.sync,
-            levels: self.levels,
-            timeout: self.timeout,
-            max_value: self.max_value,
-            recover_prefix: self.recover_prefix,
-            hints: self.hints,
-            resends: self.resends,
-        }
-    }
-}
-
-/// The storage for the nodes' files.
-#[derive(Clone, Debug)]
-pub enum Backing {
-    /// In memory: nothing outlives the cluster.
-    Memory,
-    /// A disk that may outlive the cluster, such as an image or a disk with faults.
-    Disk(Arc<dyn Disk>),
-    /// Real files in a directory.
-    Directory {
-        /// The directory.
-        locked: LockedDir,
-        /// `--replicas`, if the user gave it. It must match the directory (E140).
-        replicas: Option<u8>,
-        /// `--vnodes`, if the user gave it. It must match the directory (E140).
-        vnodes: Option<u16>,
-        /// The id that the cluster gets if the directory is new. It must be random, so that the logs of another
-        /// cluster with the same seed are refused (E105). No event and no answer depends on it.
-        new_uid: u64,
-    },
-}
 
 /// The point at which a replayed command stops, so that it ends as it did the first time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -316,13 +180,14 @@ impl Cluster {
     /// E401 for a setting out of range, E140 for one that contradicts the directory, and the errors of damaged logs.
     #[doc(hidden)]
     pub fn open(config: ClusterConfig, backing: Backing) -> Result<(Cluster, OpenReport), Error> {
-        Cluster::open_interruptible(config, backing, Arc::default())
+        Cluster::open_with(config, TestOptions::default(), backing, Arc::default())
     }
 
-    /// Like [`Cluster::open`], with the flag of [`Cluster::set_interrupt`] from the start.
+    /// Like [`Cluster::open`], with test options and an [interrupt flag](Cluster::set_interrupt).
     #[doc(hidden)]
-    pub fn open_interruptible(
+    pub fn open_with(
         mut config: ClusterConfig,
+        test_options: TestOptions,
         backing: Backing,
         interrupt: Arc<AtomicBool>,
     ) -> Result<(Cluster, OpenReport), Error> {
@@ -331,7 +196,7 @@ impl Cluster {
         let mut report = OpenReport { is_new: dir.directory.is_new, ..OpenReport::default() };
 
         let mut cluster = Cluster {
-            world: World::new(config, dir, interrupt),
+            world: World::new(config, test_options, dir, interrupt),
             observers: Observers::default(),
             changes: Default::default(),
             answers: BTreeMap::new(),

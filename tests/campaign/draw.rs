@@ -7,7 +7,7 @@ use kvsim_core::types::rng::{Rng, RngStreams};
 use kvsim_core::types::{Duration, Level, Limits};
 use kvsim_sim::api::latency::Latency;
 use kvsim_sim::api::{DiskCorruption, DiskFault, Fault, HealScope, KillStage, MessageKind};
-use kvsim_sim::cluster::{ClusterConfig, Trap, TrapEffect, TrapEvent};
+use kvsim_sim::cluster::{ClusterConfig, TestOptions, Trap, TrapEffect, TrapEvent};
 
 use super::plan::{LastingFault, NemesisOp, PlanOp, PlanRequest, PlanStep, SeedPlan};
 use super::profile::{NemesisKind, Profile, RequestMix};
@@ -20,6 +20,7 @@ impl SeedPlan {
 
         // There are few keys. Two shards are enough to try the code that spans shards.
         let mut config = ClusterConfig { seed, table_shards: 2, ..ClusterConfig::default() };
+        let mut test_options = TestOptions::default();
         // The number is drawn even if it is given, so the draws after it are the same either way.
         config.nodes = nodes.unwrap_or(3 + rng.below(4) as u32) as usize;
         config.replicas = pick(&mut rng, &[3, 3, 3, 3, 2, 5]);
@@ -30,7 +31,7 @@ impl SeedPlan {
         };
         config.hints.ttl = pick(&mut rng, &[Duration::from_secs(2), Duration::from_secs(60)]);
         // A run waits for a repair at its end, so long intervals are expensive.
-        config.agents.repair_every = Duration::from_secs(if rng.below(8) == 0 { 12 } else { 3 });
+        test_options.agents.repair_every = Duration::from_secs(if rng.below(8) == 0 { 12 } else { 3 });
         config.segment_bytes = pick(&mut rng, &[2_048, 16_384, 64 << 20]);
         config.recover_prefix = rng.below(2) == 0;
         let joins = if nodes.is_none() { draw_size(&mut streams.stream("size"), &mut config) } else { 0 };
@@ -47,7 +48,7 @@ impl SeedPlan {
         let rng = &mut streams.stream("limits");
         config.hints.capacity = if rng.below(2) == 0 { tiny(rng) } else { usize::MAX };
         config.cache_entries = tiny(rng);
-        config.limits = Limits {
+        test_options.limits = Limits {
             page_keys: tiny(rng),
             page_bytes: tiny(rng) * ENTRY_BYTES,
             read_ahead_bytes: streams.stream("read ahead").below(4 << 10) as usize,
@@ -61,11 +62,11 @@ impl SeedPlan {
             digest_ranges: tiny(rng) * usize::from(config.vnodes),
             compaction_records: tiny(rng),
         };
-        config.rare_branches = rng.below(4) == 0;
+        test_options.rare_branches = rng.below(4) == 0;
 
         let outage = outage(rng);
         let damages_all = generator.kinds.iter().any(|(kind, _)| *kind == NemesisKind::Rot) && rng.below(2) == 0;
-        SeedPlan { config, steps, outage, damages_all, only: None }
+        SeedPlan { config, test_options, steps, outage, damages_all, only: None }
     }
 }
 

@@ -11,13 +11,15 @@ use std::fmt;
 use kvsim_core::types::{Duration, Level, named_enum};
 use kvsim_sim::api::{AdminCommand, DiskCorruption, DiskFault, Error, Fault, FaultInjection, HealScope};
 use kvsim_sim::cluster::world::disk_faults::DiskFailure;
-use kvsim_sim::cluster::{Cluster, ClusterConfig, Trap, TrapEffect};
+use kvsim_sim::cluster::{Cluster, ClusterConfig, TestOptions, Trap, TrapEffect};
 
 /// The plan of one seed.
 #[derive(Clone, Debug)]
 pub struct SeedPlan {
     /// The cluster at the start, with the seed.
     pub config: ClusterConfig,
+    /// The limits, timers and switches that only tests change.
+    pub test_options: TestOptions,
     /// The steps, in order.
     pub steps: Vec<PlanStep>,
     /// If set, only a quorum is healed after the steps, and the other nodes suffer this fault.

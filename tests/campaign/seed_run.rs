@@ -137,7 +137,9 @@ fn an_error(error: impl Display) -> String {
 impl<'a> SeedRun<'a> {
     fn new(plan: &'a SeedPlan) -> Result<SeedRun<'a>, Error> {
         let disk: Arc<dyn Disk> = Arc::new(MemoryDisk::new());
-        let (mut cluster, _) = Cluster::open(plan.config.clone(), Backing::Disk(Arc::clone(&disk)))?;
+        let backing = Backing::Disk(Arc::clone(&disk));
+        let (mut cluster, _) =
+            Cluster::open_with(plan.config.clone(), plan.test_options.clone(), backing, Arc::default())?;
         cluster.watch(true);
         Ok(SeedRun {
             plan,

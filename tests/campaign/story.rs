@@ -34,7 +34,7 @@ impl Story {
             nodes: plan.config.nodes,
             plan: Some(checksum(plan)),
             end: plan.steps.len(),
-            has_rare_branches: plan.config.rare_branches,
+            has_rare_branches: plan.test_options.rare_branches,
             has_outage: plan.outage.is_some(),
             actions: (0..plan.steps.len()).filter(|number| is_action(&plan.steps[*number])).collect(),
         }
@@ -72,9 +72,10 @@ impl Story {
     pub fn part_of(&self, plan: &SeedPlan) -> SeedPlan {
         let mut config = plan.config.clone();
         config.nodes = self.nodes;
-        config.rare_branches &= self.has_rare_branches;
+        let mut test_options = plan.test_options.clone();
+        test_options.rare_branches &= self.has_rare_branches;
         let steps = self.steps(plan).map(|number| plan.steps[number].clone()).collect();
-        SeedPlan { config, steps, outage: plan.outage.filter(|_| self.has_outage), ..*plan }
+        SeedPlan { config, test_options, steps, outage: plan.outage.filter(|_| self.has_outage), ..*plan }
     }
 }
 

@@ -25,7 +25,7 @@ use crate::watcher::Watch;
 /// Turns many requests of a plan into requests for registers and accounts.
 pub(super) fn add_to(plan: &mut SeedPlan, rng: &mut Rng) {
     // An entry with an intent has two values, and a record has a long key and lists others.
-    let limits = &mut plan.config.limits;
+    let limits = &mut plan.test_options.limits;
     limits.frame_bytes = limits.frame_bytes.max(MAX_ENTRY_BYTES).max(limits.page_keys * MAX_KEY_BYTES);
     let routed = [0, 30, 100][rng.below(3) as usize];
     // With a high share most transactions end in conflicts; with a low one, few meet.

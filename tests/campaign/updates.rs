@@ -22,7 +22,7 @@ use crate::watcher::Watch;
 /// Turns most requests of a plan into requests for hot keys.
 pub(super) fn add_to(plan: &mut SeedPlan, rng: &mut Rng) {
     // A frame must have room for a page of versions, and these keys are longer than the others.
-    let limits = &mut plan.config.limits;
+    let limits = &mut plan.test_options.limits;
     limits.frame_bytes = limits.frame_bytes.max(limits.page_keys * MAX_KEY_BYTES);
 
     let keys = 1 + rng.below(3);

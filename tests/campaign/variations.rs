@@ -33,7 +33,7 @@ impl SeedPlan {
 /// Draws the variations of a seed, and applies them to its plain plan.
 fn vary(plan: &mut SeedPlan, profile: Profile) {
     let rng = &mut RngStreams::new(plan.config.seed).stream("variations");
-    plan.config.draws_per_message = true;
+    plan.test_options.draws_per_message = true;
     if rng.below(4) == 0 {
         plan.config.hints.max_bytes_per_target = tiny(rng) * ENTRY_BYTES;
         plan.config.hints.max_bytes = 2 * tiny(rng) * ENTRY_BYTES;
@@ -237,7 +237,7 @@ fn rely_on(plan: &mut SeedPlan, only: Mechanism) {
     // These endings need repairs that start by themselves.
     plan.outage = None;
     plan.damages_all = false;
-    plan.config.agents.repair_every = LONGER_THAN_A_RUN;
+    plan.test_options.agents.repair_every = LONGER_THAN_A_RUN;
 
     let hints = &mut plan.config.hints;
     hints.capacity = if only == Mechanism::Hints { usize::MAX } else { 0 };

@@ -42,8 +42,8 @@ mod workload;
 use kvsim::simulator::{Error, RequestOptions};
 use kvsim::{Cluster, Duration, Level};
 use kvsim_campaign::watcher::Watch;
-use kvsim_sim::api::{AdminCommand, Fault, KillStage, MessageKind};
-use kvsim_sim::cluster::{Backing, ClusterConfig, Trap, TrapEffect, TrapEvent};
+use kvsim_sim::api::{AdminCommand, Fault, KillStage, MessageKind, OpenReport};
+use kvsim_sim::cluster::{Backing, ClusterConfig, TestOptions, Trap, TrapEffect, TrapEvent};
 
 /// A cluster in memory with node1 to nodeN. Every event is judged.
 fn cluster_of(nodes: u32, config: ClusterConfig) -> Cluster {
@@ -51,7 +51,14 @@ fn cluster_of(nodes: u32, config: ClusterConfig) -> Cluster {
 }
 
 fn cluster_on(nodes: u32, config: ClusterConfig, backing: Backing) -> Cluster {
-    let (mut cluster, opened) = Cluster::open(config, backing).unwrap();
+    add_nodes(nodes, Cluster::open(config, backing).unwrap())
+}
+
+fn cluster_with(nodes: u32, test_options: TestOptions) -> Cluster {
+    add_nodes(nodes, Cluster::open_with(small(1), test_options, Backing::Memory, Default::default()).unwrap())
+}
+
+fn add_nodes(nodes: u32, (mut cluster, opened): (Cluster, OpenReport)) -> Cluster {
     assert!(opened.is_new);
     cluster.watch(true);
     for number in 1..=nodes {

@@ -10,7 +10,7 @@ use kvsim_core::types::rng::RngStreams;
 use kvsim_core::types::{Duration, Key, Level, Levels, NodeId, Time};
 use kvsim_sim::api::{Error, OpReport, RequestOptions};
 use kvsim_sim::cluster::delays::Delays;
-use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
+use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig, TestOptions};
 
 use crate::calculators::distribution::{Distribution, TimeCounter, share_range};
 use crate::calculators::staleness::{Prediction, QUANTILES, QuorumTimes, Quorums, StalenessModel, percentiles};
@@ -149,10 +149,10 @@ impl Experiment<'_> {
             levels,
             seed: RngStreams::new(self.model.seed).number(&format!("measure {n} {levels} {part}")),
             timeout: TIMEOUT,
-            asks_all_once: self.asks_all_once,
             ..ClusterConfig::default()
         };
-        let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
+        let test_options = TestOptions { asks_all_once: self.asks_all_once, ..TestOptions::default() };
+        let (mut cluster, _) = Cluster::open_with(config, test_options, Backing::Memory, Default::default()).unwrap();
         cluster.keep_only_counts();
 
         // The labels are N coordinators and then N replicas, so each data centre gets one of each.

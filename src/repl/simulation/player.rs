@@ -6,7 +6,7 @@ use std::iter;
 
 use kvsim_core::types::{ErrorCode, Level};
 use kvsim_sim::api::{Backend, Error, OpReport, OpenReport, RequestOptions, Spoils};
-use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig, ReplayPoint};
+use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig, ReplayPoint, TestOptions};
 use xxhash_rust::xxh3::Xxh3;
 
 use super::journal::{Action, Entry, Impact, ResultDigest, RingShape, Stop};
@@ -35,7 +35,7 @@ impl Player {
         records: bool,
         interrupt: &CtrlC,
     ) -> Result<(Player, OpenReport), Error> {
-        let (mut cluster, opened) = Cluster::open_interruptible(config, backing, interrupt.flag())?;
+        let (mut cluster, opened) = Cluster::open_with(config, TestOptions::default(), backing, interrupt.flag())?;
         cluster.await_effects();
         cluster.start_history();
         if records {

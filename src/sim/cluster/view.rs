@@ -16,7 +16,6 @@ use kvsim_core::storage::StorageError;
 use kvsim_core::storage::store::{KeyListing, Store};
 use kvsim_core::types::{Duration, Entry, Key, NodeId, Time, Version, Violation};
 
-use super::ClusterConfig;
 use super::admin::settle::is_settled;
 use super::check::ack_history::AckHistory;
 use super::check::rules::election::VoterPromises;
@@ -26,6 +25,7 @@ use super::world::World;
 use super::world::clients::PendingClient;
 use super::world::disk_faults::DiskFailure;
 use super::world::host::HostProcess;
+use super::{ClusterConfig, TestOptions};
 use crate::api::latency::Latency;
 use crate::api::{Error, Fault, OperationCounts, QueueCounts, StoredKeys};
 
@@ -38,6 +38,7 @@ pub struct WorldView<'a> {
     pub now: Time,
     /// The settings of the cluster.
     pub config: &'a ClusterConfig,
+    pub test_options: &'a TestOptions,
     /// The newest committed topology. A node's own topology may be older.
     pub topology: &'a Arc<Topology>,
     /// The writes so far, and their acknowledgements.
@@ -49,8 +50,8 @@ pub struct WorldView<'a> {
 
 impl<'a> WorldView<'a> {
     pub(super) fn new(world: &'a World, checkers: &'a Checkers, metrics: &'a Metrics) -> WorldView<'a> {
-        let World { now, config, topology, .. } = world;
-        WorldView { now: *now, config, topology, acks: &checkers.acks, world, checkers, metrics }
+        let World { now, config, test_options, topology, .. } = world;
+        WorldView { now: *now, config, test_options, topology, acks: &checkers.acks, world, checkers, metrics }
     }
 }
 

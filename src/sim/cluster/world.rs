@@ -5,6 +5,7 @@
 
 pub(super) mod capacity;
 pub mod clients;
+pub(super) mod config;
 pub(super) mod control_plane;
 pub(super) mod data;
 pub mod delays;
@@ -36,13 +37,13 @@ use kvsim_core::types::rng::{Rng, RngStreams};
 use kvsim_core::types::{Duration, ErrorCode, NodeId, Time, Version};
 
 use self::clients::PendingClients;
+use self::config::{ClusterConfig, TestOptions};
 use self::disks::ClusterDir;
 use self::event::SimEvent;
 use self::faults::Faults;
 use self::host::{Host, HostProcess};
 use self::network::Network;
 use self::queue::EventQueue;
-use super::ClusterConfig;
 use crate::api::latency::Latency;
 use crate::api::recording::Label;
 use crate::api::{Absence, Error, QueueCounts};
@@ -63,6 +64,7 @@ pub(crate) const BOOTED_BEFORE: Duration = Duration::from_secs(1_000);
 #[derive(Debug)]
 pub(crate) struct World {
     pub(crate) config: ClusterConfig,
+    pub(crate) test_options: TestOptions,
     pub(crate) dir: ClusterDir,
     pub(crate) now: Time,
     pub(crate) network: Network,
@@ -104,7 +106,12 @@ pub(crate) struct World {
 
 impl World {
     /// Returns a world without hosts, at time 0.
-    pub(crate) fn new(config: ClusterConfig, dir: ClusterDir, interrupt: Arc<AtomicBool>) -> World {
+    pub(crate) fn new(
+        config: ClusterConfig,
+        test_options: TestOptions,
+        dir: ClusterDir,
+        interrupt: Arc<AtomicBool>,
+    ) -> World {
         let streams = RngStreams::new(config.seed);
         World {
             now: Time(0),
@@ -131,6 +138,7 @@ impl World {
             interrupt,
             dir,
             config,
+            test_options,
         }
     }
 

@@ -64,7 +64,9 @@ impl SeedRun<'_> {
     /// first violation.
     fn reopen(&self, keys: &BTreeSet<String>) -> Result<Option<Violation>, Error> {
         let config = ClusterConfig { recover_prefix: true, ..self.cluster.config().clone() };
-        let (mut cluster, _) = Cluster::open(config, Backing::Disk(Arc::clone(&self.disk)))?;
+        let test_options = self.cluster.world_view().test_options.clone();
+        let (mut cluster, _) =
+            Cluster::open_with(config, test_options, Backing::Disk(Arc::clone(&self.disk)), Arc::default())?;
 
         let deadline = cluster.now().plus(TIMEOUT);
         while let Some(work) = convergence::unfinished_work(&cluster, &[]) {

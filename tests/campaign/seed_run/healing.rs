@@ -292,7 +292,7 @@ impl SeedRun<'_> {
         self.say("wait for a leader, equal replicas, no hints and merged logs".to_owned());
         // One repair may have begun just too early, so there must be time for two.
         let repairs =
-            if self.plan.only.is_some() { Duration::ZERO } else { self.plan.config.agents.repair_every.times(2) };
+            if self.plan.only.is_some() { Duration::ZERO } else { self.plan.test_options.agents.repair_every.times(2) };
         self.await_end_of(TIMEOUT.plus(repairs), |cluster| convergence::unfinished_work(cluster, absent))
     }
 

@@ -76,7 +76,7 @@ impl SeedRun<'_> {
     /// Draws the load, and gives the cluster the network and the capacity for it.
     fn begin_load(&mut self) -> SteadyLoad {
         let mut rng = RngStreams::new(self.plan.config.seed).stream("steady load");
-        let has_transactions = has_room_for_intents(&self.plan.config.limits) && rng.below(4) > 0;
+        let has_transactions = has_room_for_intents(&self.plan.test_options.limits) && rng.below(4) > 0;
         let is_near_capacity = rng.below(8) == 0;
         let members = self.labels().collect();
         let mut load =

@@ -89,7 +89,7 @@ impl ChangeTraffic {
 }
 
 fn is_overdue(world: &WorldView, sent: Time) -> bool {
-    world.has_passed(sent, world.config.agents.change_timeout)
+    world.has_passed(sent, world.test_options.agents.change_timeout)
 }
 
 impl Watcher {

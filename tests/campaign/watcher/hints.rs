@@ -42,7 +42,7 @@ impl HintTraffic {
         };
         // A hint that has waited for a second counts as lost.
         let count = self.sent_to(hints, sent.to).filter(|at| !world.has_passed(*at, Hints::CHECK_EVERY)).count();
-        let window = world.config.limits.hint_window;
+        let window = world.test_options.limits.hint_window;
         if count > window {
             return Some(finding(format!("{count} in flight"), format!("at most {window}")));
         }

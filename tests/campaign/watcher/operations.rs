@@ -74,7 +74,7 @@ impl Watcher {
     pub fn begin_exchange(&mut self, world: &WorldView, id: OperationId, client: &PendingClient) {
         let exchange = Exchange {
             began_well: is_all_well(world, client),
-            had_rare_branches: world.config.rare_branches,
+            had_rare_branches: world.test_options.rare_branches,
             started: world.now,
             has_steps: matches!(client.request.op, ClientOp::Transaction(_)),
             ..Exchange::default()
@@ -472,7 +472,7 @@ fn wrong_first_request(
         return mismatch(format!("{alive} live replicas in its view"), quorum);
     }
     // A rare branch takes live replicas for dead, and then the order among all dead ones decides.
-    if is_alive(sent.to) || world.config.rare_branches || world.config.asks_all_once {
+    if is_alive(sent.to) || world.test_options.rare_branches || world.test_options.asks_all_once {
         return None;
     }
     mismatch("a replica that it believes dead", "a live one")
@@ -499,15 +499,15 @@ fn counts_as_refusal(answer: &Result<Reply, Refusal>) -> bool {
 
 /// Returns true if nothing is lost or delayed, the ring stands still, and the coordinator knows that the replicas are sound.
 fn is_all_well(world: &WorldView, client: &PendingClient) -> bool {
-    let config = world.config;
+    let WorldView { config, test_options, .. } = world;
     let is_sound = |node: &NodeId| {
         let is_current = world.sound_replica(*node).is_some_and(|replica| replica.topology_epoch() == client.epoch);
         is_current && world.is_readable(*node) && world.is_believed_alive(client.coordinator, *node)
     };
     world.faults_delay_nothing()
         && config.latency == Latency::NETWORK
-        && !config.rare_branches
-        && !config.asks_all_once
+        && !test_options.rare_branches
+        && !test_options.asks_all_once
         && config.capacity.is_none()
         && config.resends.hedge == Some(WIDEN_AFTER)
         && world.topology.epoch() == client.epoch

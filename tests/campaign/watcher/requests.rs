@@ -258,6 +258,6 @@ fn too_many_keys(world: &WorldView, request: &Request) -> Option<Objection> {
         Request::Confirm { versions: keys, .. } | Request::Drop { deleted: keys, .. } => keys.len(),
         _ => 0,
     };
-    let limit = world.config.limits.page_keys;
+    let limit = world.test_options.limits.page_keys;
     (keys > limit).then(|| (Invariant::Av2, format!("{keys} keys"), format!("at most {limit}")))
 }

@@ -66,7 +66,7 @@ impl Watcher {
         };
 
         // A repeated request may be answered before the first one, so the reply may belong to any of them.
-        let page_keys = world.config.limits.page_keys;
+        let page_keys = world.test_options.limits.page_keys;
         let fitting = copies().find(|index| open[*index].expected.objection(reply, page_keys).is_none());
         let index = fitting.or(copies().next())?;
         let Transfer { expected, .. } = open.remove(index);
@@ -110,7 +110,7 @@ fn expected(world: &WorldView, node: NodeId, request: &Request) -> Option<Expect
     let (invariant, reply) = match request {
         Request::Promise { version, .. } => return Some(Expected::Promise(*version)),
         Request::Page { ranges, after, .. } => {
-            let limit = world.config.limits.page_keys.saturating_add(1);
+            let limit = world.test_options.limits.page_keys.saturating_add(1);
             return Some(Expected::Page(world.store(node)?.versions(ranges, after.as_ref(), limit).0));
         }
         Request::Entries { keys, .. } => {

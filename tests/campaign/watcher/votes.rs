@@ -107,7 +107,7 @@ impl ElectionHistory {
             return Some(behind(newest, accepted.position()));
         }
 
-        let timeout = world.config.agents.election.shortest_timeout;
+        let timeout = world.test_options.agents.election.shortest_timeout;
         let is_recent = |at: Time| at > process.started && world.now.since(at) < timeout;
         let hears = self.heard_leader.get(&voter).is_some_and(|(led, at)| *led == state.term && is_recent(*at));
         // A newer term ends that of the leader.

@@ -11,7 +11,7 @@ use kvsim_campaign::watcher::Watch;
 use kvsim_campaign::watcher::probes::Probe;
 use kvsim_core::types::{CacheMode, Limits};
 use kvsim_sim::api::{DiskCorruption, Fault, KillStage, MessageKind};
-use kvsim_sim::cluster::{Backing, ClusterConfig, Trap, TrapEffect, TrapEvent};
+use kvsim_sim::cluster::{Backing, ClusterConfig, TestOptions, Trap, TrapEffect, TrapEvent};
 
 use NemesisOp::{BackUp, Join, Repair, Restart, Together};
 use PlanStep::{Advance, Nemesis};
@@ -19,10 +19,11 @@ use PlanStep::{Advance, Nemesis};
 /// Plays the steps and the healing on a cluster of `nodes`. No invariant may be violated.
 #[track_caller]
 fn play_clean(nodes: usize, config: ClusterConfig, steps: Vec<PlanStep>) -> SeedOutcome {
-    let mut config = ClusterConfig { nodes, vnodes: 4, ..config };
+    let config = ClusterConfig { nodes, vnodes: 4, ..config };
+    let mut test_options = TestOptions::default();
     // The healing waits for a repair.
-    config.agents.repair_every = Duration::from_secs(3);
-    let outcome = play(&SeedPlan { config, steps, outage: None, damages_all: false, only: None });
+    test_options.agents.repair_every = Duration::from_secs(3);
+    let outcome = play(&SeedPlan { config, test_options, steps, outage: None, damages_all: false, only: None });
     assert_eq!((&outcome.violation, outcome.is_undecided), (&None, false));
     outcome
 }
@@ -53,8 +54,9 @@ fn at_first_ack(number: u32, effect: TrapEffect) -> Trap {
 fn new_owner_may_drop_overwritten_put() {
     for moment in 0..20 {
         let limits = Limits { page_keys: 1, ..Limits::DEFAULT };
-        let config = ClusterConfig { nodes: 2, vnodes: 4, limits, ..ClusterConfig::default() };
-        let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
+        let config = ClusterConfig { nodes: 2, vnodes: 4, ..ClusterConfig::default() };
+        let test_options = TestOptions { limits, ..TestOptions::default() };
+        let (mut cluster, _) = Cluster::open_with(config, test_options, Backing::Memory, Default::default()).unwrap();
         cluster.watch(true);
         let all = RequestOptions { level: Some(Level::All), via: Some(node(1)), ..RequestOptions::default() };
         (1..9).for_each(|key| drop(cluster.put(format!("dall{key}").as_bytes(), b"other", &all).unwrap()));

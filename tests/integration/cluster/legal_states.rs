@@ -10,7 +10,7 @@ use kvsim_core::ring::topology::Stage;
 use kvsim_core::types::{Key, NodeId, Version};
 use kvsim_sim::api::{AdminCommand, DiskCorruption, MessageKind};
 use kvsim_sim::cluster::view::WorldView;
-use kvsim_sim::cluster::{Backing, ClusterConfig, Trap, TrapEffect, TrapEvent};
+use kvsim_sim::cluster::{Backing, ClusterConfig, TestOptions, Trap, TrapEffect, TrapEvent};
 
 use super::at;
 
@@ -18,7 +18,12 @@ const KEY: &[u8] = b"key";
 
 /// Returns a watched cluster of node1 to nodeN that has a leader.
 fn running(nodes: usize, config: ClusterConfig) -> Cluster {
-    let (mut cluster, _) = Cluster::open(ClusterConfig { nodes, vnodes: 4, ..config }, Backing::Memory).unwrap();
+    running_with(nodes, config, TestOptions::default())
+}
+
+fn running_with(nodes: usize, config: ClusterConfig, test_options: TestOptions) -> Cluster {
+    let config = ClusterConfig { nodes, vnodes: 4, ..config };
+    let (mut cluster, _) = Cluster::open_with(config, test_options, Backing::Memory, Default::default()).unwrap();
     cluster.watch(true);
     play_until(&mut cluster, |world| world.ready_leader().is_some());
     cluster
@@ -134,7 +139,8 @@ fn tombstone_leaves_with_last_node() {
 #[test]
 fn last_node_may_fail_a_put_early() {
     let fails_early = |seed| {
-        let mut cluster = running(1, ClusterConfig { seed, rare_branches: true, ..ClusterConfig::default() });
+        let test_options = TestOptions { rare_branches: true, ..TestOptions::default() };
+        let mut cluster = running_with(1, ClusterConfig { seed, ..ClusterConfig::default() }, test_options);
         cluster.start_remove_node("node1", false).unwrap();
         let put = cluster.start_put(KEY, b"value", &at(Level::Quorum)).unwrap();
         cluster.advance(cluster.config().timeout.divided_by(2));

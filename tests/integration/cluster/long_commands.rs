@@ -11,13 +11,14 @@ use kvsim::simulator::RequestOptions;
 use kvsim_campaign::watcher::Watch;
 use kvsim_core::types::Limits;
 use kvsim_sim::api::NodeState;
-use kvsim_sim::cluster::ClusterConfig;
+use kvsim_sim::cluster::{ClusterConfig, TestOptions};
 
-use super::{cluster_of, small};
+use super::{cluster_of, cluster_with};
 
 /// Three nodes with so many keys, and values of so many bytes. A page has one key.
 fn filled(keys: u32, bytes: usize) -> Cluster {
-    let mut cluster = cluster_of(3, ClusterConfig { limits: Limits { page_keys: 1, ..Limits::DEFAULT }, ..small(1) });
+    let mut cluster =
+        cluster_with(3, TestOptions { limits: Limits { page_keys: 1, ..Limits::DEFAULT }, ..TestOptions::default() });
     cluster.watch(false);
     for key in 0..keys {
         cluster.put(key.to_string().as_bytes(), &vec![b'x'; bytes], &RequestOptions::default()).unwrap();

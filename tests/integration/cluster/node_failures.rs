@@ -5,10 +5,10 @@ use kvsim::{Cluster, Duration, Level};
 use kvsim_core::ring::topology::Stage;
 use kvsim_core::types::CacheMode;
 use kvsim_core::types::rng::Rng;
-use kvsim_sim::cluster::ClusterConfig;
+use kvsim_sim::cluster::{ClusterConfig, TestOptions};
 
 use super::workload::{TestClients, assert_sound};
-use super::{assert_filled, at, cluster_of, fill, small};
+use super::{assert_filled, at, cluster_of, cluster_with, fill, small};
 
 const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None, cache: CacheMode::Fill };
 
@@ -434,9 +434,9 @@ fn report_type_matches_request() {
 #[test]
 fn phi_threshold_scales_detection_time() {
     let suspected = |convict_at: f64| {
-        let mut config = small(1);
-        config.agents.membership.detector.convict_at = convict_at;
-        let mut cluster = cluster_of(3, config);
+        let mut test_options = TestOptions::default();
+        test_options.agents.membership.detector.convict_at = convict_at;
+        let mut cluster = cluster_with(3, test_options);
         cluster.advance(Duration::from_secs(5));
         cluster.kill("node2").unwrap();
         let killed = cluster.now();

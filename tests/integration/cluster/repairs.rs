@@ -5,10 +5,10 @@ use kvsim::{Duration, Level};
 use kvsim_core::types::rng::Rng;
 use kvsim_core::types::{CacheMode, Limits};
 use kvsim_sim::api::HintOptions;
-use kvsim_sim::cluster::ClusterConfig;
+use kvsim_sim::cluster::{ClusterConfig, TestOptions};
 
 use super::workload::assert_sound;
-use super::{at, cluster_of, fill, small};
+use super::{at, cluster_of, cluster_with, fill, small};
 
 const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None, cache: CacheMode::Fill };
 
@@ -252,7 +252,7 @@ fn indeterminate_clear_is_not_data_loss() {
 #[test]
 fn repair_sends_large_values_in_pages() {
     let limits = Limits { page_bytes: 2_500, frame_bytes: 2_500, ..Limits::DEFAULT };
-    let mut cluster = cluster_of(3, ClusterConfig { limits, ..small(1) });
+    let mut cluster = cluster_with(3, TestOptions { limits, ..TestOptions::default() });
     miss_large_values(&mut cluster);
     let report = cluster.repair().unwrap();
     assert_eq!(report.left_out, Vec::<String>::new());
@@ -263,7 +263,7 @@ fn repair_sends_large_values_in_pages() {
 #[test]
 fn oversized_message_is_lost_and_reported() {
     let limits = Limits { frame_bytes: 2_500, ..Limits::DEFAULT };
-    let mut cluster = cluster_of(3, ClusterConfig { limits, ..small(1) });
+    let mut cluster = cluster_with(3, TestOptions { limits, ..TestOptions::default() });
     miss_large_values(&mut cluster);
     assert!(!cluster.repair().unwrap().left_out.is_empty());
     assert_eq!(cluster.keys(Some("node3")).unwrap().len(), 0);

@@ -5,10 +5,10 @@ use kvsim::{Duration, Level, Time};
 use kvsim_campaign::watcher::Watch;
 use kvsim_campaign::watcher::probes::Probe;
 use kvsim_sim::api::{FaultInjection, KillStage, MessageKind};
-use kvsim_sim::cluster::{ClusterConfig, Trap, TrapEffect, TrapEvent};
+use kvsim_sim::cluster::{ClusterConfig, TestOptions, Trap, TrapEffect, TrapEvent};
 
 use super::workload::assert_sound;
-use super::{at, cluster_of, kill_at, small};
+use super::{at, cluster_of, cluster_with, kill_at, small};
 
 #[test]
 fn trap_fires_once_on_nth_message() {
@@ -30,7 +30,7 @@ fn trap_fires_once_on_nth_message() {
 #[test]
 fn rare_branches_create_hints_without_faults() {
     for rare_branches in [false, true] {
-        let mut cluster = cluster_of(3, ClusterConfig { rare_branches, ..small(1) });
+        let mut cluster = cluster_with(3, TestOptions { rare_branches, ..TestOptions::default() });
         (0..100).for_each(|key| drop(cluster.put(&[key], b"1", &at(Level::One)).unwrap()));
         cluster.advance(Duration::from_secs(2));
         assert_eq!(cluster.probes().contains_key(&Probe::HintDelivered), rare_branches);

@@ -106,7 +106,7 @@ impl Checkers {
     fn on_too_long(&mut self, world: &World, envelope: &Envelope) {
         let name = envelope.name();
         let bytes = envelope.body.data_bytes();
-        let limit = world.config.limits.frame_bytes;
+        let limit = world.test_options.limits.frame_bytes;
         let found = format!("{bytes} bytes of keys and values");
         let expected = format!("a message within the frame limit of {limit} bytes");
         self.report(

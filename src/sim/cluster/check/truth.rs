@@ -63,8 +63,9 @@ fn is_calm_for(world: &World, bound: Duration) -> bool {
         return false;
     }
 
-    let config = &world.config;
-    let is_default = config.latency == Latency::NETWORK && config.agents.is_default() && !config.rare_branches;
+    let World { config, test_options, .. } = world;
+    let is_default =
+        config.latency == Latency::NETWORK && test_options.agents.is_default() && !test_options.rare_branches;
     is_default && world.running().all(|(node, ..)| world.is_readable(node))
 }
 

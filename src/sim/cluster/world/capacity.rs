@@ -220,7 +220,7 @@ impl World {
 
             let mut service_us = capacity.mean_service_us();
             if capacity.service == ServiceTime::Exponential {
-                if self.config.draws_per_message {
+                if self.test_options.draws_per_message {
                     self.service_rng = self.streams.for_event("service", &[now.0, node.0.into()]);
                 }
                 service_us *= exponential(&mut self.service_rng);

@@ -544,7 +544,7 @@ impl World {
     pub(crate) fn end_campaign_faults(&mut self, sink: &mut impl Sink) {
         self.faults.traps.clear();
         self.release(|_| true);
-        self.config.rare_branches = false;
+        self.test_options.rare_branches = false;
         // Overload ends like any other fault. Requests still pass through the queues.
         self.config.capacity = self.config.capacity.map(|_| Capacity::new(AMPLE_CAPACITY));
         for node in self.nodes.values_mut().filter_map(|host| host.node_mut()) {

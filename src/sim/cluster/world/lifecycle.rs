@@ -218,7 +218,7 @@ impl World {
             opened: None,
             topology: self.empty_topology(),
             contact: None,
-            agent: self.config.agents.clone(),
+            agent: self.test_options.agents.clone(),
             hints: self.config.hints,
             resends: self.config.resends,
             newest_term: None,
@@ -244,9 +244,9 @@ impl World {
         self.expose_reads(id, false);
         let (mut node, recovered) = opened?;
         node.observe();
-        node.set_limits(self.config.limits);
-        node.set_rare_branches(self.config.rare_branches);
-        node.set_asks_all_once(self.config.asks_all_once);
+        node.set_limits(self.test_options.limits);
+        node.set_rare_branches(self.test_options.rare_branches);
+        node.set_asks_all_once(self.test_options.asks_all_once);
 
         let newest = recovered.newest.unwrap_or(Version::ZERO);
         self.newest = self.newest.max(newest).max(node.replica().topology().record().cleared_before);

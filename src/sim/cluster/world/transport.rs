@@ -47,7 +47,7 @@ impl World {
         let slowness = self.faults.disk_slowness(id);
         let syncs = self.config.sync == SyncPolicy::Always || durability == Durability::Synced;
         let latency = if syncs { &Latency::SYNC } else { &Latency::WRITE };
-        if self.config.draws_per_message {
+        if self.test_options.draws_per_message {
             self.disk_rng = self.streams.for_event("commit", &[self.now.0, id.0.into()]);
         }
         let delay = times(latency.sample(&mut self.disk_rng), slowness);
@@ -109,7 +109,7 @@ impl World {
             return;
         }
 
-        if self.config.draws_per_message {
+        if self.test_options.draws_per_message {
             let [subject, version] = identity(&envelope);
             let facts = [self.now.0, from.0.into(), to.0.into(), subject, version];
             self.network.reseed(self.streams.for_event(envelope.name(), &facts));
@@ -135,7 +135,7 @@ impl World {
             MessageFate::InFlight { delay, again } => (delay, again),
         };
 
-        if envelope.body.data_bytes() > self.config.limits.frame_bytes {
+        if envelope.body.data_bytes() > self.test_options.limits.frame_bytes {
             // The network has counted the duplicate too.
             if again.is_some() {
                 self.network.arrived(false);

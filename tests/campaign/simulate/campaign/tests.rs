@@ -4,7 +4,7 @@ use kvsim_campaign::plan::{Mechanism, NemesisOp, PlanOp, PlanRequest, PlanStep, 
 use kvsim_campaign::profile::Profile;
 use kvsim_campaign::watcher::probes::Probe;
 use kvsim_sim::api::{DiskCorruption, MessageEnd, MessageKind, TracedMessage};
-use kvsim_sim::cluster::{Backing, ClusterConfig};
+use kvsim_sim::cluster::{Backing, ClusterConfig, TestOptions};
 
 use super::*;
 
@@ -64,7 +64,7 @@ fn seed_with_one_mechanism_has_no_other() {
         let reads = plan.steps.iter().any(|step| matches!(step, PlanStep::Request(it) if it.op == PlanOp::Get));
         let repairs = plan.steps.iter().any(|step| step.to_string().contains("repair"));
         assert_eq!((plan.config.hints.capacity > 0, reads), (only == Mechanism::Hints, only == Mechanism::ReadRepair));
-        assert!(plan.config.agents.repair_every > Duration::from_secs(3_600));
+        assert!(plan.test_options.agents.repair_every > Duration::from_secs(3_600));
         assert!(!repairs || only == Mechanism::Repair);
         met.push(only);
     }
@@ -86,13 +86,13 @@ fn two_nodes_leave_at_once() {
 fn earlier_request_does_not_change_later_delays() {
     let latency = |draws_per_message, keys: [Option<&str>; 2]| {
         let drawn = SeedPlan::draw_plain(1, Profile::Network, Some(3), 1);
-        let config = ClusterConfig { draws_per_message, rare_branches: false, ..drawn.config };
+        let test_options = TestOptions { draws_per_message, rare_branches: false, ..drawn.test_options };
         let put =
             |key: &str| PlanRequest { key: key.to_owned(), level: Level::All, via: None, op: PlanOp::Put(1, None) };
         let steps = keys
             .iter()
             .flat_map(|key| [key.map(put).map(PlanStep::Request), Some(PlanStep::Advance(Duration::from_millis(50)))]);
-        seed_run::play(&SeedPlan { config, steps: steps.flatten().collect(), ..drawn }).latency.as_micros()
+        seed_run::play(&SeedPlan { test_options, steps: steps.flatten().collect(), ..drawn }).latency.as_micros()
     };
     let adds_up = |per_message| {
         let [first, second, both] =

@@ -10,7 +10,7 @@ use kvsim_core::types::{CacheMode, RangeDigest, RangeFloor};
 use kvsim_sim::api::{HealScope, MessageKind};
 use kvsim_sim::cluster::world::event::SimEvent;
 use kvsim_sim::cluster::world::observation::ChangeOrigin;
-use kvsim_sim::cluster::{Trap, TrapEffect, TrapEvent};
+use kvsim_sim::cluster::{TestOptions, Trap, TrapEffect, TrapEvent};
 
 use super::*;
 
@@ -21,6 +21,7 @@ struct Scene {
     cluster: Cluster,
     /// The settings that the watcher is shown.
     config: ClusterConfig,
+    test_options: TestOptions,
     /// The watcher is shown a time that is this much later than the true one.
     ahead: Duration,
     leader: NodeId,
@@ -41,6 +42,7 @@ impl Scene {
         let key = world.versions_at(A).into_keys().next().unwrap();
         Scene {
             config: cluster.config().clone(),
+            test_options: world.test_options.clone(),
             ahead: Duration::ZERO,
             leader,
             follower: NODES.into_iter().find(|node| *node != leader).unwrap(),
@@ -57,6 +59,7 @@ impl Scene {
         with_watcher(&mut self.cluster, |watcher, world| {
             let mut shown = *world;
             shown.config = &self.config;
+            shown.test_options = &self.test_options;
             shown.now = world.now.plus(self.ahead);
             act(watcher, &shown)
         })
@@ -467,7 +470,7 @@ fn hints_obey_limits_and_leave_promptly() {
     }
 
     let put = Body::Request(Request::Put { epoch, key: key.clone(), entry, origin: Origin::Hint });
-    (scene.config.limits.hint_window, scene.config.hints.capacity) = (0, 0);
+    (scene.test_options.limits.hint_window, scene.config.hints.capacity) = (0, 0);
     scene.observe(Observation::Sent { envelope: &message(keeper, A, put), number: 0 });
     scene.finds("HINT-3", "found 1 in flight, expected at most 0");
     let event = NodeEvent::Hint { target: A, key, operation: None, end: None };
@@ -520,7 +523,7 @@ fn transfer_request_needs_owner_and_page_size() {
     let Scene { leader, epoch, owner, stranger, .. } = scene;
     let key = scene.key.clone();
     let ranges: Arc<[TokenRange]> = [TokenRange::single(key.token())].into();
-    scene.config.limits.page_keys = 1;
+    scene.test_options.limits.page_keys = 1;
     for (to, request, invariant, words) in [
         (stranger, Request::Page { epoch, ranges: ranges.clone(), after: None, values: true }, "RING-6", "not own"),
         (stranger, Request::Floors { epoch, ranges: ranges.clone() }, "RING-6", "not own"),

@@ -1,0 +1,156 @@
+//! The settings and the storage that a cluster is opened with.
+
+use std::sync::Arc;
+
+use kvsim_core::protocol::agent::AgentOptions;
+use kvsim_core::protocol::hints::HintOptions;
+use kvsim_core::storage::directory::LockedDir;
+use kvsim_core::storage::disk::Disk;
+use kvsim_core::storage::wal::SyncPolicy;
+use kvsim_core::types::{Duration, Levels, Limits, MAX_COPIES, MAX_VNODES};
+
+use super::capacity::Capacity;
+use crate::api::latency::Latency;
+use crate::api::{ClusterSettings, Error, ResendOptions};
+
+/// The settings of a simulated cluster. Most are flags of the command line, with the same defaults.
+#[derive(Clone, Debug)]
+pub struct ClusterConfig {
+    /// The replication factor, from 1 to `MAX_COPIES`.
+    pub replicas: u8,
+    /// The number of tokens (virtual nodes) of a node of weight 1.
+    pub vnodes: u16,
+    /// The number of nodes of a new cluster, up to `MAX_NODES`. They are named `node1`, `node2` and so on. The default
+    /// is 0; the command line's is 3.
+    pub nodes: usize,
+    /// The number of values in each node's cache.
+    pub cache_entries: usize,
+    /// The policy for syncing logs.
+    pub sync: SyncPolicy,
+    /// The consistency levels of requests that name none.
+    pub levels: Levels,
+    /// The timeout of a client operation.
+    pub timeout: Duration,
+    /// The seed of all randomness.
+    pub seed: u64,
+    /// The largest value, in bytes.
+    pub max_value: usize,
+    /// The size in bytes at which a log segment is closed.
+    pub segment_bytes: u32,
+    /// The number of shards of each node's table, a power of two. A page of keys costs as much as its shard, so ring
+    /// changes with many keys need many shards.
+    pub table_shards: usize,
+    /// True to keep the intact prefix of a damaged log (`--recover prefix`).
+    pub recover_prefix: bool,
+    /// The latency of a message between two nodes.
+    pub latency: Latency,
+    /// The work that each node can do. With `None`, nodes never get busy.
+    pub capacity: Option<Capacity>,
+    /// The settings of hinted handoff.
+    pub hints: HintOptions,
+    /// The settings of hedged reads and re-sends.
+    pub resends: ResendOptions,
+}
+
+impl Default for ClusterConfig {
+    fn default() -> ClusterConfig {
+        let shared = ClusterSettings::default();
+        ClusterConfig {
+            replicas: shared.replicas,
+            vnodes: shared.vnodes,
+            cache_entries: shared.cache_entries,
+            sync: shared.sync,
+            levels: shared.levels,
+            timeout: shared.timeout,
+            max_value: shared.max_value,
+            recover_prefix: shared.recover_prefix,
+            hints: shared.hints,
+            resends: shared.resends,
+            nodes: 0,
+            seed: 1,
+            segment_bytes: 64 << 20,
+            table_shards: 64,
+            latency: Latency::NETWORK,
+            capacity: None,
+        }
+    }
+}
+
+impl ClusterConfig {
+    /// Returns E401 if the ring's settings are out of range. No topology with them could be read back from a log.
+    pub(crate) fn validate(&self) -> Result<(), Error> {
+        let settings =
+            [("replicas", self.replicas.into(), MAX_COPIES), ("vnodes", self.vnodes.into(), MAX_VNODES.into())];
+        for (setting, given, most) in settings {
+            if !(1..=most).contains(&given) {
+                return Err(Error::Setting { setting, given, least: 1, most });
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the settings that live nodes have too.
+    pub fn settings(&self) -> ClusterSettings {
+        ClusterSettings {
+            replicas: self.replicas,
+            vnodes: self.vnodes,
+            cache_entries: self.cache_entries,
+            sync: self.sync,
+            levels: self.levels,
+            timeout: self.timeout,
+            max_value: self.max_value,
+            recover_prefix: self.recover_prefix,
+            hints: self.hints,
+            resends: self.resends,
+        }
+    }
+}
+
+/// The storage for the nodes' files.
+#[derive(Clone, Debug)]
+pub enum Backing {
+    /// In memory: nothing outlives the cluster.
+    Memory,
+    /// A disk that may outlive the cluster, such as an image or a disk with faults.
+    Disk(Arc<dyn Disk>),
+    /// Real files in a directory.
+    Directory {
+        /// The directory.
+        locked: LockedDir,
+        /// `--replicas`, if the user gave it. It must match the directory (E140).
+        replicas: Option<u8>,
+        /// `--vnodes`, if the user gave it. It must match the directory (E140).
+        vnodes: Option<u16>,
+        /// The id that the cluster gets if the directory is new. It must be random, so that the logs of another
+        /// cluster with the same seed are refused (E105). No event and no answer depends on it.
+        new_uid: u64,
+    },
+}
+
+/// Options that only tests and campaigns change.
+#[derive(Clone, Debug)]
+pub struct TestOptions {
+    /// The intervals and timeouts of gossip, failure detection and elections.
+    pub agents: AgentOptions,
+    /// Page, window and batch sizes.
+    pub limits: Limits,
+    /// Makes nodes take rare branches on purpose.
+    pub rare_branches: bool,
+    /// Makes coordinators ask every replica exactly once, as the model behind `compare` assumes.
+    pub asks_all_once: bool,
+    /// Derives the random draws for each message and commit from the seed, the time and the item itself. Removing one
+    /// request then changes little else, so a race survives shrinking.
+    pub draws_per_message: bool,
+}
+
+impl Default for TestOptions {
+    fn default() -> TestOptions {
+        TestOptions {
+            agents: AgentOptions::default(),
+            limits: Limits::DEFAULT,
+            rare_branches: false,
+            asks_all_once: false,
+            draws_per_message: false,
+        }
+    }
+}
