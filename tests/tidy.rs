@@ -44,7 +44,18 @@ const FORBIDDEN: &[(&[&str], &str, &str)] = &[
     (THREADED, "std::sync", "take it from `types::sync`, or shuttle does not see it"),
     (THREADED, "std::thread", "take it from `types::sync`, or shuttle does not see it"),
 ];
-const CLUSTER_PARTS: &[&str] = &["cluster/world", "cluster/check/", "cluster/record/", "cluster/view.rs"];
+const CLUSTER_PARTS: &[&str] = &[
+    "cluster/world",
+    "cluster/check/",
+    "cluster/record/",
+    "cluster/view.rs",
+    "cluster/observers.rs",
+    "cluster/effects.rs",
+    "cluster/history.rs",
+    "cluster/replies.rs",
+    "cluster/workload.rs",
+    "cluster/interrupt.rs",
+];
 const CLOCKLESS: &[&str] =
     &["page", "command", "cluster", "history", "api", "error", "node", "protocol", "storage", "ring"];
 const THREADED: &[&str] = &["embedded", "node", "storage", "types/clock"];

@@ -1,34 +1,29 @@
 //! The simulated cluster: the nodes, their network and their disks, in virtual time from one seed.
 //!
 //! A [`Cluster`] is a discrete-event simulator. Each host has a disk and, while it is up, a node: the same code that
-//! `kvsim node` runs on sockets. Events are arriving messages, finished commits and timers. One thread plays them in the
-//! order of their times, and in the order of scheduling if the times are equal. Virtual time moves only inside the
-//! methods of [`Cluster`].
+//! `kvsim node` runs on sockets. Events are message arrivals, finished commits and timers. One thread plays them in
+//! time order, breaking ties by scheduling order. The simulator makes no protocol decisions.
 //!
-//! A client's request goes to a coordinator: the node that the client names, or else the first replica that is up.
-//! Messages travel through the network, and a commit takes as long as the disk needs. With a [`Capacity`], requests
-//! also wait in their node's queue. No decision of the protocol belongs here.
+//! Every blocking call starts something, then calls [`Cluster::step`] until it is done. [`Cluster::put`] hands a
+//! request to a coordinator (`requests.rs`), and [`Cluster::add_node`] hands a command to the leader (`admin/job.rs`).
 //!
-//! | part | holds |
+//! | part | owns |
 //! |---|---|
-//! | `world/` | hosts, network, disks, queue and faults. It emits observations, and knows no other part |
-//! | `check/` | the checkers, which read the observations |
-//! | `record/` | the trace, the metrics and the recording, which read them too |
-//! | `requests.rs`, `workload.rs`, `history.rs` | the clients, and what they saw |
-//! | `admin/`, `change.rs`, `faults.rs`, `settings.rs` | the operator |
-//! | `effects.rs`, `shutdown.rs` | the time that passes after a command, and at the end of a session |
+//! | `World` | the hosts, network, disks, faults, clock and event queue. It reports what happens as observations |
+//! | `Observers` | the consumers of observations: checkers (`check/`), trace and metrics (`record/`), client history |
+//! | `Replies` | the replies that have not been collected yet |
+//! | `WorkloadState` | the simulated background clients |
+//! | `ChangeLog` | the ring change in progress, and the results of earlier ones |
+//! | `InterruptState` | the point at which the running command stops |
 //!
-//! [`Cluster`] owns these parts, and `dispatch.rs` passes each event between them. `observers.rs` joins the world to its
-//! readers; `checking.rs` and `recording.rs` have the commands that ask these. Tests may add one reader from outside
-//! the crate, which sees the world through `view.rs`; `rig.rs` has their commands.
+//! No part calls back into [`Cluster`]. `dispatch.rs` routes each event, and each output of a node, to the right part.
+//! `session.rs` has the methods that the prompt calls around a command, and `rig.rs` those that only tests need.
 //!
-//! Caveats: a client sits beside its coordinator, so its request and the answer take no network time. A killed node
-//! is silent. All nodes share the real machine, so simulated copies do not protect against the loss of its disk.
+//! Caveats: a client is co-located with its coordinator, so its request and the reply take no network time. A killed
+//! node is silent. All nodes share one real machine, so simulated replicas do not protect against losing its disk.
 //!
-//! Tests: `tests/integration/cluster/` drives it from outside, one file per topic. The golden scripts of
-//! `tests/integration/cli/scripts.rs` pin the output. `tests.rs` in the subfolders covers recovery, data movement,
-//! forks and the checkers. Campaigns (`tests/campaign`) run all of it under random faults, while the watcher
-//! (`tests/campaign/watcher`) checks every event.
+//! Tests: `tests/integration/cluster/` has one file per topic. Campaigns (`tests/campaign`) inject random faults while
+//! a watcher checks every event through `view.rs`.
 
 mod admin;
 mod backend;
@@ -41,85 +36,51 @@ mod dispatch;
 mod effects;
 mod faults;
 mod history;
-mod in_flight;
 mod inspect;
+mod interrupt;
 mod lifecycle;
 mod membership_view;
 pub mod observers;
 pub mod record;
 mod recording;
+mod replies;
 mod requests;
 mod rig;
+mod session;
 mod settings;
-mod shutdown;
 mod storage_view;
 pub mod view;
 mod workload;
 pub mod world;
 
-use std::cell::Cell;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::task::Poll;
 
 use kvsim_core::node::NodeOutput;
-use kvsim_core::protocol::envelope::OperationId;
 use kvsim_core::types::{Duration, Time};
 
+use self::interrupt::InterruptState;
 use self::observers::Observers;
 use self::world::World;
 use self::world::event::SimEvent;
 use self::world::observation::{LossCause, Observation, Sink};
-use crate::api::{Error, OpReport, OpenReport};
+use crate::api::{
+    AdminCommand, AdminResult, Error, OpReport, OpenReport, ReadReport, RequestOptions, RingChangeReport, WriteReport,
+};
 
 pub use crate::api::workload::MAX_CLIENTS;
 pub use admin::job::AdminJob;
 pub use builder::ClusterBuilder;
+pub use interrupt::ReplayPoint;
 pub use record::trace::EventKind;
-pub use requests::MAX_IN_FLIGHT;
+pub use workload::WorkloadState;
 pub use world::capacity::{Capacity, ServiceTime};
+pub use world::clients::MAX_IN_FLIGHT;
 pub use world::config::{Backing, ClusterConfig, TestOptions};
 pub use world::delays;
 pub use world::trap::{Trap, TrapEffect, TrapEvent};
-
-/// The point at which a replayed command stops, so that it ends as it did the first time.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ReplayPoint {
-    /// At this call of `Cluster::is_interrupted`, counted from 0.
-    Poll(u64),
-    /// At this virtual time. Later events are not played.
-    Time(Time),
-}
-
-/// The state of [`Cluster::is_interrupted`] during one command.
-#[derive(Debug, Default)]
-struct InterruptState {
-    planned: Option<ReplayPoint>,
-    polls: Cell<u64>,
-    /// The first poll that returned true.
-    stopped_at: Cell<Option<u64>>,
-    /// The oldest request that the command has left in flight.
-    first_left_request: Option<OperationId>,
-}
-
-impl InterruptState {
-    fn poll(&self, flag: &AtomicBool, now: Time) -> bool {
-        let InterruptState { planned, polls, stopped_at, .. } = self;
-        // The calls are counted, so that a replay can stop at the same one.
-        let poll = polls.replace(polls.get() + 1);
-        let is_planned = planned.is_some_and(|planned| match planned {
-            ReplayPoint::Poll(at) => poll >= at,
-            ReplayPoint::Time(at) => now >= at,
-        });
-
-        let stops = is_planned || flag.load(Ordering::Relaxed);
-        if stops && stopped_at.get().is_none() {
-            stopped_at.set(Some(poll));
-        }
-        stops
-    }
-}
 
 /// A simulated cluster that you can break. It runs on the caller's thread, and the same seed gives the same run.
 ///
@@ -163,10 +124,8 @@ pub struct Cluster {
     world: World,
     observers: Observers,
     changes: change::ChangeLog,
-    /// The answers that their callers have not taken yet. Boxed, because a map moves its entries.
-    answers: BTreeMap<OperationId, Box<Result<OpReport, Error>>>,
-    stopped_requests: in_flight::StoppedRequests,
-    workload: workload::WorkloadState,
+    replies: replies::Replies,
+    workload: WorkloadState,
     transactions: crate::api::OpenTransactions,
     interrupt: InterruptState,
     /// An empty buffer for the outputs of nodes, kept to avoid allocations.
@@ -174,6 +133,11 @@ pub struct Cluster {
 }
 
 impl Cluster {
+    /// Returns a builder with the default settings.
+    pub fn builder() -> ClusterBuilder {
+        ClusterBuilder(ClusterConfig { nodes: 3, ..ClusterConfig::default() })
+    }
+
     /// Recovers the cluster that `backing` holds, or creates one with `config.nodes` nodes if it holds none.
     ///
     /// # Errors
@@ -199,8 +163,7 @@ impl Cluster {
             world: World::new(config, test_options, dir, interrupt),
             observers: Observers::default(),
             changes: Default::default(),
-            answers: BTreeMap::new(),
-            stopped_requests: Default::default(),
+            replies: Default::default(),
             workload: Default::default(),
             transactions: Default::default(),
             interrupt: InterruptState::default(),
@@ -216,6 +179,35 @@ impl Cluster {
         }
         report.notes.extend(cluster.world.dir.directory.finish_recovery());
         Ok((cluster, report))
+    }
+
+    /// Writes a value and waits for the answer.
+    pub fn put(&mut self, key: &[u8], value: &[u8], options: &RequestOptions) -> Result<WriteReport, Error> {
+        let id = self.start_put(key, value, options)?;
+        self.wait(id).map(OpReport::into_written)
+    }
+
+    /// Reads a key and waits for the answer.
+    pub fn get(&mut self, key: &[u8], options: &RequestOptions) -> Result<ReadReport, Error> {
+        let id = self.start_get(key, options)?;
+        self.wait(id).map(OpReport::into_read)
+    }
+
+    /// Deletes a key and waits for the answer. A read at the same level goes first, to set [`WriteReport::existed`].
+    pub fn delete(&mut self, key: &[u8], options: &RequestOptions) -> Result<WriteReport, Error> {
+        let id = self.start_delete(key, options)?;
+        self.wait(id).map(OpReport::into_written)
+    }
+
+    /// Adds a node with `weight` times `vnodes` tokens, and waits until the ring has changed.
+    pub fn add_node(&mut self, label: &str, weight: f64) -> Result<RingChangeReport, Error> {
+        let result = self.run_admin(AdminCommand::AddNode { label: label.to_owned(), weight, via: None })?;
+        if let AdminResult::Added(report) = result { Ok(report) } else { unreachable!("{result:?}") }
+    }
+
+    /// Removes a node and waits until the ring has changed. A node that is down needs `force`.
+    pub fn remove_node(&mut self, label: &str, force: bool) -> Result<RingChangeReport, Error> {
+        self.remove_nodes(&[label], force)
     }
 
     /// Plays the next event. Returns false if there is none.
@@ -273,43 +265,21 @@ impl Cluster {
         self.world.now = self.world.now.max(until);
     }
 
-    /// Makes `flag` interrupt [`advance`](Cluster::advance) and admin commands. They stop between two events, so the
-    /// cluster stays consistent. The commands that look at all keys, and a restart that still replays its log, end without
-    /// a result.
-    #[doc(hidden)]
-    pub fn set_interrupt(&mut self, flag: Arc<AtomicBool>) {
-        self.world.interrupt = flag;
+    /// Plays the next event, unless the running command is to stop at a time before it. Then the clock moves to that time.
+    /// Returns `true` if it has played one.
+    fn step_until_stop(&mut self) -> bool {
+        if let Some(ReplayPoint::Time(at)) = self.interrupt.planned
+            && !self.world.has_event_by(at)
+        {
+            self.advance_part(at);
+            return false;
+        }
+        self.step()
     }
 
     /// Returns true if the running command should stop: the flag is set, or its [`ReplayPoint`] is reached.
     pub(crate) fn is_interrupted(&self) -> bool {
-        self.interrupt.poll(&self.world.interrupt, self.world.now)
-    }
-
-    /// Marks the start of a command. A replayed command stops at `planned`.
-    #[doc(hidden)]
-    pub fn begin_command(&mut self, planned: Option<ReplayPoint>) {
-        self.interrupt = InterruptState { planned, ..InterruptState::default() };
-        self.observers.effects = Some(effects::Effects::default());
-        if let Some(recorder) = &mut self.observers.recorder {
-            recorder.between_commands(&self.world);
-        }
-    }
-
-    /// Runs a command that returns at its first wait, and goes on in the background. Unlike an interrupt, this does not stop
-    /// the work before that wait, such as the replay of a log.
-    #[doc(hidden)]
-    pub fn without_waiting<T>(&mut self, command: impl FnOnce(&mut Cluster) -> T) -> T {
-        let planned = self.interrupt.planned.replace(ReplayPoint::Poll(0));
-        let result = command(self);
-        self.interrupt.planned = planned;
-        result
-    }
-
-    /// Returns the poll at which the last command was interrupted, if it was, and its number of polls.
-    #[doc(hidden)]
-    pub fn stopped(&self) -> (Option<u64>, u64) {
-        (self.interrupt.stopped_at.get(), self.interrupt.polls.get())
+        self.interrupt.poll(&self.world)
     }
 
     /// Plays events until `poll` is ready. Every blocking call waits here.

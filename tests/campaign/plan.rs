@@ -11,7 +11,7 @@ use std::fmt;
 use kvsim_core::types::{Duration, Level, named_enum};
 use kvsim_sim::api::{AdminCommand, DiskCorruption, DiskFault, Error, Fault, FaultInjection, HealScope};
 use kvsim_sim::cluster::world::disk_faults::DiskFailure;
-use kvsim_sim::cluster::{Cluster, ClusterConfig, TestOptions, Trap, TrapEffect};
+use kvsim_sim::cluster::{AdminJob, Cluster, ClusterConfig, TestOptions, Trap, TrapEffect};
 
 /// The plan of one seed.
 #[derive(Clone, Debug)]
@@ -305,8 +305,10 @@ impl NemesisOp {
             NemesisOp::Heal(scope) => cluster.heal(*scope),
             NemesisOp::Join(node, weight) => cluster.start_add_node(node, *weight)?,
             NemesisOp::Trap(trap) => cluster.set_trap(trap.clone())?,
-            NemesisOp::Clear => cluster.start_clear_data()?,
-            NemesisOp::Leave { nodes, force } => cluster.start_remove_nodes(nodes, *force)?,
+            NemesisOp::Clear => AdminJob::launch(cluster, AdminCommand::ClearData)?,
+            NemesisOp::Leave { nodes, force } => {
+                AdminJob::launch(cluster, AdminCommand::RemoveNodes { labels: nodes.clone(), force: *force })?
+            }
             NemesisOp::Repair => _ = cluster.repair()?,
             NemesisOp::Together(_) => unreachable!("the run starts these, because it has to poll them"),
         }

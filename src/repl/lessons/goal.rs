@@ -78,7 +78,7 @@ impl Baseline {
         Baseline {
             counters: COUNTERS.map(|(.., count)| count(cluster)),
             copies: copies(cluster),
-            client_runs: cluster.client_runs(),
+            client_runs: cluster.workload().runs(),
             time: cluster.now(),
         }
     }
@@ -207,7 +207,7 @@ impl Measure {
                 let largest = cluster.ring().owners.iter().map(|owner| owner.primary).reduce(f64::max)?;
                 format!("{:.1}%", 100.0 * largest)
             }
-            Measure::Goodput => format!("{:.0}", cluster.goodput_after(baseline.client_runs)?),
+            Measure::Goodput => format!("{:.0}", cluster.workload().goodput_after(baseline.client_runs)?),
             Measure::Leader => cluster.leader().leader?,
             Measure::Primary(key) => cluster.locate(key.as_bytes()).ok()?.replicas.into_iter().next()?,
             Measure::Value(key, node) => {

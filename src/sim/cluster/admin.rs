@@ -12,27 +12,20 @@ pub(super) mod wait;
 
 use std::task::Poll;
 
-use kvsim_core::protocol::ring_change::Change;
+use kvsim_core::protocol::ring_change::{Change, ChangeOutcome};
+use kvsim_core::ring::topology::Stage;
 use kvsim_core::types::ErrorCode;
 
 use self::job::AdminJob;
 use self::validate::{joiner, removal};
 use super::Cluster;
+use super::change::ChangeLog;
 use super::world::World;
-use crate::api::{AdminCommand, AdminResult, Error, RepairReport, RestartReport, RingChangeReport, RingPlan};
+use crate::api::{
+    AdminCommand, AdminResult, ChangeUnderWay, Error, RepairReport, RestartReport, RingChangeReport, RingPlan,
+};
 
 impl Cluster {
-    /// Adds a node with `weight` times `vnodes` tokens, and waits until the ring has changed.
-    pub fn add_node(&mut self, label: &str, weight: f64) -> Result<RingChangeReport, Error> {
-        let result = self.run_admin(AdminCommand::AddNode { label: label.to_owned(), weight, via: None })?;
-        if let AdminResult::Added(report) = result { Ok(report) } else { unreachable!("{result:?}") }
-    }
-
-    /// Removes a node and waits until the ring has changed. A node that is down needs `force`.
-    pub fn remove_node(&mut self, label: &str, force: bool) -> Result<RingChangeReport, Error> {
-        self.remove_nodes(&[label], force)
-    }
-
     /// Removes nodes in one change and waits for it.
     ///
     /// Several nodes can leave together only by `force`, when all of them are down. Removing them one by one may be
@@ -73,52 +66,8 @@ impl Cluster {
         if let AdminResult::Cleared(keys) = result { Ok(keys) } else { unreachable!("{result:?}") }
     }
 
-    /// Like [`Cluster::add_node`], but returns as soon as the leader has begun the change.
-    #[doc(hidden)]
-    pub fn start_add_node(&mut self, label: &str, weight: f64) -> Result<(), Error> {
-        AdminJob::launch(self, AdminCommand::AddNode { label: label.to_owned(), weight, via: None })
-    }
-
-    /// Like [`Cluster::remove_node`], but returns as soon as the leader has begun the change.
-    #[doc(hidden)]
-    pub fn start_remove_node(&mut self, label: &str, force: bool) -> Result<(), Error> {
-        self.start_remove_nodes(&[label.to_owned()], force)
-    }
-
-    /// Like [`Cluster::remove_nodes`], but returns as soon as the leader has begun the change.
-    #[doc(hidden)]
-    pub fn start_remove_nodes(&mut self, labels: &[String], force: bool) -> Result<(), Error> {
-        AdminJob::launch(self, AdminCommand::RemoveNodes { labels: labels.to_vec(), force })
-    }
-
-    /// Like [`Cluster::clear_data`], but returns as soon as the leader has begun the change.
-    #[doc(hidden)]
-    pub fn start_clear_data(&mut self) -> Result<(), Error> {
-        AdminJob::launch(self, AdminCommand::ClearData)
-    }
-
-    /// Replaces the hint of a refused command, if an injected fault would make it lead in a circle.
-    pub(super) fn with_admin_remedy(&self, command: &AdminCommand, error: Error) -> Error {
-        let world = &self.world;
-        let hint = match (command, &error) {
-            (AdminCommand::Restart { label }, _)
-                if matches!(error.code(), ErrorCode::DiskFull | ErrorCode::WriteFailed)
-                    && world.find(label).is_ok_and(|id| world.faults.has_disk_fault(id)) =>
-            {
-                format!("end the disk fault first (at the prompt: heal disk; restart {label})")
-            }
-            (_, Error::ChangeInProgress { .. }) if world.ready_leader().is_none() => {
-                self.changes.no_leader_reason(world).remedy
-            }
-            (_, Error::ChangeInProgress { .. }) if !world.faults.delay_nothing() => {
-                "try again when it has finished (at the prompt: heal; advance 5s)".to_owned()
-            }
-            _ => return error,
-        };
-        Error::Relayed(error.diagnostic().hint(hint))
-    }
-
-    fn run_admin(&mut self, command: AdminCommand) -> Result<AdminResult, Error> {
+    /// Starts a command and plays events until it is done.
+    pub(super) fn run_admin(&mut self, command: AdminCommand) -> Result<AdminResult, Error> {
         let mut job = self.start_admin(command)?;
         self.run_until(|cluster| job.poll(cluster))
     }
@@ -135,6 +84,32 @@ impl Cluster {
         if let Poll::Ready(result) = job.poll(self) { Some(result) } else { None }
     }
 
+    /// Takes the last change that has ended while no call was waiting for it, with its result.
+    #[doc(hidden)]
+    pub fn take_ring_change(&mut self) -> Option<(AdminCommand, Result<AdminResult, Error>)> {
+        self.changes.take_unclaimed()
+    }
+
+    /// Returns the stage and the percent done of the change in progress.
+    #[doc(hidden)]
+    pub fn ring_change(&self) -> Option<(Option<Stage>, u8)> {
+        self.changes.progress(&self.world)
+    }
+
+    /// Returns the progress and the purpose of the change in progress.
+    #[doc(hidden)]
+    pub fn change_under_way(&self) -> Option<ChangeUnderWay> {
+        self.changes.describe(&self.world)
+    }
+
+    /// Takes a note on each node that the leader has restored while no call was waiting for it.
+    #[doc(hidden)]
+    pub fn take_restores(&mut self) -> Vec<String> {
+        let tasks = self.changes.take_tasks().into_iter();
+        let complete = tasks.filter(|(_, outcome)| matches!(outcome, ChangeOutcome::Complete(_)));
+        complete.filter_map(|(task, outcome)| settle::task_note(&self.world, task, &outcome)).collect()
+    }
+
     /// Does a dry run of [`Cluster::add_node`], with the same errors. It reads the values that would move. O(keys).
     #[doc(hidden)]
     pub fn plan_add_node(&self, label: &str, weight: f64) -> Result<RingPlan, Error> {
@@ -148,6 +123,24 @@ impl Cluster {
         let (_, change) = removal(&self.world, &self.changes, labels, true)?;
         plan(&self.world, &change)
     }
+}
+
+/// Replaces the hint of a refused command, if an injected fault would make it lead in a circle.
+pub(super) fn with_admin_remedy(world: &World, changes: &ChangeLog, command: &AdminCommand, error: Error) -> Error {
+    let hint = match (command, &error) {
+        (AdminCommand::Restart { label }, _)
+            if matches!(error.code(), ErrorCode::DiskFull | ErrorCode::WriteFailed)
+                && world.find(label).is_ok_and(|id| world.faults.has_disk_fault(id)) =>
+        {
+            format!("end the disk fault first (at the prompt: heal disk; restart {label})")
+        }
+        (_, Error::ChangeInProgress { .. }) if world.ready_leader().is_none() => changes.no_leader_reason(world).remedy,
+        (_, Error::ChangeInProgress { .. }) if !world.faults.delay_nothing() => {
+            "try again when it has finished (at the prompt: heal; advance 5s)".to_owned()
+        }
+        _ => return error,
+    };
+    Error::Relayed(error.diagnostic().hint(hint))
 }
 
 fn plan(world: &World, change: &Change) -> Result<RingPlan, Error> {

@@ -5,13 +5,15 @@ use std::any::Any;
 use kvsim_core::protocol::envelope::OperationId;
 use kvsim_core::types::{Key, Levels, Time};
 
-use super::in_flight::STOPPED;
+use super::admin::with_admin_remedy;
+use super::inspect::{copies_of, notes_on_copies, stats_of};
 use super::record::storage::StorageTracer;
+use super::replies::STOPPED;
 use super::{Cluster, ReplayPoint};
 use crate::api::{
     AdminCommand, AdminResult, Administration, Backend, Error, Explanation, FaultInjection, Inspection, KeyRequest,
-    LeaderReport, MembersReport, MetricsView, OpReport, OpenTransactions, Placement, ReplicaCopy, RingReport, Scanned,
-    StatsReport, StatusReport, StoppedRequest,
+    LeaderReport, MembersReport, MetricsView, OpReport, OpenTransactions, Placement, ReplicaCopy, RequestSender,
+    RingReport, Scanned, StatsReport, StatusReport, StoppedRequest,
 };
 
 /// The events between two reports of a ring change. They carry whole pages of keys, so they take long.
@@ -22,11 +24,13 @@ impl Backend for Cluster {
     type Pending = OperationId;
 
     fn start(&mut self, KeyRequest { key, action, options }: KeyRequest) -> Result<OperationId, Error> {
-        if self.interrupt.first_left_request.is_some() {
+        if self.replies.is_command_stopped() {
             return Err(STOPPED);
         }
         action.check_limits(self.world.config.max_value)?;
-        self.expect_request();
+        if let Some(effects) = &mut self.observers.effects {
+            effects.expect_request(&self.world);
+        }
         self.start_recorded(key, action, &options)
     }
 
@@ -44,7 +48,7 @@ impl Backend for Cluster {
                 return reply;
             }
             if !self.step_until_stop() {
-                self.leave_in_flight(id);
+                self.replies.leave_in_flight(&self.world, id);
                 return Err(STOPPED);
             }
         }
@@ -78,7 +82,9 @@ impl Backend for Cluster {
 impl Administration for Cluster {
     fn administer(&mut self, command: AdminCommand, progress: &mut dyn FnMut(u8)) -> Result<AdminResult, Error> {
         let is_clear = matches!(command, AdminCommand::ClearData);
-        let mut job = self.start_admin(command.clone()).map_err(|error| self.with_admin_remedy(&command, error))?;
+        let mut job = self
+            .start_admin(command.clone())
+            .map_err(|error| with_admin_remedy(&self.world, &self.changes, &command, error))?;
         let mut events = 0_u64;
         let result = loop {
             if let Some(result) = self.poll_admin(&mut job) {
@@ -120,7 +126,7 @@ impl Inspection for Cluster {
     }
 
     fn replica_copies(&mut self, key: &[u8]) -> Result<Vec<ReplicaCopy>, Error> {
-        self.copies_of(key)
+        copies_of(&self.world, key)
     }
 
     fn keys_on(&mut self, node: &str) -> Result<Vec<Vec<u8>>, Error> {
@@ -129,8 +135,8 @@ impl Inspection for Cluster {
 
     fn stats_report(&mut self) -> Result<StatsReport, Error> {
         let stored = self.world.scan_keys()?;
-        let mut report = self.stats_of(&stored);
-        report.notes.extend(self.notes_on_copies(&stored));
+        let mut report = stats_of(&self.world, &stored);
+        report.notes.extend(notes_on_copies(&self.world, &stored));
         Ok(report)
     }
 
@@ -164,7 +170,7 @@ impl Cluster {
     /// Takes the reply to a request, if it has arrived.
     pub fn poll(&mut self, id: OperationId) -> Option<Result<OpReport, Error>> {
         let answer = self.take_answer(id)?;
-        self.record_end(id, &answer);
+        self.observers.history.on_answer(id, &answer, self.world.now);
         Some(answer)
     }
 
@@ -177,9 +183,14 @@ impl Cluster {
         }
     }
 
+    /// Records which command sent the requests that `goto` has just left in flight.
+    pub fn set_sender_of_left_requests(&mut self, sender: &RequestSender) {
+        self.replies.set_sender_of_left_requests(sender);
+    }
+
     /// Takes the oldest request that `goto` left in flight and that has finished since, with its reply.
     pub fn take_ended_request(&mut self) -> Option<(StoppedRequest, Result<OpReport, Error>)> {
-        self.stopped_requests.ended.pop_front()
+        self.replies.take_ended()
     }
 
     /// Traces the cache lookups and WAL appends of a request that has just started, for its explanation.

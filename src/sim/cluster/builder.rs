@@ -8,14 +8,7 @@ use crate::api::Error;
 /// The settings of a new [`Cluster`]. The defaults are those of the command line.
 #[derive(Clone, Debug)]
 #[must_use]
-pub struct ClusterBuilder(ClusterConfig);
-
-impl Cluster {
-    /// Returns a builder with the default settings.
-    pub fn builder() -> ClusterBuilder {
-        ClusterBuilder(ClusterConfig { nodes: 3, ..ClusterConfig::default() })
-    }
-}
+pub struct ClusterBuilder(pub(super) ClusterConfig);
 
 impl ClusterBuilder {
     /// Sets the number of nodes, up to 1,024. They are named `node1`, `node2` and so on. The default is 3.

@@ -18,15 +18,15 @@ use kvsim_core::node::{Node, Rejection};
 use kvsim_core::protocol::agent::{ChangeId, LeaderTask};
 use kvsim_core::protocol::envelope::{Body, Envelope, RequestId};
 use kvsim_core::protocol::ring_change::{Change, ChangeOutcome, RingChange, TransferStats};
-use kvsim_core::ring::topology::Stage;
 use kvsim_core::types::{Key, NodeId, Time};
 
 use self::progress::aborted;
 use super::Cluster;
+use super::observers::Observers;
 use super::world::World;
 use super::world::observation::{ChangeOrigin, Observation, Sink};
 use crate::api::movement::MoveTracker;
-use crate::api::{AdminCommand, AdminResult, ChangeUnderWay, Error, PairReport, RepairReport, RingChangeReport};
+use crate::api::{AdminCommand, AdminResult, Error, PairReport, RepairReport, RingChangeReport};
 
 /// The change in progress, and the outcomes of earlier ones.
 #[derive(Debug, Default)]
@@ -36,12 +36,12 @@ pub(super) struct ChangeLog {
     retiring: Option<(ObservedChange, RingChangeReport)>,
     /// A repair that was lost with its leader. The next idle leader starts it again.
     retry: Option<ChangeWaiter>,
-    /// True while nodes that are out of the ring have to go on running: see [`Cluster::stop_former_members`].
+    /// True while nodes that are out of the ring have to go on running: see [`ChangeLog::stop_former_members`].
     has_former_members: bool,
     /// The result of the last change that no job waited for.
-    pub(super) unclaimed: Option<(AdminCommand, Result<AdminResult, Error>)>,
+    unclaimed: Option<(AdminCommand, Result<AdminResult, Error>)>,
     /// The last outcome of each of the leader's own tasks, until it is reported.
-    pub(super) tasks: BTreeMap<LeaderTask, ChangeOutcome>,
+    tasks: BTreeMap<LeaderTask, ChangeOutcome>,
 }
 
 /// A change as the simulator sees it. Only the leader's [`RingChange`] knows its progress.
@@ -103,7 +103,7 @@ impl ChangeLog {
     fn answer(&mut self, waiter: ChangeWaiter, result: Result<AdminResult, Error>) {
         // Sending fails if the job has been dropped, as after a timeout or an interrupt.
         if let Err(SendError(result)) = waiter.reply.send(result) {
-            self.unclaimed = Some((waiter.command, result));
+            self.keep_unclaimed(waiter.command, result);
         }
     }
 
@@ -122,6 +122,91 @@ impl ChangeLog {
             self.running = Some(ObservedChange::new(id, leader, ChangeOrigin::Task(task), world.now));
         }
     }
+
+    pub(super) fn keep_unclaimed(&mut self, command: AdminCommand, result: Result<AdminResult, Error>) {
+        self.unclaimed = Some((command, result));
+    }
+
+    pub(super) fn take_unclaimed(&mut self) -> Option<(AdminCommand, Result<AdminResult, Error>)> {
+        self.unclaimed.take()
+    }
+
+    pub(super) fn take_tasks(&mut self) -> BTreeMap<LeaderTask, ChangeOutcome> {
+        mem::take(&mut self.tasks)
+    }
+
+    /// Gives a job's command to an idle leader. The caller must then handle the leader's outputs.
+    pub(super) fn begin(&mut self, world: &mut World, observers: &mut Observers, leader: NodeId, waiter: ChangeWaiter) {
+        let answer = world.step_node(leader, |node, now| node.administer(now, &waiter.command)?.started());
+        let (id, change) = match answer.unwrap_or(Err(Rejection::NotLeader(None))) {
+            Ok(begun) => begun,
+            Err(rejection) => {
+                self.answer(waiter, Err(world.rejected(rejection)));
+                self.stop_former_members(world, observers);
+                return;
+            }
+        };
+
+        // The change is noted before the leader's first requests and events are handled.
+        let tracker = track(world, &change);
+        let joins = matches!(change, Change::Add(_));
+        let observed = ObservedChange::new(id, leader, ChangeOrigin::Operator(change), world.now);
+        let observed = ObservedChange { tracker, waiter: Some(waiter), ..observed };
+        for node in observed.nodes().into_iter().filter(|_| !joins) {
+            observers.observe(world, Observation::Leaving(node));
+        }
+        self.running = Some(observed);
+    }
+
+    /// Passes a change to a new leader, which resumes or retries it. Returns the change if it is already complete.
+    fn take_over(
+        &mut self,
+        world: &World,
+        observers: &mut Observers,
+        mut change: ObservedChange,
+        leader: NodeId,
+        resumed: Option<ChangeId>,
+    ) -> Option<ObservedChange> {
+        observers.observe(world, Observation::ChangeTakenOver { leader, from: change.leader });
+
+        // An old leader that is paused or partitioned has not abandoned the change yet.
+        let moved = machine(world, &change).map(|machine| machine.moved().clone());
+        change.moved_before.add_earlier(moved.unwrap_or_default());
+
+        let former = mem::replace(&mut change.leader, leader);
+        let joins = matches!(change.origin, ChangeOrigin::Operator(Change::Add(_)));
+        let is_done = |node: &NodeId| world.ring_members().iter().any(|member| member.id == *node) == joins;
+        match (&change.origin, resumed) {
+            // The topology names no stage for a repair, so it begins again.
+            (ChangeOrigin::Operator(Change::Repair), _) => self.retry = change.waiter,
+            // A clear does not: if the second try were refused, its error would deny what the first may have done.
+            (ChangeOrigin::Operator(Change::Clear(_)), _) => {
+                self.deliver(change, Err(Error::ClearUnconfirmed { label: world.label(former) }));
+            }
+            (_, Some(id)) => self.running = Some(ObservedChange { id, ..change }),
+            // The leader has found nothing to resume, so the members of the ring tell how the change has ended.
+            _ if change.nodes().iter().all(is_done) => return Some(change),
+            // The former leader need not be silent: it may have been deposed before it began.
+            _ => {
+                observers.observe(world, Observation::ChangeLost { leader, origin: &change.origin });
+                let error = Error::ChangeLost { leader: world.label(former) };
+                self.deliver(change, Err(error));
+            }
+        }
+        None
+    }
+
+    /// Stops the nodes that are out of the ring, and returns notes for the operator. Returns `None` if it is too early.
+    ///
+    /// A leader that has finished another's change may hold the new ring only in memory. After a power loss it would need
+    /// the former voters once more.
+    fn stop_former_members(&mut self, world: &mut World, observers: &mut Observers) -> Option<Vec<String>> {
+        let topology = &world.topology;
+        self.has_former_members = world.nodes.keys().any(|id| topology.has_removed(*id))
+            && !topology.nodes().is_empty()
+            && !world.is_topology_durable();
+        (!self.has_former_members).then(|| world.remove_former_members(observers))
+    }
 }
 
 impl ObservedChange {
@@ -136,49 +221,8 @@ impl ObservedChange {
     }
 }
 
+/// The steps that may call a node. Its outputs can reach any part of the cluster, including the change log.
 impl Cluster {
-    /// Takes the last change that has ended while no call was waiting for it, with its result.
-    #[doc(hidden)]
-    pub fn take_ring_change(&mut self) -> Option<(AdminCommand, Result<AdminResult, Error>)> {
-        self.changes.unclaimed.take()
-    }
-
-    /// Returns the stage and the percent done of the change in progress.
-    #[doc(hidden)]
-    pub fn ring_change(&self) -> Option<(Option<Stage>, u8)> {
-        self.changes.progress(&self.world)
-    }
-
-    /// Returns the progress and the purpose of the change in progress.
-    #[doc(hidden)]
-    pub fn change_under_way(&self) -> Option<ChangeUnderWay> {
-        self.changes.describe(&self.world)
-    }
-
-    /// Gives a job's command to an idle leader, which decides what change to make of it.
-    pub(super) fn begin_change(&mut self, leader: NodeId, waiter: ChangeWaiter) {
-        let answer = self.world.step_node(leader, |node, now| node.administer(now, &waiter.command)?.started());
-        let (id, change) = match answer.unwrap_or(Err(Rejection::NotLeader(None))) {
-            Ok(begun) => begun,
-            Err(rejection) => {
-                self.changes.answer(waiter, Err(self.world.rejected(rejection)));
-                self.stop_former_members();
-                return self.handle_outputs(leader);
-            }
-        };
-
-        // The change is noted before the leader's first requests and events are handled.
-        let tracker = track(&self.world, &change);
-        let joins = matches!(change, Change::Add(_));
-        let observed = ObservedChange::new(id, leader, ChangeOrigin::Operator(change), self.world.now);
-        let observed = ObservedChange { tracker, waiter: Some(waiter), ..observed };
-        for node in observed.nodes().into_iter().filter(|_| !joins) {
-            self.observers.observe(&self.world, Observation::Leaving(node));
-        }
-        self.changes.running = Some(observed);
-        self.handle_outputs(leader);
-    }
-
     /// Starts the repair that was lost with its leader, if the present leader is idle.
     pub(super) fn retry_change(&mut self) {
         let is_free = self.changes.running.is_none() && self.world.topology.stage().is_none();
@@ -187,7 +231,8 @@ impl Cluster {
             && self.world.takes_commands(leader)
             && let Some(waiter) = self.changes.retry.take()
         {
-            self.begin_change(leader, waiter);
+            self.changes.begin(&mut self.world, &mut self.observers, leader, waiter);
+            self.handle_outputs(leader);
         }
     }
 
@@ -204,47 +249,16 @@ impl Cluster {
         // The new leader finds out by itself which tasks are still needed.
         if let Some(orphan) = orphan
             && !orphan.origin.is_task()
+            && let Some(complete) = self.changes.take_over(&self.world, &mut self.observers, orphan, leader, resumed)
         {
-            self.take_over(orphan, leader, resumed);
+            self.end_change(complete, ChangeOutcome::Complete(TransferStats::default()));
         }
 
         if self.changes.current().is_none() {
             // The old leader's last proposal may have ended a change.
-            self.stop_former_members();
+            self.changes.stop_former_members(&mut self.world, &mut self.observers);
         }
         self.retry_change();
-    }
-
-    /// Passes a change to a new leader, which resumes it, retries it, or finds that it has ended.
-    fn take_over(&mut self, mut change: ObservedChange, leader: NodeId, resumed: Option<ChangeId>) {
-        self.observers.observe(&self.world, Observation::ChangeTakenOver { leader, from: change.leader });
-
-        // An old leader that is paused or partitioned has not abandoned the change yet.
-        let moved = machine(&self.world, &change).map(|machine| machine.moved().clone());
-        change.moved_before.add_earlier(moved.unwrap_or_default());
-
-        let former = mem::replace(&mut change.leader, leader);
-        let joins = matches!(change.origin, ChangeOrigin::Operator(Change::Add(_)));
-        let is_done = |node: &NodeId| self.world.ring_members().iter().any(|member| member.id == *node) == joins;
-        match (&change.origin, resumed) {
-            // The topology names no stage for a repair, so it begins again.
-            (ChangeOrigin::Operator(Change::Repair), _) => self.changes.retry = change.waiter,
-            // A clear does not: if the second try were refused, its error would deny what the first may have done.
-            (ChangeOrigin::Operator(Change::Clear(_)), _) => {
-                self.changes.deliver(change, Err(Error::ClearUnconfirmed { label: self.world.label(former) }));
-            }
-            (_, Some(id)) => self.changes.running = Some(ObservedChange { id, ..change }),
-            // The leader has found nothing to resume, so the members of the ring tell how the change has ended.
-            _ if change.nodes().iter().all(is_done) => {
-                self.end_change(change, ChangeOutcome::Complete(TransferStats::default()))
-            }
-            // The former leader need not be silent: it may have been deposed before it began.
-            _ => {
-                self.observers.observe(&self.world, Observation::ChangeLost { leader, origin: &change.origin });
-                let error = Error::ChangeLost { leader: self.world.label(former) };
-                self.changes.deliver(change, Err(error));
-            }
-        }
     }
 
     pub(super) fn on_change_ended(&mut self, id: ChangeId, outcome: ChangeOutcome) {
@@ -281,7 +295,7 @@ impl Cluster {
             }
         }
 
-        self.stop_former_members();
+        self.changes.stop_former_members(&mut self.world, &mut self.observers);
         self.retry_change();
     }
 
@@ -328,23 +342,11 @@ impl Cluster {
         lost
     }
 
-    /// Stops the nodes that are out of the ring, and returns notes for the operator. Returns `None` if it is too early.
-    ///
-    /// A leader that has finished another's change may hold the new ring only in memory. After a power loss it would need
-    /// the former voters once more.
-    fn stop_former_members(&mut self) -> Option<Vec<String>> {
-        let topology = &self.world.topology;
-        self.changes.has_former_members = self.world.nodes.keys().any(|id| topology.has_removed(*id))
-            && !topology.nodes().is_empty()
-            && !self.world.is_topology_durable();
-        (!self.changes.has_former_members).then(|| self.world.remove_former_members(&mut self.observers))
-    }
-
     /// Handles the end of a commit at some node. The nodes that are out of the ring may have waited for it.
     pub(super) fn on_commit(&mut self) {
         if self.changes.has_former_members {
             if self.changes.current().is_none() {
-                self.stop_former_members();
+                self.changes.stop_former_members(&mut self.world, &mut self.observers);
             }
             self.finish_retirement();
         }
@@ -357,7 +359,7 @@ impl Cluster {
             return;
         }
 
-        let Some(notes) = self.stop_former_members() else { return };
+        let Some(notes) = self.changes.stop_former_members(&mut self.world, &mut self.observers) else { return };
         if let Some((change, mut report)) = self.changes.retiring.take() {
             report.notes.extend(notes);
             report.notes.extend(self.world.dir.directory.take_notes());

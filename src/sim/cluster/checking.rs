@@ -25,7 +25,7 @@ impl Cluster {
             if is_long {
                 progress(percent);
             }
-            !self.interrupt.poll(&self.world.interrupt, self.world.now)
+            !self.interrupt.poll(&self.world)
         })
     }
 }

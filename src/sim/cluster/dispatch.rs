@@ -57,7 +57,7 @@ impl Cluster {
             SimEvent::ClientTimeout(id) => self.on_client_timeout(id),
             SimEvent::ClientRequest { operation, .. } => self.on_client_request(operation),
             SimEvent::ClientTurn(request) => self.on_client_turn(request),
-            SimEvent::ClientInterval => self.on_client_interval(),
+            SimEvent::ClientInterval => self.workload.on_interval(&mut self.world),
         }
         self.observers.observe(&self.world, Observation::Played);
     }

@@ -15,15 +15,13 @@ use std::collections::{BTreeSet, VecDeque};
 
 use kvsim_core::protocol::agent::Agent;
 use kvsim_core::protocol::envelope::{Body, Envelope, OperationId, RequestId};
-use kvsim_core::types::{Duration, Key, NodeId, Time};
+use kvsim_core::types::NodeId;
 
+use super::push_bounded;
 use super::world::World;
+use super::world::clients::MAX_IN_FLIGHT;
 use super::world::observation::Observation;
-use super::{Cluster, MAX_IN_FLIGHT, push_bounded};
-use crate::api::{Absence, WriteReport};
-
-/// The longest wait. Gossip and an election together need less, unless faults disturb them.
-pub(super) const MAX_WAIT: Duration = Duration::from_secs(10);
+use crate::api::Absence;
 
 /// What the running command has started.
 #[derive(Debug, Default)]
@@ -32,11 +30,16 @@ pub(super) struct Effects {
     operations: VecDeque<OperationId>,
     /// Their messages that are neither answered nor lost: the replica, the coordinator and the id.
     unanswered: BTreeSet<(NodeId, NodeId, RequestId)>,
-    needs_gossip: bool,
-    needs_leader: bool,
+    pub needs_gossip: bool,
+    pub needs_leader: bool,
 }
 
 impl Effects {
+    /// Returns the effects of opening a cluster.
+    pub(super) fn of_opening() -> Effects {
+        Effects { needs_gossip: true, needs_leader: true, ..Effects::default() }
+    }
+
     #[cfg_attr(not(debug_assertions), inline(always))]
     pub(super) fn observe(&mut self, world: &World, observation: Observation) {
         match observation {
@@ -60,88 +63,37 @@ impl Effects {
             _ => {}
         }
     }
-}
 
-impl Cluster {
-    /// Lets virtual time pass until the direct effects since [`Cluster::begin_command`] have happened, for at most ten
-    /// seconds. The first call, before any command, waits for those of the opening.
-    #[doc(hidden)]
-    pub fn await_effects(&mut self) {
-        let opening = Effects { needs_gossip: true, needs_leader: true, ..Effects::default() };
-        let Effects { needs_gossip, needs_leader, .. } = *self.observers.effects.get_or_insert(opening);
-        let deadline = self.world.now.plus(MAX_WAIT);
-
-        // Like the wait for the client's answer, this short one ignores Ctrl-C.
-        while self.awaits_replica() && self.step_before(deadline) {}
-        while needs_leader && is_electing(&self.world) && !self.is_interrupted() && self.step_before(deadline) {}
-
-        // A search takes O(nodes²), so it is not repeated after each event.
-        while needs_gossip && let Some((observer, node)) = find_misjudged(&self.world) {
-            while is_misjudged(&self.world, observer, node) {
-                if self.is_interrupted() || !self.step_before(deadline) {
-                    return;
-                }
-            }
-        }
+    /// Attributes the next request to the command.
+    pub(super) fn expect_request(&mut self, world: &World) {
+        push_bounded(&mut self.operations, OperationId(world.clients.next_operation), MAX_IN_FLIGHT);
     }
 
-    /// Adds the replicas that have stored a write since it was acknowledged to its report.
-    #[doc(hidden)]
-    pub fn add_late_replicas(&self, report: &mut WriteReport) {
-        let Ok(key) = Key::new(&report.key) else { return };
-        let has_write = |node| match self.world.held_of(node, &key) {
-            Some((version, is_written)) if version == report.version => is_written,
-            // An update that was retried keeps its id under a newer version.
-            _ => self.world.entry_at(node, &key).flatten().is_some_and(|entry| entry.id() == report.version),
-        };
-        let others = report.replicas.iter().filter(|node| !report.acks.contains(node));
-        report.late = others.filter(|node| self.world.find(node).is_ok_and(has_write)).cloned().collect();
-    }
-
-    /// Notes that the next request belongs to the command.
-    pub(super) fn expect_request(&mut self) {
-        if let Some(effects) = &mut self.observers.effects {
-            push_bounded(&mut effects.operations, OperationId(self.world.clients.next_operation), MAX_IN_FLIGHT);
-        }
-    }
-
-    /// Notes that the command has brought nodes or links back.
-    pub(super) fn expect_gossip(&mut self) {
-        if let Some(effects) = &mut self.observers.effects {
-            effects.needs_gossip = true;
-        }
-    }
-
-    fn awaits_replica(&self) -> bool {
-        let world = &self.world;
-        // Waiting for such a queue would be waiting for the background clients.
-        let is_swamped = |node| self.workload.running.is_some() && world.was_overloaded(node, world.now);
-        let mut unanswered = self.observers.effects.iter().flat_map(|effects| &effects.unanswered);
-        unanswered.any(|&(replica, coordinator, _)| {
+    /// Returns true if a healthy replica still owes a reply to one of the command's requests.
+    pub(super) fn awaits_replica(&self, world: &World, has_workload: bool) -> bool {
+        // Waiting for an overloaded node would mean waiting for the background clients.
+        let is_swamped = |node| has_workload && world.was_overloaded(node, world.now);
+        self.unanswered.iter().any(|&(replica, coordinator, _)| {
             world.is_responsive(replica) && world.is_responsive(coordinator) && !is_swamped(replica)
         })
-    }
-
-    fn step_before(&mut self, deadline: Time) -> bool {
-        self.world.has_event_by(deadline) && self.step_until_stop()
     }
 }
 
 /// Returns true until each voter follows a leader, and has synced that. A later sync would cover the first put too.
-fn is_electing(world: &World) -> bool {
+pub(super) fn is_electing(world: &World) -> bool {
     let follows = |id| world.agent(id).and_then(Agent::leader).is_some_and(|leader| world.is_ready_to_lead(leader));
     let is_writing = |id| world.store(id).is_some_and(|store| !store.staged_records().is_empty());
     world.topology.record().voters.iter().any(|&id| world.is_readable(id) && (!follows(id) || is_writing(id)))
 }
 
-fn find_misjudged(world: &World) -> Option<(NodeId, NodeId)> {
+pub(super) fn find_misjudged(world: &World) -> Option<(NodeId, NodeId)> {
     let members = || world.ring_members().iter().map(|member| member.id);
     let mut pairs = members().flat_map(|observer| members().map(move |node| (observer, node)));
     pairs.find(|&(observer, node)| is_misjudged(world, observer, node))
 }
 
 /// Returns true if `observer` believes `node` dead, although both run and reach each other.
-fn is_misjudged(world: &World, observer: NodeId, node: NodeId) -> bool {
+pub(super) fn is_misjudged(world: &World, observer: NodeId, node: NodeId) -> bool {
     let runs = |id| world.is_responsive(id) && world.wal_absence(id) != Some(Absence::Stopped);
     !world.is_believed_alive(observer, node) && runs(observer) && runs(node) && !world.are_partitioned(observer, node)
 }

@@ -6,10 +6,7 @@ use kvsim_core::types::NodeId;
 use super::Cluster;
 use super::check::ack_history::loss_reports;
 use super::world::observation::Crash;
-use super::world::trap::Trap;
-use crate::api::{
-    DiskCorruption, DiskFault, Error, Fault, FaultInjection, FaultReport, HealReport, HealScope, PowerLossReport,
-};
+use crate::api::{DiskFault, Error, Fault, FaultInjection, FaultReport, HealReport, HealScope, PowerLossReport};
 
 /// Fault injection. A method that takes a label returns E133 for an unknown node, and E136 if it needs the node's
 /// process and the node is down.
@@ -32,37 +29,13 @@ impl Cluster {
         self.cut_power(label).map(drop)
     }
 
-    /// Cuts a node's power and corrupts its disk. This is for tests and campaigns.
-    ///
-    /// The next start refuses the disk (E101 to E107). With `recover_prefix` it keeps the intact part and restores the
-    /// rest from other replicas. A flipped bit in the last record goes unnoticed, because it looks like a torn tail;
-    /// it never takes an accepted topology in this way.
-    /// A backup is put back without a reboot, and only the other nodes can notice it. Without one, the disk is wiped.
-    ///
-    /// # Errors
-    /// E133 for an unknown node, E136 for one that is down.
-    #[doc(hidden)]
-    pub fn damage_disk(&mut self, label: &str, damage: DiskCorruption) -> Result<(), Error> {
-        let id = self.prepare_crash(label)?;
-        self.world.damage_disk(id, damage, &mut self.observers)
-    }
-
     /// Finds a node that is about to die, and saves the progress of a change that it leads.
-    fn prepare_crash(&mut self, label: &str) -> Result<NodeId, Error> {
+    pub(super) fn prepare_crash(&mut self, label: &str) -> Result<NodeId, Error> {
         let id = self.world.find_running(label)?;
         if let Some((change, machine)) = self.world.agent(id).and_then(Agent::change) {
             self.changes.on_abandoned(change, machine.moved().clone(), machine.percent());
         }
         Ok(id)
-    }
-
-    /// Copies the synced part of a running node's files, for [`DiskCorruption::Backup`].
-    ///
-    /// # Errors
-    /// E133 for an unknown node, E136 for one that is down.
-    #[doc(hidden)]
-    pub fn back_up(&mut self, label: &str) -> Result<(), Error> {
-        self.world.back_up(label)
     }
 
     /// Cuts the network between `sides`, or with `is_one_way` only from the first side to the second.
@@ -79,12 +52,6 @@ impl Cluster {
         self.world.drop_messages(percent, &mut self.observers);
     }
 
-    /// Flips a bit in `percent` of all gossip messages; 0 ends the fault.
-    #[doc(hidden)]
-    pub fn corrupt_gossip(&mut self, percent: f64) {
-        self.world.corrupt_gossip(percent, &mut self.observers);
-    }
-
     /// Makes a node's messages and commits take `factor` times as long; 1 ends the fault.
     pub fn slow(&mut self, label: &str, factor: f64) -> Result<(), Error> {
         self.world.slow(label, factor, &mut self.observers).map(drop)
@@ -95,21 +62,9 @@ impl Cluster {
         self.world.skew(label, us, &mut self.observers).map(drop)
     }
 
-    /// Sets the clocks of all hosts at once, as if they shared a machine. See [`Cluster::skew`].
-    #[doc(hidden)]
-    pub fn skew_all(&mut self, us: i64) {
-        self.world.skew_all(us, &mut self.observers);
-    }
-
     /// Sets or ends the fault of a node's disk. A log that has failed stays stopped until the node restarts.
     pub fn set_disk(&mut self, label: &str, fault: Option<DiskFault>) -> Result<(), Error> {
         self.world.set_disk(label, fault, &mut self.observers).map(drop)
-    }
-
-    /// Sets a trap. It replaces one that waits for the same type of message at the same node.
-    #[doc(hidden)]
-    pub fn set_trap(&mut self, trap: Trap) -> Result<(), Error> {
-        self.world.set_trap(trap)
     }
 
     /// Pauses a node's process. It is not down: others send to it and get no answer. Returns E136 if it is paused.
@@ -125,20 +80,6 @@ impl Cluster {
     /// Ends the faults of `scope`. It restarts no node.
     pub fn heal(&mut self, scope: HealScope) {
         self.heal_faults(scope);
-    }
-
-    /// Ends the faults that [`Cluster::heal`] leaves on: traps, rare branches, overload and corrupt gossip.
-    #[doc(hidden)]
-    pub fn end_campaign_faults(&mut self) {
-        self.world.end_campaign_faults(&mut self.observers);
-    }
-
-    /// Gives the messages of reads and writes their own delays, which replace those of the network and the disks.
-    ///
-    /// `data_centres` assigns each node to a data centre.
-    #[doc(hidden)]
-    pub fn set_delays(&mut self, delays: super::delays::Delays, data_centres: &[(&str, usize)]) -> Result<(), Error> {
-        self.world.set_delays(delays, data_centres)
     }
 }
 
@@ -171,7 +112,7 @@ impl FaultInjection for Cluster {
 
     fn resume_node(&mut self, label: &str) -> Result<FaultReport, Error> {
         let (report, waiting) = self.world.resume(label, &mut self.observers)?;
-        self.expect_gossip();
+        self.observers.expect_gossip();
         for event in waiting {
             self.play(event);
         }
@@ -180,7 +121,7 @@ impl FaultInjection for Cluster {
 
     fn heal_faults(&mut self, scope: HealScope) -> HealReport {
         let ended: Vec<Fault> = self.world.faults().into_iter().filter(|fault| fault.is_in(scope)).collect();
-        self.expect_gossip();
+        self.observers.expect_gossip();
 
         // Paused nodes resume last, so that they find the cluster healthy.
         for fault in &ended {

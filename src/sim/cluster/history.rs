@@ -1,15 +1,14 @@
-//! The history of the requests that came through [`Backend`](crate::api::Backend), of the simulated clients, and of the faults.
+//! The history of [`Backend`](crate::api::Backend) requests, simulated clients and faults.
 //!
-//! It is kept only after [`Cluster::start_history`]. It lives in the cluster, so that going back in time rewinds it too.
+//! Recording begins with `Cluster::start_history`. The cluster owns the history, so going back in time rewinds it too.
 
 use std::collections::BTreeMap;
 
 use kvsim_core::protocol::envelope::OperationId;
-use kvsim_core::types::{Key, NodeId};
+use kvsim_core::types::{NodeId, Time};
 
-use super::Cluster;
 use super::world::World;
-use crate::api::{Error, KeyAction, OpReport, RequestOptions};
+use crate::api::{Error, OpReport};
 use crate::history::{HistoryRecorder, Ownership, Ticket};
 
 #[derive(Debug, Default)]
@@ -36,45 +35,32 @@ impl SimHistory {
             self.recorder.note_faults(world.disturbances(), world.now);
         }
     }
-}
 
-impl Cluster {
-    /// Returns the history of the recorded requests.
-    #[doc(hidden)]
-    pub fn history(&self) -> &HistoryRecorder {
-        &self.observers.history.recorder
-    }
-
-    /// Starts a request, and records it. Its answer must go to [`Cluster::record_end`].
-    pub(super) fn start_recorded(
+    /// Records the coordinator of a request, and its end if it was refused at once.
+    pub(super) fn on_started(
         &mut self,
-        key: Key,
-        action: KeyAction,
-        options: &RequestOptions,
-    ) -> Result<OperationId, Error> {
-        let ticket = self.observers.history.recorder.begin(&key, &action, options.ttl, self.world.now);
-        // The TTL counts from the moment at which the coordinator gets the request, so the expiry is not known yet.
-        let started = self.start_op(key, action.into_op(None), options);
-        let history = &mut self.observers.history;
+        world: &World,
+        ticket: Option<Ticket>,
+        via: Option<&str>,
+        started: &Result<OperationId, Error>,
+    ) {
         if ticket.is_some() {
-            let chosen = history.coordinator.and_then(|node| self.world.labels.get(&node));
+            let chosen = self.coordinator.and_then(|node| world.labels.get(&node));
             // A node that is down is not chosen, even if the request names it.
-            let named = || self.world.labels.values().find(|label| Some(&***label) == options.via.as_deref());
+            let named = || world.labels.values().find(|label| Some(&***label) == via);
             if let Some(label) = chosen.or_else(named) {
-                history.recorder.note_node(ticket, label);
+                self.recorder.note_node(ticket, label);
             }
         }
-        match (&started, ticket) {
-            (Ok(id), Some(ticket)) => _ = history.tickets.insert(*id, ticket),
-            (Err(error), _) => history.recorder.end(ticket, Err(error), self.world.now),
+        match (started, ticket) {
+            (Ok(id), Some(ticket)) => _ = self.tickets.insert(*id, ticket),
+            (Err(error), _) => self.recorder.end(ticket, Err(error), world.now),
             (Ok(_), None) => {}
         }
-        started
     }
 
-    pub(super) fn record_end(&mut self, id: OperationId, answer: &Result<OpReport, Error>) {
-        let ticket = self.observers.history.tickets.remove(&id);
-        self.observers.history.recorder.end(ticket, answer.as_ref(), self.world.now);
+    pub(super) fn on_answer(&mut self, id: OperationId, answer: &Result<OpReport, Error>, now: Time) {
+        self.recorder.end(self.tickets.remove(&id), answer.as_ref(), now);
     }
 }
 

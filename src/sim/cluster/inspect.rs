@@ -7,10 +7,12 @@ use kvsim_core::error::first_names;
 use kvsim_core::types::{Key, NodeId, Time, Value, Version};
 
 use super::view::WorldView;
+use super::world::World;
 use super::{Cluster, ClusterConfig};
 use crate::api::summary::copies_by_node;
 use crate::api::{
-    CopyState, Error, Fault, NodeReport, OpenTransactions, Placement, ReplicaCopy, RingReport, StatsReport, StoredKeys,
+    CopyState, Error, Fault, InFlightReport, NodeReport, OpenTransactions, Placement, ReplicaCopy, RingReport,
+    StatsReport, StoredKeys,
 };
 
 /// The most nodes that one note names.
@@ -38,6 +40,12 @@ impl Cluster {
     #[doc(hidden)]
     pub fn transactions(&self) -> &OpenTransactions {
         &self.transactions
+    }
+
+    /// Describes the requests that stopped commands have left in flight, oldest first.
+    #[doc(hidden)]
+    pub fn requests_in_flight(&self) -> Vec<InFlightReport> {
+        self.replies.describe_in_flight(&self.world, &self.observers.trace)
     }
 
     /// Returns the labels of all nodes, sorted.
@@ -92,102 +100,95 @@ impl Cluster {
     /// Returns the figures of balance, caches and logs. O(keys).
     #[doc(hidden)]
     pub fn stats(&self) -> StatsReport {
-        self.stats_of(&self.world.stored_keys())
+        stats_of(&self.world, &self.world.stored_keys())
+    }
+}
+
+pub(super) fn stats_of(world: &World, stored: &StoredKeys) -> StatsReport {
+    let members = world.topology.nodes();
+    let nodes = world.nodes.iter().map(|(&id, host)| {
+        let tokens = members.iter().find(|member| member.id == id).map_or(0, |member| member.vnodes);
+        let replica = host.process.as_ref().map(|process| process.replica());
+        let report = NodeReport::of(world.label(id), world.state(id), tokens, replica);
+        (id, NodeReport { faults: world.faults_of(id), ..report })
+    });
+    StatsReport::of(nodes, stored, world.topology.ring(), world.clients.counts())
+}
+
+/// Says which running nodes do not have one copy of each of their keys, and why.
+pub(super) fn notes_on_copies(world: &World, stored: &StoredKeys) -> Vec<String> {
+    if world.topology.stage().is_some() {
+        return vec!["copies are in flight: a ring change is in progress".to_owned()];
     }
 
-    pub(super) fn stats_of(&self, stored: &StoredKeys) -> StatsReport {
-        let world = &self.world;
-        let members = world.topology.nodes();
-        let nodes = world.nodes.iter().map(|(&id, host)| {
-            let tokens = members.iter().find(|member| member.id == id).map_or(0, |member| member.vnodes);
-            let replica = host.process.as_ref().map(|process| process.replica());
-            let report = NodeReport::of(world.label(id), world.state(id), tokens, replica);
-            (id, NodeReport { faults: world.faults_of(id), ..report })
-        });
-        StatsReport::of(nodes, stored, world.topology.ring(), world.clients.counts())
-    }
-
-    /// Says which running nodes do not have one copy of each of their keys, and why.
-    pub(super) fn notes_on_copies(&self, stored: &StoredKeys) -> Vec<String> {
-        let world = &self.world;
-        if world.topology.stage().is_some() {
-            return vec!["copies are in flight: a ring change is in progress".to_owned()];
-        }
-
-        let owned = copies_by_node(&stored.keys, world.topology.ring(), usize::MAX);
-        let mut by_reason = BTreeMap::<_, Vec<String>>::new();
-        for (id, label, _) in world.running() {
-            let [owned, held] = [&owned, &stored.copies].map(|counts| counts.get(&id).copied().unwrap_or(0));
-            let copies = if owned.abs_diff(held) == 1 { "copy" } else { "copies" };
-            let difference = match held.cmp(&owned) {
-                Ordering::Less => format!("{label} lacks {} {copies}", owned - held),
-                Ordering::Greater => format!("{label} has {} outdated {copies}", held - owned),
-                Ordering::Equal => continue,
-            };
-            by_reason.entry(self.why_behind(id)).or_default().push(difference);
-        }
-        by_reason.into_iter().map(|(why, nodes)| format!("{}: {why}", first_names(&nodes, NAMED_NODES))).collect()
-    }
-
-    fn why_behind(&self, id: NodeId) -> String {
-        let world = &self.world;
-        let is_for_it = |key: &Key| world.topology.is_replica(id, key.token());
-        let sender = world.processes().find(|(_, process)| {
-            let mut unconfirmed = process.node.tasks().filter(|task| !task.has_confirmed(id));
-            unconfirmed.any(|task| task.write().is_some() && is_for_it(task.key()))
-                || process.node.hints().targets().any(|target| target == id)
-        });
-        let sender = sender.map(|(sender, _)| sender);
-
-        match world.commands_to_reach(&[id], sender) {
-            commands if !commands.is_empty() => format!("a fault holds writes up (at the prompt: {commands})"),
-            _ if world.is_recovering(id) => "the leader has not yet restored lost data".to_owned(),
-            _ if sender.is_some() => "writes are in flight, or wait as hints (at the prompt: advance 2s)".to_owned(),
-            _ => "writes were missed, and no hint is left (at the prompt: repair)".to_owned(),
-        }
-    }
-
-    /// Returns what each replica of a key holds, in preference order. Unlike a read, this changes nothing.
-    ///
-    /// # Errors
-    /// E130 for an invalid key, E135 if there are no nodes.
-    #[doc(hidden)]
-    pub fn copies_of(&self, key: &[u8]) -> Result<Vec<ReplicaCopy>, Error> {
-        let world = &self.world;
-        world.locate(key)?;
-        let key = Key::new(key)?;
-
-        // A replica that a write is about to reach should not be shown as missing the key.
-        let mut writes: Vec<(NodeId, Version)> = Vec::new();
-        for (coordinator, process) in world.processes() {
-            for task in process.node.tasks() {
-                if let Some((written, version)) = task.write()
-                    && *written == key
-                {
-                    writes.push((coordinator, version));
-                }
-            }
-        }
-
-        let copy = |&id: &NodeId| {
-            let node = world.label(id);
-            let held = world.held_of(id, &key);
-            let is_sent = |&(from, version): &(NodeId, Version)| {
-                held.map(|(held, _)| held) < Some(version)
-                    && world.is_responsive(id)
-                    && !world.are_partitioned(from, id)
-            };
-
-            // A version that is only staged would not survive a kill.
-            let is_arriving = match held {
-                Some((_, is_written)) => !is_written,
-                None => writes.iter().any(is_sent),
-            };
-            if is_arriving {
-                return ReplicaCopy { node, state: CopyState::Arriving, value: None, version: None, intent: None };
-            }
-            ReplicaCopy::of(node, world.store(id).and_then(|store| store.peek(&key).ok()), world.now)
+    let owned = copies_by_node(&stored.keys, world.topology.ring(), usize::MAX);
+    let mut by_reason = BTreeMap::<_, Vec<String>>::new();
+    for (id, label, _) in world.running() {
+        let [owned, held] = [&owned, &stored.copies].map(|counts| counts.get(&id).copied().unwrap_or(0));
+        let copies = if owned.abs_diff(held) == 1 { "copy" } else { "copies" };
+        let difference = match held.cmp(&owned) {
+            Ordering::Less => format!("{label} lacks {} {copies}", owned - held),
+            Ordering::Greater => format!("{label} has {} outdated {copies}", held - owned),
+            Ordering::Equal => continue,
         };
-        Ok(world.topology.replicas(key.token()).as_slice().iter().map(copy).collect())
+        by_reason.entry(why_behind(world, id)).or_default().push(difference);
     }
+    by_reason.into_iter().map(|(why, nodes)| format!("{}: {why}", first_names(&nodes, NAMED_NODES))).collect()
+}
+
+fn why_behind(world: &World, id: NodeId) -> String {
+    let is_for_it = |key: &Key| world.topology.is_replica(id, key.token());
+    let sender = world.processes().find(|(_, process)| {
+        let mut unconfirmed = process.node.tasks().filter(|task| !task.has_confirmed(id));
+        unconfirmed.any(|task| task.write().is_some() && is_for_it(task.key()))
+            || process.node.hints().targets().any(|target| target == id)
+    });
+    let sender = sender.map(|(sender, _)| sender);
+
+    match world.commands_to_reach(&[id], sender) {
+        commands if !commands.is_empty() => format!("a fault holds writes up (at the prompt: {commands})"),
+        _ if world.is_recovering(id) => "the leader has not yet restored lost data".to_owned(),
+        _ if sender.is_some() => "writes are in flight, or wait as hints (at the prompt: advance 2s)".to_owned(),
+        _ => "writes were missed, and no hint is left (at the prompt: repair)".to_owned(),
+    }
+}
+
+/// Returns what each replica of a key holds, in preference order. Unlike a read, this changes nothing.
+///
+/// # Errors
+/// E130 for an invalid key, E135 if there are no nodes.
+pub(super) fn copies_of(world: &World, key: &[u8]) -> Result<Vec<ReplicaCopy>, Error> {
+    world.locate(key)?;
+    let key = Key::new(key)?;
+
+    // A replica that a write is about to reach should not be shown as missing the key.
+    let mut writes: Vec<(NodeId, Version)> = Vec::new();
+    for (coordinator, process) in world.processes() {
+        for task in process.node.tasks() {
+            if let Some((written, version)) = task.write()
+                && *written == key
+            {
+                writes.push((coordinator, version));
+            }
+        }
+    }
+
+    let copy = |&id: &NodeId| {
+        let node = world.label(id);
+        let held = world.held_of(id, &key);
+        let is_sent = |&(from, version): &(NodeId, Version)| {
+            held.map(|(held, _)| held) < Some(version) && world.is_responsive(id) && !world.are_partitioned(from, id)
+        };
+
+        // A version that is only staged would not survive a kill.
+        let is_arriving = match held {
+            Some((_, is_written)) => !is_written,
+            None => writes.iter().any(is_sent),
+        };
+        if is_arriving {
+            return ReplicaCopy { node, state: CopyState::Arriving, value: None, version: None, intent: None };
+        }
+        ReplicaCopy::of(node, world.store(id).and_then(|store| store.peek(&key).ok()), world.now)
+    };
+    Ok(world.topology.replicas(key.token()).as_slice().iter().map(copy).collect())
 }

@@ -70,7 +70,7 @@ impl Cluster {
             }
         })?;
 
-        self.expect_gossip();
+        self.observers.expect_gossip();
         let has_noticed_damage = log.set_aside.is_some() || log.lacks_end || missing.is_some();
         let is_unaware = self.world.note_restart(id, has_noticed_damage);
         self.observers.observe(&self.world, Observation::Restarted { node: id, log: &log, is_unaware });
@@ -111,23 +111,6 @@ impl Cluster {
         for id in self.world.ids_where(|id, _| self.world.is_responsive(id)) {
             self.with_node(id, |node, _| node.note_clock(now));
         }
-    }
-
-    /// Syncs the real files, unless the policy is `never`. The REPL calls this before each prompt.
-    ///
-    /// The nodes do not count it as their own sync, so a simulated power loss still takes their unsynced bytes.
-    #[doc(hidden)]
-    pub fn sync_host(&mut self) -> Result<(), Error> {
-        self.world.sync_host()
-    }
-
-    /// Syncs and closes every log, and returns their number. Logs that have already failed are skipped.
-    #[doc(hidden)]
-    pub fn close(self) -> Result<usize, Error> {
-        let closed = self.world.seal_logs();
-        self.world.save_marks();
-        self.world.note_closed();
-        closed
     }
 }
 

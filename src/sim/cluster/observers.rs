@@ -83,6 +83,13 @@ impl Sink for Observers {
 }
 
 impl Observers {
+    /// Notes that the running command has brought nodes or links back.
+    pub fn expect_gossip(&mut self) {
+        if let Some(effects) = &mut self.effects {
+            effects.needs_gossip = true;
+        }
+    }
+
     #[inline(never)]
     fn tell_outside(&mut self, world: &World, observation: Observation) {
         let Some(outside) = &mut self.outside else { return };

@@ -7,7 +7,8 @@ use super::EventKind;
 use super::record::explain::event_report;
 use super::record::recorder::Recorder;
 use crate::api::recording::{RecordedEvent, Recording};
-use crate::api::{Error, EventReport, MetricsReport, TracedMessage};
+use crate::api::{Error, EventReport, MetricsReport};
+use crate::history::HistoryRecorder;
 
 /// The longest virtual time that one `step` takes. Idle nodes only gossip, and the trace does not keep that.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -65,16 +66,16 @@ impl Cluster {
         self.last_events((self.observers.trace.total() - before) as usize, None, None).unwrap_or_default()
     }
 
-    /// Returns the messages of all operations on `key` that are still in the trace, in the order of sending.
-    #[doc(hidden)]
-    pub fn messages_about(&self, key: &[u8]) -> Vec<TracedMessage> {
-        self.observers.trace.messages_about(&self.world, key)
-    }
-
     /// Starts to keep the history of what clients see.
     #[doc(hidden)]
     pub fn start_history(&mut self) {
         self.observers.history = super::history::SimHistory::enabled(&self.world);
+    }
+
+    /// Returns the history of the recorded requests.
+    #[doc(hidden)]
+    pub fn history(&self) -> &HistoryRecorder {
+        &self.observers.history.recorder
     }
 
     /// Starts to record for the page.

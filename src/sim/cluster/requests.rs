@@ -1,48 +1,30 @@
 //! The client's side of an operation: choosing a coordinator, and turning its outcome into a report or an error.
 
-use std::collections::BTreeMap;
+mod report;
+
 use std::task::Poll;
 
-use kvsim_core::error::outcome::{self, NodeFacts, ReadOrWrite};
+use kvsim_core::error::outcome::{self, ReadOrWrite};
 use kvsim_core::node::{ClientAnswer, ClientOp, ClientRequest};
 use kvsim_core::protocol::envelope::OperationId;
 use kvsim_core::protocol::operation::Outcome;
 use kvsim_core::protocol::transaction::Conclusion;
-use kvsim_core::types::{Entry, Key, Level, LimitError, NodeId, Time};
+use kvsim_core::types::{Key, Level, LimitError, NodeId};
 
+use self::report::{CoordinatorFacts, read_report, timeout_error, why_silent, write_report};
 use super::Cluster;
-use super::change::ChangeLog;
-use super::check::ack_history::{loss_reports, write_summary};
+use super::workload::WorkloadState;
 use super::world::World;
-use super::world::clients::PendingClient;
+use super::world::clients::{MAX_IN_FLIGHT, PendingClient};
 use super::world::event::SimEvent;
 use super::world::observation::{Observation, Sink};
 use crate::api::stats::OpStatus;
-use crate::api::{Absence, Error, MissedWrite, OpReport, ReadReport, RequestOptions, TransactionReport, WriteReport};
-
-/// The number of operations that may wait for one coordinator at once. It bounds memory.
-pub const MAX_IN_FLIGHT: usize = 4_096;
+use crate::api::workload::WorkloadRequest;
+use crate::api::{
+    Absence, ClientsOptions, ClientsReport, Error, KeyAction, OpReport, RequestOptions, TransactionReport,
+};
 
 impl Cluster {
-    /// Writes a value and waits for the answer.
-    pub fn put(&mut self, key: &[u8], value: &[u8], options: &RequestOptions) -> Result<WriteReport, Error> {
-        let id = self.start_put(key, value, options)?;
-        self.wait_for_write(id)
-    }
-
-    /// Deletes a key and waits for the answer. A read at the same level goes first, to set [`WriteReport::existed`].
-    pub fn delete(&mut self, key: &[u8], options: &RequestOptions) -> Result<WriteReport, Error> {
-        let id = self.start_delete(key, options)?;
-        self.wait_for_write(id)
-    }
-
-    /// Reads a key and waits for the answer.
-    pub fn get(&mut self, key: &[u8], options: &RequestOptions) -> Result<ReadReport, Error> {
-        let id = self.start_get(key, options)?;
-        let OpReport::Read(report) = self.wait(id)? else { unreachable!("a get ends with a read report") };
-        Ok(report)
-    }
-
     /// Starts a put without waiting. It proceeds while virtual time moves; [`Cluster::take_answer`] has its result.
     pub fn start_put(&mut self, key: &[u8], value: &[u8], options: &RequestOptions) -> Result<OperationId, Error> {
         if value.len() > self.world.config.max_value {
@@ -64,13 +46,7 @@ impl Cluster {
 
     /// Takes the answer of a started operation, if it has one.
     pub fn take_answer(&mut self, id: OperationId) -> Option<Result<OpReport, Error>> {
-        self.answers.remove(&id).map(|answer| *answer)
-    }
-
-    /// Takes the answers of all operations that have ended.
-    #[doc(hidden)]
-    pub fn take_answers(&mut self) -> BTreeMap<OperationId, Result<OpReport, Error>> {
-        std::mem::take(&mut self.answers).into_iter().map(|(id, answer)| (id, *answer)).collect()
+        self.replies.take(id)
     }
 
     /// Plays events until a started operation has its answer.
@@ -97,20 +73,69 @@ impl Cluster {
         }
     }
 
-    fn wait_for_write(&mut self, id: OperationId) -> Result<WriteReport, Error> {
-        let OpReport::Written(report) = self.wait(id)? else { unreachable!("a write ends with a write report") };
-        Ok(report)
+    /// Starts simulated clients and returns at once. They run whenever virtual time moves.
+    ///
+    /// # Errors
+    /// E135 without nodes, E401 for a setting out of range, such as more than [`MAX_CLIENTS`](super::MAX_CLIENTS), E131 for
+    /// values that are too large, E203 while other clients run.
+    #[doc(hidden)]
+    pub fn start_clients(&mut self, options: ClientsOptions) -> Result<(), Error> {
+        self.workload.start(&mut self.world, &mut self.observers, options)
     }
 
-    /// Starts an operation without waiting. The size of its value is not checked.
+    /// Lets the simulated clients begin no further request, and plays events until their last one has ended. An interrupt
+    /// ends only that wait. Returns false if no clients are running.
+    #[doc(hidden)]
+    pub fn stop_clients(&mut self) -> bool {
+        let were_running = self.workload.is_running();
+        self.workload.end_arrivals(&mut self.world);
+        // This ends, because each attempt has a timeout and none is repeated.
+        while self.workload.is_running() && !self.is_interrupted() {
+            self.step_until_stop();
+        }
+        were_running
+    }
+
+    /// Takes the report of the simulated clients, if they have ended since the previous call.
+    #[doc(hidden)]
+    pub fn take_clients(&mut self) -> Option<ClientsReport> {
+        self.workload.take_report()
+    }
+
+    /// Returns the simulated clients.
+    #[doc(hidden)]
+    pub fn workload(&self) -> &WorkloadState {
+        &self.workload
+    }
+
+    /// Sends a simulated client's next attempt.
+    pub(super) fn on_client_turn(&mut self, request: Option<Box<WorkloadRequest>>) {
+        let acks = &self.observers.checkers.acks;
+        if let Some((attempt, request)) = self.workload.next_attempt(&mut self.world, acks, request) {
+            let started =
+                request.and_then(|request| self.start_recorded(request.key, request.action, &request.options));
+            self.workload.on_started(&mut self.world, &mut self.observers, attempt, started);
+        }
+        self.workload.end_if_idle(&mut self.world, &mut self.observers);
+    }
+
+    /// Starts a request and adds it to the history. The caller must pass the reply to the history too.
+    pub(super) fn start_recorded(
+        &mut self,
+        key: Key,
+        action: KeyAction,
+        options: &RequestOptions,
+    ) -> Result<OperationId, Error> {
+        let ticket = self.observers.history.recorder.begin(&key, &action, options.ttl, self.world.now);
+        // The TTL starts when the coordinator gets the request, so the expiry is not known yet.
+        let started = self.start_op(key, action.into_op(None), options);
+        self.observers.history.on_started(&self.world, ticket, options.via.as_deref(), &started);
+        started
+    }
+
+    /// Hands an operation to its coordinator, without waiting. The size of its value is not checked.
     pub(crate) fn start_op(&mut self, key: Key, op: ClientOp, options: &RequestOptions) -> Result<OperationId, Error> {
         let id = OperationId(self.world.clients.next_operation);
-        self.admit(id, key, op, options)?;
-        Ok(id)
-    }
-
-    /// Hands an operation to its coordinator. Returns an error if it fails before anything is sent.
-    fn admit(&mut self, id: OperationId, key: Key, op: ClientOp, options: &RequestOptions) -> Result<(), Error> {
         let is_write = op.is_write();
         let levels = self.world.config.levels;
         let level = options.level.unwrap_or(if is_write { levels.write } else { levels.read });
@@ -153,11 +178,7 @@ impl Cluster {
         }
 
         // A coordinator can refuse a request at once. The caller then gets the error instead of an id.
-        let has_failed = self.answers.get(&id).is_some_and(|answer| answer.is_err());
-        if has_failed && let Some(Err(error)) = self.take_answer(id) {
-            return Err(error);
-        }
-        Ok(())
+        self.replies.take_error(id).map_or(Ok(id), Err)
     }
 
     /// Gives a request to its coordinator, unless the client has given up.
@@ -187,28 +208,12 @@ impl Cluster {
         let started = client.started;
 
         let report = match &answer.outcome {
-            Ok(Outcome::Stored { version, acks, newer }) => {
-                let replicas = answer.planned.replicas.as_slice();
-                let silent = replicas.iter().copied().filter(|id| !acks.contains(*id));
-                // A replica of which nothing is known to be wrong may just be late.
-                let unreachable = silent.filter_map(|id| {
-                    let why = why_silent(&self.world, id, Some(node)).or_else(|| self.world.wal_absence(id))?;
-                    Some((self.world.label(id), why))
-                });
-                let report = WriteReport {
-                    replicas: self.world.labels_of(replicas),
-                    acks: self.world.labels_of(acks.as_slice()),
-                    unreachable: unreachable.collect(),
-                    needed: usize::from(answer.planned.needed),
-                    newer: *newer,
-                    existed: answer.existed,
-                    hinted: self.world.labels_of(answer.hinted.as_slice()),
-                    took: self.world.now.since(started),
-                    ..WriteReport::new(&answer.key, *version)
-                };
-                report.with_effect(&answer.key, answer.effect.clone()).map(OpReport::Written)
+            Ok(Outcome::Stored { .. }) => write_report(&self.world, node, answer, started),
+            Ok(Outcome::Found { .. }) => {
+                // A conflict is reported only once, so it must go to a report that a person sees.
+                let is_seen = !self.workload.waits_for(answer.operation);
+                Ok(read_report(&self.world, &mut self.observers.checkers.acks, node, answer, started, is_seen))
             }
-            Ok(Outcome::Found { .. }) => self.read_report(node, answer, started).ok_or(Error::NoNodes),
             failed => {
                 let attempt = if answer.is_write { ReadOrWrite::Write } else { ReadOrWrite::Read };
                 let facts = CoordinatorFacts { world: &self.world, changes: &self.changes, coordinator: node };
@@ -227,68 +232,11 @@ impl Cluster {
         self.finish(id, report.map_err(|error| outcome::transaction_error(error, node, &facts)));
     }
 
-    fn read_report(&mut self, node: NodeId, answer: &ClientAnswer, started: Time) -> Option<OpReport> {
-        let Ok(Outcome::Found { entry, acks, repaired }) = &answer.outcome else { return None };
-        let key = &answer.key;
-        let entry = entry.as_ref();
-        let version = entry.map(|entry| entry.version);
-
-        // A conflict is reported only once, so it must go to a report that a person sees.
-        let is_seen = !self.workload.waits_for(answer.operation);
-        let mut lost = Vec::new();
-        if is_seen
-            && answer.versions_seen > 1
-            && let Some(winner) = version
-        {
-            lost = self.observers.checkers.acks.report_conflicts(Some((key, winner)));
-        }
-
-        let value = entry.and_then(|entry| entry.visible(self.world.now_at(node))).cloned();
-
-        let missed = self.observers.checkers.acks.missed(key, (version, value.is_some()), started);
-        let is_recovered = || self.observers.checkers.acks.newest(key).is_some_and(|write| write.guarantee.is_none());
-        let missed = missed.map(|write| MissedWrite {
-            write: write_summary(&self.world, &write),
-            before: (!is_recovered()).then(|| started.since(write.acknowledged)),
-        });
-
-        Some(OpReport::Read(ReadReport {
-            key: key.bytes().to_vec(),
-            value,
-            replicas: self.world.labels_of(answer.planned.replicas.as_slice()),
-            acks: self.world.labels_of(acks.as_slice()),
-            needed: usize::from(answer.planned.needed),
-            version: entry.and_then(Entry::written_at),
-            expires: entry.and_then(|entry| entry.expires),
-            ttl: entry.and_then(|entry| entry.ttl(self.world.now_at(node))),
-            repaired: self.world.labels_of(repaired.as_slice()),
-            missed,
-            lost: loss_reports(&self.world, lost.iter()),
-            took: self.world.now.since(started),
-        }))
-    }
-
-    /// Ends an operation whose coordinator has not answered by the deadline. Its effect is unknown.
+    /// Ends an operation whose coordinator has not replied by the deadline. Its effect is unknown.
     pub(super) fn on_client_timeout(&mut self, id: OperationId) {
-        let Some(client) = self.world.clients.open.get(&id) else { return };
-        let is_paused = self.world.faults.is_paused(client.coordinator);
-        if !is_paused
-            && let Some(process) = self.world.process(client.coordinator)
-            && process.node.owes_answer(id)
-        {
-            // The coordinator has resumed, and answers at the deadline itself.
-            return;
+        if let Some(error) = timeout_error(&self.world, id) {
+            self.finish(id, Err(error));
         }
-
-        let why = if is_paused { Absence::CoordinatorPaused } else { Absence::CoordinatorDied };
-        let needed = client.request.level.need(self.world.topology.replicas(client.request.key.token()).len());
-        let missing = vec![(self.world.label(client.coordinator), why)];
-        let error = match client.request.op {
-            ref op if !op.is_write() => Error::ReadTimeout { needed, acks: Vec::new(), missing, remedy: None },
-            ClientOp::Transaction(_) => Error::CommitUnknown { missing },
-            _ => Error::WriteTimeout { needed, acks: Vec::new(), missing, remedy: None },
-        };
-        self.finish(id, Err(error));
     }
 
     /// Counts and records an answer, and delivers it to the client.
@@ -309,47 +257,12 @@ impl Cluster {
         }
         self.observers.observe(&self.world, Observation::Answered { id, client: &client, answer: &answer });
 
-        if !self.on_workload_answer(id, &answer, took) {
-            self.keep_answer(id, answer);
+        if !self.workload.on_answer(&mut self.world, &mut self.observers, id, &answer, took) {
+            self.replies.insert(&self.world, &mut self.observers.history, id, answer);
         }
 
         // This may have been the last client of a node that has left the ring.
         self.finish_retirement();
-    }
-}
-
-/// Adds the simulator's knowledge of the nodes to the errors of one coordinator.
-struct CoordinatorFacts<'a> {
-    world: &'a World,
-    changes: &'a ChangeLog,
-    coordinator: NodeId,
-}
-
-impl NodeFacts for CoordinatorFacts<'_> {
-    fn name(&self, node: NodeId) -> String {
-        self.world.label(node)
-    }
-
-    fn is_alive(&self, node: NodeId) -> bool {
-        self.world.is_believed_alive(self.coordinator, node)
-    }
-
-    fn why(&self, node: NodeId, known: Absence) -> Absence {
-        let began = self.world.now.minus(self.world.config.timeout);
-        let is_overloaded = known == Absence::NoAnswer && self.world.was_overloaded(node, began);
-        why_silent(self.world, node, Some(self.coordinator)).unwrap_or(if is_overloaded {
-            Absence::Overloaded
-        } else {
-            known
-        })
-    }
-
-    fn is_recovering(&self, node: NodeId) -> bool {
-        self.world.is_recovering(node)
-    }
-
-    fn restore_remedy(&self, recovering: &[NodeId]) -> Option<String> {
-        Some(self.changes.restore_remedy(self.world, recovering, self.coordinator))
     }
 }
 
@@ -380,16 +293,5 @@ fn choose_coordinator(
             let needed = level.need(replicas.len());
             Err(Error::NoQuorum { is_write, needed, reachable: 0, missing: missing.collect(), remedy: None })
         }
-    }
-}
-
-/// Returns the true reason why a node does not answer a coordinator, if a fault is to blame.
-fn why_silent(world: &World, id: NodeId, coordinator: Option<NodeId>) -> Option<Absence> {
-    let cut_off = coordinator.filter(|from| world.are_partitioned(*from, id));
-    match world.nodes.get(&id) {
-        Some(host) if host.process.is_none() => Some(Absence::Down),
-        Some(host) if !host.is_serving() => Some(Absence::Starting),
-        Some(_) if world.faults.is_paused(id) => Some(Absence::Paused),
-        _ => cut_off.map(|from| Absence::PartitionedFrom(world.label(from))),
     }
 }

@@ -1,9 +1,13 @@
 //! The commands that only campaigns and tests use.
 
+use std::collections::BTreeMap;
+
+use kvsim_core::protocol::envelope::OperationId;
+
 use super::observers::Observer;
 use super::world::disk_faults::DiskFailure;
-use super::{Capacity, Cluster};
-use crate::api::Error;
+use super::{AdminJob, Capacity, Cluster, ReplayPoint, Trap};
+use crate::api::{AdminCommand, DiskCorruption, Error, OpReport, TracedMessage};
 
 #[doc(hidden)]
 impl Cluster {
@@ -17,6 +21,84 @@ impl Cluster {
         // An observed run is slow anyway, so it can afford the stricter check.
         self.observers.checkers.last_puts.keep_by_key(observer.is_some());
         std::mem::replace(&mut self.observers.outside, observer)
+    }
+
+    /// Like [`Cluster::add_node`], but returns as soon as the leader has begun the change.
+    pub fn start_add_node(&mut self, label: &str, weight: f64) -> Result<(), Error> {
+        AdminJob::launch(self, AdminCommand::AddNode { label: label.to_owned(), weight, via: None })
+    }
+
+    /// Like [`Cluster::remove_node`], but returns as soon as the leader has begun the change.
+    pub fn start_remove_node(&mut self, label: &str, force: bool) -> Result<(), Error> {
+        AdminJob::launch(self, AdminCommand::RemoveNodes { labels: vec![label.to_owned()], force })
+    }
+
+    /// Runs a command that returns at its first wait, and goes on in the background. Unlike an interrupt, this does not stop
+    /// the work before that wait, such as the replay of a log.
+    pub fn without_waiting<T>(&mut self, command: impl FnOnce(&mut Cluster) -> T) -> T {
+        let planned = self.interrupt.planned.replace(ReplayPoint::Poll(0));
+        let result = command(self);
+        self.interrupt.planned = planned;
+        result
+    }
+
+    /// Cuts a node's power and corrupts its disk.
+    ///
+    /// The next start refuses the disk (E101 to E107). With `recover_prefix` it keeps the intact part and restores the
+    /// rest from other replicas. A flipped bit in the last record goes unnoticed, because it looks like a torn tail;
+    /// it never takes an accepted topology in this way.
+    /// A backup is put back without a reboot, and only the other nodes can notice it. Without one, the disk is wiped.
+    ///
+    /// # Errors
+    /// E133 for an unknown node, E136 for one that is down.
+    pub fn damage_disk(&mut self, label: &str, damage: DiskCorruption) -> Result<(), Error> {
+        let id = self.prepare_crash(label)?;
+        self.world.damage_disk(id, damage, &mut self.observers)
+    }
+
+    /// Copies the synced part of a running node's files, for [`DiskCorruption::Backup`].
+    ///
+    /// # Errors
+    /// E133 for an unknown node, E136 for one that is down.
+    pub fn back_up(&mut self, label: &str) -> Result<(), Error> {
+        self.world.back_up(label)
+    }
+
+    /// Flips a bit in `percent` of all gossip messages; 0 ends the fault.
+    pub fn corrupt_gossip(&mut self, percent: f64) {
+        self.world.corrupt_gossip(percent, &mut self.observers);
+    }
+
+    /// Sets the clocks of all hosts at once, as if they shared a machine. See [`Cluster::skew`].
+    pub fn skew_all(&mut self, us: i64) {
+        self.world.skew_all(us, &mut self.observers);
+    }
+
+    /// Sets a trap. It replaces one that waits for the same type of message at the same node.
+    pub fn set_trap(&mut self, trap: Trap) -> Result<(), Error> {
+        self.world.set_trap(trap)
+    }
+
+    /// Ends the faults that [`Cluster::heal`] leaves on: traps, rare branches, overload and corrupt gossip.
+    pub fn end_campaign_faults(&mut self) {
+        self.world.end_campaign_faults(&mut self.observers);
+    }
+
+    /// Gives the messages of reads and writes their own delays, which replace those of the network and the disks.
+    ///
+    /// `data_centres` assigns each node to a data centre.
+    pub fn set_delays(&mut self, delays: super::delays::Delays, data_centres: &[(&str, usize)]) -> Result<(), Error> {
+        self.world.set_delays(delays, data_centres)
+    }
+
+    /// Takes the answers of all operations that have ended.
+    pub fn take_answers(&mut self) -> BTreeMap<OperationId, Result<OpReport, Error>> {
+        self.replies.take_all()
+    }
+
+    /// Returns the messages of all operations on `key` that are still in the trace, in the order of sending.
+    pub fn messages_about(&self, key: &[u8]) -> Vec<TracedMessage> {
+        self.observers.trace.messages_about(&self.world, key)
     }
 
     /// Gives all nodes this capacity from now on.

@@ -16,7 +16,6 @@ use kvsim_core::storage::StorageError;
 use kvsim_core::storage::store::{KeyListing, Store};
 use kvsim_core::types::{Duration, Entry, Key, NodeId, Time, Version, Violation};
 
-use super::admin::settle::is_settled;
 use super::check::ack_history::AckHistory;
 use super::check::rules::election::VoterPromises;
 use super::check::{Checkers, disks, truth};
@@ -143,7 +142,7 @@ impl<'a> WorldView<'a> {
 
     /// Returns true if a node is up, has the newest topology, and has nothing to hand over or to restore.
     pub fn is_settled(&self, node: NodeId) -> bool {
-        is_settled(self.world, node)
+        self.world.is_settled(node)
     }
 
     /// Returns the client that waits for the answer to an operation.

@@ -18,7 +18,7 @@ use kvsim_core::protocol::message::{Origin, Request};
 use kvsim_core::types::rng::Rng;
 use kvsim_core::types::{CacheMode, Duration, Key, NodeId, Time, Version};
 
-use super::Cluster;
+use super::check::ack_history::AckHistory;
 use super::observers::Observers;
 use super::world::World;
 use super::world::event::SimEvent;
@@ -26,7 +26,8 @@ use super::world::observation::{Observation, Sink};
 use super::world::queue::EventId;
 use crate::api::workload::{FaultLog, Workload, WorkloadRequest};
 use crate::api::{
-    ClientsOptions, ClientsReport, Error, KeyAction, Load, MAX_RATE, NodeUtilisation, OpReport, RequestOptions,
+    ClientsOptions, ClientsReport, Error, KeyAction, KeyRequest, Load, MAX_RATE, NodeUtilisation, OpReport,
+    RequestOptions,
 };
 
 /// The least average time between two requests of all clients together.
@@ -36,8 +37,8 @@ const PAUSE_AFTER_REFUSAL: Duration = Duration::from_millis(1);
 
 /// The simulated clients of a cluster.
 #[derive(Debug, Default)]
-pub(super) struct WorkloadState {
-    pub(super) running: Option<SimulatedClients>,
+pub struct WorkloadState {
+    running: Option<SimulatedClients>,
     /// The report of the last run, until it is taken.
     ended: Option<ClientsReport>,
     /// The number of runs so far.
@@ -60,11 +61,206 @@ impl WorkloadState {
     pub(super) fn waits_for(&self, operation: OperationId) -> bool {
         self.running.as_ref().is_some_and(|clients| clients.waiting.contains_key(&operation))
     }
+
+    pub(super) fn is_running(&self) -> bool {
+        self.running.is_some()
+    }
+
+    pub(super) fn take_report(&mut self) -> Option<ClientsReport> {
+        self.ended.take()
+    }
+
+    /// Starts a run, and schedules its first requests.
+    pub(super) fn start(
+        &mut self,
+        world: &mut World,
+        observers: &mut Observers,
+        mut options: ClientsOptions,
+    ) -> Result<(), Error> {
+        if world.nodes.is_empty() {
+            return Err(Error::NoNodes);
+        }
+        Workload::check(options, world.config.max_value)?;
+        if let Some(others) = &self.running {
+            return Err(Error::ClientsRunning { clients: others.turns + others.waiting.len() });
+        }
+
+        let mut existing_keys = if options.reads < 1.0 { Vec::new() } else { world.keys(None)? };
+        if options.limits_keys {
+            existing_keys.truncate(options.keys as usize);
+        }
+        if !existing_keys.is_empty() {
+            options.keys = existing_keys.len() as u64;
+        }
+
+        self.runs += 1;
+        let clients = self.running.insert(SimulatedClients {
+            workload: Workload::new(options, world.now),
+            rng: world.streams.stream(&format!("clients {}", self.runs)),
+            existing_keys,
+            waiting: BTreeMap::new(),
+            turns: 0,
+            stale: 0,
+            write_backs: 0,
+            timer: None,
+            work_at_start: WorkDone::of(world),
+            work_at_interval: WorkDone::of(world),
+            busiest: None,
+        });
+        if options.every.is_some() {
+            observers.faults.insert(FaultLog::new(world.now)).update(world.now, world.disturbances());
+        }
+
+        clients.schedule_interval_end(world);
+        match options.load {
+            Load::Clients(count) => (0..count).for_each(|_| clients.schedule(world, world.now, None)),
+            Load::Rate(rate) => clients.schedule_arrival(world, rate),
+        }
+        let until = Some(world.now.plus(options.duration));
+        observers.observe(world, Observation::Clients { until });
+        Ok(())
+    }
+
+    /// Lets the simulated clients begin no further request.
+    pub(super) fn end_arrivals(&mut self, world: &mut World) {
+        let Some(clients) = &mut self.running else { return };
+        clients.workload.stop_at(world.now.since(clients.workload.started));
+        clients.schedule_interval_end(world);
+        // A backoff may last a minute. Its request makes its last attempt now.
+        world.queue.move_to(world.now, |event| matches!(event, SimEvent::ClientTurn(_)));
+    }
+
+    /// Returns the number of runs of simulated clients that have been started.
+    pub fn runs(&self) -> u64 {
+        self.runs
+    }
+
+    /// Returns the successes per second of the last run that has ended, unless it is one of the first `earlier_runs`.
+    pub fn goodput_after(&self, earlier_runs: u64) -> Option<f64> {
+        self.last_goodput.filter(|(run, _)| *run > earlier_runs).map(|(_, goodput)| goodput)
+    }
+
+    /// Ends an interval of the clients' report.
+    pub(super) fn on_interval(&mut self, world: &mut World) {
+        if let Some(clients) = &mut self.running {
+            clients.timer = None;
+            clients.end_interval(world);
+            clients.schedule_interval_end(world);
+        }
+    }
+
+    /// Prepares the next attempt of `request`, or of a new request if there is none. Returns `None` if the run is over.
+    pub(super) fn next_attempt(
+        &mut self,
+        world: &mut World,
+        acks: &AckHistory,
+        request: Option<Box<WorkloadRequest>>,
+    ) -> Option<(Attempt, Result<KeyRequest, Error>)> {
+        let clients = self.running.as_mut()?;
+        clients.turns -= 1;
+        let elapsed = world.now.since(clients.workload.started);
+        let request = match request {
+            Some(request) => *request,
+            None if clients.workload.is_over(elapsed) => return None,
+            None => {
+                let request = clients.workload.begin(elapsed, &mut clients.rng);
+                if let Load::Rate(rate) = clients.workload.options.load {
+                    clients.schedule_arrival(world, rate);
+                }
+                request
+            }
+        };
+
+        let (key, action) = clients.workload.attempt(&request);
+        let key = clients.existing_keys.get(request.key as usize).map_or_else(|| Key::new(key), Key::new);
+        let is_read = matches!(action, KeyAction::Get);
+
+        let mut serving = world.ids_where(|_, host| host.is_serving() && !host.is_retiring);
+        serving.retain(|node| !world.is_known_to_hang(*node));
+        let index = clients.rng.below(serving.len().max(1) as u64) as usize;
+        // If the list is empty, the request names no coordinator, and the cluster chooses one or refuses it.
+        let node = serving.get(index).copied();
+        let travel = node.map_or(Duration::ZERO, |node| world.network.round_trip(node, &mut clients.rng));
+        let via = node.map(|node| world.label(node));
+        let options = RequestOptions { level: clients.workload.options.level, via, ttl: None, cache: CacheMode::Fill };
+
+        let due = key.clone().ok().filter(|_| is_read);
+        let due = due.and_then(|key| acks.due(&key).map(|newest| (key, newest)));
+        let to_send = key.map(|key| KeyRequest { key, action, options }).map_err(Error::from);
+        Some((Attempt { request, due, travel }, to_send))
+    }
+
+    /// Notes that the cluster has accepted or refused an attempt.
+    pub(super) fn on_started(
+        &mut self,
+        world: &mut World,
+        observers: &mut Observers,
+        attempt: Attempt,
+        started: Result<OperationId, Error>,
+    ) {
+        let Some(clients) = &mut self.running else { return };
+        match started {
+            Ok(id) => drop(clients.waiting.insert(id, attempt)),
+            Err(error) => {
+                clients.on_answer(world, observers, attempt.request, Err(&error), (world.now, PAUSE_AFTER_REFUSAL))
+            }
+        }
+    }
+
+    /// Gives an answer to the simulated client that waits for it. Returns false if there is none.
+    pub(super) fn on_answer(
+        &mut self,
+        world: &mut World,
+        observers: &mut Observers,
+        id: OperationId,
+        answer: &Result<OpReport, Error>,
+        took: Duration,
+    ) -> bool {
+        let Some(clients) = &mut self.running else { return false };
+        let Some(Attempt { request, due, travel }) = clients.waiting.remove(&id) else { return false };
+
+        if let Some((key, newest)) = due
+            && let Ok(OpReport::Read(report)) = answer
+        {
+            // The read need not return a write that has since been deleted, or lost with its nodes.
+            let is_due = observers.checkers.acks.due(&key) >= Some(newest);
+            clients.stale += u64::from(is_due && report.version < Some(newest));
+        }
+
+        let began = world.now.minus(took);
+        clients.on_answer(world, observers, request, answer.as_ref(), (began, travel));
+        observers.history.on_answer(id, answer, world.now);
+        self.end_if_idle(world, observers);
+        true
+    }
+
+    /// Delivers the report of the clients, if they have nothing left to do.
+    pub(super) fn end_if_idle(&mut self, world: &mut World, observers: &mut Observers) {
+        let is_idle = |clients: &mut SimulatedClients| clients.turns == 0 && clients.waiting.is_empty();
+        let Some(mut clients) = self.running.take_if(is_idle) else { return };
+        observers.observe(world, Observation::Clients { until: None });
+        // A run that was stopped, or has loaded all keys, ends within an interval.
+        if clients.workload.interval_end().is_some() {
+            clients.end_interval(world);
+            world.queue.reset(&mut clients.timer, Time::NEVER, SimEvent::ClientInterval);
+        }
+
+        let mut report = clients.workload.report(world.now.since(clients.workload.started));
+        report.stale = Some(clients.stale);
+        report.write_backs = world.config.capacity.map(|_| clients.write_backs);
+        report.existing_keys = (!clients.existing_keys.is_empty()).then_some(report.options.keys);
+        report.total.busiest = clients.busiest;
+        if let (Some(faults), Some(last)) = (observers.faults.take(), report.intervals.last()) {
+            report.faults = faults.until(last.to);
+        }
+        self.last_goodput = Some((self.runs, report.total.goodput()));
+        self.ended = Some(report);
+    }
 }
 
 /// One run of simulated clients.
 #[derive(Debug)]
-pub(super) struct SimulatedClients {
+struct SimulatedClients {
     workload: Workload,
     /// The keys of the cluster, if the clients read these instead of their own.
     existing_keys: Vec<Vec<u8>>,
@@ -85,7 +281,7 @@ pub(super) struct SimulatedClients {
 
 /// An attempt that a simulated client waits for.
 #[derive(Debug)]
-struct Attempt {
+pub(super) struct Attempt {
     request: WorkloadRequest,
     /// For a read, the key and its newest version that was acknowledged before the read began.
     due: Option<(Key, Version)>,
@@ -169,210 +365,5 @@ impl SimulatedClients {
             }
             (None, Load::Rate(_)) => {}
         }
-    }
-}
-
-impl Cluster {
-    /// Starts simulated clients and returns at once. They run whenever virtual time moves.
-    ///
-    /// # Errors
-    /// E135 without nodes, E401 for a setting out of range, such as more than [`MAX_CLIENTS`](super::MAX_CLIENTS), E131 for
-    /// values that are too large, E203 while other clients run.
-    #[doc(hidden)]
-    pub fn start_clients(&mut self, mut options: ClientsOptions) -> Result<(), Error> {
-        let world = &mut self.world;
-        if world.nodes.is_empty() {
-            return Err(Error::NoNodes);
-        }
-        Workload::check(options, world.config.max_value)?;
-        if let Some(others) = &self.workload.running {
-            return Err(Error::ClientsRunning { clients: others.turns + others.waiting.len() });
-        }
-
-        let mut existing_keys = if options.reads < 1.0 { Vec::new() } else { world.keys(None)? };
-        if options.limits_keys {
-            existing_keys.truncate(options.keys as usize);
-        }
-        if !existing_keys.is_empty() {
-            options.keys = existing_keys.len() as u64;
-        }
-
-        self.workload.runs += 1;
-        let clients = self.workload.running.insert(SimulatedClients {
-            workload: Workload::new(options, world.now),
-            rng: world.streams.stream(&format!("clients {}", self.workload.runs)),
-            existing_keys,
-            waiting: BTreeMap::new(),
-            turns: 0,
-            stale: 0,
-            write_backs: 0,
-            timer: None,
-            work_at_start: WorkDone::of(world),
-            work_at_interval: WorkDone::of(world),
-            busiest: None,
-        });
-        if options.every.is_some() {
-            self.observers.faults.insert(FaultLog::new(world.now)).update(world.now, world.disturbances());
-        }
-
-        clients.schedule_interval_end(world);
-        match options.load {
-            Load::Clients(count) => (0..count).for_each(|_| clients.schedule(world, world.now, None)),
-            Load::Rate(rate) => clients.schedule_arrival(world, rate),
-        }
-        let until = Some(self.world.now.plus(options.duration));
-        self.observers.observe(&self.world, Observation::Clients { until });
-        Ok(())
-    }
-
-    /// Lets the simulated clients begin no further request, and plays events until their last one has ended. An interrupt
-    /// ends only that wait. Returns false if no clients are running.
-    #[doc(hidden)]
-    pub fn stop_clients(&mut self) -> bool {
-        let were_running = self.workload.running.is_some();
-        self.end_arrivals();
-        // This ends, because each attempt has a timeout and none is repeated.
-        while self.workload.running.is_some() && !self.is_interrupted() {
-            self.step_until_stop();
-        }
-        were_running
-    }
-
-    /// Lets the simulated clients begin no further request.
-    pub(super) fn end_arrivals(&mut self) {
-        let Some(clients) = &mut self.workload.running else { return };
-        let world = &mut self.world;
-        clients.workload.stop_at(world.now.since(clients.workload.started));
-        clients.schedule_interval_end(world);
-        // A backoff may last a minute. Its request makes its last attempt now.
-        world.queue.move_to(world.now, |event| matches!(event, SimEvent::ClientTurn(_)));
-    }
-
-    /// Takes the report of the simulated clients, if they have ended since the previous call.
-    #[doc(hidden)]
-    pub fn take_clients(&mut self) -> Option<ClientsReport> {
-        self.workload.ended.take()
-    }
-
-    /// Returns the number of runs of simulated clients that have been started.
-    #[doc(hidden)]
-    pub fn client_runs(&self) -> u64 {
-        self.workload.runs
-    }
-
-    /// Returns the successes per second of the last run that has ended, unless it is one of the first `earlier_runs`.
-    #[doc(hidden)]
-    pub fn goodput_after(&self, earlier_runs: u64) -> Option<f64> {
-        self.workload.last_goodput.filter(|(run, _)| *run > earlier_runs).map(|(_, goodput)| goodput)
-    }
-
-    /// Ends an interval of the clients' report.
-    pub(super) fn on_client_interval(&mut self) {
-        if let Some(clients) = &mut self.workload.running {
-            clients.timer = None;
-            clients.end_interval(&self.world);
-            clients.schedule_interval_end(&mut self.world);
-        }
-    }
-
-    /// Sends the next attempt of `request`, or without one begins a new request.
-    pub(super) fn on_client_turn(&mut self, request: Option<Box<WorkloadRequest>>) {
-        let Some(clients) = &mut self.workload.running else { return };
-        clients.turns -= 1;
-        let elapsed = self.world.now.since(clients.workload.started);
-        if let Some(request) = request {
-            self.send_attempt(*request);
-        } else if !clients.workload.is_over(elapsed) {
-            let request = clients.workload.begin(elapsed, &mut clients.rng);
-            if let Load::Rate(rate) = clients.workload.options.load {
-                clients.schedule_arrival(&mut self.world, rate);
-            }
-            self.send_attempt(request);
-        }
-        self.end_idle_clients();
-    }
-
-    fn send_attempt(&mut self, request: WorkloadRequest) {
-        let Some(clients) = &mut self.workload.running else { return };
-        let (key, action) = clients.workload.attempt(&request);
-        let key = clients.existing_keys.get(request.key as usize).map_or_else(|| Key::new(key), Key::new);
-        let is_read = matches!(action, KeyAction::Get);
-
-        let mut serving = self.world.ids_where(|_, host| host.is_serving() && !host.is_retiring);
-        serving.retain(|node| !self.world.is_known_to_hang(*node));
-        let index = clients.rng.below(serving.len().max(1) as u64) as usize;
-        // If the list is empty, the request names no coordinator, and the cluster chooses one or refuses it.
-        let node = serving.get(index).copied();
-        let travel = node.map_or(Duration::ZERO, |node| self.world.network.round_trip(node, &mut clients.rng));
-        let via = node.map(|node| self.world.label(node));
-        let options = RequestOptions { level: clients.workload.options.level, via, ttl: None, cache: CacheMode::Fill };
-
-        let due = key.clone().ok().filter(|_| is_read);
-        let due = due.and_then(|key| self.observers.checkers.acks.due(&key).map(|newest| (key, newest)));
-        let started = key.map_err(Error::from).and_then(|key| self.start_recorded(key, action, &options));
-
-        // Starting the request has borrowed the whole cluster, so the clients are looked up again.
-        let Some(clients) = &mut self.workload.running else { return };
-        match started {
-            Ok(id) => drop(clients.waiting.insert(id, Attempt { request, due, travel })),
-            Err(error) => {
-                let now = self.world.now;
-                clients.on_answer(
-                    &mut self.world,
-                    &mut self.observers,
-                    request,
-                    Err(&error),
-                    (now, PAUSE_AFTER_REFUSAL),
-                );
-            }
-        }
-    }
-
-    /// Gives an answer to the simulated client that waits for it. Returns false if there is none.
-    pub(super) fn on_workload_answer(
-        &mut self,
-        id: OperationId,
-        answer: &Result<OpReport, Error>,
-        took: Duration,
-    ) -> bool {
-        let Some(clients) = &mut self.workload.running else { return false };
-        let Some(Attempt { request, due, travel }) = clients.waiting.remove(&id) else { return false };
-
-        if let Some((key, newest)) = due
-            && let Ok(OpReport::Read(report)) = answer
-        {
-            // The read need not return a write that has since been deleted, or lost with its nodes.
-            let is_due = self.observers.checkers.acks.due(&key) >= Some(newest);
-            clients.stale += u64::from(is_due && report.version < Some(newest));
-        }
-
-        let began = self.world.now.minus(took);
-        clients.on_answer(&mut self.world, &mut self.observers, request, answer.as_ref(), (began, travel));
-        self.record_end(id, answer);
-        self.end_idle_clients();
-        true
-    }
-
-    /// Delivers the report of the clients, if they have nothing left to do.
-    fn end_idle_clients(&mut self) {
-        let is_idle = |clients: &mut SimulatedClients| clients.turns == 0 && clients.waiting.is_empty();
-        let Some(mut clients) = self.workload.running.take_if(is_idle) else { return };
-        self.observers.observe(&self.world, Observation::Clients { until: None });
-        // A run that was stopped, or has loaded all keys, ends within an interval.
-        if clients.workload.interval_end().is_some() {
-            clients.end_interval(&self.world);
-            self.world.queue.reset(&mut clients.timer, Time::NEVER, SimEvent::ClientInterval);
-        }
-
-        let mut report = clients.workload.report(self.world.now.since(clients.workload.started));
-        report.stale = Some(clients.stale);
-        report.write_backs = self.world.config.capacity.map(|_| clients.write_backs);
-        report.existing_keys = (!clients.existing_keys.is_empty()).then_some(report.options.keys);
-        report.total.busiest = clients.busiest;
-        if let (Some(faults), Some(last)) = (self.observers.faults.take(), report.intervals.last()) {
-            report.faults = faults.until(last.to);
-        }
-        self.workload.last_goodput = Some((self.workload.runs, report.total.goodput()));
-        self.workload.ended = Some(report);
     }
 }

@@ -245,6 +245,13 @@ impl World {
         self.nodes.get(&id).is_some_and(Host::is_recovering)
     }
 
+    /// Returns true if a node is up, has the newest topology, and has nothing to hand over or restore.
+    pub(crate) fn is_settled(&self, id: NodeId) -> bool {
+        let Some(replica) = self.process(id).map(|process| process.replica()) else { return false };
+        let condition = replica.condition();
+        !condition.has_foreign_data && !condition.recovering && replica.topology().epoch() == self.topology.epoch()
+    }
+
     /// Returns true if a partition separates two nodes in at least one direction.
     pub(crate) fn are_partitioned(&self, one: NodeId, other: NodeId) -> bool {
         self.network.is_cut(one, other) || self.network.is_cut(other, one)

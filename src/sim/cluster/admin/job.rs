@@ -97,7 +97,7 @@ impl AdminJob {
                 job.restarted = Some((id, report));
                 // The leader helps a restarted node without being asked.
                 job.state = AdminState::Running;
-                cluster.changes.tasks.clear();
+                cluster.changes.take_tasks();
             }
             AdminCommand::Repair => {
                 check_ready(&cluster.world, &cluster.changes)?;
@@ -118,7 +118,7 @@ impl AdminJob {
     }
 
     /// Runs a command until the leader has begun its change.
-    pub(super) fn launch(cluster: &mut Cluster, command: AdminCommand) -> Result<(), Error> {
+    pub fn launch(cluster: &mut Cluster, command: AdminCommand) -> Result<(), Error> {
         let mut job = AdminJob::start(cluster, command)?;
         cluster.run_until(|cluster| job.poll_running(cluster))?;
 
@@ -126,7 +126,7 @@ impl AdminJob {
         if job.has_ended()
             && let Some(result) = job.result
         {
-            cluster.changes.unclaimed = Some((job.command, result));
+            cluster.changes.keep_unclaimed(job.command, result);
         }
         Ok(())
     }
@@ -207,7 +207,9 @@ impl AdminJob {
         let (reply, submitted) = channel();
         self.submitted = Some(submitted);
         let cleared_keys = if matches!(command, AdminCommand::ClearData) { cluster.world.count() } else { 0 };
-        cluster.begin_change(leader, ChangeWaiter { command, cleared_keys, reply });
+        let waiter = ChangeWaiter { command, cleared_keys, reply };
+        cluster.changes.begin(&mut cluster.world, &mut cluster.observers, leader, waiter);
+        cluster.handle_outputs(leader);
         Poll::Ready(Ok(()))
     }
 

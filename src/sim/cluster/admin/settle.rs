@@ -15,16 +15,6 @@ use crate::cluster::Cluster;
 use crate::cluster::change::ChangeLog;
 use crate::cluster::world::World;
 
-impl Cluster {
-    /// Takes a note on each node that the leader has restored while no call was waiting for it.
-    #[doc(hidden)]
-    pub fn take_restores(&mut self) -> Vec<String> {
-        let tasks = std::mem::take(&mut self.changes.tasks).into_iter();
-        let complete = tasks.filter(|(_, outcome)| matches!(outcome, ChangeOutcome::Complete(_)));
-        complete.filter_map(|(task, outcome)| task_note(&self.world, task, &outcome)).collect()
-    }
-}
-
 /// Waits until the `started` nodes have settled as far as they can now. Returns notes for the operator, also on
 /// the tasks that the leader has ended meanwhile.
 ///
@@ -40,10 +30,10 @@ pub(in crate::cluster) fn poll_settled(
     let is_over = !is_settling(world, &cluster.changes, started, may_hear);
     let result = ready!(poll_change(cluster, timer, is_over));
 
-    let tasks = std::mem::take(&mut cluster.changes.tasks);
+    let tasks = cluster.changes.take_tasks();
     let mut notes: Vec<_> = tasks.iter().filter_map(|(task, outcome)| task_note(world, *task, outcome)).collect();
 
-    let unsettled = started.iter().copied().filter(|id| !is_settled(world, *id));
+    let unsettled = started.iter().copied().filter(|id| !world.is_settled(*id));
     let blocker = match result {
         Ok(()) => {
             // A node for which a task has ended needs no second note.
@@ -82,13 +72,7 @@ fn is_settling(world: &World, changes: &ChangeLog, started: &[NodeId], may_hear:
         return true;
     }
     // Without a leader the wait goes on, and `poll_change` ends it if none is elected.
-    world.processes().any(|(id, _)| !is_settled(world, id)) && world.leader_agent().is_none_or(has_work)
-}
-
-pub(in crate::cluster) fn is_settled(world: &World, id: NodeId) -> bool {
-    let Some(replica) = world.process(id).map(|process| process.replica()) else { return false };
-    let condition = replica.condition();
-    !condition.has_foreign_data && !condition.recovering && replica.topology().epoch() == world.topology.epoch()
+    world.processes().any(|(id, _)| !world.is_settled(id)) && world.leader_agent().is_none_or(has_work)
 }
 
 /// Returns true if gossip has brought the node's own report to the leader, and the node has the current topology.
@@ -98,7 +82,7 @@ fn is_heard_by(world: &World, leader: &Agent, id: NodeId) -> bool {
 }
 
 /// Describes the outcome of a leader's task, if the operator should know it.
-fn task_note(world: &World, task: LeaderTask, outcome: &ChangeOutcome) -> Option<String> {
+pub(super) fn task_note(world: &World, task: LeaderTask, outcome: &ChangeOutcome) -> Option<String> {
     let (LeaderTask::HandOff(id) | LeaderTask::Restore(id)) = task else { return None };
     let label = world.label(id);
     let is_restore = matches!(task, LeaderTask::Restore(_));

@@ -10,6 +10,9 @@ use super::event::SimEvent;
 use super::{BOOTED_BEFORE, World};
 use crate::api::OperationCounts;
 
+/// The number of operations that may wait for one coordinator at once. It bounds memory.
+pub const MAX_IN_FLIGHT: usize = 4_096;
+
 /// The operations in flight, and the counts of all operations.
 #[derive(Debug, Default)]
 pub(crate) struct PendingClients {

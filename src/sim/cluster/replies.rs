@@ -1,0 +1,150 @@
+//! The replies that have not been collected yet.
+//!
+//! Usually the caller that started a request takes its reply. But `goto` can stop a command in mid-request. The request
+//! then continues whenever virtual time passes, and its reply is queued for the session.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use kvsim_core::node::ClientOp;
+use kvsim_core::protocol::envelope::OperationId;
+use kvsim_core::types::{Key, KeyChange, KeyWrite};
+
+use super::history::SimHistory;
+use super::inspect::copies_of;
+use super::record::trace::Trace;
+use super::world::World;
+use crate::api::{
+    CopyState, Error, InFlightReport, IntentReport, KeyAction, OpReport, OperationKind, RequestSender, StoppedRequest,
+    StorageError,
+};
+
+#[derive(Debug, Default)]
+pub(super) struct Replies {
+    /// The replies that callers have yet to take. Boxed, because a map moves its entries.
+    ready: BTreeMap<OperationId, Box<Result<OpReport, Error>>>,
+    /// The requests of stopped commands. A command leaves at most one window of them, and each has a timeout.
+    in_flight: BTreeMap<OperationId, StoppedRequest>,
+    /// Stopped requests that have ended since.
+    ended: VecDeque<(StoppedRequest, Result<OpReport, Error>)>,
+    /// The oldest request that the running command has left in flight.
+    first_left: Option<OperationId>,
+}
+
+/// The error that ends the command. Nobody sees it, since only a replay is stopped.
+pub(super) const STOPPED: Error = Error::Storage(StorageError::Interrupted);
+
+impl Replies {
+    pub(super) fn begin_command(&mut self) {
+        self.first_left = None;
+    }
+
+    /// Returns true if the running command was stopped in mid-request.
+    pub(super) fn is_command_stopped(&self) -> bool {
+        self.first_left.is_some()
+    }
+
+    pub(super) fn take(&mut self, id: OperationId) -> Option<Result<OpReport, Error>> {
+        self.ready.remove(&id).map(|answer| *answer)
+    }
+
+    /// Takes a reply only if it is an error.
+    pub(super) fn take_error(&mut self, id: OperationId) -> Option<Error> {
+        if self.ready.get(&id)?.is_err() { self.take(id)?.err() } else { None }
+    }
+
+    pub(super) fn take_all(&mut self) -> BTreeMap<OperationId, Result<OpReport, Error>> {
+        std::mem::take(&mut self.ready).into_iter().map(|(id, answer)| (id, *answer)).collect()
+    }
+
+    /// Takes the stopped request that ended first, with its reply.
+    pub(super) fn take_ended(&mut self) -> Option<(StoppedRequest, Result<OpReport, Error>)> {
+        self.ended.pop_front()
+    }
+
+    /// Lets a request go on without its command.
+    pub(super) fn leave_in_flight(&mut self, world: &World, id: OperationId) {
+        let Some(client) = world.clients.open.get(&id) else {
+            unreachable!("a request without an answer has a timer or a message in the queue");
+        };
+        let action = match client.request.op.clone() {
+            ClientOp::Get => KeyAction::Get,
+            ClientOp::Put { value: Some(value), .. } => KeyAction::Put(value),
+            ClientOp::Put { value: None, .. } | ClientOp::Delete => KeyAction::Delete,
+            ClientOp::Change { change, .. } => KeyAction::Change(change),
+            ClientOp::Transaction(transaction) => KeyAction::Transaction(transaction),
+        };
+        let operation = match action {
+            KeyAction::Change(KeyChange::Increment(_)) => OperationKind::Increment,
+            _ => OperationKind::of(&client.request.op),
+        };
+        let request =
+            StoppedRequest { operation, key: client.request.key.clone(), action, ttl: client.ttl, sender: None };
+        self.in_flight.insert(id, request);
+        self.first_left.get_or_insert(id);
+    }
+
+    pub(super) fn set_sender_of_left_requests(&mut self, sender: &RequestSender) {
+        let Some(first) = self.first_left else { return };
+        for (_, request) in self.in_flight.range_mut(first..) {
+            request.sender = Some(sender.clone());
+        }
+    }
+
+    /// Keeps an answer for the command that waits for it, or else for the session.
+    pub(super) fn insert(
+        &mut self,
+        world: &World,
+        history: &mut SimHistory,
+        id: OperationId,
+        answer: Result<OpReport, Error>,
+    ) {
+        match self.in_flight.remove(&id) {
+            None => _ = self.ready.insert(id, Box::new(answer)),
+            Some(request) => {
+                history.on_answer(id, &answer, world.now);
+                self.ended.push_back((request, answer));
+            }
+        }
+    }
+
+    /// Describes the requests that are still in flight, the oldest first.
+    pub(super) fn describe_in_flight(&self, world: &World, trace: &Trace) -> Vec<InFlightReport> {
+        let describe = |(id, request): (&OperationId, &StoppedRequest)| {
+            let coordinator = world.clients.open.get(id)?.coordinator;
+            let mut intents: Vec<IntentReport> = match &request.action {
+                KeyAction::Transaction(transaction) => {
+                    transaction.writes.iter().map(|(key, write)| intents_of(world, key, write)).collect()
+                }
+                _ => Vec::new(),
+            };
+            intents.sort_by(|a, b| a.key.cmp(&b.key));
+            let is_running = world.process(coordinator).is_some_and(|process| process.node.owes_answer(*id));
+            Some(InFlightReport {
+                operation: request.operation,
+                key: request.key.bytes().to_vec(),
+                transaction: if let Some(RequestSender::Commit(name)) = &request.sender {
+                    Some(name.clone())
+                } else {
+                    None
+                },
+                coordinator: world.label(coordinator),
+                is_orphan: !is_running && !world.faults.is_paused(coordinator),
+                phase: trace.phases(*id).pop().map(|last| last.phase.name()),
+                intents,
+            })
+        };
+        self.in_flight.iter().filter_map(describe).collect()
+    }
+}
+
+fn intents_of(world: &World, key: &Key, write: &KeyWrite) -> IntentReport {
+    let mut report = IntentReport { key: key.bytes().to_vec(), nodes: Vec::new(), down: Vec::new() };
+    for copy in copies_of(world, key.bytes()).unwrap_or_default() {
+        if copy.state == CopyState::Unknown {
+            report.down.push(copy.node);
+        } else if copy.intent.as_ref() == Some(&write.value) {
+            report.nodes.push(copy.node);
+        }
+    }
+    report
+}

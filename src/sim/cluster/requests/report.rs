@@ -1,0 +1,156 @@
+//! Turns a coordinator's outcome into a report or an error, adding what only the simulator knows.
+
+use kvsim_core::error::outcome::NodeFacts;
+use kvsim_core::node::{ClientAnswer, ClientOp};
+use kvsim_core::protocol::envelope::OperationId;
+use kvsim_core::protocol::operation::Outcome;
+use kvsim_core::types::{Entry, NodeId, Time};
+
+use crate::api::{Absence, Error, MissedWrite, OpReport, ReadReport, WriteReport};
+use crate::cluster::change::ChangeLog;
+use crate::cluster::check::ack_history::{AckHistory, loss_reports, write_summary};
+use crate::cluster::world::World;
+
+/// Describes a write that the coordinator `node` has acknowledged.
+pub(super) fn write_report(
+    world: &World,
+    node: NodeId,
+    answer: &ClientAnswer,
+    started: Time,
+) -> Result<OpReport, Error> {
+    let Ok(Outcome::Stored { version, acks, newer }) = &answer.outcome else { unreachable!("not a write") };
+    let replicas = answer.planned.replicas.as_slice();
+    let silent = replicas.iter().copied().filter(|id| !acks.contains(*id));
+    // A replica of which nothing is known to be wrong may just be late.
+    let unreachable = silent.filter_map(|id| {
+        let why = why_silent(world, id, Some(node)).or_else(|| world.wal_absence(id))?;
+        Some((world.label(id), why))
+    });
+    let report = WriteReport {
+        replicas: world.labels_of(replicas),
+        acks: world.labels_of(acks.as_slice()),
+        unreachable: unreachable.collect(),
+        needed: usize::from(answer.planned.needed),
+        newer: *newer,
+        existed: answer.existed,
+        hinted: world.labels_of(answer.hinted.as_slice()),
+        took: world.now.since(started),
+        ..WriteReport::new(&answer.key, *version)
+    };
+    report.with_effect(&answer.key, answer.effect.clone()).map(OpReport::Written)
+}
+
+/// Describes a successful read. Conflicts are included only if the report `is_seen` by a person.
+pub(super) fn read_report(
+    world: &World,
+    history: &mut AckHistory,
+    node: NodeId,
+    answer: &ClientAnswer,
+    started: Time,
+    is_seen: bool,
+) -> OpReport {
+    let Ok(Outcome::Found { entry, acks, repaired }) = &answer.outcome else { unreachable!("not a read") };
+    let key = &answer.key;
+    let entry = entry.as_ref();
+    let version = entry.map(|entry| entry.version);
+
+    let mut lost = Vec::new();
+    if is_seen
+        && answer.versions_seen > 1
+        && let Some(winner) = version
+    {
+        lost = history.report_conflicts(Some((key, winner)));
+    }
+
+    let value = entry.and_then(|entry| entry.visible(world.now_at(node))).cloned();
+
+    let missed = history.missed(key, (version, value.is_some()), started);
+    let is_recovered = || history.newest(key).is_some_and(|write| write.guarantee.is_none());
+    let missed = missed.map(|write| MissedWrite {
+        write: write_summary(world, &write),
+        before: (!is_recovered()).then(|| started.since(write.acknowledged)),
+    });
+
+    OpReport::Read(ReadReport {
+        key: key.bytes().to_vec(),
+        value,
+        replicas: world.labels_of(answer.planned.replicas.as_slice()),
+        acks: world.labels_of(acks.as_slice()),
+        needed: usize::from(answer.planned.needed),
+        version: entry.and_then(Entry::written_at),
+        expires: entry.and_then(|entry| entry.expires),
+        ttl: entry.and_then(|entry| entry.ttl(world.now_at(node))),
+        repaired: world.labels_of(repaired.as_slice()),
+        missed,
+        lost: loss_reports(world, lost.iter()),
+        took: world.now.since(started),
+    })
+}
+
+/// Returns the error for an operation at its deadline, or `None` if it has ended or its coordinator will end it.
+pub(super) fn timeout_error(world: &World, id: OperationId) -> Option<Error> {
+    let client = world.clients.open.get(&id)?;
+    let is_paused = world.faults.is_paused(client.coordinator);
+    if !is_paused
+        && let Some(process) = world.process(client.coordinator)
+        && process.node.owes_answer(id)
+    {
+        // The coordinator has resumed, and answers at the deadline itself.
+        return None;
+    }
+
+    let why = if is_paused { Absence::CoordinatorPaused } else { Absence::CoordinatorDied };
+    let needed = client.request.level.need(world.topology.replicas(client.request.key.token()).len());
+    let missing = vec![(world.label(client.coordinator), why)];
+    Some(match client.request.op {
+        ref op if !op.is_write() => Error::ReadTimeout { needed, acks: Vec::new(), missing, remedy: None },
+        ClientOp::Transaction(_) => Error::CommitUnknown { missing },
+        _ => Error::WriteTimeout { needed, acks: Vec::new(), missing, remedy: None },
+    })
+}
+
+/// Adds the simulator's knowledge of the nodes to the errors of one coordinator.
+pub(super) struct CoordinatorFacts<'a> {
+    pub world: &'a World,
+    pub changes: &'a ChangeLog,
+    pub coordinator: NodeId,
+}
+
+impl NodeFacts for CoordinatorFacts<'_> {
+    fn name(&self, node: NodeId) -> String {
+        self.world.label(node)
+    }
+
+    fn is_alive(&self, node: NodeId) -> bool {
+        self.world.is_believed_alive(self.coordinator, node)
+    }
+
+    fn why(&self, node: NodeId, known: Absence) -> Absence {
+        let began = self.world.now.minus(self.world.config.timeout);
+        let is_overloaded = known == Absence::NoAnswer && self.world.was_overloaded(node, began);
+        why_silent(self.world, node, Some(self.coordinator)).unwrap_or(if is_overloaded {
+            Absence::Overloaded
+        } else {
+            known
+        })
+    }
+
+    fn is_recovering(&self, node: NodeId) -> bool {
+        self.world.is_recovering(node)
+    }
+
+    fn restore_remedy(&self, recovering: &[NodeId]) -> Option<String> {
+        Some(self.changes.restore_remedy(self.world, recovering, self.coordinator))
+    }
+}
+
+/// Returns the true reason why a node does not answer a coordinator, if a fault is to blame.
+pub(super) fn why_silent(world: &World, id: NodeId, coordinator: Option<NodeId>) -> Option<Absence> {
+    let cut_off = coordinator.filter(|from| world.are_partitioned(*from, id));
+    match world.nodes.get(&id) {
+        Some(host) if host.process.is_none() => Some(Absence::Down),
+        Some(host) if !host.is_serving() => Some(Absence::Starting),
+        Some(_) if world.faults.is_paused(id) => Some(Absence::Paused),
+        _ => cut_off.map(|from| Absence::PartitionedFrom(world.label(from))),
+    }
+}
