@@ -6,11 +6,11 @@
 use std::hint::black_box;
 
 use criterion::{Criterion, criterion_group, criterion_main};
-use kvsim::{Duration, Time};
+use kvsim::Time;
 use kvsim_core::protocol::message::{Refusal, Reply, Request};
 use kvsim_core::protocol::operation::{NodeList, Operation, Outcome, Step};
 use kvsim_core::ring::topology::{Need, ReadPlan, WritePlan};
-use kvsim_core::types::{CacheMode, Entry, Epoch, Key, NodeId, Token, Version};
+use kvsim_core::types::{CacheMode, Duration, Entry, Epoch, Key, NodeId, Token, Version};
 
 const NOW: Time = Time(0);
 const DEADLINE: Time = Time::after_start(Duration::SECOND);

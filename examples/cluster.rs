@@ -2,8 +2,10 @@
 //!
 //! Run it with `cargo run --example cluster`.
 
+use std::time::Duration;
+
 use kvsim::simulator::{Error, HealScope, RequestOptions};
-use kvsim::{Cluster, Duration, Level};
+use kvsim::{Cluster, Level};
 
 fn main() -> Result<(), Error> {
     let mut cluster = Cluster::builder().nodes(3).seed(7).build()?;
@@ -17,7 +19,7 @@ fn main() -> Result<(), Error> {
 
     println!("the network heals");
     cluster.heal(HealScope::Network);
-    cluster.advance(Duration::SECOND);
+    cluster.advance(Duration::from_secs(1));
     assert_eq!(read(&mut cluster, Level::Quorum).as_deref(), Some("green"));
     assert!(cluster.check().violations.is_empty());
     Ok(())

@@ -73,8 +73,7 @@ mod server;
 
 #[doc(inline)]
 pub use kvsim_core::{
-    Builder, Duration, Error, ErrorKind, Iter, KeyValueStore, Level, Ring, ServerStats, Stats, SyncPolicy, Time, Txn,
-    Value,
+    Builder, Error, ErrorKind, Iter, KeyValueStore, Level, Ring, ServerStats, Stats, SyncPolicy, Time, Txn, Value,
 };
 #[cfg(feature = "cli")]
 #[doc(inline)]

@@ -93,7 +93,8 @@ pub(super) fn load(
         }
         match file.next() {
             Ok(Some((line, Pair { key, value, ttl }))) => {
-                puts.put(backend, line, &key, &value, &RequestOptions { ttl, ..options.clone() }).map_err(refused)?;
+                puts.put(backend, line, &key, &value, &RequestOptions { ttl: ttl.map(Into::into), ..options.clone() })
+                    .map_err(refused)?;
                 lines = file.input().number;
             }
             Ok(None) => break Ok(true),
@@ -240,7 +241,7 @@ fn write_lines(
         let read = backend.read_with_ttl(dump_request(&key, options)?)?;
         // The key may have expired or been deleted since the scan.
         let Some(value) = read.value else { continue };
-        let line = format_record(format, &key, &value, read.ttl).map_err(|what| {
+        let line = format_record(format, &key, &value, read.ttl.map(Into::into)).map_err(|what| {
             let problem = format!("this format cannot hold the {what} of '{}'", escape::abbreviated(&key));
             CommandError::file(name, &problem, "no file was written", "dump to a .tsv file, without --as")
         })?;

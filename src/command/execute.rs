@@ -443,7 +443,9 @@ fn change_key(
     let request = KeyRequest::new(key, KeyAction::Change(change.clone()), options)?;
     let report = backend.call(request).map_err(|error| error.with_hint_for(change))?.into_written();
     Ok(match report.value.clone() {
-        Some(value) => Response::Put(PutResponse { value, report, ttl: virtual_time(backend).and(options.ttl) }),
+        Some(value) => {
+            Response::Put(PutResponse { value, report, ttl: virtual_time(backend).and(options.ttl.map(Into::into)) })
+        }
         None => Response::Deleted(report),
     })
 }
@@ -540,7 +542,7 @@ fn put_one(
     options: &RequestOptions,
 ) -> Result<PutResponse, Error> {
     let report = put(backend, key, Value::clone(&value), options)?;
-    Ok(PutResponse { value, report, ttl: virtual_time(backend).and(options.ttl) })
+    Ok(PutResponse { value, report, ttl: virtual_time(backend).and(options.ttl.map(Into::into)) })
 }
 
 /// Refuses a weight that gives a node no token, or too many.

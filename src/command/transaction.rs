@@ -161,7 +161,7 @@ fn conclude(
     let reads = transaction.conditions.len();
     let writes = transaction.writes.len();
     let current = backend.open_transactions()?.current().map(str::to_owned);
-    Ok(Response::Transaction(TransactionResponse::Committed { name, reads, writes, took: report.took, current }))
+    Ok(Response::Transaction(TransactionResponse::Committed { name, reads, writes, took: report.took.into(), current }))
 }
 
 fn explain(
@@ -408,7 +408,7 @@ impl<B: Backend> InTransaction<'_, B> {
             if let Some(value) = &value {
                 KeyAction::Put(value.clone()).check_limits(max_value)?;
             }
-            let write = value.map_or(KeyWrite::DELETE, |value| KeyWrite::put(value, options.ttl));
+            let write = value.map_or(KeyWrite::DELETE, |value| KeyWrite::put(value, options.ttl.map(Into::into)));
             writes.push((Key::new(key).map_err(Error::from)?, write));
         }
         Ok(writes.into_iter().map(|(key, write)| self.add(key, write)).collect::<Result<_, _>>()?)
@@ -418,7 +418,7 @@ impl<B: Backend> InTransaction<'_, B> {
         KeyAction::Change(change.clone()).check_limits(self.backend.max_value())?;
         let key = Key::new(key)?;
         self.read(&key, &RequestOptions { cache: CacheMode::Peek, ..options.clone() })?;
-        let changed = self.draft()?.changed(&key, change, options.ttl);
+        let changed = self.draft()?.changed(&key, change, options.ttl.map(Into::into));
         let write = changed.map_err(|reason| Error::unchanged(&key, reason))?;
         self.add(key, write)
     }

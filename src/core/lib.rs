@@ -33,4 +33,4 @@ pub mod types;
 pub use embedded::{Builder, Error, ErrorKind, Iter, KeyValueStore, ServerStats, Stats, Txn};
 pub use ring::Ring;
 pub use storage::wal::SyncPolicy;
-pub use types::{Duration, Level, Time, Value};
+pub use types::{Level, Time, Value};

@@ -150,21 +150,15 @@ impl Epoch {
 }
 
 /// A point in time, in microseconds since the start of its clock: that of the session for virtual time, and 1970 for
-/// wall-clock time. A length of time is a [`Duration`].
+/// wall-clock time.
 ///
 /// ```
 /// # use kvsim_core as kvsim;
-/// use kvsim::{Duration, Time};
+/// use std::time::Duration;
 ///
-/// let sent = Time::after_start(Duration::from_secs(2));
-/// let deadline = sent.plus(Duration::from_millis(500));
-/// assert_eq!(deadline.since(sent), Duration::from_millis(500));
-/// ```
+/// use kvsim::Time;
 ///
-/// Two points cannot be added:
-///
-/// ```compile_fail,E0308
-/// let _ = kvsim::Time(1).plus(kvsim::Time(2));
+/// assert_eq!(Time(2_500).duration_since(Time(500)), Duration::from_millis(2));
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Time(pub u64);
@@ -173,6 +167,15 @@ impl Time {
     /// The latest time there is, used as a deadline that never comes.
     pub const NEVER: Time = Time(u64::MAX);
 
+    /// Returns the time elapsed since `earlier`, or zero if `earlier` is later.
+    #[must_use]
+    pub fn duration_since(self, earlier: Time) -> std::time::Duration {
+        self.since(earlier).into()
+    }
+}
+
+#[doc(hidden)]
+impl Time {
     /// Returns the time at which the clock has run for `duration`.
     pub const fn after_start(duration: Duration) -> Time {
         Time(duration.as_micros())

@@ -199,6 +199,7 @@ impl Answer {
             OpReport::Written(WriteReport { replicas, acks, needed, existed, value, ..report })
         } else {
             let key = request.key.bytes().to_vec();
+            let ttl = ttl.map(Into::into);
             OpReport::Read(ReadReport { key, value, version, ttl, replicas, acks, needed, ..ReadReport::default() })
         }
     }

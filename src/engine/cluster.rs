@@ -667,7 +667,7 @@ impl EngineCluster {
             action: &action,
             level: options.level.unwrap_or(usual),
             via: options.via.map(named).transpose()?,
-            ttl: options.ttl,
+            ttl: options.ttl.map(Into::into),
             only_if_absent: self.must_keep(&key),
             reads_ttl,
             cache: options.cache,

@@ -63,7 +63,8 @@ fn client_of_started_nodes(timeout: Duration) -> LiveClient {
 impl Client for LiveClient {
     fn call(&mut self, request: &Request) -> Result<OpReport, Error> {
         let via = request.via.as_ref().map(|node| node.name.clone());
-        let options = RequestOptions { level: Some(request.level), via, ttl: request.ttl, cache: request.cache };
+        let options =
+            RequestOptions { level: Some(request.level), via, ttl: request.ttl.map(Into::into), cache: request.cache };
         let result = self.request(request.key, request.action, &options);
         request.sent_to.set(self.take_last_asked());
         result

@@ -106,9 +106,9 @@ fn finish(client: &mut dyn Client, request: &Request, mut report: OpReport, took
     }
 
     match &mut report {
-        OpReport::Written(report) => report.took = took,
-        OpReport::Read(report) => report.took = took,
-        OpReport::Committed(report) => report.took = took,
+        OpReport::Written(report) => report.took = took.into(),
+        OpReport::Read(report) => report.took = took.into(),
+        OpReport::Committed(report) => report.took = took.into(),
     }
     Ok(report)
 }

@@ -85,9 +85,11 @@ pub use world::trap::{Trap, TrapEffect, TrapEvent};
 /// A simulated cluster that you can break. It runs on the caller's thread, and the same seed gives the same run.
 ///
 /// ```
-/// # mod kvsim { pub use {kvsim_core::Duration, kvsim_sim::{Cluster, api as simulator}}; }
+/// # mod kvsim { pub use kvsim_sim::{Cluster, api as simulator}; }
+/// use std::time::Duration;
+///
+/// use kvsim::Cluster;
 /// use kvsim::simulator::{ErrorCode, HealScope, RequestOptions};
-/// use kvsim::{Cluster, Duration};
 ///
 /// let mut cluster = Cluster::builder().nodes(3).seed(7).build()?;
 /// let usual = RequestOptions::default();
@@ -100,7 +102,7 @@ pub use world::trap::{Trap, TrapEffect, TrapEvent};
 /// cluster.put(b"apple", b"green", &via("node2"))?;
 ///
 /// cluster.heal(HealScope::All);
-/// cluster.advance(Duration::SECOND);
+/// cluster.advance(Duration::from_secs(1));
 /// assert_eq!(cluster.get(b"apple", &usual)?.value.as_deref(), Some(&b"green"[..]));
 /// assert!(cluster.check().violations.is_empty());
 /// # Ok::<(), kvsim::simulator::Error>(())
@@ -231,8 +233,8 @@ impl Cluster {
     }
 
     /// Advances virtual time by `duration` and plays the events that fall due.
-    pub fn advance(&mut self, duration: Duration) {
-        self.advance_with_progress(duration, |_| {});
+    pub fn advance(&mut self, duration: impl Into<std::time::Duration>) {
+        self.advance_with_progress(Duration::from(duration.into()), |_| {});
     }
 
     /// Like [`Cluster::advance`], but calls `progress` with the virtual time after each event. An interrupt stops both.

@@ -34,7 +34,7 @@ pub(super) struct PlanClients {
 impl PlanClients {
     /// Starts a request, and does not wait for its answer.
     pub fn start(&mut self, cluster: &mut Cluster, request: &PlanRequest) {
-        let ttl = if let PlanOp::Put(_, ttl) = request.op { ttl } else { None };
+        let ttl = if let PlanOp::Put(_, ttl) = request.op { ttl.map(Into::into) } else { None };
         let options =
             RequestOptions { level: Some(request.level), via: request.via.clone(), ttl, ..RequestOptions::default() };
         if !self.keys.contains(&request.key) {
@@ -99,7 +99,7 @@ impl PlanClients {
                     | OpReport::Written(WriteReport { took, .. })
                     | OpReport::Committed(TransactionReport { took, .. }),
                 ) => {
-                    self.latency = self.latency.plus(*took);
+                    self.latency = self.latency.plus((*took).into());
                 }
                 Err(_) => {}
             }
@@ -141,7 +141,7 @@ impl PlanClients {
 fn ignores_expiry(cluster: &Cluster, read: &ReadReport, start: Time) -> bool {
     // A node decides on expiry by its own clock, which may be wrong in either direction.
     let (behind, ahead) = cluster.world_view().skew_since(start);
-    let answered = start.plus(read.took);
+    let answered = start.plus(read.took.into());
     read.expires.is_some_and(|expires| match read.value {
         Some(_) => expires.plus(Duration::from_micros(behind.unsigned_abs())) <= answered,
         None => expires > answered.plus(Duration::from_micros(ahead.unsigned_abs())),

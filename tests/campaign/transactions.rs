@@ -112,7 +112,7 @@ impl TransactionClients {
         let transaction = self.draw(&keys, (kind, number), ttl);
         let mut request = KeyRequest::transaction(transaction.clone(), options).ok_or(Error::NoNodes)?;
         // A plain request has its time to live among its options.
-        request.options.ttl = ttl.filter(|_| matches!(kind, TransactionOp::Put | TransactionOp::PutIf));
+        request.options.ttl = ttl.filter(|_| matches!(kind, TransactionOp::Put | TransactionOp::PutIf)).map(Into::into);
         let value = || transaction.writes.values().find_map(|write| write.value.clone());
         match (kind, transaction.conditions.values().next()) {
             (TransactionOp::Get, _) => request.action = KeyAction::Get,
@@ -161,11 +161,11 @@ impl TransactionClients {
     pub fn end(&mut self, cluster: &Cluster, id: OperationId, answer: &Result<OpReport, Error>) {
         let Some(mut request) = self.open.remove(&id) else { return };
         let (found, end) = match answer {
-            Ok(OpReport::Read(read)) => (vec![read.value.clone()], Some(request.start.plus(read.took))),
-            Ok(OpReport::Written(write)) => (Vec::new(), Some(request.start.plus(write.took))),
+            Ok(OpReport::Read(read)) => (vec![read.value.clone()], Some(request.start.plus(read.took.into()))),
+            Ok(OpReport::Written(write)) => (Vec::new(), Some(request.start.plus(write.took.into()))),
             Ok(OpReport::Committed(report)) => {
                 let values = report.values.iter().map(|found| found.clone().map(|(value, _)| value));
-                (values.collect(), Some(request.start.plus(report.took)))
+                (values.collect(), Some(request.start.plus(report.took.into())))
             }
             // It has read that key, and no more.
             Err(Error::ConditionFailed { key, found }) => {

@@ -153,7 +153,7 @@ impl HotClients {
         };
         let period = cluster.linearizable_since();
         let ttl = ttl_of(&key, number).filter(|_| action.value().is_some());
-        let options = &RequestOptions { ttl, ..options.clone() };
+        let options = &RequestOptions { ttl: ttl.map(Into::into), ..options.clone() };
         let id = cluster.start(KeyRequest::new(key.as_bytes(), action, options)?)?;
         self.on_start(id, key, &recorded, (cluster.now(), period))?;
         Ok(id)

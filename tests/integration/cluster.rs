@@ -40,8 +40,9 @@ mod views;
 mod workload;
 
 use kvsim::simulator::{Error, RequestOptions};
-use kvsim::{Cluster, Duration, Level};
+use kvsim::{Cluster, Level};
 use kvsim_campaign::watcher::Watch;
+use kvsim_core::types::Duration;
 use kvsim_sim::api::{AdminCommand, Fault, KillStage, MessageKind, OpenReport};
 use kvsim_sim::cluster::{Backing, ClusterConfig, TestOptions, Trap, TrapEffect, TrapEvent};
 

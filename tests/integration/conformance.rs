@@ -55,7 +55,7 @@ fn live_nodes_conform() {
     let mut world = crate::processes::world::World::new();
     let address = world.cluster_of(&["node1", "node2", "node3"])[0].address();
     let url = EngineUrl::parse(&format!("kvsim://{address}")).unwrap();
-    let settings = EngineSettings { timeout: kvsim::Duration::from_secs(10), ..EngineSettings::default() };
+    let settings = EngineSettings { timeout: kvsim_core::types::Duration::from_secs(10), ..EngineSettings::default() };
     let mut client = EngineCluster::connect(&url, (None, None), &settings).unwrap();
     assert_serves_keys(&mut client);
     assert_json_names(&mut client, &["nodes", "stats", "show", "where apple", "leader"]);

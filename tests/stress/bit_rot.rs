@@ -7,10 +7,10 @@
 use std::sync::Arc;
 
 use kvsim::simulator::RequestOptions;
-use kvsim::{Cluster, Duration, Level, SyncPolicy};
+use kvsim::{Cluster, Level, SyncPolicy};
 use kvsim_core::storage::disk::{Disk, MemoryDisk};
-use kvsim_core::types::CacheMode;
 use kvsim_core::types::rng::Rng;
+use kvsim_core::types::{CacheMode, Duration};
 use kvsim_sim::api::OpenReport;
 use kvsim_sim::cluster::{Backing, ClusterConfig};
 

@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
 use kvsim::simulator::{OpReport, OperationId, RequestOptions};
-use kvsim::{Cluster, Duration, SyncPolicy};
+use kvsim::{Cluster, SyncPolicy};
 use kvsim_core::storage::disk::{Disk, FaultyDisk, MemoryDisk};
-use kvsim_core::types::CacheMode;
+use kvsim_core::types::{CacheMode, Duration};
 use kvsim_sim::cluster::{Backing, ClusterConfig};
 
 use crate::crash_harness::{Points, Remains, everywhere};

@@ -190,7 +190,7 @@ impl Experiment<'_> {
                 let Some(trial) = open.remove(&id) else { continue };
                 match answer {
                     Ok(OpReport::Written(report)) => {
-                        measured.writes.add(&[report.took.as_micros()]);
+                        measured.writes.add(&[Duration::from(report.took).as_micros()]);
                         // Even trials read at once, and odd ones later.
                         match trial % 2 {
                             0 => waiting.push_front((cluster.now(), trial)),
@@ -198,7 +198,7 @@ impl Experiment<'_> {
                         }
                         continue;
                     }
-                    Ok(OpReport::Read(ref report)) => measured.reads.add(&[report.took.as_micros()]),
+                    Ok(OpReport::Read(ref report)) => measured.reads.add(&[Duration::from(report.took).as_micros()]),
                     Ok(OpReport::Committed(_)) => unreachable!("no trial is a transaction"),
                     Err(Error::ReadTimeout { .. }) => measured.reads.add(&[TIMEOUT.as_micros()]),
                     Err(Error::WriteTimeout { .. }) => measured.writes.add(&[TIMEOUT.as_micros()]),

@@ -94,7 +94,7 @@ proptest! {
     ) {
         let mut source = cluster();
         for (key, (value, ttl)) in &keys {
-            let options = RequestOptions { ttl: ttl.map(Duration::from_micros), ..RequestOptions::default() };
+            let options = RequestOptions { ttl: ttl.map(std::time::Duration::from_micros), ..RequestOptions::default() };
             put(&mut source, key, value[..].into(), &options).unwrap();
         }
         let waited = Duration::from_millis(500);
@@ -108,7 +108,7 @@ proptest! {
         for (key, (value, ttl)) in &keys {
             let found = read(&mut target, key);
             prop_assert_eq!((found.value.as_deref(), found.ttl.is_some()), (Some(&value[..]), ttl.is_some()));
-            if let Some((left, ttl)) = found.ttl.zip(*ttl) {
+            if let Some((left, ttl)) = found.ttl.map(Duration::from).zip(*ttl) {
                 // A key has aged by the wait at least, and at most by the time of both clusters.
                 let aged = Duration::from_micros(ttl).minus(left);
                 prop_assert!((waited..=source.now().since_start().plus(target.now().since_start())).contains(&aged));

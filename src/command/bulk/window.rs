@@ -144,7 +144,7 @@ impl<B: Backend> PutWindow<B> {
         for (((key, has_ttl), number), reply) in puts.iter().zip(numbers).zip(replies) {
             let report =
                 reply.map_err(|error| FailedPut { number, last_sent: last_sent.max(number), error: error.into() })?;
-            self.acknowledge(key, *has_ttl, report.into_written().took);
+            self.acknowledge(key, *has_ttl, report.into_written().took.into());
         }
         Ok(())
     }
@@ -165,7 +165,7 @@ impl<B: Backend> PutWindow<B> {
             Ok(report) => {
                 // The latencies of puts that overlap must not be added up.
                 let waited = virtual_time(backend).zip(before).map(|(now, before)| now.since(before));
-                self.acknowledge(&oldest.key, oldest.has_ttl, waited.unwrap_or(report.into_written().took));
+                self.acknowledge(&oldest.key, oldest.has_ttl, waited.unwrap_or(report.into_written().took.into()));
                 Ok(())
             }
             Err(error) => {

@@ -170,7 +170,7 @@ impl Args {
         RequestOptions {
             level: self.flag("--consistency", level),
             via: self.flag_text("--via"),
-            ttl: self.flag("--ttl", units::duration),
+            ttl: self.flag("--ttl", units::duration).map(Into::into),
             cache: CacheMode::Fill,
         }
     }

@@ -29,7 +29,7 @@ fn flags_parse_in_any_position() {
     ] {
         assert_eq!(shown(line), plain, "{line}");
     }
-    assert!(plain.contains("ttl: Some(Duration(5000000))") && plain.contains("level: Some(One)"));
+    assert!(plain.contains("ttl: Some(5s)") && plain.contains("level: Some(One)"));
 }
 
 #[test]

@@ -10,7 +10,7 @@ mod storage;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use kvsim_core::types::{Level, Levels, Time, Version};
+use kvsim_core::types::{Duration, Level, Levels, Time, Version};
 use kvsim_sim::api::fields::{Hex, NamedBytes};
 use kvsim_sim::api::{
     AdminResult, CheckReport, ClientsOptions, ClientsReport, Diagnostic, Explanation, Fault, FaultReport, MessageEnd,
@@ -176,7 +176,7 @@ fn write(report: &WriteReport, value: Option<&[u8]>, base: TimeBase) -> Value {
     let version = (*version != Version::ZERO).then(|| version.to_string());
     let quorum = json!({
         "node": report.stored_on().first(), "primary": replicas.first(), "replicas": replicas,
-        "acks": acks, "needed": needed, "version": version, base.field(): took,
+        "acks": acks, "needed": needed, "version": version, base.field(): Duration::from(*took),
     });
     merge([bytes("key", key), value_or_null(value), quorum, optional("hinted", hinted)])
 }
@@ -185,7 +185,8 @@ fn get(report: &ReadReport, base: TimeBase) -> Value {
     let ReadReport { key, value, replicas, acks, needed, version, missed, lost, took, .. } = report;
     let quorum = json!({
         "node": acks.first(), "primary": replicas.first(), "replicas": replicas,
-        "acks": acks, "needed": needed, "version": version.map(|version| version.to_string()), base.field(): took,
+        "acks": acks, "needed": needed, "version": version.map(|version| version.to_string()),
+        base.field(): Duration::from(*took),
     });
     let stale = optional("stale", missed.as_ref().map(|missed| &missed.write));
     merge([bytes("key", key), value_or_null(value.as_deref()), quorum, stale, optional("lost", lost)])
@@ -302,7 +303,7 @@ fn ring_change(report: &RingChangeReport, base: TimeBase) -> Value {
         "copied": count(report.copied), "minimum": count(report.minimum), "copies": count(report.copies),
         "fair_share": report.is_counted().then_some(report.fair_share), "modulo_moved": count(report.modulo_moved),
         "between_others": report.between_others, "pairs": report.pairs, "epoch": report.epoch,
-        base.field(): report.took, "new_primaries": report.new_primaries,
+        base.field(): Duration::from(report.took), "new_primaries": report.new_primaries,
     })
 }
 
@@ -341,7 +342,7 @@ fn repair(RepairReport { pairs, left_out, compared, took, .. }: &RepairReport, b
     let groups = optional("groups", (base == TimeBase::Virtual).then_some(compared.groups));
     let counts = json!({
         "digests": compared.digests, "tombstones_collectable": compared.tombstones, "dropped": compared.dropped,
-        base.field(): took,
+        base.field(): Duration::from(*took),
     });
     merge([json!({ "repaired": repaired, "pairs": pairs, "left_out": left_out }), groups, counts])
 }

@@ -120,8 +120,8 @@ fn losses(out: &mut TextWriter, cause: &str, losses: &LossesReport, describe: fn
 }
 
 fn lost_to_skew(LostWrite { lost, winner, before, ahead, .. }: &LostWrite) -> String {
-    let before = timespan(*before);
-    let ahead = timespan(*ahead);
+    let before = timespan(Duration::from(*before));
+    let ahead = timespan(Duration::from(*ahead));
     let winner =
         format!("a write through {} that came {before} earlier with a timestamp {ahead} later", winner.through);
     format!("written through {} at {}, hidden by {winner}", lost.through, clock(lost.at))
@@ -155,7 +155,7 @@ pub(super) fn lost_writes(out: &mut TextWriter, writes: &[LostWrite]) {
 pub(super) fn read_anomalies(out: &mut TextWriter, read: &ReadReport) {
     if let Some(missed) = &read.missed {
         let what = written(&missed.write, |value| value, "a delete", "a newer value");
-        out.line(&match missed.before {
+        out.line(&match missed.before.map(Duration::from) {
             Some(Duration::ZERO) => format!("stale: {what} was acknowledged just before"),
             Some(before) => format!("stale: {what} was acknowledged {} earlier", timespan(before)),
             None => format!("stale: {what} was written in an earlier session, and may have been acknowledged"),

@@ -65,7 +65,7 @@ pub(super) fn repaired(out: &mut TextWriter, report: &RepairReport) {
     if tombstones > 0 {
         out.line(&format!("purged {}", counted(tombstones, "tombstone")));
     }
-    out.dim(&format!("compared {}; {}", counted(digests, "digest"), out.base.timespan(report.took)));
+    out.dim(&format!("compared {}; {}", counted(digests, "digest"), out.base.timespan(report.took.into())));
     if let Some(remedy) = &report.remedy {
         out.dim(&format!("hint: include the skipped nodes (at the prompt: {remedy}; repair)"));
     }

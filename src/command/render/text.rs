@@ -210,7 +210,7 @@ fn put_line(out: &mut TextWriter, PutResponse { value, report, .. }: &PutRespons
         line.extend([" (", &bytes(value.len() as u64), ")"]);
     }
     out.line(&line);
-    report.took
+    report.took.into()
 }
 
 fn deleted(out: &mut TextWriter, report: &WriteReport) {
@@ -255,7 +255,7 @@ fn write_details(out: &mut TextWriter, verb: &str, report: &WriteReport) {
         let _ = write!(line, "; {} {} {why}{hint}", nodes.join(" "), if nodes.len() == 1 { "is" } else { "are" });
     }
 
-    let _ = write!(line, "; {}; {}", needed(report.needed, &report.replicas), out.base.timespan(report.took));
+    let _ = write!(line, "; {}; {}", needed(report.needed, &report.replicas), out.base.timespan(report.took.into()));
     if report.newer.is_some() {
         line += "; a newer version hides it";
     }
@@ -284,7 +284,7 @@ fn get_line(out: &mut TextWriter, read: &ReadReport) -> Duration {
     let value = read.value.as_ref().map_or("(nil)".to_owned(), |value| format!("= {}", escape::escaped(value)));
     out.line(&format!("{} {value}", escape::word(&read.key)));
     metrics::read_anomalies(out, read);
-    read.took
+    read.took.into()
 }
 
 /// Writes a line such as `read from node2 node1; quorum 2; 1.1 ms virtual`. The first node had the value.
@@ -292,7 +292,7 @@ fn read_details(out: &mut TextWriter, read: &ReadReport) {
     metrics::read_anomalies(out, read);
     let from = read.acks.join(" ");
     let mut line =
-        format!("read from {from}; {}; {}", needed(read.needed, &read.replicas), out.base.timespan(read.took));
+        format!("read from {from}; {}; {}", needed(read.needed, &read.replicas), out.base.timespan(read.took.into()));
     if !read.repaired.is_empty() {
         line += &format!("; repaired {}", read.repaired.join(" "));
     }

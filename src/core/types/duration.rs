@@ -6,8 +6,7 @@ use serde::{Deserialize, Serialize};
 /// [`Time`](super::Time).
 ///
 /// Unlike [`std::time::Duration`], it takes eight bytes, is serialized as one number, and its arithmetic saturates.
-/// Each converts into the other with [`From`]. The simulated cluster uses this one; a
-/// [`KeyValueStore`](crate::KeyValueStore), which runs in real time, takes the standard one.
+/// It is internal: the public API uses the standard type, and converts with [`From`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Duration(u64);
 

@@ -10,7 +10,7 @@ impl EngineCluster {
     /// Implements [`Backend::put_batch`](kvsim_sim::api::Backend::put_batch). The puts share all options except TTL.
     pub(super) fn send_batch(&mut self, puts: &[KeyRequest]) -> Vec<Result<OpReport, Error>> {
         let mut requests = Vec::from_iter(puts.iter().map(|put| Request {
-            ttl: put.options.ttl,
+            ttl: put.options.ttl.map(Into::into),
             only_if_absent: self.must_keep(&put.key),
             ..Request::new(&put.key, &put.action, put.options.level.unwrap_or(self.levels.write))
         }));

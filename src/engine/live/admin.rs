@@ -81,7 +81,7 @@ impl LiveClient {
         };
 
         let compared = RepairStats { groups: 0, digests, tombstones, dropped };
-        let took = self.http.now().since(started);
+        let took = self.http.now().duration_since(started);
         Ok(AdminResult::Repaired(RepairReport { pairs, left_out, remedy: None, compared, took }))
     }
 

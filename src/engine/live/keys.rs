@@ -157,10 +157,10 @@ impl LiveClient {
         let request = NodeRequest::read(key, level, self.config.timeout, options.cache);
         let (node, response) = self.send(key, &request, options, self.config.timeout)?;
         let (value, version) = response.found()?.unzip();
-        let (expires, ttl) = response.expiry()?.unzip();
+        let (expires, ttl) = response.expiry()?.map(|(expires, ttl)| (expires, ttl.into())).unzip();
 
         let Quorum { replicas, acks, needed } = self.quorum_info(key, &node, &response)?;
-        let took = self.http.now().since(started);
+        let took = self.http.now().duration_since(started);
         let key = key.bytes().to_vec();
         Ok(ReadReport { key, version, value, expires, ttl, replicas, acks, needed, took, ..ReadReport::default() })
     }
@@ -178,7 +178,7 @@ impl LiveClient {
         };
         let started = self.http.now();
         let level = options.level.unwrap_or_default();
-        let request = NodeRequest::for_key(method, key, body, level, self.config.timeout, options.ttl);
+        let request = NodeRequest::for_key(method, key, body, level, self.config.timeout, options.ttl.map(Into::into));
         let (node, response) = self.send(key, &request, options, self.config.timeout)?;
         self.write_report(key, &node, &response.into_success()?, value.is_none(), started)
     }
@@ -191,7 +191,7 @@ impl LiveClient {
     ) -> Result<WriteReport, Error> {
         let started = self.http.now();
         let timeout = self.config.timeout;
-        let settings = (options.level.unwrap_or_default(), timeout, options.ttl);
+        let settings = (options.level.unwrap_or_default(), timeout, options.ttl.map(Into::into));
         let mut last = None;
         let (response, value) = send_change(key, change, settings, |request| {
             let (node, response) = self.send(key, request, options, timeout)?;
@@ -229,7 +229,7 @@ impl LiveClient {
             missing: vec![(node.label, Absence::Malformed(problem.to_string()))],
         };
         let values = decode_response(&response.into_success()?.body).map_err(unreadable)?;
-        Ok(TransactionReport { values, took: self.http.now().since(started) })
+        Ok(TransactionReport { values, took: self.http.now().duration_since(started) })
     }
 
     fn write_report(
@@ -245,7 +245,7 @@ impl LiveClient {
         let silent = self.routing.nodes().into_iter().filter(|node| self.is_silent(node));
         let unreachable = silent.map(|node| (node.label, Absence::Down)).collect();
         let existed = !is_delete || response.existed()?;
-        let took = self.http.now().since(started);
+        let took = self.http.now().duration_since(started);
         Ok(WriteReport { replicas, acks, unreachable, needed, existed, took, ..WriteReport::new(key, version) })
     }
 

@@ -45,7 +45,7 @@ impl LiveClient {
         let epoch = self.statuses().map(|status| status.epoch).fold(self.routing.epoch, Ord::max);
         let Some(Baseline { members: before, stored }) = baseline else {
             let notes = vec!["the copies that moved could not be counted in full".to_owned()];
-            return RingChangeReport { nodes, pairs, epoch, notes, took, ..RingChangeReport::default() };
+            return RingChangeReport { nodes, pairs, epoch, notes, took: took.into(), ..RingChangeReport::default() };
         };
 
         // Another operator may have changed the ring again, so only `nodes` are taken from the current one.

@@ -151,8 +151,11 @@ fn request_goes_to_primary_with_options() {
     let (mut client, a, b) = pair(|_| ok(&["b", "a"], "from b"));
     let key = key_of(&client, "b");
     assert_eq!(get(&mut client, &key).unwrap(), "from b");
-    let options =
-        RequestOptions { level: Some(Level::All), ttl: Some(Duration::from_millis(5)), ..RequestOptions::default() };
+    let options = RequestOptions {
+        level: Some(Level::All),
+        ttl: Some(Duration::from_millis(5).into()),
+        ..RequestOptions::default()
+    };
     let written = client.write(&Key::new(&key).unwrap(), Some(b"v"), &options).unwrap();
     assert_eq!(written.stored_on(), ["a"], "not the node that was asked");
     assert_eq!((written.replicas, written.needed), (vec!["b".to_owned(), "a".to_owned()], 1));

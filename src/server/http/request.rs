@@ -103,7 +103,7 @@ impl Parameters {
                 self.options.level = Some(grammar::level(text).ok_or_else(|| invalid(ArgKind::Level.name()))?);
             }
             "timeout" => self.timeout = Some(timeout.ok_or_else(|| invalid(TIMEOUTS))?),
-            "ttl" => self.options.ttl = Some(duration.ok_or_else(|| invalid(ArgKind::Lifetime.name()))?),
+            "ttl" => self.options.ttl = Some(duration.ok_or_else(|| invalid(ArgKind::Lifetime.name()))?.into()),
             "increment" => self.increment = Some(text.parse().map_err(|_| invalid(ArgKind::Integer.name()))?),
             "cache" => {
                 self.options.cache = match text {

@@ -93,7 +93,8 @@ async fn read<S: Service>(app: App<S>, client: Client, uri: Uri, headers: Header
     if request::has_version(&headers, &etag) {
         return Ok((StatusCode::NOT_MODIFIED, quorum, [(ETAG, etag)]).into_response());
     }
-    let expires = read.expires.zip(read.ttl).map(|(time, ttl)| [(EXPIRES, time.0), (TTL, ttl.as_micros())]);
+    let expires =
+        read.expires.zip(read.ttl).map(|(time, ttl)| [(EXPIRES, time.0), (TTL, Duration::from(ttl).as_micros())]);
     // Bytes are sent as application/octet-stream.
     Ok((quorum, [(ETAG, etag)], expires, Bytes::from_owner(value)).into_response())
 }

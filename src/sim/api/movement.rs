@@ -183,7 +183,7 @@ impl MoveTracker {
         took: Duration,
     ) -> RingChangeReport {
         let mut report = self.with_transfers(pairs, topology.epoch());
-        report.took = took;
+        report.took = took.into();
         report.lost_keys = Some(lost.len() as u64);
         report.lost = lost.iter().take(NAMED_KEYS).map(|key| key.bytes().to_vec()).collect();
 
@@ -470,7 +470,7 @@ impl RepairReport {
     pub(crate) fn of(moved: &TransferStats, label: impl Fn(NodeId) -> String, took: Duration) -> RepairReport {
         let pairs = PairReport::all(moved, &label).into_iter().filter(|pair| pair.keys > 0).collect();
         let left_out = moved.left_out.iter().copied().map(label).collect();
-        RepairReport { pairs, left_out, remedy: None, compared: moved.compared, took }
+        RepairReport { pairs, left_out, remedy: None, compared: moved.compared, took: took.into() }
     }
 }
 

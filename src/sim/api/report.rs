@@ -70,7 +70,7 @@ pub struct WriteReport {
     /// The replicas for which the coordinator had stored a hint when it answered.
     pub hinted: Vec<String>,
     /// The latency of the write.
-    pub took: Duration,
+    pub took: std::time::Duration,
 }
 
 impl WriteReport {
@@ -89,7 +89,7 @@ impl WriteReport {
             newer: None,
             existed: false,
             hinted: Vec::new(),
-            took: Duration::ZERO,
+            took: std::time::Duration::ZERO,
         }
     }
 
@@ -134,7 +134,7 @@ pub struct ReadReport {
     pub expires: Option<Time>,
     /// The remaining TTL, on the coordinator's clock. A real engine reports it only through
     /// [`read_with_ttl`](super::Backend::read_with_ttl).
-    pub ttl: Option<Duration>,
+    pub ttl: Option<std::time::Duration>,
     /// The replicas that read repair updated before the answer.
     pub repaired: Vec<String>,
     /// The write that a stale read missed. Only a simulated cluster knows it.
@@ -142,7 +142,7 @@ pub struct ReadReport {
     /// Acknowledged writes of the key that the read found hidden by newer versions.
     pub lost: Vec<LostWrite>,
     /// The latency of the read.
-    pub took: Duration,
+    pub took: std::time::Duration,
 }
 
 /// A write that a read should have returned, because it was acknowledged before the read began.
@@ -152,7 +152,7 @@ pub struct MissedWrite {
     pub write: WriteSummary,
     /// The time from its acknowledgement to the start of the read. `None` if it was found in a data directory, which does
     /// not tell whether it was acknowledged.
-    pub before: Option<Duration>,
+    pub before: Option<std::time::Duration>,
 }
 
 /// The result of a successful client operation.
@@ -172,7 +172,7 @@ pub struct TransactionReport {
     /// The results of its reads, in their order.
     pub values: Vec<Found>,
     /// The latency, including retries.
-    pub took: Duration,
+    pub took: std::time::Duration,
 }
 
 impl OpReport {
@@ -249,7 +249,7 @@ pub struct RingChangeReport {
     /// Notes such as "each key has only 2 replicas, not 3".
     pub notes: Vec<String>,
     /// The duration of the change.
-    pub took: Duration,
+    pub took: std::time::Duration,
 }
 
 impl RingChangeReport {
@@ -534,7 +534,7 @@ pub struct RepairReport {
     /// The cost of comparing the replicas, and the number of tombstones that may now be dropped.
     pub compared: RepairStats,
     /// The duration of the repair.
-    pub took: Duration,
+    pub took: std::time::Duration,
 }
 
 /// The totals of all repairs, including those that a leader started by itself.

@@ -6,7 +6,7 @@ use super::Error;
 use super::report::{RepairReport, RestartReport, RingChangeReport, ServerChangeReport};
 pub use kvsim_core::node::AdminCommand;
 use kvsim_core::node::ClientOp;
-use kvsim_core::types::{CacheMode, Duration, Key, KeyChange, Level, LimitError, Time, Transaction, Value};
+use kvsim_core::types::{CacheMode, Key, KeyChange, Level, LimitError, Time, Transaction, Value};
 
 /// A client's request for one key, or a transaction.
 #[derive(Clone, Debug)]
@@ -113,7 +113,7 @@ pub struct RequestOptions {
     /// The coordinator's label; `None` for the first replica that is up.
     pub via: Option<String>,
     /// The time to live of a put.
-    pub ttl: Option<Duration>,
+    pub ttl: Option<std::time::Duration>,
     /// The effect of a get on the caches of kvsim's nodes.
     #[doc(hidden)]
     pub cache: CacheMode,

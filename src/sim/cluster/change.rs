@@ -363,7 +363,7 @@ impl Cluster {
         if let Some((change, mut report)) = self.changes.retiring.take() {
             report.notes.extend(notes);
             report.notes.extend(self.world.dir.directory.take_notes());
-            report.took = self.world.now.since(change.started);
+            report.took = self.world.now.duration_since(change.started);
             self.changes.deliver(change, Ok(AdminResult::Removed(report)));
         }
         self.retry_change();

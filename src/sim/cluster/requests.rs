@@ -126,7 +126,7 @@ impl Cluster {
         action: KeyAction,
         options: &RequestOptions,
     ) -> Result<OperationId, Error> {
-        let ticket = self.observers.history.recorder.begin(&key, &action, options.ttl, self.world.now);
+        let ticket = self.observers.history.recorder.begin(&key, &action, options.ttl.map(Into::into), self.world.now);
         // The TTL starts when the coordinator gets the request, so the expiry is not known yet.
         let started = self.start_op(key, action.into_op(None), options);
         self.observers.history.on_started(&self.world, ticket, options.via.as_deref(), &started);
@@ -162,7 +162,8 @@ impl Cluster {
         let timeout = op.timeout(self.world.config.timeout);
         let request =
             ClientRequest { key, op, level, cache: options.cache, deadline: self.world.monotonic().plus(timeout) };
-        let client = PendingClient { coordinator, request, ttl: options.ttl, started: self.world.now, epoch };
+        let client =
+            PendingClient { coordinator, request, ttl: options.ttl.map(Into::into), started: self.world.now, epoch };
         self.observers.observe(&self.world, Observation::Requested { id, client: &client });
         self.world.clients.open.insert(id, Box::new(client));
         if let Some(host) = self.world.nodes.get_mut(&coordinator) {
@@ -226,7 +227,7 @@ impl Cluster {
     /// Passes the end of a transaction, or of a request that could not get past an intent, to its client.
     pub(super) fn on_conclusion(&mut self, node: NodeId, id: OperationId, conclusion: Conclusion) {
         let Some(client) = self.world.clients.open.get(&id) else { return };
-        let took = self.world.now.since(client.started);
+        let took = self.world.now.duration_since(client.started);
         let facts = CoordinatorFacts { world: &self.world, changes: &self.changes, coordinator: node };
         let report = conclusion.map(|values| OpReport::Committed(TransactionReport { values, took }));
         self.finish(id, report.map_err(|error| outcome::transaction_error(error, node, &facts)));

@@ -10,11 +10,11 @@ use kvsim::simulator::{
     Absence, CheckReport, DiskFault, Error, Invariant, NewPrimaries, PairReport, Placement, ReadReport, RepairReport,
     RepairStats, RestartReport, RingChangeReport, Violation, WriteReport,
 };
-use kvsim::{Duration, Level, Time};
+use kvsim::{Level, Time};
 use kvsim_core::protocol::membership::MemberState;
 use kvsim_core::ring::topology::Stage;
 use kvsim_core::types::escape::is_unsafe;
-use kvsim_core::types::{Epoch, Levels, NodeId, Version};
+use kvsim_core::types::{Duration, Epoch, Levels, NodeId, Version};
 use kvsim_sim::api::latency::Latency;
 use kvsim_sim::api::{
     AdminResult, ChangeUnderWay, EventReport, Fault, FaultReport, HealReport, LeaderReport, LeaderView,
@@ -45,7 +45,7 @@ fn write(key: &[u8]) -> WriteReport {
         newer: None,
         hinted: Vec::new(),
         existed: true,
-        took: Duration::from_micros(1_349),
+        took: Duration::from_micros(1_349).into(),
         value: None,
     }
 }
@@ -74,7 +74,7 @@ fn read(key: &[u8], value: Option<&[u8]>) -> ReadReport {
         repaired: Vec::new(),
         missed: None,
         lost: Vec::new(),
-        took: Duration::from_micros(980),
+        took: Duration::from_micros(980).into(),
     }
 }
 
@@ -134,7 +134,7 @@ fn ring_change() -> RingChangeReport {
         lost_keys: Some(0),
         lost: vec![],
         notes: vec!["2 copies a key, 3 wanted".to_owned()],
-        took: Duration::from_millis(81),
+        took: Duration::from_millis(81).into(),
     }
 }
 
@@ -385,7 +385,7 @@ fn live_answers() -> Vec<(&'static str, Response)> {
         left_out: labels("8083"),
         remedy: None,
         compared: RepairStats { groups: 0, digests: 12, tombstones: 1, dropped: 0 },
-        took: Duration::from_micros(12_345),
+        took: Duration::from_micros(12_345).into(),
     };
     let answers = vec![
         ("put", Response::Put(put(b"apple"))),
@@ -414,7 +414,7 @@ fn live_answers() -> Vec<(&'static str, Response)> {
                 nodes: labels("8083"),
                 pairs: ring_change().pairs,
                 epoch: ring_change().epoch,
-                took: Duration::from_micros(6_512),
+                took: Duration::from_micros(6_512).into(),
                 ..RingChangeReport::default()
             })),
         ),

@@ -1,9 +1,9 @@
 //! Basic cluster operations, run one at a time.
 
 use kvsim::simulator::{Error, RequestOptions};
-use kvsim::{Cluster, Duration, Level, Time};
+use kvsim::{Cluster, Level, Time};
 use kvsim_core::ring::topology::Stage;
-use kvsim_core::types::{CacheMode, Levels};
+use kvsim_core::types::{CacheMode, Duration, Levels};
 use kvsim_sim::api::{Administration, Inspection, NodeState};
 use kvsim_sim::cluster::{Backing, ClusterConfig, MAX_IN_FLIGHT};
 
@@ -43,7 +43,11 @@ fn put_get_delete() {
     assert_eq!((written.needed, written.acks.len(), written.existed, written.newer), (2, 2, false, None));
     assert_eq!(written.replicas, cluster.locate(b"apple").unwrap().replicas);
     assert_eq!(written.acks[0], written.replicas[0], "the coordinator is the first replica and answers first");
-    assert!((Duration::from_micros(600)..Duration::from_millis(5)).contains(&written.took), "{:?}", written.took);
+    assert!(
+        (Duration::from_micros(600)..Duration::from_millis(5)).contains(&Duration::from(written.took)),
+        "{:?}",
+        written.took
+    );
     let read = cluster.get(b"apple", &PLAIN).unwrap();
     assert_eq!((read.value, read.version), (Some((*b"1").into()), Some(written.version)));
     assert_eq!(read.repaired, Vec::<String>::new());
@@ -169,7 +173,7 @@ fn concurrent_ring_change_is_rejected() {
 #[test]
 fn value_expires_after_ttl() {
     let mut cluster = cluster_of(3, small(1));
-    let ttl = RequestOptions { ttl: Some(Duration::from_millis(50)), ..PLAIN };
+    let ttl = RequestOptions { ttl: Some(Duration::from_millis(50).into()), ..PLAIN };
     cluster.put(b"short", b"1", &ttl).unwrap();
     cluster.put(b"long", b"2", &PLAIN).unwrap();
     assert_eq!(cluster.count(), 2);

@@ -1,7 +1,8 @@
 //! Nodes that get busy. The expected figures come from queueing theory; a client's way there and back adds 1 ms.
 
 use kvsim::simulator::RequestOptions;
-use kvsim::{Cluster, Duration, Level};
+use kvsim::{Cluster, Level};
+use kvsim_core::types::Duration;
 use kvsim_sim::api::latency::Latency;
 use kvsim_sim::api::{
     ClientsOptions, ClientsReport, Fault, FaultInjection, HintOutcome, Load, LoadInterval, ResendOptions, Ycsb,
@@ -117,7 +118,7 @@ fn bytes_of_requests_and_replies_take_time() {
     assert_near(run(&mut cluster, puts).total.goodput(), 500.0, 6.0);
 
     let get = cluster.get(b"kvsim:client:1", &at(Level::One)).unwrap();
-    assert_near(ms(get.took), 2.0, 1.0);
+    assert_near(ms(get.took.into()), 2.0, 1.0);
 }
 
 #[test]
@@ -129,11 +130,11 @@ fn only_a_cache_miss_costs_extra() {
         cluster.put(key, b"1", &usual).unwrap();
     }
     cluster.get(b"b", &usual).unwrap();
-    let took = [b"a", b"a", b"b", b"c"].map(|key| ms(cluster.get(key, &usual).unwrap().took));
+    let took = [b"a", b"a", b"b", b"c"].map(|key| ms(cluster.get(key, &usual).unwrap().took.into()));
     assert_eq!(took, [6.0, 1.0, 6.0, 1.0]);
 
     // The read of a delete counts no miss, but it still has to read the log.
-    let [uncached, cached] = [b"a", b"b"].map(|key| ms(cluster.delete(key, &usual).unwrap().took));
+    let [uncached, cached] = [b"a", b"b"].map(|key| ms(cluster.delete(key, &usual).unwrap().took.into()));
     assert!(uncached > cached + 3.0, "{uncached} ms and {cached} ms");
 }
 
@@ -330,7 +331,7 @@ fn forced_removal_uses_all_donors_at_once() {
     cluster.advance(seconds(10));
     let report = cluster.remove_node("node20", true).unwrap();
     let one_by_one = Duration::from_micros(report.copied * 10_000);
-    assert!(report.copied > 100 && report.took < one_by_one.divided_by(2), "{report:?}");
+    assert!(report.copied > 100 && report.took < one_by_one.divided_by(2).into(), "{report:?}");
 }
 
 /// Clients keep the busiest owner about 90 % busy. At full speed, the pages would take the rest and fill the queues.

@@ -1,7 +1,8 @@
 //! Simulated clients.
 
 use kvsim::simulator::RequestOptions;
-use kvsim::{Cluster, Duration, Level};
+use kvsim::{Cluster, Level};
+use kvsim_core::types::Duration;
 use kvsim_sim::api::latency::Latency;
 use kvsim_sim::api::{ClientsOptions, ClientsReport, Load};
 use kvsim_sim::cluster::ClusterConfig;

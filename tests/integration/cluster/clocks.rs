@@ -1,7 +1,8 @@
 //! Large clock skew: clocks that jump back, run ahead, and are corrected.
 
 use kvsim::simulator::{Error, HealScope, RequestOptions};
-use kvsim::{Cluster, Duration, Level};
+use kvsim::{Cluster, Level};
+use kvsim_core::types::Duration;
 use kvsim_sim::api::{Backend, KeyAction, KeyChange, KeyRequest};
 
 use super::workload::assert_sound;
@@ -57,7 +58,7 @@ fn writes_succeed_after_step_back() {
 fn values_expire_after_step_back() {
     let mut cluster = ahead_by(HOUR_US);
     cluster.skew_all(0);
-    cluster.put(b"key1", b"brief", &RequestOptions { ttl: Some(Duration::SECOND), ..at(Level::All) }).unwrap();
+    cluster.put(b"key1", b"brief", &RequestOptions { ttl: Some(Duration::SECOND.into()), ..at(Level::All) }).unwrap();
     cluster.repair().unwrap();
     assert_eq!(value(&mut cluster, "key1").as_deref(), Some("brief"));
     cluster.advance(Duration::SECOND);
@@ -65,7 +66,7 @@ fn values_expire_after_step_back() {
 }
 
 fn put_for(cluster: &mut Cluster, key: &str, seconds: u64) {
-    let options = RequestOptions { ttl: Some(Duration::from_secs(seconds)), ..at(Level::All) };
+    let options = RequestOptions { ttl: Some(Duration::from_secs(seconds).into()), ..at(Level::All) };
     cluster.put(key.as_bytes(), b"brief", &options).unwrap();
 }
 
@@ -88,7 +89,9 @@ fn ttl_starts_over_at_a_step_back() {
 fn ttl_from_skewed_coordinator_expires() {
     let mut cluster = cluster_of(3, small(1));
     cluster.skew("node1", HOUR_US).unwrap();
-    cluster.put(b"apple", b"1", &RequestOptions { ttl: Some(Duration::SECOND), ..via("node1", Level::All) }).unwrap();
+    cluster
+        .put(b"apple", b"1", &RequestOptions { ttl: Some(Duration::SECOND.into()), ..via("node1", Level::All) })
+        .unwrap();
     cluster.advance(Duration::from_secs(2));
     assert_eq!(cluster.keys(Some("node2")).unwrap().len(), 0);
     assert_sound(&mut cluster);

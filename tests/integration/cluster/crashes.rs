@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use kvsim::simulator::RequestOptions;
-use kvsim::{Cluster, Duration, Level, SyncPolicy};
+use kvsim::{Cluster, Level, SyncPolicy};
 use kvsim_campaign::watcher::Watch;
 use kvsim_core::ring::topology::Stage;
 use kvsim_core::storage::directory::LockedDir;
 use kvsim_core::storage::disk::{CrashEffect, Disk, FaultyDisk, MemoryDisk};
-use kvsim_core::types::CacheMode;
+use kvsim_core::types::{CacheMode, Duration};
 use kvsim_sim::api::{DiskCorruption, NodeState, OpenReport};
 use kvsim_sim::cluster::{Backing, ClusterConfig};
 

@@ -1,8 +1,9 @@
 //! The same seed and the same commands give the same run, event by event (DET-1).
 
 use kvsim::simulator::Error;
-use kvsim::{Cluster, Duration, Level, Time};
+use kvsim::{Cluster, Level, Time};
 use kvsim_core::storage::directory::LockedDir;
+use kvsim_core::types::Duration;
 use kvsim_sim::cluster::Backing;
 
 use super::workload::{TestClients, assert_sound};

@@ -4,11 +4,11 @@ use std::io;
 use std::sync::Arc;
 
 use kvsim::simulator::{Absence, DiskFault, Error, RequestOptions};
-use kvsim::{Cluster, Duration, Level};
+use kvsim::{Cluster, Level};
 use kvsim_campaign::watcher::Watch;
 use kvsim_core::protocol::membership::MemberState;
 use kvsim_core::storage::disk::{Disk, DiskFile, FaultyDisk, MemoryDisk, SyncFault};
-use kvsim_core::types::CacheMode;
+use kvsim_core::types::{CacheMode, Duration};
 use kvsim_sim::api::{DiskCorruption, FaultInjection, Inspection, NodeState, OpenReport};
 use kvsim_sim::cluster::{Backing, ClusterConfig};
 

@@ -4,12 +4,12 @@
 //! Where the order of a few messages matters, a test tries many moments.
 
 use kvsim::simulator::{HealScope, RequestOptions};
-use kvsim::{Cluster, Duration, Level, SyncPolicy};
+use kvsim::{Cluster, Level, SyncPolicy};
 use kvsim_campaign::plan::{NemesisOp, PlanOp, PlanRequest, PlanStep, SeedPlan};
 use kvsim_campaign::seed_run::{SeedOutcome, play};
 use kvsim_campaign::watcher::Watch;
 use kvsim_campaign::watcher::probes::Probe;
-use kvsim_core::types::{CacheMode, Limits};
+use kvsim_core::types::{CacheMode, Duration, Limits};
 use kvsim_sim::api::{DiskCorruption, Fault, KillStage, MessageKind};
 use kvsim_sim::cluster::{Backing, ClusterConfig, TestOptions, Trap, TrapEffect, TrapEvent};
 
@@ -188,7 +188,7 @@ fn owner_may_have_purged_unacknowledged_put() {
         let options = RequestOptions {
             level: Some(Level::All),
             via: Some(node(1)),
-            ttl: Some(Duration::SECOND),
+            ttl: Some(Duration::SECOND.into()),
             cache: CacheMode::Fill,
         };
         assert!(cluster.put(b"dall1", b"value", &options).unwrap_err().is_indeterminate());

@@ -2,10 +2,11 @@
 //! lost.
 
 use kvsim::simulator::{DiskFault, Error, HealScope, RequestOptions};
-use kvsim::{Cluster, Duration, Level, SyncPolicy};
+use kvsim::{Cluster, Level, SyncPolicy};
 use kvsim_campaign::watcher::Watch;
 use kvsim_core::protocol::membership::MembershipOptions;
 use kvsim_core::ring::topology::Stage;
+use kvsim_core::types::Duration;
 use kvsim_core::types::rng::Rng;
 use kvsim_sim::api::latency::Latency;
 use kvsim_sim::api::{Fault, FaultInjection, NodeState};

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use kvsim::Level;
 use kvsim::simulator::{DiskFault, Error, HealScope, RequestOptions, RingChangeReport};
-use kvsim::{Duration, Level};
 use kvsim_core::ring::topology::Stage;
 use kvsim_core::storage::disk::{Disk, MemoryDisk};
 use kvsim_core::types::rng::Rng;
-use kvsim_core::types::{CacheMode, NodeId};
+use kvsim_core::types::{CacheMode, Duration, NodeId};
 use kvsim_sim::api::{AdminCommand, DiskCorruption, FaultInjection, NodeState};
 use kvsim_sim::cluster::Backing;
 

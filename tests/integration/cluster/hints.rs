@@ -1,7 +1,8 @@
 //! Hinted handoff (HINT-1, HINT-2): how a coordinator stores, delivers and drops hints.
 
 use kvsim::simulator::{Error, RequestOptions};
-use kvsim::{Cluster, Duration, Level};
+use kvsim::{Cluster, Level};
+use kvsim_core::types::Duration;
 use kvsim_sim::api::{HintCounts, HintOptions, HintOutcome};
 use kvsim_sim::cluster::ClusterConfig;
 

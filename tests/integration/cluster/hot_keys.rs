@@ -1,9 +1,9 @@
 //! A busy key returns to plain requests after an update or a transaction, whatever became of its coordinator.
 
 use kvsim::simulator::RequestOptions;
-use kvsim::{Cluster, Duration, Level};
+use kvsim::{Cluster, Level};
 use kvsim_core::types::rng::RngStreams;
-use kvsim_core::types::{Key, Version};
+use kvsim_core::types::{Duration, Key, Version};
 use kvsim_sim::api::latency::Latency;
 use kvsim_sim::api::{Backend, Fault, FaultInjection, KeyAction, KeyChange, KeyRequest};
 use kvsim_sim::cluster::ClusterConfig;

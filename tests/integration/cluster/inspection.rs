@@ -3,9 +3,9 @@
 use kvsim::command::split::statements;
 use kvsim::command::{Response, execute, parse};
 use kvsim::simulator::{OpReport, RequestOptions};
-use kvsim::{Cluster, Duration, Level};
+use kvsim::{Cluster, Level};
 use kvsim_core::ring::topology::Stage;
-use kvsim_core::types::CacheMode;
+use kvsim_core::types::{CacheMode, Duration};
 use kvsim_sim::api::{Explanation, Inspection, MessageEnd, MessageKind, NodeState, PlannedMember, TracedMessage};
 
 use super::{at, cluster_of, fill, small};
@@ -149,7 +149,7 @@ fn metrics_count_outcomes_per_operation() {
     for number in 0..20 {
         cluster.get(format!("key{number}").as_bytes(), &PLAIN).unwrap();
     }
-    let took = cluster.delete(b"key1", &PLAIN).unwrap().took;
+    let took = Duration::from(cluster.delete(b"key1", &PLAIN).unwrap().took);
     cluster.kill("node2").unwrap();
     let _ = cluster.get(b"key2", &at(Level::All)).unwrap_err();
     for node in ["node1", "node3"] {
@@ -217,7 +217,7 @@ fn explain_traces_every_message() {
     let story = explain(&mut cluster, "explain put apple 1");
     let Ok(OpReport::Written(report)) = &story.answer else { panic!("{:?}", story.answer) };
     assert_eq!(story.coordinator, report.replicas[0]);
-    assert_eq!((story.took, &story.placement.replicas), (report.took, &report.replicas));
+    assert_eq!((story.took, &story.placement.replicas), (report.took.into(), &report.replicas));
     let asked: Vec<&str> =
         story.messages.iter().filter(|message| message.kind == MessageKind::Put).map(|message| &*message.to).collect();
     let (mut asked, mut replicas) = (asked, report.replicas.iter().map(String::as_str).collect::<Vec<_>>());

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use kvsim::Cluster;
 use kvsim::simulator::{Error, RequestOptions};
-use kvsim::{Cluster, Duration};
+use kvsim_core::types::Duration;
 
 use super::workload::assert_sound;
 use super::{assert_filled, cluster_of, fill, small};

@@ -1,9 +1,10 @@
 //! Follows the hints of KV-E202, after a fault at each event of a request. No effect may count twice, or come too late.
 
+use kvsim::Cluster;
 use kvsim::command::split::statements;
 use kvsim::command::{Response, execute, parse};
 use kvsim::simulator::{Diagnostic, Error, OpReport};
-use kvsim::{Cluster, Duration};
+use kvsim_core::types::Duration;
 use kvsim_sim::api::{Backend, KeyRequest, OpenTransactions, Scanned};
 
 use super::workload::assert_sound;

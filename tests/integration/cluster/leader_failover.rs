@@ -2,8 +2,9 @@
 //! completes or is rolled back (MOVE-4). Only requests that the old leader coordinated may fail.
 
 use kvsim::simulator::{Error, HealScope};
-use kvsim::{Cluster, Duration, Level, Time};
+use kvsim::{Cluster, Level, Time};
 use kvsim_core::protocol::election::ELECTION_BOUND;
+use kvsim_core::types::Duration;
 use kvsim_sim::api::{FaultInjection, KillStage, NodeState};
 
 use super::workload::{TestClients, assert_sound, none};

@@ -4,10 +4,10 @@
 //! conditions and not for moments, so that it survives a change of timing.
 
 use kvsim::simulator::{Error, HealScope, OpReport, RequestOptions};
-use kvsim::{Cluster, Duration, Level, SyncPolicy};
+use kvsim::{Cluster, Level, SyncPolicy};
 use kvsim_campaign::watcher::Watch;
 use kvsim_core::ring::topology::Stage;
-use kvsim_core::types::{Key, NodeId, Version};
+use kvsim_core::types::{Duration, Key, NodeId, Version};
 use kvsim_sim::api::{AdminCommand, DiskCorruption, MessageKind};
 use kvsim_sim::cluster::view::WorldView;
 use kvsim_sim::cluster::{Backing, ClusterConfig, TestOptions, Trap, TrapEffect, TrapEvent};
@@ -64,7 +64,7 @@ fn delay_first(cluster: &mut Cluster, node: &str, kind: MessageKind, delay: Dura
 #[test]
 fn replicas_purge_in_their_own_time() {
     let mut cluster = running(2, ClusterConfig::default());
-    let expiring = RequestOptions { ttl: Some(Duration::SECOND), ..at(Level::All) };
+    let expiring = RequestOptions { ttl: Some(Duration::SECOND.into()), ..at(Level::All) };
     let version = cluster.put(KEY, b"value", &expiring).unwrap().version;
     // A repair raises a floor only where it finds a tombstone.
     cluster.delete(b"other", &at(Level::All)).unwrap();

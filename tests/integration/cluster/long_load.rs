@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
+use kvsim::Cluster;
 use kvsim::command::grammar::BulkCommand;
 use kvsim::command::response::LoadReport;
 use kvsim::command::split::statements;
 use kvsim::command::{Command, CommandError, Milestone, Response, execute, parse};
 use kvsim::simulator::RequestOptions;
-use kvsim::{Cluster, Duration};
 use kvsim_campaign::watcher::Watch;
 use kvsim_core::storage::disk::{FaultyDisk, MemoryDisk};
+use kvsim_core::types::Duration;
 use kvsim_sim::cluster::Backing;
 
 use super::{cluster_on, small};

@@ -1,10 +1,10 @@
 //! Node failures: kill, restart and forced removal.
 
 use kvsim::simulator::{Absence, Error, HealScope, OpReport, RequestOptions};
-use kvsim::{Cluster, Duration, Level};
+use kvsim::{Cluster, Level};
 use kvsim_core::ring::topology::Stage;
-use kvsim_core::types::CacheMode;
 use kvsim_core::types::rng::Rng;
+use kvsim_core::types::{CacheMode, Duration};
 use kvsim_sim::cluster::{ClusterConfig, TestOptions};
 
 use super::workload::{TestClients, assert_sound};

@@ -7,9 +7,9 @@ use kvsim::command::render::text::render as render_text;
 use kvsim::command::split::statements;
 use kvsim::command::{Response, execute, parse};
 use kvsim::simulator::RequestOptions;
-use kvsim::{Cluster, Duration, SyncPolicy};
-use kvsim_core::types::Key;
+use kvsim::{Cluster, SyncPolicy};
 use kvsim_core::types::rng::Rng;
+use kvsim_core::types::{Duration, Key};
 use kvsim_sim::api::{CacheResult, FaultInjection, LogRecord, LogReport};
 use kvsim_sim::cluster::{Backing, ClusterConfig};
 

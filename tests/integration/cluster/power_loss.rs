@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use kvsim::simulator::{Error, OpReport, OperationId, RequestOptions};
-use kvsim::{Cluster, Duration, Level, SyncPolicy, Time};
+use kvsim::{Cluster, Level, SyncPolicy, Time};
 use kvsim_core::storage::directory::LockedDir;
 use kvsim_core::storage::disk::{Disk, MemoryDisk};
-use kvsim_core::types::CacheMode;
 use kvsim_core::types::rng::Rng;
+use kvsim_core::types::{CacheMode, Duration};
 use kvsim_sim::api::{DiskCorruption, FaultInjection, NodeState};
 use kvsim_sim::cluster::{Backing, ClusterConfig, ReplayPoint};
 

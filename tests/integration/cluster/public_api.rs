@@ -1,5 +1,7 @@
 //! The library as its users see it: nothing here is hidden from its documentation.
 
+use std::time::Duration;
+
 use kvsim::simulator::{ErrorCode, RequestOptions};
 use kvsim::{Cluster, KeyValueStore, Level, Ring, SyncPolicy};
 
@@ -59,4 +61,20 @@ fn seed_and_sync_policy_decide_the_run() {
     assert_eq!(took(1, SyncPolicy::Never), took(1, SyncPolicy::Never));
     assert_ne!(took(1, SyncPolicy::Never), took(2, SyncPolicy::Never));
     assert_ne!(took(1, SyncPolicy::Never), took(1, SyncPolicy::Always));
+}
+
+#[test]
+fn cluster_uses_standard_durations() {
+    let mut cluster = Cluster::builder().vnodes(4).build().unwrap();
+    let usual = RequestOptions::default();
+    let expiring = |ttl| RequestOptions { ttl: Some(ttl), ..RequestOptions::default() };
+    let start = cluster.now();
+    let took: Duration = cluster.put(b"brief", b"1", &expiring(Duration::from_secs(1))).unwrap().took;
+    assert_eq!(took, cluster.now().duration_since(start));
+
+    // Without saturation, this many microseconds would wrap around to zero.
+    cluster.put(b"lasting", b"1", &expiring(Duration::from_secs(1 << 63))).unwrap();
+    cluster.advance(Duration::from_secs(2));
+    assert!(cluster.get(b"brief", &usual).unwrap().value.is_none());
+    assert!(cluster.get(b"lasting", &usual).unwrap().value.is_some());
 }

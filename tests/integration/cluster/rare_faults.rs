@@ -1,10 +1,10 @@
 //! The faults that only campaigns have: each strikes, and the cluster survives it.
 
 use kvsim::simulator::RequestOptions;
-use kvsim::{Cluster, Duration, Level, SyncPolicy};
+use kvsim::{Cluster, Level, SyncPolicy};
 use kvsim_campaign::watcher::Watch;
 use kvsim_campaign::watcher::probes::Probe;
-use kvsim_core::types::Key;
+use kvsim_core::types::{Duration, Key};
 use kvsim_sim::api::MessageKind;
 use kvsim_sim::cluster::world::disk_faults::DiskFailure;
 use kvsim_sim::cluster::{ClusterConfig, Trap, TrapEffect, TrapEvent};

@@ -1,8 +1,8 @@
 //! Data movement in ring changes: only the minimum is copied, and nothing moves between uninvolved nodes.
 
 use kvsim::simulator::{RequestOptions, RingChangeReport};
-use kvsim::{Cluster, Duration, Level};
-use kvsim_core::types::CacheMode;
+use kvsim::{Cluster, Level};
+use kvsim_core::types::{CacheMode, Duration};
 use kvsim_sim::cluster::ClusterConfig;
 
 use super::workload::assert_sound;
@@ -71,7 +71,7 @@ fn last_node_leaves_without_live_keys() {
     let mut cluster = cluster_of(1, small(1));
     cluster.put(b"deleted", b"v", &PLAIN).unwrap();
     cluster.delete(b"deleted", &PLAIN).unwrap();
-    let brief = RequestOptions { ttl: Some(Duration::SECOND), ..PLAIN };
+    let brief = RequestOptions { ttl: Some(Duration::SECOND.into()), ..PLAIN };
     cluster.put(b"expired", b"v", &brief).unwrap();
     assert_eq!(cluster.remove_node("node1", false).unwrap_err().code(), "KV-E302");
     cluster.advance(Duration::SECOND);

@@ -1,9 +1,9 @@
 //! Anti-entropy repair, manual and periodic.
 
+use kvsim::Level;
 use kvsim::simulator::{DiskFault, Error, HealScope, Invariant, RequestOptions};
-use kvsim::{Duration, Level};
 use kvsim_core::types::rng::Rng;
-use kvsim_core::types::{CacheMode, Limits};
+use kvsim_core::types::{CacheMode, Duration, Limits};
 use kvsim_sim::api::HintOptions;
 use kvsim_sim::cluster::{ClusterConfig, TestOptions};
 
@@ -289,7 +289,7 @@ fn miss_large_values(cluster: &mut kvsim::Cluster) {
 /// Returns three nodes with 40 values of 10 kB that expire after ten minutes. node3 has them, and is down.
 fn expiring_while_one_is_down() -> kvsim::Cluster {
     let mut cluster = cluster_of(3, small(1));
-    let expiring = RequestOptions { ttl: Some(Duration::from_secs(600)), ..at(Level::All) };
+    let expiring = RequestOptions { ttl: Some(Duration::from_secs(600).into()), ..at(Level::All) };
     for key in 0..40 {
         cluster.put(&[key], &[key; 10_000], &expiring).unwrap();
     }

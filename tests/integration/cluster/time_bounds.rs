@@ -3,9 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use kvsim::{Cluster, Duration, Time};
+use kvsim::{Cluster, Time};
 use kvsim_core::protocol::election::ELECTION_BOUND;
 use kvsim_core::protocol::membership::MembershipOptions;
+use kvsim_core::types::Duration;
 use kvsim_core::types::rng::Rng;
 use kvsim_sim::cluster::{Backing, ClusterConfig};
 

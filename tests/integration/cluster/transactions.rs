@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use kvsim::simulator::{ErrorCode, RequestOptions};
-use kvsim::{Cluster, Duration, Time};
+use kvsim::{Cluster, Time};
 use kvsim_campaign::plan::SeedPlan;
 use kvsim_campaign::profile::Profile;
 use kvsim_campaign::seed_run::play;
 use kvsim_core::storage::disk::MemoryDisk;
-use kvsim_core::types::Key;
 use kvsim_core::types::rng::Rng;
+use kvsim_core::types::{Duration, Key};
 use kvsim_sim::api::{Backend, Condition, KeyAction, KeyChange, KeyRequest, KeyWrite, Transaction};
 use kvsim_sim::cluster::{Backing, ClusterConfig};
 

@@ -1,9 +1,10 @@
 //! Precisely timed faults: a chosen message, a rare branch, or a clock step before a sync.
 
 use kvsim::simulator::{HealScope, RequestOptions};
-use kvsim::{Duration, Level, Time};
+use kvsim::{Level, Time};
 use kvsim_campaign::watcher::Watch;
 use kvsim_campaign::watcher::probes::Probe;
+use kvsim_core::types::Duration;
 use kvsim_sim::api::{FaultInjection, KillStage, MessageKind};
 use kvsim_sim::cluster::{ClusterConfig, TestOptions, Trap, TrapEffect, TrapEvent};
 

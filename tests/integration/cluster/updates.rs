@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use kvsim::Cluster;
 use kvsim::simulator::{Error, OpReport, RequestOptions};
-use kvsim::{Cluster, Duration};
 use kvsim_campaign::plan::SeedPlan;
 use kvsim_campaign::profile::Profile;
 use kvsim_campaign::seed_run::play;
 use kvsim_core::storage::disk::MemoryDisk;
+use kvsim_core::types::Duration;
 use kvsim_sim::api::{Backend, Condition, KeyAction, KeyChange, KeyRequest};
 use kvsim_sim::cluster::Backing;
 

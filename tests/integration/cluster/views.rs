@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use kvsim::Cluster;
 use kvsim::simulator::HealScope;
-use kvsim::{Cluster, Duration};
 use kvsim_core::protocol::election::ELECTION_BOUND;
 use kvsim_core::protocol::membership::{MemberState, MembershipOptions};
 use kvsim_core::ring::topology::Stage;
+use kvsim_core::types::Duration;
 use kvsim_sim::api::{Inspection, MembersReport, NodeState};
 use kvsim_sim::cluster::record::trace::EventKind;
 

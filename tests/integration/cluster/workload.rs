@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use kvsim::simulator::{Error, OpReport, OperationId, RequestOptions};
-use kvsim::{Cluster, Duration, Level, Time};
-use kvsim_core::types::Key;
+use kvsim::{Cluster, Level, Time};
 use kvsim_core::types::rng::Rng;
+use kvsim_core::types::{Duration, Key};
 use kvsim_sim::api::KeyAction;
 use kvsim_sim::history::{HistoryRecorder, Ownership, Ticket};
 

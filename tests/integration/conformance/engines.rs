@@ -92,7 +92,7 @@ fn assert_administration_names(engine: &str) -> Vec<(Value, Value)> {
 
 /// Starts another store than kvsim. Its own nodes would be processes of this test's program.
 fn start(kind: EngineKind) -> impl Backend {
-    let settings = EngineSettings { timeout: kvsim::Duration::from_secs(20), ..EngineSettings::default() };
+    let settings = EngineSettings { timeout: kvsim_core::types::Duration::from_secs(20), ..EngineSettings::default() };
     let mut cluster = EngineCluster::start(kind, &settings).unwrap();
     assert_eq!(run(&mut cluster, "begin").unwrap_err().code(), Some(ErrorCode::Unsupported));
     cluster

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use kvsim::{Duration, Level, Time};
+use kvsim::{Level, Time};
 use kvsim_core::protocol::election::{AcceptedTopology, HardState};
 use kvsim_core::protocol::membership::{MAX_MESSAGE_BYTES, Membership, MembershipOptions, MembershipOutbox};
 use kvsim_core::ring::Member;
 use kvsim_core::ring::topology::{MAX_VOTERS, Need, Stage, Topology, TopologyRecord};
 use kvsim_core::types::rng::Rng;
-use kvsim_core::types::{Epoch, MAX_COPIES, NodeId, Token, Version};
+use kvsim_core::types::{Duration, Epoch, MAX_COPIES, NodeId, Token, Version};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::frames;

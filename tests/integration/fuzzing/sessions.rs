@@ -3,8 +3,8 @@
 //!
 //! Each runs scripts that differ in a few commands, and compares what they print.
 
-use kvsim::Duration;
 use kvsim::repl::{LineSource, OutputFormat, Printer, SessionOptions, run_into};
+use kvsim_core::types::Duration;
 use kvsim_sim::cluster::ClusterConfig;
 use serde_json::Value;
 

@@ -117,7 +117,7 @@ impl Service for Fake {
             KeyAction::Transaction(transaction) => {
                 self.note(format!("transaction {asked}"));
                 let values = transaction.reads.iter().map(|key| self.held.lock().unwrap().get(key).cloned()).collect();
-                return Ok(OpReport::Committed(kvsim_sim::api::TransactionReport { values, took: Duration::ZERO }));
+                return Ok(OpReport::Committed(kvsim_sim::api::TransactionReport { values, ..Default::default() }));
             }
             KeyAction::Delete => {
                 let existed = self.held.lock().unwrap().remove(&key).is_some();

@@ -59,7 +59,7 @@ impl NodeLoop {
         let KeyRequest { key, action, options } = request;
         let ClusterSettings { levels, timeout: default_timeout, .. } = self.dir.settings.config;
         let level = options.level.unwrap_or(if action.is_write() { levels.write } else { levels.read });
-        let op = action.into_op(options.ttl.map(|ttl| now.wall.plus(ttl)));
+        let op = action.into_op(options.ttl.map(|ttl| now.wall.plus(ttl.into())));
         let deadline = now.monotonic.plus(op.timeout(timeout.unwrap_or(default_timeout)));
 
         let operation = OperationId(self.operations.next);
@@ -75,7 +75,8 @@ impl NodeLoop {
     }
 
     pub fn on_conclusion(&mut self, operation: OperationId, conclusion: Conclusion) {
-        let report = conclusion.map(|values| OpReport::Committed(TransactionReport { values, took: Duration::ZERO }));
+        let report =
+            conclusion.map(|values| OpReport::Committed(TransactionReport { values, ..TransactionReport::default() }));
         self.finish(operation, report.map_err(|error| outcome::transaction_error(error, self.me(), self)));
     }
 
@@ -108,7 +109,7 @@ impl NodeLoop {
                 key: key.bytes().to_vec(),
                 value: entry.as_ref().and_then(|entry| entry.visible(now).cloned()),
                 version: entry.as_ref().and_then(Entry::written_at),
-                ttl: entry.as_ref().and_then(|entry| entry.ttl(now)),
+                ttl: entry.as_ref().and_then(|entry| entry.ttl(now)).map(Into::into),
                 expires: entry.and_then(|entry| entry.expires),
                 replicas,
                 acks: names(acks.as_slice()),

@@ -8,6 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use kvsim_core::protocol::hints::{HintCounts, HintOutcome};
 use kvsim_core::ring::topology::Stage;
 use kvsim_core::storage::wal::SyncPolicy;
+use kvsim_core::types::Duration;
 use serde::{Serialize, Serializer};
 
 use super::node_state::stage_name;
@@ -88,6 +89,10 @@ pub(crate) fn hints<S: Serializer>(hints: &HintCounts, serializer: S) -> Result<
 
 pub fn stage<S: Serializer>(stage: &Option<Stage>, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_str(stage_name(*stage))
+}
+
+pub(crate) fn micros<S: Serializer>(duration: &std::time::Duration, serializer: S) -> Result<S::Ok, S::Error> {
+    Duration::from(*duration).serialize(serializer)
 }
 
 /// Rounds as the text does: more digits would only be noise.

@@ -100,11 +100,11 @@ pub struct LostWrite {
     /// The write that hides it.
     pub winner: WriteSummary,
     /// The time from the winner's acknowledgement to the start of the lost write; zero if they overlapped.
-    #[serde(rename = "before_us")]
-    pub before: Duration,
+    #[serde(rename = "before_us", serialize_with = "fields::micros")]
+    pub before: std::time::Duration,
     /// The time by which the winner's timestamp is later.
-    #[serde(rename = "ahead_us")]
-    pub ahead: Duration,
+    #[serde(rename = "ahead_us", serialize_with = "fields::micros")]
+    pub ahead: std::time::Duration,
 }
 
 /// An acknowledged write, as a report shows it.

@@ -154,7 +154,7 @@ impl AdminJob {
         };
         if let Ok(AdminResult::Repaired(report)) = &mut result {
             // A repair begins anew with each leader, so only the job knows how long it has taken in all.
-            report.took = cluster.world.now.since(self.started);
+            report.took = cluster.world.now.duration_since(self.started);
         }
         Poll::Ready(result)
     }
@@ -169,7 +169,7 @@ impl AdminJob {
 
             if self.command.drop_removed(&cluster.world.topology) {
                 let notes = vec![format!("the change that was in progress has ended without {}", nodes.join(" and "))];
-                let took = cluster.world.now.since(self.started);
+                let took = cluster.world.now.duration_since(self.started);
                 let epoch = cluster.world.topology.epoch();
                 let report = RingChangeReport { nodes, epoch, notes, took, ..RingChangeReport::default() };
                 self.result = Some(Ok(AdminResult::Removed(report)));

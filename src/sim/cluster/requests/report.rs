@@ -34,7 +34,7 @@ pub(super) fn write_report(
         newer: *newer,
         existed: answer.existed,
         hinted: world.labels_of(answer.hinted.as_slice()),
-        took: world.now.since(started),
+        took: world.now.duration_since(started),
         ..WriteReport::new(&answer.key, *version)
     };
     report.with_effect(&answer.key, answer.effect.clone()).map(OpReport::Written)
@@ -68,7 +68,7 @@ pub(super) fn read_report(
     let is_recovered = || history.newest(key).is_some_and(|write| write.guarantee.is_none());
     let missed = missed.map(|write| MissedWrite {
         write: write_summary(world, &write),
-        before: (!is_recovered()).then(|| started.since(write.acknowledged)),
+        before: (!is_recovered()).then(|| started.duration_since(write.acknowledged)),
     });
 
     OpReport::Read(ReadReport {
@@ -79,11 +79,11 @@ pub(super) fn read_report(
         needed: usize::from(answer.planned.needed),
         version: entry.and_then(Entry::written_at),
         expires: entry.and_then(|entry| entry.expires),
-        ttl: entry.and_then(|entry| entry.ttl(world.now_at(node))),
+        ttl: entry.and_then(|entry| entry.ttl(world.now_at(node))).map(Into::into),
         repaired: world.labels_of(repaired.as_slice()),
         missed,
         lost: loss_reports(world, lost.iter()),
-        took: world.now.since(started),
+        took: world.now.duration_since(started),
     })
 }
 

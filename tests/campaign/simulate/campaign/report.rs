@@ -3,17 +3,18 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use kvsim::Time;
 use kvsim::command::capacity_flags::CapacityFlags;
 use kvsim::command::numbers::{counted, grouped, timespan};
 use kvsim::command::render::json::line as json_line;
 use kvsim::command::render::{TextWriter, diagram};
 use kvsim::command::wrap::fold;
 use kvsim::simulator::Violation;
-use kvsim::{Duration, Time};
 use kvsim_campaign::plan::{Mechanism, PlanStep, SeedPlan};
 use kvsim_campaign::seed_run::SeedOutcome;
 use kvsim_campaign::story::Story;
 use kvsim_campaign::watcher::probes::Probe;
+use kvsim_core::types::Duration;
 use kvsim_sim::cluster::ClusterConfig;
 use serde_json::{Value, json};
 

@@ -1,8 +1,9 @@
 use kvsim::simulator::{Invariant, Violation};
-use kvsim::{Cluster, Duration, Level, SyncPolicy, Time};
+use kvsim::{Cluster, Level, SyncPolicy, Time};
 use kvsim_campaign::plan::{Mechanism, NemesisOp, PlanOp, PlanRequest, PlanStep, SeedPlan};
 use kvsim_campaign::profile::Profile;
 use kvsim_campaign::watcher::probes::Probe;
+use kvsim_core::types::Duration;
 use kvsim_sim::api::{DiskCorruption, MessageEnd, MessageKind, TracedMessage};
 use kvsim_sim::cluster::{Backing, ClusterConfig, TestOptions};
 

@@ -1,9 +1,9 @@
 //! Generates the guide's lists from the constants of the code.
 
-use kvsim::Duration;
 use kvsim::command::wrap::fold;
 use kvsim_core::protocol::election::ELECTION_BOUND;
 use kvsim_core::protocol::membership::MembershipOptions;
+use kvsim_core::types::Duration;
 use kvsim_sim::cluster::record::trace::EventKind;
 
 /// What lists there are, sorted.

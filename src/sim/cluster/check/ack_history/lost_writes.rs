@@ -211,7 +211,13 @@ pub(in crate::cluster) fn loss_reports<'a>(
     let report = |loss: &HiddenWrite| {
         let lost = write_summary(world, &loss.lost);
         let winner = write_summary(world, &loss.winner);
-        LostWrite { key: loss.key.bytes().to_vec(), lost, winner, before: loss.before(), ahead: loss.ahead() }
+        LostWrite {
+            key: loss.key.bytes().to_vec(),
+            lost,
+            winner,
+            before: loss.before().into(),
+            ahead: loss.ahead().into(),
+        }
     };
     losses.map(report).collect()
 }

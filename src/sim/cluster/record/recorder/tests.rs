@@ -102,7 +102,7 @@ fn key(number: usize) -> Vec<u8> {
 }
 
 fn put(cluster: &mut Cluster, mut numbers: Range<usize>, ttl: Option<Duration>) -> Result<(), Error> {
-    let options = RequestOptions { ttl, ..RequestOptions::default() };
+    let options = RequestOptions { ttl: ttl.map(Into::into), ..RequestOptions::default() };
     numbers.try_for_each(|number| cluster.put(&key(number), b"1", &options).map(drop))
 }
 
