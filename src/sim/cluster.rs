@@ -1,8 +1,8 @@
 //! The simulated cluster: the nodes, their network and their disks, in virtual time from one seed.
 //!
 //! A [`Cluster`] is a discrete-event simulator. Each host has a disk and, while it is up, a node: the same code that
-//! `kvsim node` runs on sockets. Events are message arrivals, finished commits and timers. One thread plays them in
-//! time order, breaking ties by scheduling order. The simulator makes no protocol decisions.
+//! `kvsim node` runs on sockets. Events are message arrivals, finished commits and timers. One thread runs them in time
+//! order, breaking ties by scheduling order. The simulator makes no protocol decisions.
 //!
 //! Every blocking call starts something, then calls [`Cluster::step`] until it is done. [`Cluster::put`] hands a
 //! request to a coordinator (`requests.rs`), and [`Cluster::add_node`] hands a command to the leader (`admin/job.rs`).
@@ -95,7 +95,7 @@ pub use world::trap::{Trap, TrapEffect, TrapEvent};
 /// let usual = RequestOptions::default();
 /// cluster.put(b"apple", b"red", &usual)?;
 ///
-/// // The side with one node has no quorum. The other side goes on.
+/// // The side with one node has no quorum. The other side keeps serving.
 /// cluster.partition(&[vec!["node1"], vec!["node2", "node3"]], false)?;
 /// let via = |node: &str| RequestOptions { via: Some(node.to_owned()), ..RequestOptions::default() };
 /// assert_eq!(cluster.get(b"apple", &via("node1")).unwrap_err().code(), ErrorCode::Timeout);
@@ -119,8 +119,8 @@ pub use world::trap::{Trap, TrapEffect, TrapEvent};
 /// | change the ring | [`add_node`](Self::add_node), [`remove_node`](Self::remove_node) |
 /// | look inside | [`members`](Self::members), [`locate`](Self::locate), [`peek`](Self::peek), [`check`](Self::check) |
 ///
-/// Virtual time moves in `advance` and `step`, and while a call waits for its result. A request times out after one
-/// virtual second. The types of these methods are in `kvsim::simulator`.
+/// Virtual time passes in `advance` and `step`, and while a call waits for its result. A request times out after one
+/// virtual second. The argument and result types are in `kvsim::simulator`.
 #[derive(Debug)]
 pub struct Cluster {
     world: World,
@@ -143,7 +143,7 @@ impl Cluster {
     /// Recovers the cluster that `backing` holds, or creates one with `config.nodes` nodes if it holds none.
     ///
     /// # Errors
-    /// E401 for a setting out of range, E140 for one that contradicts the directory, and the errors of damaged logs.
+    /// E401 if a setting is out of range, E140 if it contradicts the directory, or a storage error for a corrupt WAL.
     #[doc(hidden)]
     pub fn open(config: ClusterConfig, backing: Backing) -> Result<(Cluster, OpenReport), Error> {
         Cluster::open_with(config, TestOptions::default(), backing, Arc::default())
@@ -176,26 +176,26 @@ impl Cluster {
             data_dir::create(&mut cluster)?;
         } else {
             data_dir::recover(&mut cluster, &labels, &mut report)?;
-            // This session may be killed. The marks must show already that a copy from before it is old.
+            // Save the markers now, so that an older copy is recognised as stale even if this session is killed.
             cluster.world.save_marks();
         }
         report.notes.extend(cluster.world.dir.directory.finish_recovery());
         Ok((cluster, report))
     }
 
-    /// Writes a value and waits for the answer.
+    /// Writes a value and waits for the reply.
     pub fn put(&mut self, key: &[u8], value: &[u8], options: &RequestOptions) -> Result<WriteReport, Error> {
         let id = self.start_put(key, value, options)?;
         self.wait(id).map(OpReport::into_written)
     }
 
-    /// Reads a key and waits for the answer.
+    /// Reads a key and waits for the reply.
     pub fn get(&mut self, key: &[u8], options: &RequestOptions) -> Result<ReadReport, Error> {
         let id = self.start_get(key, options)?;
         self.wait(id).map(OpReport::into_read)
     }
 
-    /// Deletes a key and waits for the answer. A read at the same level goes first, to set [`WriteReport::existed`].
+    /// Deletes a key and waits for the reply. Reads the key first, at the same level, to set [`WriteReport::existed`].
     pub fn delete(&mut self, key: &[u8], options: &RequestOptions) -> Result<WriteReport, Error> {
         let id = self.start_delete(key, options)?;
         self.wait(id).map(OpReport::into_written)
@@ -212,7 +212,7 @@ impl Cluster {
         self.remove_nodes(&[label], force)
     }
 
-    /// Plays the next event. Returns false if there is none.
+    /// Runs the next event. Returns false if there is none.
     pub fn step(&mut self) -> bool {
         self.observers.observe(&self.world, Observation::Stepping);
         let Some((at, event)) = self.world.queue.pop() else { return false };
@@ -232,7 +232,7 @@ impl Cluster {
         true
     }
 
-    /// Advances virtual time by `duration` and plays the events that fall due.
+    /// Advances virtual time by `duration`, running the events that fall due.
     pub fn advance(&mut self, duration: impl Into<std::time::Duration>) {
         self.advance_with_progress(Duration::from(duration.into()), |_| {});
     }
@@ -267,8 +267,8 @@ impl Cluster {
         self.world.now = self.world.now.max(until);
     }
 
-    /// Plays the next event, unless the running command is to stop at a time before it. Then the clock moves to that time.
-    /// Returns `true` if it has played one.
+    /// Runs the next event, unless the command must stop earlier, in which case the clock moves to the stop time.
+    /// Returns true if an event ran.
     fn step_until_stop(&mut self) -> bool {
         if let Some(ReplayPoint::Time(at)) = self.interrupt.planned
             && !self.world.has_event_by(at)
@@ -284,7 +284,7 @@ impl Cluster {
         self.interrupt.poll(&self.world)
     }
 
-    /// Plays events until `poll` is ready. Every blocking call waits here.
+    /// Runs events until `poll` is ready. Every blocking call waits here.
     fn run_until<T>(&mut self, mut poll: impl FnMut(&mut Cluster) -> Poll<T>) -> T {
         loop {
             match poll(self) {
@@ -295,7 +295,7 @@ impl Cluster {
     }
 }
 
-/// Appends `item`. A queue that had `max` items already gives up its oldest one, which is returned.
+/// Appends `item`. If the queue already holds `max` items, evicts and returns the oldest.
 #[inline]
 fn push_bounded<T>(queue: &mut VecDeque<T>, item: T, max: usize) -> Option<T> {
     let oldest = if queue.len() >= max { queue.pop_front() } else { None };

@@ -1,8 +1,8 @@
 //! Admin commands: add or remove nodes, restart a node, repair the replicas, delete all data.
 //!
-//! Every command runs as one [`AdminJob`], which is polled between events. The blocking methods play events until it is
-//! done. A campaign polls several while its clients go on, so jobs may overlap: each gets the end of its own change,
-//! and one that had to wait is validated again, because another may have changed the ring meanwhile.
+//! Every command runs as an [`AdminJob`], which is polled between events. The blocking methods run events until the job
+//! is done. Campaigns poll several jobs at once, so each job receives its own result, and a job that had to wait is
+//! validated again in case the ring has changed.
 
 pub(super) mod job;
 pub(super) mod settle;
@@ -37,11 +37,12 @@ impl Cluster {
         if let AdminResult::Removed(report) = result { Ok(report) } else { unreachable!("{result:?}") }
     }
 
-    /// Restarts a node that is down or whose log has failed. It recovers from its log, and hands over the ranges that
-    /// it lost meanwhile.
+    /// Restarts a node that is down or whose WAL has failed. The node replays its WAL and hands over the ranges that it
+    /// no longer owns.
     ///
     /// # Errors
-    /// E136 if the node is up, or a forced removal has given it up. E101, E102 and others if its log is damaged or missing; then it stays down.
+    /// E136 if the node is up or is being removed by force. E101, E102 and others if its WAL is corrupt or missing, in
+    /// which case the node stays down.
     pub fn restart(&mut self, label: &str) -> Result<RestartReport, Error> {
         let result = self.run_admin(AdminCommand::Restart { label: label.to_owned() })?;
         if let AdminResult::Restarted(report) = result { Ok(report) } else { unreachable!("{result:?}") }
@@ -49,11 +50,11 @@ impl Cluster {
 
     /// Runs anti-entropy repair: the replicas of every range compare digests and exchange the versions that differ.
     ///
-    /// Nodes that do not answer are left out and named in the report. Afterwards, tombstones that all replicas of a
-    /// range hold may be dropped.
+    /// Unresponsive nodes are skipped and listed in the report. Afterwards, tombstones that all replicas of a range
+    /// hold may be purged.
     ///
     /// # Errors
-    /// E135 without nodes, E136 if no node answers, E301 while the ring changes.
+    /// E135 if there are no nodes, E136 if none responds, E301 during a ring change.
     pub fn repair(&mut self) -> Result<RepairReport, Error> {
         let result = self.run_admin(AdminCommand::Repair)?;
         if let AdminResult::Repaired(report) = result { Ok(report) } else { unreachable!("{result:?}") }
@@ -72,7 +73,7 @@ impl Cluster {
         self.run_until(|cluster| job.poll(cluster))
     }
 
-    /// Validates a command and does the part of it that takes no time.
+    /// Validates a command and starts it, without advancing virtual time.
     #[doc(hidden)]
     pub fn start_admin(&mut self, command: AdminCommand) -> Result<AdminJob, Error> {
         AdminJob::start(self, command)
@@ -84,7 +85,7 @@ impl Cluster {
         if let Poll::Ready(result) = job.poll(self) { Some(result) } else { None }
     }
 
-    /// Takes the last change that has ended while no call was waiting for it, with its result.
+    /// Takes the last change that finished in the background, with its result.
     #[doc(hidden)]
     pub fn take_ring_change(&mut self) -> Option<(AdminCommand, Result<AdminResult, Error>)> {
         self.changes.take_unclaimed()
@@ -102,7 +103,7 @@ impl Cluster {
         self.changes.describe(&self.world)
     }
 
-    /// Takes a note on each node that the leader has restored while no call was waiting for it.
+    /// Takes one note for each node that the leader has restored in the background.
     #[doc(hidden)]
     pub fn take_restores(&mut self) -> Vec<String> {
         let tasks = self.changes.take_tasks().into_iter();

@@ -1,11 +1,11 @@
-//! The settings of a cluster that a user of the library can choose.
+//! The public builder for a cluster.
 
 use kvsim_core::storage::wal::SyncPolicy;
 
 use super::{Backing, Cluster, ClusterConfig};
 use crate::api::Error;
 
-/// The settings of a new [`Cluster`]. The defaults are those of the command line.
+/// Configures a new [`Cluster`]. The defaults match the command line's.
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct ClusterBuilder(pub(super) ClusterConfig);
@@ -16,7 +16,7 @@ impl ClusterBuilder {
         ClusterBuilder(ClusterConfig { nodes, ..self.0 })
     }
 
-    /// Sets the seed of all randomness. The same seed and the same calls give the same run. The default is 1.
+    /// Sets the random seed. The same seed and the same calls give the same run. The default is 1.
     pub fn seed(self, seed: u64) -> ClusterBuilder {
         ClusterBuilder(ClusterConfig { seed, ..self.0 })
     }
@@ -31,8 +31,8 @@ impl ClusterBuilder {
         ClusterBuilder(ClusterConfig { vnodes, ..self.0 })
     }
 
-    /// Sets when the nodes sync their logs, and so what a [power loss](Cluster::power_loss) can take. The default is
-    /// [`SyncPolicy::Interval`].
+    /// Sets when nodes fsync their WALs, which determines what survives a [power loss](Cluster::power_loss). The
+    /// default is [`SyncPolicy::Interval`].
     pub fn sync(self, sync: SyncPolicy) -> ClusterBuilder {
         ClusterBuilder(ClusterConfig { sync, ..self.0 })
     }

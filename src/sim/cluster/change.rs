@@ -1,11 +1,11 @@
-//! Follows ring changes from outside, for progress, reports and errors.
+//! Tracks ring changes from outside the nodes, for progress, reports and errors.
 //!
-//! The [agent](kvsim_core::protocol::agent) of the elected leader runs one change at a time, while client operations go on.
-//! A [task](LeaderTask) that the leader starts by itself counts as a change too. If the leader dies, the next one
-//! resumes at the stage that the newest committed topology names. If it names none, the change has either completed or
-//! aborted, and the ring is intact in both cases (MOVE-4).
+//! The leader's [agent](kvsim_core::protocol::agent) runs one change at a time while client operations continue. A
+//! [task](LeaderTask) that the leader starts by itself also counts as a change. If the leader dies, its successor
+//! resumes at the stage in the newest committed topology. If there is no stage, the change has completed or aborted,
+//! and either way the ring is intact (MOVE-4).
 //!
-//! A node that has left the ring stays up until it has answered its clients, so that leaving fails no operation.
+//! A node that has left the ring stays up until it has replied to its clients, so a removal fails no requests.
 
 mod progress;
 

@@ -1,16 +1,16 @@
-//! The checkers. They read the [observations](super::world::observation) of the world, and change nothing in it.
+//! The invariant checkers. They consume [observations](super::world::observation) and never modify the world.
 //!
 //! | module | checks | when |
 //! |---|---|---|
 //! | [`observe`] | that each message fits into a frame; it gives each observation to the others | always |
 //! | [`answers`], [`losses`] | the order of writes; they keep the [`ack_history`] | always |
-//! | [`guarantees`] | each answer to a client | always |
+//! | [`guarantees`] | each reply to a client | always |
 //! | [`state`] | the present state | on [`Cluster::check`](super::Cluster::check) |
 //!
-//! The [`rules`] are the invariants themselves, apart from any cluster. [`truth`] and [`disks`] give them the facts.
+//! [`rules`] states the invariants independently of any cluster. [`truth`] and [`disks`] supply the facts.
 //!
-//! The checks of every message and event are too slow for the prompt. They belong to the watcher in
-//! `tests/campaign/watcher.rs`, which is an outside [`Observer`](super::observers::Observer).
+//! Checking every message and event is too slow for the prompt. That is left to the watcher in
+//! `tests/campaign/watcher.rs`, an external [`Observer`](super::observers::Observer).
 
 pub mod ack_history;
 mod answers;
@@ -48,7 +48,7 @@ pub(in crate::cluster) struct Checkers {
     /// The last topology whose ring was checked, and the result.
     checked_ring: Option<(Arc<Topology>, CheckReport)>,
     pub values: ValueChecker,
-    /// The first [`MAX_FINDINGS`] violations that were found as they happened.
+    /// The first [`MAX_FINDINGS`] violations detected during the run.
     pub violations: Vec<Violation>,
     /// The highest incarnation on each disk that was later corrupted or removed. The id of a failed joiner is reused.
     had_incarnations: BTreeMap<NodeId, u64>,
@@ -60,7 +60,7 @@ pub(in crate::cluster) struct Checkers {
 }
 
 impl Checkers {
-    /// Keeps violations that have happened just now.
+    /// Records violations at the current time.
     pub fn report(&mut self, world: &World, violations: impl IntoIterator<Item = Violation>) {
         let room = MAX_FINDINGS - self.violations.len();
         for violation in violations.into_iter().take(room) {
@@ -82,7 +82,7 @@ pub(in crate::cluster) struct LastPuts {
 }
 
 impl LastPuts {
-    /// Chooses whether the writes from now on count only for their own keys.
+    /// Sets whether subsequent writes are tracked per key.
     pub fn keep_by_key(&mut self, on: bool) {
         let earlier = std::mem::replace(&mut self.by_key, on.then(BTreeMap::new));
         self.of_any_key = earlier.into_iter().flat_map(BTreeMap::into_values).fold(self.of_any_key, Time::max);

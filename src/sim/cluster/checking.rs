@@ -9,7 +9,7 @@ use super::world::World;
 use crate::api::CheckReport;
 
 impl Cluster {
-    /// Checks every invariant on the present state. `kvsim guide testing` lists them.
+    /// Checks every invariant against the current state. `kvsim guide testing` lists them.
     pub fn check(&mut self) -> CheckReport {
         let report = check_state(&self.world, &self.changes, &mut self.observers, &mut |_| true);
         let Some(report) = report else { unreachable!("nothing stops it") };

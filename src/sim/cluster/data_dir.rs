@@ -1,11 +1,11 @@
-//! The nodes' files: creating a cluster, and recovering one from its logs.
+//! Creates a cluster in a data directory, or recovers one from its WALs.
 //!
-//! A new cluster gets its first nodes in one step. Its directory counts as created once all their logs hold the first
-//! topology; a start that is cut off earlier begins anew (see [`Directory`](kvsim_core::storage::directory::Directory)).
+//! A new cluster gets its first nodes in one step. Creation is complete once all their WALs hold the first topology; an
+//! interrupted creation starts over (see [`Directory`](kvsim_core::storage::directory::Directory)).
 //!
-//! Recovery reads only the logs. Each holds the last topology that its node adopted, and the newest of these wins.
-//! Every node is brought to that topology, and a change that it names is resumed. A node directory that it does not
-//! name is left over from a removal or a failed join, and is moved aside.
+//! Recovery reads only the WALs. Each holds the last topology that its node adopted, and the newest wins. Every node
+//! adopts that topology, and any unfinished change resumes. A node directory that is not in the topology is left over
+//! from a removal or a failed join, and is moved aside.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Plays one event: gives it to its node, and passes the node's outputs to the network, a client or the change log.
+//! Runs one event: delivers it to its node, and routes the node's outputs to the network, a client or the change log.
 //!
 //! Handling an output may call a node again. The order of these nested calls is part of the event hash.
 

@@ -1,4 +1,4 @@
-//! The rule of a session: a command returns when its direct effects have happened.
+//! Tracks the direct effects of a command, so that the prompt can wait for them.
 //!
 //! | after | virtual time passes until |
 //! |---|---|
@@ -6,8 +6,8 @@
 //! | `restart`, `resume`, `heal` | no running node believes a reachable one dead |
 //! | the start of a cluster | the voters know their leader |
 //!
-//! The nodes are told nothing. Nobody waits for a slow or unreachable replica, a periodic fsync, hinted handoff or
-//! anti-entropy, so stale reads and lost writes stay easy to show. The methods of the library do not wait at all.
+//! The nodes are unaware of this wait. It excludes slow or unreachable replicas, periodic fsyncs, hinted handoff and
+//! anti-entropy, so stale reads and lost writes remain easy to demonstrate. Library calls never wait for effects.
 //!
 //! Tests: `tests/integration/cli/effects.rs`.
 

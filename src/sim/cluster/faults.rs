@@ -11,7 +11,7 @@ use crate::api::{DiskFault, Error, Fault, FaultInjection, FaultReport, HealRepor
 /// Fault injection. A method that takes a label returns E133 for an unknown node, and E136 if it needs the node's
 /// process and the node is down.
 impl Cluster {
-    /// Kills a node's process. Records that its log had not handed to the operating system are lost.
+    /// Kills a node's process. WAL records not yet handed to the operating system are lost.
     ///
     /// # Errors
     /// E133 for an unknown node, E136 for one that is down.
@@ -24,7 +24,7 @@ impl Cluster {
     /// Cuts a node's power. Its files lose a random part of the unsynced bytes, and may end in garbage.
     ///
     /// # Errors
-    /// E133 for an unknown node, E136 for one that is down. After a disk error the node is down, with partly cut files.
+    /// E133 for an unknown node, E136 for one that is down. A disk error leaves it down, with partly truncated files.
     pub fn power_loss(&mut self, label: &str) -> Result<(), Error> {
         self.cut_power(label).map(drop)
     }
@@ -40,14 +40,14 @@ impl Cluster {
 
     /// Cuts the network between `sides`, or with `is_one_way` only from the first side to the second.
     ///
-    /// A node on no side can talk to all. Partitions add up. Returns E401 if a node is on two sides.
+    /// Unlisted nodes can reach everyone. Partitions are cumulative. Returns E401 if a node is on two sides.
     pub fn partition(&mut self, sides: &[Vec<impl AsRef<str>>], is_one_way: bool) -> Result<(), Error> {
         let sides =
             Vec::from_iter(sides.iter().map(|side| side.iter().map(|label| label.as_ref().to_owned()).collect()));
         self.world.partition(&sides, is_one_way, &mut self.observers).map(drop)
     }
 
-    /// Loses `percent` of all messages; 0 ends the fault.
+    /// Drops `percent` of all messages; 0 ends the fault.
     pub fn drop_messages(&mut self, percent: f64) {
         self.world.drop_messages(percent, &mut self.observers);
     }
@@ -62,12 +62,12 @@ impl Cluster {
         self.world.skew(label, us, &mut self.observers).map(drop)
     }
 
-    /// Sets or ends the fault of a node's disk. A log that has failed stays stopped until the node restarts.
+    /// Sets or clears a node's disk fault. A failed WAL stays stopped until the node restarts.
     pub fn set_disk(&mut self, label: &str, fault: Option<DiskFault>) -> Result<(), Error> {
         self.world.set_disk(label, fault, &mut self.observers).map(drop)
     }
 
-    /// Pauses a node's process. It is not down: others send to it and get no answer. Returns E136 if it is paused.
+    /// Pauses a node's process. Messages to it are queued until it resumes. Returns E136 if it is already paused.
     pub fn pause(&mut self, label: &str) -> Result<(), Error> {
         self.world.pause(label, &mut self.observers).map(drop)
     }
@@ -77,7 +77,7 @@ impl Cluster {
         self.resume_node(label).map(drop)
     }
 
-    /// Ends the faults of `scope`. It restarts no node.
+    /// Ends the faults in `scope`. Does not restart nodes.
     pub fn heal(&mut self, scope: HealScope) {
         self.heal_faults(scope);
     }

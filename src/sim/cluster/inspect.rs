@@ -36,7 +36,7 @@ impl Cluster {
         WorldView::new(&self.world, &self.observers.checkers, &self.observers.metrics)
     }
 
-    /// Returns the transactions of the prompt.
+    /// Returns the prompt's open transactions.
     #[doc(hidden)]
     pub fn transactions(&self) -> &OpenTransactions {
         &self.transactions
@@ -53,7 +53,7 @@ impl Cluster {
         self.world.members()
     }
 
-    /// Returns the faults that are on: first those of the network, then those of each node.
+    /// Returns the active faults: network faults first, then each node's.
     #[doc(hidden)]
     pub fn faults(&self) -> Vec<Fault> {
         self.world.faults()
@@ -85,8 +85,8 @@ impl Cluster {
         self.world.count()
     }
 
-    /// Returns the value of `key` on one node: `Some(None)` if it has none, and `None` if the node is not running, or is
-    /// just writing the value. Unlike a read, this changes nothing.
+    /// Returns the value of `key` on one node, without side effects. Returns `Some(None)` if the node has no value, and
+    /// `None` if the node is not running or is still writing the value.
     pub fn peek(&self, node: &str, key: &[u8]) -> Option<Option<Value>> {
         self.world.peek(node, key)
     }
@@ -97,7 +97,7 @@ impl Cluster {
         self.stats().nodes
     }
 
-    /// Returns the figures of balance, caches and logs. O(keys).
+    /// Returns balance, cache and WAL statistics. O(keys).
     #[doc(hidden)]
     pub fn stats(&self) -> StatsReport {
         stats_of(&self.world, &self.world.stored_keys())

@@ -1,4 +1,4 @@
-//! Starts the nodes of a cluster, and closes their logs.
+//! Creates and restarts nodes, and persists the virtual time.
 
 use std::sync::Arc;
 

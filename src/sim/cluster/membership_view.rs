@@ -15,7 +15,7 @@ use crate::api::summary::{down_note, outage_note};
 use crate::api::{Error, LeaderReport, LeaderView, MemberViewReport, MembersReport, VoterReport};
 
 impl Cluster {
-    /// Returns the leader, the voters, and the nodes that know the leader. Of two leaders, the newer term counts.
+    /// Returns the leader, the voters, and the nodes that know the leader. If two nodes lead, the newer term wins.
     #[doc(hidden)]
     pub fn leader(&self) -> LeaderReport {
         let world = &self.world;

@@ -1,4 +1,4 @@
-//! The readers of the world's [observations](super::world::observation).
+//! The consumers of the world's [observations](super::world::observation).
 
 use std::any::Any;
 use std::fmt::Debug;
@@ -28,10 +28,10 @@ pub(super) struct Observers {
     pub effects: Option<Effects>,
     /// Present while the session is recorded for the page.
     pub recorder: Option<Box<Recorder>>,
-    /// Present while a request runs that is to be explained.
+    /// Present while `explain` runs a request.
     pub storage: Option<Box<StorageTracer>>,
     pub history: SimHistory,
-    /// Present while simulated clients run whose report has intervals.
+    /// Present during a workload that reports per interval.
     pub faults: Option<FaultLog>,
     /// Present while a test or a campaign watches the cluster.
     pub outside: Option<Box<dyn Observer>>,
@@ -98,7 +98,7 @@ impl Observers {
     }
 }
 
-/// A checker outside this crate. It must change nothing in the run.
+/// A checker outside this crate. It must not affect the run.
 pub trait Observer: Any + Debug + Send {
     /// Takes an observation that the cluster's own checkers have just seen. Returns the violations that it shows.
     ///

@@ -66,7 +66,7 @@ impl Cluster {
         self.last_events((self.observers.trace.total() - before) as usize, None, None).unwrap_or_default()
     }
 
-    /// Starts to keep the history of what clients see.
+    /// Starts recording the client history.
     #[doc(hidden)]
     pub fn start_history(&mut self) {
         self.observers.history = super::history::SimHistory::enabled(&self.world);
@@ -78,7 +78,7 @@ impl Cluster {
         &self.observers.history.recorder
     }
 
-    /// Starts to record for the page.
+    /// Starts recording for the page.
     #[doc(hidden)]
     pub fn start_recording(&mut self) {
         self.observers.recorder = Some(Box::new(Recorder::new(&self.world)));
@@ -104,7 +104,7 @@ impl Cluster {
         recorder.recording(&self.world, title, self.event_hash())
     }
 
-    /// Adds a command, an answer or a part of a lesson to the recording. `event` is called only while recording.
+    /// Adds a command, a response or a lesson step to the recording. `event` is called only while recording.
     #[doc(hidden)]
     pub fn narrate(&mut self, event: impl FnOnce() -> RecordedEvent) {
         if let Some(recorder) = &mut self.observers.recorder {

@@ -1,4 +1,4 @@
-//! The client's side of an operation: choosing a coordinator, and turning its outcome into a report or an error.
+//! The client side of an operation: chooses a coordinator, submits the request and delivers the reply.
 
 mod report;
 
@@ -25,7 +25,7 @@ use crate::api::{
 };
 
 impl Cluster {
-    /// Starts a put without waiting. It proceeds while virtual time moves; [`Cluster::take_answer`] has its result.
+    /// Starts a put without waiting. It proceeds as virtual time passes; [`Cluster::take_answer`] returns its result.
     pub fn start_put(&mut self, key: &[u8], value: &[u8], options: &RequestOptions) -> Result<OperationId, Error> {
         if value.len() > self.world.config.max_value {
             return Err(LimitError::Value { len: value.len(), max: self.world.config.max_value }.into());
@@ -44,18 +44,18 @@ impl Cluster {
         self.start_op(Key::new(key)?, ClientOp::Get, options)
     }
 
-    /// Takes the answer of a started operation, if it has one.
+    /// Takes the result of a started operation, if it has finished.
     pub fn take_answer(&mut self, id: OperationId) -> Option<Result<OpReport, Error>> {
         self.replies.take(id)
     }
 
-    /// Plays events until a started operation has its answer.
+    /// Runs events until a started operation has finished.
     #[doc(hidden)]
     pub fn wait(&mut self, id: OperationId) -> Result<OpReport, Error> {
         self.run_until(|cluster| cluster.take_answer(id).map_or(Poll::Pending, Poll::Ready))
     }
 
-    /// Plays events until the operations so far have heard from all their replicas, or have timed out.
+    /// Runs events until the current operations have heard from all their replicas or timed out.
     #[doc(hidden)]
     pub fn finish_operations(&mut self) {
         let running = |cluster: &Cluster| {

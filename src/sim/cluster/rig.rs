@@ -11,12 +11,12 @@ use crate::api::{AdminCommand, DiskCorruption, Error, OpReport, TracedMessage};
 
 #[doc(hidden)]
 impl Cluster {
-    /// Returns the outside observer.
+    /// Returns the external observer.
     pub fn observer(&self) -> Option<&dyn Observer> {
         self.observers.outside.as_deref()
     }
 
-    /// Gives the cluster an outside observer, or none. Returns the one that it had.
+    /// Replaces the external observer, and returns the previous one.
     pub fn replace_observer(&mut self, observer: Option<Box<dyn Observer>>) -> Option<Box<dyn Observer>> {
         // An observed run is slow anyway, so it can afford the stricter check.
         self.observers.checkers.last_puts.keep_by_key(observer.is_some());
@@ -33,8 +33,8 @@ impl Cluster {
         AdminJob::launch(self, AdminCommand::RemoveNodes { labels: vec![label.to_owned()], force })
     }
 
-    /// Runs a command that returns at its first wait, and goes on in the background. Unlike an interrupt, this does not stop
-    /// the work before that wait, such as the replay of a log.
+    /// Runs a command up to its first wait, and lets it continue in the background. Unlike an interrupt, this does not
+    /// cut short the work before that wait, such as WAL replay.
     pub fn without_waiting<T>(&mut self, command: impl FnOnce(&mut Cluster) -> T) -> T {
         let planned = self.interrupt.planned.replace(ReplayPoint::Poll(0));
         let result = command(self);
@@ -44,10 +44,10 @@ impl Cluster {
 
     /// Cuts a node's power and corrupts its disk.
     ///
-    /// The next start refuses the disk (E101 to E107). With `recover_prefix` it keeps the intact part and restores the
-    /// rest from other replicas. A flipped bit in the last record goes unnoticed, because it looks like a torn tail;
-    /// it never takes an accepted topology in this way.
-    /// A backup is put back without a reboot, and only the other nodes can notice it. Without one, the disk is wiped.
+    /// The next start rejects the disk (E101 to E107). With `recover_prefix` it keeps the intact prefix and restores
+    /// the rest from other replicas. A flipped bit in the last record passes for a torn write, but never destroys an
+    /// accepted topology that way. A backup is restored without a reboot, so only other nodes can notice it. If there
+    /// is no backup, the disk is wiped.
     ///
     /// # Errors
     /// E133 for an unknown node, E136 for one that is down.
@@ -91,7 +91,7 @@ impl Cluster {
         self.world.set_delays(delays, data_centres)
     }
 
-    /// Takes the answers of all operations that have ended.
+    /// Takes the results of all finished operations.
     pub fn take_answers(&mut self) -> BTreeMap<OperationId, Result<OpReport, Error>> {
         self.replies.take_all()
     }
@@ -106,22 +106,22 @@ impl Cluster {
         self.world.config.capacity = Some(capacity);
     }
 
-    /// Makes the disk of a node fail in this way, until it is healed or gets another fault.
+    /// Injects a disk failure, which lasts until it is healed or replaced by another fault.
     pub fn fail_disk(&mut self, label: &str, failure: DiskFailure) -> Result<(), Error> {
         self.world.fail_disk(label, failure, &mut self.observers)
     }
 
-    /// Flips a bit in a live record of a running node. Does nothing if the next start could miss that in all of them.
+    /// Flips a bit in a live record of a running node. Does nothing unless recovery is certain to detect it.
     pub fn rot_record(&mut self, label: &str) -> Result<(), Error> {
         self.world.rot_record(label, &mut self.observers)
     }
 
-    /// Lets every later power loss undo changes of its node's directory that were not synced. It needs a disk in memory.
+    /// Lets later power losses undo directory changes that were not fsynced. Requires an in-memory disk.
     pub fn make_names_volatile(&mut self) {
         self.world.faults.lost_names.get_or_insert(0);
     }
 
-    /// Syncs and closes every log that has not failed. The nodes keep running.
+    /// Fsyncs and closes every healthy WAL. The nodes keep running.
     pub fn seal_logs(&mut self) -> Result<(), Error> {
         self.world.seal_logs().map(drop)
     }

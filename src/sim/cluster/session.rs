@@ -1,4 +1,4 @@
-//! What the prompt does around its commands: interrupt them, wait for their [effects](super::effects), and shut down.
+//! Session support: interrupting commands, waiting for their [effects](super::effects), and shutting down.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -18,8 +18,7 @@ const POLL_EVERY: Duration = Duration::MILLISECOND;
 
 impl Cluster {
     /// Makes `flag` interrupt [`advance`](Cluster::advance) and admin commands. They stop between two events, so the
-    /// cluster stays consistent. The commands that look at all keys, and a restart that still replays its log, end without
-    /// a result.
+    /// cluster stays consistent. Full key scans, and a restart that is still replaying its WAL, end without a result.
     #[doc(hidden)]
     pub fn set_interrupt(&mut self, flag: Arc<AtomicBool>) {
         self.world.interrupt = flag;
@@ -42,8 +41,8 @@ impl Cluster {
         self.interrupt.stopped()
     }
 
-    /// Lets virtual time pass until the direct effects since [`Cluster::begin_command`] have happened, for at most ten
-    /// seconds. The first call, before any command, waits for those of the opening.
+    /// Waits up to ten virtual seconds for the direct effects since [`Cluster::begin_command`]. Before the first
+    /// command, waits for the cluster to start up.
     #[doc(hidden)]
     pub fn await_effects(&mut self) {
         let Effects { needs_gossip, needs_leader, .. } =
@@ -71,7 +70,7 @@ impl Cluster {
         self.world.has_event_by(deadline) && self.step_until_stop()
     }
 
-    /// Adds the replicas that have stored a write since it was acknowledged to its report.
+    /// Adds to `report` the replicas that stored the write after it was acknowledged.
     #[doc(hidden)]
     pub fn add_late_replicas(&self, report: &mut WriteReport) {
         let Ok(key) = Key::new(&report.key) else { return };
@@ -84,9 +83,9 @@ impl Cluster {
         report.late = others.filter(|node| self.world.find(node).is_ok_and(has_write)).cloned().collect();
     }
 
-    /// Syncs the real files, unless the policy is `never`. The REPL calls this before each prompt.
+    /// Fsyncs the real files, unless the policy is `never`. The REPL calls this before each prompt.
     ///
-    /// The nodes do not count it as their own sync, so a simulated power loss still takes their unsynced bytes.
+    /// This fsync is invisible to the nodes, so a simulated power loss still discards their unsynced bytes.
     #[doc(hidden)]
     pub fn sync_host(&mut self) -> Result<(), Error> {
         self.world.sync_host()
@@ -96,7 +95,7 @@ impl Cluster {
     /// compactions that are due. An interrupt skips the rest. Call [`Cluster::close`] afterwards in any case.
     ///
     /// # Errors
-    /// A real disk has failed meanwhile, so that `close` cannot sync its log.
+    /// A real disk has failed meanwhile, so `close` cannot fsync its WAL.
     #[doc(hidden)]
     pub fn shut_down(&mut self) -> Result<(), Error> {
         let healthy = self.world.ids_where(|id, _| self.world.is_responsive(id) && self.world.is_readable(id));
@@ -119,7 +118,7 @@ impl Cluster {
         error.map_or(Ok(()), |error| Err(error.into()))
     }
 
-    /// Syncs and closes every log, and returns their number. Logs that have already failed are skipped.
+    /// Fsyncs and closes every healthy WAL, and returns how many there were.
     #[doc(hidden)]
     pub fn close(self) -> Result<usize, Error> {
         let closed = self.world.seal_logs();

@@ -1,8 +1,7 @@
 //! The settings that can change while the cluster runs.
 //!
-//! A change goes into the cluster's configuration, from which every node starts, and to each node that is up, even if it
-//! is paused. It takes no virtual time. Requests that are under way keep their timeout and their hedge, and queued ones
-//! stay in their queue.
+//! A change applies at once to every node that is up, even if paused, and to nodes that start later. Requests in flight
+//! keep their timeout and hedge delay, and queued requests stay queued.
 
 use kvsim_core::storage::wal::SyncPolicy;
 

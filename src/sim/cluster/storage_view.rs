@@ -1,4 +1,4 @@
-//! The `log` and `cache` commands, which look inside one node. They change nothing.
+//! The read-only `log` and `cache` commands, which look inside one node.
 
 use std::collections::VecDeque;
 
@@ -72,7 +72,7 @@ impl Cluster {
         })
     }
 
-    /// Returns the state of a node's cache, with the `limit` values that were used last.
+    /// Returns the state of a node's cache, with its `limit` most recently used values.
     ///
     /// # Errors
     /// E133 for an unknown node, E136 for one that is down.

@@ -1,7 +1,7 @@
-//! The one way in which code outside this crate reads the simulated world.
+//! Read access to the simulated world for code outside this crate.
 //!
-//! Caveat: a store and a replica lock themselves, so their methods that write take `&self` too. An observer must not
-//! call those. Its tests do, to plant faults.
+//! Caveat: stores and replicas lock internally, so even their mutating methods take `&self`. An observer must not call
+//! them, although its tests do so to plant faults.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,7 +30,7 @@ use crate::api::{Error, Fault, OperationCounts, QueueCounts, StoredKeys};
 
 /// A read-only view of the world, and of what the cluster's own checkers know. It shows more than any node sees.
 ///
-/// A test may set the fields of its copy, to show a checker what is not so. That changes nothing in the world.
+/// A test may overwrite the fields of its copy to feed a checker false data. The world is unaffected.
 #[derive(Clone, Copy)]
 pub struct WorldView<'a> {
     /// The virtual time.
@@ -56,12 +56,12 @@ impl<'a> WorldView<'a> {
 
 /// Clocks.
 impl<'a> WorldView<'a> {
-    /// Returns true if the time `bound` has passed `since` a moment.
+    /// Returns true if `bound` has elapsed since `since`.
     pub fn has_passed(&self, since: Time, bound: Duration) -> bool {
         since.plus(bound) <= self.now
     }
 
-    /// Returns the time by which nodes measure durations.
+    /// Returns the monotonic time, which nodes use to measure durations.
     pub fn monotonic(&self) -> Time {
         self.world.monotonic()
     }
@@ -71,7 +71,7 @@ impl<'a> WorldView<'a> {
         self.world.now_at(node)
     }
 
-    /// Returns an upper bound of all times that a clock has shown so far.
+    /// Returns an upper bound on every clock reading so far.
     pub fn latest_clock(&self) -> Time {
         self.world.latest_clock()
     }
@@ -81,13 +81,13 @@ impl<'a> WorldView<'a> {
         self.world.faults.clock_set_back
     }
 
-    /// Returns bounds on the offsets of the clocks since `start`, in microseconds: the lowest and the highest.
+    /// Returns lower and upper bounds on the clock offsets since `start`, in microseconds.
     pub fn skew_since(&self, start: Time) -> (i64, i64) {
         let faults = &self.world.faults;
         if faults.clocks_right_since() <= start { (0, 0) } else { faults.skew_range }
     }
 
-    /// Returns the time from which skews no longer disturb the order of versions.
+    /// Returns the time after which clock skew no longer affects version order.
     pub fn versions_right_since(&self) -> Time {
         self.checkers.versions_right_since(self.world)
     }
@@ -125,7 +125,7 @@ impl<'a> WorldView<'a> {
         self.world.processes()
     }
 
-    /// Returns true if a forced removal has let the cluster go on without a node, which never runs again.
+    /// Returns true if a forced removal has abandoned a node, which never runs again.
     pub fn is_given_up(&self, node: NodeId) -> bool {
         self.world.nodes.get(&node).is_some_and(|host| host.is_given_up)
     }
@@ -145,7 +145,7 @@ impl<'a> WorldView<'a> {
         self.world.is_settled(node)
     }
 
-    /// Returns the client that waits for the answer to an operation.
+    /// Returns the client that is waiting for an operation.
     pub fn client(&self, operation: OperationId) -> Option<&'a PendingClient> {
         self.world.clients.open.get(&operation).map(Box::as_ref)
     }
@@ -178,22 +178,22 @@ impl<'a> WorldView<'a> {
         self.world.is_believed_alive(observer, node)
     }
 
-    /// Returns the time in which all views learn of a death, or of a return.
+    /// Returns how long all views may take to learn that a node has died or returned.
     pub fn belief_bound(&self) -> Duration {
         truth::belief_bound(self.world)
     }
 
-    /// MEM-2: returns true if `observer` must know by now that `node` is up.
+    /// Returns true if `observer` must know by now that `node` is up (MEM-2).
     pub fn is_well(&self, observer: NodeId, node: NodeId) -> bool {
         truth::is_well(self.world, observer, node)
     }
 
-    /// MEM-1: returns true if `observer` must know by now that `node` is down.
+    /// Returns true if `observer` must know by now that `node` is down (MEM-1).
     pub fn is_gone(&self, observer: NodeId, node: NodeId) -> bool {
         truth::is_gone(self.world, observer, node)
     }
 
-    /// ELECT-3: returns the voters if they must have a leader by now, else none.
+    /// Returns the voters if they must have a leader by now (ELECT-3), or else an empty slice.
     pub fn electing(&self) -> &'a [NodeId] {
         truth::electing(self.world)
     }
@@ -241,7 +241,7 @@ impl<'a> WorldView<'a> {
         self.world.version_at(node, key)
     }
 
-    /// Returns the version of `key` on a running node, and true if it is in the log and not only staged.
+    /// Returns the version of `key` on a running node, and whether it is in the WAL rather than only staged.
     pub fn held_of(&self, node: NodeId, key: &Key) -> Option<(Version, bool)> {
         self.world.held_of(node, key)
     }
@@ -271,12 +271,12 @@ impl<'a> WorldView<'a> {
         self.world.list(after, limit)
     }
 
-    /// Returns true if `node` is to gain `key` by its own topology, and the copying has not ended.
+    /// Returns true if `node` is gaining `key` according to its own topology, and copying has not finished.
     pub fn is_new_owner(&self, node: NodeId, key: &Key) -> bool {
         self.world.is_new_owner(node, key)
     }
 
-    /// Returns true if a power loss has taken a version from `node`, or if a damaged disk will have at its next start.
+    /// Returns true if `node` lost a version in a power loss, or will lose it to corruption at its next start.
     pub fn may_have_lost(&self, node: NodeId, key: &Key, version: Version) -> bool {
         self.acks.may_have_lost(self.world, node, key, version)
     }
@@ -289,12 +289,12 @@ impl<'a> WorldView<'a> {
 
 /// Disks.
 impl<'a> WorldView<'a> {
-    /// Returns true if a node is up and its log has not failed.
+    /// Returns true if a node is up and its WAL has not failed.
     pub fn is_readable(&self, node: NodeId) -> bool {
         self.world.is_readable(node)
     }
 
-    /// Returns the error that has stopped the log of a node that is up.
+    /// Returns the error that stopped a running node's WAL.
     pub fn wal_error(&self, node: NodeId) -> Option<StorageError> {
         self.world.wal_error(node)
     }
@@ -304,7 +304,7 @@ impl<'a> WorldView<'a> {
         disks::after_power_loss(self.world, node)
     }
 
-    /// Returns true if a node's log is synced up to `end`: a file, and an offset in it.
+    /// Returns true if a node's WAL is fsynced up to `end`, a file and an offset.
     pub fn is_synced(&self, node: NodeId, end: Option<(Arc<str>, u64)>) -> bool {
         disks::is_synced(self.world, node, end)
     }
@@ -319,7 +319,7 @@ impl<'a> WorldView<'a> {
         self.world.has_current_backup(label)
     }
 
-    /// Returns true if some node has started on a damaged disk without noticing.
+    /// Returns true if some node has started on a corrupt disk without noticing.
     pub fn has_unnoticed_loss(&self) -> bool {
         self.world.has_unnoticed_loss()
     }
@@ -327,7 +327,7 @@ impl<'a> WorldView<'a> {
 
 /// Faults.
 impl<'a> WorldView<'a> {
-    /// Returns true if no fault is on.
+    /// Returns true if no fault is active.
     pub fn faults_are_off(&self) -> bool {
         self.world.faults.are_off()
     }
@@ -342,12 +342,12 @@ impl<'a> WorldView<'a> {
         self.world.faults_of(node)
     }
 
-    /// Returns the way in which the disk of a node fails, unless it is sound or fails every sync.
+    /// Returns a disk's failure mode, or `None` if it is healthy or fails every fsync.
     pub fn disk_failure(&self, node: NodeId) -> Option<DiskFailure> {
         self.world.faults.disk_failures.get(&node).copied()
     }
 
-    /// Returns true if a record has rotted under the running process of a node.
+    /// Returns true if a record has suffered bit rot while the node was running.
     pub fn has_rotten_record(&self, node: NodeId) -> bool {
         self.world.faults.rotten.contains(&node)
     }
@@ -362,12 +362,12 @@ impl<'a> WorldView<'a> {
         self.world.nodes.get(&node).map(|host| host.slow_until)
     }
 
-    /// Returns true while a commit runs that began on a slow disk, even that of a host which is gone.
+    /// Returns true while a commit that began on a slow disk is running, even if its host is gone.
     pub fn has_slow_commit(&self) -> bool {
         self.world.faults.slow_until > self.now
     }
 
-    /// Returns true if the queue of a node has dropped or held up a request at the time `since` or later.
+    /// Returns true if a node's queue has dropped or delayed a request at or after `since`.
     pub fn was_overloaded(&self, node: NodeId, since: Time) -> bool {
         self.world.was_overloaded(node, since)
     }
@@ -382,7 +382,7 @@ impl<'a> WorldView<'a> {
         self.world.network_sound_since()
     }
 
-    /// Returns the links that carry nothing, each from its first node to its second.
+    /// Returns the cut links, as (from, to) pairs.
     pub fn cuts(&self) -> &'a BTreeSet<(NodeId, NodeId)> {
         &self.world.network.cuts
     }
@@ -397,7 +397,7 @@ impl<'a> WorldView<'a> {
         self.world.network.drop.probability
     }
 
-    /// Returns the share of gossip that is damaged, from 0 to 1.
+    /// Returns the fraction of gossip that is corrupted, from 0 to 1.
     pub fn damage_rate(&self) -> f64 {
         self.world.network.corrupt.probability
     }
@@ -405,7 +405,7 @@ impl<'a> WorldView<'a> {
 
 /// Results so far.
 impl<'a> WorldView<'a> {
-    /// Returns the first violations that were found as they happened, each with its time.
+    /// Returns the first violations detected during the run, each with its time.
     pub fn violations(&self) -> &'a [Violation] {
         &self.checkers.violations
     }
@@ -415,13 +415,13 @@ impl<'a> WorldView<'a> {
         self.world.messages_sent()
     }
 
-    /// Returns the numbers of messages that were lost, repeated and damaged.
+    /// Returns how many messages were lost, duplicated and corrupted.
     pub fn message_faults(&self) -> [u64; 3] {
         let network = self.world.network();
         [network.drop.hits, network.duplicate.hits, network.corrupt.hits]
     }
 
-    /// Returns the number of changes of directories that power losses have undone.
+    /// Returns the number of directory changes undone by power losses.
     pub fn lost_names(&self) -> u64 {
         self.world.faults.lost_names.unwrap_or(0)
     }
@@ -431,7 +431,7 @@ impl<'a> WorldView<'a> {
         self.world.faults.released_by_term
     }
 
-    /// Returns the fates of all requests that have reached a queue.
+    /// Returns the counts of queued requests, by outcome.
     pub fn queue_counts(&self) -> QueueCounts {
         self.world.queue_counts()
     }

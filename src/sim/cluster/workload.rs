@@ -1,15 +1,15 @@
 //! Simulated clients that read and write in the background while other commands run.
 //!
-//! The [`Workload`] has their requests and retries; this file sends them in virtual time. A random serving node
-//! coordinates each attempt, and the way there and back takes the network's time. An attempt ends at the cluster's timeout,
-//! but its queued requests stay. The clients have their own random stream, so they do not shift the draws of the network.
+//! [`Workload`] generates the requests and retries, and this module schedules them in virtual time. Each attempt goes
+//! to a random serving node and costs a network round trip. An attempt ends at the cluster's timeout, but its requests
+//! stay queued. The clients have their own random stream, so they do not disturb the network's.
 //!
 //! A read is stale if it misses a write that was acknowledged before the read began, according to the
 //! [ack history](super::check::ack_history). That cannot happen with quorum reads and writes, but it can at level ONE.
 //!
-//! Caveats: a read begins when its coordinator has it, and a write is acknowledged when its coordinator answers. A
-//! write that power losses took from all its replicas is lost, and missing it is not stale. All clients together send
-//! at most 100,000 requests per virtual second, so that a thousand of them run in about real time.
+//! Caveats: a read begins when its coordinator receives it, and a write is acknowledged when its coordinator replies.
+//! Missing a write that power losses erased from all replicas does not count as stale. The total rate is capped at
+//! 100,000 requests per virtual second, so that a thousand clients run in roughly real time.
 
 use std::collections::BTreeMap;
 
@@ -130,7 +130,7 @@ impl WorkloadState {
         world.queue.move_to(world.now, |event| matches!(event, SimEvent::ClientTurn(_)));
     }
 
-    /// Returns the number of runs of simulated clients that have been started.
+    /// Returns the number of runs started so far.
     pub fn runs(&self) -> u64 {
         self.runs
     }

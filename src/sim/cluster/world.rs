@@ -1,7 +1,7 @@
-//! The simulated world: hosts with their nodes and disks, the network, the waiting clients, and the events to come.
+//! The simulated world: hosts with their nodes and disks, the network, the waiting clients, and the event queue.
 //!
-//! Its methods tell a [`Sink`](observation::Sink) what happens, so the world knows nothing of checkers and records.
-//! This file has its state, and the lookups and clocks that all other files use.
+//! The world reports what happens to a [`Sink`](observation::Sink), so it does not depend on checkers or recorders.
+//! This file holds its state, clocks and common lookups.
 
 pub(super) mod capacity;
 pub mod clients;

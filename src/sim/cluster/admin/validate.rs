@@ -1,4 +1,4 @@
-//! The reasons why an admin command cannot run now.
+//! Checks whether an admin command can run now.
 
 use std::collections::BTreeSet;
 

@@ -1,11 +1,11 @@
-//! The operator's part when the cluster cannot go on: most voters are gone for good, a ring change waits for nodes that
-//! are, or the only node has lost its vote.
+//! Operator intervention for a stuck cluster: a majority of the voters is permanently lost, a ring change waits for
+//! lost nodes, or the only node has lost its vote.
 //!
 //! The nodes do the work. No protocol can make it safe by itself, so `guide membership` gives the operator rules, and the
 //! simulated operator follows them here:
 //! 1. The nodes to remove are stopped, and never start again.
 //! 2. All other nodes run, and reach each other.
-//! 3. One of these knows the last join, removal and clear. Otherwise that command would be undone.
+//! 3. At least one of them knows the last join, removal and clear. Otherwise that command would be undone.
 
 use std::collections::BTreeSet;
 use std::task::Poll;

@@ -1,4 +1,4 @@
-//! The operator's waits: for a leader, and for the end of a change. Each is polled between events, and has a timeout.
+//! Waiting for a leader, or for a change to finish. Each wait is polled between events and has a timeout.
 
 use std::collections::BTreeSet;
 use std::task::{Poll, ready};

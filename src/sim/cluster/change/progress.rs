@@ -1,4 +1,4 @@
-//! Describes the change in progress: how far it is, and why it cannot go on.
+//! Describes the current change: its progress, and what blocks it.
 
 use kvsim_core::error::leader::LostMajority;
 use kvsim_core::error::outcome::{self, SilentNode};
@@ -52,7 +52,7 @@ impl ChangeLog {
         self.progress(world).map_or(0, |(_, percent)| percent)
     }
 
-    /// Returns E301 while a change is in progress. A leader's own task is no error: it ends soon, and commands wait.
+    /// Returns E301 while a change is in progress. The leader's own tasks are short, so commands wait for them instead.
     pub fn check_no_change(&self, world: &World) -> Result<(), Error> {
         // Without a majority of the voters, a task has ended with its leader.
         let may_end = self.blocked(world).is_none() || !world.missing_voters().is_empty();
@@ -118,7 +118,7 @@ impl ChangeLog {
         NoLeaderReason { why, remedy: self.remedy(world, &missing) }
     }
 
-    /// Tells the operator how to get the `recovering` nodes restored, which `coordinator` has asked in vain.
+    /// Tells the operator how to restore the `recovering` nodes, which could not serve `coordinator`.
     pub fn restore_remedy(&self, world: &World, recovering: &[NodeId], coordinator: NodeId) -> String {
         let answers = |id| world.is_responsive(id) && !world.are_partitioned(coordinator, id);
         let health = |id| Some(world.process(id).filter(|_| answers(id))?.replica().condition());

@@ -1,8 +1,9 @@
-//! The history of writes and their acknowledgements, against which the cluster is checked. It decides nothing.
+//! The history of writes and acknowledgements that the cluster is checked against. It never affects the run.
 //!
-//! For each key it keeps the newest acknowledged version with the nodes that confirmed it (KV-1), and a hash of every entry
-//! ever written (KV-4). It detects [writes lost](lost_writes) to clock skew and to conflicts. It also knows which versions
-//! power losses took from which nodes: a write may be missing once every node that confirmed it has lost it.
+//! To check that acknowledged writes survive (KV-1), it keeps each key's newest acknowledged version and the nodes that
+//! confirmed it. To check that nodes hold only what clients wrote (KV-4), it keeps a hash of every entry. It also
+//! detects [writes lost](lost_writes) to clock skew or conflicts, and tracks the versions destroyed by power losses: a
+//! write may be missing once every node that confirmed it has lost it.
 //!
 //! Caveats: a key takes about 160 bytes, and each overwrite some 15 more up to [`MAX_OVERWRITES`].
 //! A node that confirms a version again after losing it still counts as having lost it. After a reopening, the newest
@@ -61,9 +62,9 @@ pub struct UnsyncedLoss {
     pub node: NodeId,
     pub had: Version,
     pub kept: Version,
-    /// A majority of the replicas that the key had then.
+    /// The majority size of the key's replica set at that time.
     pub quorum: usize,
-    /// True if the key had one replica then, and this node was it.
+    /// True if this node was the key's only replica at that time.
     pub was_only_replica: bool,
     /// True if the node has started without noticing this loss.
     pub is_unaware: bool,
@@ -213,7 +214,7 @@ impl KeyHistory {
 
     /// Returns true if a write at or above `version` is a delete that may take effect, or has expired.
     ///
-    /// A delete can have the same version if its coordinator's clock was set back and its log lost the earlier write.
+    /// A delete can reuse the version if its coordinator's clock was set back and its WAL lost the earlier write.
     pub fn may_be_deleted_since(&self, version: Version, now: Time) -> bool {
         let has_expired = |(written, expires): &(Version, Time)| *written >= version && *expires <= now;
         self.special.as_ref().is_some_and(|special| {
@@ -307,7 +308,7 @@ impl AckHistory {
         }
     }
 
-    /// Notes an acknowledged write, unless a clear has overtaken it.
+    /// Records an acknowledged write, unless a clear has superseded it.
     pub fn acknowledged(&mut self, key: &Key, write: AckedWrite) {
         if Some(write.version) > self.cleared_before {
             let history = self.keys.get_or_insert_with(key, KeyHistory::default);
@@ -427,7 +428,7 @@ impl AckHistory {
         keys
     }
 
-    /// Notes what a node that is up again has lost of a key to a power loss.
+    /// Records the effect of a power loss on a key, once the node has restarted.
     pub fn on_power_loss(&mut self, key: Key, loss: UnsyncedLoss) {
         if loss.kept < loss.had {
             self.power_losses.entry(key).or_default().push(loss);
@@ -461,7 +462,7 @@ impl AckHistory {
         self.keys.position(key).filter(is_current)
     }
 
-    /// Returns the oldest version of a key that a read which begins now should return.
+    /// Returns the oldest version that a read starting now may return without being stale.
     pub fn due(&self, key: &Key) -> Option<Version> {
         self.newest(key).filter(|write| !self.is_destroyed(key, write)).map(|write| write.version)
     }
@@ -501,7 +502,7 @@ impl AckHistory {
         self.power_losses.get(key).into_iter().flatten().filter(move |loss| loss.kept < version && version <= loss.had)
     }
 
-    /// Returns true if a power loss has taken this version from `node`.
+    /// Returns true if `node` lost this version in a power loss.
     pub fn has_lost(&self, node: NodeId, key: &Key, version: Version) -> bool {
         self.losses(key, version).any(|loss| loss.node == node)
     }

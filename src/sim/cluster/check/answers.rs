@@ -1,4 +1,4 @@
-//! Follows each operation from its version to its outcome, and enters it in the [ack history](super::ack_history).
+//! Tracks each operation from version assignment to outcome, and records it in the [ack history](super::ack_history).
 
 use kvsim_core::node::{ClientAnswer, ClientOp};
 use kvsim_core::protocol::envelope::{Body, Envelope, OperationId};
@@ -14,9 +14,9 @@ use crate::api::Error;
 use crate::cluster::world::World;
 
 impl Checkers {
-    /// Enters the recovered entries in the ack history. The newest version of each key counts as acknowledged.
+    /// Adds recovered entries to the ack history. The newest version of each key counts as acknowledged.
     ///
-    /// Most values are on several replicas, and a version names one value. So only the first replica's log is read for it.
+    /// A version identifies its value, so each value is read from only one replica's WAL.
     pub fn recover_ack_history(&mut self, world: &World) -> Result<(), Error> {
         for (id, process) in world.processes() {
             world.check_interrupt()?;
@@ -141,7 +141,7 @@ impl Checkers {
         }
     }
 
-    /// Returns the time from which skews no longer disturb the order of versions.
+    /// Returns the time after which clock skew no longer affects version order.
     pub fn versions_right_since(&self, world: &World) -> Time {
         world.faults.clocks_right_since().max(self.clear_outlived)
     }

@@ -1,7 +1,7 @@
 //! Reads what a node would find on its disk after a power loss.
 //!
-//! That means opening an image of the disk, which is slow. So it happens only when a node claims something that was not
-//! seen on its disk before. A disk whose image cannot be opened is left to WAL-3.
+//! Opening a disk image is slow, so it is done only when a node claims something not yet seen on its disk. An image
+//! that cannot be opened is left to the check that a table matches its WAL (WAL-3).
 
 use std::sync::Arc;
 

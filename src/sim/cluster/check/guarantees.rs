@@ -1,5 +1,5 @@
-//! Checks what each answer promises its client: a read is not stale (KV-3), a write is not hidden (KV-10), and neither
-//! is late (KV-11).
+//! Checks the guarantees of each reply: a read is not stale (KV-3), a write is not hidden (KV-10), and neither is late
+//! (KV-11).
 
 use kvsim_core::node::ClientAnswer;
 use kvsim_core::protocol::envelope::OperationId;

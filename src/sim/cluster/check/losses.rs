@@ -1,7 +1,6 @@
-//! Notes the data that faults and ring changes take from nodes, so that no check asks for it.
+//! Records the data that nodes lose to faults and ring changes, so that the checks do not expect it.
 //!
-//! Caveat: the ack history learns what a power loss took only when the node restarts. Until then its copies are not
-//! checked.
+//! Caveat: the effect of a power loss is known only when the node restarts. Until then its copies are not checked.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -93,7 +92,7 @@ impl Checkers {
         }
     }
 
-    /// Gives up the data of nodes that are removed by force. Returns the keys whose newest version is lost, sorted.
+    /// Writes off the data of forcibly removed nodes. Returns the keys whose newest version is lost, sorted.
     pub fn write_off(&mut self, world: &World, nodes: &[NodeId]) -> Vec<Key> {
         self.removed_by_force.clear();
         let mut remaining = world.newest_versions(nodes);

@@ -1,4 +1,4 @@
-//! Reads the observations of the world, and gives each to the checks that need it.
+//! Routes each observation to the checks that need it.
 
 use std::collections::BTreeMap;
 
@@ -19,9 +19,9 @@ use crate::cluster::world::observation::{LossCause, Observation};
 pub(in crate::cluster) struct ProcessNotes {
     /// The state of the ack history at the start of each write that the node coordinates.
     pub write_starts: BTreeMap<OperationId, Box<WriteStart>>,
-    /// The reads of values that it has served. STAT-1 compares this with the store's own count.
+    /// The value reads served. Must match the store's own counter (STAT-1).
     pub values_read: u64,
-    /// The damaged messages that it has received. MEM-5 compares this with the agent's own count.
+    /// The corrupt messages received. Must match the number that the agent dropped (MEM-5).
     pub damaged_heard: u64,
 }
 

@@ -1,7 +1,7 @@
 //! The rules that a run must obey. They share no code with the nodes that they check.
 //!
-//! The checkers give them plain facts: answers, the contents of disks, the views of nodes. They return a
-//! [`Violation`](kvsim_core::types::Violation) for each violated invariant.
+//! Rules take plain facts, such as replies, disk contents and membership views, and return a
+//! [`Violation`](kvsim_core::types::Violation) for each broken invariant.
 
 pub mod election;
 pub mod membership;
@@ -22,7 +22,7 @@ pub fn needed(level: Level, owners: &Replicas) -> usize {
     asked(level, owners).min(owners.len())
 }
 
-/// Returns the number of answers that `level` asks for. It may exceed the number of `owners`.
+/// Returns the number of replies that `level` asks for, which may exceed the number of `owners`.
 pub fn asked(level: Level, owners: &Replicas) -> usize {
     // This repeats `Level::need` on purpose: a bug there must not hide itself here.
     match level {
@@ -51,12 +51,12 @@ pub fn is_majority(level: Level) -> bool {
     matches!(level, Level::Quorum | Level::All)
 }
 
-/// Displays a key as violations name it.
+/// Formats a key for a violation message.
 pub fn shown(key: &Key) -> impl Display {
     format!("{}{}", if key.is_ballot() { "the ballot of " } else { "" }, key.bytes().escape_ascii())
 }
 
-/// Displays a version, or its absence, as violations name it.
+/// Formats an optional version for a violation message.
 pub fn shown_version(version: Option<Version>) -> String {
     version.map_or_else(|| "no version".to_owned(), |version| format!("version {version}"))
 }

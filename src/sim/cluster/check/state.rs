@@ -1,8 +1,8 @@
-//! Checks every invariant on the present state.
+//! Checks every invariant against the current state.
 //!
-//! The checks compare the nodes with naive versions of the definitions, and with the history of acknowledged writes. They
-//! change nothing and cause no event (DET-1). Notes in the report name what could not be checked: nodes that are down,
-//! writes in flight, a ring change under way.
+//! The checks compare the nodes with naive reference implementations and with the history of acknowledged writes. They
+//! have no side effects, so runs stay deterministic (DET-1). The report notes what could not be checked: nodes that are
+//! down, writes in flight, a ring change in progress.
 
 mod control_plane;
 mod copies;
@@ -53,9 +53,9 @@ pub(in crate::cluster) struct StateCheck<'a> {
     pub is_observed: bool,
     /// The stage and the percent done of the change in progress.
     pub ring_change: Option<(Option<Stage>, u8)>,
-    /// The hints of all processes, by the metrics.
+    /// The hint counts of all processes, from the metrics.
     pub hints: HintCounts,
-    /// The numbers of successful, failed and indeterminate operations, by the metrics.
+    /// The successful, failed and indeterminate operation counts, from the metrics.
     pub operations: [u64; 3],
 }
 
@@ -63,7 +63,7 @@ pub(in crate::cluster) struct StateCheck<'a> {
 type NextStep<'a> = &'a mut dyn FnMut() -> Option<()>;
 
 impl StateCheck<'_> {
-    /// Calls `goes_on` with the percent done before each long step, and returns `None` if that says no.
+    /// Calls `goes_on` with the percent done before each long step. Stops with `None` if it returns false.
     pub fn run(mut self, goes_on: &mut dyn FnMut(u8) -> bool) -> Option<CheckReport> {
         // Each log is read twice, and a last step compares the copies.
         let steps = 2 * self.world.processes().count() + 1;

@@ -1,5 +1,5 @@
-//! What nodes must know by now, given the faults that the world has had: who is well, who is gone, and whether there
-//! is a leader. The checks of elections and membership compare the beliefs of nodes with this.
+//! The ground truth for election and membership checks. Given the faults so far, it says what nodes must know by now:
+//! which members are up or down, and whether there is a leader.
 
 use kvsim_core::protocol::agent::{Agent, AgentOptions};
 use kvsim_core::protocol::election::ELECTION_BOUND;
@@ -80,7 +80,7 @@ pub(in crate::cluster) fn leaders(world: &World) -> impl Iterator<Item = (NodeId
     world.agents().filter(|(_, agent)| agent.election().is_leader()).map(|(node, _)| (node, world.term_of(node)))
 }
 
-/// Returns true if `node` was a member once and is none in this topology.
+/// Returns true if `node` is a former member in this topology.
 pub fn is_removed(topology: &Topology, node: NodeId) -> bool {
     node < topology.record().next_node && topology.label(node).is_none()
 }

@@ -1,4 +1,4 @@
-//! Hashes of the contents of messages. The event hash covers them, so changing one changes the hash of every seed.
+//! Message digests. They feed the event hash, so changing one changes the hash of every seed.
 
 use kvsim_core::protocol::agent::AgentMessage;
 use kvsim_core::protocol::election::ElectionMessage;

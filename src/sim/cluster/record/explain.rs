@@ -1,7 +1,6 @@
-//! Reads the trace for people: the `events`, `step` and `explain` commands.
+//! Presents the trace for the `events`, `step` and `explain` commands.
 //!
-//! An event is shown as a sentence. It begins with the node, goes on with the kind, which is one word, and ends with
-//! the details: `node3  suspect  node1 phi 8.1`.
+//! An event is shown as its node, a one-word kind and the details: `node3 suspect node1 phi 8.1`.
 
 use kvsim_core::protocol::envelope::OperationId;
 use kvsim_core::types::{NodeId, Time};
@@ -107,7 +106,7 @@ impl Trace {
 }
 
 impl TracedMessage {
-    /// Sorts messages by the time of their arrival or loss. A message in flight counts at the time of sending.
+    /// Sorts messages by arrival or loss time, or by send time if they are still in flight.
     pub fn in_order(messages: &[TracedMessage]) -> Vec<(Time, &TracedMessage)> {
         let time = |message: &TracedMessage| match message.end {
             MessageEnd::InFlight => message.sent,

@@ -1,7 +1,7 @@
 //! Counts and latencies of client operations, by coordinator and kind.
 //!
-//! The cluster's figures are the sums over all coordinators. An operation that was refused before any node took it
-//! counts as failed, without a coordinator.
+//! Cluster-wide metrics are sums over all coordinators. An operation refused before it reached a node counts as failed,
+//! without a coordinator.
 //!
 //! Caveat: each coordinator and kind has a histogram of up to about 100 KB. Those of removed nodes are kept.
 

@@ -1,7 +1,6 @@
 //! Records a session for `save` and `kvsim ui`.
 //!
-//! The recorder only looks: a run has the same event hash with it and without it. A recording follows from the run alone,
-//! so a replay makes the same one again.
+//! The recorder is passive, so it does not change the event hash. Replaying a run produces the same recording.
 
 mod caches;
 mod held;
@@ -74,7 +73,7 @@ pub(in crate::cluster) struct Recorder {
 }
 
 impl Recorder {
-    /// Begins a recording with the present state.
+    /// Starts a recording from the current state.
     pub fn new(world: &World) -> Recorder {
         let mut recorder =
             Recorder { is_state_stale: true, earlier_messages: world.last_message, ..Recorder::default() };
@@ -104,7 +103,7 @@ impl Recorder {
         Recording { header, events }
     }
 
-    /// Records the state after a change of a setting, which may have synced logs or emptied caches.
+    /// Records the state after a setting has changed, which may have fsynced WALs or emptied caches.
     pub fn on_configured(&mut self, world: &World) {
         self.on_disk_work(world, true);
     }

@@ -1,7 +1,7 @@
-//! Follows one operation into the caches and logs of its replicas, for `explain`.
+//! Traces one operation through its replicas' caches and WALs, for `explain`.
 //!
-//! A node reports nothing of this, so that other requests pay nothing for it. The tracer compares the store before and
-//! after each request of the operation.
+//! The tracer compares the store before and after each request. Nodes need no instrumentation, so other requests have
+//! no overhead.
 
 use kvsim_core::protocol::envelope::{Body, Envelope, OperationId, RequestId};
 use kvsim_core::protocol::message::Request;
@@ -32,7 +32,7 @@ enum PendingRequest {
 }
 
 impl StorageTracer {
-    /// Follows an operation on `key`, of which no request has arrived yet.
+    /// Traces an operation on `key`. None of its requests may have arrived yet.
     pub fn new(operation: OperationId, key: Key) -> StorageTracer {
         StorageTracer { operation, key, pending: None, lookups: Vec::new(), appends: Vec::new() }
     }

@@ -39,7 +39,7 @@ pub(crate) struct TraceEvent {
     pub node: Option<NodeId>,
     /// The kind of event.
     pub kind: EventKind,
-    /// The message, answer or change.
+    /// The message, reply or change.
     pub what: EventTopic,
     /// The other node: the receiver of a sent message, the sender of a delivered one.
     pub peer: Option<NodeId>,
@@ -72,7 +72,7 @@ pub(crate) enum EventTopic {
 }
 
 impl EventTopic {
-    /// Returns the words that are shown.
+    /// Returns the display name.
     pub fn name(self) -> &'static str {
         match self {
             EventTopic::Message(kind) => kind.name(),

@@ -1,19 +1,19 @@
-//! Nodes that get busy. With a [`Capacity`], each node serves its requests one at a time, in the order of their arrival.
+//! The queueing model. With a [`Capacity`], each node serves its requests one at a time, in arrival order.
 //!
-//! A request is charged in two parts. First come its service time and its bytes, and then the node handles it. Then come
-//! a cache miss and the bytes of the reply, which leaves when they are paid. A slow node multiplies all costs.
+//! A request is charged in two parts: service time and request bytes before the node handles it, then any cache miss
+//! and the reply bytes before the reply leaves. A slow node multiplies all costs.
 //!
-//! Every request but a fence queues, including hints, pages and a node's requests to itself. Answers, coordination, gossip
-//! and votes are free, so overload never looks like death. The queue drops a request in three cases, and to its sender
-//! that is a lost message:
+//! Every request except a fence is queued, including hints, pages and a node's requests to itself. Replies,
+//! coordination, gossip and votes are free, so overload never looks like node failure. The queue drops a request in
+//! three cases, which the sender sees as message loss:
 //!
 //! | case | the request |
 //! |---|---|
 //! | copy | is a re-send of one that is queued or in service |
-//! | overflow | finds the queue full, by its number of requests or by their bytes |
-//! | shed | reaches the head when its operation is too old. Its time in the queue would not do: a re-send resets that |
+//! | overflow | finds the queue full, by request count or by bytes |
+//! | shed | reaches the head when its operation is too old. Queueing time is not used, because a re-send resets it |
 //!
-//! Caveat: a reply that waits for its charge has been handed to the network, so it survives a kill of its sender.
+//! Caveat: a reply that is still being charged is already in the network, so it survives if its sender is killed.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -28,18 +28,18 @@ use super::queue::EventId;
 use crate::api::latency::exponential;
 use crate::api::{MessageKind, QueueCounts};
 
-/// The work that each simulated node can do.
+/// The processing capacity of each simulated node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Capacity {
     /// The requests that a node serves per second, at least 1. Each replica of an operation gets one.
     pub rate: u64,
-    /// The distribution of the time that a request takes. Its mean is one second over `rate`.
+    /// The service time distribution. Its mean is `1 / rate` seconds.
     pub service: ServiceTime,
     /// The bytes of keys and values per second, in requests and replies together. With `None` bytes are free.
     pub bandwidth: Option<u64>,
-    /// The extra time of a read whose value is not in the cache.
+    /// The extra time that a cache miss costs.
     pub miss_cost: Duration,
-    /// The number of requests that can wait at a node. Together they have at most about 256 MiB.
+    /// The maximum queue length per node. A queue is also limited to about 256 MiB.
     pub queue: usize,
     /// The age of an operation at which its requests are dropped instead of served.
     pub shed: Option<Duration>,
@@ -69,7 +69,7 @@ impl Capacity {
         }
     }
 
-    /// Returns the mean cost of a request with so many bytes of keys and values.
+    /// Returns the mean cost of a request that carries `bytes` of keys and values.
     pub fn mean_cost(&self, bytes: usize) -> Duration {
         Duration::from_micros((self.mean_service_us() + self.transfer_us(bytes)) as u64)
     }

@@ -1,4 +1,4 @@
-//! The clients that wait for an answer. Each sits beside its coordinator, so its request takes no network time.
+//! The clients that are waiting for a reply. Each is co-located with its coordinator, so there is no network delay.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ pub(crate) struct PendingClients {
     pub(crate) next_operation: u64,
 }
 
-/// A client that waits for its answer.
+/// A client that is waiting for its reply.
 #[derive(Debug)]
 pub struct PendingClient {
     pub coordinator: NodeId,

@@ -13,7 +13,7 @@ use super::capacity::Capacity;
 use crate::api::latency::Latency;
 use crate::api::{ClusterSettings, Error, ResendOptions};
 
-/// The settings of a simulated cluster. Most are flags of the command line, with the same defaults.
+/// The settings of a simulated cluster. Most are command-line flags, with the same defaults.
 #[derive(Clone, Debug)]
 pub struct ClusterConfig {
     /// The replication factor, from 1 to `MAX_COPIES`.
@@ -25,26 +25,26 @@ pub struct ClusterConfig {
     pub nodes: usize,
     /// The number of values in each node's cache.
     pub cache_entries: usize,
-    /// The policy for syncing logs.
+    /// The WAL fsync policy.
     pub sync: SyncPolicy,
-    /// The consistency levels of requests that name none.
+    /// The default consistency levels.
     pub levels: Levels,
     /// The timeout of a client operation.
     pub timeout: Duration,
-    /// The seed of all randomness.
+    /// The random seed.
     pub seed: u64,
     /// The largest value, in bytes.
     pub max_value: usize,
-    /// The size in bytes at which a log segment is closed.
+    /// The size in bytes at which a WAL segment is closed.
     pub segment_bytes: u32,
-    /// The number of shards of each node's table, a power of two. A page of keys costs as much as its shard, so ring
+    /// The number of shards in each node's table, a power of two. Listing a page of keys scans a whole shard, so ring
     /// changes with many keys need many shards.
     pub table_shards: usize,
-    /// True to keep the intact prefix of a damaged log (`--recover prefix`).
+    /// True to keep the intact prefix of a corrupt WAL (`--recover prefix`).
     pub recover_prefix: bool,
     /// The latency of a message between two nodes.
     pub latency: Latency,
-    /// The work that each node can do. With `None`, nodes never get busy.
+    /// Each node's processing capacity; `None` for unlimited.
     pub capacity: Option<Capacity>,
     /// The settings of hinted handoff.
     pub hints: HintOptions,
@@ -89,7 +89,7 @@ impl ClusterConfig {
         Ok(())
     }
 
-    /// Returns the settings that live nodes have too.
+    /// Returns the settings shared with live nodes.
     pub fn settings(&self) -> ClusterSettings {
         ClusterSettings {
             replicas: self.replicas,

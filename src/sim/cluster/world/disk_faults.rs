@@ -1,11 +1,11 @@
-//! The disk faults that only campaigns have.
+//! Disk faults that only campaigns inject.
 //!
-//! A [`DiskFailure`] takes the place of the failing syncs of [`DiskFault::Failing`]. So it is listed, healed and excused
-//! like those.
+//! A [`DiskFailure`] replaces the failing fsyncs of [`DiskFault::Failing`], and is listed, healed and excused the same
+//! way.
 //!
-//! Reads go wrong only while the node itself runs. The checkers read through the same store, and must neither fail nor
-//! use up a fault. For the same reason, a record that rots under a running node changes in its file only when the process
-//! ends. Until then the node must keep all that it has confirmed, and all checks of that stay on.
+//! Reads fail only while node code is running, because the checkers share the store and must neither fail nor consume a
+//! fault. For the same reason, bit rot reaches the file only when the process ends. Until then the node must keep
+//! everything that it has confirmed, and the checks for that stay enabled.
 
 use std::any::Any;
 use std::fmt;
@@ -18,19 +18,19 @@ use super::World;
 use super::observation::Sink;
 use crate::api::{DiskFault, Error};
 
-/// A way in which a disk fails. It starts over after a power loss.
+/// A disk failure mode. A power loss resets it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DiskFailure {
-    /// One sync fails, after `good` others. Later syncs of that file report success and sync nothing.
+    /// One fsync fails after `good` successful ones. Later fsyncs of that file report success but do nothing.
     OneSync { good: u64 },
-    /// One read fails, after `good` others.
+    /// One read fails after `good` successful ones.
     OneRead { good: u64 },
     /// Every read fails.
     Reads,
 }
 
 impl DiskFailure {
-    /// Returns the name under which it is counted.
+    /// Returns the name of its counter.
     pub fn name(self) -> &'static str {
         match self {
             DiskFailure::OneSync { .. } => "lying sync",

@@ -16,7 +16,7 @@ pub enum SimEvent {
     Served { node: NodeId },
     /// The disk has finished a commit. A process of a later generation ignores it.
     Committed { node: NodeId, generation: u64 },
-    /// A node's wake-up time has come.
+    /// A node's timer fires.
     Timer { node: NodeId, generation: u64 },
     /// A ring change has reached the stage at which this node is to die.
     ScheduledKill { node: NodeId },

@@ -1,23 +1,22 @@
-//! Fault injection. A fault stays on while virtual time moves, until it is turned off or healed.
+//! Fault injection. A fault stays active until it is turned off or healed.
 //!
 //! | fault | effect |
 //! |---|---|
 //! | partition | messages between the sides are lost, including those in flight |
 //! | drop, duplicate | a share of the messages is lost, or arrives twice |
-//! | latency | messages have another latency |
+//! | latency | messages have a different latency |
 //! | slow | a node's messages, commits and [requests](super::capacity) take a multiple of their time |
 //! | skew | a node's clock is wrong; it issues versions and expires values by that clock |
-//! | pause | a process stands still; its messages and timers wait in order, and are played when it resumes |
+//! | pause | a process stands still; its messages and timers wait in order, and run when it resumes |
 //! | scheduled kill | a node dies when a ring change reaches a stage |
-//! | disk | full: appends fail; failing: syncs fail; slow: commits take a hundred times as long |
-//! | [trap](Trap) | one chosen message is lost, delayed, held or repeated, or its node is killed; or a node dies before a sync |
+//! | disk | full: appends fail; failing: fsyncs fail; slow: commits take a hundred times as long |
+//! | [trap](Trap) | one chosen message is lost, delayed, held or repeated, or its node is killed; or a node dies before an fsync |
 //!
 //! This file keeps track of the faults. The [network](crate::cluster::world::network) and each node's
 //! [disk wrapper](kvsim_core::storage::disk::FaultyDisk) carry them out. Slowness, skew and disk faults belong to the host
 //! and outlive its process; a pause ends with the process.
 //!
-//! Caveats: a log that a disk fault has stopped stays stopped until its node restarts, because a later success proves
-//! nothing.
+//! Caveat: a WAL stopped by a disk fault stays stopped until its node restarts, because a later success proves nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -616,7 +615,7 @@ impl World {
         Some(format!("the log of {label} accepts no writes until a restart: restart {label}"))
     }
 
-    /// Returns the faults that are on: first those of the network, then those of each node.
+    /// Returns the active faults: network faults first, then each node's.
     pub fn faults(&self) -> Vec<Fault> {
         let on = &self.faults;
         let mut faults: Vec<Fault> = on.partitions.iter().map(|partition| self.partition_fault(partition)).collect();

@@ -67,7 +67,7 @@ pub(crate) struct CrashedWal {
     pub(crate) recovered: Option<u64>,
 }
 
-/// A running node, and the simulator's notes about it. Dropped when the node is killed.
+/// A running node and the simulator's bookkeeping for it. Dropped when the node is killed.
 #[derive(Debug)]
 pub struct HostProcess {
     pub node: Node,
@@ -115,7 +115,7 @@ impl HostProcess {
         self.node.agent()
     }
 
-    /// Returns true if the answer to `request` is meant for an earlier process of this node.
+    /// Returns true if the reply to `request` is meant for an earlier process of this node.
     pub fn is_late(&self, request: RequestId) -> bool {
         request.run().is_some_and(|run| run != self.node.run())
     }

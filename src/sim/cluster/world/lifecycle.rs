@@ -1,8 +1,8 @@
-//! The life of a node's process: creation, kill, power loss, disk corruption, restart and removal.
+//! The node lifecycle: creation, kill, power loss, disk corruption, restart and removal.
 //!
 //! # Power loss
-//! Each node has its own wrapper around the cluster's disk. The wrapper knows what the node has synced in virtual
-//! time; syncs of the real host do not count. A power loss cuts the files back to that, and may leave a torn tail.
+//! Each node has its own wrapper around the cluster's disk, which tracks what the node has fsynced in virtual time;
+//! real fsyncs do not count. A power loss truncates the files to that point, and may leave a torn write.
 //!
 //! Unless the sync policy is `always`, acknowledged writes may be gone. The node sees a new boot id, as on a real
 //! machine, and starts as *recovering*: it takes writes but answers no reads until it has merged each of its ranges

@@ -1,6 +1,6 @@
-//! Reads the log of a host from outside, and remembers the records that its last crash put at risk.
+//! Inspects a host's WAL, and remembers the records that its last crash put at risk.
 //!
-//! The files are read below the node's own disk. So a look meets no injected fault, and makes no log write early.
+//! Reads bypass the node's disk wrapper, so they hit no injected faults and force no flush.
 
 use kvsim_core::storage::wal::{WalFollower, WalIdentity, WalRecovery};
 use kvsim_core::types::NodeId;

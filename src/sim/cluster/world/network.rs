@@ -1,11 +1,11 @@
-//! The network between nodes. Every message takes a random time of its own, so messages overtake each other. Faults
-//! make it lose, duplicate and corrupt messages, slow down some nodes, and cut links.
+//! The network between nodes. Each message has an independent random delay, so messages can be reordered. Faults drop,
+//! duplicate and corrupt messages, slow down nodes, and cut links.
 //!
-//! The network counts messages (STAT-1): sent + duplicated = delivered + dropped + in flight. A message in flight is in
-//! the event queue or waits at a paused process, where a checker counts it again.
+//! The counters must balance (STAT-1): sent + duplicated = delivered + dropped + in flight. A message in flight is in
+//! the event queue or waiting at a paused process, where a checker counts it independently.
 //!
-//! Each fault draws from a stream of its own, and only while it is on. So a fault does not change the delays of the
-//! messages that it spares. A cut takes a message when it is sent, or when it would arrive.
+//! Each fault draws from its own random stream, and only while active, so it does not change the delays of other
+//! messages. A cut link is checked both on sending and on arrival.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,13 +23,13 @@ pub struct Network {
     default_latency: Latency,
     data_rng: Rng,
     control_rng: Rng,
-    /// Loses messages.
+    /// Drops messages.
     pub drop: RandomFault,
     /// Delivers messages twice.
     pub duplicate: RandomFault,
     /// Flips a bit in the messages given to [`Network::damage`].
     pub corrupt: RandomFault,
-    /// The links that carry nothing, each from its first node to its second.
+    /// The cut links, as (from, to) pairs.
     pub cuts: BTreeSet<(NodeId, NodeId)>,
     /// The factor by which messages from and to a node are slower.
     slow: BTreeMap<NodeId, f64>,
@@ -127,8 +127,7 @@ impl Network {
         MessageFate::InFlight { delay, again }
     }
 
-    /// Draws the time from a client to `node` and back. Faults of the links between nodes do not affect clients, and
-    /// their messages are not counted.
+    /// Draws a client's round-trip time to `node`. Client messages are not counted, and link faults do not affect them.
     pub fn round_trip(&self, node: NodeId, rng: &mut Rng) -> Duration {
         let there = self.latency.sample(rng);
         let back = self.latency.sample(rng);
@@ -151,12 +150,12 @@ impl Network {
         }
     }
 
-    /// Returns true if nothing gets from `from` to `to`.
+    /// Returns true if the link from `from` to `to` is cut.
     pub fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
         !self.cuts.is_empty() && self.cuts.contains(&(from, to))
     }
 
-    /// Returns the present distribution of delays.
+    /// Returns the current delay distribution.
     pub fn latency(&self) -> &Latency {
         &self.latency
     }
@@ -172,7 +171,7 @@ impl Network {
         Some(damaged)
     }
 
-    /// Sets the distribution of delays. `None` restores the one that the network began with.
+    /// Sets the delay distribution. `None` restores the initial one.
     pub fn set_latency(&mut self, latency: Option<Latency>) {
         self.latency = latency.unwrap_or_else(|| self.default_latency.clone());
     }

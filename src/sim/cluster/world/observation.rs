@@ -1,10 +1,10 @@
-//! The stream of observations: the steps of the world, in order.
+//! Observations: an ordered stream of everything that happens in the world.
 //!
-//! The world hands each observation to a [`Sink`], and learns nothing in return. It does not know who reads them.
-//! The cluster adds its own steps: the events that it plays, the answers to clients, and the operator's commands.
+//! The world passes each observation to a [`Sink`] and gets nothing back. The cluster adds its own observations for
+//! events, client replies and admin commands.
 //!
-//! Observations are not buffered, because a reader also looks at the world, and must see it as it is at that moment.
-//! Where the state before a step matters, there is a pair, such as `Crashing` and `Crashed`.
+//! Observations are not buffered, because observers also inspect the world and must see its state at that moment. Where
+//! the state before a step matters, there is a pair, such as `Crashing` and `Crashed`.
 
 use kvsim_core::node::{ClientAnswer, ClientOp, CommitResult, NodeEvent};
 use kvsim_core::protocol::agent::LeaderTask;
@@ -33,11 +33,11 @@ pub(crate) trait Sink {
 pub enum Observation<'a> {
     /// Time is about to move.
     Stepping,
-    /// The next event has been played, deferred or lost.
+    /// The next event has been run, deferred or dropped.
     Stepped,
-    /// An event is about to be played.
+    /// An event is about to run.
     Playing(&'a SimEvent),
-    /// The event has been played, and all outputs that it caused have been carried out.
+    /// The event has run, and all its outputs have been handled.
     Played,
 
     /// A message leaves a node, perhaps for the node itself. Messages are numbered from 1.
@@ -55,58 +55,58 @@ pub enum Observation<'a> {
     /// A node reports an event of its own.
     Reported { node: NodeId, event: &'a NodeEvent },
 
-    /// Simulated clients have begun, and begin requests `until` then. Without a time, the last of them has ended.
+    /// Simulated clients have started, and issue requests up to `until`. `None` means that the last one has finished.
     Clients { until: Option<Time> },
-    /// No node takes a client's operation.
+    /// No node accepts a client's operation.
     Refused(&'a ClientOp),
     /// A client sends a request to its coordinator.
     Requested { id: OperationId, client: &'a PendingClient },
     /// A coordinator has the outcome of an operation. Its client may have given up already.
     Decided { node: NodeId, answer: &'a ClientAnswer },
-    /// A client gets its answer, or gives up.
+    /// A client gets its reply, or gives up.
     Answered { id: OperationId, client: &'a PendingClient, answer: &'a Result<OpReport, Error> },
 
     /// There is a new host, without a process. Its id may have belonged to a node that never joined.
     HostAdded(NodeId),
     /// A host that has left the cluster is about to be stopped, and to lose its files.
     HostRemoving(NodeId),
-    /// That host is gone. A host whose first start fails goes without this.
+    /// The host has been removed. Not emitted for a host whose first start fails.
     HostRemoved(NodeId),
-    /// A process has opened its log, and found versions up to `newest`. Its first outputs have not left yet.
+    /// A process has opened its WAL and found versions up to `newest`. Its first outputs have not left yet.
     ProcessStarted { node: NodeId, newest: Version },
     /// A process is about to end.
     ProcessEnding(NodeId),
-    /// The process has ended, with these counts of its hints.
+    /// The process has ended, with its final hint counts.
     ProcessEnded { node: NodeId, hints: &'a HintCounts },
-    /// A new node runs.
+    /// A new node has started.
     Created(&'a Member),
-    /// A node of a cluster that is being opened runs.
+    /// A node has started during cluster recovery.
     Recovered { node: NodeId, log: &'a WalRecovery },
-    /// A node that was down runs again. It `is_unaware` if its disk was damaged, and it has not noticed.
+    /// A node has restarted. It `is_unaware` if its disk is corrupt and it has not noticed.
     Restarted { node: NodeId, log: &'a WalRecovery, is_unaware: bool },
-    /// A node that was down does not start.
+    /// A node has failed to restart.
     RestartFailed { node: NodeId, error: &'a Error },
 
     /// A node is about to die.
     Crashing { node: NodeId, crash: Crash },
     /// The node has died. Its disk has lost nothing yet.
     Crashed { node: NodeId, crash: Crash },
-    /// The disk of a running node is about to be damaged.
+    /// A running node's disk is about to be corrupted.
     Damaging(NodeId),
-    /// The node has crashed, and its disk is damaged.
+    /// The node has crashed, and its disk is corrupt.
     Damaged { node: NodeId, damage: DiskCorruption },
     /// The network has been cut.
     Partitioned(&'a Partition),
-    /// Another fault has begun or ended, at one node or at all. Only an `amount` with a `unit` is shown.
+    /// Any other fault has begun or ended, on one node or cluster-wide. `amount` is shown only if it has a `unit`.
     FaultChanged { node: Option<NodeId>, name: &'static str, amount: u64, unit: Option<FaultUnit>, is_on: bool },
     /// The clock of a node steps back.
     ClockSetBack(NodeId),
-    /// A trap has got the message or the sync that it waited for.
+    /// A message or an fsync has triggered a trap.
     TrapSprung { node: NodeId, trap: &'a Trap },
     /// A trap has killed its node.
     TrapKilled,
 
-    /// The operator has given an empty cluster its first node, or started the only node on a log that has lost records.
+    /// The operator has added the first node to an empty cluster, or started the only node on a WAL that lost records.
     Founded,
     /// This node has appointed new voters, as the operator asked it to.
     VotersAppointed(NodeId),
@@ -120,9 +120,9 @@ pub enum Observation<'a> {
     ChangeLost { leader: NodeId, origin: &'a ChangeOrigin },
     /// A change has completed or aborted.
     ChangeEnded { leader: NodeId, origin: &'a ChangeOrigin, outcome: &'a ChangeOutcome, started: Time },
-    /// A forced removal is complete, and the data of these nodes is about to be given up.
+    /// A forced removal is complete, and these nodes' data is about to be written off.
     WritingOff(&'a [NodeId]),
-    /// A join or a removal is complete, and has its report. `stored` has the keys after it.
+    /// A join or a removal is complete, and its report is ready.
     Moved { tracker: &'a MoveTracker, report: &'a RingChangeReport },
 }
 
@@ -142,13 +142,13 @@ pub enum FaultUnit {
 /// The reason why a message is lost.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LossCause {
-    /// A fault has taken it, or its receiver is down.
+    /// A fault dropped it, or its receiver is down.
     Dropped,
     /// A partition has cut its link.
     Cut,
     /// It does not fit into a frame.
     TooLong,
-    /// Its receiver was paused, and has died or has no room for it.
+    /// Its receiver was paused, and has died or has a full inbox.
     Unread,
     /// The [queue](super::capacity) of its receiver has dropped it.
     Queue,
@@ -161,7 +161,7 @@ pub enum Crash {
     Kill,
     /// Its files lose bytes that were not synced.
     PowerLoss,
-    /// It is killed, and its files lose synced records: they are replaced by a backup, or have rotted.
+    /// It is killed and loses fsynced records, through a restored backup or bit rot.
     Rollback,
 }
 

@@ -1,4 +1,4 @@
-//! The events to come, ordered by time, and within one time by the order of scheduling.
+//! The event queue, ordered by time and then by scheduling order.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
@@ -119,7 +119,7 @@ impl<E> EventQueue<E> {
         Some((id.at, self.take(id)?))
     }
 
-    /// Returns all events to come, unordered.
+    /// Returns all pending events, unordered.
     pub fn iter(&self) -> impl Iterator<Item = &E> {
         self.events.iter().flatten().map(|(_, event)| event)
     }

@@ -1,5 +1,5 @@
-//! The commands that a hint names. Virtual time stands still at the prompt, and simulated disks cannot be repaired, so
-//! the advice for real nodes ("wait", "check the disk") would lead nowhere.
+//! The commands that error hints suggest. Virtual time stands still at the prompt and the disks are simulated, so the
+//! advice for real nodes ("wait", "check the disk") would not help.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Gives the messages of reads and writes the delays of a model, for the tests that compare the cluster with it.
+//! Applies a model's delays to read and write messages, for tests that compare the cluster with that model.
 
 use std::collections::BTreeMap;
 

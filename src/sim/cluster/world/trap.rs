@@ -1,4 +1,4 @@
-//! Traps: faults that wait for one chosen message or sync.
+//! Traps: faults triggered by one chosen message or fsync.
 
 use std::fmt;
 
@@ -26,7 +26,7 @@ pub struct Trap {
 pub enum TrapEvent {
     /// A message of this type.
     Message(MessageKind),
-    /// A commit that syncs the node's log. A node that such a trap kills dies just before the sync is done.
+    /// A commit that fsyncs the node's WAL. A kill takes effect just before the fsync completes.
     DiskSync,
 }
 

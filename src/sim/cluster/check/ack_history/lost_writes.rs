@@ -1,7 +1,7 @@
-//! Detects acknowledged writes that another write hides, against the intent of their clients.
+//! Detects acknowledged writes that were unintentionally overwritten.
 //!
-//! The newest version wins, so of two acknowledged writes of a key one is hidden. Mostly that is an intended overwrite.
-//! Two cases are not, and are counted and reported:
+//! The newest version wins, so one of any two acknowledged writes to a key is hidden. Usually the overwrite is
+//! intended. Two cases are not, and are counted and reported:
 //!
 //! - Lost to clock skew (KV-10): a write that ended before this one began has the newer version. That write was
 //!   acknowledged, or it was indeterminate and some replica has it.
@@ -25,7 +25,7 @@ use crate::api::{LostWrite, WriteSummary};
 use crate::cluster::push_bounded;
 use crate::cluster::world::World;
 
-/// A write with its times, as the report of a loss shows it.
+/// A write with its timing, for lost-write reports.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TimedWrite {
     pub version: Version,
@@ -34,11 +34,11 @@ pub struct TimedWrite {
     /// The value, unless it is long.
     pub value: Option<Value>,
     pub began: Time,
-    /// The time of the answer to its client.
+    /// The time at which the client got its reply.
     pub acknowledged: Time,
 }
 
-/// The state of a key when a write of it began.
+/// The state of a key at the start of a write.
 #[derive(Clone, Debug)]
 pub struct WriteStart {
     pub at: Time,
@@ -62,7 +62,7 @@ pub struct HiddenWrite {
 #[derive(Debug, Default)]
 pub struct HiddenWrites {
     pub count: u64,
-    /// The last of them, oldest first.
+    /// The most recent ones, oldest first.
     pub newest: VecDeque<HiddenWrite>,
 }
 

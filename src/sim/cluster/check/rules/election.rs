@@ -1,5 +1,5 @@
-//! ELECT-1 to ELECT-3, as far as one moment shows them: a term has one leader, whom a majority of the disks does not
-//! contradict; no node has forgotten a promise; and a majority that can elect a leader has done so.
+//! The election invariants that a snapshot can show (ELECT-1 to ELECT-3): a term has one leader, consistent with the
+//! votes on disk; no node has forgotten a promise; and a majority that can elect a leader has done so.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -72,7 +72,7 @@ pub(crate) fn check_memory(node: NodeId, memory: VoterPromises, disk: VoterPromi
     })
 }
 
-/// ELECT-3: checks that there is a leader. `voters` is empty unless they have had the time and the majority to elect one.
+/// Checks that a healthy majority has a leader (ELECT-3). `voters` is empty if no leader is required yet.
 pub fn check_elected(voters: &[NodeId], leaders: usize) -> Option<Violation> {
     let subject = "have been connected for longer than an election takes";
     (leaders == 0 && !voters.is_empty())

@@ -1,4 +1,4 @@
-//! MEM-1 to MEM-4: compares each node's view of the others with the truth.
+//! Checks that each node's membership view agrees with the true state (MEM-1 to MEM-4).
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -31,7 +31,7 @@ impl fmt::Display for MemberBelief {
 
 /// The truth about the members, as three predicates on a node.
 pub struct GroundTruth<R, W, G> {
-    /// The member was removed, by a topology that the owner of the view has adopted.
+    /// The observer has adopted a topology that removes the member.
     pub is_removed: R,
     /// The member has been up and reachable for longer than it takes to refute its death.
     pub is_well: W,
@@ -59,7 +59,7 @@ impl MembershipChecker {
         self.durable.get(&node).copied().unwrap_or_default()
     }
 
-    /// MEM-1 to MEM-4: checks the view of `observer`.
+    /// Checks the view of `observer` against the true state.
     pub fn on_view(
         &mut self,
         observer: NodeId,

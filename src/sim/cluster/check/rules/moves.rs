@@ -1,4 +1,4 @@
-//! MOVE-4 and MOVE-5: each committed topology follows from the one before.
+//! Checks that each committed topology is a legal successor of the previous one (MOVE-4, MOVE-5).
 
 use kvsim_core::protocol::election::APPOINTMENT_GAP;
 use kvsim_core::ring::topology::{Stage, TopologyRecord};

@@ -1,6 +1,6 @@
-//! KV-3 and KV-11: a read finds what was acknowledged before it began, and every answer comes in time.
+//! Checks that a read sees the writes acknowledged before it began (KV-3), and that every reply is on time (KV-11).
 //!
-//! Levels below a majority promise less, and are checked only for what they promise.
+//! Levels below a majority are checked only against their weaker guarantees.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,11 +20,11 @@ pub(crate) struct ValueChecker {
     pub failed: BTreeSet<Version>,
     /// The versions of the puts that the network has duplicated.
     pub duplicated: BTreeSet<Version>,
-    /// The number of reads checked (KV-3).
+    /// The number of reads checked for staleness (KV-3).
     pub reads: u64,
-    /// The number of stale reads below a majority. They are no violation.
+    /// The number of stale reads below a majority, where they are allowed.
     pub stale: u64,
-    /// The number of answers checked (KV-11).
+    /// The number of replies checked against their timeout (KV-11).
     pub answers: u64,
 }
 
@@ -111,9 +111,9 @@ impl ValueChecker {
     }
 }
 
-/// The entry that a violation of KV-4 has found.
+/// The "found" text when a node holds an entry that no client wrote (KV-4).
 pub const UNWRITTEN_ENTRY: &str = "a value or expiry that nobody wrote";
-/// The entry that KV-4 expects.
+/// The corresponding "expected" text.
 pub const WRITTEN_ENTRY: &str = "one that a client wrote";
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! ELECT, MEM and MOVE on the present state: compares the promises on disks with those in memory, views with the truth,
-//! and topologies with each other.
+//! Checks the control plane: promises on disk match those in memory (ELECT), membership views match the true state
+//! (MEM), and topologies are consistent with each other (MOVE).
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! KV-1, KV-4, KV-6, KV-7, REP-2 and MOVE: compares the versions on all nodes with the ring and with the acknowledged
-//! writes.
+//! Checks the stored versions against the ring (MOVE), the history of writes (KV-1, KV-4, KV-6, KV-7) and, after a
+//! repair, each other (REP-2).
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! RING-1 to RING-7 on the topology in force.
+//! Checks that the current ring is deterministic and balanced, and assigns the right owners (RING-1 to RING-7).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Records the cache of a node: its counters, the keys that were used last, and the one that is evicted next.
+//! Records a node's cache: its counters, the most recently used keys, and the next key to be evicted.
 
 use kvsim_core::storage::cache::CacheStats;
 

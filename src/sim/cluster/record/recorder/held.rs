@@ -51,7 +51,7 @@ impl HeldVersions {
         self.by_key.entry(key.clone()).or_default().push(held);
     }
 
-    /// Returns the version and the sequence number of a node's event among those of typed keys.
+    /// Returns the version and sequence number of a node's event for a user-typed key.
     pub fn typed(&self, node: NodeId, key: &Key) -> Option<(Option<Version>, u64)> {
         self.by_key.get(key)?.iter().find_map(|held| match held.place {
             Place::Typed(sequence) if held.node == node => Some((held.version, sequence)),
@@ -65,7 +65,7 @@ impl HeldVersions {
         }
     }
 
-    /// Removes and returns the events of `key` that no longer hold. A node that is down is asked after its restart.
+    /// Removes and returns the outdated events of `key`. A node that is down is checked after it restarts.
     pub fn take_replaced(&mut self, world: &World, key: &Key) -> Vec<HeldVersion> {
         let is_replaced = |held: &mut HeldVersion| {
             // Another node may take the name of one that is removed.
@@ -78,7 +78,7 @@ impl HeldVersions {
         self.by_key.get_mut(key).map(|all| all.extract_if(.., is_replaced).collect()).unwrap_or_default()
     }
 
-    /// Forgets the events that are not needed, whenever the number of keys has doubled.
+    /// Drops unneeded events whenever the number of keys has doubled.
     pub fn prune(&mut self, is_needed: impl Fn(&Key, Place) -> bool) {
         if self.by_key.len() > 2 * self.pruned_len {
             self.by_key.retain(|key, all| {

@@ -1,6 +1,6 @@
-//! Follows the keys that a person has typed: the version that each node holds.
+//! Tracks which version each node holds of the keys that the user has typed.
 //!
-//! These events are not sampled, so that the page knows each value of such a key. The oldest go first.
+//! These events are not sampled, so the page sees every value of such a key. The oldest are dropped first.
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 
@@ -28,7 +28,7 @@ pub(super) struct TypedKeys {
 }
 
 impl TypedKeys {
-    /// Returns the sequence number from which on no event is dropped.
+    /// Returns the sequence number from which the events are complete.
     pub fn complete_from(&self) -> u64 {
         self.start_of_last(MAX_EVENTS)
     }
@@ -72,7 +72,7 @@ impl Recorder {
         }
     }
 
-    /// Follows the keys of a typed commit. If they are too many, the written ones come first.
+    /// Follows the keys of a typed commit. If there are too many, written keys take priority.
     pub fn follow_commit(&mut self, world: &World, op: u64, transaction: &Transaction) {
         let mut all = Vec::from_iter(transaction.keys());
         all.sort_by_key(|key| (!transaction.writes.contains_key(key), key.bytes()));

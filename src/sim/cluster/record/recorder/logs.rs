@@ -1,7 +1,6 @@
-//! Records the end of each node's write-ahead log, and its [cache](super::caches) within the same limit of bytes.
+//! Records the tail of each node's WAL, and its [cache](super::caches), within a shared byte budget.
 //!
-//! It reads the files below the node's own disk. So it meets no injected fault, makes no log write early, and sees the
-//! log of a node that is down.
+//! Reads bypass the node's disk wrapper, so they hit no injected faults, force no flush, and work while it is down.
 
 use kvsim_core::protocol::election::HardState;
 use kvsim_core::storage::record::{LostData, Record, RecordBody};
@@ -41,7 +40,7 @@ struct LogTail {
 }
 
 impl LogRecorder {
-    /// Notes that a log or a cache may have changed.
+    /// Notes that a WAL or a cache may have changed.
     pub fn on_change(&mut self, world: &World, tape: &mut Tape) {
         self.limit.has_changed = true;
         if self.commits_left > 0 {
@@ -50,7 +49,7 @@ impl LogRecorder {
         }
     }
 
-    /// Records the logs and caches that have changed, as often as the limit allows.
+    /// Records changed WALs and caches, subject to the rate limit.
     pub fn record(&mut self, world: &World, tape: &mut Tape, is_forced: bool) {
         self.limit.has_changed |= is_forced;
         let is_forced = is_forced && self.limit.forced < MAX_FORCED_BYTES;

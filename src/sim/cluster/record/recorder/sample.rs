@@ -1,7 +1,7 @@
 //! Keeps the sample of keys that the page draws as dots.
 //!
-//! It follows the answers to clients, because listing all keys after each command would make scripts slow. A put that
-//! timed out counts as stored. The sample is taken anew after a ring change and after `clear`, and corrected after a
+//! The sample is updated from client replies, because listing all keys after each command would slow scripts down. A
+//! put that timed out counts as stored. The sample is rebuilt after a ring change or `clear`, and corrected after a
 //! power loss.
 
 use std::collections::BTreeMap;
@@ -41,7 +41,7 @@ impl KeySampler {
         &self.sample
     }
 
-    /// Takes the sample of all `keys`.
+    /// Rebuilds the sample from `keys`.
     pub fn reset(&mut self, keys: &[Key]) {
         let sample = KeySample::of(keys);
         if sample != self.sample {
@@ -50,7 +50,7 @@ impl KeySampler {
         }
     }
 
-    /// Takes the sample of the stored keys. Of many keys it lists only those that can be in it.
+    /// Rebuilds the sample from the stored keys. If there are many, only the candidates are listed.
     pub fn reset_from(&mut self, world: &World) {
         const ZEROS: u32 = 4;
         let few = world.stored_keys_where(|key| key.token().0.trailing_zeros() >= ZEROS).keys;
@@ -119,7 +119,7 @@ impl KeySampler {
         }
     }
 
-    /// Adds the keys that are back because a power loss of `node` took their deletion.
+    /// Adds the keys that reappeared because `node` lost their tombstones in a power loss.
     pub fn on_restart(&mut self, world: &World, node: NodeId) {
         let crashed = world.nodes.get(&node).and_then(|host| host.crashed_log.as_ref());
         if !crashed.is_some_and(|crashed| crashed.is_power_loss) {
@@ -132,7 +132,7 @@ impl KeySampler {
         }
     }
 
-    /// Records the changes, as often as the limit allows.
+    /// Records the changes, subject to the rate limit.
     pub fn record(&mut self, world: &World, tape: &mut Tape, is_forced: bool) {
         if mem::take(&mut self.has_lost_power) {
             self.drop_lost_keys(world);

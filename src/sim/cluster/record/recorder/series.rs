@@ -1,4 +1,4 @@
-//! Sums over spans of time that can be made longer.
+//! A time series of sums whose spans can be widened.
 
 use std::ops::AddAssign;
 
@@ -7,14 +7,14 @@ use kvsim_core::types::Time;
 /// Sums over equal spans of time.
 #[derive(Debug, Default)]
 pub(super) struct TimeSeries<T> {
-    /// The spans that have anything: the number of each, and its sum.
+    /// The index and sum of each non-empty span.
     pub spans: Vec<(u64, T)>,
     /// A span lasts 2 to this power milliseconds.
     bits: u32,
 }
 
 impl<T: Copy + AddAssign> TimeSeries<T> {
-    /// Adds `count` to the span of the time `at`.
+    /// Adds `count` to the span that contains `at`.
     pub fn add(&mut self, at: Time, count: T) {
         let span = (at.0 / 1_000) >> self.bits;
         match self.spans.last_mut() {

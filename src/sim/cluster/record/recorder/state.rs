@@ -37,7 +37,7 @@ pub(super) struct RateLimit {
     next: Time,
     /// The time at which the bucket is full again.
     full_at: Time,
-    /// The bytes recorded at the ends of commands, which do not wait for the bucket.
+    /// The bytes recorded at the end of commands, which bypass the token bucket.
     pub forced: u64,
 }
 
@@ -100,7 +100,7 @@ impl StateRecorder {
         self.views_limit.has_changed = true;
     }
 
-    /// Records the figures that have changed, as often as their limit allows.
+    /// Records changed metrics, subject to the rate limit.
     pub fn record_figures(&mut self, world: &World, tape: &mut Tape, is_forced: bool) {
         let label = |id| world.shared_label(id);
         self.figures_limit.run(world.now, is_forced, || {
@@ -112,7 +112,7 @@ impl StateRecorder {
         });
     }
 
-    /// Records that the figures of a node no longer hold, unless the recording says so.
+    /// Marks a node's metrics as outdated, unless they already are.
     #[inline]
     pub fn mark_uncounted(&mut self, world: &World, tape: &mut Tape, node: NodeId) {
         // Without its last figures the next ones are recorded, even if they are the same.
@@ -147,7 +147,7 @@ impl StateRecorder {
         world.config.capacity.is_some() || self.queues.last.is_some()
     }
 
-    /// Records the figures and views that have changed, as often as their limits allow.
+    /// Records changed metrics and views, subject to their rate limits.
     pub fn record_details(&mut self, world: &World, tape: &mut Tape, is_forced: bool) {
         self.record_figures(world, tape, is_forced);
         if self.has_queues(world) {
@@ -172,7 +172,7 @@ impl StateRecorder {
 }
 
 impl Recorder {
-    /// Notices that a node has learned of another leader or term. The node does not report that.
+    /// Detects that a node has learned of a new leader or term, which nodes do not report.
     pub fn after_agent(&mut self, world: &World) {
         let Some(id) = self.active_agent.take() else { return };
         let (Some(agent), Some(host)) = (world.agent(id), world.nodes.get(&id)) else { return };

@@ -1,12 +1,12 @@
-//! Stores the events of a recording within limits.
+//! Bounded storage for the events of a recording.
 //!
-//! Changes of state are all kept. Operations and messages are far more, so each [`Sample`] keeps a random share of
-//! them, and lowers that share whenever it is full (adaptive sampling: Wegman; Flajolet 1990). The events of one
-//! operation stay or go together. The last operations wait unseen for a while, since a write turns out to be lost only
-//! later. Counts cover the outcomes of all operations, in spans that grow with the session.
+//! Every state change is kept. Operations and messages are far more numerous, so each [`Sample`] keeps a random
+//! fraction and lowers it whenever the sample is full (adaptive sampling: Wegman; Flajolet 1990). An operation's events
+//! are kept or dropped together. Recent operations are buffered, because a write may turn out to be lost later.
+//! Counters cover all outcomes, in spans that grow with the session.
 //!
-//! All of it shares one budget of bytes. When that is used up, the plain samples shrink first, then the largest sample
-//! of marked operations. Each keeps a minimum.
+//! Everything shares one byte budget. When it runs out, the plain samples shrink first, then the largest sample of
+//! marked operations. Each keeps a minimum.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::hash::{Hash, Hasher};
@@ -113,7 +113,7 @@ impl EventGroup {
 }
 
 impl Tape {
-    /// Gives an event its place in the order of all events.
+    /// Assigns an event its position in the global order.
     pub fn timed(&mut self, at: Time, event: RecordedEvent) -> TimedEvent {
         self.sequence += 1;
         TimedEvent { virtual_us: at, sequence: self.sequence - 1, event }
@@ -145,12 +145,12 @@ impl Tape {
         }
     }
 
-    /// Returns true if a group takes another message. An operation with a long timeout retries without end.
+    /// Returns true if a group can hold another message. A long timeout allows any number of retries.
     pub fn has_room(&self, id: GroupId) -> bool {
         self.groups.get(&id).is_some_and(|group| group.events.len() < MAX_GROUP_EVENTS)
     }
 
-    /// Returns true if a group has the sending of a message.
+    /// Returns true if a group contains a message's send event.
     pub fn has_message(&self, group: GroupId, message: u32) -> bool {
         let is_sending = |timed: &TimedEvent| matches!(timed.event, RecordedEvent::Send { id, .. } if id == message);
         self.groups.get(&group).is_some_and(|group| group.events.iter().rev().any(is_sending))
@@ -165,7 +165,7 @@ impl Tape {
         (rank >= state.min_rank).then_some(rank)
     }
 
-    /// Offers a group to a sample. It is created if it is taken and new.
+    /// Offers a group to a sample. If the sample accepts, the group is created as needed.
     pub fn offer(&mut self, id: GroupId, sample: Sample) {
         if let Some(rank) = self.draw(sample) {
             self.place(id, sample, rank);

@@ -3,7 +3,7 @@
 use kvsim_core::types::named_enum;
 
 named_enum! {
-    /// The kind of an event, those of the control plane first. The event hash covers its position in this list.
+    /// The kind of an event, control plane first. Its position in this list feeds the event hash.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub enum EventKind {
         Meet = "meet",
