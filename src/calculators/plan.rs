@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use kvsim_core::ring::{Member, Ring};
-use kvsim_core::types::{MAX_COPIES, MAX_VNODES, NodeId, Token, TokenRange, check_label};
+use kvsim_core::types::{MAX_COPIES, MAX_VNODES, NodeId, Token, TokenRange, check_label, check_new_label};
 use kvsim_sim::api::Error;
 use kvsim_sim::api::movement::transfers;
 use kvsim_sim::cluster::Cluster;
@@ -170,8 +170,9 @@ impl PlannedChange {
         let weight =
             query.value("--weight", grammar::ArgKind::Weight.name(), |text| text.parse().ok().filter(is_weight))?;
 
+        let check_name = if joins { check_new_label } else { check_label };
         for id in ids {
-            check_label(&escape::abbreviated(id.as_bytes())).map_err(Error::from)?;
+            check_name(&escape::abbreviated(id.as_bytes())).map_err(Error::from)?;
             if joins && layout.has(id) {
                 return context.refuse(format!("node '{id}' already exists"), "choose another name");
             } else if !joins && !layout.labels.contains(&id.as_str().into()) {

@@ -38,7 +38,7 @@ pub use key::{ByToken, Key, scatter};
 pub(crate) use limits::MAX_TRANSACTION_READ_BYTES;
 pub use limits::{
     DEFAULT_COPIES, DEFAULT_MAX_VALUE, DEFAULT_VNODES, LimitError, Limits, MAX_COPIES, MAX_NODES, MAX_VALUE_CAP,
-    MAX_VNODES, check_label,
+    MAX_VNODES, check_label, check_new_label,
 };
 pub use named_enum::{named_enum, serde_by_name};
 pub(crate) use transaction::IntentChange;

@@ -20,6 +20,7 @@ mod kill;
 mod lessons;
 mod old_directories;
 mod pipes;
+mod platforms;
 mod prompt;
 mod readme;
 mod render;

@@ -27,7 +27,8 @@ impl KeyValueStore {
     /// directory with the same name is moved aside, with a [note](KeyValueStore::recovery_notes).
     ///
     /// # Errors
-    /// E132: the name is invalid (use 1 to 63 of `A-Z a-z 0-9 . _ -`). E134: another server's name differs only in
+    /// E132: the name is invalid (use 1 to 63 of `A-Z a-z 0-9 . _ -`), or Windows forbids it for a directory.
+    /// E134: another server's name differs only in
     /// case. E401: there are already 1,024 servers. E120 to E122: the WAL cannot be created. These leave the servers
     /// unchanged. E120 or E121 can also mean that another server's WAL has failed and the change is stuck; reopen the
     /// store to end it.

@@ -15,7 +15,7 @@ use crate::protocol::ring_change::Change;
 use crate::ring::Member;
 use crate::ring::topology::{Topology, founding_voters};
 use crate::types::sync::Arc;
-use crate::types::{LimitError, MAX_NODES, MAX_VNODES, NodeId, TokenRange, check_label};
+use crate::types::{LimitError, MAX_NODES, MAX_VNODES, NodeId, TokenRange, check_new_label};
 
 /// An operator's command, as passed from the prompt or HTTP to the leader.
 // Forwarded to the leader as JSON, except for the commands that need a new process.
@@ -138,9 +138,8 @@ impl MemberHealth {
     pub(crate) const UP: MemberHealth = MemberHealth { is_up: true, is_suspect: false, has_lost_vote: false };
 }
 
-/// Like [`admission`], but validates the name and the weight first.
+/// Like [`admission`], but validates the weight first.
 pub fn joiner(topology: &Topology, label: &str, weight: f64) -> Result<Member, Rejection> {
-    check_label(label).map_err(Rejection::InvalidName)?;
     admission(topology, label, vnodes_of_weight(topology, weight)?)
 }
 
@@ -155,13 +154,14 @@ pub fn vnodes_of_weight(topology: &Topology, weight: f64) -> Result<u16, Rejecti
 /// Returns the member that a node called `label` becomes if it joins `topology` with `vnodes` tokens.
 ///
 /// # Errors
-/// [`Rejection::NameTaken`] or [`Rejection::RingFull`].
+/// [`Rejection::NameTaken`], [`Rejection::InvalidName`] or [`Rejection::RingFull`].
 pub(crate) fn admission(topology: &Topology, label: &str, vnodes: u16) -> Result<Member, Rejection> {
     let record = topology.record();
     // Labels are directory names, and some file systems ignore case.
     if let Some(namesake) = record.members.iter().find(|member| member.label.eq_ignore_ascii_case(label)) {
         return Err(Rejection::NameTaken(namesake.id));
     }
+    check_new_label(label).map_err(Rejection::InvalidName)?;
     if record.members.len() >= MAX_NODES {
         return Err(Rejection::RingFull);
     }

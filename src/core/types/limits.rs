@@ -36,6 +36,8 @@ pub enum LimitError {
     Transaction { size: usize, max: usize, unit: &'static str },
     /// The name of a node is invalid.
     Label { label: String },
+    /// Windows would change or refuse the name of a new node's directory.
+    UnportableLabel { label: String },
 }
 
 error_with_diagnostic!(LimitError);
@@ -46,7 +48,7 @@ impl LimitError {
         match self {
             LimitError::Key { .. } => ErrorCode::InvalidKey,
             LimitError::Value { .. } | LimitError::Transaction { .. } => ErrorCode::TooLarge,
-            LimitError::Label { .. } => ErrorCode::InvalidName,
+            LimitError::Label { .. } | LimitError::UnportableLabel { .. } => ErrorCode::InvalidName,
         }
     }
 
@@ -68,6 +70,8 @@ impl LimitError {
                 "use 1 to 63 characters from A-Z a-z 0-9 . _ -, starting with a letter or digit (LOCK, FORMAT \
                      and PEERS are reserved)",
             ),
+            Self::UnportableLabel { label } => error(format!("'{label}' is not a valid directory name on Windows"))
+                .hint("choose a name that does not end in a dot, and is not a device such as AUX, NUL or COM1"),
         }
     }
 }
@@ -83,6 +87,26 @@ pub fn check_label(label: &str) -> Result<(), LimitError> {
         && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
         && !RESERVED.iter().any(|name| label.eq_ignore_ascii_case(name));
     if is_valid { Ok(()) } else { Err(LimitError::Label { label: label.to_owned() }) }
+}
+
+/// Checks the name of a new node. The rule is the same on all systems, so that scripts and data directories are portable.
+///
+/// Existing nodes need only pass [`check_label`]: their directories must keep opening.
+///
+/// # Errors
+/// E132 as for [`check_label`], and if the name ends in a dot, which Windows drops, or is that of a Windows device.
+pub fn check_new_label(label: &str) -> Result<(), LimitError> {
+    check_label(label)?;
+    // An extension makes no difference: `aux.1` is the device too.
+    let stem = label.split('.').next().unwrap_or(label).to_ascii_uppercase();
+    let is_device = match stem.as_bytes() {
+        [port @ .., b'1'..=b'9'] => matches!(port, b"COM" | b"LPT"),
+        name => matches!(name, b"AUX" | b"CON" | b"NUL" | b"PRN"),
+    };
+    if is_device || label.ends_with('.') {
+        return Err(LimitError::UnportableLabel { label: label.to_owned() });
+    }
+    Ok(())
 }
 
 /// The sizes of a node's pages, windows and steps.

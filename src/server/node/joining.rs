@@ -7,7 +7,7 @@ use kvsim_core::protocol::wire::PeerAddr;
 use kvsim_core::storage::StorageError;
 use kvsim_core::storage::directory::FORMAT;
 use kvsim_core::types::clock::time::MonotonicClock;
-use kvsim_core::types::{Duration, NodeId, Time, check_label};
+use kvsim_core::types::{Duration, NodeId, Time, check_new_label};
 use kvsim_sim::api::{Error, ErrorCode};
 
 use super::address_book::AddressBook;
@@ -35,10 +35,12 @@ pub fn find_identity(
         };
         exists = reclaim_identity(settings, contact, address)?;
     }
+    if !exists {
+        check_new_label(&settings.label()).map_err(Error::from)?;
+    }
 
     let (dir, joined) = if !exists && let Some(contact) = settings.flags.join.clone() {
         // A new directory takes its settings from the cluster, so the join comes first.
-        check_label(&settings.label()).map_err(Error::from)?;
         let joined = join(settings, &[contact], None, address)?;
         (NodeDir::open(settings, Some(&joined))?, joined)
     } else {

@@ -1,0 +1,52 @@
+//! The ways in which Windows and macOS differ from Linux: names, paths, text files and the user's directories.
+
+use std::fs;
+
+use kvsim::KeyValueStore;
+use tempfile::tempdir;
+
+use super::directory::on_directory;
+use super::{kvsim, run, text};
+
+#[test]
+fn new_node_needs_a_name_that_windows_accepts() {
+    for name in ["node4.", "aux", "NUL", "Con", "prn.a.b", "com1", "LPT9.x"] {
+        let output = run(&format!("addnode {name}"), &[]);
+        assert!(text(&output.stderr).contains("KV-E132"), "{name}");
+        assert_eq!(KeyValueStore::new().add_server(name).unwrap_err().code(), "KV-E132");
+    }
+    for name in ["node.4", "aux1", "a.aux", "com", "com10"] {
+        assert!(KeyValueStore::new().add_server(name).unwrap());
+    }
+    let output = run("plan addnode aux --vnodes 8", &[]);
+    assert!(text(&output.stderr).contains("KV-E132"), "{output:?}");
+}
+
+#[cfg(unix)]
+#[test]
+fn real_node_with_a_reserved_name_creates_nothing() {
+    let folder = tempdir().unwrap();
+    let port = crate::processes::world::free_port().to_string();
+    let output = kvsim(folder.path()).args(["node", &port, "--id", "aux"]).timeout(PATIENCE).output().unwrap();
+    assert!(text(&output.stderr).contains("KV-E132"), "{output:?}");
+    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
+}
+
+/// The files are from a kvsim that still accepted the name: `--nodes 0 --vnodes 4 -c "addnode aux; put apple red"`.
+#[cfg(unix)]
+#[test]
+fn existing_node_keeps_its_reserved_name() {
+    let folder = tempdir().unwrap();
+    let data = folder.path().join("d");
+    fs::create_dir_all(data.join("aux")).unwrap();
+    fs::write(data.join("FORMAT"), include_bytes!("platforms/node_aux.format")).unwrap();
+    fs::write(data.join("aux/00000000000000000001.wal"), include_bytes!("platforms/node_aux.wal")).unwrap();
+
+    let commands = "kill aux; restart aux; addnode b; plan removenode aux; removenode aux; get apple -q";
+    let (code, out, said) = on_directory(folder.path(), commands, &[]);
+    assert!(code == Some(0) && out.ends_with("\nred\n"), "{out}{said}");
+}
+
+/// The time after which a program that should have ended is killed.
+#[cfg(unix)]
+const PATIENCE: std::time::Duration = std::time::Duration::from_secs(60);
