@@ -42,6 +42,8 @@ pub enum UsageError {
     TextAfterQuote { quote: char },
     /// A backslash in double quotes begins no known escape.
     UnknownEscape { typed: String },
+    /// A file name has a character that an escape such as `\n` stands for.
+    EscapeInPath { typed: String },
     /// A partition with one side names every node.
     NoOtherSide,
     /// The line is longer than `max` bytes.
@@ -103,6 +105,7 @@ impl UsageError {
             Self::UnknownEscape { .. } | Self::NoTransaction { .. } | Self::CommitInFlight { .. } => None,
             Self::UnclosedQuote { .. }
             | Self::TextAfterQuote { .. }
+            | Self::EscapeInPath { .. }
             | Self::LineTooLong { .. }
             | Self::TooManyWords { .. } => None,
         }
@@ -159,6 +162,8 @@ impl UsageError {
                 error(format!("unknown escape {typed} in double quotes: the line was not run"))
                     .hint("write a backslash as \\\\, or use single quotes")
             }
+            Self::EscapeInPath { typed } => error(format!("the file name {typed} contains a control character"))
+                .hint("put the path in single quotes: in double quotes, a backslash begins an escape"),
             // A hint to begin again could make the user apply it twice.
             Self::NoTransaction { indeterminate: Some(name), .. } => {
                 error(format!("{name} has ended, and may or may not have committed"))

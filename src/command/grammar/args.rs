@@ -108,6 +108,10 @@ impl Args {
             let (command, usage) = (self.spec.name, self.spec.usage());
             return Err(UsageError::BadArgument { command, usage, typed: "-".to_owned(), expected });
         }
+        // Windows copies a path with double quotes, in which "data\new.tsv" has a line feed.
+        if !named.is_empty() && text.contains(['\n', '\r', '\t', '\x08', '\x07']) {
+            return Err(UsageError::EscapeInPath { typed: escape::abbreviated(&word) });
+        }
         self.files.extend(named);
         Ok(text.into_bytes())
     }

@@ -335,8 +335,8 @@ fn replay_rereads_loads_and_skips_dumps() {
     let (loaded, dumped) = (folder.path().join("in.tsv"), folder.path().join("out.tsv"));
     fs::write(&loaded, "a\t1\nb\t2\n").unwrap();
     let mut world = World::new();
-    world.run(&format!("load \"{}\"", loaded.display())).unwrap();
-    world.run(&format!("dump \"{}\"", dumped.display())).unwrap();
+    world.run(&format!("load '{}'", loaded.display())).unwrap();
+    world.run(&format!("dump '{}'", dumped.display())).unwrap();
     world.run("put c 3").unwrap();
     fs::remove_file(&dumped).unwrap();
     assert_eq!(world.back(1), ["put c 3"]);

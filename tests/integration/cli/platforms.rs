@@ -47,6 +47,19 @@ fn existing_node_keeps_its_reserved_name() {
     assert!(code == Some(0) && out.ends_with("\nred\n"), "{out}{said}");
 }
 
+#[test]
+fn backslash_path_needs_single_quotes() {
+    let folder = tempdir().unwrap();
+    fs::create_dir(folder.path().join("data")).unwrap();
+    fs::write(folder.path().join(r"data\new.tsv"), "apple\tred\n").unwrap();
+    for command in [r#"load "data\new.tsv""#, r#"dump "data\all.tsv""#, r#"latency "file:data\times""#] {
+        let (code, _, said) = on_directory(folder.path(), command, &[]);
+        assert!(code != Some(0) && said.contains("single quotes"), "{said}");
+    }
+    let (_, out, said) = on_directory(folder.path(), r"load 'data\new.tsv'; get apple -q", &[]);
+    assert!(out.ends_with("\nred\n"), "{out}{said}");
+}
+
 /// The time after which a program that should have ended is killed.
 #[cfg(unix)]
 const PATIENCE: std::time::Duration = std::time::Duration::from_secs(60);
