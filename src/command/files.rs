@@ -9,7 +9,7 @@
 //! The check runs before the file is opened. A script cannot exploit that gap, because no command creates a link.
 
 use std::fs::File;
-use std::io::{self, Read};
+use std::io::{self, ErrorKind, Read};
 use std::path::{Component, Path, PathBuf};
 
 use kvsim_core::storage::directory::{FORMAT, LOCK};
@@ -93,6 +93,31 @@ impl FileAccess {
     }
 }
 
+/// Opens a file for reading.
+pub(crate) fn open(path: &Path) -> io::Result<File> {
+    // Unix would open a directory and fail at the first read. Windows would say that access is denied.
+    if path.is_dir() {
+        return Err(io::Error::new(ErrorKind::IsADirectory, "is a directory"));
+    }
+    File::open(path)
+}
+
+/// Removes the byte order mark from the `start` of a text. Fails if it is that of UTF-16, which Windows PowerShell writes.
+pub(crate) fn strip_byte_order_mark(start: &mut Vec<u8>) -> io::Result<()> {
+    if UTF_16_MARKS.iter().any(|mark| start.starts_with(mark)) {
+        return Err(io::Error::new(ErrorKind::InvalidData, "is UTF-16"));
+    }
+    if start.starts_with(BYTE_ORDER_MARK) {
+        start.drain(..BYTE_ORDER_MARK.len());
+    }
+    Ok(())
+}
+
+/// Returns the hint for a file that cannot be read.
+pub(crate) fn read_hint(error: &io::Error) -> &'static str {
+    if error.kind() == ErrorKind::InvalidData { "save it as UTF-8" } else { "check the name and the permissions" }
+}
+
 /// Reads a whole file as text. Fails if it is larger than 16 MiB.
 pub(crate) fn read_text(path: &Path) -> io::Result<String> {
     read_text_within(path, MAX_TEXT_MIB)
@@ -103,11 +128,12 @@ pub(crate) fn read_text_within(path: &Path, max_mib: u64) -> io::Result<String> 
     let max_bytes = max_mib << 20;
     let mut bytes = Vec::new();
     // One byte more than the limit tells a file that is too large from one that just fits.
-    File::open(path)?.take(max_bytes + 1).read_to_end(&mut bytes)?;
+    open(path)?.take(max_bytes + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > max_bytes {
         return Err(io::Error::other(format!("is larger than {max_mib} MiB")));
     }
-    String::from_utf8(bytes).map_err(|_| io::Error::other("is not UTF-8"))
+    strip_byte_order_mark(&mut bytes)?;
+    String::from_utf8(bytes).map_err(|_| io::Error::new(ErrorKind::InvalidData, "is not UTF-8"))
 }
 
 /// Creates a hidden temporary file next to `path`, which is deleted on drop. The caller fsyncs and renames it, so a
@@ -187,6 +213,8 @@ fn has_hidden_flag(_: &Path) -> bool {
     false
 }
 
+pub(super) const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+pub(super) const UTF_16_MARKS: [&[u8]; 2] = [b"\xff\xfe", b"\xfe\xff"];
 const ONLY_NEW_FILES: &str = "the file exists, and a script may only create new files";
 /// Trust alone would not help: `dump` never overwrites.
 const EXISTING_FILE_HINT: &str = "remove the file, or choose another name";

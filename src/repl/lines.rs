@@ -1,6 +1,5 @@
 //! Reads the lines of a script from a file, a pipe or `-c`. Each is available as soon as it arrives.
 
-use std::fs::File;
 use std::io::{self, BufRead, BufReader, Cursor, IsTerminal, Read};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{SyncSender, sync_channel};
@@ -8,7 +7,7 @@ use std::{iter, thread};
 
 use crate::command::error::lines_are;
 use crate::command::split::MAX_LINE;
-use crate::command::{CommandError, FileAccess, escape};
+use crate::command::{CommandError, FileAccess, escape, files};
 
 /// The source of a session's lines.
 #[derive(Clone, Debug, Default)]
@@ -38,12 +37,7 @@ pub struct ScriptLine {
     pub has_next: bool,
 }
 
-impl ScriptLine {
-    /// Returns the text of the line with this number. Some editors begin a file with a byte order mark.
-    pub fn text(&self, number: u64) -> &[u8] {
-        self.bytes.strip_prefix(b"\xef\xbb\xbf").filter(|_| number == 1).unwrap_or(&self.bytes)
-    }
-}
+type ScriptLines = Box<dyn Iterator<Item = io::Result<ScriptLine>>>;
 
 /// A source of lines that are not typed at the prompt.
 pub struct Script {
@@ -52,7 +46,7 @@ pub struct Script {
     /// The files that its commands may use.
     pub access: FileAccess,
     /// Reading from it waits until something has arrived.
-    pub input: Box<dyn Iterator<Item = io::Result<ScriptLine>>>,
+    pub input: ScriptLines,
     /// A channel that ends the wait for the next line of standard input.
     pub waker: Option<SyncSender<NextLines>>,
 }
@@ -79,12 +73,12 @@ impl Script {
         // A pipe may bring a stranger's script. A terminal has the user's own lines, also without a prompt.
         let is_typed = matches!(source, LineSource::Text(_)) || io::stdin().is_terminal();
         let access = FileAccess::of_script(None, is_trusted || is_typed);
-        Ok(Script { name: name.to_owned(), access, input, waker })
+        Ok(Script { name: name.to_owned(), access, input: without_byte_order_mark(input), waker })
     }
 
     pub fn open(path: &Path, is_trusted: bool) -> Result<Script, CommandError> {
         let name = file_name(path);
-        let file = File::open(path).map_err(|error| unreadable(&name, &error, 0))?;
+        let file = files::open(path).map_err(|error| unreadable(&name, &error, 0))?;
         let access = FileAccess::of_script(Some(path), is_trusted);
         let input: Box<dyn Iterator<Item = _>> = if file.metadata().is_ok_and(|metadata| metadata.is_file()) {
             Box::new(lines(BufReader::new(file)).map(|line| script_line(line, true)))
@@ -92,7 +86,7 @@ impl Script {
             // The name stands for a pipe or a device, so each read may wait.
             Box::new(batches(BufReader::with_capacity(BATCH_BYTES, file)).flat_map(script_lines))
         };
-        Ok(Script { name, access, input, waker: None })
+        Ok(Script { name, access, input: without_byte_order_mark(input), waker: None })
     }
 }
 
@@ -104,7 +98,7 @@ pub fn file_name(path: &Path) -> String {
 /// Returns E402 for a script that cannot be read after `done` lines.
 pub fn unreadable(name: &str, error: &io::Error, done: u64) -> CommandError {
     let changed = if done == 0 { "nothing was run" } else { &format!("{} run", lines_are(done)) };
-    CommandError::file(name, &error.to_string(), changed, "check the name and the permissions")
+    CommandError::file(name, &error.to_string(), changed, files::read_hint(error))
 }
 
 /// Returns the lines of `reader`. A line that is too long is cut one byte after the limit, so the parser refuses it.
@@ -136,6 +130,17 @@ fn batches(mut reader: BufReader<impl Read>) -> impl Iterator<Item = NextLines> 
         reader.consume(whole);
         Some(batch)
     })
+}
+
+/// Removes the byte order mark with which some editors begin a file. The first line fails if the file is UTF-16.
+fn without_byte_order_mark(lines: ScriptLines) -> ScriptLines {
+    Box::new(lines.enumerate().map(|(index, line)| {
+        let mut line = line?;
+        if index == 0 {
+            files::strip_byte_order_mark(&mut line.bytes)?;
+        }
+        Ok(line)
+    }))
 }
 
 fn script_lines(batch: NextLines) -> impl Iterator<Item = io::Result<ScriptLine>> {

@@ -120,7 +120,7 @@ fn run_lines(repl: &mut Repl, script: Script, outer: &mut dyn Driver) -> Result<
             Err(error) => return Err(unreadable(&name, &error, number - 1)),
         };
         let ScriptLine { has_next, .. } = line;
-        let text = line.text(number);
+        let text = line.bytes.as_slice();
         if !has_next {
             repl.console.output.flush()?;
         }

@@ -1,6 +1,6 @@
 //! Counts keys per node, in batches of a few thousand. The sums are integers, so thread order cannot affect them.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, BufRead, BufReader, Read};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::hashing::KeyLocator;
 use crate::calculators::layout::normalized;
 use crate::calculators::{Pool, QueryContext};
-use crate::command::{CommandError, bulk, escape, paths, units};
+use crate::command::{CommandError, bulk, escape, files, paths, units};
 
 /// The keys to count.
 pub enum KeySource {
@@ -133,8 +133,8 @@ fn read_file(path: &Path, pool: &Pool, add: impl Fn(&[u64]) -> Result<u64, Comma
         changed: "nothing was counted".to_owned(),
         remedy,
     };
-    let unreadable = |error: io::Error| failure(error.to_string(), "check the name and the permissions");
-    let mut reader = BufReader::new(File::open(path).map_err(unreadable)?);
+    let unreadable = |error: io::Error| failure(error.to_string(), files::read_hint(&error));
+    let mut reader = BufReader::new(files::open(path).map_err(unreadable)?);
 
     let mut line = Vec::new();
     let mut hashes = Vec::new();
@@ -146,6 +146,9 @@ fn read_file(path: &Path, pool: &Pool, add: impl Fn(&[u64]) -> Result<u64, Comma
             return Err(failure("a line is too long".to_owned(), "put one key on each line"));
         }
 
+        if count == 0 && hashes.is_empty() {
+            files::strip_byte_order_mark(&mut line).map_err(unreadable)?;
+        }
         let quoted = bulk::quoted_field(&line).map(|(key, _)| key);
         let key = quoted.as_deref().or_else(|| line.split(|byte| matches!(byte, b'\t' | b'\r' | b'\n')).next());
         if let Some(key) = key

@@ -1,11 +1,11 @@
 //! Line-by-line input for `load`, and the types shared by all format readers.
 
-use std::fs::File;
-use std::io::{self, BufRead, BufReader, ErrorKind, Read};
+use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 
 use kvsim_core::types::Duration;
 
+use crate::command::files::{self, UTF_16_MARKS};
 use crate::command::paths;
 use crate::command::response::LoadReport;
 
@@ -78,7 +78,7 @@ pub fn bad_line(number: u64, what: &str) -> FileProblem {
 }
 
 fn unreadable(error: &io::Error) -> FileProblem {
-    (error.to_string(), "check the name and the permissions")
+    (error.to_string(), files::read_hint(error))
 }
 
 /// Opens a file or standard input. Returns its size too, or 0 if that is unknown.
@@ -86,12 +86,8 @@ fn open(path: &Path) -> io::Result<(Box<dyn BufRead>, u64)> {
     if paths::is_stream(path) {
         return Ok((Box::new(io::stdin().lock()), 0));
     }
-    let file = File::open(path)?;
+    let file = files::open(path)?;
     let metadata = file.metadata()?;
-    // Some systems open a directory and fail at the first read, with a stranger message.
-    if metadata.is_dir() {
-        return Err(io::Error::new(ErrorKind::IsADirectory, "is a directory"));
-    }
     Ok((Box::new(BufReader::new(file)), metadata.len()))
 }
 
@@ -102,8 +98,6 @@ pub fn is_utf_16(line: &[u8]) -> bool {
     UTF_16_MARKS.iter().any(|mark| line.starts_with(mark)) || line.len() >= 5 && (has_zeros(0) || has_zeros(1))
 }
 
-pub const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
-const UTF_16_MARKS: [&[u8]; 2] = [b"\xff\xfe", b"\xfe\xff"];
 pub const ZIP_MARK: &[u8] = b"PK\x03\x04";
 pub const TOO_LONG: &str = "is longer than the largest key and value";
 pub const SAVE_AS_UTF_8: &str = "save it as UTF-8 and load again";

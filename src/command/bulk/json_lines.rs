@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use serde_json::value::RawValue;
 
-use super::input::{BYTE_ORDER_MARK, FileProblem, Input, Pair, Records, bad_line};
+use super::input::{FileProblem, Input, Pair, Records, bad_line};
 use crate::command::escape;
+use crate::command::files::BYTE_ORDER_MARK;
 use crate::command::grammar::FileLayout;
 use crate::command::response::LoadReport;
 

@@ -15,7 +15,8 @@
 
 use kvsim_core::types::{Duration, Key};
 
-use super::input::{BYTE_ORDER_MARK, FileProblem, Input, Pair, Records, TOO_LONG, ZIP_MARK, bad_line, is_utf_16};
+use super::input::{FileProblem, Input, Pair, Records, TOO_LONG, ZIP_MARK, bad_line, is_utf_16};
+use crate::command::files::BYTE_ORDER_MARK;
 use crate::command::numbers::{counted, duration_literal};
 use crate::command::response::LoadReport;
 use crate::command::{escape, units};

@@ -4,9 +4,9 @@ use kvsim_core::types::Key;
 use kvsim_sim::cluster::{Backing, Cluster, ClusterConfig};
 use proptest::prelude::*;
 
-use super::input::BYTE_ORDER_MARK;
 use super::lines::{EXACT, LONE_RETURN_REMEDY, format_line, parse_line};
 use super::*;
+use crate::command::files::BYTE_ORDER_MARK;
 use crate::command::units;
 
 fn cluster() -> Cluster {

@@ -91,10 +91,10 @@ pub fn grade(mut lesson: Lesson, script: Script, console: &mut Console) -> Resul
     'lines: for (number, line) in (1..).zip(script.input) {
         let line = line.map_err(|error| unreadable(&script.name, &error, number - 1))?;
         // The lesson types these lines itself, so they would run twice.
-        if line.text(number).trim_ascii_end().ends_with(TYPED_BY_LESSON.as_bytes()) {
+        if line.bytes.trim_ascii_end().ends_with(TYPED_BY_LESSON.as_bytes()) {
             continue;
         }
-        for input in parse_line(line.text(number)) {
+        for input in parse_line(&line.bytes) {
             lesson.run(input, &mut Solution { line: number }, console)?;
             if console.interrupt.is_set() {
                 return Err(CommandError::stopped_unchanged("grading"));

@@ -60,6 +60,33 @@ fn backslash_path_needs_single_quotes() {
     assert!(out.ends_with("\nred\n"), "{out}{said}");
 }
 
+#[test]
+fn every_reader_names_utf_16_and_directories() {
+    let folder = tempdir().unwrap();
+    let utf_16: Vec<u8> = "\u{feff}put a 1\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    fs::write(folder.path().join("wide"), &utf_16).unwrap();
+    fs::create_dir(folder.path().join("sub")).unwrap();
+    for (file, problem) in [("./wide", "is UTF-16"), ("./sub", "is a directory")] {
+        for reader in ["run|@", "lesson|@", "check|@", "-c|load @", "-c|latency file:@", "balance|--keys|file:@"] {
+            let output = kvsim(folder.path()).args(reader.replace('@', file).split('|')).output().unwrap();
+            assert!(!output.status.success() && text(&output.stderr).contains(problem), "{reader}: {output:?}");
+        }
+    }
+    let said = text(&kvsim(folder.path()).write_stdin(utf_16).output().unwrap().stderr);
+    assert!(said.contains("is UTF-16: nothing was run\nhint: save it as UTF-8"), "{said}");
+}
+
+#[test]
+fn byte_order_mark_is_no_part_of_the_first_line() {
+    let folder = tempdir().unwrap();
+    let answers = ["1\n2\n", "\u{feff}1\r\n2\r\n"].map(|lines| {
+        fs::write(folder.path().join("numbers"), lines).unwrap();
+        let commands = "latency file:numbers; balance --keys file:numbers";
+        text(&kvsim(folder.path()).args(["-c", commands]).assert().success().get_output().stdout)
+    });
+    assert_eq!(answers[0], answers[1]);
+}
+
 /// The time after which a program that should have ended is killed.
 #[cfg(unix)]
 const PATIENCE: std::time::Duration = std::time::Duration::from_secs(60);
