@@ -158,6 +158,8 @@ fn prompt_word(word: &OsString) -> String {
 ///
 /// Without a command, kvsim opens the prompt on the cluster in ./kvsim-data.
 #[derive(Parser, Debug)]
+// Without a fixed name, the usage line on Windows would say kvsim.exe.
+#[command(bin_name = "kvsim")]
 #[command(name = "kvsim", version, max_term_width = 80, after_long_help = AFTER_HELP, disable_help_subcommand = true)]
 struct Cli {
     #[command(subcommand)]
