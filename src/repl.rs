@@ -63,7 +63,7 @@ use self::lessons::Lesson;
 pub use self::lines::LineSource;
 use self::lines::Script;
 pub use self::options::SessionOptions;
-pub use self::output::{OutputFormat, Printer, stdout_style};
+pub use self::output::{OutputFormat, Printer, stdout_style, with_escape_codes};
 use self::progress::NoProgress;
 pub(crate) use self::query::{run_curve, run_query};
 pub(crate) use self::real::{remove_prefix, run_connected, run_engines};

@@ -98,7 +98,8 @@ fn benchmark(settings: &benchmark::Settings) -> SessionStatus {
     let stop = Arc::new(AtomicBool::new(false));
     let flag = Arc::clone(&stop);
     let _ = ctrlc::set_handler(move || flag.store(true, Ordering::Relaxed));
-    match benchmark::run(settings, repl::stdout_style(), &stop, &mut io::stdout(), &mut io::stderr()) {
+    let mut out = repl::with_escape_codes(io::stdout());
+    match benchmark::run(settings, repl::stdout_style(), &stop, &mut out, &mut io::stderr()) {
         Ok(succeeded) => SessionStatus::of(succeeded),
         Err(error) if settings.format == benchmark::Format::Json => {
             let _ = io::stderr().write_all(&json::failure(Some("benchmark"), &error.diagnostic(), None));

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::{self, IsTerminal, Write};
 
+use anstream::stream::{AsLockedWrite, RawStream};
 use anstream::{AutoStream, ColorChoice};
 use console::Term;
 use indicatif::ProgressBar;
@@ -43,12 +44,13 @@ pub struct Printer {
 impl Printer {
     /// Returns a printer to standard output and standard error. An `interactive` prompt in text uses only the first.
     pub(crate) fn standard(format: OutputFormat, interactive: bool) -> Printer {
-        let (notes, note_style): (Box<dyn Write>, _) = if interactive && format == OutputFormat::Text {
-            (Box::new(io::stdout()), stdout_style())
+        let (notes, note_style) = if interactive && format == OutputFormat::Text {
+            (with_escape_codes(io::stdout()), stdout_style())
         } else {
-            (Box::new(io::stderr()), style_of(&io::stderr()))
+            (with_escape_codes(io::stderr()), style_of(&io::stderr()))
         };
-        Printer { answer_style: stdout_style(), note_style, ..Printer::to(format, Box::new(io::stdout()), notes) }
+        let answers = with_escape_codes(io::stdout());
+        Printer { answer_style: stdout_style(), note_style, ..Printer::to(format, answers, notes) }
     }
 
     /// Returns a printer to two streams that are not terminals.
@@ -279,13 +281,19 @@ impl Printer {
     }
 }
 
+/// Prepares a stream for styled text. A Windows console prints escape codes literally until they are enabled.
+pub fn with_escape_codes(stream: impl RawStream + AsLockedWrite + 'static) -> Box<dyn Write> {
+    // The style decides on colour. Letting anstream strip codes would also change the raw values in a pipe.
+    Box::new(AutoStream::always(stream))
+}
+
 /// Returns the style of text on standard output.
 pub fn stdout_style() -> TextStyle {
     style_of(&io::stdout())
 }
 
 /// Uses colour only on a terminal that can show it, and never with `NO_COLOR`.
-fn style_of(stream: &(impl anstream::stream::RawStream + IsTerminal)) -> TextStyle {
+fn style_of(stream: &(impl RawStream + IsTerminal)) -> TextStyle {
     let terminal = IsTerminal::is_terminal(stream);
     let color = terminal && AutoStream::choice(stream) != ColorChoice::Never;
     fitted(TextStyle { terminal, color, ..TextStyle::default() })
