@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io, mem};
 
 use anstyle::Style;
+use etcetera::BaseStrategy;
 use rustyline::completion::{Completer, Pair};
 use rustyline::error::ReadlineError;
 use rustyline::highlight::Highlighter;
@@ -179,11 +180,11 @@ fn after_prompt(line: &str) -> Option<&str> {
     line.strip_prefix(PROMPT).or_else(in_transaction)
 }
 
-/// Returns `$XDG_STATE_HOME/kvsim/history`, or `None` if the user has no such directory.
+/// Returns `kvsim/history` in `$XDG_STATE_HOME` or `~/.local/state`, or on Windows in `%LOCALAPPDATA%`.
 fn history_file() -> Option<PathBuf> {
-    let absolute = |name: &str| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
-    let state_home = absolute("XDG_STATE_HOME").or_else(|| Some(absolute("HOME")?.join(".local/state")))?;
-    Some(state_home.join("kvsim/history"))
+    let directories = etcetera::choose_base_strategy().ok()?;
+    let path = directories.state_dir().unwrap_or_else(|| directories.cache_dir()).join("kvsim").join("history");
+    path.is_absolute().then_some(path)
 }
 
 /// Creates a file unless it exists, and makes it readable by its owner only.

@@ -87,6 +87,15 @@ fn byte_order_mark_is_no_part_of_the_first_line() {
     assert_eq!(answers[0], answers[1]);
 }
 
+#[test]
+fn history_needs_no_home_variable() {
+    let folder = tempdir().unwrap();
+    let mut prompt = kvsim(folder.path());
+    prompt.env_remove("HOME").env(if cfg!(windows) { "LOCALAPPDATA" } else { "XDG_STATE_HOME" }, folder.path());
+    prompt.args(["--ephemeral", "--interactive"]).write_stdin("put a 1\n").assert().success();
+    assert!(fs::read_to_string(folder.path().join("kvsim/history")).unwrap().contains("put a 1"));
+}
+
 /// The time after which a program that should have ended is killed.
 #[cfg(unix)]
 const PATIENCE: std::time::Duration = std::time::Duration::from_secs(60);
