@@ -184,7 +184,9 @@ fn after_prompt(line: &str) -> Option<&str> {
 fn history_file() -> Option<PathBuf> {
     let directories = etcetera::choose_base_strategy().ok()?;
     let path = directories.state_dir().unwrap_or_else(|| directories.cache_dir()).join("kvsim").join("history");
-    path.is_absolute().then_some(path)
+    // A link to /dev/null turns the history off. Saving to it would make that device private.
+    let is_special = path.metadata().is_ok_and(|metadata| !metadata.is_file() && !metadata.is_dir());
+    (path.is_absolute() && !is_special).then_some(path)
 }
 
 /// Creates a file unless it exists, and makes it readable by its owner only.
@@ -203,10 +205,6 @@ fn create_private(path: &Path) -> io::Result<()> {
 /// Replaces the bytes of the history that are not UTF-8. With one of them, rustyline neither reads on nor saves a line.
 fn make_utf8(path: &Path) -> io::Result<()> {
     let mut file = fs::OpenOptions::new().read(true).write(true).open(path)?;
-    // A device may never end.
-    if !file.metadata()?.is_file() {
-        return Ok(());
-    }
     // Other sessions take the same lock to add a line.
     file.lock()?;
     let mut bytes = Vec::new();

@@ -96,6 +96,23 @@ fn history_needs_no_home_variable() {
     assert!(fs::read_to_string(folder.path().join("kvsim/history")).unwrap().contains("put a 1"));
 }
 
+/// A FIFO stands in for the device, which only root can make.
+#[cfg(unix)]
+#[test]
+fn history_leaves_a_linked_device_alone() {
+    let folder = tempdir().unwrap();
+    let device = folder.path().join("device");
+    assert_cmd::Command::new("mkfifo").args(["-m", "666"]).arg(&device).assert().success();
+    let before = device.metadata().unwrap().permissions();
+    fs::create_dir(folder.path().join("kvsim")).unwrap();
+    std::os::unix::fs::symlink(&device, folder.path().join("kvsim/history")).unwrap();
+
+    let mut prompt = kvsim(folder.path());
+    prompt.env("XDG_STATE_HOME", folder.path()).timeout(PATIENCE);
+    prompt.args(["--ephemeral", "--interactive"]).write_stdin("put a 1\n").assert().success();
+    assert_eq!(device.metadata().unwrap().permissions(), before);
+}
+
 /// The time after which a program that should have ended is killed.
 #[cfg(unix)]
 const PATIENCE: std::time::Duration = std::time::Duration::from_secs(60);
