@@ -18,6 +18,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 
+use super::live::never_connected;
 use kvsim_core::types::clock::time::MonotonicClock;
 use kvsim_core::types::{CacheMode, Duration, Key, Level, Levels, Value, Version};
 use kvsim_sim::api::{
@@ -459,11 +460,11 @@ pub fn describe(failure: &io::Error) -> String {
 
 /// Returns the error for an HTTP request without a response.
 pub fn no_response(node: &Endpoint, failure: &ureq::Error, is_write: bool) -> Error {
-    use ureq::Error::{BadUri, ConnectionFailed, HostNotFound, Io, Timeout};
+    use ureq::Error::{Io, Timeout};
+    if let Some(why) = never_connected(failure) {
+        return unreachable(node, why);
+    }
     match failure {
-        Io(io) if io.kind() == ErrorKind::ConnectionRefused => unreachable(node, describe(io)),
-        HostNotFound | ConnectionFailed | BadUri(_) => unreachable(node, failure),
-        Timeout(ureq::Timeout::Connect | ureq::Timeout::Resolve) => unreachable(node, TOO_LATE),
         Timeout(_) => unconfirmed(node, TOO_LATE, is_write),
         Io(io) => unconfirmed(node, describe(io), is_write),
         _ => unconfirmed(node, failure, is_write),

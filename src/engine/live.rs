@@ -42,7 +42,9 @@ use serde::de::DeserializeOwned;
 
 pub(crate) use self::flags::{ClientFlags, parse_peer};
 use self::http::{HttpClient, NoResponse};
-pub(crate) use self::http::{NodeRequest, NodeResponse, peer_agent, peer_config, sender_agent, sender_name};
+pub(crate) use self::http::{
+    NodeRequest, NodeResponse, never_connected, peer_agent, peer_config, sender_agent, sender_name,
+};
 pub(crate) use self::identity::{Identity, is_node_address};
 use self::messages::{RingPage, StatusPage};
 pub(crate) use self::movement::Baseline;

@@ -36,7 +36,9 @@ pub(crate) struct NodeRequest {
     pub condition: Option<(&'static str, String)>,
     /// True if the request is read-only. Only these may be retried after a node may have received them.
     pub is_repeatable: bool,
-    /// The limit of each step of the request, in place of the agent's.
+    /// The limit of connecting, in place of the agent's.
+    pub connect_timeout: Option<Duration>,
+    /// The limit of each later step of the request, in place of the agent's.
     pub step_timeout: Option<Duration>,
 }
 
@@ -50,8 +52,15 @@ impl NodeRequest {
             body: Vec::new(),
             condition: None,
             is_repeatable,
+            connect_timeout: None,
             step_timeout: None,
         }
+    }
+
+    /// Lets connecting fail well within the client's `wait`. The client then knows that nothing was sent, and has time
+    /// for another node. Windows takes two seconds to refuse a connection, even on the loopback.
+    fn connecting_within(self, wait: Duration) -> NodeRequest {
+        NodeRequest { connect_timeout: Some(wait.divided_by(2)), ..self }
     }
 
     /// Sends the request for `node` to `address`, and blocks until the response is there.
@@ -72,9 +81,12 @@ impl NodeRequest {
         }
 
         let mut request = request.body(&self.body)?;
+        if let Some(timeout) = self.connect_timeout {
+            request = agent.configure_request(request).timeout_connect(Some(timeout.into())).build();
+        }
         if let Some(timeout) = self.step_timeout {
             let timeout = Some(timeout.into());
-            let sending = agent.configure_request(request).timeout_connect(timeout).timeout_send_request(timeout);
+            let sending = agent.configure_request(request).timeout_send_request(timeout);
             request =
                 sending.timeout_send_body(timeout).timeout_recv_response(timeout).timeout_recv_body(timeout).build();
         }
@@ -188,7 +200,7 @@ impl HttpClient {
     pub fn send(&self, node: &NodeAddr, request: NodeRequest, timeout: Duration) -> Result<NodeResponse, NoResponse> {
         if self.blocks {
             // ureq closes the connection after a timeout.
-            let request = NodeRequest { step_timeout: Some(timeout), ..request };
+            let request = NodeRequest { step_timeout: Some(timeout), ..request.connecting_within(timeout) };
             return send_once(&self.workers.borrow().agent, node, &request);
         }
         self.send_all(vec![(node, request, timeout)]).swap_remove(0)
@@ -205,6 +217,7 @@ impl HttpClient {
             waiting.push((started.plus(timeout), None));
             let sender = sender.clone();
             let node = node.clone();
+            let request = request.connecting_within(timeout);
             if !self.is_interrupted() {
                 workers.run(index, move |agent| {
                     let result = send_once(agent, &node, &request);
@@ -269,17 +282,26 @@ impl Workers {
 }
 
 fn send_once(agent: &Agent, node: &NodeAddr, request: &NodeRequest) -> Result<NodeResponse, NoResponse> {
-    use ureq::Error::{BadUri, ConnectionFailed, HostNotFound, Io, Timeout};
     Err(match request.send(agent, &node.address, node.identity) {
         Ok(response) if response.is_from(node.identity) => {
             return Ok(NodeResponse { sender: node.to_string(), ..response });
         }
         Ok(_) => NoResponse::OtherNode,
-        Err(Io(io)) if io.kind() == ErrorKind::ConnectionRefused => NoResponse::Unreached("connection refused".into()),
-        Err(error @ (HostNotFound | ConnectionFailed | BadUri(_))) => NoResponse::Unreached(error.to_string()),
-        Err(Timeout(_)) => NoResponse::Unsure(TOO_LATE.into()),
+        Err(error) if let Some(why) = never_connected(&error) => NoResponse::Unreached(why),
+        Err(ureq::Error::Timeout(_)) => NoResponse::Unsure(TOO_LATE.into()),
         Err(error) => NoResponse::Unsure(error.to_string()),
     })
+}
+
+/// Returns the reason if a request has failed before it had a connection. Such a request cannot take effect.
+pub(crate) fn never_connected(error: &ureq::Error) -> Option<String> {
+    use ureq::Error::{BadUri, ConnectionFailed, HostNotFound, Io, Timeout};
+    match error {
+        Io(io) if io.kind() == ErrorKind::ConnectionRefused => Some("connection refused".into()),
+        Timeout(ureq::Timeout::Connect | ureq::Timeout::Resolve) => Some(TOO_LATE.into()),
+        HostNotFound | ConnectionFailed | BadUri(_) => Some(error.to_string()),
+        _ => None,
+    }
 }
 
 /// Returns an HTTP client for a node's requests to other nodes. Each step of a request may take `timeout`: connecting,

@@ -167,6 +167,30 @@ fn request_goes_to_primary_with_options() {
     assert!(client.take_notes().is_empty());
 }
 
+/// Linux ignores a connection to a listener whose queue is full. That stands in for the slow refusal of Windows.
+#[cfg(target_os = "linux")]
+#[test]
+fn write_goes_to_next_node_if_connecting_times_out() {
+    let (a, a_at) = Fake::listen();
+    let (b, b_at) = Fake::listen();
+    let wait = Duration::from_millis(100).into();
+    while std::net::TcpStream::connect_timeout(&b.local_addr().unwrap(), wait).is_ok() {}
+    let page = ring(3, &[("a", &a_at), ("b", &b_at)]);
+    let answer = move |request: &str, _: &[u8]| {
+        if request.starts_with("PUT") { ok(&["b", "a"], "") } else { page_for(request, &page) }
+    };
+    let a = Fake::serve(a, Box::new(answer));
+
+    let mut client = client(&[&a_at], false);
+    client.config.timeout = Duration::SECOND;
+    let key = Key::new(key_of(&client, "b")).unwrap();
+    for mut client in [client.fork(), client] {
+        client.write(&key, Some(b"v"), &RequestOptions::default()).unwrap();
+        assert_eq!(client.take_notes(), [format!("node b ({b_at}) does not answer: asked a")]);
+    }
+    assert_eq!(a.asked("PUT").len(), 2);
+}
+
 #[test]
 fn malformed_response_names_node_and_field() {
     let (mut client, _a, b) = pair(|request| match request.split(['?', '/']).next()? {

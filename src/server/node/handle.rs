@@ -1,6 +1,5 @@
 //! The HTTP server's handle to a running node. It queues each request for the event loop, and awaits the response.
 
-use std::io::ErrorKind;
 use std::sync::mpsc::SyncSender;
 
 use kvsim_core::protocol::membership::MemberState;
@@ -13,8 +12,8 @@ use tokio::sync::oneshot;
 use super::event_loop::{NodeInput, NodeLoop, QueuedRequest, RpcReply, no_leader};
 use super::peers::MAX_QUEUED_BYTES;
 use super::rpc::RpcError;
-use crate::engine::live::Identity;
 use crate::engine::live::messages::{MembersPage, RingPage, Rpc, RpcRequest, RpcResponse, StatusPage, decode, encode};
+use crate::engine::live::{Identity, never_connected};
 use crate::server::limits::ByteBudget;
 use crate::server::service::{ClientConnection, KeyListing, Service};
 
@@ -102,9 +101,7 @@ fn forwarding_error(error: RpcError, address: &str) -> Error {
     match error {
         RpcError::Refused(diagnostic) | RpcError::Malformed(diagnostic) => Error::Relayed(diagnostic),
         RpcError::OtherNode => no_leader(&why, TRY_AGAIN),
-        RpcError::Transport(ureq::Error::Io(error)) if error.kind() == ErrorKind::ConnectionRefused => {
-            no_leader(&why, TRY_AGAIN)
-        }
+        RpcError::Transport(error) if never_connected(&error).is_some() => no_leader(&why, TRY_AGAIN),
         RpcError::Transport(_) => unanswered(&why),
     }
 }
@@ -199,12 +196,17 @@ const TRY_AGAIN: &str = "try again in a few seconds";
 
 #[cfg(test)]
 mod tests {
+    use std::io::ErrorKind;
+
     use super::*;
 
     #[test]
-    fn forwarded_change_is_indeterminate_unless_refused() {
+    fn forwarded_change_is_indeterminate_once_connected() {
         let error = |kind: ErrorKind| forwarding_error(RpcError::Transport(ureq::Error::Io(kind.into())), "leader");
         assert!(error(ErrorKind::ConnectionReset).is_indeterminate());
         assert!(!error(ErrorKind::ConnectionRefused).is_indeterminate());
+        let timeout = |step| forwarding_error(RpcError::Transport(ureq::Error::Timeout(step)), "leader");
+        assert!(timeout(ureq::Timeout::RecvResponse).is_indeterminate());
+        assert!(!timeout(ureq::Timeout::Connect).is_indeterminate());
     }
 }
