@@ -13,35 +13,42 @@ pub mod service;
 
 use std::io;
 
-/// The termination signals. Until this value is created, they kill the process.
-struct Termination {
-    #[cfg(unix)]
-    signals: (tokio::signal::unix::Signal, tokio::signal::unix::Signal),
-    #[cfg(windows)]
-    signals: (tokio::signal::windows::CtrlC, tokio::signal::windows::CtrlBreak),
-}
-
-impl Termination {
-    /// Installs the signal handlers. Must be called within a tokio runtime.
-    #[cfg(unix)]
-    fn catch() -> io::Result<Termination> {
-        use tokio::signal::unix::{SignalKind, signal};
-        Ok(Termination { signals: (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?) })
-    }
-
-    /// Installs the signal handlers. Must be called within a tokio runtime.
-    #[cfg(windows)]
-    fn catch() -> io::Result<Termination> {
-        use tokio::signal::windows::{ctrl_break, ctrl_c};
-        Ok(Termination { signals: (ctrl_c()?, ctrl_break()?) })
-    }
-
-    /// Waits for one of the signals.
-    async fn wait(mut self) {
-        let (interrupt, stop) = &mut self.signals;
+/// Catches the signals that ask the process to end, and returns a future that waits for one: Ctrl-C, SIGTERM, or the
+/// closing of the terminal. Before this call they kill the process. Must be called within a tokio runtime.
+#[cfg(unix)]
+fn catch_termination() -> io::Result<impl Future<Output = ()>> {
+    use tokio::signal::unix::{SignalKind, signal};
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
+    // A handler would undo `nohup`.
+    let hangup = if ignores_hangup() { None } else { Some(signal(SignalKind::hangup())?) };
+    Ok(async move {
         tokio::select! {
             _ = interrupt.recv() => {}
-            _ = stop.recv() => {}
+            _ = terminate.recv() => {}
+            Some(()) = async { hangup?.recv().await } => {}
         }
-    }
+    })
+}
+
+/// Returns true if the process ignores SIGHUP. Only unsafe code can ask that directly, but a child inherits the setting.
+#[cfg(unix)]
+fn ignores_hangup() -> bool {
+    std::process::Command::new("/bin/sh").args(["-c", "kill -s HUP $$"]).status().is_ok_and(|status| status.success())
+}
+
+/// Like the function for Unix. After its console is closed, Windows gives a process five seconds to end.
+#[cfg(windows)]
+fn catch_termination() -> io::Result<impl Future<Output = ()>> {
+    use tokio::signal::windows::{ctrl_break, ctrl_c, ctrl_close};
+    let mut interrupt = ctrl_c()?;
+    let mut terminate = ctrl_break()?;
+    let mut close = ctrl_close()?;
+    Ok(async move {
+        tokio::select! {
+            _ = interrupt.recv() => {}
+            _ = terminate.recv() => {}
+            _ = close.recv() => {}
+        }
+    })
 }

@@ -52,11 +52,6 @@ fn serve(repl: &mut Repl, input: &LineSource, port: u16, opens_browser: bool) ->
     let html = page::html(&PageData::Live { lessons: &lessons, opening: OPENING });
     let server = UiServer::start(port, html, repl.console.interrupt.flag(), Box::new(complete));
     let server = server.map_err(|error| ReplError::Port(port, error))?;
-    // Only with --save, since a handler for SIGHUP also undoes `nohup`.
-    #[cfg(unix)]
-    if repl.save_at_end.is_some() {
-        server.end_on_hangup()?;
-    }
 
     if let LineSource::File(path) = input {
         // A script with questions, exercises or several chapters becomes a lesson. A pipe can be read only once.

@@ -38,7 +38,7 @@ use kvsim_sim::api::ClusterSettings;
 
 use self::event_loop::{NodeExit, NodeLoop};
 use self::handle::NodeHandle;
-use super::Termination;
+use super::catch_termination;
 use super::http::{HttpLimits, HttpServer};
 use crate::engine::live::is_node_address;
 
@@ -127,11 +127,11 @@ pub fn run(settings: &NodeSettings) -> Result<(), NodeError> {
     print(&format!("Starting Node on Port {port}..."));
 
     let runtime = Builder::new_multi_thread().worker_threads(2).enable_all().build().map_err(failed)?;
-    let termination = runtime.block_on(async { Termination::catch() }).map_err(failed)?;
+    let termination = runtime.block_on(async { catch_termination() }).map_err(failed)?;
     let state = Arc::new(ProcessState::default());
     let shared = Arc::clone(&state);
     runtime.spawn(async move {
-        termination.wait().await;
+        termination.await;
         if !shared.is_serving.load(Ordering::SeqCst) {
             std::process::exit(INTERRUPTED_EXIT_CODE);
         }

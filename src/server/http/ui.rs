@@ -43,7 +43,7 @@ use super::error::HttpError;
 use super::{HttpLimits, HttpServer, JSON, request};
 use crate::page::layers::{self, Preview};
 use crate::page::{LiveState, PageData, html, json};
-use crate::server::Termination;
+use crate::server::catch_termination;
 
 /// An input from the page.
 #[derive(Debug)]
@@ -107,7 +107,7 @@ pub struct UiServer {
     pub inputs: Receiver<PageInput>,
     port: u16,
     shared: Arc<UiState>,
-    #[cfg_attr(not(unix), expect(dead_code, reason = "the server ends when this is dropped"))]
+    #[expect(dead_code, reason = "the server ends when this is dropped")]
     runtime: Runtime,
 }
 
@@ -129,7 +129,7 @@ struct UiState {
 }
 
 impl UiServer {
-    /// Serves `html` on 127.0.0.1. `/stop`, Ctrl-C and SIGTERM set `interrupt`.
+    /// Serves `html` on 127.0.0.1. `/stop`, Ctrl-C, SIGTERM and a closed terminal set `interrupt`.
     ///
     /// # Errors
     ///
@@ -137,7 +137,7 @@ impl UiServer {
     pub fn start(port: u16, html: String, interrupt: Arc<AtomicBool>, complete: Completer) -> io::Result<UiServer> {
         let runtime = runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
         let listener = runtime.block_on(TcpListener::bind((Ipv4Addr::LOCALHOST, port)))?;
-        let termination = runtime.block_on(async { Termination::catch() })?;
+        let termination = runtime.block_on(async { catch_termination() })?;
         let port = listener.local_addr()?.port();
 
         let (sender, inputs) = sync_channel(MAX_WAITING_INPUTS);
@@ -173,24 +173,10 @@ impl UiServer {
 
         let ui = Arc::clone(&shared);
         runtime.spawn(async move {
-            termination.wait().await;
+            termination.await;
             ui.end().await;
         });
         Ok(UiServer { inputs, port, shared, runtime })
-    }
-
-    /// Treats SIGHUP like Ctrl-C from now on. A terminal sends it when its window is closed.
-    #[cfg(unix)]
-    pub fn end_on_hangup(&self) -> io::Result<()> {
-        use tokio::signal::unix::{SignalKind, signal};
-        let _entered = self.runtime.enter();
-        let mut hangup = signal(SignalKind::hangup())?;
-        let ui = Arc::clone(&self.shared);
-        self.runtime.spawn(async move {
-            hangup.recv().await;
-            ui.end().await;
-        });
-        Ok(())
     }
 
     /// Returns the address of the page, with the token.

@@ -195,6 +195,7 @@ fn refused_line_spoils_its_transaction() {
 
 #[test]
 fn sighup_saves_session() {
+    super::hangup::undo_nohup();
     let mut ui = Ui::start(&["--save", "a.kvsim"]);
     ui.run("put a 1");
     assert!(ui.end_by(Signal::HUP, "a.kvsim").contains("\nput a 1\n"));
