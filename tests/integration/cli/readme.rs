@@ -1,7 +1,6 @@
 //! Checks the README and the guide against the program: transcripts, generated lists, error codes, and links.
 //! `KVSIM_BLESS=1` rewrites the transcripts and the lists.
 
-#![cfg(unix)]
 #![expect(clippy::expect_used, reason = "a test that cannot read the page must say so")]
 
 mod lists;
@@ -30,6 +29,8 @@ fn readme_transcripts_are_up_to_date() {
     check_page(&readme(), with_transcripts);
 }
 
+/// Some of them need a shell.
+#[cfg(unix)]
 #[test]
 #[ignore = "slow"]
 fn guide_transcripts_are_up_to_date() {
