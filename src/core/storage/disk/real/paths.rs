@@ -11,7 +11,7 @@ use crate::types::sync::Arc;
 
 /// The files under one directory. Its path is made absolute up front, in case the working directory changes.
 #[derive(Debug)]
-pub(crate) struct PathDisk {
+pub struct PathDisk {
     root: PathBuf,
 }
 
