@@ -11,7 +11,16 @@ defaults:
   run:
     shell: bash
 
+env:
+  # The toolchain of test.yml.
+  RUSTUP_TOOLCHAIN: 1.95.0
+
 jobs:
+  test:
+    uses: ./.github/workflows/test.yml
+    permissions:
+      contents: read
+
   build:
     strategy:
       fail-fast: false
@@ -37,6 +46,7 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: "3.13"
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --no-self-update
       - name: The tag is the crate's version
         run: |
           version=$(cargo pkgid | sed 's/.*[#@]//')
@@ -50,7 +60,7 @@ jobs:
           if-no-files-found: error
 
   github:
-    needs: build
+    needs: [test, build]
     runs-on: ubuntu-24.04
     permissions:
       contents: write

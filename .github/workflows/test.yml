@@ -1,9 +1,11 @@
-# Format, clippy and the tests, for every push. `.ci/run` checks much more, on Linux.
+# Format, clippy and the tests, for every push and before a release. `.ci/run` checks much more, on Linux.
 name: test
 
 on:
   push:
+    branches: ["**"]
   pull_request:
+  workflow_call:
 
 permissions:
   contents: read
@@ -11,6 +13,10 @@ permissions:
 concurrency:
   group: ${{ github.workflow }}-${{ github.ref }}
   cancel-in-progress: true
+
+env:
+  # The rust-version of Cargo.toml. A newer clippy would bring new warnings.
+  RUSTUP_TOOLCHAIN: 1.95.0
 
 jobs:
   test:
@@ -24,6 +30,7 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
+      - run: rustup toolchain install ${{ env.RUSTUP_TOOLCHAIN }} --profile minimal --component clippy --component rustfmt --no-self-update
       - run: cargo fmt --check --all
       - run: cargo clippy --all-targets --locked -- -D warnings
       - run: cargo test --locked
