@@ -14,7 +14,7 @@ use kvsim_core::types::{Duration, Key};
 
 /// Handles client, admin and peer requests. A service is cheap to clone, can be called from any task, and responds to
 /// each call by its deadline. It starts no write or ring change after the `client` has disconnected.
-pub trait Service: Clone + Send + Sync + 'static {
+pub(crate) trait Service: Clone + Send + Sync + 'static {
     /// Executes a key request or a transaction. Without a `timeout`, the server's default applies.
     fn request(
         &self,
