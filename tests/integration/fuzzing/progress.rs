@@ -57,14 +57,16 @@ pub fn judge_hints(bytes: &[u8], read: fn(&str) -> String) {
     ];
     let mut supply = Supply(bytes);
     let config = config(&mut supply);
-    // Under another policy, several power losses would be beyond the contract.
-    let forms = if config.sync == SyncPolicy::Always { FORMS } else { &FORMS[..FORMS.len() - 1] };
     let config = ClusterConfig { replicas: supply.one_of(&[3, 3, 2, 5]), ..config };
     let nodes = Some(supply.one_of(&[3, 5]));
     let options = SessionOptions { config, nodes, format: OutputFormat::Json, ..Default::default() };
 
     let mut script = String::new();
     while !supply.is_empty() {
+        // Without an fsync for each write, the contract allows one power loss, while other replicas exist.
+        let may_lose_power = options.config.sync == SyncPolicy::Always
+            || !(script.contains("--power-loss") || script.contains("removenode"));
+        let forms = if may_lose_power { FORMS } else { &FORMS[..FORMS.len() - 1] };
         let fault = command(supply.one_of(forms), &mut supply);
         script += &format!("put key{0} {0}\n{fault}\n", script.len());
     }
@@ -78,6 +80,14 @@ pub fn judge_hints(bytes: &[u8], read: fn(&str) -> String) {
     for (key, value) in acknowledged {
         assert!(answers.iter().any(|get| get["key"] == key && get["value"] == *value), "{key} is lost: {answers:?}");
     }
+}
+
+#[test]
+fn hints_restart_a_stopped_donor() {
+    let script = "put a 1; kill node1 --power-loss; disk node3 failing; put a 2; restart node1\n";
+    let options = SessionOptions { format: OutputFormat::Json, ..Default::default() };
+    let answers = follow_hints(script.to_owned(), "get a", &options, str::to_owned);
+    assert!(answers.iter().any(|get| get["value"] == "2"), "{answers:?}");
 }
 
 /// Repeats `requests` after `script` until all succeed, and returns their answers.

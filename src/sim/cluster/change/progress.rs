@@ -132,7 +132,10 @@ impl ChangeLog {
         if nodes.is_empty() {
             let nodes = world.labels_of(recovering).join(" and ");
             let heal = if world.faults().is_empty() { "" } else { "heal; " };
-            return format!("let the leader restore {nodes} (at the prompt: {heal}advance 10s)");
+            // A node whose WAL has failed still gossips, but the restore cannot use it before a restart.
+            let stopped = world.labels_of(world.nodes.keys().filter(|id| world.wal_error(**id).is_some()));
+            let restarts = String::from_iter(stopped.iter().map(|node| format!("restart {node}; ")));
+            return format!("let the leader restore {nodes} (at the prompt: {heal}{restarts}advance 10s)");
         }
 
         let awaited: Vec<NodeId> = nodes.iter().filter_map(|label| world.find(label).ok()).collect();

@@ -59,7 +59,8 @@ impl World {
         }
         let peer = self.nodes.keys().copied().find(|peer| nodes.iter().any(|id| self.are_partitioned(*peer, *id)));
         let commands = self.commands_to_reach(&nodes, peer);
-        Some(if commands.is_empty() { "heal; advance 5s".to_owned() } else { commands })
+        // A very slow disk operation outlasts the end of its fault.
+        Some(if commands.is_empty() { "heal; advance 1m".to_owned() } else { commands })
     }
 
     /// Returns a line of commands that ends the faults of `nodes`, and their partitions from `peer`. It may be empty.
