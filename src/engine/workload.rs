@@ -139,7 +139,7 @@ pub struct ClientsPlan {
     pub prefix: String,
     /// The number of requests after which all clients end, even if they have time left.
     pub max_requests: u64,
-    /// A guest's permit. The clients stop when its quota runs out.
+    /// A guest's permit. The clients stop when its quota runs out or the store is too full.
     pub permit: Option<Permit>,
 }
 

@@ -1,9 +1,8 @@
-//! The demo and the lessons: chapters that type real commands at a cluster, with a few sentences around
-//! them.
+//! The demo and the lessons: chapters that run real commands on a cluster, with short explanations in between.
 //!
-//! Each line behind `kvsim> ` is parsed and executed as at the prompt, on a cluster in memory, and its real answer is
-//! shown. So the same seed gives the same bytes on every machine. The demo's sentences must hold for every seed, so
-//! they leave the figures to the answers.
+//! Each line after `kvsim> ` runs as it would at the prompt, on an in-memory cluster, and its actual response is shown.
+//! The same seed gives the same output on every machine. The demo's narration must hold for every seed, so it leaves
+//! the numbers to the responses.
 //!
 //! Tests: `tests/integration/cli/demo.rs` and `tests/integration/cli/lessons.rs`.
 
@@ -25,7 +24,7 @@ use super::check_range;
 use super::lines::{file_name, unreadable};
 use crate::command::{CommandError, FileAccess, Response, files};
 
-/// Returns the chapters that `lesson N` or `lesson FILE` names, and the index of the built-in lesson.
+/// Loads the chapters for `lesson N` or `lesson FILE`. For `N`, returns all built-in lessons and the selected index.
 pub(crate) fn find_lesson(name: &str, is_trusted: bool) -> Result<(Vec<Chapter>, Option<usize>), CommandError> {
     if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_digit()) {
         return Ok((read_chapters(Path::new(name), is_trusted)?, None));
@@ -54,17 +53,17 @@ pub(crate) fn list_lessons() -> Response {
     Response::Demonstrated(lines)
 }
 
-/// Checks the number of the one chapter that is to be shown, if there is one.
+/// Checks that the selected chapter number, if any, is in range.
 pub(crate) fn check_chapter(only: Option<usize>, chapters: &[Chapter]) -> Result<(), Error> {
     check_range("the number of a chapter", only.unwrap_or(1), chapters.len())
 }
 
-/// Returns the numbered titles of the chapters, one a line.
+/// Returns the numbered chapter titles, one per line.
 pub(crate) fn titles(chapters: &[Chapter]) -> impl Iterator<Item = String> {
     (1..).zip(chapters).map(|(number, chapter)| format!("{number:>3}  {}", chapter.title))
 }
 
-/// The most columns that a chapter uses.
+/// The maximum width of a chapter's output, in columns.
 pub(crate) const MAX_WIDTH: usize = 80;
-/// The seed of a lesson that names none. It is not the session's: an exercise is the same for every student.
+/// The default lesson seed. It is independent of the session's seed, so that every student gets the same exercise.
 pub(crate) const LESSON_SEED: u64 = 1;

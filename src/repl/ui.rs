@@ -1,4 +1,4 @@
-//! `kvsim ui`: the driver whose lines come from the page in the browser.
+//! `kvsim ui`: the driver that takes its input from the browser page.
 
 use std::io;
 use std::sync::mpsc::RecvTimeoutError;
@@ -20,10 +20,10 @@ use crate::page::layers::{self, RingSettings};
 use crate::page::{self, Controls, LiveState, PageData};
 use crate::server::http::ui::{Completion, OtherRing, PageInput, PastMoment, UiServer};
 
-/// Serves the page on `port` of 127.0.0.1 (0 for any free one), and runs its commands until Ctrl-C.
+/// Serves the page on `port` of 127.0.0.1 (0 for any free port), and runs its commands until Ctrl-C.
 ///
-/// If the input of `options` is a file, that is played first. Without a file or a data directory, the session begins with
-/// a few keys on a ring of few arcs.
+/// If `options` names an input file, that file runs first. Without a file or a data directory, the session starts with
+/// a few keys and, by default, a small number of virtual nodes.
 pub(crate) fn run_ui(options: &SessionOptions, port: u16, opens_browser: bool) -> Result<SessionStatus, ReplError> {
     let mut options = options.clone();
     if options.directory.is_none() && !matches!(options.input, LineSource::File(_)) {
@@ -114,7 +114,7 @@ fn serve(repl: &mut Repl, input: &LineSource, port: u16, opens_browser: bool) ->
 /// The page as a driver, with the state of its controls.
 #[derive(Default)]
 struct Panel {
-    /// Virtual seconds for each real second.
+    /// Virtual seconds per real second.
     speed: f64,
     notice: Option<String>,
 }

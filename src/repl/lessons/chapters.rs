@@ -1,4 +1,4 @@
-//! Chapters: scripts of the prompt with a few marked comments, so that `kvsim run` plays them too.
+//! Parses chapters. A chapter is an ordinary script with marked comments, so `kvsim run` can run it too.
 //!
 //! The guide describes the marks: [`demo`](crate::guide::demo), and [`lessons`](crate::guide::lessons) for questions
 //! and exercises.
@@ -17,7 +17,7 @@ pub struct Chapter {
     /// The title.
     pub title: String,
     header: ScriptHeader,
-    /// True if it goes on with the cluster of the chapter before.
+    /// True if the chapter reuses the previous chapter's cluster.
     pub continues: bool,
     /// The files that its commands may use.
     pub access: FileAccess,
@@ -32,7 +32,7 @@ pub enum ChapterStep {
     Say(String),
     /// A conclusion.
     Conclude(String),
-    /// A line to type at the prompt, and true if its answers are hidden.
+    /// A command line, and whether its responses are hidden.
     Type(String, bool),
     /// A multiple-choice question.
     Question(QuizQuestion),
@@ -45,7 +45,7 @@ pub enum ChapterStep {
 pub struct Exercise {
     /// The task.
     pub text: String,
-    /// The commands that may change the cluster; all if this is empty.
+    /// The commands that may change the cluster; an empty list allows all.
     pub allowed: Vec<AllowedCommand>,
     /// The goals, at least one.
     pub goals: Vec<ExerciseGoal>,
@@ -60,7 +60,7 @@ pub struct Exercise {
 pub struct AllowedCommand {
     /// The name of the command.
     pub name: &'static str,
-    /// The words that have to follow the name; one in capitals stands for any word. Any may follow if this is empty.
+    /// The required arguments. An uppercase word is a wildcard, and an empty list allows any arguments.
     arguments: Vec<String>,
 }
 
@@ -123,7 +123,7 @@ impl Exercise {
 }
 
 impl ChapterStep {
-    /// Returns the lines that bring the cluster past the step.
+    /// Returns the command lines that complete the step.
     pub(crate) fn commands(&self) -> &[String] {
         match self {
             ChapterStep::Type(line, _) => std::slice::from_ref(line),
@@ -132,7 +132,7 @@ impl ChapterStep {
         }
     }
 
-    /// Returns the step as a recording shows it. A typed line records itself.
+    /// Converts the step to a recording event. Command lines have none, because they are recorded when they run.
     pub(crate) fn event(&self) -> Option<RecordedEvent> {
         Some(match self.clone() {
             ChapterStep::Say(text) => RecordedEvent::Say { text, conclusion: false },
@@ -160,7 +160,7 @@ impl ChapterStep {
     }
 }
 
-/// Returns the reply to a choice; without a choice, the right answer.
+/// Returns the feedback on `choice`, or reveals the correct answer if there is no choice.
 pub(crate) fn verdict(question: &QuizQuestion, choice: Option<usize>) -> ChapterStep {
     let letter = ('a'..).nth(question.correct).unwrap_or_default();
     let with_why = |start: &str| format!("{start} {}", question.why).trim_end().to_owned();
@@ -172,7 +172,7 @@ pub(crate) fn verdict(question: &QuizQuestion, choice: Option<usize>) -> Chapter
 }
 
 impl Chapter {
-    /// Returns the configuration of its cluster. `seed` applies unless the chapter names one.
+    /// Returns the chapter's cluster configuration. `seed` applies unless the chapter sets its own.
     pub(crate) fn config(&self, seed: u64) -> ClusterConfig {
         self.header.config(ClusterConfig { nodes: DEFAULT_NODES, seed, ..ClusterConfig::default() })
     }
@@ -228,7 +228,7 @@ pub fn lessons() -> Vec<Chapter> {
     read(include_str!("lessons.kvsim"), "", &FileAccess::Any).unwrap_or_default()
 }
 
-/// Returns the index of the chapter that opens the cluster of the chapter at `index`.
+/// Returns the index of the chapter that creates the cluster used by chapter `index`.
 pub(crate) fn first_on_cluster(chapters: &[Chapter], index: usize) -> usize {
     chapters[..=index].iter().rposition(|chapter| !chapter.continues).unwrap_or(0)
 }
@@ -240,7 +240,7 @@ pub(crate) fn is_lesson(script: &str) -> bool {
     count("# question:") + count("# exercise:") > 0 || count("# chapter:") > 1
 }
 
-/// Returns true if a line of commands asks that its answers are hidden.
+/// Returns true if a command line is marked to hide its responses.
 pub(crate) fn hides_answers(line: &str) -> bool {
     line.ends_with("# answers not shown")
 }
@@ -253,10 +253,10 @@ fn misspelt_mark(comment: &str) -> Option<&'static str> {
     MARKS.into_iter().find(|mark| is_near(mark.trim_matches(['#', ' ', ':'])))
 }
 
-/// Reads the chapters of a script. A chapter without a title gets `name`.
+/// Parses a script into chapters. `name` is the default title.
 ///
 /// # Errors
-/// A description of the first mistake, with its line.
+/// Returns a description of the first error, with its line number.
 pub fn read(script: &str, name: &str, access: &FileAccess) -> Result<Vec<Chapter>, String> {
     let new = |title: &str| Chapter { title: title.to_owned(), access: access.clone(), ..Chapter::default() };
     let mut chapters = Vec::new();

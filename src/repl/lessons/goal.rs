@@ -10,7 +10,7 @@ use kvsim_sim::cluster::Cluster;
 
 use crate::command::escape;
 
-/// A measure of the cluster, compared with a number or a word.
+/// A condition that compares a cluster property with a number or a word.
 #[derive(Clone, Debug)]
 pub struct ExerciseGoal {
     /// The goal in words, such as "the number of stale reads must be at least 1".
@@ -73,7 +73,7 @@ pub(crate) struct Baseline {
 }
 
 impl Baseline {
-    /// Measures the present state.
+    /// Captures the cluster's current state.
     pub(crate) fn of(cluster: &Cluster) -> Baseline {
         Baseline {
             counters: COUNTERS.map(|(.., count)| count(cluster)),
@@ -93,7 +93,7 @@ impl Baseline {
 }
 
 impl ExerciseGoal {
-    /// Parses `MEASURE COMPARISON VALUE`. An error describes the mistake.
+    /// Parses `MEASURE COMPARISON VALUE`. Returns an error message if the goal is invalid.
     pub(super) fn parse(text: &str) -> Result<ExerciseGoal, String> {
         let words: Vec<&str> = text.split_whitespace().collect();
         let [measure @ .., comparison, wanted] = words.as_slice() else { return Err(FORM.to_owned()) };
@@ -153,7 +153,7 @@ impl ExerciseGoal {
         })
     }
 
-    /// Returns `None` if the goal is reached. Otherwise returns the goal, and the value that the cluster has.
+    /// Describes the goal and the cluster's actual value, or returns `None` if the goal is met.
     pub(crate) fn unmet(&self, cluster: &Cluster, baseline: &Baseline) -> Option<String> {
         let value = self.measure.value(cluster, baseline);
         let ordering = value.as_ref().and_then(|value| {

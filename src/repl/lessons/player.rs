@@ -1,7 +1,8 @@
-//! Plays a lesson on a session of its own.
+//! Runs a lesson in its own session.
 //!
-//! A lesson plays its steps up to a question or an exercise, and then the user's driver reads lines as usual. So it works
-//! in the same way at the prompt, in a pipe and in the browser. The demo is a lesson that never waits within a chapter.
+//! A lesson runs until it reaches a question or an exercise, and then the user's driver reads input as usual. It
+//! therefore works the same way at the prompt, in a pipe and in the browser. The demo is a lesson that never waits
+//! within a chapter.
 
 use std::rc::Rc;
 use std::{io, mem};
@@ -21,20 +22,20 @@ use crate::repl::session::Session;
 use crate::repl::simulation::Simulation;
 use crate::repl::{Flow, Printer, SessionOptions, interrupt};
 
-/// A lesson that is being played.
+/// A lesson in progress.
 pub struct Lesson {
     pub session: Session,
-    /// True once the user has left it, or Ctrl-C has stopped its own commands.
+    /// True once the user has left the lesson, or Ctrl-C has interrupted its scripted commands.
     pub is_over: bool,
     pub(super) course: Course,
     pub(super) chapter: usize,
-    /// The index of the step that waits for the user; past the last one at the end.
+    /// The index of the step that is waiting for the user, or past the last step at the end of a chapter.
     pub(super) step: usize,
     baseline: Baseline,
     attempt: Attempt,
 }
 
-/// Chapters, and the way to play them.
+/// A list of chapters, with the options for running them.
 #[derive(Clone)]
 pub(super) struct Course {
     pub chapters: Rc<[Chapter]>,
@@ -66,7 +67,7 @@ enum LessonWord {
 }
 
 impl Course {
-    /// Plays a chapter on a new cluster, up to its first question or exercise.
+    /// Runs a chapter on a new cluster, up to its first question or exercise.
     pub fn open(self, chapter: usize, console: &mut Console) -> Result<Lesson, CommandError> {
         let chapters = Rc::clone(&self.chapters);
         let first = chapters::first_on_cluster(&chapters, chapter);
@@ -90,7 +91,7 @@ impl Course {
 }
 
 impl Lesson {
-    /// Plays a chapter up to its first question or exercise.
+    /// Runs a chapter up to its first question or exercise.
     pub fn open(
         chapters: Vec<Chapter>,
         chapter: usize,
@@ -100,7 +101,7 @@ impl Lesson {
         Course { chapters: chapters.into(), seed: LESSON_SEED, is_demo: false, records }.open(chapter, console)
     }
 
-    /// Runs a statement of the student, and goes on if it solves the exercise.
+    /// Runs a student's statement, and continues the lesson if that solves the exercise.
     pub fn run(
         &mut self,
         mut input: Input,
@@ -134,7 +135,7 @@ impl Lesson {
         Ok(ran)
     }
 
-    /// Handles an answer to a question, `hint`, `next` or the like. Returns false if `text` is none of these.
+    /// Handles an answer to a question, or a lesson command such as `hint` or `next`. Returns false for other input.
     pub fn on_word(&mut self, text: &str, console: &mut Console) -> Result<bool, CommandError> {
         use LessonWord::{Again, Choice, Hint, Leave, Next, Solution};
         let Some(word) = self.parse_word(text) else { return Ok(false) };
@@ -178,8 +179,8 @@ impl Lesson {
         Ok(true)
     }
 
-    /// After a line of the student, names the unmet goals if their values have changed, or after several lines that
-    /// have changed none.
+    /// Reports the unmet goals after a student's line, if their values changed or several lines have left them
+    /// unchanged.
     pub fn report_attempt(&mut self, console: &mut Console) -> io::Result<()> {
         if !mem::take(&mut self.attempt.has_acted) {
             return Ok(());
@@ -197,7 +198,7 @@ impl Lesson {
         self.say(&format!("Not solved yet: {missing}. If you are stuck, use {back}again to start over."), console)
     }
 
-    /// Goes on with the lesson if its exercise is solved.
+    /// Continues the lesson if its exercise is solved.
     pub fn check_exercise(&mut self, console: &mut Console) -> Result<(), CommandError> {
         if self.exercise().is_none() || !self.unmet_goals().is_empty() {
             return Ok(());
@@ -206,7 +207,7 @@ impl Lesson {
         self.play_from(self.step + 1, console)
     }
 
-    /// Returns true if an open exercise refuses the command `name` in every form.
+    /// Returns true if the current exercise rejects the command `name` regardless of its arguments.
     pub fn refuses(&self, name: &str) -> bool {
         // An alias such as `set` is more often a word of a sentence.
         let spec = grammar::find(name).filter(|spec| spec.name == name);
@@ -215,7 +216,7 @@ impl Lesson {
         !is_listed && matches!(spec.effect, Effect::Reads | Effect::Writes)
     }
 
-    /// Returns the words of each command that the open exercise allows. Without any, all commands are allowed.
+    /// Returns the words of each command that the current exercise allows. An empty list allows all commands.
     pub fn allowed(&self) -> Vec<Vec<String>> {
         self.exercise().iter().flat_map(|exercise| &exercise.allowed).map(AllowedCommand::words).collect()
     }
@@ -252,7 +253,7 @@ impl Lesson {
         self.play_from(0, console)
     }
 
-    /// Plays the steps from `first` on, until one waits for the user.
+    /// Runs the steps starting at `first`, until one waits for the user.
     pub(super) fn play_from(&mut self, first: usize, console: &mut Console) -> Result<(), CommandError> {
         self.step = first;
         while let Some(step) = self.step().cloned() {
@@ -282,7 +283,7 @@ impl Lesson {
         Ok(print(self.help(), console)?)
     }
 
-    /// Types the lesson's own solution, and warns if that does not solve the exercise.
+    /// Runs the lesson's own solution, and warns if that does not solve the exercise.
     pub(super) fn play_solution(&mut self, solution: &[String], console: &mut Console) -> Result<(), CommandError> {
         for line in solution {
             print(&format!("kvsim> {line}"), console)?;
@@ -468,7 +469,7 @@ impl Driver for Teacher {
     fn note(&mut self, _: &mut Printer, _: &str) {}
 }
 
-/// The end of the lines in a saved script that the student did not type. Grading skips them.
+/// The trailing comment that marks the lesson's own lines in a saved script. Grading skips these lines.
 pub(super) const TYPED_BY_LESSON: &str = "  # typed by the lesson";
 pub(super) const MISSES_GOAL: &str = "warning: the lesson's own solution misses its goal";
 const LESSON_COMMANDS: &str = "In a lesson, a letter answers a question, and hint and solution help with an exercise. \

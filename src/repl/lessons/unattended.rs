@@ -1,4 +1,4 @@
-//! Plays chapters without a student: as the demo, for a saved page, or to grade a solution.
+//! Runs chapters without a student: as the demo, for a saved page, or to grade a solution.
 
 use super::chapters::{Chapter, ChapterStep};
 use super::player::{Course, Lesson, MISSES_GOAL, TYPED_BY_LESSON, print};
@@ -12,7 +12,7 @@ use crate::repl::lines::{Script, unreadable};
 use crate::repl::progress::NoProgress;
 use crate::repl::save::SessionExport;
 
-/// Shows the chapter `only`, counted from 1. Without it, starts at the first, and asks `editor` for each next one.
+/// Runs the demo, or just chapter `only`, counted from 1. With an `editor`, prompts between chapters.
 pub fn play_demo(
     chapters: Vec<Chapter>,
     only: Option<usize>,
@@ -39,7 +39,7 @@ pub fn play_demo(
     Ok(())
 }
 
-/// Plays all chapters with their solutions. Returns them for `--save`, with a warning for each goal that was missed.
+/// Runs all chapters with their solutions, and exports them for `--save`. Also returns a warning per unmet goal.
 pub fn export(
     chapters: Vec<Chapter>,
     seed: u64,
@@ -78,7 +78,7 @@ pub fn export(
     Ok((export, warnings))
 }
 
-/// Skips questions and ends of chapters. Returns false if no exercise is left.
+/// Skips ahead to an exercise, across chapters if necessary. Returns false if no exercise is left.
 pub fn skip_to_exercise(lesson: &mut Lesson, console: &mut Console) -> Result<bool, CommandError> {
     while lesson.exercise().is_none() && (lesson.step().is_some() || lesson.has_next_chapter()) {
         lesson.on_word("next", console)?;

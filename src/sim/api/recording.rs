@@ -162,9 +162,9 @@ pub enum RecordedEvent {
     },
     /// The number of requests that wait at each node. Nodes without any are left out.
     Queues { lengths: BTreeMap<Label, usize> },
-    /// The tail of a node's WAL. If it `continues`, the records directly follow those of the previous event. `obsolete`
-    /// and `synced` are sequence numbers. The first event after a crash, and the first after the restart, list the
-    /// `lost` records.
+    /// The tail of a node's WAL. If it `continues`, the records directly follow those of the node's previous `Log`
+    /// event. `obsolete` lists the sequence numbers of newly obsolete records, and `synced` is that of the last fsynced
+    /// record. The first event after a crash, and the first after the restart, list the `lost` records, if any.
     Log {
         node: Label,
         total: usize,

@@ -41,8 +41,8 @@ impl Cluster {
     /// no longer owns.
     ///
     /// # Errors
-    /// E136 if the node is up or is being removed by force. E101, E102 and others if its WAL is corrupt or missing, in
-    /// which case the node stays down.
+    /// E136 if the node is up, or a forced removal has given up on it. E101, E102 and others if its WAL is corrupt or
+    /// missing, in which case the node stays down.
     pub fn restart(&mut self, label: &str) -> Result<RestartReport, Error> {
         let result = self.run_admin(AdminCommand::Restart { label: label.to_owned() })?;
         if let AdminResult::Restarted(report) = result { Ok(report) } else { unreachable!("{result:?}") }

@@ -67,7 +67,8 @@ impl Cluster {
         self.world.set_disk(label, fault, &mut self.observers).map(drop)
     }
 
-    /// Pauses a node's process. Messages to it are queued until it resumes. Returns E136 if it is already paused.
+    /// Pauses a node's process. Up to 10,000 messages to it are queued until it resumes. Returns E136 if it is already
+    /// paused.
     pub fn pause(&mut self, label: &str) -> Result<(), Error> {
         self.world.pause(label, &mut self.observers).map(drop)
     }

@@ -111,7 +111,8 @@ impl Cluster {
         self.world.fail_disk(label, failure, &mut self.observers)
     }
 
-    /// Flips a bit in a live record of a running node. Does nothing unless recovery is certain to detect it.
+    /// Flips a bit in a live record of a running node. Picks only a record in which recovery would detect the
+    /// corruption, and does nothing if it finds none.
     pub fn rot_record(&mut self, label: &str) -> Result<(), Error> {
         self.world.rot_record(label, &mut self.observers)
     }

@@ -347,7 +347,7 @@ impl<'a> WorldView<'a> {
         self.world.faults.disk_failures.get(&node).copied()
     }
 
-    /// Returns true if a record has suffered bit rot while the node was running.
+    /// Returns true if a record has suffered bit rot during the node's current process.
     pub fn has_rotten_record(&self, node: NodeId) -> bool {
         self.world.faults.rotten.contains(&node)
     }
@@ -431,7 +431,7 @@ impl<'a> WorldView<'a> {
         self.world.faults.released_by_term
     }
 
-    /// Returns the counts of queued requests, by outcome.
+    /// Returns the counts of all requests that have reached a queue, by outcome.
     pub fn queue_counts(&self) -> QueueCounts {
         self.world.queue_counts()
     }

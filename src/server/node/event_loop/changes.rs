@@ -24,7 +24,7 @@ use crate::server::service::ClientConnection;
 
 pub enum RpcReply {
     Done(RpcResponse),
-    /// The request must go to this node, the leader.
+    /// Another node is the leader, and the request must go to its address.
     Redirect(PeerAddr),
 }
 

@@ -36,12 +36,13 @@ pub struct AckHistory {
     keys: KeyMap<KeyHistory>,
     /// The [`hash`] of every entry that was written before the last one of its key.
     overwritten: HashSet<u64, ByToken<0>>,
-    /// True if the hashes are no longer kept, which turns KV-4 off. It begins by itself after many overwrites.
+    /// True if the hashes are no longer kept, which disables the check that nodes hold only what clients wrote (KV-4).
+    /// Set automatically after many overwrites.
     pub(in crate::cluster) forgets_entries: bool,
     holders: SharedHolders,
     /// The number of reads checked.
     pub(in crate::cluster) reads: u64,
-    /// The violations of KV-4 among them.
+    /// The reads that returned an entry which no client wrote (KV-4).
     pub(in crate::cluster) unwritten_reads: Vec<Violation>,
     /// An operator has deleted all versions up to this one.
     cleared_before: Option<Version>,
@@ -331,7 +332,7 @@ impl AckHistory {
         }
     }
 
-    /// KV-4: checks an entry that a read has returned.
+    /// Checks that a client wrote the entry that a read returned (KV-4).
     pub(in crate::cluster) fn on_read(&mut self, key: &Key, entry: &Entry, now: Time) {
         self.reads += 1;
         if !self.is_written(key, entry, now) && self.unwritten_reads.len() < MAX_FINDINGS {

@@ -124,7 +124,7 @@ impl Checkers {
         versions
     }
 
-    /// Keeps KV-3 from asking for the writes that the ack history has just given up.
+    /// Keeps the stale read check (KV-3) from expecting the writes that the ack history has just given up.
     fn forget_lost_writes(&mut self) {
         self.values.forget_lost(|key, version| self.acks.newest(key).is_some_and(|write| write.version >= version));
     }

@@ -187,7 +187,8 @@ impl StateCheck<'_> {
         results
     }
 
-    /// KV-3, KV-10 and KV-11 were checked at each answer, and are only counted.
+    /// Stale reads (KV-3), hidden writes (KV-10) and late replies (KV-11) were checked at each reply, and are only
+    /// counted.
     fn check_answers(&self, report: &mut CheckReport) {
         let acks = &self.checkers.acks;
         let values = &self.checkers.values;

@@ -108,7 +108,8 @@ impl Metrics {
         self.stats.entry((coordinator, kind)).or_default().ended(status, took);
     }
 
-    /// Returns the numbers of successful, failed and indeterminate operations (STAT-1).
+    /// Returns the numbers of successful, failed and indeterminate operations, for the check that the counters agree
+    /// (STAT-1).
     pub(in crate::cluster) fn sums(&self) -> [u64; 3] {
         std::array::from_fn(|status| self.stats.values().map(|stats| stats.counts[status]).sum())
     }

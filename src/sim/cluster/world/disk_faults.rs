@@ -18,7 +18,7 @@ use super::World;
 use super::observation::Sink;
 use crate::api::{DiskFault, Error};
 
-/// A disk failure mode. A power loss resets it.
+/// A disk failure mode. It survives a power loss, and then starts over.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DiskFailure {
     /// One fsync fails after `good` successful ones. Later fsyncs of that file report success but do nothing.

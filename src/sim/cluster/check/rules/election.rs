@@ -1,5 +1,5 @@
-//! The election invariants that a snapshot can show (ELECT-1 to ELECT-3): a term has one leader, consistent with the
-//! votes on disk; no node has forgotten a promise; and a majority that can elect a leader has done so.
+//! The election invariants that a snapshot can show (ELECT-1 to ELECT-3): a term has one leader, consistent with a
+//! majority of the voters' disks; no node has forgotten a promise; and a majority that can elect a leader has done so.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -25,7 +25,7 @@ impl StateCheck<'_> {
         check_chain(world, report);
     }
 
-    /// MEM-1 to MEM-5: checks the view of each node.
+    /// Checks that each node's view agrees with the true state, and that corrupt gossip was dropped (MEM-1 to MEM-5).
     fn check_views(&self, report: &mut CheckReport) {
         let world = self.world;
         let mut checker = MembershipChecker::default();

@@ -1,5 +1,6 @@
-//! Checks the stored versions against the ring (MOVE), the history of writes (KV-1, KV-4, KV-6, KV-7) and, after a
-//! repair, each other (REP-2).
+//! Checks that keys are stored on the right nodes (MOVE), that acknowledged writes and deletes survive (KV-1, KV-7),
+//! that no node holds an unwritten value or a failed write (KV-4, KV-6), and that replicas are equal after a repair
+//! (REP-2).
 
 use std::collections::{BTreeMap, BTreeSet};
 
