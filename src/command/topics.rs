@@ -9,7 +9,7 @@ use crate::guide;
 pub struct Topic {
     /// The term and its synonyms. `help` lists the first.
     pub names: Vec<&'static str>,
-    /// The guide's page that has more.
+    /// The guide page with details.
     pub page: &'static str,
     /// The explanation, at most three lines long.
     pub text: String,

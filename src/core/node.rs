@@ -26,7 +26,7 @@
 //! # Caveats
 //! - An [`Envelope`] may be lost, late, duplicated or reordered. A message to the node itself is an output too, and the
 //!   runtime delivers it at once.
-//! - Only [`Node::open`], [`Node::commit`] and maintenance wait for the disk.
+//! - Disk I/O blocks the caller: at startup, in commits and maintenance, on a cache miss, and in [`Node::set_sync`].
 //!
 //! Tests: `src/core/node/tests.rs` runs a few nodes by hand, and `src/core/node/replica/tests.rs` one replica.
 //! `tests/integration/cluster/` and the campaigns run nodes in the simulator, `tests/shuttle/` a replica under

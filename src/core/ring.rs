@@ -1,7 +1,7 @@
 //! The consistent-hash ring, which decides where each key is stored. [`topology`] adds epochs and ring changes.
 //!
 //! Each node hashes its label to `vnodes` *tokens* (virtual nodes) on a circle of 2^64 positions. A key's replicas are
-//! the first distinct nodes at or after the key's hash ([`Ring::owners`]; Karger et al. 1997; DeCandia et al.,
+//! the first distinct nodes at or after the key's xxh3 hash ([`Ring::owners`]; Karger et al. 1997; DeCandia et al.,
 //! "Dynamo", 2007). Tokens depend only on labels and weights, never on the join order (RING-1).
 //!
 //! A joining node adds its tokens and moves no others, so keys move only to that node: about 1/n of the data, if it is

@@ -1,4 +1,4 @@
-//! [`Driver`]: the policy that differs between command sources.
+//! [`Driver`]: behaviour that depends on where commands come from.
 
 use std::io;
 

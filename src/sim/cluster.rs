@@ -284,7 +284,7 @@ impl Cluster {
         self.interrupt.poll(&self.world)
     }
 
-    /// Runs events until `poll` is ready. Every blocking call waits here.
+    /// Runs events until `poll` is ready.
     fn run_until<T>(&mut self, mut poll: impl FnMut(&mut Cluster) -> Poll<T>) -> T {
         loop {
             match poll(self) {

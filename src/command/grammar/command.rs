@@ -211,7 +211,7 @@ pub enum TimeCommand {
     Log { node: String, limit: usize, all: bool },
     /// `cache NODE [N]`: the `limit` most recently used values.
     Cache { node: String, limit: usize },
-    /// `check [--all]`. With `lists` every invariant is listed.
+    /// `check [--all]`. If `lists` is set, prints every invariant.
     Check { lists: bool },
     /// `explain put KEY VALUE`, `explain get KEY` and `explain incr KEY [N]`. `operation` is the second word.
     Explain { operation: OperationKind, key: Vec<u8>, action: KeyAction, options: RequestOptions, verbose: bool },

@@ -32,7 +32,7 @@ use crate::types::{Level, MAX_COPIES, MAX_VALUE_CAP, MAX_VNODES};
 pub struct Builder {
     settings: StoreSettings,
     directory: Option<PathBuf>,
-    /// Set apart from `settings`, because only values that the caller gave must match those of a directory.
+    /// Separate from `settings`, because only explicit values must match an existing directory.
     tokens: Option<u16>,
     copies: Option<u8>,
 }
@@ -61,7 +61,7 @@ impl Builder {
     /// afterwards. On Unix the directory may also be renamed while the store is open.
     ///
     /// After a `fork` only the parent can use the store. In the child every call is refused (E111, see
-    /// `kvsim guide library`), and dropping the store writes and unlocks nothing.
+    /// `kvsim guide library`), and dropping the store neither writes nor releases the lock.
     ///
     /// ```
     /// # use kvsim_core as kvsim;
@@ -171,7 +171,7 @@ impl Builder {
     /// # Errors
     /// E401: a setting is out of range, or the path is empty. E140: `vnodes` or `replicas` does not match the
     /// directory. E101 to E107: a WAL is corrupt, incomplete or from another store. E110: the directory is in use. E120
-    /// to E122: an I/O error. The directory is left unchanged.
+    /// to E122: an I/O error, which may leave recovery unfinished. Other errors leave the directory unchanged.
     ///
     /// ```
     /// # use kvsim_core as kvsim;

@@ -37,7 +37,7 @@ impl Error {
             _ => return self,
         };
         let repeat = if is_increment {
-            "check it with a get with --consistency quorum; repeat the incr only if it was not applied; if others write the \
+            "resolve it by a get with --consistency quorum; repeat the incr only if it was not applied; if others write the \
              key too, the value is inconclusive (kvsim guide updates)"
         } else {
             "repeat it with the same condition; if that fails, the first attempt may be the cause"

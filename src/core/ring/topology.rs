@@ -159,7 +159,11 @@ pub struct TopologyRecord {
 /// record.members = vec![member(1, "a"), member(2, "b")];
 /// let before = Topology::new(record.clone());
 ///
-/// In the next topology c is joining: it receives writes, but no reads until it has copied its data.
+/// // In the next topology c is joining: it receives writes, but no reads until it has copied its data.
+/// record.epoch = Epoch(2);
+/// record.next_node = NodeId(4);
+/// record.change = Some((Stage::Copying, vec![member(1, "a"), member(2, "b"), member(3, "c")]));
+/// let joining = Topology::new(record);
 ///
 /// let token = Key::new(*b"apple").unwrap().token();
 /// assert_eq!(before.write_plan(token, Level::Quorum).unwrap().current.need, 2);

@@ -2,8 +2,8 @@
 //!
 //! The table maps each key to the location of its newest WAL record. All keys must fit in memory, but values need not.
 //!
-//! - [`Store::put`] appends a record and updates the table, unless the store has a newer version. A delete puts a
-//!   tombstone. The record is only staged, so the caller must [commit](Store::commit) it before replying.
+//! - [`Store::put`] appends a record and updates the table, unless the store has that entry or a newer one. A delete
+//!   puts a tombstone. The record is only staged, so the caller must [commit](Store::commit) it before replying.
 //! - [`Store::get`] looks up the key in the table, and takes the value from the cache or from one WAL read.
 //! - [`Store::open`] runs on every restart. It replays the whole WAL to rebuild the table, and recovers the node's
 //!   topology, clock and votes from *control records*. The cache starts empty.

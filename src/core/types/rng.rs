@@ -39,7 +39,7 @@ impl RngStreams {
 
 /// A xoshiro256++ generator. Its period is 2^256 - 1.
 ///
-/// It turns bits into numbers itself, because the distributions of `rand` may change their results between versions.
+/// Implements its own distributions, because `rand`'s may change between versions.
 #[derive(Clone, Debug)]
 pub struct Rng(Xoshiro256PlusPlus);
 

@@ -1,7 +1,8 @@
 //! Validates a parsed request head against the rules that hyper leaves to the server.
 //!
 //! hyper accepts three forms that RFC 9112 tolerates: lines that end in a bare line feed, a `Content-Length` that is repeated
-//! with the same number, and one beside `Transfer-Encoding`. The last is ignored, and the connection ends with that request.
+//! with the same number, and one beside `Transfer-Encoding`. In the last case, hyper ignores `Content-Length` and
+//! closes the connection after the request.
 
 use axum::http::header::{HOST, TRANSFER_ENCODING};
 use axum::http::{Method, Request};
@@ -44,7 +45,7 @@ fn check_host(host: &str) -> Result<(), HttpError> {
     Ok(())
 }
 
-/// Returns true if `host`, with or without a port, names this machine.
+/// Returns true if `host`, ignoring its port, is `localhost`, `127.0.0.1` or `[::1]`.
 pub fn is_local(host: &str) -> bool {
     let name = match host.rsplit_once(':') {
         // `parse` accepts a plus sign, which a port must not have.

@@ -37,7 +37,7 @@ struct AppState<S> {
 /// The router clones its state several times for each request, hence the `Arc`.
 type App<S> = State<Arc<AppState<S>>>;
 
-/// The connection that a request has come on.
+/// The connection that a request arrived on.
 type Client = Extension<ClientConnection>;
 
 /// Marks the response to a path that has no route.
@@ -168,7 +168,7 @@ async fn page(uri: Uri, page: impl Future<Output = Result<impl Serialize, Error>
     Ok(json(&page.await?))
 }
 
-/// Sends one event and ends. The browser asks again after a second, and holds up no shutdown meanwhile.
+/// Sends one event and closes, so the stream cannot delay shutdown. The browser reconnects after a second.
 async fn updates<S: Service>(app: App<S>) -> Result<Response, HttpError> {
     let state = LiveState { recording: app.service.snapshot().await?, ..LiveState::default() };
     Ok(ui::event_stream(format!("retry: 1000\n{}", state.update(&LiveState::default())).into()))
@@ -178,12 +178,12 @@ async fn remove<S: Service>(app: App<S>, client: Client, uri: Uri) -> Result<Res
     let query = Parameters::parse(&uri, &["force"])?;
     let part = uri.path().strip_prefix("/members/").unwrap_or_default();
     let names = part.strip_suffix("/remove").unwrap_or(part);
-    // The names are split before they are decoded, so that an encoded comma separates nothing.
+    // Split before decoding, so that an encoded comma is not a separator.
     let labels = names.split(',').map(request::label).collect::<Result<_, _>>()?;
     Ok(json(&app.service.change(AdminCommand::RemoveNodes { labels, force: query.force }, client.0).await?))
 }
 
-/// Answers with the report. If the repair has left nodes out, it is an error too: scripts look only at the status.
+/// Returns the report, with 503 if nodes were skipped, because scripts check only the status.
 async fn repair<S: Service>(app: App<S>, client: Client, uri: Uri) -> Result<Response, HttpError> {
     Parameters::parse(&uri, &[])?;
     let mut report = match app.service.change(AdminCommand::Repair, client.0).await? {

@@ -610,7 +610,7 @@ fn oversized_transaction_gets_e131() {
 fn indeterminate_update_has_its_own_hint() {
     let server = Server::start(HttpLimits::default());
     for (method, target, fields, advice) in [
-        ("POST", "/kv/timeout?increment=1", "", "check it with a get"),
+        ("POST", "/kv/timeout?increment=1", "", "resolve it by a get"),
         ("PUT", "/kv/timeout", "If-None-Match: *\r\n", "with the same condition"),
         ("DELETE", "/kv/timeout", "If-Match: *\r\n", "with the same condition"),
     ] {

@@ -17,7 +17,7 @@ pub struct Verdict {
     pub done: u64,
     pub failed: u64,
     pub indeterminate: u64,
-    /// The same counts, excluding reads.
+    /// The successful and indeterminate writes.
     pub done_writes: u64,
     pub indeterminate_writes: u64,
     /// The successful operations that reveal their key's value. Without any, every store would pass.
@@ -62,7 +62,7 @@ pub struct Proof {
 }
 
 impl Verdict {
-    /// Returns whether all keys are linearizable, or `None` if part of the history was not decided or nothing was read.
+    /// Returns `Some(false)` on any violation, and otherwise `None` if part is undecided or nothing was read.
     pub fn is_linearizable(&self) -> Option<bool> {
         if !self.violated.is_empty() {
             return Some(false);
@@ -149,8 +149,8 @@ fn suggests_initial_value(accesses: &[Access]) -> bool {
     readers.filter(|reader| done_writes.before(reader.start).is_empty()).any(is_unexplained)
 }
 
-/// Completes a `proof`. If it lacks any write of a value that it reads, the nearest such write is added, even a failed
-/// one: a reader wants to see where the value came from.
+/// Adds the nearest write, even a failed one, of each value that `proof` reads but never writes. That shows where the
+/// value came from.
 fn with_origins(mut proof: BTreeSet<usize>, operations: &[&RecordedOp]) -> BTreeSet<usize> {
     let mut shown: BTreeSet<_> = proof.iter().filter_map(|index| operations[*index].action.written()).collect();
     for reader in proof.clone().into_iter().map(|index| operations[index]).take(MAX_ORIGINS) {
@@ -170,7 +170,7 @@ fn with_origins(mut proof: BTreeSet<usize>, operations: &[&RecordedOp]) -> BTree
 
 /// The number of keys that get a proof. Nobody reads more, and each takes many searches.
 const MAX_PROOFS: usize = 3;
-/// The number of operations of a proof whose origins are looked up. Each takes a pass over the key.
+/// The maximum origin lookups per proof. Each scans the key's operations.
 const MAX_ORIGINS: usize = 20;
 
 #[cfg(test)]

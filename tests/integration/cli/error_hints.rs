@@ -137,7 +137,7 @@ fn e201_update_needs_its_majority_back() {
 fn e202_increment_is_settled_by_a_get() {
     for incr in ["incr", "explain incr"] {
         let output = run(&format!("latency const:300; {incr} a --via node1"), &[]);
-        assert_advises(&text(&[output.stdout, output.stderr].concat()), "KV-E202", "check it with a get");
+        assert_advises(&text(&[output.stdout, output.stderr].concat()), "KV-E202", "resolve it by a get");
     }
 }
 

@@ -1,6 +1,6 @@
 //! Operations on token ranges: paging, epoch changes, discards, floors and promises.
 //!
-//! Every change returns a WAL position, which the caller must fsync before replying.
+//! Changes are only staged. Except for expiry, the caller must fsync them before replying.
 
 use super::*;
 use crate::types::Token;
@@ -35,7 +35,7 @@ impl Store {
         }
     }
 
-    /// Returns the tokens of each shard, ascending.
+    /// Returns each shard's token range, ascending.
     pub fn shard_ranges(&self) -> impl Iterator<Item = TokenRange> {
         self.table.parts(TokenRange::ALL).map(|(_, range)| range)
     }
@@ -64,7 +64,7 @@ impl Store {
         Ok((entries, more || is_cut))
     }
 
-    /// Like [`Store::entries`], for those of `keys` that the store has, in their order.
+    /// Like [`Store::entries`], for `keys` in order, skipping missing ones.
     ///
     /// # Errors
     /// A record cannot be read.
@@ -131,12 +131,12 @@ impl Store {
         })
     }
 
-    /// Returns `true` if `key` has this version, and that is a value without a lineage.
+    /// Returns `true` if `key` holds a value at `version` without a lineage.
     pub fn has_plain_value(&self, key: &Key, version: Version) -> bool {
         self.table.lock(key.token()).current(key).is_some_and(|slot| slot.is_plain_value() && slot.version == version)
     }
 
-    /// Calls `visit` with each key in `range`, its version, and whether it has a value at `now`.
+    /// Calls `visit` with each non-hidden key in `range`, its version, and whether it has a value at `now`.
     ///
     /// The order is arbitrary, which is faster than paging. `visit` runs under a shard lock.
     pub(crate) fn visit(&self, range: TokenRange, now: Time, mut visit: impl FnMut(&Key, Version, bool)) {
@@ -225,7 +225,7 @@ impl Store {
             }
         }
 
-        // Compaction skips the last two segments. If a lot was freed, roll twice so that it can start right away.
+        // Compaction normally skips the last two segments. If a lot was freed, roll twice so that it can start now.
         let is_much = freed > self.wal.bytes() / 2;
         if is_much {
             self.wal.close_segment();

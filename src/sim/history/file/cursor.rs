@@ -8,7 +8,7 @@ pub(super) struct Cursor<'a> {
     pub rest: &'a str,
     /// The line, from 1.
     pub line: usize,
-    /// The number of bytes before it on that line.
+    /// The byte offset within the line.
     pub column: usize,
 }
 
