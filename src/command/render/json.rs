@@ -89,6 +89,7 @@ fn list<T>(items: &[T], to_json: impl FnMut(&T) -> Value) -> Value {
 }
 
 /// Returns the fields that follow `command` and `ok`.
+#[expect(clippy::too_many_lines, reason = "one arm for each variant")]
 fn fields(response: &Response, base: TimeBase) -> Value {
     match response {
         Response::Live(response) => fields(response, TimeBase::Wall),
@@ -154,7 +155,26 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         Response::Findings(findings) => findings::json(findings),
         Response::Demonstrated(lines) => json!({ "lines": lines }),
         Response::Help(subject) => help(*subject),
-        _ => derived(response),
+        // No wildcard: a new variant that serde skips must get an arm of its own.
+        Response::Where { .. }
+        | Response::Count { .. }
+        | Response::ClearScreen
+        | Response::KeyCopies { .. }
+        | Response::Members(_)
+        | Response::Leader(_)
+        | Response::Ring { .. }
+        | Response::Killed { .. }
+        | Response::Healed(_)
+        | Response::Advanced { .. }
+        | Response::Stepped { .. }
+        | Response::Reset { .. }
+        | Response::Clock { .. }
+        | Response::Timing { .. }
+        | Response::Dumped { .. }
+        | Response::Saved { .. }
+        | Response::Marked { .. }
+        | Response::Benchmarked { .. }
+        | Response::Exit => derived(response),
     }
 }
 
