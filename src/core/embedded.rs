@@ -1,7 +1,7 @@
 //! [`KeyValueStore`]: the cluster as an embedded library, with real threads and wall-clock time.
 //!
-//! This module holds the API, the opening and recovery of a store, and the driver (`inline`) that runs the machines of
-//! `protocol` on the caller's thread. Votes, retries and the order of a ring change belong to `protocol`.
+//! This module holds the API, startup and recovery, and the driver (`inline`) that runs the state machines of
+//! `protocol` on the caller's thread. Quorums, retries and ring change stages belong to `protocol`.
 //!
 //! Tests: `tests/integration/embedded` use the public API; `tests/shuttle/main.rs` explores thread schedules;
 //! `open/tests.rs` crashes at every step; `tests.rs` runs random programs against a model; `tests/bank.rs` ignores
@@ -83,7 +83,7 @@ pub struct KeyValueStore {
 }
 
 impl KeyValueStore {
-    /// Creates a store in memory, without servers. Each server will have 150 tokens, and each key 3 copies.
+    /// Creates an in-memory store without servers. It uses 150 virtual nodes per server and 3 replicas per key.
     ///
     /// ```
     /// # use kvsim_core as kvsim;
@@ -141,12 +141,12 @@ impl KeyValueStore {
 
     /// Writes `value` under `key`, replacing any earlier value.
     ///
-    /// When it returns `Ok`, a quorum of the key's servers holds the value, as durably as the
-    /// [sync policy](Builder::sync) says.
+    /// When it returns `Ok`, enough replicas for the write level hold the value. Durability depends on the
+    /// [sync policy](Builder::sync).
     ///
     /// # Errors
-    /// E130, E131: the key or value is outside the limits. E135: there is no server. E201: fewer servers than the write
-    /// level needs can take the write; nothing was written. E202: some server may have it.
+    /// E130, E131: the key or value is outside the limits. E135: there is no server. E201: too few servers are
+    /// available for the write level; nothing was written. E202: the write may or may not take effect.
     ///
     /// ```
     /// # use kvsim_core as kvsim;
@@ -163,8 +163,8 @@ impl KeyValueStore {
     /// Returns the value of `key`, or `None` if it has none.
     ///
     /// # Errors
-    /// E130: the key is outside the limits. E135: there is no server. E201, E202: fewer servers than the read level
-    /// needs have answered.
+    /// E130: the key is outside the limits. E135: there is no server. E201, E202: too few servers replied for the read
+    /// level.
     ///
     /// ```
     /// # use kvsim_core as kvsim;
@@ -290,7 +290,7 @@ impl KeyValueStore {
         inner.notes.iter().cloned().chain(later).map(|note| format!("note: {note}")).collect()
     }
 
-    /// Declares that the files will be thrown away. Dropping the store then skips the sync, which can take long.
+    /// Skips the potentially slow fsync on drop, for a store whose files will be deleted.
     #[doc(hidden)]
     pub fn skip_final_sync(&self) {
         self.inner().is_scratch.store(true, crate::types::sync::atomic::Ordering::Relaxed);

@@ -68,7 +68,7 @@ pub struct Ring {
     /// Sorted by id.
     nodes: Box<[WeightedNode]>,
     copies: u8,
-    /// The number of tokens of a node of weight 1.
+    /// Virtual nodes per unit of weight.
     vnodes: u16,
 }
 
@@ -263,7 +263,7 @@ impl Ring {
         Ring { index: PrefixIndex::new(&tokens), tokens, owners, nodes: Box::default(), copies, vnodes: DEFAULT_VNODES }
     }
 
-    /// Returns the distinct nodes that hold `token`, in preference order; none only if the ring has no member. Takes
+    /// Returns the distinct nodes that hold `token`, in preference order; none only if the ring has no tokens. Takes
     /// expected O(1).
     #[doc(hidden)]
     pub fn owners(&self, token: Token) -> &Replicas {
@@ -337,7 +337,7 @@ impl Ring {
         self.tokens.iter().zip(&self.owners).filter_map(|(token, owners)| Some((*token, *owners.as_slice().first()?)))
     }
 
-    /// Returns the bytes of memory that the ring's tables take.
+    /// Returns the memory used by the ring's tables, in bytes.
     #[doc(hidden)]
     pub fn bytes(&self) -> usize {
         size_of_val(&*self.tokens) + size_of_val(&*self.owners) + size_of_val(&*self.index.first)
@@ -390,7 +390,7 @@ impl PrefixIndex {
     }
 }
 
-/// Returns the number of tokens of a node of `weight`, where a node of weight 1 has `vnodes`: from 1 to [`MAX_VNODES`].
+/// Returns `vnodes` times `weight`, rounded and clamped to between 1 and [`MAX_VNODES`].
 pub(crate) fn weighted_vnodes(vnodes: u16, weight: f64) -> u16 {
     // The cast saturates, and turns NaN into 0.
     ((f64::from(vnodes) * weight).round() as u16).clamp(1, MAX_VNODES)

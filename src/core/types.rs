@@ -1,7 +1,7 @@
 //! The basic types that all other modules share: nodes, tokens, keys, entries, times, durations, versions and epochs.
 //!
-//! A type belongs here if several layers need it and it does no I/O, reads no clock and holds no lock. All are cheap
-//! to clone: a [`Value`] and a long [`Key`] are reference-counted, so the replicas in one process share their bytes.
+//! Apart from `clock` and `sync`, nothing here does I/O, reads a clock or holds a lock. Keys and entries are cheap to
+//! clone: a [`Value`] and a long [`Key`] are reference-counted, so the replicas in one process share their bytes.
 //!
 //! Tests: at the end of this file and of `violation`; the `tests.rs` in `key`, `escape`, `rng`, `transaction` and
 //! `update`.
@@ -149,8 +149,7 @@ impl Epoch {
     }
 }
 
-/// A point in time, in microseconds since the start of its clock: that of the session for virtual time, and 1970 for
-/// wall-clock time.
+/// A point in time, in microseconds since the session began (virtual time) or since 1970 (wall-clock time).
 ///
 /// ```
 /// # use kvsim_core as kvsim;
@@ -164,7 +163,7 @@ impl Epoch {
 pub struct Time(pub u64);
 
 impl Time {
-    /// The latest time there is, used as a deadline that never comes.
+    /// The maximum time, used for "no deadline".
     pub const NEVER: Time = Time(u64::MAX);
 
     /// Returns the time elapsed since `earlier`, or zero if `earlier` is later.
@@ -292,7 +291,7 @@ impl Entry {
         self.lineage.as_ref()?.intent()
     }
 
-    /// Returns the bytes of its value, and of the value of its intent.
+    /// Returns the combined size of its value and its intent's value, in bytes.
     pub fn data_bytes(&self) -> usize {
         let new = self.intent().and_then(|intent| intent.value.as_ref());
         self.value.iter().chain(new).map(|value| value.len()).sum()
@@ -378,7 +377,7 @@ impl<const N: usize> NodeSet<N> {
     /// The empty set.
     pub const NONE: Self = NodeSet(ArrayVec::from_array_empty([NodeId(0); N]));
 
-    /// Adds `node` at the end. Returns false, changing nothing, when it is there already or the set is full.
+    /// Adds `node` at the end. Returns false, changing nothing, if it is already present or the set is full.
     pub fn push(&mut self, node: NodeId) -> bool {
         !self.contains(node) && self.0.try_push(node).is_none()
     }

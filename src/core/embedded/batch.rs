@@ -148,6 +148,5 @@ impl KeyValueStore {
     }
 }
 
-/// The operations in one round: enough to share the cost of a WAL write, few enough to hold their stripes and buffers
-/// only briefly.
+/// Operations per round: enough to amortize a WAL write, few enough to hold stripes and buffers only briefly.
 const CHUNK: usize = 256;

@@ -38,7 +38,7 @@ pub struct Builder {
 }
 
 impl Builder {
-    /// Sets the virtual nodes of a server of weight 1: 1 to 4,096, by default 150. More of them spread the
+    /// Sets the number of virtual nodes per unit of weight: 1 to 4,096, by default 150. More spread the
     /// keys more evenly: with 10 servers of 150 each, the shares differ by about 8 % (one standard deviation).
     ///
     /// The number is fixed when a directory is created.
@@ -104,8 +104,8 @@ impl Builder {
     /// | `Interval` (100 ms) | The operating system has it. Survives kill -9. Power loss can lose about the last 100 ms of acknowledged writes, on every server at once. |
     /// | `Never` | The operating system has it. Survives kill -9. Power loss can lose what it had not flushed. |
     ///
-    /// All servers share this process and its machine: copies guard against a corrupt WAL, not against the loss of
-    /// the disk. In memory nothing survives, whatever the policy.
+    /// All servers share this process and its machine: replicas protect against a corrupt WAL, not a failed disk. In
+    /// memory nothing survives, whatever the policy.
     ///
     /// After a power loss under `Interval` or `Never`, each server may have lost different writes. Recovery then merges
     /// all replicas and says so in its [notes](KeyValueStore::recovery_notes): a write survives if any replica kept it.
@@ -130,7 +130,7 @@ impl Builder {
         self
     }
 
-    /// Sets the size of the largest value, in bytes: by default 1 MiB, at most 16 MiB.
+    /// Sets the maximum value size, in bytes: by default 1 MiB, at most 16 MiB.
     pub fn max_value(mut self, bytes: usize) -> Builder {
         self.settings.max_value = bytes;
         self
@@ -139,7 +139,7 @@ impl Builder {
     /// Opens the store even if a server's WAL is corrupt or missing. The intact prefix is kept, the corrupt file is set
     /// aside, and the server recovers the rest from the other replicas.
     ///
-    /// It is off by default, because data that no other copy has is lost. The [notes](KeyValueStore::recovery_notes)
+    /// It is off by default, because data that no other replica has is lost. The [notes](KeyValueStore::recovery_notes)
     /// then say so.
     ///
     /// ```

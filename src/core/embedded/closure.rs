@@ -14,7 +14,7 @@ use super::error::{Error, LibraryError};
 use super::inner::StoreInner;
 use crate::types::sync::{Arc, OnceLock, thread_local};
 
-/// One run of a closure. It is shared, because a [`Txn`](super::Txn) may go to a scoped thread.
+/// One run of a closure. It is shared, because a [`Txn`](super::Txn) may be lent to a scoped thread.
 #[derive(Clone, Debug)]
 pub struct ClosureRun {
     /// The method that was given the closure: `transaction` or `update`.
@@ -28,7 +28,7 @@ impl ClosureRun {
         ClosureRun { method, failure: Arc::default() }
     }
 
-    /// Calls `closure`. Meanwhile [`check_outside`] refuses the calls of this thread on `store`.
+    /// Calls `closure`. While it runs, [`check_outside`] refuses this thread's calls on `store`.
     pub fn call<T>(&self, store: &StoreInner, closure: impl FnOnce() -> T) -> T {
         RUNS.with(|runs| runs.borrow_mut().push((ptr::from_ref(store), self.clone())));
         // A guard ends the run even if the closure panics.
@@ -66,7 +66,7 @@ fn check_runs(store: &StoreInner, call: &'static str) -> Result<(), Error> {
     Err(refusal)
 }
 
-/// Takes the innermost run from [`RUNS`] when it is dropped.
+/// Pops the innermost run from [`RUNS`] on drop.
 struct EndOfRun;
 
 impl Drop for EndOfRun {

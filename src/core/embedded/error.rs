@@ -36,7 +36,7 @@ pub(super) struct LibraryError {
 
 impl LibraryError {
     /// Returns E141 for a `step` in the closure of `method`. It has the kind of its `cause`, so that a caller handles a
-    /// failure in the same way whether or not the closure has passed it on.
+    /// failure in the same way whether or not the closure propagates it.
     pub fn step_failed(method: &str, step: &str, cause: &Error) -> LibraryError {
         let message = format!("the {method} is aborted: its step '{step}' failed ({})", cause.code());
         let diagnostic = Diagnostic::new(ErrorCode::StepFailed, message).unchanged();
@@ -86,7 +86,7 @@ pub enum ErrorKind {
     ChangeInProgress,
     /// E302: the last server holds keys.
     LastServer,
-    /// E136: a server that is needed has failed.
+    /// E136: a required server has failed.
     ServerFailed,
     /// E101 to E107: files in the directory are corrupt, missing or from another store.
     Damaged,
@@ -166,7 +166,7 @@ impl Error {
 
 impl std::error::Error for Error {}
 
-/// Prints the same text as `Display`, because a `main` that returns the error prints this one.
+/// Prints the same text as `Display`, because an error returned from `main` is printed with `Debug`.
 impl fmt::Debug for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)

@@ -67,7 +67,7 @@ impl InlineDriver {
         self.nodes.load()
     }
 
-    /// Returns the clock that gives all operations their time and versions.
+    /// Returns the clock that assigns write versions.
     pub fn clock(&self) -> &ProcessClock {
         &self.clock
     }
@@ -103,7 +103,7 @@ impl InlineDriver {
             if round.is_empty() {
                 return;
             }
-            // Persist before replying: no operation hears of an acknowledgement until its WAL is committed.
+            // An operation sees an acknowledgement only after the replica's WAL is committed.
             round.commit(|index, from, answer| ops[index].on_held_reply(from, answer));
         }
     }

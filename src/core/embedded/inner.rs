@@ -40,7 +40,7 @@ pub struct StoreInner {
     pub notes: Vec<String>,
     /// The epoch in which a full count found every key fully replicated.
     pub complete_at: AtomicU64,
-    /// The progress of the ring change in progress, from 0 to 100.
+    /// The progress of the current ring change, in percent.
     pub progress: AtomicU8,
     /// True if the files will be thrown away, so that dropping the store need not sync them.
     pub is_scratch: AtomicBool,
@@ -181,7 +181,7 @@ impl StoreInner {
 
 impl Drop for StoreInner {
     fn drop(&mut self) {
-        // A fork must not write to the files, which its parent still uses.
+        // A forked child must not write to the files, which its parent still uses.
         if !self.owner.is_current() {
             return;
         }

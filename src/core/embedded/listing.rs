@@ -16,7 +16,7 @@ use crate::types::{ByToken, CacheMode, Entry, Epoch, Key, NodeId, Time, Token, T
 
 /// An iterator over keys and their values, made by [`KeyValueStore::iter`] or [`KeyValueStore::scan_prefix`].
 ///
-/// It holds a clone of the store: it can go to another thread, and the store stays open until it is dropped.
+/// It holds a clone of the store: it can be sent to another thread, and keeps the store open.
 ///
 /// ```
 /// # use kvsim_core as kvsim;
@@ -90,10 +90,10 @@ impl KeyValueStore {
 
     /// Returns the number of keys that have a value. Concurrent writes may or may not be counted.
     ///
-    /// Scans all keys on the first call, after the servers have changed, and while any key has a TTL. Otherwise it
-    /// takes microseconds.
+    /// Usually takes microseconds. Scans all keys on the first call, after a topology change, and while any key has a
+    /// TTL, a server has failed or replicas differ.
     ///
-    /// Calling it inside a [transaction](KeyValueStore::transaction) or an update makes that fail, because a commit
+    /// It makes an enclosing [transaction](KeyValueStore::transaction) or update fail, because a commit
     /// cannot validate a count.
     ///
     /// ```
@@ -126,7 +126,7 @@ impl KeyValueStore {
         StoreScan::new(self.enter_infallible("is_empty"), None, PAGE).all(|newest| !newest.visible)
     }
 
-    /// Returns the keys that a server holds, as primary or as copy, in byte order. Takes O(keys).
+    /// Returns the keys that a server holds, as primary or not, in byte order. Takes O(keys).
     ///
     /// # Errors
     /// E133: there is no server of that name.
@@ -225,7 +225,7 @@ pub fn count(inner: &StoreInner) -> u64 {
     });
 
     // The total is higher than `keys * copies` if a server still has a value of a deleted key. The totals are read
-    // again, because a write or a ring change may have come during the count.
+    // again, because a write or a ring change may have raced with the count.
     if let Some(totals) = totals
         && has_all_copies
         && keys > 0
@@ -278,7 +278,7 @@ pub fn each_key(inner: &StoreInner, mut see: impl FnMut(Token, &[NodeId])) {
     let now = inner.now();
     // The top bits are the same within a slice, so the map's hash is rotated by 32 bits.
     let mut keys = HashMap::<Token, KeySummary, ByToken<32>>::default();
-    // A slice has the tokens of one shard of a server's table, which fit into the processor's caches.
+    // A slice covers one table shard, which keeps the map small for the CPU cache.
     for first in (0..=u8::MAX).map(|top| u64::from(top) << 56) {
         let slice = TokenRange { first: Token(first), last: Token(first | u64::MAX >> 8) };
         // A slice is read within one epoch: a key that moves could be missed first at its new owner, then at its old
@@ -356,7 +356,7 @@ impl<'a> StoreScan<'a> {
                 list_page(store, &self.topology, TokenRange::ALL, self.last.as_ref(), self.page_size, self.now);
             self.merged.add_page(page, has_more);
 
-            // All pages must be of one epoch: a key that moves could be missing from an older page of its new owner,
+            // All pages must share one epoch: a key that moves could be missing from an older page of its new owner,
             // and from a newer page of its old owner.
             if self.inner.driver.topology().epoch() != self.topology.epoch() {
                 let restarted = StoreScan::new(self.inner, self.last.take(), self.page_size);

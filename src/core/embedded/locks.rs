@@ -12,7 +12,7 @@ use crate::types::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard
 /// Enough stripes that different keys rarely contend. Shuttle tests use two, to force contention.
 const STRIPES: usize = if cfg!(shuttle) { 2 } else { 1_024 };
 
-/// Locks on keys, by the stripe of their token.
+/// Key locks, striped by token.
 ///
 /// A plain write locks its stripe shared. A read-modify-write locks it exclusively (*owns* it), so that no write can
 /// interleave. Reads take no lock. Multiple stripes are locked in ascending order, which prevents deadlocks.
@@ -44,12 +44,12 @@ impl LockStripes {
         one_per_stripe(tokens).map(|token| self.own(token)).collect()
     }
 
-    /// Waits for all writes that have begun, and shuts out new ones until the guards are dropped.
+    /// Waits for in-flight writes, and blocks new ones until the guards are dropped.
     pub fn own_all(&self) -> Vec<RwLockWriteGuard<'_, ()>> {
         self.own_each((0..STRIPES as u64).map(Token))
     }
 
-    /// Waits for all writes that have begun. New ones continue meanwhile.
+    /// Waits for in-flight writes, locking only one stripe at a time.
     pub fn wait_for_writes(&self) {
         for stripe in 0..STRIPES as u64 {
             // The lock is granted only after the writes that share the stripe have ended.

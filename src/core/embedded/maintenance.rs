@@ -13,7 +13,7 @@ use crate::types::sync::atomic::{AtomicBool, Ordering};
 use crate::types::sync::thread::{self, JoinHandle};
 use crate::types::sync::{Arc, Weak};
 
-/// Half of the sync interval, so that an fsync is late by no more than that.
+/// Half of the sync interval, so that an fsync is normally at most 50 ms late.
 const INTERVAL: Duration = Duration::from_millis(50);
 /// Compaction steps per server and interval, of a thousand records each: enough to keep up with the fastest writers.
 const MAINTENANCE_STEPS: usize = 16;
@@ -65,8 +65,7 @@ impl Drop for StoreHandle {
     fn drop(&mut self) {
         let threads = mem::take(&mut self.threads);
         if !self.inner.owner.is_current() {
-            // A fork does not have the threads. It can neither join them nor detach them, as dropping the handles
-            // would.
+            // The threads do not exist in a forked child, so it must neither join nor detach them.
             mem::forget(threads);
             return;
         }
@@ -80,7 +79,7 @@ impl Drop for StoreHandle {
     }
 }
 
-/// Runs fsync, compaction and expiry on every server. A WAL that fails here reports it to the next writer.
+/// Runs fsync and compaction on every server. A WAL that fails here reports it to the next writer.
 fn maintain_wals(inner: &StoreInner) {
     let now = inner.now();
     for replica in inner.driver.nodes().iter() {

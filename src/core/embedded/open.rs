@@ -58,14 +58,14 @@ pub fn on_disk(path: &Path, settings: StoreSettings, set: (Option<u8>, Option<u1
         directory.finish_creation()?;
     }
 
-    // An existing directory keeps the copies and tokens that it was made with.
+    // An existing directory keeps its original replica and vnode counts.
     let Manifest { copies, vnodes: tokens, .. } = directory.format;
     let settings = StoreSettings { copies, tokens, boot: Some(boot_id::id()), ..settings };
     let inner = StoreInner::new(settings, Arc::clone(&directory.disk), Some(directory));
     recover(inner, &labels)
 }
 
-/// Fills an empty store from the servers' directories `labels`, and ends the ring change that was in progress.
+/// Loads the server directories `labels` into an empty store, and finishes any interrupted ring change.
 pub fn recover(mut inner: StoreInner, labels: &[String]) -> Result<StoreInner, Error> {
     let mut found = StoreRecovery::default();
     if let Some(directory) = &inner.directory {
@@ -151,7 +151,7 @@ impl StoreInner {
         let mut marks = Witness::default();
         for replica in self.driver.nodes().iter() {
             if let Some(mark) = replica.mark() {
-                // No other process sees these servers, so their runs need not differ.
+                // No other process sees these servers, so a constant run id suffices.
                 marks.observe(replica.id(), RunId(0), mark);
             }
         }
@@ -259,7 +259,7 @@ impl StoreInner {
 
 type OpenedReplica = Result<(Replica, RecoveredState), StorageError>;
 
-/// The servers' directories, sorted by what was found in them.
+/// The servers' directories, classified by their contents.
 #[derive(Default)]
 struct StoreRecovery {
     /// Every topology found so far. They agree on each label's node id, because a label gets a new id only after its
@@ -316,7 +316,7 @@ impl StoreRecovery {
             return Ok(Some(node));
         }
 
-        // A replica cannot be opened without its number, so the WAL is first read on its own.
+        // A replica cannot be opened without its node id, so the WAL is first read on its own.
         let wal = WalSummary::read(Arc::clone(&inner.disk), inner.wal_identity(label), inner.settings.store().wal)?;
         inner.notes.extend(wal.recovery.note(label));
 
@@ -347,7 +347,7 @@ impl StoreRecovery {
         members.filter(|member| *member.label == *label).map(|member| member.id).max()
     }
 
-    /// Fails if there have been servers. Call it when no WAL has a topology.
+    /// Fails if the store should have servers. Call it when no WAL has a topology.
     fn expect_empty_store(&self, inner: &StoreInner) -> Result<(), StorageError> {
         // It may have been the only member, whose data was set aside.
         if let Some(label) = self.emptied.first() {
@@ -388,7 +388,7 @@ impl StoreRecovery {
                     if let Some(directory) = &inner.directory {
                         directory.vacate_if_removed(label)?;
                     }
-                    // The new WAL must be on neither list: `recover` moves aside what is removed or an orphan.
+                    // The new WAL must be on neither list: `recover` moves removed and orphaned directories aside.
                     self.removed.retain(|removed| **removed != **label);
                     let (replica, _) = inner.open_replica(*id, label, &mut self.cache)?;
                     replica.mark_recovering()?;

@@ -26,7 +26,7 @@ impl StoreInner {
         let _ = self.driver.fence(&topology);
         let topology = self.changeable_topology()?;
         for node in self.servers_where(Replica::has_foreign_data) {
-            // If too few of the owners are there, the server keeps the data for a later hand-off.
+            // If too few owners are available, the server keeps the data for a later hand-off.
             let _ = self.change(&topology, Change::HandOff(node));
         }
 
@@ -52,7 +52,7 @@ impl StoreInner {
         Ok(equal)
     }
 
-    /// Returns `None` while a server may lack data for another reason than a write that missed it.
+    /// Returns `None` while a server may lack data for a reason other than a missed write.
     fn write_mark(&self) -> Option<WriteMark> {
         let topology = self.driver.topology();
         let nodes = self.driver.nodes();
@@ -71,7 +71,7 @@ impl StoreInner {
         time
     }
 
-    /// Returns the entries on all servers, and how many of them are garbage, or will be when they expire.
+    /// Returns the total number of entries, and how many are garbage, or will be when they expire.
     fn gc_counts(&self) -> (u64, u64) {
         let mut held = 0;
         let mut garbage = 0;
@@ -91,7 +91,7 @@ pub struct GcSchedule {
     equal: Option<WriteMark>,
     /// The garbage that the last pass left for a later one.
     left: u64,
-    /// Before this time, a pass needs much more garbage than that.
+    /// The time of the next scheduled pass. Only garbage far above `left` triggers an earlier one.
     next_pass: Time,
     /// The most entries held since memory was last returned to the system.
     peak: u64,
@@ -131,8 +131,8 @@ impl GcSchedule {
     }
 }
 
-/// Returns free memory to the system. glibc keeps it for reuse: 600 MB after a million short-lived keys. Other
-/// allocators return it by themselves.
+/// Returns free memory to the system. glibc keeps it for reuse: 600 MB after a million short-lived keys. Does nothing
+/// with other C libraries.
 fn return_free_memory() {
     #[cfg(all(target_os = "linux", target_env = "gnu", not(miri)))]
     #[expect(unsafe_code, reason = "it takes a call of the C library to give memory back")]
@@ -144,7 +144,7 @@ fn return_free_memory() {
 const MIN_GARBAGE: u64 = if cfg!(shuttle) { 2 } else { 20_000 };
 /// A pass starts early if the garbage exceeds this multiple of what the last pass left, plus a fraction of all entries.
 const GROWTH_FACTOR: u64 = 2;
-/// That fraction is one eighth.
+/// The divisor that gives the fraction in [`GROWTH_FACTOR`].
 const GARBAGE_DIVISOR: u64 = 8;
 /// Memory is returned once the purged entries exceed an eighth of the remaining ones.
 const TRIM_DIVISOR: u64 = 8;

@@ -182,9 +182,9 @@ impl Drop for Retries<'_> {
     }
 }
 
-/// The runs of a closure before it reserves its keys.
+/// The number of optimistic runs before a closure reserves its keys.
 const OPTIMISTIC_RUNS: u32 = 4;
-/// The longest time for which one reservation holds up other writers. The documentation and the text of E203 name it.
+/// How long a granted reservation may block other writers. The docs and the E203 message quote this value.
 const LEASE: Duration = Duration::SECOND;
 /// The number of reservations before a closure gives up. One is too few: a busy machine may stall a thread for a whole
 /// lease.

@@ -28,10 +28,9 @@ impl KeyValueStore {
     ///
     /// # Errors
     /// E132: the name is invalid (use 1 to 63 of `A-Z a-z 0-9 . _ -`), or Windows forbids it for a directory.
-    /// E134: another server's name differs only in
-    /// case. E401: there are already 1,024 servers. E120 to E122: the WAL cannot be created. These leave the servers
-    /// unchanged. E120 or E121 can also mean that another server's WAL has failed and the change is stuck; reopen the
-    /// store to end it.
+    /// E134: another server's name differs only in case. E401: there are already 1,024 servers. E120 to E122: the WAL
+    /// cannot be created. These leave the servers unchanged. E120 or E121 can also mean that another server's WAL has
+    /// failed and the change is stuck; reopen the store to resolve it.
     ///
     /// ```
     /// # use kvsim_core as kvsim;
@@ -200,7 +199,7 @@ impl KeyValueStore {
         Ok(replicas.iter().filter_map(|node| topology.label(*node)).map(|label| label.to_string()).collect())
     }
 
-    /// Returns the progress of the ring change in progress, in percent, or `None` if there is none.
+    /// Returns the progress of the current ring change, in percent, or `None` if there is none.
     ///
     /// ```
     /// # use kvsim_core as kvsim;
@@ -212,11 +211,11 @@ impl KeyValueStore {
         inner.driver.topology().stage().map(|_| inner.progress())
     }
 
-    /// Removes all data and all servers, after waiting for any ring change on another thread. Concurrent calls find no
-    /// server (E135).
+    /// Removes all data and all servers, after waiting for any ring change on another thread. Concurrent calls may fail
+    /// with E135.
     ///
     /// # Errors
-    /// E136: a server's WAL has failed, so the server may be back when the store is opened again.
+    /// E120, E121: a server's WAL has failed, so the server may reappear when the store is reopened.
     ///
     /// ```
     /// # use kvsim_core as kvsim;
@@ -242,7 +241,7 @@ impl KeyValueStore {
     /// may or may not survive; later writes do. A transaction is kept or removed as a whole.
     ///
     /// # Errors
-    /// E136: a server's WAL has failed.
+    /// E120, E121: a server's WAL has failed.
     ///
     /// ```
     /// # use kvsim_core as kvsim;
@@ -261,7 +260,7 @@ impl KeyValueStore {
 }
 
 impl StoreInner {
-    /// Returns false if the server is there already.
+    /// Returns false if the server already exists.
     fn add(&self, _: &RingGuard, label: &str, weight: f64) -> ChangeResult<bool> {
         let topology = self.changeable_topology()?;
         if topology.find(label).is_some_and(|member| *member.label == *label) {
@@ -405,7 +404,7 @@ impl StoreInner {
         self.complete(topology, RingChange::new(Arc::clone(topology), change, self.now()))
     }
 
-    /// Like [`StoreInner::change`], for a machine that the caller has made.
+    /// Like [`StoreInner::change`], for an existing state machine.
     pub fn complete(&self, topology: &Topology, change: RingChange) -> ChangeResult {
         match self.drive(topology, change)? {
             ChangeOutcome::Complete(moved) => Ok(moved),
@@ -483,7 +482,7 @@ fn check_joiner(label: &str, weight: f64) -> Result<(), ClusterError> {
     Err(ClusterError::Setting { setting: "weight times tokens", given: 0, least: 1, most: MAX_VNODES.into() })
 }
 
-/// Turns the result of a removal into true, or into false if there was no such server.
+/// Maps a successful removal to true, and an unknown server to false.
 fn was_there(removed: ChangeResult<()>) -> Result<bool, Error> {
     match removed {
         Ok(()) => Ok(true),

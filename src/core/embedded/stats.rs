@@ -21,7 +21,7 @@ use crate::types::NodeId;
 pub struct Stats {
     /// Distinct keys with a value.
     pub keys: u64,
-    /// Copies of them on all servers.
+    /// The total number of stored copies of those keys.
     pub copies: u64,
     /// The number of topologies so far. Each stage of a ring change is one.
     pub epoch: u64,
@@ -42,20 +42,20 @@ pub struct ServerStats {
     pub primaries: u64,
     /// Its share of all primaries, 0 to 1; 0 while there is no key.
     pub share: f64,
-    /// Reads of values that its cache answered.
+    /// Value reads served from its cache.
     pub cache_hits: u64,
-    /// Reads of values that missed its cache. A read of a version alone is neither a hit nor a miss.
+    /// Value reads that missed its cache. A version-only read is neither a hit nor a miss.
     pub cache_misses: u64,
     /// The size of its WAL, in bytes.
     pub log_bytes: u64,
 }
 
-/// The keys of one server, while they are counted.
+/// The running key counts of one server.
 #[derive(Default)]
 struct ServerCounts {
-    /// The keys of which it holds a value.
+    /// The keys for which it holds a value.
     held: u64,
-    /// The keys of which it is the primary.
+    /// The keys for which it is the primary.
     primaries: u64,
 }
 

@@ -26,7 +26,7 @@ use crate::types::{
 
 /// The reads and writes of one run of a [transaction](KeyValueStore::transaction).
 ///
-/// A key is read from the store at most once. Writes wait for the commit, and later reads of the same run see them.
+/// A key is read from the store at most once. Writes are buffered until commit; later reads in the same run see them.
 ///
 /// Each call is a *step*. Once a step has failed, all later steps fail with E141, and the transaction writes nothing,
 /// even if the closure ignores the errors.
@@ -103,8 +103,8 @@ impl Txn<'_> {
         })
     }
 
-    /// Adds `by` to the number under `key` at the commit, and returns the sum. An absent key counts as 0, and a TTL
-    /// stays as it is, as for [`KeyValueStore::increment`].
+    /// Adds `by` to the number under `key` at the commit, and returns the sum. An absent key counts as 0, and any TTL
+    /// is preserved, as for [`KeyValueStore::increment`].
     ///
     /// # Errors
     /// E137: the value is not a 64-bit integer, or the sum would overflow. Others as for [`Txn::get`] and [`Txn::set`].
@@ -239,7 +239,7 @@ impl KeyValueStore {
 
             match (committed, steps) {
                 (Err(ClusterError::ConditionFailed { .. }), _) => retries.on_conflict(tokens)?,
-                // The failed step comes first, even if its cause has made the validation fail too.
+                // The failed step takes precedence over a validation error.
                 (_, Err(failure)) => return result.and_then(|_| Err(failure.into())),
                 (Err(error), Ok(())) => return Err(Error::from(error).into()),
                 (Ok(_), Ok(())) => return result,
@@ -253,7 +253,7 @@ impl StoreInner {
     pub fn commit(&self, transaction: Transaction) -> Result<Vec<Found>, ClusterError> {
         transaction.check_limits(self.settings.max_value)?;
         let _running = self.commits.read().unwrap_or_else(PoisonError::into_inner);
-        // An intent on a key of this transaction was left by one that has failed, so waiting would not help.
+        // Any intent on these keys was left by a failed transaction, so waiting would not help.
         let conclusion = self.run_procedure(Procedure::commit(Arc::new(transaction), Duration::ZERO, WINDOW));
         conclusion.map_err(|error| self.transaction_error(error))
     }
@@ -316,7 +316,7 @@ impl StoreInner {
         }
     }
 
-    /// Reads the keys of all steps, and then writes those that change, with one commit of each WAL.
+    /// Reads the keys of all steps as one batch, then writes the changed ones as another.
     fn run_steps(&self, steps: &[(Key, KeyStep)]) -> Vec<StepResult> {
         let level = self.majority();
         let gets = steps.iter().map(|(key, _)| self.driver.start_get(key.clone(), level, CacheMode::Peek));

@@ -152,7 +152,7 @@ impl KeyValueStore {
     }
 
     /// Adds `by` to the number under `key`, and returns the sum. An absent key counts as 0. The value is decimal text,
-    /// as for the Redis command `INCRBY`; a TTL stays as it is.
+    /// as for the Redis command `INCRBY`; any TTL is preserved.
     ///
     /// # Errors
     /// E137: the value is not a 64-bit integer, or the sum would overflow; nothing was changed. Others as for
@@ -237,7 +237,7 @@ impl StoreInner {
         Ok(result)
     }
 
-    /// Returns the tombstone for a key, or `None` if no server can have a value for it.
+    /// Returns the tombstone for a key, or `None` if the read proved the key absent.
     pub fn removal(&self, existed: bool) -> Option<Entry> {
         let read = self.settings.read_level;
         let write = self.settings.write_level;

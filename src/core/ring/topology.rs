@@ -126,7 +126,7 @@ pub struct TopologyRecord {
     pub epoch: Epoch,
     /// The replication factor.
     pub copies: u8,
-    /// Tokens of a node of weight 1.
+    /// Virtual nodes per unit of weight.
     pub vnodes: u16,
     /// The id of the next node to join. Ids are never reused, so it exceeds every member's id.
     pub next_node: NodeId,
@@ -422,7 +422,7 @@ impl<'de> Deserialize<'de> for Topology {
 impl Need {
     const UNMEETABLE: Need = Need { replicas: Replicas::NONE, need: 1 };
 
-    /// Returns what `level` needs of `replicas`.
+    /// Returns how many of `replicas` must reply at `level`.
     fn at(level: Level, replicas: &Replicas) -> Result<Need, NoPlan> {
         if replicas.is_empty() {
             return Err(NoPlan::NoNodes);

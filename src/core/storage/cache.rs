@@ -129,7 +129,7 @@ pub enum CacheLimit {
 }
 
 impl CacheLimit {
-    /// Returns the number of values or bytes.
+    /// Returns the limit, in values or bytes.
     pub fn capacity(self) -> usize {
         let (CacheLimit::Entries(capacity) | CacheLimit::Bytes(capacity)) = self;
         capacity

@@ -79,7 +79,7 @@ pub struct Manifest {
     pub clock: ClockKind,
     /// The replication factor.
     pub copies: u8,
-    /// The number of virtual nodes of a node of weight one.
+    /// Virtual nodes per unit of weight.
     pub vnodes: u16,
     /// Distinguishes this cluster's nodes from those of another: see [`node_uid`].
     pub cluster_uid: u64,
@@ -329,7 +329,7 @@ impl Directory {
     }
 }
 
-/// Returns the number that identifies a node in every file of its WAL.
+/// Returns the number that identifies a node in every segment of its WAL.
 ///
 /// It detects files from another node, or from a node with the same label in another cluster.
 pub fn node_uid(cluster_uid: u64, label: &str, node: NodeId) -> u64 {

@@ -1,8 +1,7 @@
 //! The file system abstraction: real files, in-memory files, and a wrapper that injects faults into either.
 //!
 //! A handle appends, reads and fsyncs through `&self`, so an fsync never blocks an append. The traits state what each
-//! operation guarantees after a crash. [`MemoryDisk`] models exactly those guarantees, so a test can see everything
-//! that a power loss may leave behind.
+//! operation guarantees after a crash. [`MemoryDisk`] models those guarantees, so that tests can simulate a power loss.
 
 use std::any::Any;
 use std::io;

@@ -108,7 +108,7 @@ impl StorageError {
         )
     }
 
-    /// Returns `true` if a write failed partway, so some of its bytes may be on disk.
+    /// Returns `true` if a write may have failed partway, leaving some bytes on disk.
     pub fn is_indeterminate(&self) -> bool {
         matches!(self, Self::DiskFull { .. } | Self::FlushFailed { .. } | Self::Permission { .. })
     }

@@ -9,7 +9,7 @@ use hashbrown::HashTable;
 
 use crate::types::{ByToken, Key};
 
-/// A map from keys to values. Its order is that of insertion, except that a removal moves the last entry into the gap.
+/// A map from keys to values. It keeps insertion order, except that a removal moves the last entry into the gap.
 #[derive(Debug)]
 pub struct KeyMap<V> {
     entries: Vec<(Key, V)>,

@@ -16,7 +16,7 @@ use crate::types::{
 
 /// The format version of a compacted segment, and the highest that this code writes.
 ///
-/// A segment that takes appends has no [`trailer`], and has version 4. Every other version is rejected.
+/// A segment that takes appends has no [`trailer`], and has version 4. Versions other than these two are rejected.
 pub(crate) const FORMAT_VERSION: u32 = 5;
 /// The size of a segment's header, in bytes.
 pub const HEADER_BYTES: usize = 64;
@@ -80,7 +80,7 @@ pub enum LostData {
 }
 
 impl LostData {
-    /// All values, by their numbers.
+    /// All variants, indexed by discriminant.
     pub(crate) const ALL: [LostData; 3] = [LostData::Nothing, LostData::Unsynced, LostData::Synced];
 }
 
@@ -397,7 +397,7 @@ pub struct SegmentHeader {
     pub first_sequence: u64,
     /// The node's epoch when the segment was created.
     pub epoch: Epoch,
-    /// The last sequence number of the segment before; 0 in the first segment.
+    /// The previous segment's last sequence number; 0 in the first segment.
     pub previous_last: u64,
     /// In a compacted segment, the last sequence number that it covers. Records up to there may have been left out.
     pub compacted_upto: Option<u64>,

@@ -86,7 +86,7 @@ impl From<StorageError> for StoreRefusal {
 
 type StoreResult<T> = Result<T, StoreRefusal>;
 
-/// The result of looking a key up.
+/// The result of a key lookup.
 #[derive(Clone, Debug)]
 pub struct Lookup<T> {
     /// The result.
@@ -107,7 +107,7 @@ pub enum PutResult {
     Superseded { held: Version, staged: Option<WalPosition> },
 }
 
-/// The counters of a store since it was opened, and its current sizes.
+/// A store's current sizes, and its counters since it was opened.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct StoreStats {
     /// Client reads of values: `hits + misses`.
@@ -116,7 +116,7 @@ pub struct StoreStats {
     pub hits: u64,
     /// The reads that went to the WAL or found no value.
     pub misses: u64,
-    /// The keys with a value. An expired value counts until its floor is raised.
+    /// The keys with a value. An expired value counts until it is droppable or replaced by a tombstone.
     pub keys: u64,
     /// The subset of `keys` that has a TTL.
     pub expiring: u64,
@@ -501,7 +501,7 @@ impl Store {
         Ok(Some(slot.entry(Some(value))))
     }
 
-    /// Returns the entry in `slot`, and leaves the cache as it is. The caller holds the shard's lock.
+    /// Returns the entry in `slot`, without updating the cache. The caller holds the shard's lock.
     fn cached_or_logged(&self, key: &Key, slot: Slot) -> Result<Entry, StorageError> {
         match self.cached(key) {
             Some(value) => Ok(slot.entry(Some(value))),

@@ -193,7 +193,7 @@ impl Table {
         ((u128::from(token.0) * self.shards.len() as u128) >> 64) as usize
     }
 
-    /// Returns the tokens of a shard.
+    /// Returns a shard's token range.
     fn bounds(&self, index: usize) -> TokenRange {
         let bits = self.shards.len().ilog2();
         let first = (index as u64).unbounded_shl(64 - bits);
@@ -242,7 +242,7 @@ pub struct Shard {
     pub promised: Floors,
     /// The versions up to which data was cleared. They act as floors, and stay when the range moves away.
     pub cleared: Floors,
-    /// The keys with a value that expires and is not droppable.
+    /// The number of values with a TTL, excluding droppable ones.
     pub expiring: u64,
 }
 
@@ -339,7 +339,7 @@ impl Shard {
         }
     }
 
-    /// Returns the version at or below which an entry is rejected if its key is missing.
+    /// Returns the version up to which a missing key counts as deleted.
     pub fn floor(&self, token: Token) -> Version {
         self.floors.at(token).max(self.cleared.at(token))
     }

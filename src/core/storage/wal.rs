@@ -67,12 +67,12 @@ named_enum! {
     /// When the WAL calls fsync. This determines which acknowledged writes survive a power loss.
     #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
     pub enum SyncPolicy {
-        /// Before every acknowledgement.
+        /// Before every write is acknowledged.
         Always = "always",
         /// Every 100 ms.
         #[default]
         Interval = "interval",
-        /// Only when a segment is full, when the WAL is opened, and on request. Otherwise the OS decides when to flush.
+        /// Only on open, segment rollover, compaction or request. Otherwise the OS decides when to flush.
         Never = "never",
     }
 }
@@ -141,7 +141,7 @@ impl Wal {
     /// Stages a record: assigns its sequence number and location, and buffers its bytes. Does no I/O.
     ///
     /// # Errors
-    /// E120 or E121 if the WAL has stopped, E131 if the record is too large.
+    /// The error that stopped the WAL, if any; E131 if the record is too large.
     pub fn append(&self, epoch: Epoch, body: &RecordBody) -> Result<Location, StorageError> {
         self.check()?;
         let len = record::encoded_len(body);
@@ -490,7 +490,7 @@ struct StagedBatch {
     rolls: Vec<(usize, Segment)>,
 }
 
-/// The state of the write path. Only the thread that holds its lock writes to the files.
+/// The state of the write path. Only the thread that holds its lock appends to the open segment.
 #[derive(Debug)]
 struct WalWriter {
     end: WrittenEnd,

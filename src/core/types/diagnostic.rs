@@ -43,7 +43,7 @@ named_enum! {
         NoRoom = "KV-E124",
         /// E130: the key is empty or too long.
         InvalidKey = "KV-E130",
-        /// E131: the value is too large.
+        /// E131: a value or transaction is too large.
         TooLarge = "KV-E131",
         /// E132: the name of a node is invalid.
         InvalidName = "KV-E132",
@@ -85,7 +85,7 @@ named_enum! {
         NoQuorum = "KV-E201",
         /// E202: too few replicas have answered in time.
         Timeout = "KV-E202",
-        /// E203: the node accepts no requests at the moment.
+        /// E203: the request cannot be served now, for example after too many conflicts.
         Unavailable = "KV-E203",
         /// E204: no leader is elected.
         NoLeader = "KV-E204",
@@ -138,7 +138,7 @@ pub struct Diagnostic {
 }
 
 impl Diagnostic {
-    /// Returns a description without a hint.
+    /// Creates a diagnostic without a hint.
     #[doc(hidden)]
     pub fn new(code: impl Into<Option<ErrorCode>>, message: impl Into<String>) -> Diagnostic {
         Diagnostic { code: code.into(), message: message.into(), ..Diagnostic::default() }
@@ -193,7 +193,7 @@ impl Diagnostic {
     }
 }
 
-/// Writes the code, and as `message` the text without the code.
+/// Serializes as `code` and `message` (the rest of the text).
 impl Serialize for Diagnostic {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let code = self.code.map(ErrorCode::name);

@@ -11,13 +11,13 @@ use serde::{Deserialize, Serialize};
 pub struct Duration(u64);
 
 impl Duration {
-    /// No time at all.
+    /// A zero duration.
     pub const ZERO: Duration = Duration(0);
     /// One millisecond.
     pub const MILLISECOND: Duration = Duration(1_000);
     /// One second.
     pub const SECOND: Duration = Duration(1_000_000);
-    /// The longest duration there is.
+    /// The maximum duration.
     pub const MAX: Duration = Duration(u64::MAX);
 
     /// Returns a duration of this many seconds.

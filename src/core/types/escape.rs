@@ -26,12 +26,12 @@ pub fn escaped(bytes: &[u8]) -> String {
     printable(bytes).into_owned()
 }
 
-/// Like [`escaped`], but makes no copy of text that needs no escape.
+/// Like [`escaped`], but borrows text that needs no escaping.
 pub fn printable(bytes: &[u8]) -> Cow<'_, str> {
     plain_text(bytes, false).map_or_else(|| escape(bytes, &[]).into(), Cow::from)
 }
 
-/// Like [`escaped`], but keeps the line ends.
+/// Like [`escaped`], but keeps newlines.
 pub fn lines(bytes: &[u8]) -> Cow<'_, str> {
     match plain_text(bytes, true) {
         Some(text) => text.into(),
@@ -97,7 +97,7 @@ fn plain_text(bytes: &[u8], allows_line_ends: bool) -> Option<&str> {
 fn skip_printable_ascii(bytes: &[u8]) -> Option<usize> {
     let are_printable = |chunk: &&[u8; 8]| {
         let [word, spaces, ones, high_bits] = [**chunk, [b' '; 8], [1; 8], [0x80; 8]].map(u64::from_ne_bytes);
-        // The difference sets the high bit of a byte below the space, and the sum that of a byte above the tilde.
+        // Subtracting sets the high bit for bytes below a space; adding sets it for DEL.
         (word | word.wrapping_sub(spaces) | word.wrapping_add(ones)) & high_bits == 0
     };
     let skipped = 8 * bytes.as_chunks().0.iter().take_while(are_printable).count();

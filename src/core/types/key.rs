@@ -57,7 +57,7 @@ impl Key {
         if self.kind() == RECORD { TransactionId::parse(self.bytes()) } else { None }
     }
 
-    /// Returns the key with this [kind](Key::kind) and these bytes, or `None` if there is no such key.
+    /// Returns the key with this [kind](Key::kind) and these bytes, or `None` if they are invalid.
     pub(crate) fn decode(kind: u8, bytes: &[u8]) -> Option<Key> {
         let key = match kind & !BALLOT {
             0 => Key::new(bytes).ok()?,
@@ -79,7 +79,7 @@ impl Key {
         self.kind() != 0
     }
 
-    /// Returns `true` for a record, and for the ballot of one.
+    /// Returns `true` for a transaction record or its ballot.
     pub fn is_record(&self) -> bool {
         self.kind() & RECORD != 0
     }

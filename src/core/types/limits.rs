@@ -16,13 +16,13 @@ pub(super) const MAX_TRANSACTION_KEY_BYTES: usize = 8 << 20;
 pub(crate) const MAX_TRANSACTION_READ_BYTES: usize = 32 << 20;
 /// The default replication factor.
 pub const DEFAULT_COPIES: u8 = 3;
-/// The default number of virtual nodes of a node of weight 1.
+/// The default number of virtual nodes per unit of weight.
 pub const DEFAULT_VNODES: u16 = 128;
 /// The highest replication factor.
 pub const MAX_COPIES: usize = 7;
 /// The maximum number of nodes in a cluster.
 pub const MAX_NODES: usize = 1_024;
-/// The maximum number of virtual nodes of one node.
+/// The maximum number of virtual nodes per node.
 pub const MAX_VNODES: u16 = 4_096;
 
 /// An input that is outside the limits. Nothing was changed.
@@ -89,12 +89,12 @@ pub fn check_label(label: &str) -> Result<(), LimitError> {
     if is_valid { Ok(()) } else { Err(LimitError::Label { label: label.to_owned() }) }
 }
 
-/// Checks the name of a new node. The rule is the same on all systems, so that scripts and data directories are portable.
+/// Checks a new node's name. The rule is the same on all systems, so that scripts and data directories are portable.
 ///
-/// Existing nodes need only pass [`check_label`]: their directories must keep opening.
+/// Existing nodes need only pass [`check_label`]: their directories must remain usable.
 ///
 /// # Errors
-/// E132 as for [`check_label`], and if the name ends in a dot, which Windows drops, or is that of a Windows device.
+/// E132 as for [`check_label`], and if the name ends in a dot, which Windows drops, or is a Windows device name.
 pub fn check_new_label(label: &str) -> Result<(), LimitError> {
     check_label(label)?;
     // An extension makes no difference: `aux.1` is the device too.
@@ -133,7 +133,7 @@ pub struct Limits {
     pub transaction_window: usize,
     /// Parts into which repair splits a differing range, at least 2. With 16, three rounds find one version in 250,000.
     pub repair_parts: usize,
-    /// Repair lists the versions of a part with at most this many, instead of splitting it further.
+    /// Repair lists a part instead of splitting it further once it has at most this many versions.
     pub repair_versions: u64,
     /// Ranges in one request for digests, at least 1. Each takes 16 bytes.
     pub digest_ranges: usize,

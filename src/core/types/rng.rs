@@ -1,7 +1,7 @@
 //! Random numbers that are the same on every machine: xoshiro256++ (Blackman and Vigna, "Scrambled Linear Pseudorandom
 //! Number Generators", 2021), seeded through SplitMix64 (Steele, Lea and Flood, 2014).
 //!
-//! One seed gives a stream for each purpose. Draws for one purpose never shift another, so a cluster with a slower
+//! One seed gives a stream for each purpose. Drawing from one stream never affects another, so a cluster with a slower
 //! disk sees the same network. The generator is not cryptographic.
 
 use rand_xoshiro::Xoshiro256PlusPlus;

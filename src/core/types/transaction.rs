@@ -50,7 +50,7 @@ impl KeyWrite {
     /// The write that deletes a key.
     pub const DELETE: KeyWrite = KeyWrite { value: None, expiry: Expiry::Never };
 
-    /// Returns the write of a value that expires after `ttl`, if there is one.
+    /// Returns a write of `value`, with an optional TTL.
     pub fn put(value: Value, ttl: Option<Duration>) -> KeyWrite {
         KeyWrite { value: Some(value), expiry: ttl.map_or(Expiry::Never, Expiry::After) }
     }
@@ -93,7 +93,7 @@ impl Transaction {
         timeout.times(1 + u64::from(needs_record) + keys as u64 / 1_000)
     }
 
-    /// Checks its size, and that no value has more than `max_value` bytes.
+    /// Checks the transaction's size, and that no value exceeds `max_value` bytes.
     ///
     /// # Errors
     /// E131 if it names more than 100,000 keys, its written keys have more than 8 MiB, or a value is too large.

@@ -35,7 +35,7 @@ pub enum Condition {
 }
 
 impl Condition {
-    /// Returns `true` if it holds for a key that has this value and version, or no value.
+    /// Evaluates the condition against a key's value and version (`None` if absent).
     pub fn holds(&self, found: Option<&(Value, Version)>) -> bool {
         match self {
             Condition::Absent => found.is_none(),

@@ -30,7 +30,7 @@ impl Violation {
         Violation::described(invariant, format!("{subject}: found {found}, expected {expected}"))
     }
 
-    /// Returns a violation whose sentence has another form.
+    /// Returns a violation with a free-form message.
     pub fn described(invariant: Invariant, what: impl Into<String>) -> Violation {
         Violation { invariant, nodes: Vec::new(), what: what.into(), at: None, labels: Vec::new(), rest_of: None }
     }

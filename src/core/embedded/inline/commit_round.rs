@@ -11,13 +11,13 @@ use crate::types::{NodeId, Time};
 /// The requests staged since the last commit. A tag `T` identifies each reply. Allocates only if a reply is held back.
 pub struct CommitRound<'a, T> {
     driver: &'a InlineDriver,
-    /// The replicas that the round can reach. It keeps them alive.
+    /// The reachable replicas, which this guard keeps alive.
     pub nodes: Guard<Arc<NodeTable>>,
     /// The earlier values of `nodes`: a node that has left since may have a reply held back here.
     earlier: Vec<Guard<Arc<NodeTable>>>,
     /// The replies that are held back, with their tags and senders.
     held: Vec<(T, NodeId, Result<Reply, Refusal>)>,
-    /// Each touched WAL, and how far it must be committed. There are few, so they are searched in order.
+    /// Each touched WAL, and how far it must be committed. There are few, so a linear search suffices.
     wals: Vec<(NodeId, Durability)>,
 }
 
@@ -102,7 +102,7 @@ impl<'a, T> CommitRound<'a, T> {
                 failed.push((node, refusal));
             }
         }
-        // The old tables keep withdrawn replicas alive, and the removal of a server waits for that to end.
+        // Old tables keep withdrawn replicas alive, which blocks a server's removal.
         self.earlier.clear();
 
         for (tag, from, answer) in self.held.drain(..) {

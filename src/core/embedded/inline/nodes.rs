@@ -4,7 +4,7 @@ use crate::node::Replica;
 use crate::types::NodeId;
 use crate::types::sync::Arc;
 
-/// The replicas, indexed by node number. Numbers are never reused, so the slots of nodes that left stay empty.
+/// The replicas, indexed by node id. Ids are never reused, so the slots of nodes that left stay empty.
 #[derive(Debug, Default)]
 pub(crate) struct NodeTable {
     replicas: Vec<Option<Arc<Replica>>>,
@@ -16,7 +16,7 @@ impl NodeTable {
         self.replicas.get(node.0 as usize)?.as_ref()
     }
 
-    /// Returns all replicas, by number.
+    /// Returns all replicas in id order.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Replica>> {
         self.replicas.iter().flatten()
     }

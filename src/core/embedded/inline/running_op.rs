@@ -8,10 +8,10 @@ use crate::ring::topology::{Need, NoPlan, Topology};
 use crate::types::sync::atomic::Ordering;
 use crate::types::{CacheMode, Duration, Entry, Key, Level, NodeId, Time, Version};
 
-/// The deadline of an operation, as in a cluster. Replicas in the same process answer at once or not at all.
+/// The operation timeout, as in a cluster. In-process replicas reply immediately or not at all.
 const TIMEOUT: Duration = Duration::SECOND;
 
-/// A put or a get. [`InlineDriver::start_put`] and [`InlineDriver::start_get`] make one; [`InlineDriver::run`] ends it.
+/// A put or get from [`InlineDriver::start_put`] or [`InlineDriver::start_get`], to pass to [`InlineDriver::run`].
 #[derive(Debug)]
 pub struct RunningOp {
     operation: Operation,
@@ -89,7 +89,7 @@ impl InlineDriver {
             put.version = newer;
         }
         let state = InlineOpState::new(&plan.current, level, Some(put.version));
-        // The version was just taken from the clock, so its time saves a second reading.
+        // The version was just taken from the clock, so reuse its time.
         let now = put.version.time;
         Ok(RunningOp { operation: Operation::put(plan, key, put, NodeList::NONE, now, now.plus(TIMEOUT)), state })
     }
@@ -106,7 +106,7 @@ impl InlineDriver {
         })
     }
 
-    /// Polls an operation until it waits for replies that are held back, or is over.
+    /// Polls an operation until it finishes or must wait for held-back replies.
     pub(super) fn advance(&self, index: usize, op: &mut RunningOp, round: &mut CommitRound<usize>) {
         let RunningOp { operation, state } = op;
         while !state.is_over {
@@ -163,7 +163,7 @@ impl InlineDriver {
         }
     }
 
-    /// Gives the operation the plan of `topology` for `level`. Changes nothing if there is no such plan.
+    /// Replans the operation under `topology` at `level`. Changes nothing on error.
     fn replan_at(
         &self,
         operation: &mut Operation,

@@ -45,7 +45,7 @@ impl TopologyRecord {
         !self.can_abort() && self.next_members().iter().all(|member| gone.contains(&member.id))
     }
 
-    /// Returns the voters that the next topology should have, or `None` if they are the present ones.
+    /// Returns the voters that the next topology should have, or `None` if they are unchanged.
     ///
     /// Drops voters that leave the ring or have lost their vote. Adds live members of both rings, lowest id first, to
     /// reach an odd count. Also returns `None` if there are no voters, because nobody could approve the change.

@@ -1,7 +1,7 @@
 //! Removes the directory of a node, or moves it aside.
 //!
 //! Recovery relies on the files it finds, which an operator may have mixed up. So instead of deleting a node's
-//! directory, it renames it to `_ASIDE.<label>.<number>` and tells the user. kvsim never reads or removes such a
+//! directory, it renames it to `_ASIDE.<label>.<number>` and tells the user. kvsim never loads or removes such a
 //! directory. A new node does the same with an existing directory of its name.
 
 use super::{Directory, rewrite, shown};
@@ -10,7 +10,7 @@ use crate::storage::wal::Wal;
 use crate::storage::wal::files::FileName;
 use crate::storage::{StorageError, lock};
 
-/// The state of moving directories aside.
+/// Whether recovery has finished, and the pending notices.
 #[derive(Debug, Default)]
 pub(super) struct AsideState {
     is_recovered: bool,

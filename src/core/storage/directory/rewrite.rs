@@ -44,7 +44,7 @@ pub fn begin(disk: &dyn Disk) -> io::Result<()> {
     disk.sync_dir("")
 }
 
-/// Keeps the files that were written since [`begin`], durably. After an error [`recover`] may find either state.
+/// Durably commits the files written since [`begin`]. After an error [`recover`] may find either state.
 pub fn commit(disk: &dyn Disk) -> io::Result<()> {
     // The new files must be durable before the marker is renamed: then `recover` removes the old ones.
     for name in files(disk)? {

@@ -13,7 +13,7 @@ use crate::types::sync::Arc;
 
 /// Returns the WAL identity of the node `label`.
 ///
-/// It does not depend on the node's number, because that is known only once the WAL has been read. A directory belongs
+/// It does not depend on the node id, because that is known only once the WAL has been read. A directory belongs
 /// to one node at a time.
 pub fn wal_identity(cluster_uid: u64, label: &str) -> WalIdentity {
     WalIdentity { directory: label.to_owned(), uid: node_uid(cluster_uid, label, NodeId(0)) }

@@ -103,7 +103,7 @@ impl FaultyDisk {
         Some((name.clone(), offset, bit))
     }
 
-    /// Sets whether reads bypass their faults, and do not count towards them.
+    /// Suspends or resumes read faults, including their countdown.
     pub fn hide_read_faults(&self, are_hidden: bool) {
         lock(&self.state).hides_read_faults = are_hidden;
     }
@@ -119,7 +119,7 @@ impl FaultyDisk {
         }
     }
 
-    /// Schedules a crash during the step of this number, counted from 0. Every call after it fails.
+    /// Schedules a crash during `step`, counted from 0. All later calls fail.
     pub fn crash_at(&self, step: u64, effect: CrashEffect) {
         lock(&self.state).crash = Some((step, effect));
     }

@@ -1,6 +1,6 @@
 //! Compaction: rewrites a *run* of adjacent closed segments without their obsolete records (Bitcask's "merge").
 //!
-//! Each call of [`Store::maintain`] does a bounded amount of work in one of these states:
+//! Each call to [`Store::maintain`] runs one step in one of these states:
 //!
 //! ```text
 //!        run chosen                     all shards scanned                   all copied
@@ -84,7 +84,7 @@ struct CompactionRecords {
     dropped_controls: Vec<(Location, RecordBody)>,
 }
 
-/// A copied record, with all that is needed to update its location.
+/// Identifies a copied record, so that its location can be updated.
 #[derive(Debug)]
 enum MovedRecord {
     Entry(Key),
@@ -107,7 +107,7 @@ impl Store {
         lock(&self.compacting).last_search = None;
     }
 
-    /// Returns `true` if a compaction is running, which more calls of [`Store::maintain`] will finish.
+    /// Returns `true` if a compaction is running, which further calls to [`Store::maintain`] will finish.
     pub(crate) fn is_compacting(&self) -> bool {
         self.compacting.try_lock().is_ok_and(|compacting| compacting.running.is_some())
     }

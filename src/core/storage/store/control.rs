@@ -10,7 +10,7 @@ use super::*;
 use crate::storage::record::{KIND_BALLOT, KIND_INCARNATION};
 use crate::storage::table::{Usage, UsageBySegment};
 
-/// The state from those control records where the newest supersedes all others of its kind.
+/// The state held in last-writer-wins control records.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct LatestRecords {
     /// The location of the newest record, by [`RecordBody::kind`].
@@ -86,8 +86,7 @@ impl ControlRecords {
         self.count(to, body);
     }
 
-    /// Returns the bytes of live records by segment, split into those that a compaction keeps and those that it can
-    /// drop.
+    /// Returns the kept and droppable bytes of live records, by segment.
     pub fn usage(&self) -> BTreeMap<u32, Usage> {
         // A compaction that keeps a floor keeps the discards after it too.
         let adjust = |usage: Usage| if self.floors == 0 { usage } else { Usage { kept: usage.bytes(), droppable: 0 } };
@@ -180,13 +179,13 @@ pub fn add_bytes(sums: &mut BTreeMap<u32, u64>, at: Location) {
     *sums.entry(at.segment).or_default() += u64::from(at.length);
 }
 
-/// Returns the sum of a segment, which is zero if it has none.
+/// Returns a segment's entry in `sums`, or zero.
 pub fn of_segment<T: Copy + Default>(sums: &BTreeMap<u32, T>, info: &SegmentInfo) -> T {
     sums.get(&info.segment).copied().unwrap_or_default()
 }
 
 impl Store {
-    /// Logs whether the node is recovering, if that is a change. Fsync before replying.
+    /// Logs the node's recovering flag if it has changed. Fsync before replying.
     pub fn set_recovering(&self, recovering: bool) -> StoreResult<WalPosition> {
         let lost = if recovering { LostData::Unsynced } else { LostData::Nothing };
         Ok(self.log_if(RecordBody::Recovering { lost }, |latest| (latest.lost != LostData::Nothing) != recovering)?)

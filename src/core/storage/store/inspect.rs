@@ -80,7 +80,7 @@ impl ObsoleteRecords {
         }
     }
 
-    /// Returns for each record, in order, its length in bytes if it is obsolete.
+    /// Returns one item per record, in order: its length in bytes if obsolete, otherwise `None`.
     pub fn finish(self) -> Vec<Option<u32>> {
         let mut obsolete = Vec::from_iter(self.lengths.into_iter().map(Some));
         for shard in self.table.lock_each() {

@@ -9,7 +9,7 @@ use super::*;
 use crate::types::TransactionId;
 
 impl Store {
-    /// Returns `true` if the store has an intent or a record. O(shards).
+    /// Returns `true` if the store has an intent or a transaction record. O(shards).
     pub(crate) fn has_unfinished(&self) -> bool {
         self.has_updates() && self.table.lock_each().any(|shard| shard.unfinished > 0)
     }
@@ -24,7 +24,7 @@ impl Store {
         found
     }
 
-    /// Returns the transactions whose intents or records are under `keys`, each with the keys of those intents.
+    /// Groups the intents under `keys` by transaction. A transaction record alone yields an empty group.
     ///
     /// # Errors
     /// An intent cannot be read from the WAL.

@@ -47,8 +47,7 @@ impl Store {
         self.table.lock(token).plain_digest()
     }
 
-    /// Like [`Store::versions`], with whole entries: about `bytes` bytes at most, but at least one. It bypasses the
-    /// cache.
+    /// Like [`Store::versions`], with whole entries: as many as fit in `bytes`, but at least one. Bypasses the cache.
     ///
     /// # Errors
     /// A record cannot be read.
@@ -73,8 +72,7 @@ impl Store {
         self.read_page(keys.iter().filter_map(with_slot).collect(), bytes, |_, _| None)
     }
 
-    /// Reads the first entries of `page` whose records fit into `bytes`, but at least one. Returns true if some are
-    /// left.
+    /// Reads as many entries of `page` as fit in `bytes`, but at least one. Also returns whether any remain.
     ///
     /// `was_read` supplies entries that were read ahead.
     pub(super) fn read_page(
@@ -149,7 +147,7 @@ impl Store {
 
     /// Returns the digest of each group of ranges at `now`. All ranges must be disjoint.
     ///
-    /// Equal sets of keys and versions have equal digests, in whatever order they arrived.
+    /// A digest does not depend on the order in which entries arrived.
     pub fn digests(&self, groups: &[impl AsRef<[TokenRange]>], now: Time) -> Vec<RangeDigest> {
         self.table.digests(groups, now)
     }

@@ -77,8 +77,7 @@ impl ReadAhead {
 }
 
 impl Store {
-    /// Like [`Store::entries`], for a stream that will ask for the following pages too. The sizes are those of
-    /// `limits`.
+    /// Like [`Store::entries`], but reads ahead for the stream's next pages. `limits` sets the sizes.
     ///
     /// # Errors
     /// A record of this page cannot be read.

@@ -9,7 +9,7 @@
 
 use std::cmp::Reverse;
 
-/// The content of a segment, in bytes.
+/// A segment's space usage, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SegmentUsage {
     /// The ordinal.
@@ -109,7 +109,7 @@ fn most_garbage(settled: &[SegmentUsage], room: u64) -> Option<(usize, usize)> {
     best.map(|(_, _, length, Reverse(start))| (start, start + length))
 }
 
-/// Returns the oldest segment with hidden or droppable entries, and the segments after it that fit into one with it.
+/// Returns the oldest segment with hidden or droppable entries, plus as many successors as fit in one output segment.
 ///
 /// Compaction leaves that segment with neither, so this terminates too.
 fn oldest_clutter(closed: &[SegmentUsage], room: u64) -> Option<(usize, usize)> {
@@ -132,7 +132,7 @@ fn oldest_clutter(closed: &[SegmentUsage], room: u64) -> Option<(usize, usize)> 
 
 /// The longest run. It keeps the search cheap, however long the WAL is.
 const RUN_SEGMENTS: usize = 64;
-/// The largest run, in bytes of records. With the headers it stays below the size limit of a segment.
+/// The largest run, in bytes of records. Even with headers, offsets then fit in a `u32`.
 const RUN_BYTES: u64 = 2 << 30;
 /// A WAL is wasteful if it holds this many times its live bytes, and more than 1 / `SMALL_PARTS` of a segment. So a
 /// small store has a small WAL.

@@ -1,7 +1,7 @@
 //! Checks that the table matches the WAL (WAL-3), the cache matches the table (CACHE-1), and the read counters add up
 //! (STAT-1).
 //!
-//! The WAL is replayed naively, sharing no logic with [`Store::open`], and compared with the in-memory state. This
+//! The WAL is replayed naively, independently of [`Store::open`], and compared with the in-memory state. This
 //! blocks the store and needs about as much memory as its table.
 
 use std::collections::{BTreeMap, BTreeSet};

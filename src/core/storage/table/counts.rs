@@ -65,7 +65,8 @@ pub fn total_usage(shards: impl Iterator<Item: Deref<Target = Shard>>) -> BTreeM
 impl Table {
     /// Returns the digest of each group of ranges at `now`. All ranges must be disjoint.
     ///
-    /// A shard that one range fully covers contributes its totals. Only partly covered shards are scanned.
+    /// A shard that one range fully covers contributes its totals. Shards that are partly covered or have TTLs are
+    /// scanned.
     pub fn digests(&self, groups: &[impl AsRef<[TokenRange]>], now: Time) -> Vec<RangeDigest> {
         let mut ranges: Vec<(TokenRange, usize)> = Vec::new();
         for (group, members) in groups.iter().enumerate() {
@@ -107,7 +108,7 @@ impl Shard {
     /// Returns the digest of the whole shard at `now`, without its floors.
     pub fn digest(&self, now: Time) -> RangeDigest {
         let mut tombstones = self.current_tombstones();
-        // Expired values count as tombstones. They depend on `now`, so no running total can have them.
+        // Expired values count as tombstones. They depend on `now`, so no running total can track them.
         if self.slots.any_expires() {
             let current = self.current_within(TokenRange::ALL);
             tombstones += current.filter(|(_, slot)| !slot.tombstone && slot.is_dead(now)).count() as u64;

@@ -1,7 +1,7 @@
 //! Replaces closed segments with one compacted segment. The caller chooses the records to keep.
 //!
 //! The output is written to a temporary file, fsynced, and renamed over the first input. The rename is the commit
-//! point. The output's header lists the sequence numbers it covers, so recovery can remove inputs that a crash left
+//! point. The output's header gives the sequence range it covers, so recovery can remove inputs that a crash left
 //! behind. Its [trailer](record::trailer) detects truncation.
 //!
 //! The caller updates its table before the rename, while both inputs and output are readable. Only one compaction may
@@ -77,7 +77,7 @@ impl Wal {
     /// `relocate` gets the old and the new location of each kept record, while both can be read.
     ///
     /// # Errors
-    /// A failure before the rename leaves the WAL unchanged. A later failure stops the WAL, and recovery cleans up.
+    /// Failing to write or fsync the output leaves the WAL unchanged. Any later failure stops it; recovery cleans up.
     pub fn finish_compaction(
         &self,
         mut compaction: CompactionWriter,

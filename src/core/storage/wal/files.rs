@@ -30,7 +30,7 @@ named_enum! {
     /// The kind of data that a node has lost.
     #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
     pub(crate) enum LossMarker {
-        /// Unsynced writes, in a power loss.
+        /// Unsynced writes, lost after a failed fsync.
         Writes = "RECOVERING",
         /// The tail that `--recover prefix` dropped. It includes fsynced records, so votes may be lost too.
         Promises = "FORGETFUL",
@@ -120,7 +120,7 @@ pub fn mark_unsynced(disk: &dyn Disk, directory: &str) {
     let _ = disk.create(&unsynced_name(directory));
 }
 
-/// The files in a node's directory, sorted by role. Names include the directory.
+/// The files in a node's directory, grouped by role. Names include the directory.
 #[derive(Debug, Default)]
 pub struct WalFiles {
     /// The first sequence numbers of the segments, ascending.

@@ -14,7 +14,7 @@
 //! - Corruption is an error. `--recover prefix` instead sets the rest of the WAL aside, and logs the data loss.
 //! - An I/O error always fails recovery, even with `--recover prefix`. It is never treated as the end of the WAL.
 //!
-//! Recovery fsyncs everything it keeps, so the node serves only durable data. Every step is idempotent, so a crash
+//! Recovery fsyncs everything it keeps, so the replayed data is durable. Every step is idempotent, so a crash
 //! during recovery is safe.
 //!
 //! After a failed fsync, Linux keeps the pages cached but never writes them (Rebello et al., "Can Applications Recover

@@ -104,7 +104,7 @@ impl Segment {
         created.map_err(|error| StorageError::writing(&self.name, &error))
     }
 
-    /// Opens the file for reading.
+    /// Opens the segment's file.
     pub fn open(&self, disk: &dyn Disk) -> Result<Arc<dyn DiskFile>, StorageError> {
         disk.open(&self.name).map_err(|error| StorageError::reading(&self.name, 0, &error))
     }
@@ -206,7 +206,7 @@ impl Wal {
 
         let all = &lock(&self.segments).all;
         let info = |(index, &Segment { ordinal, bytes, .. }): (usize, &Segment)| {
-            // Writes do not update the map, so its length of the open segment is out of date.
+            // Writes do not update the map, so the open segment's length there is stale.
             let bytes = if ordinal == written_segment { written_offset } else { bytes };
             SegmentInfo { segment: ordinal, bytes, closed: index + 1 < all.len() }
         };

@@ -92,7 +92,7 @@ impl ProcessClock {
         // Relaxed suffices: updates to one atomic are totally ordered, and a thread that learns of another's write has
         // synchronised with it by other means.
         let updated = self.last.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |last| Some(after(last)));
-        // The update never fails, and returns the word from before it.
+        // The update never fails, and returns the previous value.
         let (Ok(last) | Err(last)) = updated;
         let word = after(last);
         Version { time: Time(word >> COUNTER_BITS), coordinator: COORDINATOR, counter: (word & COUNTER_MAX) as u32 }

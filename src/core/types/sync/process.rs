@@ -17,7 +17,7 @@ impl OwnerProcess {
         OwnerProcess(FORKS.load(Ordering::Relaxed))
     }
 
-    /// Returns true if this is the calling process, and not one that it was forked from.
+    /// Returns true in the owning process, and false in a forked child.
     #[inline]
     pub(crate) fn is_current(self) -> bool {
         self.0 == FORKS.load(Ordering::Relaxed)

@@ -1,4 +1,4 @@
-//! Real files on Windows, addressed by absolute paths. There a directory cannot be renamed while a file in it is open.
+//! Real files on Windows, addressed by absolute paths. Windows cannot rename a directory that has open files.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -21,7 +21,7 @@ impl PathDisk {
         Ok(PathDisk { root: path::absolute(root)? })
     }
 
-    /// Returns the path of `name`. Fails if a part of it is a symbolic link or a junction.
+    /// Returns the path of `name`. Fails if any component is a symbolic link or a junction.
     fn path(&self, name: &str) -> io::Result<PathBuf> {
         check_name(name)?;
         let mut path = self.root.clone();

@@ -47,7 +47,7 @@ pub fn set_aside(disk: &dyn Disk, directory: &str, wal: &WalFiles, damage: &WalD
     Ok(copy)
 }
 
-/// Logs and fsyncs that the node has lost data, and possibly its votes.
+/// Durably logs that the node has lost data, and possibly its votes.
 pub fn log_loss(
     end: &mut WrittenEnd,
     loss: LossMarker,
@@ -105,5 +105,5 @@ fn copy_file(disk: &dyn Disk, from: &str, to: &str) -> io::Result<()> {
     target.sync()
 }
 
-/// The bytes that are copied at once.
+/// The copy buffer size.
 const COPY_BYTES: usize = 1 << 20;

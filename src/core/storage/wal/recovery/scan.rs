@@ -156,7 +156,7 @@ impl WalScan {
             return Some(format!("{error}; a record {distance} bytes later shows that it was synced"));
         }
 
-        // Fewer bytes than a header are the beginning of one record.
+        // A tail shorter than a header counts as one partial record.
         let length = RecordHeader::read(rest).map_or(Ok(FRAME_BYTES), |header| header.checked_length());
         let is_one_record = length.is_ok_and(|length| rest.len() <= length);
         self.report.torn = Some(TornTail { bytes: rest.len() as u64, after, is_one_record });
