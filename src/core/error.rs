@@ -21,9 +21,9 @@ use crate::types::{Diagnostic, ErrorCode, Key, LimitError, Unchanged, Value, Ver
 /// Any failure of a `Cluster`. [`KeyValueStore`](crate::KeyValueStore) has
 /// [an error type of its own](crate::Error).
 ///
-/// A failed call has changed nothing, unless its variant says otherwise. In all variants, `label` is a node name,
-/// `percent` is the progress of a ring change, and `remedy` is the hint. An optional `remedy` says how to bring the
-/// missing replicas back, if the runtime knows.
+/// A failed call has changed nothing, unless the error [is indeterminate](Error::is_indeterminate). In all variants,
+/// `label` is a node name, `percent` is the progress of a ring change, and `remedy` is the hint. An optional `remedy`
+/// says how to bring the missing replicas back, if the runtime knows.
 ///
 /// # Examples
 ///
@@ -104,7 +104,7 @@ pub enum Error {
         missing: Vec<(String, Absence)>,
         remedy: Option<String>,
     },
-    /// E201: fewer replicas are reachable than the level needs. No replica has stored the write.
+    /// E201: fewer replicas are reachable than the consistency level needs. No replica has stored the write.
     ///
     /// `missing` lists each unreachable replica with the reason.
     NoQuorum {
@@ -120,7 +120,7 @@ pub enum Error {
     WriteTimeout { needed: usize, acks: Vec<String>, missing: Vec<(String, Absence)>, remedy: Option<String> },
     /// E202: too few replicas answered a read in time. The fields are as for [`Error::WriteTimeout`].
     ReadTimeout { needed: usize, acks: Vec<String>, missing: Vec<(String, Absence)>, remedy: Option<String> },
-    /// An error that is known only by its description, such as one that another node has reported.
+    /// A prebuilt diagnostic: an error that another node reported, or one that was reworded.
     Relayed(Diagnostic),
     /// E145: no live node answered the request. `asked` says which were tried, and why they failed.
     NoNodeAnswered { asked: String, is_write: bool, remedy: String },
@@ -183,7 +183,7 @@ pub enum Error {
     EmptyPath,
     /// E401: a join request has an address that no node can listen on.
     NoNodeAddress,
-    /// E101 to E140: the storage layer failed.
+    /// The storage layer failed. The inner error supplies the code.
     Storage(StorageError),
 }
 
@@ -588,7 +588,7 @@ fn answers(needed: usize) -> &'static str {
     if needed == 1 { "answer" } else { "answers" }
 }
 
-/// Returns the remedies for E201 that can work, given how many replicas are reachable and which are not.
+/// Returns the hint for E201. Suggests a lower consistency level only if some replica is reachable.
 fn quorum_hint(reachable: usize, missing: &[(String, Absence)], remedy: Option<&str>) -> String {
     let lower = format!("lower the consistency level (--consistency {reachable})");
     match (reachable, missing) {
@@ -634,7 +634,7 @@ fn read_timeout_hint(answers: usize, missing: &[(String, Absence)], remedy: Opti
     }
 }
 
-/// Returns the remedy that makes the `missing` nodes answer again, unless the runtime knows a better one.
+/// Returns `remedy` if given, or else advice based on why the `missing` nodes did not reply.
 pub(crate) fn node_remedy(missing: &[(String, Absence)], remedy: Option<&str>) -> String {
     if let Some(remedy) = remedy {
         return remedy.to_owned();

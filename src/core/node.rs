@@ -10,11 +10,11 @@
 //! | [`HintedHandoff`] | delivers the writes that a replica missed |
 //! | [`Local`] | this node's [`Replica`], group commit, clock and outbox |
 //!
-//! [`Node::receive`] dispatches each message to one of them. The parts only do the wiring. Whom to ask, how many
-//! replies are enough and which version wins is decided in [`protocol`](crate::protocol).
+//! [`Node::receive`] dispatches each message to one of them. The parts are mostly wiring: [`protocol`](crate::protocol)
+//! decides which replicas to ask, how many replies are enough and which version wins.
 //!
 //! # Durability
-//! No message is sent before the WAL records that it depends on are committed: written to the file, and fsynced if the
+//! No acknowledgement or vote is sent before its WAL records are committed: written to the file, and fsynced if the
 //! sync policy requires it. The runtime polls [`Node::begin_commit`] and completes each commit with [`Node::commit`].
 //! Everything staged in between shares the next commit.
 //!
@@ -129,7 +129,7 @@ pub enum NodeEvent {
     Blocked(OperationId),
     /// A transaction or cleanup enters a phase that takes `round_trips`. Emitted only after [`Node::observe`].
     Phase { operation: OperationId, phase: Phase, round_trips: u8 },
-    /// A majority has stored a value that a transaction has committed. Emitted only after [`Node::observe`].
+    /// A majority has stored a transaction's committed value. Emitted only after [`Node::observe`].
     Applied(Box<ClientAnswer>),
     /// The replica has adopted a topology.
     Adopted,

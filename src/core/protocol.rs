@@ -7,7 +7,7 @@
 //! |---|---|
 //! | how a put or a get runs, with retries and read repair | [`operation`] |
 //! | how retries and hedged reads are limited under load | [`resends`] |
-//! | how hints and copies yield to clients | [`pacing`] |
+//! | how hints and streams yield to clients | [`pacing`] |
 //! | how several keys change atomically | [`transaction`] |
 //! | when enough replicas have answered | [`quorum`] |
 //! | how a write gets its version | [`hlc`] |

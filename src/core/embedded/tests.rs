@@ -1,6 +1,6 @@
-//! Plays random programs on a store and on a [`Model`], with crashes, reopening and ring changes.
+//! Runs random programs on a store and on a [`Model`], with crashes, reopening and ring changes.
 //!
-//! - Every call gives the model's answer.
+//! - Every call returns the same result as the model.
 //! - An acknowledged write survives a kill. It survives a power loss if it was synced.
 //! - An interrupted write leaves the old or the new value, and the key then keeps that value.
 //! - An interrupted ring change or clear takes effect as a whole, or not at all.
@@ -8,7 +8,7 @@
 //!
 //! A program runs on one thread, so its seed decides everything. The work of the background threads is a [`Call`] too.
 //!
-//! Caveats: the store reads the wall clock, so a TTL is either zero or outlasts the test. The disk fails only by crashing.
+//! Caveats: the store reads the wall clock, so a TTL is zero or outlasts the test. The disk fails only by crashing.
 
 mod bank;
 mod model;
@@ -81,7 +81,7 @@ fn play(settings: StoreSettings, steps: &[Step]) {
     process.check(&model);
 }
 
-/// Makes the last call before `restart`. Returns the models of which the store must fit one afterwards.
+/// Makes the last call before `restart`. Returns the states that the store may be in afterwards.
 fn interrupt(machine: &Machine, process: &mut Process, mut old: Model, call: &Call, restart: &Restart) -> Vec<Model> {
     // After a kill the operating system still has every acknowledged write.
     if !restart.loses_power() {
@@ -94,7 +94,7 @@ fn interrupt(machine: &Machine, process: &mut Process, mut old: Model, call: &Ca
         return vec![old, new];
     }
 
-    // The call has ended before the crash, or did not need the logs that failed.
+    // The call finished before the crash, or did not need the failed WALs.
     assert_eq!(answer, expected, "{call:?}");
     machine.acknowledge(call, &mut new);
     if !restart.loses_power() {
@@ -103,7 +103,7 @@ fn interrupt(machine: &Machine, process: &mut Process, mut old: Model, call: &Ca
     vec![new]
 }
 
-/// Opens the store, which must fit one of `outcomes`. Returns it with a model of what it holds: that must stay.
+/// Opens the store and checks that it matches one of `outcomes`. Returns it with a model of its contents.
 fn recover(machine: &Machine, outcomes: &[Model]) -> (Process, Model) {
     let process = machine.open().unwrap();
     let found = process.read_all();
@@ -126,7 +126,7 @@ impl Machine {
         Machine { settings, memory, disk }
     }
 
-    /// Opens the store as [`open::on_disk`] does, but lets it start no thread.
+    /// Like [`open::on_disk`], but starts no threads.
     fn open(&self) -> Result<Process, Error> {
         let manifest =
             Manifest { clock: ClockKind::Wall, copies: self.settings.copies, vnodes: VNODES, cluster_uid: 1 };
@@ -266,7 +266,7 @@ impl Process {
         found
     }
 
-    /// Compares all that the store tells about its keys and servers with the model.
+    /// Compares the store's keys and servers with the model.
     fn check(&self, model: &Model) {
         // This comes first, because read repair could hide a missing copy.
         self.check_placement(model);

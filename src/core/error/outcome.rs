@@ -100,7 +100,7 @@ pub fn error(
     let why = |node| (facts.name(node), facts.why(node, belief.clone()));
     let mut missing: Vec<_> = dead.into_iter().map(why).collect();
 
-    // A recovering replica would refuse a read at a lower level too, so it is not reachable for one.
+    // A recovering replica refuses reads at every level, so it does not count as reachable.
     let recovering: Vec<NodeId> =
         alive.iter().copied().filter(|node| !is_write && facts.is_recovering(*node)).collect();
     missing.extend(recovering.iter().map(|node| (facts.name(*node), Absence::Recovering)));

@@ -27,7 +27,7 @@ pub enum AdminCommand {
     AddNode {
         /// The name of the new node.
         label: String,
-        /// The node gets `weight` times `vnodes` tokens.
+        /// Scales the node's number of virtual nodes.
         weight: f64,
         /// The node to join through; `None` for the first one that serves.
         via: Option<String>,
@@ -100,7 +100,7 @@ pub enum Rejection {
     ChangeInProgress { percent: u8 },
     /// The joining node's name is not valid.
     InvalidName(LimitError),
-    /// The joining node's weight gives it this many tokens: none, or more than [`MAX_VNODES`].
+    /// The joining node's weight gives an invalid number of virtual nodes: zero, or more than [`MAX_VNODES`].
     InvalidWeight { vnodes: usize },
     /// No member is called `label`.
     UnknownNode { label: String, members: Vec<String> },
@@ -143,7 +143,7 @@ pub fn joiner(topology: &Topology, label: &str, weight: f64) -> Result<Member, R
     admission(topology, label, vnodes_of_weight(topology, weight)?)
 }
 
-/// Returns the number of tokens of a node with this `weight`.
+/// Returns the number of virtual nodes for `weight`.
 pub fn vnodes_of_weight(topology: &Topology, weight: f64) -> Result<u16, Rejection> {
     // The cast saturates, and turns NaN into 0.
     let vnodes = (weight * f64::from(topology.record().vnodes)).round() as usize;
@@ -172,7 +172,7 @@ pub(crate) fn admission(topology: &Topology, label: &str, vnodes: u16) -> Result
 /// down. `keys` counts the keys of the last member.
 ///
 /// # Errors
-/// The [`Rejection`] for any other removal, and for one that would lose the last voter or the last copy.
+/// Rejects any other removal, and any that would lose the last voter or the last copy of the data.
 pub fn removal(
     topology: &Topology,
     leavers: &BTreeSet<NodeId>,
@@ -372,7 +372,7 @@ impl ClusterView<'_> {
         removal(committed, leavers, forced, &health, keys)
     }
 
-    /// Returns the members or joiners with these names: at least one.
+    /// Looks up members or joining nodes by name. Fails if a name is unknown or `labels` is empty.
     fn members_named(&self, labels: &[String]) -> Result<BTreeSet<NodeId>, Rejection> {
         let members = self.agent.election().committed().nodes();
         let unknown = |label: &str| Rejection::UnknownNode {

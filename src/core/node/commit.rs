@@ -13,8 +13,7 @@ use crate::storage::store::Store;
 use crate::storage::wal::SYNC_INTERVAL;
 use crate::types::{Duration, ErrorCode, NodeId, Time};
 
-/// The pause between compaction steps of a thousand records each. Compaction keeps up with the fastest writers without
-/// stalling requests.
+/// The pause between compaction steps: short enough to keep up with writers, while letting requests run in between.
 const COMPACT_EVERY: Duration = Duration::from_millis(5);
 /// The retry delay for background work after a non-fatal disk error.
 pub(super) const DISK_RETRY_AFTER: Duration = Duration::SECOND;

@@ -25,7 +25,7 @@ use crate::types::{Duration, Limits, NodeId, Time};
 
 /// How long a node that has left the ring may take to finish its work.
 pub const MAX_LINGER: Duration = Duration::from_secs(15);
-/// Bounds the missed joins to consider. Only the last few can have ended within [`MAX_LINGER`].
+/// Limits how many missed joins get a grace period. Older ones are unlikely to have ended within [`MAX_LINGER`].
 const MAX_MISSED_JOINS: usize = 8;
 
 /// A node's view of the cluster.

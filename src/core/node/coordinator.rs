@@ -1,7 +1,7 @@
 //! The coordinator: turns a client request into an [`Operation`], and carries out the operation's steps.
 //!
-//! The plan and the operation make every decision but one. If too few replicas are believed alive, the coordinator
-//! fails the request without sending anything, because no node may hold a write that was reported as failed (KV-6).
+//! If too few replicas are believed alive, the coordinator fails the request without sending anything, because no node
+//! may hold a write that was reported as failed (KV-6).
 //!
 //! Each operation runs as a [`Task`]. A plain get or put only takes the top row:
 //!

@@ -27,7 +27,7 @@ impl HintedHandoff {
         self.check_at
     }
 
-    /// Keeps `entry` for `target`, which the `put` of `operation` did not reach.
+    /// Stores `entry` as a hint for `target`, which the put did not reach.
     pub(super) fn keep(
         &mut self,
         now: &Now,

@@ -24,7 +24,7 @@ pub struct MergedScan {
     needed: Vec<usize>,
 }
 
-/// A replica's current page, without the key that is at the front.
+/// A replica's current page, except for the key already in the heap.
 #[derive(Clone, Debug, Default)]
 struct Page {
     rest: vec::IntoIter<KeyListing>,

@@ -30,7 +30,7 @@ pub enum NodeOutage {
 /// The unavailable nodes that block a restore.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RestoreWait {
-    /// The nodes that must come back. If empty, the restore is only waiting for a leader.
+    /// The nodes that must come back. Empty if none is known to block the restore.
     pub nodes: Vec<String>,
     /// True if force-removing these nodes would also unblock the restore.
     pub can_remove: bool,

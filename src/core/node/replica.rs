@@ -56,7 +56,7 @@ impl Staged {
 /// How much of the WAL a reply depends on, ordered from weakest to strongest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Durability {
-    /// Nothing: the reply was read from committed data.
+    /// The reply needs no commit.
     None,
     /// The WAL up to this position, as durable as the sync policy promises.
     Policy(WalPosition),
@@ -232,8 +232,8 @@ impl Replica {
         self.store.sync()
     }
 
-    /// Marks the WAL as having lost synced records. The replica serves nothing until it is restored. The caller must
-    /// fsync.
+    /// Marks the WAL as having lost synced records. The replica refuses reads and puts until it is restored. The caller
+    /// must fsync.
     pub fn mark_rolled_back(&self) -> Result<(), StorageError> {
         self.recovering.store(true, Ordering::Release);
         self.store.set_rolled_back().map_err(storage_error)?;
@@ -296,8 +296,8 @@ impl Replica {
         DataHealth { has_foreign_data: self.has_foreign_data(), recovering: self.is_recovering(), lost_vote }
     }
 
-    /// Applies `request` and buffers its WAL records. May read from disk, but never writes. `now` is the wall-clock
-    /// time, used for expiry.
+    /// Applies `request` and buffers its WAL records, without committing them. May block on disk I/O. `now` is the
+    /// wall-clock time, used for expiry.
     ///
     /// # Errors
     /// The [`Refusal`] for the sender.

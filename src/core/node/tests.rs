@@ -253,7 +253,7 @@ impl Net {
         matches!(self.await_answer(operation), Ok(Outcome::Stored { .. }))
     }
 
-    /// Takes the answers to an operation of `node` off the network.
+    /// Intercepts the in-flight replies to an operation of `node`.
     fn take_answers_to(&mut self, node: u32) -> Vec<Envelope> {
         let is_answer = |envelope: &Envelope| {
             envelope.to == NodeId(node)
@@ -537,7 +537,7 @@ fn wake_coordinator(node: &mut Node, now: &Now) {
     coordinator.on_time(&mut cx);
 }
 
-/// Returns what `node` wants to send, and drops its other outputs.
+/// Returns the outgoing messages of `node`, and drops its other outputs.
 fn take_messages(node: &mut Node) -> Vec<Envelope> {
     let message = |output| if let NodeOutput::Send(envelope) = output { Some(*envelope) } else { None };
     let mut outputs = Vec::new();

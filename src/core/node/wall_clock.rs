@@ -122,7 +122,7 @@ impl ClockWatch {
         }
     }
 
-    /// Sets the deadline of a value, unless it has an earlier one, or a newer version has one.
+    /// Sets a value's deadline. Keeps an existing deadline that is earlier or belongs to a newer version.
     fn set_deadline(&mut self, key: &Key, version: Version, at: Time) {
         if let Some(&(known, known_at)) = self.deadlines.get(key) {
             if known > version || (known == version && known_at <= at) {

@@ -72,8 +72,8 @@ pub enum AgentEvent {
     Membership(MembershipEvent),
     /// The node has won the election of `term`. It may not propose yet.
     Elected { term: u64 },
-    /// The node leads `term` and may propose: what was accepted earlier is committed. `resumed` is the change that it
-    /// found in progress, and continues.
+    /// The node leads `term` and may propose, because earlier proposals are committed. `resumed` is the unfinished
+    /// change that it takes over.
     Leads { term: u64, resumed: Option<ChangeId> },
     /// The node no longer leads `term`.
     Deposed { term: u64 },
@@ -271,8 +271,7 @@ impl Agent {
         }
     }
 
-    /// Reports that the node's replica has adopted the committed `topology`. Nodes that have left it are out
-    /// permanently.
+    /// Reports that the node's replica has adopted the committed `topology`. Removes departed nodes from gossip.
     pub(crate) fn on_adopted(&mut self, now: Time, topology: &Arc<Topology>, rng: RandomBits, out: &mut AgentOutbox) {
         if topology.epoch() <= self.adopted.epoch() {
             return;
@@ -330,12 +329,12 @@ impl Agent {
         &self.adopted
     }
 
-    /// Returns the gossip's state.
+    /// Returns the gossip state.
     pub fn membership(&self) -> &Membership {
         &self.membership
     }
 
-    /// Returns the election's state.
+    /// Returns the election state.
     pub fn election(&self) -> &Election {
         &self.election
     }
@@ -368,7 +367,7 @@ impl Agent {
         }
     }
 
-    /// Fetches a newer topology from a live member, at most once per gossip round.
+    /// Fetches a newer topology from a live member, at most once per [`FETCH_EVERY`].
     fn fetch_newer_topology(&mut self, now: Time, out: &mut AgentOutbox) {
         if now >= self.fetch_at
             && let Some((epoch, node)) = self.membership.newest_epoch()
@@ -426,7 +425,7 @@ impl AgentOutbox {
     }
 }
 
-/// The time between two requests for a topology: one round of gossip.
+/// The minimum interval between topology fetches: one gossip round at the default rate.
 const FETCH_EVERY: Duration = Duration::from_millis(100);
 
 #[cfg(test)]

@@ -49,12 +49,12 @@ impl Default for DetectorOptions {
 }
 
 impl DetectorOptions {
-    /// Returns the silence after which a peer with the interval `mean` is convicted.
+    /// Returns how long a peer with heartbeat interval `mean` may be silent before it is convicted.
     pub(crate) fn conviction_after(&self, mean: Duration) -> Duration {
         Duration::from_micros((self.convict_at * LN_10 * self.bounded(mean.as_micros() as f64)) as u64)
     }
 
-    /// Returns a mean interval, in microseconds, within its bounds.
+    /// Clamps a mean interval, in microseconds.
     fn bounded(&self, mean: f64) -> f64 {
         mean.min(self.most_mean.as_micros() as f64).max(self.least_mean.as_micros() as f64)
     }

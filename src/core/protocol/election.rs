@@ -12,8 +12,8 @@
 //! - A topology is committed once a majority of the voters has durably accepted it. Every later leader proposes it or
 //!   one of its successors, so the committed topologies form one chain.
 //! - A message from an older term changes nothing (ELECT-2).
-//! - A connected majority has a leader within [`ELECTION_BOUND`] (ELECT-3). A node that is cut off, even in one
-//!   direction only, does not raise the term of the others.
+//! - A connected majority almost always has a leader within [`ELECTION_BOUND`] (ELECT-3). A node that is cut off, even
+//!   in one direction only, does not raise the term of the others.
 //!
 //! # How it works
 //! A voter's [`HardState`] has its term, its vote, and the newest topology that it has accepted. A voter refuses a
@@ -141,7 +141,7 @@ pub struct Election {
     role: Role,
     /// The leader of this term, and the time at which it was last heard.
     leader: Option<(NodeId, Time)>,
-    /// The time of the next campaign, unless a leader is heard before.
+    /// When the next campaign starts, unless the node hears from a leader first.
     deadline: Time,
     /// The newest term and its leader according to gossip.
     gossiped_leader: Option<(u64, NodeId)>,
@@ -261,7 +261,7 @@ impl Election {
         } else if self.sync.is_idle() {
             self.pre_campaign(now, rng, out);
         } else {
-            // A new term on top of one that is not synced yet would only slow the disk down further.
+            // The previous hard state is still unsynced, so a new term would only add to the disk's backlog.
             self.reset_timer(now, rng);
         }
     }
@@ -401,8 +401,8 @@ impl Election {
         self.sync.newest = TopologyOrder { term: 0, epoch: self.committed.epoch() };
     }
 
-    /// Lets a node that has lost its vote vote again, in the terms after `term`. The leader of `term` must have
-    /// proposed [`Election::committed`] after the loss.
+    /// Restores a lost vote for the terms after `term`. The leader of `term` must have proposed [`Election::committed`]
+    /// after the loss.
     pub(crate) fn regain_vote(&mut self, now: Time, term: u64, rng: &mut dyn FnMut() -> u64, out: &mut ElectionOutbox) {
         if !self.has_lost_vote {
             return;
@@ -522,7 +522,7 @@ impl Election {
         }
     }
 
-    /// Returns the voters without this node.
+    /// Returns the other voters.
     fn peers(&self) -> Vec<NodeId> {
         self.voters().nodes().filter(|node| *node != self.me).collect()
     }

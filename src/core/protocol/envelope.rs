@@ -19,10 +19,9 @@ pub struct Envelope {
     pub from: NodeId,
     /// The run of the sender.
     pub run: RunId,
-    /// The state of the sender's WAL; `None` while it is recovering or in no ring.
+    /// How far the sender's WAL is synced; `None` until the sender has recovered and joined a ring.
     pub wal: Option<WalClaim>,
-    /// The latest time from the future that the sender knows: see
-    /// [`HybridClock::future`](super::hlc::HybridClock::future).
+    /// The latest [future timestamp](super::hlc::HybridClock::future) that the sender has seen.
     pub future: Option<Time>,
     pub to: NodeId,
     /// A reply has the id of its request.
@@ -115,15 +114,15 @@ impl RequestId {
     }
 }
 
-/// The unique number of a client's request.
+/// Identifies a client request.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct OperationId(pub u64);
 
 impl OperationId {
-    /// Stands for work that no client has asked for.
+    /// The id for background work.
     pub const BACKGROUND: OperationId = OperationId(1 << 63);
 }
 
-/// The number of one put or get at its coordinator. A delete has two: it reads, then writes a tombstone.
+/// Identifies a put, get or update at its coordinator. A delete takes two tasks: a read, then a tombstone write.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct TaskId(pub u64);

@@ -13,8 +13,8 @@
 //! counted (HINT-1). Hints are limited in number, in bytes and in age. Per replica and key, only the newest entry is
 //! kept.
 //!
-//! Hints do not prolong an overload. They are [paced](super::pacing), and a late reply to the original put
-//! [cancels the hint](Hints::answered_by).
+//! To avoid prolonging an overload, hints are [paced](super::pacing), and a late reply to the original put [cancels the
+//! hint](Hints::answered_by).
 //!
 //! # Driving it
 //! Call [`Hints::keep`] when an operation asks for a hint. Call [`Hints::due`] when a member returns, after each reply,
@@ -40,7 +40,7 @@ pub struct HintOptions {
     pub max_bytes: usize,
     /// The byte limit per replica, so that one dead replica cannot use up the whole quota.
     pub max_bytes_per_target: usize,
-    /// The time for which a hint is kept.
+    /// How long a hint is kept.
     pub ttl: Duration,
 }
 
@@ -58,7 +58,7 @@ impl Default for HintOptions {
 }
 
 named_enum! {
-    /// The way in which a hint ended.
+    /// How a hint ended.
     #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
     pub enum HintOutcome {
         /// Its replica has this version, or a newer one.
@@ -78,7 +78,7 @@ named_enum! {
     }
 }
 
-/// The statistics of hints. `created` is the sum of all `ended` and `pending`.
+/// Hint counters. `created` is the sum of all `ended` and `pending`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct HintCounts {
     pub created: u64,
@@ -197,7 +197,7 @@ impl Hints {
         None
     }
 
-    /// Returns true if all limits hold with `hint` in place of the one that it has `replaced`.
+    /// Returns true if `hint` fits within the limits once `replaced` is removed.
     fn has_room(&self, hint: &Hint, replaced: Option<&Hint>) -> bool {
         let with_hint = |bytes: usize| bytes - replaced.map_or(0, Hint::bytes) + hint.bytes();
         let of_target = self.queues.get(&hint.target).map_or(0, |queue| queue.bytes);
@@ -212,8 +212,8 @@ impl Hints {
         self.by_id.iter().filter(|(_, hint)| hint.expires <= now).map(|(id, _)| *id).collect()
     }
 
-    /// Returns the hints to send now, with their ids: for each replica that is up the oldest ones, as many as its
-    /// pace allows. A hint without a reply for [`Hints::CHECK_EVERY`] is sent again. O(replicas + hints in flight).
+    /// Returns the hints to send now, with their ids: each live replica's oldest hints, as many as pacing allows. A
+    /// hint without a reply for [`Hints::CHECK_EVERY`] is resent. O(replicas + hints in flight).
     pub(crate) fn due(&mut self, now: Time, is_up: impl Fn(NodeId) -> bool) -> Vec<(u64, Hint)> {
         let mut due = Vec::new();
         for (_, queue) in self.queues.iter_mut().filter(|(target, _)| is_up(**target)) {
@@ -251,8 +251,8 @@ impl Hints {
         }
     }
 
-    /// Returns the id of the hint that a reply to `request` is about: the hint that was sent, or the one that a put has
-    /// left for the replica `from`. Both requests have the same entry, so either reply proves that the replica has it.
+    /// Returns the id of the hint that a reply to `request` acknowledges. The request is either the hint itself or the
+    /// original put to `from`; both carry the same entry.
     pub fn answered_by(&self, from: NodeId, request: RequestId) -> Option<u64> {
         match request {
             RequestId::Hint { id, .. } => Some(id),

@@ -1,4 +1,4 @@
-//! Hybrid logical clocks: versions that follow physical time, and never fall behind a version already seen.
+//! Hybrid logical clocks: versions that follow physical time and respect causality.
 //!
 //! A new version normally carries the coordinator's physical time. If the clock has already issued or seen a version
 //! that high, it issues the next higher one instead (Kulkarni et al., "Logical Physical Clocks", 2014). So a write is
@@ -122,7 +122,7 @@ impl HybridClock {
         }
     }
 
-    /// Records that there may be versions of this `time`, if it is in the future.
+    /// Records `time` if it is more than [`MAX_AHEAD`] ahead of `now`.
     pub(crate) fn observe_time(&mut self, now: Time, time: Time) {
         self.future.take_if(|future| *future <= now);
         if time.since(now) > MAX_AHEAD {
@@ -135,7 +135,7 @@ impl HybridClock {
         self.future
     }
 
-    /// Returns the newest version that the clock has issued or seen, also if it is from the future.
+    /// Returns the newest version that the clock has issued or seen, even one from the future.
     pub(crate) fn newest(&self) -> Version {
         self.newest
     }
@@ -148,7 +148,7 @@ impl HybridClock {
         if Some(now) < self.future { now } else { now.plus(MAX_AHEAD) }
     }
 
-    /// Returns to physical time if that was set back.
+    /// Resets the clock if physical time has jumped backwards.
     fn fall_back(&mut self, now: Time) {
         if is_from_future(self.last, now) {
             self.observe_time(now, self.last.time);
@@ -161,7 +161,7 @@ impl HybridClock {
         }
     }
 
-    /// Returns the last version with `counter`, or without a counter the first version of the next microsecond.
+    /// Returns `last` with a new `counter`. Moves on to the next microsecond if `counter` is `None` or too large.
     fn count_on(&self, counter: Option<u32>) -> Version {
         match counter {
             Some(counter) if counter < ABOVE_FUTURE => Version { counter, ..self.last },

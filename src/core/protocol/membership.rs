@@ -11,7 +11,7 @@
 //!
 //! # Guarantees
 //! - All connected nodes see a crash within [`MembershipOptions::detection_bound`] (MEM-1).
-//! - A node is declared dead only if nobody hears it. A paused or isolated observer accuses nobody (MEM-2).
+//! - A running, reachable node is not declared dead. A paused or isolated observer accuses nobody (MEM-2).
 //! - Only a node itself raises its incarnation (MEM-3).
 //! - A removed node never returns. Views agree within [`MembershipOptions::healing_bound`] after a partition (MEM-4).
 //! - A corrupt message is dropped entirely (MEM-5).
@@ -52,7 +52,7 @@ pub use self::options::MembershipOptions;
 pub use self::record::{DataHealth, MemberState};
 pub use self::wire::MAX_MESSAGE_BYTES;
 
-/// The maximum number of members that a node can know. Ids are never reused, so those that left or were removed add up.
+/// The maximum number of members that a node tracks. Ids are never reused, so departed members accumulate.
 const MAX_KNOWN: usize = 64 * MAX_NODES;
 /// The number of rounds in which a node with news about itself (a start, a refutation, a departure) gossips to several
 /// members.
@@ -113,7 +113,7 @@ pub enum MembershipEvent {
     Died { node: NodeId },
     /// A member that was dead or had left is back.
     Returned { node: NodeId, incarnation: u64 },
-    /// A member has announced that it leaves.
+    /// A member has announced that it is leaving.
     Left { node: NodeId },
     /// A member is removed permanently. If it is this node, it sends nothing more.
     Removed { node: NodeId },
@@ -206,7 +206,7 @@ impl Membership {
         self.request_incarnation(out);
         self.notice_pause(now);
 
-        // The jitter keeps nodes that started together from gossiping in step.
+        // Jitter keeps nodes that started together from gossiping in lockstep.
         let jitter = self.options.interval.as_micros() / 4;
         self.wake_at =
             now.plus(Duration::from_micros(self.options.interval.as_micros() - jitter / 2 + rng() % jitter.max(1)));

@@ -1,7 +1,7 @@
 //! Requests to a replica, its replies, and its refusals. See the [terms](super#terms) for fence, floor and promise.
 //!
-//! Requests are idempotent, so the sender repeats one until it gets a reply. A refused request has not been applied,
-//! except after [`Refusal::Stopped`] and [`Refusal::ReadOnly`]: there a part of the write may have reached the disk.
+//! Requests are idempotent, so the sender repeats one until it gets a reply. A refused put has not been applied, except
+//! that after [`Refusal::Stopped`] or [`Refusal::ReadOnly`] it may have reached the disk.
 
 use std::sync::Arc;
 
@@ -101,11 +101,11 @@ impl Request {
 /// The source of the entry in a [`Request::Put`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Origin {
-    /// A client's write. No replica may have it yet.
+    /// A client's write, which may not be on any replica yet.
     Client,
-    /// A hint that a coordinator kept for an unreachable replica. No other replica may have it.
+    /// A hint that a coordinator kept for an unreachable replica. It may be the only copy.
     Hint,
-    /// Another replica, where a read found it.
+    /// A read repair, which copies the entry from another replica.
     ReadRepair,
     /// A client's write that a new owner may have taken before it knew the floor of the range. A replica refuses it at
     /// or below its promise, even if it has the entry.
@@ -138,15 +138,15 @@ pub enum Reply {
     Versions { versions: Vec<(Key, Version)>, more: bool },
     /// To `Absorb`.
     Absorbed {
-        /// The keys of the page that have a value.
+        /// The number of keys in the page that have a value.
         arrived: u64,
-        /// The arrived keys for which the replica had no entry before.
+        /// How many of those keys were new to the replica.
         fresh: u64,
         /// The size of the arrived keys and their values.
         bytes: u64,
         /// The size of the fresh keys and their values.
         fresh_bytes: u64,
-        /// The entries of the page that changed the replica, tombstones included.
+        /// The number of entries that changed the replica, tombstones included.
         applied: u64,
     },
     /// To `Confirm`: the `keys` that the replica lacks or has in an older version, in the order of the request.
@@ -191,10 +191,10 @@ pub enum Refusal {
     /// The version is at or below `floor`. Either that is the range's floor and the key is missing, so it may have been
     /// deleted since; or it is a [promise](Request::Promise). The put needs a higher version.
     BelowFloor { floor: Version },
-    /// The node has lost acknowledged data and is not rebuilt yet. It answers no reads. It takes writes, unless it has
-    /// lost synced records: then it may have forgotten the epoch that it promised.
+    /// The node may have lost acknowledged data, and refuses reads until it is restored. If it has lost synced records
+    /// it refuses puts too, because it may have forgotten a newer epoch.
     Recovering,
-    /// The request of a change was meant for an earlier run of this node. The leader repeats the current stage.
+    /// A ring change's request was meant for an earlier run of this node. The leader repeats the current stage.
     Restarted,
     /// The disk is full. The node answers reads, but takes no write until it restarts (E120).
     ReadOnly,

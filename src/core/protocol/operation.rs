@@ -7,7 +7,7 @@
 //! ```
 //!
 //! # Guarantees
-//! An operation answers its client exactly once, no later than its deadline.
+//! Unless it is outvoted, an operation answers its client exactly once, no later than its deadline.
 //!
 //! - A put is `Stored` only if a quorum of distinct replicas in each set of its plan has acknowledged (KV-2, MOVE-1).
 //! - A put is `Failed` only if no replica has stored it and none ever will (KV-6).
@@ -174,7 +174,7 @@ pub enum Step<'a> {
     NewBallot { above: Version },
     /// An update is about to ask the replicas to accept this entry.
     Propose(Entry),
-    /// Answer the client. Returned exactly once. Keep passing on replies until `Drained`.
+    /// Answer the client. Returned at most once. Keep passing on replies until `Drained`.
     Answer(Outcome),
     /// Wait for a reply, or until [`Operation::wake_at`].
     Wait,
@@ -216,7 +216,7 @@ pub struct MissingReplicas {
 pub enum FailureReason {
     /// It did not reply before the deadline, or the operation failed without waiting for it.
     NoAnswer,
-    /// It did not answer a failed update before the deadline.
+    /// An update timed out waiting for it.
     TimedOut,
     /// Its disk is full.
     ReadOnly,

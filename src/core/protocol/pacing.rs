@@ -121,7 +121,7 @@ impl StreamPace {
 
 /// The queueing delay at which streams yield to clients: a tenth of the default timeout, or a few pages' worth.
 const MAX_CLIENT_DELAY: Duration = Duration::from_millis(100);
-/// The time for which streams yield after that. It lets the queue drain before they try full speed again.
+/// How long streams yield after a slow client reply, so that the queue can drain.
 const BUSY_FOR: Duration = Duration::SECOND;
 /// A reply within this time causes no pause. It allows for a round trip and an fsync.
 pub const QUICK_ANSWER: Duration = Duration::from_millis(25);

@@ -1,4 +1,4 @@
-//! The one place that counts votes.
+//! Vote counting for operations and elections.
 //!
 //! A [`Tally`] holds the replica sets of one operation and two bits per member: acknowledged and failed. While a key is
 //! moving there are two sets, and both need a quorum, so that reads from either find every acknowledged write (MOVE-1).
@@ -20,7 +20,7 @@ pub(crate) enum VoteResult {
     Pending,
     /// Every set has the acknowledgements it needs.
     Won,
-    /// Some set cannot get them any more.
+    /// Some set can no longer reach its quorum.
     Lost,
 }
 
@@ -32,7 +32,7 @@ pub(crate) struct Tally {
 }
 
 impl Tally {
-    /// Creates a tally without votes. With `next`, both sets must be won.
+    /// Creates an empty tally. With `next`, both sets need a quorum.
     #[inline]
     pub(crate) fn joint(current: &Need, next: Option<&Need>) -> Tally {
         Tally { current: Votes::new(current), next: next.map(Votes::new) }
@@ -55,7 +55,7 @@ impl Tally {
         }
     }
 
-    /// Returns the result so far. If one set is lost, the whole is lost.
+    /// Returns the result so far. The vote is lost if either set cannot reach its quorum.
     #[inline]
     pub(crate) fn verdict(&self) -> VoteResult {
         // Without a second set, the first one decides alone.

@@ -1,4 +1,4 @@
-//! The budget for a coordinator's extra requests: re-sends to a silent replica, and hedged reads to a further one.
+//! The retry budget, which limits a coordinator's *extra requests*: resends and hedged reads.
 //!
 //! An extra request helps if a message was lost, or if one replica is dead or slow. If all replicas are busy it only
 //! adds load, and late replies cause still more extra requests (Bronson et al., "Metastable Failures in Distributed
@@ -12,7 +12,7 @@
 //! | has not | it was sent nothing for [`RETRY_EVERY`]: the request is a probe |
 //!
 //! A reply's *delay* is its latency minus the replica's minimum latency, as in TCP Vegas, so a slow network is not
-//! mistaken for a queue. A network that slows down later is, and the second row lets operations succeed anyway.
+//! mistaken for a queue. A later slowdown does look like a queue, but the second row still lets operations succeed.
 //!
 //! A coordinator that starts during an overload makes the opposite error, and mistakes the queue for a slow network. So
 //! a responsive replica gets no extra request until the operation has waited for its minimum latency. The only
@@ -41,10 +41,9 @@ use crate::types::{Duration, NodeId, Time};
 /// The settings of a coordinator's hedged reads and re-sends.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct ResendOptions {
-    /// The time after which a read asks further replicas. With `None` it never does.
+    /// The delay before a read asks additional replicas. `None` disables hedging.
     pub hedge: Option<Duration>,
-    /// The extra requests that a busy replica may get, as a share of its first requests, from 0 to 1. `None` is no
-    /// limit.
+    /// The allowed ratio of extra requests to first requests at a busy replica, from 0 to 1. `None` means no limit.
     pub budget: Option<f64>,
 }
 
@@ -75,7 +74,7 @@ struct ReplicaLoad {
 /// The requests that one operation has sent.
 #[derive(Debug)]
 pub(crate) struct SentRequests {
-    /// The replicas that have got a request in this attempt.
+    /// The replicas contacted in this attempt.
     asked: NodeList,
     /// The send time of the last request that was not a resend or a hedge.
     asked_at: Time,
@@ -188,13 +187,12 @@ impl SentRequests {
         SentRequests { asked: NodeList::NONE, asked_at: now, extra: Vec::new(), started: now, deadline }
     }
 
-    /// Begins an attempt, in which the requests so far do not count.
+    /// Starts a new attempt, forgetting which replicas were contacted.
     pub(crate) fn next_attempt(&mut self) {
         self.asked = NodeList::NONE;
     }
 
-    /// Returns the time at which to try again with a hedge that was not admitted `now`. The gaps grow with the wait, so
-    /// an operation needs few timers.
+    /// Returns when to retry a withheld hedge. The interval grows with the wait, so an operation needs few timers.
     pub(crate) fn next_try(&self, now: Time) -> Time {
         now.plus(now.since(self.asked_at).divided_by(NEXT_TRY_DIVISOR).max(Duration::MILLISECOND))
     }
@@ -206,7 +204,7 @@ impl SentRequests {
 
 /// Enough for the retries of a few operations, and too few to keep a replica busy.
 const MAX_TOKENS: f64 = 10.0;
-/// Waits in a queue vary widely. With a smaller factor, hedges make the queues of a nearly full cluster longer.
+/// Queueing delay varies widely. With a smaller factor, hedges lengthen the queues of a nearly saturated cluster.
 pub(crate) const IDLE_FACTOR: u64 = 4;
 /// The last reply understates a queue that grows. With a factor of 1, extra requests would keep it growing.
 pub(crate) const TOKEN_FACTOR: u64 = 2;

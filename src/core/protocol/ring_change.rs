@@ -17,8 +17,8 @@
 //! phase only for [`SILENCE_TIMEOUT`], unless no majority remains without it.
 //!
 //! Tests: the golden scripts in `scripts/` show each machine step by step, on fake replicas; start with `scripts/join`.
-//! `tests/integration/cluster/ring_change.rs` in the crate's root runs all machines on real replicas, with reordered
-//! messages and in some tests with lost and repeated ones. `repair/tests.rs` covers the cutting of ranges.
+//! `tests/integration/cluster/ring_change.rs` runs all machines on real replicas, with reordered messages and in some
+//! tests with lost and duplicated ones. `repair/tests.rs` covers range splitting.
 
 mod rebalance;
 mod rejoin;
@@ -43,7 +43,7 @@ use crate::types::{Duration, Limits, NodeId, Time, Version};
 /// A change that a leader can run.
 #[derive(Clone, Debug)]
 pub enum Change {
-    /// A node joins the ring. Its number must be the topology's `next_node`.
+    /// A node joins the ring. Its id must be the topology's `next_node`.
     Add(Member),
     /// A node hands over its data and leaves the ring.
     Remove(NodeId),
@@ -215,7 +215,7 @@ impl RingChange {
         self.run.limits = limits;
     }
 
-    /// Sets the time at which the requests of the next polls are sent. Their timeouts count from it.
+    /// Advances the clock. The timeouts of requests sent from now on start at `now`.
     pub(crate) fn set_time(&mut self, now: Time) {
         self.run.now = self.run.now.max(now);
     }

@@ -64,7 +64,7 @@ fn script_directory(machine: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("protocol").join(machine).join("scripts")
 }
 
-/// Prints each command before its effects, so that the output reads by itself.
+/// Prints each command before its effects, so that the output is self-contained.
 struct Transcript<S>(S);
 
 impl<S: Scripted> Runner for Transcript<S> {

@@ -58,8 +58,7 @@ use crate::types::{
 /// The result of a [`Procedure`]: for a transaction, the values of its reads.
 pub type Conclusion = Result<Vec<Found>, TransactionError>;
 
-/// The reason why a [`Procedure`] has not succeeded. Only after `Indeterminate` may a transaction have written
-/// anything.
+/// Why a [`Procedure`] failed. The transaction has no effect, unless the error is `Indeterminate`.
 #[derive(Clone, Debug)]
 pub enum TransactionError {
     /// The condition on `key` does not hold.
@@ -117,7 +116,7 @@ impl Procedure<Conclusion> {
         })
     }
 
-    /// Decides a transaction that has written `keys`, and whose commit was indeterminate. Then it cleans up.
+    /// Decides and cleans up a transaction on `keys` whose commit was indeterminate.
     fn settle(id: TransactionId, keys: Vec<Key>, window: usize) -> Self {
         Procedure::new(|context| async move {
             conclusion(Coordinator::in_background(context, Duration::ZERO, window).finish(id, keys).await)
@@ -140,7 +139,7 @@ fn conclusion(result: Result<(), Box<StepFailure>>) -> Conclusion {
 }
 
 impl Procedure<Result<bool, Box<StepFailure>>> {
-    /// Returns whether a transaction has committed. One that is pending is aborted.
+    /// Returns whether a transaction has committed, aborting it if it is still pending.
     pub(crate) fn decide(transaction: TransactionId) -> Self {
         Procedure::new(|context| async move {
             let record = Coordinator::new(context, Duration::ZERO).decide(transaction, Duration::ZERO).await?;
@@ -224,7 +223,7 @@ impl Coordinator {
         Ok((seen, values))
     }
 
-    /// Writes the only key of a transaction, if it is still as it was `seen`.
+    /// Writes a transaction's only key, provided that its state still matches `seen`.
     async fn write_one(&self, key: &Key, write: &KeyWrite, seen: Option<&KeyState>) -> Result<(), TransactionError> {
         let value = write.value.clone();
         let expires = write.expires(self.context.clocks().now);
@@ -274,7 +273,7 @@ impl Coordinator {
         result
     }
 
-    /// Step 3.
+    /// Step 3: places an intent on each written key.
     async fn place_intents(
         &self,
         id: TransactionId,
@@ -290,7 +289,7 @@ impl Coordinator {
         self.each_key(Phase::PlaceIntents, written, Some(id), place, |_, _, _| Ok(())).await
     }
 
-    /// Step 4. The `written` keys are in order, and have intents of the transaction `own`.
+    /// Step 4: checks that the `seen` keys are unchanged, and that the sorted `written` keys still have their intents.
     async fn validate(
         &self,
         own: Option<TransactionId>,
@@ -502,9 +501,9 @@ pub(crate) fn max_wait(timeout: Duration) -> Duration {
     timeout.min(Duration::SECOND).divided_by(4)
 }
 
-/// The maximum number of keys whose steps run at once, outside a campaign.
+/// The default limit on keys whose steps run concurrently.
 pub(crate) const WINDOW: usize = Limits::DEFAULT.transaction_window;
-/// The same for clean-up in the background. Clients' requests queue behind it, and each replica may be sweeping.
+/// The limit for background clean-up. It is small because client requests queue behind every replica's sweep.
 const BACKGROUND_WINDOW: usize = 8;
 /// A commit is decided after seven round trips. Some may have to be repeated.
 const PENDING_ROUND_TRIPS: u64 = 10;

@@ -27,7 +27,7 @@
 //! - A decoded message takes less than a hundred times the memory of its frame. Decoding a topology also computes its
 //!   rings.
 //!
-//! Tests: `tests.rs` (pinned bytes, every cut and flipped bit) and `tests/integration/fuzzing/frames.rs`.
+//! Tests: `tests.rs` (pinned bytes, every truncation and bit flip) and `tests/integration/fuzzing/frames.rs`.
 
 mod content;
 mod frame;

@@ -61,7 +61,7 @@ impl Witness {
         self.0.get(&node).map(|(_, mark)| *mark)
     }
 
-    /// Forgets the nodes that are not `kept`.
+    /// Keeps only the nodes for which `kept` returns true.
     pub fn retain(&mut self, kept: impl Fn(NodeId) -> bool) {
         self.0.retain(|node, _| kept(*node));
     }

@@ -27,7 +27,7 @@ fn replicas(nodes: &[u32]) -> Replicas {
     nodes.iter().copied().map(NodeId).collect()
 }
 
-/// Up to eight members of random weights, their numbers in any order, as joins and departures leave them.
+/// Up to eight members with random weights and ids in any order, as after joins and departures.
 fn members() -> impl Strategy<Value = Vec<Member>> {
     let labels: Vec<&str> = vec!["a", "b", "c", "d", "e", "A", "node-1", "node-10"];
     let drawn = subsequence(labels, 0..=8).prop_shuffle();
@@ -36,14 +36,14 @@ fn members() -> impl Strategy<Value = Vec<Member>> {
     })
 }
 
-/// Claims of four members to tokens crowded at both ends of the circle, so that claims collide, neighbours are
-/// adjacent, and 0 and `u64::MAX` are often taken.
+/// Tokens of four members, crowded at both ends of the ring so that they often collide, are adjacent, or equal 0 or
+/// `u64::MAX`.
 fn crowded() -> impl Strategy<Value = Vec<(Token, usize)>> {
     let token = prop_oneof![0..6_u64, (u64::MAX - 5)..=u64::MAX, Just(1 << 63)];
     prop::collection::vec((token.prop_map(Token), 0..4_usize), 0..20)
 }
 
-/// The tokens at which anything can change, and those beside them.
+/// Returns the range boundaries and their neighbouring tokens.
 fn borders(rings: &[&Ring]) -> Vec<Token> {
     let tokens = rings.iter().flat_map(|ring| ring.tokens()).map(|(token, _)| token.0);
     let beside = tokens.flat_map(|token| [token.wrapping_sub(1), token, token.wrapping_add(1)]);
@@ -56,7 +56,7 @@ fn find(moves: &[RangeMove], token: Token) -> Option<&RangeMove> {
 
 // The ring does not depend on the join order (RING-1).
 
-/// A change here is a change of the hash version: every key of every existing cluster would move.
+/// If these tokens change, the hash version must too, because keys in existing clusters would move.
 #[test]
 fn tokens_are_pinned() {
     let ring = Ring::of_members(&[member(1, "node1", 2), member(2, "A", 1)], 1);
@@ -239,7 +239,7 @@ proptest! {
 
 // A joining node is the only new owner of any token (RING-4).
 
-/// `diff` against probing: borders of both rings, and tokens anywhere.
+/// Checks `diff` by looking up the boundaries of both rings, and the tokens in `anywhere`.
 fn check_diff(old: &[Member], new: &[Member], copies: u8, anywhere: &[u64]) -> Result<(), TestCaseError> {
     let (from, to) = (Ring::of_members(old, copies), Ring::of_members(new, copies));
     let (naive_from, naive_to) = (NaiveRing::new(old, copies), NaiveRing::new(new, copies));
@@ -350,7 +350,7 @@ proptest! {
 
 // Each node's share is within the expected bounds (RING-5).
 
-/// The part of the circle each node owns first.
+/// Returns each node's share of the ring as primary owner.
 fn shares(members: &[Member]) -> Vec<f64> {
     let ring = Ring::of_members(members, 1);
     let width = |range: TokenRange| (range.last.0 - range.first.0) as f64 + 1.0;
@@ -465,7 +465,7 @@ fn ring_of(weights: &[(Arc<str>, f64)], replicas: u8) -> Ring {
 proptest! {
     #![proptest_config(config(32))]
 
-    /// Without the new node, each key has its old replicas in their old order, less the one that has made room.
+    /// Apart from the new node, each key keeps its replicas in order, except the one that was displaced.
     #[test]
     fn keys_move_only_to_an_added_node(
         weights in weights(),

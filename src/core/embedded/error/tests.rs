@@ -18,7 +18,7 @@ use crate::types::sync::Arc;
 
 #[test]
 fn messages_avoid_cli_terms() {
-    // The program has nodes, the library servers; so this also finds `addnode`.
+    // The library says "server", never "node". That word also catches `addnode`.
     let foreign = ["--", "prompt", "node", "restart", "kill", "heal", "resume", "advance"];
     let mut kinds = BTreeMap::<String, BTreeSet<&str>>::new();
     for error in [calls(), settings(), directories(), disks(), others()].into_iter().flatten() {

@@ -34,7 +34,7 @@ impl Cluster {
         self.change(Change::Add(joiner)).unwrap()
     }
 
-    /// A node that is about to join.
+    /// Opens a node that has not joined yet.
     fn open(&mut self) -> Member {
         let topology = self.driver.topology().clone();
         let id = topology.record().next_node;
@@ -260,7 +260,7 @@ fn fence_rejects_older_plans() {
     assert!(cluster.driver.nodes().iter().all(|replica| replica.store().stats().keys == 0));
 }
 
-/// Brings the nodes after the first to a topology that clears everything, and the driver's own clock past it.
+/// Applies a clear on every node but the first, without telling the driver.
 fn clear_elsewhere(cluster: &Cluster) {
     let topology = cluster.driver.topology().clone();
     let record = topology.record().clone();
@@ -277,7 +277,7 @@ fn clear_elsewhere(cluster: &Cluster) {
 fn put_overtaken_by_clear_retries() {
     let cluster = Cluster::of(3);
     let mut ops = [cluster.driver.start_put(key("key"), cluster.entry(), Level::Quorum).unwrap()];
-    // The first node still takes it, the others have cleared it.
+    // The first node still accepts the put, but the others have cleared its version.
     clear_elsewhere(&cluster);
     cluster.driver.run(&mut ops);
     let [mut op] = ops;
@@ -297,7 +297,7 @@ fn delayed_put_retries_with_fresh_timestamp() {
     cluster.driver.run(&mut ops);
     let [mut op] = ops;
     assert!(matches!(op.take_outcome(), Ok(Outcome::Stored { .. })));
-    // So does one that takes its plan only after the clearing.
+    // A put that is planned after the clear is retried too.
     assert!(matches!(cluster.run_put(key("other"), entry, Level::Quorum), Ok(Outcome::Stored { .. })));
     assert!(cluster.reads("key", Level::All) && cluster.reads("other", Level::All));
 }

@@ -14,7 +14,7 @@ use crate::types::testing::wait_until;
 #[derive(Default)]
 struct Expected {
     keys: BTreeMap<String, Vec<Option<String>>>,
-    /// The servers before the change that was cut off, and after it.
+    /// The servers before and after the interrupted change.
     servers: [Vec<String>; 2],
 }
 
@@ -59,7 +59,7 @@ impl Expected {
     }
 }
 
-/// Servers come and go, keys are written, overwritten and removed, until the disk dies.
+/// Adds and removes servers and keys until the disk fails.
 fn live(store: &KeyValueStore) -> Expected {
     let mut expected = Expected::default();
     let keys = || (0..8).map(|key| format!("key{key}"));
@@ -97,12 +97,12 @@ fn reopen_with(disk: Arc<dyn Disk>, options: StoreSettings) -> Result<KeyValueSt
     recover(StoreInner::new(options, disk, None), &labels).map(KeyValueStore::start)
 }
 
-/// Runs the story with a crash at every `stride`th step, and opens what `image` leaves of the files.
+/// Runs the workload with a crash at every `stride`th step, and reopens each resulting `image`.
 fn crash_everywhere(sync: SyncPolicy, stride: usize, image: impl Fn(&MemoryDisk) -> MemoryDisk) {
     crash_everywhere_and_boot(sync, stride, 1, image);
 }
 
-/// As [`crash_everywhere`]; the files are opened again in `boot`.
+/// Like [`crash_everywhere`], but reopens with the boot id `boot`.
 fn crash_everywhere_and_boot(sync: SyncPolicy, stride: usize, boot: u128, image: impl Fn(&MemoryDisk) -> MemoryDisk) {
     let whole = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
     let store = store_on(Arc::clone(&whole) as Arc<dyn Disk>, sync);
@@ -242,14 +242,14 @@ fn reopen_resolves_join_stuck_on_full_disk() {
     assert!(joined && kept > 0, "{kept}");
 }
 
-/// The log of `a` is read first. For a moment only the log of `b` knows that `a` is joining.
+/// The WAL of `a` is read first, but for a moment only the WAL of `b` records that `a` is joining.
 #[test]
 fn interrupted_join_opens_in_any_name_order() {
     for step in 0.. {
         let memory = MemoryDisk::new();
         let faulty = Arc::new(FaultyDisk::new(Arc::new(memory.clone())));
         let mut inner = StoreInner::new(options(SyncPolicy::Always), Arc::clone(&faulty) as Arc<dyn Disk>, None);
-        // With more threads, either log may be written first.
+        // With more threads, either WAL may be written first.
         inner.driver.max_threads = 1;
         let store = KeyValueStore::start(inner);
         let mut expected = Expected::default();
@@ -265,7 +265,7 @@ fn interrupted_join_opens_in_any_name_order() {
     }
 }
 
-/// A log records the clear, then its topology. With one record in each segment, a crash can come between them.
+/// A WAL records the clear, then its topology. With one record per segment, a crash can come between them.
 #[test]
 fn clear_data_is_crash_atomic() {
     let settings = || StoreSettings { copies: 1, segment_bytes: 100, ..options(SyncPolicy::Always) };
@@ -344,7 +344,7 @@ fn transaction_is_atomic_on_a_full_disk() {
         faulty.set_room(Some(room));
         let result = rename_all(&store);
         let is_finished = store.inner().driver.nodes().iter().all(|replica| replica.store().failure().is_none());
-        // As after a put that has failed, a read may have to write back, and find no room for that.
+        // As after a failed put, a read may need a read repair, which fails on a full disk.
         let is_readable = (0..4).all(|key| store.get_many([format!("old{key}"), format!("new{key}")]).is_ok());
         if is_readable {
             assert_all_or_nothing(&store, &result, &format!("room for {room} bytes"));
@@ -368,7 +368,7 @@ fn reopen_hands_off_foreign_keys() {
     (0..20).for_each(|key| store.set(format!("key{key}"), "old").unwrap());
     let inner = store.inner();
     let topology = inner.driver.topology().clone();
-    // As if its log had failed before it could hand over: newer versions than the owners have, and keys they lack.
+    // Mimic a WAL failure before the handover: the server has keys and versions that the owners lack.
     for number in 0..40 {
         let key = crate::types::Key::new(format!("key{number}").into_bytes()).unwrap();
         let owners = topology.replicas(key.token()).as_slice();
@@ -391,7 +391,7 @@ fn reopen_hands_off_foreign_keys() {
     }
 }
 
-/// Three servers, of which only one still has the last write: what a power loss may leave under `never`.
+/// Returns three servers of which only one has the last write, as after a power loss under `never`.
 fn half_lost() -> MemoryDisk {
     let memory = MemoryDisk::new();
     let store = store_on(Arc::new(memory.clone()), SyncPolicy::Never);
@@ -455,7 +455,7 @@ fn interrupted_merge_is_repeated() {
     }
 }
 
-/// A write on only one server would be counted, and would come and go with the servers that a read asks.
+/// A write left on one server would be counted, but reads would see it only if they asked that server.
 #[test]
 fn reopen_completes_interrupted_write() {
     let memory = MemoryDisk::new();
@@ -497,7 +497,7 @@ fn merge_only_after_possible_data_loss() {
 #[test]
 #[ignore = "slow"]
 fn recovery_survives_second_crash() {
-    // The join of `c` is cut off half-way; then so is its recovery, at every step.
+    // Interrupt the join of `c` halfway, then interrupt its recovery at every step.
     let scene = |crash: u64| {
         let memory = MemoryDisk::new();
         let faulty = Arc::new(FaultyDisk::new(Arc::new(memory.clone())));
@@ -524,7 +524,7 @@ fn recovery_survives_second_crash() {
     }
 }
 
-/// The disk has room for all, some or none of the records that a start writes.
+/// The disk has space for all, some or none of the startup records.
 #[test]
 fn store_on_full_disk_is_readable() {
     let filled = MemoryDisk::new();
@@ -604,7 +604,7 @@ fn open_rejects_missing_or_damaged_log() {
     }
 }
 
-/// As [`on_disk`], on a disk that nobody else has.
+/// Like [`on_disk`], for a disk that needs no lock.
 fn open_directory(disk: Arc<dyn Disk>) -> Result<KeyValueStore, Error> {
     let fresh = Manifest { clock: ClockKind::Wall, copies: 3, vnodes: 8, cluster_uid: 1 };
     let (directory, labels) = Directory::on_disk(disk, &fresh)?;
@@ -615,7 +615,7 @@ fn open_directory(disk: Arc<dyn Disk>) -> Result<KeyValueStore, Error> {
         .map(KeyValueStore::start)
 }
 
-/// Servers come to an empty store, and go until it is empty, in both ways.
+/// Adds servers and empties the store again, once by removals and once by `clear`.
 fn come_and_go(disk: Arc<dyn Disk>) -> Result<(), Error> {
     let store = open_directory(disk)?;
     store.add_server("a")?;
@@ -659,7 +659,7 @@ fn open_fails_if_all_logs_are_missing() {
     assert!(error.to_string().contains("are missing"), "{error}");
 }
 
-/// The log of `a` says that the ring is empty. Only the damaged log of `b` knows better.
+/// The WAL of `a` says that the ring is empty. Only the corrupt WAL of `b` has the newer ring.
 #[test]
 fn damaged_log_beside_empty_ring_is_refused() {
     let disk = MemoryDisk::new();

@@ -1,4 +1,4 @@
-//! A bank whose transfers ignore every error keeps its sum, while servers come and go and disks fail.
+//! Bank transfers that ignore every error preserve the total balance, despite ring changes and disk faults.
 //!
 //! The seed chooses the transfers and the faults. The schedule of the threads differs from run to run.
 
@@ -59,7 +59,7 @@ fn marked_transaction_is_safe_to_repeat() {
 }
 
 fn open_bank() -> (Machine, KeyValueStore) {
-    // Without a cache every read meets the disk.
+    // Without a cache, every read goes to disk.
     let (cache, sync) = (CacheLimit::Entries(0), SyncPolicy::Always);
     let settings = StoreSettings { tokens: VNODES, cache, sync, max_value: 32, ..StoreSettings::default() };
     let machine = Machine::new(settings, MemoryDisk::new());
@@ -70,7 +70,7 @@ fn open_bank() -> (Machine, KeyValueStore) {
     (machine, store)
 }
 
-/// The numbers of transfers, by their results.
+/// Transfer counts by result.
 #[derive(Default, Debug)]
 struct Tally {
     done: AtomicI64,
@@ -85,7 +85,7 @@ fn run_bank(seed: u64, transfers_per_thread: u64) {
     let work = |thread: u64| {
         let mut rng = Rng::from_seed(seed * THREADS + thread);
         for turn in 0..transfers_per_thread {
-            // One thread makes the faults, beside the transfers of the others.
+            // One thread injects faults while the others transfer.
             if thread == 0 {
                 make_fault(&machine, &store, &mut rng, turn >= transfers_per_thread * 3 / 4);
             }
@@ -145,7 +145,7 @@ fn transfer(store: &KeyValueStore, txn: &mut Txn, mut rng: Rng) -> Result<(), Er
     Ok(())
 }
 
-/// Begins or ends a fault. A log that could not write stays failed, so writes fail only when the run `is_ending`.
+/// Injects or clears a fault. A write error is permanent for a WAL, so writes fail only when the run `is_ending`.
 fn make_fault(machine: &Machine, store: &KeyValueStore, rng: &mut Rng, is_ending: bool) {
     machine.disk.fail_reads(ReadFault::None);
     match rng.below(10) {

@@ -84,7 +84,7 @@ impl Model {
         self.replaced.clear();
     }
 
-    /// Returns true if a crash may leave `found` of this state.
+    /// Returns true if a crash in this state may result in `found`.
     pub fn allows(&self, found: &Model) -> bool {
         let is_allowed = |key: &String| {
             let item = found.items.get(key);

@@ -114,7 +114,7 @@ impl Restart {
 pub enum Failure {
     /// Only the process ends.
     Kill,
-    /// The seed chooses the unsynced names that stay. If the files are torn, it also chooses a tail for each.
+    /// The seed chooses which unsynced directory entries survive and, if `is_torn`, each file's tail.
     PowerLoss { is_torn: bool, seed: u64 },
 }
 
@@ -210,7 +210,7 @@ fn batch<S: Strategy>(any: S, valid: impl Strategy<Value = S::Value>) -> impl St
     prop_oneof![15 => vec(any, 0..8), 1 => vec(valid, 0..300)]
 }
 
-/// Generates a crash within about as many disk steps as the interrupted work has.
+/// Generates a crash point. `max_steps` approximates the disk steps of the interrupted work.
 fn crash_point(max_steps: u64) -> impl Strategy<Value = CrashPoint> {
     // Small stores take far fewer steps than large ones.
     let steps = prop_oneof![0..max_steps / 3, 0..max_steps];
@@ -242,9 +242,9 @@ fn value() -> impl Strategy<Value = String> {
 
 fn valid_value() -> impl Strategy<Value = String> {
     prop_oneof![
-        // These are so few that a comparison often matches.
+        // Few values, so that comparisons often match.
         select(&["0", "1"]).prop_map(str::to_owned),
-        // These are so many that a stale value rarely passes for the right one.
+        // Many values, so that a stale one rarely equals the expected one.
         (select(&["a", "b", "c", "d"]), 0..=MAX_VALUE).prop_map(|(letter, length)| letter.repeat(length)),
     ]
 }
@@ -262,5 +262,5 @@ fn label() -> impl Strategy<Value = String> {
 pub const VNODES: u16 = 3;
 /// The size of the largest value, in bytes.
 pub const MAX_VALUE: usize = 40;
-/// So few keys that calls often meet. `k1` is a prefix of some others.
+/// Few keys, so that calls often collide. `k1` is a prefix of some others.
 const KEYS: usize = 14;

@@ -69,7 +69,7 @@ pub struct ClientAnswer {
     pub written: Option<Entry>,
     /// Set if a delete has found a value.
     pub existed: bool,
-    /// The last plan.
+    /// The operation's final plan.
     pub planned: PlanSummary,
     /// The replicas that have confirmed the write.
     pub confirmed: NodeList,

@@ -65,7 +65,7 @@ struct SharedRead {
     ballot: (Version, Time),
     /// How long the last get took.
     round_trip: Duration,
-    /// How often its update has yielded since the last success.
+    /// The number of times its update has yielded since the last success.
     defeats: u32,
 }
 

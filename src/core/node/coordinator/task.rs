@@ -326,7 +326,7 @@ impl Tasks {
 
     /// Stores a task until a reply arrives or the `wanted` time comes.
     pub(super) fn park(&mut self, now: &Now, (mut task, operation): RunningTask, wanted: Time) {
-        // A timer in the past fires in the next microsecond, so that time passes.
+        // Wake at least a microsecond from now, so that virtual time advances.
         let wake_at = wanted.max(now.monotonic.plus(Duration::from_micros(1)));
         // A timer that is already due stays: a reply in the same microsecond must not postpone it.
         if task.wake_at > now.monotonic && task.wake_at != wake_at {

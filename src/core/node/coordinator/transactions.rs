@@ -341,7 +341,7 @@ impl Procedures {
         }
     }
 
-    /// Makes the procedure `id` wait until `blocker` is out of its way, or until its deadline.
+    /// Suspends the procedure `id` until the intents of `blocker` are resolved, or its deadline passes.
     fn await_unblocking(&mut self, now: &Now, id: ProcedureId, mut running: RunningProcedure, blocker: Blocker) {
         let Some(key) = blocker.keys.first().cloned() else { unreachable!("a blocker was met on a key") };
         let is_patient = blocker.max_wait > Duration::ZERO;
@@ -358,7 +358,7 @@ impl Procedures {
         self.running.insert(id, running);
     }
 
-    /// Resumes the procedures that wait for the one that has `ended`.
+    /// Resumes the procedures that were waiting for `ended`.
     fn release(&mut self, now: &Now, ended: &ProcedureId, conclusion: &Conclusion) {
         let mut released = Vec::new();
         for (id, running) in &mut self.running {

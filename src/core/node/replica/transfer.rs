@@ -18,7 +18,7 @@ impl Replica {
         let store = &self.store;
         let synced = |reply| Ok(Staged { reply, durability: Durability::Synced });
         match request {
-            // A replica that has lost data cannot be a donor, and earlier comparisons with it no longer hold.
+            // A replica that has lost data cannot serve full pages, and earlier comparisons with it no longer hold.
             Request::Page { values: true, .. } | Request::Promise { .. } | Request::RaiseFloor { .. }
                 if self.is_recovering() =>
             {
@@ -176,7 +176,7 @@ impl Replica {
         Ok(Staged::after(last_position, Reply::Missing { keys, deleted }))
     }
 
-    /// Returns the floor that proves that this version of `key` was deleted. A recovering replica proves nothing.
+    /// Returns a floor proving that this version of `key` was deleted, if any. Always `None` while recovering.
     pub fn knows_deleted(&self, key: &Key, version: Version) -> Option<Version> {
         // Check the floor first, because looking up the key is likely to miss the CPU cache.
         if version > self.store.floor(key) || self.is_recovering() {

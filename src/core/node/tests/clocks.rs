@@ -1,4 +1,4 @@
-//! The clock of the machine is set back.
+//! Tests nodes whose wall clock is set back.
 
 use super::*;
 use crate::protocol::hlc::MAX_AHEAD;
@@ -70,7 +70,7 @@ fn first_message_detects_clock_step() {
     assert_eq!(net.node(1).local.clock.future(), Some(before));
 }
 
-/// The coordinator is no replica of the key, so only the replies to its read tell it the version.
+/// The coordinator is not a replica of the key, so it learns the version only from its read.
 #[test]
 fn put_follows_earlier_read() {
     let mut net = Net::of(5, 1);
@@ -119,7 +119,7 @@ fn ttl_uses_monotonic_clock() {
     assert_eq!(left(&net), [false, false, true]);
 }
 
-/// The newest version in the log is from a day when the clock was ahead, and says nothing about the age of `apple`.
+/// The WAL's newest version was written while the clock was ahead, and says nothing about the age of `apple`.
 #[test]
 fn ttl_starts_over_after_restart() {
     let mut net = Net::of(1, 1);
@@ -148,7 +148,7 @@ fn clock_overshoot_does_not_shorten_ttl() {
     assert!(net.value(1, "apple").is_some());
 }
 
-/// A repeated copy does not start the TTL over again, and a late copy of an older version changes nothing.
+/// A duplicate does not restart the TTL, and a late copy of an older version changes nothing.
 #[test]
 fn copied_future_value_gets_deadline() {
     for is_page in [false, true] {

@@ -100,7 +100,7 @@ fn only_the_first_survivor_appoints() {
     assert_eq!(epoch(net.node(3)), first, "a second call changes nothing");
 }
 
-/// It was started again after a forced removal, and belongs to a second cluster.
+/// The node was restarted after a forced removal, and belongs to a second cluster.
 #[test]
 fn removed_node_cannot_replace_the_topology() {
     let mut net = Net::of(3, 1);
@@ -183,7 +183,7 @@ fn only_forced_removal_works_without_majority() {
     assert!(matches!(ask(remove(&["node2", "node3"], true)), Ok(Admitted::Started(_, Change::ForceRemove(_)))));
 }
 
-/// Nodes of different releases forward commands to each other, and a stranger may send any.
+/// Nodes of different releases forward commands to each other, and an untrusted sender may send any command.
 #[test]
 fn rpc_carries_no_command_that_needs_a_process() {
     let parse = |text| serde_json::from_str::<AdminCommand>(text).ok();

@@ -7,7 +7,7 @@ use crate::storage::disk::ReadFault;
 const SETTLED: Duration = Duration::from_secs(20);
 
 impl Net {
-    /// Cuts the power of a node, and starts it again on what it had synced.
+    /// Simulates a power loss, and restarts the node from its synced data.
     pub(super) fn lose_power(&mut self, id: u32) {
         self.kill(id);
         self.process_disks[&NodeId(id)].power_loss().unwrap();
@@ -118,7 +118,7 @@ fn repair_does_not_trust_lost_tombstone() {
     let second = net.back_up(2);
     let delete = net.begin(3, "apple", ClientOp::Delete, Level::Quorum);
     assert!(matches!(net.await_answer(delete), Ok(Outcome::Stored { .. })));
-    // The hint for node 2 ends with its coordinator.
+    // The hint for node 2 is lost with its coordinator.
     let third = net.back_up(3);
     net.start_on(3, third);
     net.start_on(2, second);
@@ -170,7 +170,7 @@ fn lost_acknowledgement_does_not_count_after_restore() {
         net.hold_until(|it| is_put_to(it, &[1, 2, 3]), |net| !net.is_recovering(2));
         assert_eq!(net.value(2, &key), None);
 
-        // From now on the put reaches node 3 alone, which is no quorum.
+        // From now on the put reaches only node 3, which is not a quorum.
         puts.into_iter().filter(|put| put.to == NodeId(3)).for_each(|put| net.deliver(put));
         net.hold_until(|it| is_put_to(it, &[1, 2]), |net| net.value(3, &key).is_some());
         acks.into_iter().for_each(|ack| net.deliver(ack));
@@ -216,7 +216,7 @@ fn rolled_back_founder_waits_for_peers() {
     assert_eq!(net.get(1, "apple", Level::Quorum).as_deref(), Some("new"));
 }
 
-/// Node 2 is the only live replica that has acknowledged the new value, and goes back to before it.
+/// Node 2 is the only live replica that acknowledged the new value, and is restored from an older backup.
 #[test]
 fn rollback_to_backup_is_detected() {
     let mut net = Net::of(3, 8);
@@ -242,7 +242,7 @@ fn rollback_to_backup_is_detected() {
     assert_eq!(net.node(2).replica().condition(), Default::default());
 }
 
-/// The leader may have counted pages that the old run has confirmed and the rollback has taken.
+/// The leader may have counted pages that the old run confirmed, but that were lost in the rollback.
 #[test]
 fn rolled_back_node_becomes_a_new_run() {
     let mut net = Net::of(3, 8);
@@ -263,7 +263,7 @@ fn detected_rollback_survives_a_crash() {
     assert!(net.is_recovering(2) && net.node(2).agent().election().has_lost_vote());
 }
 
-/// The same holds for a power loss.
+/// Covers both process restarts and power losses.
 #[test]
 fn restart_is_not_mistaken_for_rollback() {
     let mut net = Net::of(3, 8);

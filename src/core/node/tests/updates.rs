@@ -17,7 +17,7 @@ fn entry(text: &str, time: u64) -> Entry {
     Entry::new(Some(text.as_bytes().into()), at(time), None)
 }
 
-/// Returns the entry with which an update at `time` keeps a value that was written at `id`.
+/// Returns a value written at `id`, as rewritten unchanged by an update at `time`.
 fn rewritten(id: u64, time: u64) -> Entry {
     Entry { lineage: Some(Lineage::of(at(id))), ..entry("old", time) }
 }
@@ -162,7 +162,7 @@ fn deadline_outlasts_a_failed_read() {
         ..rewritten(10, 30)
     };
     net.store(1, entry, Origin::ReadRepair).unwrap();
-    // A start gives deadlines to the values from the future.
+    // Startup sets deadlines for values with future versions.
     net.kill(1);
     net.start(1, Arc::new(Topology::empty(3, 16)), None);
     net.process_disks[&NodeId(1)].fail_reads(ReadFault::Error);

@@ -59,9 +59,9 @@ pub(crate) struct ChangeRequest {
 /// A change that a leader starts on its own, from what the members gossip about themselves. None alters the ring.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum LeaderTask {
-    /// The ring needs other voters.
+    /// The set of voters must change.
     ReplaceVoters,
-    /// The node hands over what it holds outside its own ranges.
+    /// The node hands over data outside its own ranges.
     HandOff(NodeId),
     /// The node recovers its lost data from the other replicas.
     Restore(NodeId),
@@ -81,7 +81,7 @@ impl LeaderTask {
 pub struct ActiveChange {
     id: ChangeId,
     machine: RingChange,
-    /// `None` if an operator asked for it.
+    /// `None` if the change was requested by an operator, or resumed from an earlier leader.
     task: Option<LeaderTask>,
     /// The epoch that is proposed, and not yet known to be committed.
     proposed: Option<Epoch>,
@@ -228,8 +228,8 @@ impl Agent {
         }
     }
 
-    /// Reacts to the election's events, those from `first_new` on in `out`. This node may have become the leader or
-    /// been deposed, or the topology that the change waits for may be committed.
+    /// Handles the election events in `out.events[first_new..]`: gaining or losing leadership, and the commit that the
+    /// running change is waiting for.
     pub(super) fn follow_election(&mut self, now: Time, first_new: usize, out: &mut AgentOutbox) {
         let mut committed = None;
         let mut is_deposed = false;
@@ -255,8 +255,7 @@ impl Agent {
         self.take_over(now, out);
     }
 
-    /// Starts to lead, once a majority has accepted this leader's newest topology again. Resumes the change in
-    /// progress.
+    /// Takes over as leader once this term's first proposal is committed, and resumes any unfinished change.
     fn take_over(&mut self, now: Time, out: &mut AgentOutbox) {
         let term = self.election.hard_state().term;
         if !self.election.is_ready_to_propose() || self.ready_term == Some(term) {
@@ -386,5 +385,5 @@ pub fn awaited_by(
     if is_short { down.into_iter().collect() } else { Vec::new() }
 }
 
-/// The time before a task that has ended is tried again: as long as an election may take.
+/// The delay before a finished task may run again. Long enough for an election.
 pub const BACKOFF: Duration = ELECTION_BOUND;

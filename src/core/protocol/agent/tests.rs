@@ -20,7 +20,7 @@ struct World {
     mail: VecDeque<(NodeId, NodeId, Mail)>,
     events: Vec<(NodeId, AgentEvent)>,
     rng: Rng,
-    /// The isolated nodes.
+    /// The isolated node, if any.
     cut: Option<NodeId>,
 }
 
@@ -61,7 +61,7 @@ impl World {
         let Some(agent) = self.agents.get_mut(&node) else { return };
         let (mut out, rng) = (AgentOutbox::default(), &mut self.rng);
         call(agent, self.now, &mut || rng.next_u64(), &mut out);
-        // Its disk syncs at once, and its replica adopts at once what is committed.
+        // Fsyncs and topology adoptions complete immediately.
         let mut seen = 0;
         while !out.writes.is_empty() || seen < out.events.len() {
             for promise in std::mem::take(&mut out.writes) {
@@ -80,7 +80,7 @@ impl World {
         self.mail.extend(out.requests.into_iter().map(|asked| (node, asked.to, Mail::Asked(asked))));
     }
 
-    /// Delivers one message, or moves time on to the next alarm.
+    /// Delivers one message, or advances time to the next timer.
     fn step(&mut self) {
         let Some((from, to, mail)) = self.mail.pop_front() else {
             let next = self.agents.values().map(Agent::wake_at).min().unwrap();
@@ -221,7 +221,7 @@ fn new_leader_resumes_committed_change() {
         world.until(|world| world.is_at(old, stage));
         world.cut = Some(old);
         world.until(|world| world.ready().is_some_and(|leader| leader != old));
-        // It was told nothing of the change but what it voted for.
+        // The new leader knows of the change only from the topologies that it accepted.
         let resumed = world.events.iter().rev().find_map(|(node, event)| match event {
             AgentEvent::Leads { resumed, .. } if *node != old => Some(*resumed),
             _ => None,
@@ -303,7 +303,7 @@ fn new_leader_does_not_resume_repair() {
     assert_eq!(resumed, Some(None));
 }
 
-/// MEM-4: the removed node's last gossip reaches a node that has restarted since and does not know it.
+/// A removed node stays out of every view (MEM-4), even if its last gossip reaches a restarted node.
 #[test]
 fn removed_node_leave_gossip_is_ignored() {
     let mut record = founded(3).record().clone();

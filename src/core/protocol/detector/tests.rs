@@ -110,7 +110,7 @@ fn observer_pause_does_not_raise_phi() {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(500) })]
 
-    /// The running sum is that of a window kept as a list.
+    /// The running sum matches a window kept as a plain list.
     #[test]
     fn window_matches_naive_model(
         intervals in prop::collection::vec(prop_oneof![0..300_000u64, 0..5_000_000u64], 0..300),

@@ -48,7 +48,7 @@ pub struct TopologyOrder {
     pub epoch: Epoch,
 }
 
-/// A [`HardState`] in a WAL: term, vote, and the term, topology and former voters of what was accepted.
+/// The WAL encoding of a [`HardState`]: term, vote, and the fields of the [`AcceptedTopology`].
 type EncodedHardState = (u64, Option<NodeId>, Option<(u64, Vec<u8>, Vec<NodeId>)>);
 
 impl HardState {

@@ -32,8 +32,8 @@ pub enum ElectionMessage {
     /// From the leader to the old and the new voters: accept this [topology](super::AcceptedTopology). Also counts as a
     /// heartbeat. If it is lost, the voter's next `Progress` shows that, and the leader sends it again.
     Propose { term: u64, topology: Arc<Topology>, former: Vec<NodeId> },
-    /// The reply to `Heartbeat` and `Propose`. `newest` is durable, so this is the acceptance itself. A leader steps
-    /// down if it gets one of a newer term, or too few of them. If one is lost, the next heartbeat is answered too.
+    /// The reply to `Heartbeat` and `Propose`. `newest` is durable, so the reply counts as an acceptance. A leader
+    /// steps down if a reply has a newer term, or if too few voters reply.
     Progress { term: u64, newest: TopologyOrder },
 }
 

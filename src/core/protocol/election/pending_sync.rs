@@ -9,12 +9,12 @@ use crate::types::NodeId;
 /// Tracks which hard states are synced, and defers the messages that depend on them.
 #[derive(Clone, Debug)]
 pub struct PendingSync {
-    /// The serial number of the last hard state that was handed out, and of the last one that is synced.
+    /// The serial numbers of the last hard state passed to the driver, and of the last one synced.
     pub serial: u64,
     durable: u64,
     /// The newest accepted topology that a restart would find.
     pub newest: TopologyOrder,
-    /// The messages that wait, each with the serial number that it needs. At most one of each kind per node.
+    /// Deferred messages, each with the serial number that it waits for. At most one of each kind per node.
     pub deferred: Vec<(u64, NodeId, ElectionMessage)>,
 }
 

@@ -97,7 +97,7 @@ impl Election {
     }
 
     fn send_heartbeats(&self, peers: Vec<NodeId>, out: &mut ElectionOutbox) {
-        // While a proposal is open no commit is announced: voters that accepted it no longer have the one before.
+        // Announce no commit while a proposal is open, because it replaces the voters' previous accepted topology.
         let committed = self.is_ready_to_propose().then(|| self.committed.epoch());
         for peer in peers {
             out.messages.push((peer, Heartbeat { term: self.state.term, committed }));

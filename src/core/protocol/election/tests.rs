@@ -1,5 +1,5 @@
-//! Tests election safety and liveness (ELECT-1 to 3, MOVE-5) over many seeds. The golden scripts show each rule on its
-//! own (`tests/scripts.rs`).
+//! Tests over many seeds that each term has at most one leader, and that a healthy majority elects one in time (ELECT-1
+//! to 3). The golden scripts show each rule on its own (`tests/scripts.rs`).
 
 use std::collections::BTreeSet;
 
@@ -157,7 +157,7 @@ fn proposal_is_atomic_across_leader_crash() {
     assert_eq!(outcomes, BTreeSet::from([3, 5]), "both ends were met");
 }
 
-/// The node still learns the leader. A hard state in its log would restore its vote at the next start.
+/// The node still learns the leader. A hard state in its WAL would restore its vote at the next start.
 #[test]
 fn node_with_lost_vote_persists_nothing() {
     let (topology, mut out) = (Arc::new(Topology::empty(3, 1)), ElectionOutbox::default());

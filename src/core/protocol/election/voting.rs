@@ -36,7 +36,7 @@ impl Election {
         }
     }
 
-    /// Returns a term above all that this node knows of, also from gossip.
+    /// Returns a term above every known term, including those learned from gossip.
     pub(super) fn next_term(&self) -> u64 {
         self.term() + 1
     }
@@ -58,7 +58,7 @@ impl Election {
     }
 
     pub(super) fn vote(&mut self, now: Time, to: NodeId, rng: &mut dyn FnMut() -> u64, out: &mut ElectionOutbox) {
-        // A repeated request of the same candidate gets the same reply, without another sync.
+        // A repeated request from the same candidate gets the same reply, without another fsync.
         if self.state.vote.is_none() {
             self.state.vote = Some(to);
             self.role = Role::Follower;

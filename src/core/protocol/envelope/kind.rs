@@ -98,7 +98,7 @@ impl Envelope {
         }
     }
 
-    /// Returns the key of a request for one key.
+    /// Returns the key of a single-key request.
     pub fn key(&self) -> Option<&Key> {
         match &self.body {
             Body::Request(Request::Put { key, .. } | Request::Get { key, .. }) => Some(key),

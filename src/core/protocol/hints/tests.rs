@@ -114,7 +114,7 @@ fn hint_bytes_are_limited() {
         [keep(2, 0, sized(1, 101)), keep(2, 0, sized(1, 100)), keep(3, 0, sized(1, 2))],
         [no_room, None, no_room]
     );
-    // A newer entry may use the room of the one that it replaces, and no more.
+    // A newer entry may reuse the quota of the one that it replaces, and no more.
     assert_eq!([keep(1, 0, sized(2, 101)), keep(1, 0, sized(2, 50)), keep(3, 0, sized(1, 50))], [no_room, None, None]);
     hints.end(2, HintOutcome::Delivered).unwrap();
     assert_eq!(hints.keep(NodeId(1), key(2), sized(1, 100), PUT, Time(0)), None);

@@ -89,7 +89,7 @@ proptest! {
             prop_assert!(given > highest, "{given} is not above {highest}");
             prop_assert_eq!(given.coordinator, NodeId(me));
             prop_assert!(given.time >= Time(now), "runs behind physical time");
-            // At most a microsecond above the higher of physical time and what was seen: it does not run away.
+            // The clock stays within a microsecond of physical time or the highest version seen.
             prop_assert!(given.time <= Time(now).max(highest.time.plus(Duration::from_micros(1))));
             highest = given;
         }
@@ -112,7 +112,7 @@ fn restart_never_reuses_version() {
     }
 }
 
-/// The newest version in a log is not always the one that the next version follows: it may be from the future.
+/// A restarted clock may see its own earlier version late, because it ignores a future version in the WAL.
 #[test]
 fn two_runs_that_meet_an_own_version_late_issue_different_versions() {
     let [first, second] = [1, 2].map(|salt| {
@@ -166,7 +166,7 @@ fn known_future_disables_skew_allowance() {
     assert_eq!((clock.future(), clock.horizon(Time(HOUR))), (None, Time(HOUR).plus(MAX_AHEAD)));
 }
 
-/// A clear asks for it, and would miss the version.
+/// A clear relies on `newest`, and would otherwise miss the version.
 #[test]
 fn newest_outlives_a_clock_that_passes_it_and_returns() {
     let at = |seconds| Time::after_start(Duration::from_secs(seconds));

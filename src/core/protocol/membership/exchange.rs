@@ -108,7 +108,7 @@ impl Membership {
     /// Merges a message into this node's view, and refutes any suspicion of this node.
     fn believe(&mut self, now: Time, gossip: &Gossip<'_>, updates: &[MemberUpdate], out: &mut MembershipOutbox) {
         self.notice_pause(now);
-        // The members were not silent while this node was isolated: it could not hear them.
+        // Time that this node spent isolated does not count as the members' silence.
         if self.is_isolated(now) {
             self.forgive(now.since(self.last_contact), now);
         }
@@ -220,7 +220,7 @@ impl Membership {
     }
 }
 
-/// Returns a random one of `nodes`. Draws no number if there are none.
+/// Picks a random node. Does not call `rng` if `nodes` is empty.
 fn pick(nodes: &[NodeId], rng: &mut dyn FnMut() -> u64) -> Option<NodeId> {
     if nodes.is_empty() {
         return None;

@@ -61,7 +61,7 @@ impl RemoteMember {
         MemberUpdate { node: self.node, record: self.record, first_hand: self.suspicion.first_hand }
     }
 
-    /// Returns `true` if digests include the member: it has been heard of, and has not ended long ago.
+    /// Returns `true` if digests include the member. They omit members that were never heard of or departed long ago.
     pub fn is_gossiped(&self, now: Time, options: &MembershipOptions) -> bool {
         let is_forgotten = self.record.has_ended() && now.since(self.ended_at) >= options.forget_after;
         (self.record.incarnation > 0 || self.record.removed) && !is_forgotten

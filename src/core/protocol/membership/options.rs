@@ -10,9 +10,9 @@ pub struct MembershipOptions {
     pub interval: Duration,
     /// The failure detector, which decides when a silent member becomes a suspect.
     pub detector: DetectorOptions,
-    /// The time that a suspect has to refute if a second observer convicts it. Otherwise it has twice as long.
+    /// How long a suspect has to refute once a second observer agrees. Otherwise it has twice as long.
     pub suspicion: Duration,
-    /// The time without any message after which an observer keeps its verdicts to itself.
+    /// An observer that receives no message for this long stops gossiping its verdicts.
     pub isolation: Duration,
     /// One round in this many also probes a silent or dead member, so that the sides of a healed partition meet.
     pub probe_one_in: u64,
@@ -44,10 +44,10 @@ impl MembershipOptions {
         self.suspicion.plus(self.suspicion)
     }
 
-    /// Returns the time in which news reaches all of `members` connected nodes, except in one case in thousands.
+    /// Returns how long an update takes to reach all `members` connected nodes, with high probability.
     ///
-    /// An exchange informs both sides, so the informed nodes at least double each round. Two more rounds pass until the
-    /// first and the last of them gossip (Demers et al., "Epidemic Algorithms", 1987).
+    /// An exchange informs both sides, so the number of informed nodes roughly doubles each round. Two more rounds
+    /// cover the wait for the first and the last exchange (Demers et al., "Epidemic Algorithms", 1987).
     pub fn dissemination(&self, members: usize) -> Duration {
         let doublings = u64::from(members.max(1).next_power_of_two().trailing_zeros());
         self.interval.times(doublings + 2)
@@ -72,7 +72,7 @@ impl MembershipOptions {
     }
 }
 
-/// The number of probes per node after which the two sides of a healed partition have met.
+/// The number of probes per node after which the sides of a healed partition have very likely reconnected.
 const CONTACT_PROBES: u64 = 8;
 
 #[cfg(test)]

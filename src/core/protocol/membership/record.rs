@@ -1,6 +1,6 @@
 //! The gossiped record of a member, and the rule that merges two records.
 //!
-//! A higher incarnation replaces everything of a lower one. Within one incarnation, the worse state and the later
+//! A higher incarnation supersedes a lower one. Within one incarnation, the worse state and the later
 //! heartbeat win (Das et al., "SWIM", 2002, section 4.2). So views that exchange everything agree, in any order, and a
 //! member's state improves only if the member itself takes a new incarnation. A removal wins over every incarnation,
 //! and is never undone (MEM-4).
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::types::{Epoch, NodeId, named_enum, serde_by_name};
 
 named_enum! {
-    /// The state of a member, from best to worst. Gossip encodes it by its place in this list.
+    /// The state of a member, from best to worst. Gossip encodes it by its index in this list.
     #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
     pub enum MemberState {
         /// It is believed to be alive.
@@ -42,7 +42,7 @@ pub struct DataHealth {
 /// record of a member that has never been heard of.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct MemberRecord {
-    /// It is 0 for a member that is known only by its id. Such a record is not gossiped.
+    /// Zero for a member that is known only by its id. Such a record is gossiped only if `removed` is set.
     pub incarnation: u64,
     pub heartbeat: u64,
     pub state: MemberState,

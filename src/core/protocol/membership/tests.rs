@@ -30,7 +30,7 @@ fn joiner_discovers_all_members() {
     assert_eq!(world.hosts[&7].membership.view(Time(world.now))[2].label.as_deref(), Some("n3"));
 }
 
-/// MEM-1 and MEM-2 over many seeds of small clusters: the dead are seen by all within the bound, the others by nobody.
+/// Checks that all nodes detect a crash within the bound (MEM-1), and that no live node is declared dead (MEM-2).
 ///
 /// `max_late` seeds may need the extra time that [`MembershipOptions::detection_bound`] allows after lost heartbeats.
 fn assert_crash_is_detected(seeds: std::ops::Range<u64>, max_late: usize) {
@@ -148,7 +148,7 @@ fn suspect_refutes_suspicion() {
     assert!(world.all_agree());
 }
 
-/// A link that is cut one way only: the heartbeats come over the others.
+/// Other nodes relay the heartbeats around the broken link.
 #[test]
 fn one_way_cut_causes_no_suspicion() {
     let mut world = World::settled(6, 4);
@@ -233,7 +233,7 @@ fn departed_node_is_marked_left_then_forgotten() {
     assert!(world.run_until(SECOND, World::all_agree).is_some(), "it may come back");
 }
 
-/// MEM-4: neither its own gossip nor that of a node that missed the removal brings it back.
+/// A removed node never returns (MEM-4), through its own gossip or through a node that missed the removal.
 #[test]
 fn removed_node_cannot_rejoin() {
     let mut world = World::settled(10, 5);
@@ -259,7 +259,7 @@ fn removed_node_cannot_rejoin() {
     assert_eq!(itself.wake_at(), Time::NEVER);
 }
 
-/// MEM-5: damaged messages are counted and otherwise as if lost.
+/// Corrupt messages are counted and dropped (MEM-5).
 #[test]
 fn damaged_gossip_is_dropped() {
     for seed in 0..20 {
@@ -387,7 +387,7 @@ fn condition_change_spreads_before_next_round() {
     }
 }
 
-/// Otherwise the receiver would take the members that did not fit for unknown, and send them all back.
+/// Otherwise the receiver would treat the omitted members as unknown to the sender, and send them all back.
 #[test]
 fn partial_digest_states_its_id_range() {
     let last = wire::MAX_UPDATES as u32 + 2;

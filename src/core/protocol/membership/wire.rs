@@ -26,8 +26,8 @@ pub enum GossipKind {
     /// From every node each round, to one member and to new suspects: the sender's records for a range of ids. If it is
     /// lost, the next round repeats it.
     Digest,
-    /// The reply to a digest: newer records, and the labels that the other side cannot know. If it is lost, the next
-    /// digest of either side brings it.
+    /// The reply to a digest: newer records, and the labels that its sender lacks. If it is lost, a later exchange
+    /// repeats them.
     Answer,
     /// The reply to an `Answer` that asks for labels. If it is lost, the next message asks again.
     Labels,
@@ -39,7 +39,7 @@ pub struct GossipHeader {
     pub kind: GossipKind,
     /// The sender's own record.
     pub sender: MemberUpdate,
-    /// A digest covers the ids `first..=last`. The sender knows nothing of those that it does not list.
+    /// A digest covers the ids `first..=last`. The sender has nothing to gossip about ids that it omits.
     pub first: NodeId,
     pub last: NodeId,
 }
@@ -53,7 +53,7 @@ pub struct Gossip<'a> {
     pub wants: Vec<NodeId>,
 }
 
-/// The reason why a message was dropped. Nothing of it was used, and the next round repeats it.
+/// Why a message was dropped. No part of a dropped message is used.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum InvalidGossip {
     TooLong,

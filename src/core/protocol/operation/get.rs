@@ -67,7 +67,7 @@ pub struct Get {
     /// The delay before the get asks additional replicas, and the time of the first such hedge.
     hedge: Duration,
     hedge_at: Time,
-    /// The replicas that the last timer has asked in place of silent ones.
+    /// The replicas that the last hedge asked in place of silent ones.
     hedged: NodeList,
     /// The hedges that the driver has [withheld](Operation::withhold), and when to retry them.
     withheld: NodeList,
@@ -165,7 +165,7 @@ impl Operation {
         }
     }
 
-    /// Returns the number of distinct versions that a get has seen; 0 for a put.
+    /// Returns the number of distinct versions that a get has seen; 0 for other operations.
     pub(crate) fn versions_seen(&self) -> usize {
         let Operation::Get(get) = self else { return 0 };
         let versions: BTreeSet<Version> = get.read.versions().filter_map(|(_, version)| version).collect();

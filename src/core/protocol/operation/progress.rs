@@ -191,7 +191,7 @@ impl<T: Copy + Default> ProgressTracker<T> {
         }
     }
 
-    /// Returns a new tally in which the replicas in `acked` have acknowledged, and the failed ones have failed.
+    /// Returns a new tally that counts `acked` as acknowledgements, and the `Failed` replicas as failures.
     pub fn tally_of(&self, acked: NodeList) -> Tally {
         let mut tally = Tally::joint(&self.plan.current, self.plan.next.as_ref());
         for &node in acked.as_slice() {

@@ -71,8 +71,8 @@ enum PutState {
     Closed,
 }
 
-/// The maximum number of restarts with a higher version. Each new version is above all floors seen, so a second refusal
-/// takes a whole repair in between. The limit guards against a replica that refuses every version.
+/// The maximum number of restarts with a higher version. One is usually enough, because the new version is above all
+/// floors seen. The limit guards against a replica that refuses every version.
 pub const MAX_NEW_VERSIONS: u8 = 4;
 
 impl Operation {

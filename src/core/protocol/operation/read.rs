@@ -148,7 +148,7 @@ impl QuorumRead {
         }
     }
 
-    /// Resends the request to those of `nodes` that have not replied.
+    /// Resends the request to each of `nodes` that has not replied.
     pub fn ask_again(&mut self, nodes: NodeList) {
         self.progress.set_state(Due, |replica| replica.state == Sent && nodes.contains(replica.node));
     }
@@ -211,7 +211,7 @@ impl QuorumRead {
     }
 
     /// Discards the votes of replicas that reported the newest version but do not send its value. This is safe if the
-    /// others form a quorum, because every quorum has all acknowledged writes. Returns `false` if they do not.
+    /// others form a quorum, because any quorum gives the same guarantee. Returns `false` if they do not.
     fn give_up_newest(&mut self) -> bool {
         let newest = self.newest();
         let others = self.versions().filter(|(_, version)| *version < newest).map(|(node, _)| node).collect();
@@ -320,7 +320,7 @@ impl QuorumRead {
         self.progress.recount(|replica| replica.vote.has_replied);
     }
 
-    /// Continues under a newer plan. Replies stay where [`ProgressTracker::replan`] allows it.
+    /// Continues under a newer plan. Returns `true` if [`ProgressTracker::replan`] kept the replies.
     pub fn replan(&mut self, ReadPlan { epoch, current, next, .. }: ReadPlan, may_keep_answers: bool) -> bool {
         let (old, answers_stay) = self.progress.replan(WritePlan { epoch, current, next }, may_keep_answers, NO_VOTE);
         if answers_stay {

@@ -191,7 +191,7 @@ impl Operation {
         update.send(plan, Request::Prepare { epoch: plan.epoch, key: update.key.clone(), ballot });
     }
 
-    /// Makes an update start over, because the epoch has changed. No vote counts in another epoch.
+    /// Restarts an update after an epoch change, because votes do not carry over between epochs.
     pub(crate) fn replan_update(&mut self) {
         if let Operation::Update(update) = self
             && matches!(update.round, Round::Prepare { .. } | Round::Accept { .. })
@@ -292,8 +292,8 @@ impl Update {
         }
     }
 
-    /// Returns the entry that follows `newest`, and the effect for the client. Returns `None` if it is unknown whether
-    /// a write that was sent before has taken effect.
+    /// Computes the entry to write over `newest`, and the effect for the client. Returns `None` if it cannot tell
+    /// whether an earlier attempt took effect.
     fn decide(&mut self, newest: Option<Entry>, floor: Version) -> Option<(Entry, Effect)> {
         let is_plain = newest.as_ref().is_some_and(|entry| entry.lineage.is_none());
         let mut old = newest.unwrap_or(Entry::new(None, floor, None));
@@ -465,5 +465,5 @@ const FIRST_BACKOFF: Duration = Duration::from_millis(2);
 const MAX_DOUBLINGS: u32 = 5;
 /// On a slow network the backoff is measured in round trips instead, and capped at eight.
 const MAX_SLOW_DOUBLINGS: u32 = 3;
-/// The bytes of values that a slow replica handles in [`RETRY_EVERY`]: about 5 MB/s.
+/// The value bytes that a slow replica handles per [`RETRY_EVERY`]: about 5 MB/s.
 const BYTES_PER_RETRY: usize = 256 << 10;

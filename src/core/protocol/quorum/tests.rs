@@ -68,7 +68,7 @@ fn walk(tally: &Tally, sets: &[Need], choices: &[Vote], votes: &mut Vec<Vote>, l
     seen
 }
 
-/// Every pair of sets of at most three nodes, up to renaming: sizes and overlap; every need up to one too many.
+/// Covers all sizes and overlaps of two sets of up to three nodes, with every quorum size up to one too large.
 #[test]
 #[ignore = "slow"]
 fn small_sets_match_naive_tally() {
@@ -90,15 +90,14 @@ fn small_sets_match_naive_tally() {
     assert!(seen > 1_000_000, "only {seen} states were compared");
 }
 
-/// All sequences over `nodes` nodes and a foreign one, as long as is affordable: four votes, and three where both
-/// sets are large and apart.
+/// Checks all sequences of four votes from `nodes` nodes and one outsider; three votes if there are many nodes.
 fn all_sequences(sets: &[Need], nodes: u32) -> u64 {
     let choices: Vec<Vote> = (0..=nodes).flat_map(|node| [Vote::Ack(node), Vote::Fail(node)]).collect();
     let tally = Tally::joint(&sets[0], sets.get(1));
     walk(&tally, sets, &choices, &mut Vec::new(), if nodes > 4 { 3 } else { 4 })
 }
 
-/// Votes of each node are independent, so every combination of what a node can have said covers longer sequences.
+/// Nodes vote independently, so all combinations of per-node histories also cover longer sequences.
 #[test]
 fn final_votes_match_naive_tally() {
     for shared in 0..=3u32 {

@@ -19,7 +19,7 @@ fn ask(budget: &mut ResendBudget, count: usize) -> Vec<SentRequests> {
     operations
 }
 
-/// Returns a budget whose replica has once answered at once.
+/// Returns a budget that has seen one instant reply from its replica.
 fn on_fast_network(share: f64) -> ResendBudget {
     let mut budget = ResendBudget::new(Some(share));
     ask(&mut budget, 1);
@@ -49,7 +49,7 @@ fn idle_replica_gets_every_resend() {
     let mut budget = on_fast_network(0.1);
     let mut waiting = ask(&mut budget, 100);
     budget.on_answer(ms(2), REPLICA, ms(1));
-    // This answer was overtaken.
+    // This reply arrives out of order.
     budget.on_answer(ms(45), REPLICA, ms(0));
     assert_eq!(retry(&mut budget, &mut waiting, ms(50)), 100);
     assert_eq!(retry(&mut budget, &mut waiting, ms(100)), 100);

@@ -1,4 +1,4 @@
-//! Rebalancing: moves the cluster from one ring to the next, without failing a read or a write.
+//! Rebalancing: moves the cluster from one ring to the next, while it keeps serving reads and writes.
 //!
 //! Only the token ranges whose replica set differs between the two rings move. [`Ring::diff`](crate::Ring::diff)
 //! computes them, and [`Topology::moves`] holds the result. On a join, the new node copies each range that it gains
@@ -69,7 +69,7 @@ impl Rebalance {
         Rebalance { has_copied: true, ..Rebalance::default() }
     }
 
-    /// Returns the machine that clears all entries up to `before` at least.
+    /// Creates a machine that clears at least the entries up to `before`.
     pub fn clearing(before: Version) -> Rebalance {
         Rebalance { clears: Some(before), ..Rebalance::default() }
     }
@@ -146,7 +146,7 @@ impl Rebalance {
         }
     }
 
-    /// Handles the digests with which `node` has answered `request`.
+    /// Handles the digests that `node` sent in reply to `request`.
     pub fn on_digests(&mut self, run: &mut ChangeRun, node: NodeId, request: &Request, digests: Vec<RangeDigest>) {
         if is_last_node_leaving(run) {
             // The last node must stay if it holds a value, or may have lost one.
@@ -260,7 +260,7 @@ impl Rebalance {
         run.publish(TopologyRecord { cleared_before: record.cleared_before.max(before).max(run.newest), ..record });
     }
 
-    /// Ends the change, once its last topology is announced. The new ring may need other voters first.
+    /// Ends the change once its last topology is announced, after updating the voters if necessary.
     fn finish(&self, run: &mut ChangeRun) {
         if self.has_cleared {
             // A node that missed this fence could still acknowledge a write below the cleared version, so reporting it
@@ -326,7 +326,7 @@ fn choose_donors(run: &ChangeRun, old: &Replicas, replaced: Option<&NodeId>) -> 
     Ok(answering.as_slice().iter().copied().take(count).collect())
 }
 
-/// Asks the old and the new owners of the ranges that change hands for a digest of each.
+/// Requests a digest of each moving range from its departing owners and its new owners.
 fn request_digests(run: &mut ChangeRun) {
     let mut ranges: BTreeMap<NodeId, Vec<Arc<[TokenRange]>>> = BTreeMap::new();
     for moved in run.topology.moves() {
@@ -347,7 +347,7 @@ fn request_digests(run: &mut ChangeRun) {
     run.enter(ChangePhase::Digest, requests);
 }
 
-/// Returns true if the ring becomes empty without force.
+/// Returns true if an unforced removal empties the ring.
 fn is_last_node_leaving(run: &ChangeRun) -> bool {
     run.topology.record().next_members().is_empty() && !is_forced(run)
 }

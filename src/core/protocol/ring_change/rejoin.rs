@@ -45,10 +45,10 @@ pub struct Rejoin {
 /// The work of a [`Rejoin`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RejoinKind {
-    /// The node pushes what it holds outside its ranges to the owners, and discards it.
+    /// The node pushes data outside its ranges to the owners, then discards it.
     HandOff,
-    /// The node merges its ranges from the replicas that answer, unless it has lost synced records and they are too
-    /// few. No operation is in progress.
+    /// The node merges its ranges from the responsive replicas while no operation is running. Aborts if the node has
+    /// lost synced records and a replica that it needs is silent.
     OfflineRestore,
     /// Like `OfflineRestore`, but raises the epoch first, and aborts rather than risk the loss of a write that a silent
     /// replica may hold.

@@ -39,7 +39,7 @@ pub struct Repair {
     groups: Vec<OwnerGroup>,
     /// The parts that are being compared, by their first token.
     parts: BTreeMap<Token, DigestPart>,
-    /// The parts whose owners differ and that are not cut further.
+    /// The parts whose digests differ, and that will not be split further.
     unequal: Vec<DigestPart>,
     /// The timestamp of the new floors. It is comparable with versions, not with monotonic time.
     floor: Time,
@@ -141,7 +141,7 @@ impl Repair {
         *self = Repair::new(self.floor, self.owners_are_equal);
     }
 
-    /// Records the digests with which `from` answered `request` at the time `now` of its clock.
+    /// Records the digests that `from` sent in reply to `request`. `now` is that node's wall clock.
     pub fn on_digests(&mut self, from: NodeId, request: &Request, digests: Vec<RangeDigest>, now: Time) {
         let Request::Digest { groups, .. } = request else { return };
         // The slowest clock decides, so that no owner sees a floor in its future.
@@ -185,7 +185,7 @@ impl Repair {
         if gets_floor { run.stream(StreamPlan::default()) } else { self.compare_groups(run, |_| true) }
     }
 
-    /// Requests digests of the whole of each group that `selects` accepts.
+    /// Requests digests for all ranges of the selected groups.
     fn compare_groups(&mut self, run: &mut ChangeRun, selects: impl Fn(&OwnerGroup) -> bool) {
         for (index, group) in self.groups.iter().enumerate().filter(|(_, group)| selects(group)) {
             // A sole owner has nothing to compare with, but its digest also reports its clock and its tombstones.
@@ -235,7 +235,7 @@ impl Repair {
         }
     }
 
-    /// Returns a `request` for each owner of ranges that get a floor, made from those ranges.
+    /// Builds one `request` per owner, covering its ranges that get a floor.
     fn floor_requests(&self, request: impl Fn(Arc<[TokenRange]>) -> Request) -> BTreeMap<NodeId, Request> {
         if !self.may_raise_floors {
             return BTreeMap::new();
@@ -305,7 +305,7 @@ fn join_adjacent(mut ranges: Vec<TokenRange>) -> Vec<TokenRange> {
     ranges
 }
 
-/// Cuts `ranges` into at most `max` lists. Returns fewer than two if they cannot be cut.
+/// Splits `ranges` into at most `max` lists. Returns fewer than two if they cannot be split.
 fn cut(ranges: &[TokenRange], max: usize) -> Vec<Arc<[TokenRange]>> {
     let [TokenRange { first, last }] = ranges else {
         return ranges.chunks(ranges.len().div_ceil(max).max(1)).map(Arc::from).collect();

@@ -71,7 +71,7 @@ pub struct ChangeRun {
     pub pace: StreamPace,
     /// The unanswered requests of this phase, by id.
     pub inflight: BTreeMap<u64, InflightRequest>,
-    /// The ids of those that the driver has to send, or to send again.
+    /// The ids of the requests that are due to be sent or resent.
     due: BTreeSet<u64>,
     next_id: u64,
     /// The nodes that the last fence was sent to, ascending.
@@ -156,7 +156,7 @@ impl ChangeRun {
         }
     }
 
-    /// Returns true if the phase waits for nothing more.
+    /// Returns true if the phase has nothing left to wait for.
     pub fn is_phase_complete(&self) -> bool {
         let is_heard = |node| self.fenced.contains(node) || self.silent.contains(node);
         match self.phase {
@@ -232,7 +232,7 @@ impl ChangeRun {
         self.enter(ChangePhase::Finish, discards);
     }
 
-    /// Ends the change with success.
+    /// Ends the change successfully.
     pub fn complete(&mut self) {
         self.enter(ChangePhase::Over(ChangeOutcome::Complete(self.moved.clone())), []);
     }
@@ -356,8 +356,7 @@ impl ChangeRun {
         set.as_slice().iter().copied().filter(|node| !self.silent.contains(node)).collect()
     }
 
-    /// Returns true if more than half of `set` answers, or if it is empty. Such a majority holds every acknowledged
-    /// write.
+    /// Returns true if a majority of `set` is responsive, or `set` is empty. A majority overlaps every quorum write.
     pub fn has_majority(&self, set: &Replicas) -> bool {
         set.is_empty() || self.answering(set).len() >= Level::Quorum.need(set.len())
     }

@@ -34,7 +34,7 @@ pub enum StreamKind {
     Salvage,
     /// Sends like `Push`, and counts every entry that the receiver lacked, tombstones included.
     Repair,
-    /// Sends nothing. The receiver drops the values that the donor knows to be deleted, and has no tombstone for.
+    /// Sends no entries. The receiver drops values whose tombstones the donor has already purged.
     Prune,
 }
 
@@ -43,7 +43,7 @@ pub enum StreamKind {
 pub struct StreamPlan(BTreeMap<(NodeId, NodeId, StreamKind), Vec<TokenRange>>);
 
 impl StreamPlan {
-    /// Plans to send `range` from each of `donors` to each of `receivers` but itself.
+    /// Plans to send `range` from every donor to every receiver, skipping a node's stream to itself.
     pub fn add(&mut self, kind: StreamKind, donors: &[NodeId], receivers: &[NodeId], range: TokenRange) {
         for &donor in donors {
             for &receiver in receivers.iter().filter(|&&receiver| receiver != donor) {
@@ -160,7 +160,7 @@ impl Stream {
                 self.fetch_missing()
             }
             (Request::Entries { keys, .. }, Reply::Page { entries, more, .. }) => {
-                // Large values fill a page before all keys are answered.
+                // With large values, a page may fill up before it covers all requested keys.
                 if more && let Some((last, _)) = entries.last() {
                     self.missing = keys.iter().skip_while(|key| *key != last).skip(1).cloned().collect();
                 }

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::stream::Stream;
 use crate::types::NodeId;
 
-/// The cluster-wide limit on running streams. Their pages pass through the leader, and take up to 64 MiB there.
+/// The cluster-wide limit on running streams. Their pages pass through the leader: 64 MiB at the usual page size.
 const MAX_RUNNING: usize = 256;
 
 /// The streams that have not ended, by their index in the phase's list.
@@ -75,7 +75,7 @@ mod tests {
     use super::*;
     use crate::types::{Epoch, TokenRange};
 
-    /// Runs a stream from each of `nodes` to each other one. All take equally long. Returns the streams of each round.
+    /// Runs equally long streams between all pairs of nodes. Returns the streams of each round.
     fn rounds(nodes: u32, per_node: usize) -> Vec<Vec<[NodeId; 2]>> {
         let nodes: Vec<NodeId> = (1..=nodes).map(NodeId).collect();
         let mut plan = StreamPlan::default();

@@ -1,4 +1,4 @@
-//! A fake replica for the golden scripts. `tests/integration/cluster/ring_change.rs` in the crate's root uses real ones.
+//! A fake replica for the golden scripts. `tests/integration/cluster/ring_change.rs` uses real ones.
 
 mod scripts;
 
@@ -10,7 +10,7 @@ use crate::types::{Entry, Epoch, Key, RangeDigest, TokenRange};
 /// The wall clock of every replica. A repair raises floors to it.
 const CLOCK: Time = Time(100);
 
-/// A replica that obliges: it refuses nothing, fits all entries in one page, and remembers no epoch, promise or floor.
+/// A replica that refuses nothing, fits all entries in one page, and remembers no epoch, promise or floor.
 #[derive(Default)]
 struct FakeReplica {
     entries: BTreeMap<Key, Entry>,

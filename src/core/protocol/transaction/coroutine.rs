@@ -67,7 +67,7 @@ pub(crate) enum KeyStep {
 }
 
 impl KeyStep {
-    /// Returns the number of round trips that it takes in a cluster, unless it is repeated or has to repair.
+    /// Returns the number of round trips that the step takes without retries or read repair.
     pub(crate) fn round_trips(&self) -> u8 {
         match self {
             KeyStep::Get | KeyStep::Put { .. } => 1,
@@ -77,7 +77,7 @@ impl KeyStep {
 }
 
 named_enum! {
-    /// The purpose of some steps, for traces.
+    /// The transaction phase that a batch of steps belongs to, for traces.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub enum Phase {
         Read = "read the keys",
@@ -132,9 +132,9 @@ impl StepFailure {
 /// The driver's clocks when it resumes a procedure.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clocks {
-    /// The time by which values expire.
+    /// The wall-clock time, used for expiry.
     pub now: Time,
-    /// A new version, which nothing else uses.
+    /// A fresh, unique version.
     pub version: Version,
 }
 

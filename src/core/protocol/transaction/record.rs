@@ -16,8 +16,8 @@ pub(super) struct Record {
 }
 
 impl Record {
-    /// Returns its bytes: 0 for pending or 1 for committed, then each key after its length in two bytes. A pending
-    /// record with `read_windows` ends with the length 0 and their number.
+    /// Encodes the record: 0 for pending or 1 for committed, then each key with a two-byte length prefix. A pending
+    /// record with nonzero `read_windows` ends with a zero length followed by that count.
     pub fn encode(&self) -> Value {
         let mut bytes = vec![u8::from(self.is_committed)];
         for key in &self.keys {
@@ -31,7 +31,7 @@ impl Record {
         bytes.into()
     }
 
-    /// Returns `None` unless `bytes` are those of a record.
+    /// Decodes a record. Returns `None` if `bytes` are invalid.
     pub fn decode(bytes: &[u8]) -> Option<Record> {
         let [state @ (0 | 1), rest @ ..] = bytes else { return None };
         let mut rest = rest;
@@ -46,13 +46,13 @@ impl Record {
         Some(Record { is_committed: *state == 1, keys, read_windows: 0 })
     }
 
-    /// Returns the step that commits, if the record is still this pending one.
+    /// Returns the step that commits this pending record, provided that it is unchanged.
     pub fn commit(&self) -> KeyStep {
         let committed = Record { is_committed: true, ..self.clone() };
         self.replace_by(Some(committed.encode()))
     }
 
-    /// Returns the step that deletes the record, if it is still this one. For a pending record that is the abort.
+    /// Returns the step that deletes the record if it is unchanged. Deleting a pending record aborts the transaction.
     pub fn delete(&self) -> KeyStep {
         self.replace_by(None)
     }

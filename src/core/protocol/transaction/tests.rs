@@ -1,7 +1,7 @@
-//! The procedures on keys whose steps are atomic, under random schedules, judged by a search for a serial order.
+//! Runs the procedures on linearizable keys under random schedules, and checks that a serial order exists.
 //!
-//! Coordinators die, steps fail with or without effect, and tombstones are purged. The schedule is that of PCT (Burckhardt
-//! et al., 2010): the client of the highest priority runs, and priorities change at a few random moments.
+//! Coordinators die, steps fail with or without effect, and tombstones are purged. Scheduling follows PCT (Burckhardt
+//! et al., 2010): the highest-priority client runs, and priorities change at a few random moments.
 
 use super::*;
 use crate::protocol::operation::Outcome;
@@ -52,7 +52,7 @@ impl Keys {
         self.floor = self.now;
     }
 
-    /// Runs a procedure that nothing disturbs. Returns its conclusion, and the phase and round trips of each demand.
+    /// Runs a procedure in isolation. Returns its conclusion, and the phase and round trips of each demand.
     fn run_alone(&mut self, mut procedure: Procedure<Conclusion>) -> (Conclusion, Vec<(Phase, u8)>) {
         let (mut results, mut phases) = (Vec::new(), Vec::new());
         loop {
@@ -91,7 +91,7 @@ struct Client {
     procedure: Option<Procedure<Conclusion>>,
     /// The procedure that waits for the running one to unblock it.
     blocked: Option<Procedure<Conclusion>>,
-    /// The clean-up that it has handed on.
+    /// The client's deferred clean-up.
     deferred: Option<Procedure<Conclusion>>,
     /// The steps that have not run, with their numbers. Those of a dead client still arrive.
     due: Vec<(usize, Key, KeyStep)>,
@@ -150,12 +150,12 @@ impl Client {
         }
     }
 
-    /// Returns `true` if it has answered without an effect.
+    /// Returns `true` if the transaction definitely failed.
     fn has_failed(&self) -> bool {
         matches!(self.end, Some((_, Err(TransactionError::Conflict | TransactionError::Failed(_)))))
     }
 
-    /// Returns the time of an answer that tells the outcome.
+    /// Returns when the client got a definite outcome, if it did.
     fn certain_at(&self) -> Option<u64> {
         self.end.as_ref().filter(|(_, it)| !matches!(it, Err(TransactionError::Indeterminate(_)))).map(|(at, _)| *at)
     }
@@ -191,7 +191,7 @@ impl Client {
 
 type State = BTreeMap<Key, Value>;
 
-/// Returns `true` if the clients fit some order that respects real time. One without a certain answer may be left out.
+/// Returns `true` if a serial order exists that respects real time. Indeterminate transactions may be omitted.
 fn has_serial_order(state: &State, clients: &[&Client]) -> bool {
     let Some(first_end) = clients.iter().filter_map(|client| client.certain_at()).min() else { return true };
     (0..clients.len()).filter(|index| clients[*index].start <= Some(first_end)).any(|index| {

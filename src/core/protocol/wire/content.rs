@@ -17,7 +17,7 @@ pub struct PeerList(pub Vec<PeerAddr>);
 /// The address of one node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct PeerAddr {
-    /// The node's number.
+    /// The node's id.
     pub node: NodeId,
     /// The node's name: see [`check_label`].
     pub label: String,

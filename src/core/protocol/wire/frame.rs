@@ -59,7 +59,7 @@ impl<'a> Frames<'a> {
     fn decode_next(&mut self) -> Result<Frame, FrameError> {
         let bytes = self.rest;
 
-        // These checks need no whole header, so that a reader does not wait for the rest of a foreign message.
+        // Check these even on a partial header, so that the reader rejects other protocols without waiting.
         let magic = &bytes[..bytes.len().min(MAGIC.len())];
         if !MAGIC.starts_with(magic) {
             return Err(FrameError::Foreign);
@@ -137,7 +137,7 @@ fn append<C: FrameContent>(content: &C, into: &mut Vec<u8>) -> Result<(), FrameE
     let start = into.len();
     let content_start = start + HEADER_BYTES;
     into.extend_from_slice(&MAGIC);
-    // The four zeros stand for the length, which is known only once the content is encoded.
+    // The zeros are a placeholder for the length, which is filled in after encoding.
     into.extend_from_slice(&[VERSION, C::KIND, 0, 0, 0, 0]);
     if postcard::to_io(content, &mut *into).is_err() || into.len() - content_start > C::MAX_BYTES {
         into.truncate(start);

@@ -22,7 +22,7 @@ fn encoded(envelope: &Envelope) -> Vec<u8> {
     bytes
 }
 
-/// The frames of every sample, one each.
+/// Returns one frame per sample.
 fn frames() -> Vec<Vec<u8>> {
     let mut last = Vec::new();
     book().encode(&mut last).unwrap();
@@ -57,7 +57,7 @@ fn judge(kind: u8, content: &[u8]) {
     assert_eq!(again, bytes);
 }
 
-/// What stands before the content, and the checksum behind it.
+/// The sizes of a frame's header and checksum.
 const HEADER: usize = 9;
 const CHECKSUM: usize = 8;
 
@@ -130,7 +130,7 @@ fn samples_cover_every_variant() {
     }
 }
 
-/// How many variants there are: the tag behind the last one is refused for itself, not for what it lacks.
+/// Counts the variants of `T` by finding the first tag that is rejected as unknown rather than as truncated.
 fn variants<T: DeserializeOwned>() -> u8 {
     let is_known = |tag: &u8| !matches!(postcard::from_bytes::<T>(&[*tag]), Err(postcard::Error::SerdeDeCustom));
     (0..).take_while(is_known).count() as u8
@@ -243,7 +243,7 @@ fn forged_lengths_are_handled_safely() {
         assert_eq!(flaw(&sealed(kind, &[content, &[0]].concat())), Some(FrameError::Unsound));
         assert_eq!(flaw(&sealed(3, content)), Some(FrameError::Unsound));
     }
-    // A list reserves room for as many elements as it claims, where so many bytes follow. This is the largest one.
+    // Decoding preallocates a list's claimed length if that many bytes follow. This is the largest element type.
     assert!(size_of::<(Key, Entry)>() <= 88);
 }
 

@@ -43,7 +43,7 @@ fn replicas(nodes: &[u32]) -> Replicas {
     nodes.iter().copied().map(NodeId).collect()
 }
 
-/// Zero, the end, every token of the two rings and the places beside them.
+/// Returns the lowest and highest tokens, every token of both rings, and their neighbours.
 fn probes(topology: &Topology) -> BTreeSet<Token> {
     let coming = topology.change.iter().flat_map(|change| change.ring.tokens());
     let tokens = topology.ring().tokens().chain(coming).map(|(token, _)| token.0);
@@ -212,7 +212,7 @@ fn topology_is_send_and_sync() {
 
 // encode and decode
 
-/// Any sound record: members out of six, a change to others out of six, all numbers within the limits.
+/// Generates a valid record whose current and next members are drawn from six nodes.
 fn sound() -> impl Strategy<Value = TopologyRecord> {
     let drawn = || prop::collection::vec(prop::option::of(1..=MAX_VNODES), 6);
     let change = prop::option::of((prop::sample::select(&STAGES[..]), drawn()));

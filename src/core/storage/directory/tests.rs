@@ -19,7 +19,7 @@ fn names(path: &Path) -> BTreeSet<String> {
     fs::read_dir(path).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
 }
 
-/// The directory at `path`, new and founded without nodes.
+/// Creates a data directory without nodes at `path`.
 fn founded(path: &Path) -> Directory {
     let (directory, _) = Directory::open(path, &FRESH).unwrap();
     directory.finish_creation().unwrap();
@@ -161,7 +161,7 @@ fn foreign_files_are_refused() {
     }
 }
 
-/// Node logs without a FORMAT file get their own error, which does not tell the user to move the data away.
+/// WALs without a FORMAT file get their own error, which does not tell the user to move the data away.
 #[test]
 fn missing_format_file_is_reported() {
     let root = tempfile::tempdir().unwrap();

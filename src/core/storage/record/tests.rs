@@ -29,7 +29,7 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// A record's bytes, the frame's fields and the body apart.
+/// Formats a record's bytes, separating the frame's fields from the body.
 fn shown(body: &RecordBody) -> String {
     let mut bytes = Vec::new();
     encode(&mut bytes, seed(7, 100), 101, 99, Epoch(5), body);
@@ -194,7 +194,7 @@ fn largest_value_round_trips() {
     assert_eq!(decode(&bytes, 3).unwrap(), (expected, bytes.len()));
 }
 
-/// The hot path: a buffer with room is filled in place.
+/// On the hot path, a buffer with enough capacity is not reallocated.
 #[test]
 fn encode_reuses_buffer() {
     let mut buffer = Vec::with_capacity(10_000);

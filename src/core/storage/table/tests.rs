@@ -24,7 +24,7 @@ fn slot(time: u64, tombstone: bool, segment: u32, offset: u32) -> Slot {
     }
 }
 
-/// Tokens near both ends and near the shards' bounds, so that ranges meet, touch and miss each other.
+/// Tokens near the ring's ends and shard boundaries, so that ranges overlap, touch and miss each other.
 fn token() -> impl Strategy<Value = Token> {
     let near = |to: u64| (0_u64..6).prop_map(move |by| Token(to.wrapping_add(by).wrapping_sub(3)));
     prop_oneof![near(0), near(1 << 60), near(1 << 63), any::<u64>().prop_map(Token)]
@@ -91,7 +91,7 @@ impl Naive {
         cleared.fold(Version::ZERO, |floor, (_, upto)| floor.max(*upto))
     }
 
-    /// The floor's time summed up over `range`, between all tokens where it may change.
+    /// Sums the floor's timestamp over all tokens in `range`.
     fn area(&self, range: TokenRange) -> u128 {
         let ends = self.floors.iter().flat_map(|(range, _)| [u128::from(range.first.0), u128::from(range.last.0) + 1]);
         let (first, end) = (u128::from(range.first.0), u128::from(range.last.0) + 1);
@@ -223,7 +223,7 @@ proptest! {
         };
         prop_assert_eq!(table.digests(&[[one]], now), [sum(&[one])]);
         prop_assert_eq!(table.digests(&[[TokenRange::ALL]], now), [sum(&[TokenRange::ALL])]);
-        // The groups lie between each other.
+        // The groups are interleaved.
         let (even, odd): (Vec<_>, Vec<_>) = ranges.iter().enumerate().partition(|(index, _)| index % 2 == 0);
         let groups = [even, odd].map(|group| group.into_iter().map(|(_, range)| *range).collect::<Vec<_>>());
         prop_assert_eq!(table.digests(&groups, now), [sum(&groups[0]), sum(&groups[1])]);
@@ -260,7 +260,7 @@ proptest! {
         for token in probes {
             prop_assert_eq!(floors.at(token), naive.raised(token));
         }
-        // The pieces cover exactly, in order, and each says what its ends say.
+        // The pieces cover the range exactly and in order, and match the model at both ends.
         let pieces: Vec<_> = floors.pieces(within).collect();
         prop_assert_eq!(pieces.first().map(|(piece, _)| piece.first), Some(within.first));
         prop_assert_eq!(pieces.last().map(|(piece, _)| piece.last), Some(within.last));

@@ -29,7 +29,7 @@ pub(in crate::storage) fn recover_prefix() -> WalOptions {
     WalOptions { recover_prefix: true, ..options(SyncPolicy::Interval, 1 << 20) }
 }
 
-/// The `number`th body of a test, of every type, no two alike.
+/// Returns a distinct record body for each `number`, varying the record type.
 pub(in crate::storage) fn body(number: u64) -> RecordBody {
     let version = Version { time: Time(number), coordinator: NodeId(1), counter: 0 };
     let range = TokenRange { first: Token(number), last: Token(number + 5) };

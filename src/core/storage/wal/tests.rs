@@ -1,4 +1,4 @@
-//! The WAL on disks in memory: order, rolls, group commit, policies, failures.
+//! Tests the WAL on in-memory disks: ordering, segment rolls, group commit, sync policies and failures.
 
 use super::files::FileName;
 use super::testing::{
@@ -314,7 +314,7 @@ fn after_failed_sync(first: &RecordBody) -> (MemoryDisk, Arc<FaultyDisk>) {
 /// The next process reads the second record from the cache, and an fsync of the same file would not write it.
 #[test]
 fn restart_after_failed_sync_is_durable() {
-    // Any sync of a start may fail too.
+    // Any fsync during startup may fail too.
     for (good, is_marked) in (0..8).flat_map(|good| [(good, true), (good, false)]) {
         let (below, faulty) = after_failed_sync(&body(1));
         if !is_marked {

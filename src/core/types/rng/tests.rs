@@ -1,7 +1,7 @@
 use super::*;
 
 /// The numbers follow from the two published algorithms. If a new version of the crate changed them, every seed would
-/// play another run.
+/// produce a different run.
 #[test]
 fn seed_gives_fixed_numbers() {
     let mut rng = Rng::from_seed(1_234_567);

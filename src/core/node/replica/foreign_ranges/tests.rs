@@ -16,7 +16,7 @@ fn topology(epoch: u64, members: &[u32], change: Option<(Stage, &[u32])>) -> Top
     Topology::new(record)
 }
 
-/// Whether every edge of `some` lies in `ranges`, and there is one.
+/// Returns true if `some` is not empty and all its endpoints lie in `ranges`.
 fn covers(ranges: &[TokenRange], some: &[TokenRange]) -> bool {
     let is_in = |token| ranges.iter().any(|range| range.contains(token));
     !some.is_empty() && some.iter().all(|range| is_in(range.first) && is_in(range.last))

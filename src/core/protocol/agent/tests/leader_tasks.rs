@@ -83,7 +83,7 @@ fn failed_task_retries_after_backoff() {
     world.says(node, OWING);
     world.until(|world| world.agents[&leader].membership().self_report(node).condition == OWING);
     let seen = world.events.len();
-    // It is not missed yet, and does not answer.
+    // The node is unreachable, but not suspected yet.
     world.cut = Some(node);
     world.until(|world| world.events[seen..].iter().any(|(_, event)| matches!(event, AgentEvent::ChangeEnded { .. })));
     assert_eq!(world.begun(seen), [(leader, LeaderTask::HandOff(node))]);

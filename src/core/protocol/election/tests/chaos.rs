@@ -35,7 +35,7 @@ fn chaos(seed: u64, weather: Weather, checks_disks: bool) -> World {
     world
 }
 
-/// One voter more, less, or another; or any odd number with the leader.
+/// Adds, removes or replaces a voter, or picks a random odd-sized set that includes the leader.
 fn other_voters(world: &mut World, leader: u32) -> Vec<NodeId> {
     let mut voters = world.election(leader).committed().record().voters.clone();
     if world.rng.below(4) == 0 {
@@ -66,7 +66,7 @@ fn heal(world: &mut World) {
     }
 }
 
-/// ELECT-1, ELECT-3, MOVE-5 over 1,000 seeds.
+/// Each term has at most one leader (ELECT-1), commits never conflict (MOVE-5), and a leader emerges (ELECT-3).
 #[test]
 fn election_is_safe_and_live_under_chaos() {
     let (mut slowest, mut late, mut committed) = (0, 0, 0);
@@ -149,7 +149,7 @@ fn disk_loss_preserves_election_safety() {
     assert!(led > 100, "{led} of 200 had lost promises and a leader");
 }
 
-/// B33: a vote is not durable. The checker finds that on the disk at once, and also from its effects alone.
+/// Votes are not persisted (B33). The checker detects that by inspecting the disk, and also from the effects alone.
 #[test]
 fn forgotten_vote_is_caught() {
     let weather = Weather { forgets_votes: true, ..FAIR };

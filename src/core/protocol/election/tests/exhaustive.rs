@@ -1,4 +1,4 @@
-//! Orders of events among three voters, up to two campaigns, one crash and one proposal.
+//! Explores event orders among three voters, with up to two campaigns, one crash and one proposal.
 //!
 //! Messages arrive in any order or never, disks sync in any order, and a crash loses unsynced state. Pre-votes are
 //! omitted, because safety does not depend on them. The search is breadth-first, skips visited states, and is bounded.
@@ -14,7 +14,7 @@ use super::*;
 #[derive(Clone)]
 struct State {
     voters: Vec<Voter>,
-    /// From, to.
+    /// Messages in flight, with sender and receiver.
     mail: BTreeMap<String, (NodeId, NodeId, ElectionMessage)>,
     campaigns: u32,
     crashes: u32,
@@ -190,8 +190,7 @@ impl State {
     }
 }
 
-/// Breadth first from `start`, at most `most` states. Returns how many there were, and how many leaders and commits were
-/// seen in any one of them.
+/// Explores up to `most` states breadth-first. Returns their count, and the most leaders and commits in any state.
 fn explore(start: State, limits: (u32, u32, u8), most: usize) -> (usize, usize, usize) {
     let mut met = BTreeSet::from([start.fingerprint()]);
     let mut waiting = VecDeque::from([start]);
@@ -250,7 +249,7 @@ fn campaign_during_proposal_is_safe() {
     assert!((leaders, commits) == (2, 1), "{states} states, {leaders} leaders, {commits} commits");
 }
 
-/// States of one exploration: a few seconds.
+/// The state limit per exploration, which takes a few seconds.
 const MOST: usize = 30_000;
 
 /// Returns the messages that wait for the disk: how old a hard state each needs, its receiver and its kind.

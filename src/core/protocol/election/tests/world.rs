@@ -9,12 +9,12 @@ use crate::ring::topology::{TopologyRecord, founding_voters};
 use crate::types::Epoch;
 use crate::types::rng::Rng;
 
-/// How the world treats messages and disks.
+/// Network and disk faults.
 #[derive(Clone, Copy)]
 pub(super) struct Weather {
-    /// In percent of messages.
+    /// The percentage of messages lost.
     pub(super) lost: u64,
-    /// In percent of messages.
+    /// The percentage of messages duplicated.
     pub(super) repeated: u64,
     /// Per message, in microseconds.
     pub(super) longest_delay: u64,
@@ -36,14 +36,14 @@ pub(super) const FAIR: Weather = Weather {
     forgets_accepted: false,
 };
 
-/// Nothing goes wrong, and every message takes as long as the other.
+/// No faults, and delays of at most 1 ms.
 pub(super) const CALM: Weather = Weather { lost: 0, repeated: 0, longest_delay: 1_000, longest_sync: 1_000, ..FAIR };
 
 pub(super) struct World {
     pub(super) now: Time,
     pub(super) weather: Weather,
     pub(super) nodes: BTreeMap<NodeId, Node>,
-    /// From, to.
+    /// Broken links, as (from, to).
     pub(super) cut: BTreeSet<(NodeId, NodeId)>,
     pub(super) rng: Rng,
     pub(super) checker: Checker,
@@ -57,9 +57,9 @@ pub(super) struct Node {
     pub(super) election: Option<Election>,
     pub(super) disk: HardState,
     is_disk_lost: bool,
-    /// Handed out, not synced.
+    /// Hard states that are waiting for an fsync.
     unsynced: Vec<(u64, HardState)>,
-    /// The newest commit it has learnt in any life.
+    /// The newest commit that the node knows of. Survives restarts.
     known: Arc<Topology>,
     life: u64,
 }
@@ -123,7 +123,7 @@ impl World {
         self.checker.started(id);
     }
 
-    /// Any of the unsynced hard states may have reached the disk.
+    /// Crashes a node. Any of its unsynced hard states may have reached the disk.
     pub(super) fn crash(&mut self, id: NodeId) {
         let Some(node) = self.nodes.get_mut(&id) else { return };
         node.election = None;
@@ -135,7 +135,7 @@ impl World {
         }
     }
 
-    /// Its log is damaged before its last ballot.
+    /// Crashes a node and erases its hard state, as WAL corruption would.
     pub(super) fn lose_disk(&mut self, id: NodeId) {
         self.crash(id);
         if let Some(node) = self.nodes.get_mut(&id) {
@@ -221,7 +221,7 @@ impl World {
         self.nodes.iter().filter(|(_, node)| leads(node)).map(|(id, _)| id.0).collect()
     }
 
-    /// The next topology by `leader`, with `copies` to tell it from another of its epoch, perhaps with other voters.
+    /// Makes `leader` propose the next topology. `copies` distinguishes proposals for the same epoch.
     pub(super) fn propose(&mut self, leader: NodeId, copies: u8, voters: Option<Vec<NodeId>>) -> bool {
         let mut taken = false;
         self.act(leader, |election, now, _, out| {
@@ -268,7 +268,7 @@ impl World {
         }
     }
 
-    /// Lets `id` do something, checks what it did, and carries out what it wants done.
+    /// Runs `step` on node `id`, then checks and carries out its effects.
     fn act(
         &mut self,
         id: NodeId,
@@ -317,9 +317,9 @@ impl World {
     }
 }
 
-/// ELECT-1, MOVE-5 and what committing means, from what can be seen outside: messages, events, disks.
+/// Checks that each term has at most one leader (ELECT-1), and that commits are durable and never conflict (MOVE-5).
 pub(super) struct Checker {
-    /// The violation found, if any.
+    /// The violations found.
     pub(super) wrong: Vec<String>,
     /// Whether to check the disk before each message. Otherwise only the effects of a missing fsync are detected.
     pub(super) checks_disks: bool,
@@ -328,7 +328,7 @@ pub(super) struct Checker {
     votes: BTreeMap<(u64, NodeId), NodeId>,
     /// The node that voted last, until a test takes it.
     pub(super) voted: Option<NodeId>,
-    /// Since the last restart.
+    /// Each node's newest committed epoch since its last restart.
     known: BTreeMap<NodeId, Epoch>,
     terms: BTreeMap<NodeId, u64>,
 }
@@ -415,7 +415,7 @@ impl Checker {
             }
             return;
         }
-        // The first to know is the leader: a majority has it on disk, of these voters and of those before.
+        // The leader learns of a commit first. Majorities of the old and new voters must have it on disk.
         let place = TopologyOrder { term: election.hard_state().term, epoch };
         let has =
             |voter: &&NodeId| nodes[*voter].disk.accepted.as_ref().is_some_and(|accepted| accepted.position() >= place);

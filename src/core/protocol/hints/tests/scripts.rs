@@ -12,13 +12,13 @@ scripts!(Keeper, "hints", [pace, redirect, superseded, window]);
 
 #[derive(goldenscript::Command)]
 enum Command {
-    /// Sets the most hints in flight to one replica.
+    /// Sets the maximum number of hints in flight to one replica.
     Window(usize),
     /// Keeps a hint: `keep NODE KEY VERSION`.
     Keep(u32, String, u64),
     /// Sends the hints that are due. All replicas are up.
     Due,
-    /// Reports that the hint with this id was delivered, in answer to its last sending.
+    /// Acknowledges the latest send of the hint with this id.
     Delivered(u64),
     /// Reports that the replica would now accept the hint with this id.
     Retry(u64),

@@ -2,7 +2,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// Few values, so that incarnations and heartbeats often meet. One owner gives one epoch and one condition with each heartbeat.
+/// Few values, so that incarnations and heartbeats often collide. Each heartbeat has one epoch and one condition.
 fn records() -> impl Strategy<Value = MemberRecord> {
     let state = prop_oneof![
         Just(MemberState::Up),

@@ -70,7 +70,7 @@ impl World {
         }
     }
 
-    /// `count` nodes, each of which joined through the first, all known to all.
+    /// Returns `count` nodes that have joined through the first and all know each other.
     pub(super) fn settled(seed: u64, count: u32) -> World {
         let mut world = World::new(seed);
         for node in 1..=count {
@@ -84,7 +84,7 @@ impl World {
         world
     }
 
-    /// Starts `node` with what its disk has, knowing `known` by number alone.
+    /// Starts `node` from its disk. It knows only the ids in `known`.
     pub(super) fn start(&mut self, node: u32, known: &[u32]) {
         self.lives += 1;
         let known = known.iter().map(|known| (NodeId(*known), None));
@@ -104,7 +104,7 @@ impl World {
         self.hosts.get_mut(&node).unwrap().paused_until = until;
     }
 
-    /// No link between the two sides, either way.
+    /// Cuts all links between the two sides.
     pub(super) fn partition(&mut self, left: &[u32], right: &[u32]) {
         for (a, b) in left.iter().flat_map(|a| right.iter().map(move |b| (*a, *b))) {
             self.cut.extend([(a, b), (b, a)]);
@@ -128,7 +128,7 @@ impl World {
         self.now = end;
     }
 
-    /// Runs until `done`, for `most` at the longest; returns how long it took.
+    /// Runs until `done` or the timeout `most`. Returns the elapsed time.
     pub(super) fn run_until(&mut self, most: u64, done: impl Fn(&World) -> bool) -> Option<u64> {
         let begin = self.now;
         while self.now <= begin + most {
@@ -208,7 +208,7 @@ impl World {
         self.queue.push(Reverse((at, self.sequence, node, host.life, happening)));
     }
 
-    /// MEM-3 and the half of MEM-4 that holds at once, in the view of the node that just acted.
+    /// Checks that `node` sees only incarnations that their owners persisted (MEM-3), and no removed node up (MEM-4).
     fn check(&self, node: u32) {
         let membership = &self.hosts[&node].membership;
         for member in &membership.members {
@@ -224,7 +224,7 @@ impl World {
         view.iter().find(|member| member.node.0 == node).map(|member| member.state)
     }
 
-    /// Whether every living node sees the living up, the dead down, and nobody else, under the same incarnations.
+    /// Returns true if all running nodes agree on the members, their true states and their incarnations.
     pub(super) fn all_agree(&self) -> bool {
         let expected: Vec<(u32, bool)> = self
             .disks

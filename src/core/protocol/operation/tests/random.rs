@@ -25,7 +25,7 @@ fn config(cases: u32) -> ProptestConfig {
 proptest! {
     #![proptest_config(config(6_000))]
 
-    /// KV-2 to KV-6, KV-11 and MOVE-1, whatever the network, the disks, the clocks and the ring do.
+    /// Operations keep their quorum and deadline guarantees under any faults (KV-2 to KV-6, KV-11, MOVE-1).
     #[test]
     #[ignore = "slow"]
     fn invariants_hold_under_all_faults(choices in choices(900), rings in 0..8u8, (reads, writes) in levels()) {

@@ -87,8 +87,8 @@ enum Command {
     },
     /// Makes a put or a get heed ballots.
     HeedBallots,
-    /// Delivers the answer of a replica: `reply 2 version 10`. [`answer`] lists the kinds. `key` names another key than
-    /// that of the operation. `ids` is the lineage of a value, and `text` its bytes.
+    /// Delivers a replica's reply: `reply 2 version 10`. [`answer`] lists the kinds. `key` overrides the operation's
+    /// key. `ids` is the lineage of a value, and `text` its bytes.
     Reply {
         from: u32,
         kind: String,
@@ -223,7 +223,7 @@ impl Driver {
             let text = match self.operation().poll() {
                 Step::Wait => return steps.into_iter().chain([self.waiting()]).collect::<Vec<_>>().join("; "),
                 Step::Drained => return steps.into_iter().chain(["drained".to_owned()]).collect::<Vec<_>>().join("; "),
-                // It asks again until it gets one.
+                // The update repeats this step until it gets a ballot.
                 step @ Step::NewBallot { .. } => {
                     return steps.into_iter().chain([describe(&step)]).collect::<Vec<_>>().join("; ");
                 }

@@ -18,7 +18,7 @@ const FENCING: u64 = 1;
 const COPYING: u64 = 2;
 const READ_BOTH: u64 = 3;
 const RETIRING: u64 = 4;
-/// An operation's timeout, in microseconds.
+/// An operation's timeout.
 const TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The faults that a run may inject.
@@ -65,7 +65,7 @@ struct Node {
     entry: Option<Entry>,
     floor: Version,
     mode: Mode,
-    /// The newest version that left with a range.
+    /// The newest version that was discarded with a range.
     discarded: Option<Version>,
 }
 
@@ -91,7 +91,7 @@ enum Body {
 #[derive(Clone, Debug)]
 struct Message {
     operation: usize,
-    /// Which version of the put it is about.
+    /// The put attempt that the message belongs to.
     round: u8,
     node: u32,
     body: Body,
@@ -127,11 +127,11 @@ pub(super) struct World {
     now: Time,
     network: Vec<Message>,
     running: Vec<Running>,
-    /// The newest version a client was told of: by a put's answer, or a get's.
+    /// The newest version that a put or a get has reported to a client.
     reported: Option<Version>,
     /// The newest purged tombstone. A read that finds nothing counts as having found it.
     collected: Option<Version>,
-    /// Every version a replica has ever taken, and those no replica may ever take (KV-6).
+    /// Every version that a replica has applied, and those of failed puts, which none may apply (KV-6).
     applied: BTreeSet<Version>,
     forbidden: BTreeSet<Version>,
     pub(super) met: BTreeMap<&'static str, u64>,
@@ -164,7 +164,7 @@ impl World {
         }
     }
 
-    /// Plays until the numbers are used up, then lets everything end.
+    /// Runs until the random choices are used up, then lets all operations finish.
     pub(super) fn run(&mut self) {
         while !self.rng.is_empty() {
             self.act();
@@ -244,7 +244,7 @@ impl World {
         write_plan(epoch, at(current), next.map(at))
     }
 
-    /// No two reads need prefer the same replicas: that would hide what the others lack.
+    /// Rotates the preference order at random, because always reading the same replicas would hide stale ones.
     fn read_plan(&mut self, epoch: u64) -> ReadPlan {
         let turn = self.rng.roll(7);
         let (current, next, stage) = self.sets(epoch);
@@ -259,13 +259,13 @@ impl World {
         read_plan(epoch, current, next, blocking)
     }
 
-    /// A coordinator may not have heard of the latest.
+    /// Picks a coordinator's epoch, which may be stale.
     fn some_epoch(&mut self) -> u64 {
         let lag = [0, 0, 0, 0, 1, 2, 6][self.rng.roll(7)];
         self.published.saturating_sub(lag).max(STAGES)
     }
 
-    /// With every node up and nothing in flight, a read by the latest plan finds what was told.
+    /// Checks that a final read, with all nodes up and nothing in flight, finds the last reported version.
     fn read_after_all(&mut self) {
         let (old, new, _) = self.sets(self.published);
         for node in old.iter().chain(new.unwrap_or_default()).copied().collect::<Vec<_>>() {
@@ -306,7 +306,7 @@ impl World {
         *self.met.entry(what).or_default() += 1;
     }
 
-    // Answers at once.
+    // Synchronous replies.
 
     /// Drives an operation against synchronous replicas, so that it waits only for timers.
     pub(super) fn run_inline(&mut self) {
@@ -340,7 +340,7 @@ impl World {
 }
 
 impl Operation {
-    /// The version of the put as it is now.
+    /// Returns the put's current version.
     fn version_of_put(&self) -> Version {
         match self {
             Operation::Put(put) => put.write.version,
@@ -358,7 +358,7 @@ fn describe_answer(answer: &Result<Reply, Refusal>) -> String {
     }
 }
 
-/// Replica sets of a key as rings follow each other.
+/// Returns a key's replica sets in successive rings.
 pub(super) fn some_rings(kind: u8) -> Vec<Vec<u32>> {
     let rings: &[&[u32]] = match kind {
         0 => &[&[1, 2, 3]],

@@ -1,8 +1,8 @@
 //! Runs the golden scripts in `../scripts/`: see [`crate::protocol::testing`].
 //!
-//! The script starts changes and breaks nodes; a [`FakeReplica`] answers for each node. Requests are answered in rounds,
-//! and equal exchanges of a round share a line. An answer that only says "done" is not shown, nor is a resend that
-//! stays unanswered. In the output, `apple@10` is a key at version 10, `e1` an epoch, and bare numbers are nodes.
+//! The script starts changes and injects faults; a [`FakeReplica`] replies for each node. Requests are served in
+//! rounds, and identical exchanges in a round share a line. Plain "done" replies and unanswered resends are hidden. In
+//! the output, `apple@10` is a key at version 10, `e1` an epoch, and bare numbers are nodes.
 
 use goldenscript::Context;
 
@@ -17,7 +17,7 @@ scripts!(
 
 #[derive(goldenscript::Command)]
 enum Command {
-    /// Founds a ring at e1 with one token per node: `cluster 4 copies=3`.
+    /// Creates a ring at e1 with one token per node: `cluster 4 copies=3`.
     Cluster {
         nodes: u32,
         #[arg(key)]
@@ -53,9 +53,9 @@ enum Command {
     Clear(u64),
     /// Starts [`Change::Repair`].
     Repair,
-    /// Makes the repair that was started halve each unequal part that has more versions than this.
+    /// Makes the running repair halve each differing part that has more versions than this.
     HalveAbove(u64),
-    /// Tells the change that was started that a page has so many keys.
+    /// Sets the running change's page size, in keys.
     PageKeys(usize),
     /// Reports that a node has answered the change from a new run.
     Restarted(u32),

@@ -41,7 +41,7 @@ fn floors() -> Vec<RangeFloor> {
     vec![RangeFloor { range: TokenRange::ALL, floor: Version::ZERO, promised: VERSION }]
 }
 
-/// In the middle of a change.
+/// Returns a topology with a ring change in progress.
 pub(super) fn topology() -> Arc<Topology> {
     let member = |id, label: &str| Member { id: NodeId(id), label: label.into(), vnodes: 2 };
     let mut record = Topology::empty(3, 2).record().clone();

@@ -42,7 +42,7 @@ fn voters_follow_membership() {
         (&[1, 2, 3], &[1, 2, 3, 4], &[], None),
         (&[1, 2, 3], &[1, 2, 3, 4, 5], &[4], None),
         (&[1, 2, 3], &[1, 2, 3, 4, 5], &[], Some(vec![1, 2, 3, 4, 5])),
-        // One that left is replaced, or another goes too: a dead one, or else the last.
+        // A departed voter is replaced. Failing that, another is dropped: a dead one, or else the highest id.
         (&[1, 2, 3], &[1, 3, 4], &[], Some(vec![1, 3, 4])),
         (&[1, 2, 3], &[1, 3, 4], &[4], Some(vec![1])),
         (&[1, 2, 3], &[1, 3], &[], Some(vec![1])),
@@ -50,10 +50,10 @@ fn voters_follow_membership() {
         (&[1, 2, 3, 4, 5], &[1, 2, 3, 5, 6], &[6], Some(vec![1, 2, 3])),
         (&[1, 2, 3, 4, 5], &[1, 2, 3, 6], &[2], Some(vec![1, 2, 3])),
         (&[1, 2, 3, 4, 5], &[1, 2, 6, 7], &[2], Some(vec![1, 2, 6])),
-        // As they once could be.
+        // An even number of voters, which used to be allowed.
         (&[1, 3], &[1, 3], &[1], Some(vec![3])),
         (&[1, 3], &[1, 3], &[], Some(vec![1])),
-        // The last one stays until there is another.
+        // The last voter stays until a replacement is available.
         (&[1], &[2], &[2], None),
         (&[1], &[2], &[], Some(vec![2])),
         (&[1], &[], &[], None),

@@ -21,7 +21,7 @@ fn rewrite(disk: &dyn Disk) -> io::Result<()> {
     commit(disk)
 }
 
-/// Returns what a kill or a power loss leaves at each step of `work`; the last three images are of its end.
+/// Returns the disk images after a kill or power loss at each step of `work`. The last three follow its completion.
 fn crashes(start: &MemoryDisk, work: fn(&dyn Disk) -> io::Result<()>) -> Vec<MemoryDisk> {
     let mut images = Vec::new();
     for step in 0.. {

@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Fills the open segment up, so that the next record begins another. The keys are never touched again: all live.
+/// Fills the open segment with live records, so that the next record starts a new one.
 fn fill(store: &Store, from: u64) {
     let segments = store.wal.segments().len();
     for number in from.. {
@@ -71,7 +71,7 @@ fn compaction_steps_interleave_with_writes() {
     while store.wal.segments().len() == 4 && steps < 1_000 {
         store.maintain(Time(0)).unwrap();
         steps += 1;
-        // Some of these are copied already, some not: both copies must be let go.
+        // Overwrite keys whether or not they have been copied yet. Both copies must become garbage.
         put(&store, 10_000 + steps * 371 % 4_000, &entry(30_000 + steps));
         store.discard(Epoch(0), &[TokenRange { first: key(steps).token(), last: key(steps).token() }]).unwrap();
     }
@@ -175,7 +175,7 @@ fn compaction_purges_tombstones_below_floor() {
     waste(&store, 1_000, 1_000);
     compact_all(&store);
     assert_eq!(store.stats().tombstones, 40, "without a floor they stay");
-    // Only the floor makes garbage of the compacted segments now.
+    // Only raising the floor turns the compacted records into garbage.
     store.raise_floor(store.epoch(), &[TokenRange::ALL], version(219)).unwrap();
     assert!(compact_all(&store) > 0);
     waste(&store, 1_000, 2_000);
@@ -229,7 +229,7 @@ fn compaction_drops_obsolete_control_records() {
     assert_sound(&store);
 }
 
-/// How many topologies, clearings, discards, floors, and notes of clock, recovery and elections the WAL has.
+/// Counts the WAL's control records: topologies, clears, discards, floors, and the rest (clock, recovery, election).
 fn controls(store: &Store) -> [usize; 5] {
     let mut counts = [0; 6];
     let count = &mut |_: Location, record: Record| {

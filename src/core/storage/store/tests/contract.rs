@@ -276,7 +276,7 @@ fn each_entry_gives_the_same_as_pages() {
     assert!(entries.len() == 200 && entries == contents(&store));
 }
 
-/// A crash may end the WAL after the discard, so no later record must be needed to bring the ballot back.
+/// A crash may end the WAL right after the discard, so recovering the ballot must not depend on a later record.
 #[test]
 fn discard_of_one_token_keeps_its_ballot() {
     let disk = MemoryDisk::new();
@@ -549,7 +549,7 @@ fn rolled_back_store_absorbs_below_floor() {
     store.set_recovering(true).unwrap();
     assert!(!absorbs(&store, 2, 5), "a power loss leaves the floors true");
 
-    // Neither a later power loss nor a restart makes the floors true again.
+    // Neither a later power loss nor a restart makes the floors trustworthy again.
     store.set_rolled_back().unwrap();
     store.set_recovering(true).unwrap();
     store.sync().unwrap();

@@ -21,7 +21,7 @@ fn write(store: &Store) {
     store.sync().unwrap();
 }
 
-/// Versions behind the last fsync, of keys that are in the closed segments as well.
+/// Overwrites keys from the closed segments, without an fsync.
 fn write_unsynced(store: &Store) {
     for time in 90..94 {
         commit(store, put(store, time % 11, &entry(time)));

@@ -73,7 +73,7 @@ fn action() -> impl Strategy<Value = Action> {
 struct State {
     epoch: Epoch,
     versions: BTreeMap<Key, Entry>,
-    /// In order: raised, or forgotten.
+    /// The floor changes in order; `None` resets a floor.
     floors: Vec<(TokenRange, Option<Version>)>,
     promises: Vec<(TokenRange, Option<Version>)>,
     cleared: Option<Version>,
@@ -133,7 +133,7 @@ fn in_table(store: &Store) -> BTreeMap<Key, Slot> {
     slots.map(|(key, slot)| (key.clone(), slot)).collect()
 }
 
-/// A store, the state it must be in, and the states it may go back to.
+/// A store, its expected state, and the states that a crash may revert it to.
 struct Machine {
     disk: MemoryDisk,
     store: Store,
@@ -175,7 +175,7 @@ impl Machine {
         self.unsynced.push(self.state.clone());
     }
 
-    /// A change that is made already gives the position of an older record.
+    /// A redundant change returns the position of an older record.
     fn wait_for(&mut self, position: WalPosition) {
         self.position = self.position.max(Some(position));
     }
@@ -342,7 +342,7 @@ impl Machine {
 
     fn maintain(&mut self) {
         self.store.maintain(Time(0)).unwrap();
-        // A compaction may have dropped what was droppable, nothing else, and has then synced the WAL.
+        // A compaction may drop only purgeable entries, and syncs the WAL if it does.
         let held = in_table(&self.store);
         let gone: Vec<Key> = self.state.versions.keys().filter(|key| !held.contains_key(key)).cloned().collect();
         for key in gone {
@@ -353,12 +353,12 @@ impl Machine {
         }
     }
 
-    /// Opens what a crash left, which must be one of these states.
+    /// Opens a crash image, which must match one of the states in `may_be`.
     fn reopen(&mut self, image: MemoryDisk, may_be: &[State]) {
         let (store, restored) = open(&image, 512);
         let mut versions: BTreeMap<Key, Entry> = contents(&store).into_iter().collect();
         for (key, slot) in in_table(&store) {
-            // Of what is droppable the WAL may have no value to show.
+            // The WAL may no longer hold the value of a purgeable entry.
             versions.entry(key).or_insert_with(|| slot.entry((!slot.tombstone).then(Value::default)));
         }
         let is_this = |state: &&State| {

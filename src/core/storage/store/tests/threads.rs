@@ -10,7 +10,7 @@ const THREADS: u32 = 8;
 const STEPS: u64 = 12_000;
 const KEYS: u64 = 40;
 
-/// A put of `thread`, whose versions differ from those of all others.
+/// Puts a key with a version unique to `thread`.
 fn write(store: &Store, thread: u32, random: &mut Rng, step: u64) -> Option<(u64, Version)> {
     let number = random.below(KEYS);
     let version = Version { time: Time(1_000 + step), coordinator: NodeId(thread), counter: 0 };
@@ -44,7 +44,7 @@ fn run(store: &Store, act: impl Fn(u32, &mut Rng, u64) + Sync) {
             });
         }
     });
-    // Most puts were not committed, and a kill would take the last of them.
+    // Most puts were not committed, so a kill would lose the latest ones.
     store.wal.write().unwrap();
     // The number of segments left depends on the interleaving. Without compaction, all would remain.
     let segments = store.wal.segments();

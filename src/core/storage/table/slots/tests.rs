@@ -7,7 +7,7 @@ use super::*;
 use crate::types::NodeId;
 
 impl Slots {
-    /// Whether every key can be found, and expiries are kept of those keys that have one, and of no others.
+    /// Returns true if every key can be found, and exactly the keys with a TTL have a stored expiry.
     pub(in super::super) fn is_whole(&self) -> bool {
         let flagged = self.map.iter().filter(|(_, packed)| packed.at.length & EXPIRES != 0);
         let expiring: Vec<&Key> = flagged.map(|(key, _)| key).collect();

@@ -46,7 +46,7 @@ fn error(disk: &MemoryDisk, options: WalOptions) -> StorageError {
     open(disk, options).map(|(_, recovered, _)| recovered).unwrap_err()
 }
 
-/// Checks that opening fails with `code` and changes nothing, for every crash image at every step.
+/// Checks that opening fails with `code` and changes nothing.
 fn is_refused(context: &str, disk: &MemoryDisk, code: &str) {
     let before = disk.dump();
     let error = error(disk, one_segment());
@@ -103,15 +103,15 @@ fn truncated_closed_segment_is_refused() {
         let bytes = &disk.dump()[&name];
         for cut in 0..bytes.len() {
             let error = error(&with_file(&disk, &name, &bytes[..cut]), one_segment());
-            // Cut between two records, the end of the segment is missing as a whole.
+            // A truncation at a record boundary shows up as missing records.
             assert!(matches!(error.code().name(), "KV-E101" | "KV-E102"), "cut at {cut}: {error}");
             is_refused(&format!("cut at {cut}"), &with_file(&disk, &name, &bytes[..cut]), error.code().name());
         }
     }
 }
 
-/// WAL-5 for every bit. The WAL is rejected if the bit is in the header, or if a later record shows that the corrupt
-/// record was synced.
+/// Flips every bit. Corruption is not mistaken for a torn write (WAL-5): the WAL is rejected if the bit is in the
+/// header, or if a later record shows that the corrupt record was synced.
 #[test]
 #[ignore = "slow"]
 fn bit_flip_is_truncated_unless_synced() {
@@ -154,8 +154,8 @@ fn bit_flip_in_closed_segment_is_refused() {
     }
 }
 
-/// WAL-5 for holes of every position and length. Zeroed records are truncated unless a later record shows that they
-/// were synced. A WAL with records removed from its middle is always rejected.
+/// Tries holes of every position and length. Zeroed records are truncated unless a later record shows that they were
+/// synced (WAL-5). A WAL with records removed from its middle is always rejected.
 #[test]
 fn hole_is_truncated_unless_synced() {
     let disk = written(14, 1 << 20, &[4, 9]);

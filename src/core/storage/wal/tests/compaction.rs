@@ -114,7 +114,7 @@ fn follower_resumes_until_compaction() {
     assert_eq!(read(), (false, left));
 }
 
-/// The last records may lie in one segment or in several. A record follows that is cut off.
+/// The last records may span one segment or several, and are followed by a torn record.
 #[test]
 fn follower_counts_the_records_that_it_skips() {
     let disk = written(60, 400, &[]);

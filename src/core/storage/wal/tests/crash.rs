@@ -1,4 +1,4 @@
-//! WAL-1, WAL-2, WAL-4: crashes at every step of appending, committing, syncing and rolling.
+//! Crashes at every step of writing. Recovery must yield a prefix with all synced records (WAL-1, WAL-2, WAL-4).
 
 use super::*;
 use crate::storage::disk::{CrashEffect, RealDisk};

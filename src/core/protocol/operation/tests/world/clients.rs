@@ -56,7 +56,7 @@ impl World {
         self.pump(self.running.len() - 1);
     }
 
-    /// Does what the machine says until it waits.
+    /// Carries out the operation's steps until it waits.
     pub(super) fn pump(&mut self, index: usize) {
         for _ in 0..1_000 {
             let step = self.running[index].machine.poll();
@@ -116,7 +116,7 @@ impl World {
         }
     }
 
-    /// The old version must not be seen any more: the put would have happened twice.
+    /// Gives a put a new version. The old one must never appear, or the put would take effect twice.
     pub(super) fn set_version(&mut self, index: usize, above: Version) {
         self.count("new version");
         let old = self.running[index].machine.version_of_put();
@@ -168,7 +168,7 @@ impl World {
         self.running[index].outcome = Some(outcome);
     }
 
-    /// KV-2 and MOVE-1: enough distinct replicas of each set have said so, and hold it unless they moved on since.
+    /// Checks that a quorum of each set acknowledged the put and stored it (KV-2, MOVE-1).
     pub(super) fn check_stored(&self, index: usize, version: Version, acks: &NodeList) {
         let running = &self.running[index];
         let distinct: BTreeSet<NodeId> = acks.as_slice().iter().copied().collect();
@@ -185,7 +185,7 @@ impl World {
         }
     }
 
-    /// KV-3, KV-4, and KV-5: by the order of versions, a read never finds less than what was told before it began.
+    /// Checks that a read finds nothing older than any version reported before it began (KV-3 to KV-5).
     pub(super) fn check_found(&self, index: usize, entry: Option<&Entry>) {
         if let Some(entry) = entry {
             self.check(self.applied.contains(&entry.version), "KV-4: never written", index);
@@ -198,8 +198,7 @@ impl World {
         }
     }
 
-    /// Whether the levels promise that a read meets every write: at majorities, or where the sets overlap and nothing
-    /// moves.
+    /// Returns true if reads must see every acknowledged write: at majorities, or if quorums overlap on a fixed ring.
     pub(super) fn sees_latest(&self) -> bool {
         let set = self.rings[0].len();
         let overlap = self.reads.need(set) + self.writes.need(set) > set;

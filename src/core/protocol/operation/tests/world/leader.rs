@@ -1,4 +1,4 @@
-//! The leader: stages of a ring change, copies, and collections of tombstones.
+//! The model's leader: ring change stages, copying, and tombstone collection.
 
 use super::*;
 
@@ -74,7 +74,7 @@ impl World {
         ready
     }
 
-    /// What the leaving replicas hold goes to the new ones before only those are read.
+    /// Copies the leaving replicas' data to the new ones, before reads stop asking the old set.
     pub(super) fn hand_over(&mut self) -> bool {
         let (leaving, _) = self.leaving_and_gaining();
         let ring = (self.published / STAGES - 1) as usize;
@@ -97,7 +97,7 @@ impl World {
         ready
     }
 
-    /// The receivers take the donors' versions and floors. What a sound donor lacks, and its floor refuses, is gone.
+    /// Merges the donors' versions and floors. A version that a healthy donor lacks and its floor covers is dropped.
     pub(super) fn merge(&mut self, donors: &[u32], receivers: &[u32]) {
         let nodes = &self.nodes;
         let gone =

@@ -8,7 +8,7 @@ fn header(first: u64, compacted_upto: Option<u64>) -> SegmentHeader {
     SegmentHeader { compacted_upto, ..SegmentHeader::after(UID, first - 1, Epoch(0)) }
 }
 
-/// The bytes of a segment with records of these numbers.
+/// Encodes a segment whose records have these sequence numbers.
 fn made(header: SegmentHeader, sequences: impl IntoIterator<Item = u64>) -> Vec<u8> {
     let mut bytes = header.encode().to_vec();
     let seed = record::seed(header.uid, header.first_sequence);
@@ -75,7 +75,7 @@ fn foreign_files_are_refused() {
         (FIRST, b"hello, I am somebody's letter and no log at all; I am longer than a header, too.".to_vec()),
         (FIRST, b"hello".to_vec()),
         (FIFTH, noise(5_000)),
-        // Records prove nothing if they are those of another WAL, or of another segment.
+        // Records from another WAL or segment prove nothing.
         (FIRST, [noise(5_000), made(SegmentHeader { uid: 7, ..header(1, None) }, 1..=3)].concat()),
         (FIRST, [noise(5_000), made(header(3, None), 3..=4)].concat()),
         ("notes.txt", Vec::new()),

@@ -87,7 +87,7 @@ fn damaged_header_moves_whole_segment_aside() {
         let mut bytes = disk.dump()[&name].clone();
         bytes[20] ^= 1;
         let disk = with_file(&disk, &name, &bytes);
-        // It is renamed, so it needs no room for a copy.
+        // The segment is renamed rather than copied, so it needs no free space.
         let nearly_full = FaultyDisk::new(Arc::new(disk.clone()));
         nearly_full.set_room(Some(bytes.len() as u64 - 1));
         let (_, recovered, replayed) = open_on(Arc::new(nearly_full), recover_prefix()).unwrap();
