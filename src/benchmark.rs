@@ -12,7 +12,7 @@
 //! - The hit rate covers the replicas' caches, during both the warm-up and the measurement.
 //! - A latency is the time between two responses, so it includes building the request and checking the response. The
 //!   loop is closed: a thread sends its next request only after the previous response.
-//! - Every value that is read is compared with the written one. After a workload that writes, every key is read back.
+//! - Every read is verified. Writing workloads also read all keys back, except simulated `mixed` and `cas`.
 //! - Periodic fsyncs run during the measurement. The final fsync, when the store is closed, is not measured.
 //!
 //! Caveats: all nodes share one process, its cores and its disk. Cold reads miss kvsim's cache, but not the operating
@@ -48,10 +48,10 @@ use dataset::Dataset;
 use report::Row;
 use workers::{Failures, Measurement};
 
-/// Runs the workloads of `settings`. Writes the results to `results`, as text in `style`, and all other lines to `notes`.
+/// Runs the workloads of `settings`. Writes the results to `results`, using `style` for text, and problems to `notes`.
 ///
-/// Returns true if every operation succeeded. Setting `stop` ends the run within milliseconds; then unfinished workloads are
-/// left out, and the result is false.
+/// Returns true if every operation succeeded. Setting `stop` ends the run early, omits unfinished workloads and returns
+/// false.
 pub fn run(
     settings: &Settings,
     style: TextStyle,
@@ -65,7 +65,7 @@ pub fn run(
     if settings.format == Format::Text {
         print(results, &report::opening(settings, style))?;
     } else {
-        // Programs parse JSON and CSV, so a line for people must stay out of the results.
+        // Keep the preamble out of machine-readable output.
         print(notes, &report::opening(settings, TextStyle::default()))?;
     }
 
@@ -104,7 +104,7 @@ fn measure_all<'a>(settings: &'a Settings, stop: &Arc<AtomicBool>, scratch: &Pat
         let run = WorkloadRun::new(workload, settings, stop, scratch.join(workload.name()));
         run.progress.set_prefix(format!("{}/{} {}", rows.len() + 1, settings.workloads.len(), target.name()));
         let measured = run.measure(target);
-        // This comes before any error: a stop can leave a cluster with too few nodes.
+        // Check this before the result, because stopping mid-setup can itself cause an error.
         if stop.load(Ordering::Relaxed) {
             break;
         }
@@ -121,7 +121,7 @@ fn failure(row: &Row<'_>) -> Option<String> {
     Some(format!("{} {}: {operations} failed; first error: {first}", row.target.name(), row.workload.name()))
 }
 
-/// Writes and flushes `text`. A reader that has left, such as `head`, is not an error.
+/// Writes and flushes `text`, ignoring a broken pipe.
 fn print(out: &mut dyn Write, text: &[u8]) -> io::Result<()> {
     match out.write_all(text).and_then(|()| out.flush()) {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
@@ -153,7 +153,7 @@ impl<'a> WorkloadRun<'a> {
             Target::Library if self.workload == BenchWorkload::Recovery => embedded::measure_recovery(self),
             Target::Library => embedded::measure(self),
         };
-        // The next workload needs the space. If this fails, the files go with the scratch directory.
+        // Free the space for the next workload. Leftovers are removed with the scratch directory.
         let _ = std::fs::remove_dir_all(&self.directory);
         measured
     }
@@ -169,7 +169,7 @@ impl<'a> WorkloadRun<'a> {
         Ok(())
     }
 
-    /// Shows that a phase begins.
+    /// Resets the progress bar for a new phase.
     fn begin(&self, phase: &str) {
         self.progress.set_message(format!("{}: {phase}", self.workload.name()));
         self.show(0.0);
@@ -185,7 +185,7 @@ impl<'a> WorkloadRun<'a> {
     }
 }
 
-/// Creates `kvsim-benchmark-<process>-..` in `temporary`. It is removed when it is dropped, on a panic too.
+/// Creates `kvsim-benchmark-<pid>-..` in `temporary`. The directory is removed on drop.
 fn scratch_directory(temporary: &Path) -> Result<TempDir, CommandError> {
     let name = format!("kvsim-benchmark-{}-", std::process::id());
     let created = tempfile::Builder::new().prefix(&name).tempdir_in(temporary);

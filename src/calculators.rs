@@ -32,7 +32,7 @@ use crate::command::findings::{Figure, FigureTable, Findings, Plot, Scale};
 use crate::command::{CommandError, Query};
 use pool::Pool;
 
-/// So many values are read in some hundredths of a second.
+/// A batch of this size takes tens of milliseconds to read.
 const KEYS_PER_PART: usize = 10_000;
 
 /// A query, with the cluster, the seed and the threads that answer it.
@@ -51,7 +51,7 @@ impl<'a> QueryContext<'a> {
         Ok(QueryContext { query, cluster, seed, pool: Pool::new(query, interrupt)? })
     }
 
-    /// Returns the token of each key of the session, and its size in bytes with the value. They are sorted by token.
+    /// Returns each session key's token and size (key plus value), sorted by token.
     fn key_sizes(&self) -> Result<Vec<(Token, u64)>, CommandError> {
         let Some(cluster) = self.cluster else { return Ok(Vec::new()) };
         let stored = cluster.world_view().scan_keys();

@@ -59,7 +59,7 @@ fn command() -> Command {
     Cli::command().subcommands(queries::specs().map(queries::subcommand))
 }
 
-/// Checks the rules between the arguments, then runs the subcommand.
+/// Validates the arguments, then runs the subcommand.
 fn check_and_run(matches: &ArgMatches, format: OutputFormat) -> anyhow::Result<SessionStatus> {
     check_subcommand(matches).map_err(invalid)?;
     if let Some(query) = queries::read(matches) {
@@ -100,7 +100,7 @@ fn format_of(matches: &ArgMatches) -> benchmark::Format {
     innermost(matches).try_get_one("format").ok().flatten().copied().unwrap_or_default()
 }
 
-/// Checks that the subcommand goes with the flags that were given.
+/// Rejects flags that conflict with the subcommand.
 fn check_subcommand(matches: &ArgMatches) -> Result<(), String> {
     let subcommand = matches.subcommand_name();
     let has_commands = matches.contains_id("commands");
@@ -143,7 +143,7 @@ fn with_hint(error: clap::Error, typed: &[OsString]) -> clap::Error {
     clap::Error::raw(error.kind(), format!("unknown subcommand '{unknown}'\nhint: {hint}"))
 }
 
-/// Returns an argument as the prompt takes it. A flag stays bare: in quotes, the prompt would take it for a value.
+/// Quotes an argument for the prompt. Flags stay unquoted, or they would parse as values.
 fn prompt_word(word: &OsString) -> String {
     let bytes = word.as_encoded_bytes();
     let (dashes, name) = bytes.split_at(bytes.iter().take(2).take_while(|byte| **byte == b'-').count());
@@ -379,7 +379,7 @@ fn reworded_for_benchmark(flag: Arg) -> Arg {
 }
 
 impl Cli {
-    /// Checks that the values of the flags go together.
+    /// Rejects conflicting flag values.
     fn check_values(&self) -> Result<(), String> {
         let SharedFlags { storage, cluster, started: EngineFlags { engine, set }, .. } = &self.shared;
         let ConnectFlags { connect, room } = &self.shared.connected;
@@ -390,7 +390,7 @@ impl Cli {
         let url = connect.as_deref().map(EngineUrl::parse);
         let is_own = matches!(&url, Some(Ok(url)) if !url.is_foreign());
         let problem = match &self.action {
-            // clap would repeat the URL in its error, and with it a password.
+            // Validated here because clap's error would echo the password in the URL.
             _ if let Some(Err(problem)) = url => &format!("--connect: {problem}"),
             _ if is_own && (save.is_some() || room.is_some() || self.remove_prefix.is_some()) => {
                 "--connect kvsim:// takes neither --save, --room nor --remove-prefix"

@@ -9,8 +9,8 @@
 //! No step imports from a later one. All of them build on [`error`], [`units`] (parses numbers), [`numbers`] (formats
 //! them) and [`wrap`] (breaks lines).
 //!
-//! A new command, its help and its output belong here. Terminals and sessions belong in `repl`: nothing here reads a
-//! clock, a terminal or the environment. A line may hold any bytes, and no input causes a panic.
+//! Commands, their help and their output belong here. Terminal input and sessions belong in `repl`. A line may hold any
+//! bytes, and no input may cause a panic.
 //!
 //! Tests: the `tests.rs` beside each file; `tests/integration/cli/scripts.rs` runs the golden scripts in
 //! `tests/integration/cli/scripts`; `tests/integration/cli/render.rs`, `tests/integration/cli/json.rs` and

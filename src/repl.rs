@@ -16,7 +16,7 @@
 //! stops the running command and leaves the cluster consistent: the prompt returns, and a script ends. The commands
 //! themselves are in [`command`](crate::command).
 //!
-//! Tests: `tests/integration/cli` with its golden scripts, `tests/integration/fuzzing`, and the `tests.rs` beside the files.
+//! Tests: `tests/integration/cli` (golden scripts), `tests/integration/fuzzing`, and each module's `tests.rs`.
 
 mod benchmark;
 mod check;
@@ -116,7 +116,7 @@ impl Repl {
         Ok(Flow::Continue)
     }
 
-    /// Passes a statement to the open lesson or to the session. Returns the errors of the lesson and of the output.
+    /// Routes a statement to the open lesson or the session. Only lesson and output errors are returned.
     fn route(&mut self, mut input: Input, driver: &mut dyn Driver) -> Result<Flow, CommandError> {
         if let Some(lesson) = &mut self.lesson
             && lesson.on_word(&input.typed.text, &mut self.console)?
@@ -136,8 +136,7 @@ impl Repl {
         Ok(ran.flow)
     }
 
-    /// Runs `source`, `lesson` or `demo`, which have lines of their own. Returns `None` for any other statement, and
-    /// after an error, which becomes the refusal of `input`.
+    /// Runs `source`, `lesson` or `demo`. Returns `None` for other statements, or after storing an error in `input`.
     fn run_nested(&mut self, input: &mut Input, driver: &mut dyn Driver) -> Option<Flow> {
         let mut flow = None;
         input.check(|parsed, text| {
@@ -208,12 +207,12 @@ impl Repl {
         Ok(batch.finish(self, ran)?)
     }
 
-    /// Writes the file of `--save`, and closes the cluster. Returns the `status` of the driver, unless that fails.
+    /// Writes the `--save` file and closes the cluster. Returns `status` unless either step fails.
     fn end(mut self, status: Result<SessionStatus, ReplError>) -> Result<SessionStatus, ReplError> {
         if let Session::Real { cluster, .. } = &mut self.session {
             let _ = self.console.report(cluster.stop_clients().map(engine::clients_ended), &mut Batch::default());
         }
-        // Errors are returned only at the end, so that none of them keeps the WALs from being synced and closed.
+        // Defer errors, so that an early return cannot skip closing the cluster.
         let saved = if matches!(status, Ok(_) | Err(ReplError::Output(_))) { self.save() } else { Ok(()) };
         let shut_down = self.shut_down();
         for note in self.session.unfinished_transactions() {
@@ -268,19 +267,19 @@ impl Repl {
     /// Plays a chapter up to its first question or exercise.
     fn open_lesson(&mut self, chapters: Vec<lessons::Chapter>, chapter: usize) -> Result<(), CommandError> {
         let records = self.session.simulation().is_some_and(|simulation| simulation.cluster().is_recording());
-        // After Ctrl-C the user is back at their own cluster, and not in the previous lesson.
+        // Close the old lesson first, so that Ctrl-C returns to the user's own cluster.
         self.lesson = None;
         self.lesson = Some(Lesson::open(chapters, chapter, records, &mut self.console)?);
         Ok(())
     }
 
-    /// Tells the session of input that a driver could not read.
+    /// Reports lost input to the session, spoiling any affected transaction.
     fn lose_input(&mut self, step: LostStep) {
         self.current().lose_input(step);
         self.note_if_spoiled();
     }
 
-    /// Tells the user if the current transaction is spoiled. The hint of the step's own error does not know that.
+    /// Warns if the current transaction is spoiled, which the step's own error does not mention.
     fn note_if_spoiled(&mut self) {
         let may_undo = matches!(self.current(), Session::Simulated(simulation) if simulation.may_travel());
         let may_abort = !self.lesson.as_ref().is_some_and(|lesson| lesson.refuses("abort"));

@@ -60,7 +60,7 @@ impl Experiment<'_> {
             let run = self.saturate(nodes)?;
             let is_last = run.is_at_client_limit();
             points.push((nodes, run));
-            // From here on the curve would be flat, as if further nodes added nothing.
+            // The clients are now the bottleneck, so further points would be misleadingly flat.
             if is_last {
                 break;
             }
@@ -144,7 +144,7 @@ impl Experiment<'_> {
         let keys = self.settings.keys.into();
         let value_size = self.settings.value_bytes;
 
-        // Otherwise a read costs the same whether it finds a value or not.
+        // Preload the keys only if stored values affect the cost of a read.
         if self
             .settings
             .cluster
@@ -192,7 +192,7 @@ impl Experiment<'_> {
     }
 }
 
-/// Says what `nodes` nodes have served in a `run` that was meant to saturate them.
+/// Describes the throughput of a `run` meant to saturate `nodes` nodes.
 fn throughput_of(nodes: usize, run: &LoadInterval) -> String {
     let subject = format!("{} {}", plural(nodes, "simulated node"), if nodes == 1 { "serves" } else { "serve" });
     let rate = grouped(run.goodput().round() as u64);
@@ -224,7 +224,7 @@ fn utilisation(run: &LoadInterval) -> f64 {
     run.busiest.as_ref().map_or(0.0, |busiest| busiest.utilisation)
 }
 
-/// Returns a remark if one of the runs has not kept any node busy.
+/// Returns a remark if any run failed to saturate a node.
 fn idle_nodes_remark<'a>(mut runs: impl Iterator<Item = &'a LoadInterval>) -> Option<String> {
     let rate = grouped(MAX_RATE as u64);
     let remark = format!(
@@ -240,17 +240,17 @@ fn plot(labels: [&str; 2], scale: Scale, curves: Vec<(String, Vec<(f64, f64)>)>)
     Plot::Lines { title, x_label, scales: (Scale::Linear, scale), curves, bands: Vec::new() }
 }
 
-/// The utilisation from which a node counts as the limit of a run.
+/// The utilisation at which a node counts as saturated.
 const BUSY: f64 = 0.9;
-/// The offered loads, as shares of the most that the cluster serves.
+/// The offered loads, as fractions of peak throughput.
 const LOADS: [f64; 8] = [0.1, 0.3, 0.5, 0.7, 0.8, 0.9, 0.95, 1.05];
-/// A hundred of them are above the 99th percentile.
+/// Leaves a hundred samples above the 99th percentile.
 const REQUESTS_PER_LOAD: u64 = 10_000;
 /// The requests that the busiest node serves while its throughput is measured.
 const REQUESTS_PER_NODE: u64 = 2_000;
-/// Each node gets so many clients that their requests take this long. That hides the network's delay.
+/// The work to keep queued per node, enough to hide network latency.
 const QUEUED_WORK: Duration = Duration::from_millis(10);
-/// The bounds of a run. The first requests must be a small part of it, and idle nodes cost time too.
+/// Runs must be long enough to amortise ramp-up, but simulating idle nodes also costs time.
 const MIN_DURATION: Duration = Duration::from_millis(500);
 const MAX_DURATION: Duration = Duration::from_secs(60);
 

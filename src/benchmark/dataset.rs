@@ -1,8 +1,8 @@
 //! The keys and values of a benchmark.
 //!
 //! Keys are generated up front. A value starts with its key number and write round, followed by a slice of random bytes
-//! selected by those two numbers. Building a value therefore costs one copy, checking it costs one comparison, and
-//! every round writes a distinct value.
+//! selected by those two numbers. Building a value therefore costs one copy, and checking it one comparison. Values of
+//! at least 8 bytes differ in every round.
 
 use kvsim_core::types::rng::{Rng, RngStreams};
 
@@ -66,7 +66,7 @@ impl Dataset {
             return Err(format!("{} is missing", String::from_utf8_lossy(self.key(key))));
         };
 
-        // The value names its own round. That round then decides what all its bytes must be.
+        // The round in the header determines the expected bytes.
         let (head, noise) = value.split_at(value.len().min(HEAD_BYTES));
         let round = head.get(4..).and_then(|round| round.try_into().ok()).map_or(0, u32::from_le_bytes);
         let expected_head = key.to_le_bytes().into_iter().chain(round.to_le_bytes());
@@ -98,7 +98,7 @@ fn key(number: u32) -> [u8; KEY_BYTES] {
 }
 
 const KEY_BYTES: usize = 16;
-/// Key and round in front of each value.
+/// The size of the value header: key number and round.
 const HEAD_BYTES: usize = 8;
 /// The number of offsets at which a value's slice of the noise can begin.
 const PLACES: usize = 4_096;

@@ -26,7 +26,7 @@ pub fn measure(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
     // Otherwise the measured work would pay for this sync.
     store.sync()?;
     if workload.has_gets() {
-        // A write may not leave its value in the caches that reads use.
+        // Warm the caches, which writes alone may not fill.
         read_all(&store, run, |_, _| true)?;
     }
 
@@ -100,9 +100,9 @@ pub fn measure_recovery(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
     Ok(measured)
 }
 
-/// Counts the records of all logs. Merges have dropped some of the written ones.
+/// Counts the WAL records that remain after compaction.
 fn count_records(run: &WorkloadRun<'_>) -> Result<u64, Error> {
-    // This manifest would count only for a new directory.
+    // The manifest is ignored because the directory exists.
     let config = &run.settings.cluster;
     let fresh = Manifest { clock: ClockKind::Wall, copies: config.replicas, vnodes: config.vnodes, cluster_uid: 0 };
     let (directory, labels) = Directory::open(&run.directory, &fresh)?;
@@ -117,7 +117,7 @@ fn count_records(run: &WorkloadRun<'_>) -> Result<u64, Error> {
     Ok(records)
 }
 
-/// Opens the store of a run. A new store gets its nodes.
+/// Opens the run's store, adding nodes if it has none.
 fn open(run: &WorkloadRun<'_>) -> Result<KeyValueStore, Error> {
     let config = &run.settings.cluster;
     let cache_entries = if run.workload == BenchWorkload::ReadCold { 0 } else { config.cache_entries };
@@ -139,7 +139,7 @@ fn open(run: &WorkloadRun<'_>) -> Result<KeyValueStore, Error> {
     Ok(store)
 }
 
-/// Makes the puts with these numbers. The puts go through the keys in turn, round after round.
+/// Performs the given range of puts, which cycle through the keys in order.
 fn write_batch(store: &KeyValueStore, data: &Dataset, puts: Range<u64>) -> Result<(), Error> {
     let keys = u64::from(data.len());
     let pairs = puts.map(|put| {
@@ -228,7 +228,7 @@ impl Worker for StoreWorker<'_> {
     fn call(&mut self, ops: u64) -> Result<(), String> {
         match self.workload {
             BenchWorkload::Read | BenchWorkload::ReadCold => match self.read()? {
-                // Only the loading has written, and it writes round 0.
+                // Read-only workloads see only the preloaded round 0.
                 0 => Ok(()),
                 round => Err(format!("read a value of round {round}, which was never written")),
             },
@@ -240,5 +240,5 @@ impl Worker for StoreWorker<'_> {
     }
 }
 
-/// Keys written or read in one call where nothing is measured.
+/// The batch size for setup and verification.
 const LOADED_AT_ONCE: u64 = 256;

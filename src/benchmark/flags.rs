@@ -261,14 +261,14 @@ const DEFAULT_KEYS: u32 = 10_000;
 const DEFAULT_VALUE_BYTES: usize = 100;
 const DEFAULT_THREADS: u16 = 2;
 const DEFAULT_IN_FLIGHT: u16 = 64;
-/// The limit on keys × value size × replicas, because the simulated cluster keeps its logs in memory. The help of `--keys`
-/// and `guide/speed.md` state it.
+/// The limit on keys × value size × replicas, because the simulated cluster keeps its WALs in memory. Keep in sync with
+/// the `--keys` help and `guide/speed.md`.
 const MAX_DATA_BYTES: u64 = 100_000_000;
 /// A day's work on one machine.
 const MAX_OPS: u64 = 1_000_000_000;
-/// The keys and their checks are in memory beside the store.
+/// Bounds the memory used for keys and verification.
 const MAX_KEYS: i64 = 10_000_000;
-/// Far more than cores: beyond it the figures are those of the scheduler.
+/// More threads would mostly measure the scheduler.
 const MAX_THREADS: i64 = 256;
 /// `set_many` never has more puts in flight.
 const MAX_IN_FLIGHT: i64 = 256;

@@ -48,7 +48,7 @@ pub fn measure(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
     Ok(measured)
 }
 
-/// Adds one node. Then every key must still have its value.
+/// Measures adding one node, then verifies every key.
 fn measure_join(client: &mut Client, run: &WorkloadRun<'_>) -> Measurement {
     run.begin("measuring");
     client.cluster.finish_operations();
@@ -85,7 +85,7 @@ impl Client<'_> {
         CacheCounts { hits: metrics.cache_hits, misses: metrics.cache_misses }
     }
 
-    /// Reads every key, and counts those that lack their last value as failures.
+    /// Reads every key, counting missing or stale values as failures.
     fn read_all(&mut self, run: &WorkloadRun<'_>) -> Failures {
         let mut failures = Failures::default();
         run.begin("reading back");

@@ -139,7 +139,7 @@ impl Measurement {
 pub fn measure<W: Worker>(workers: &mut [W], run: &WorkloadRun<'_>) -> Measurement {
     let warm_up = run_threads(workers, "warming up", run.settings.length.divided(WARM_UP), run);
     let mut measured = run_threads(workers, "measuring", run.settings.length, run);
-    // The times of the warm-up are dropped, but a failure in it is still a failure.
+    // Discard the warm-up's timings, but keep its failures.
     measured.failures.merge(warm_up.failures);
     measured
 }
@@ -158,7 +158,7 @@ fn run_threads<W: Worker>(workers: &mut [W], phase: &str, length: RunLength, run
             let share = length.share(nth, threads);
             let running = running.clone();
             handles.push(scope.spawn(move || {
-                // The thread holds its sender until it ends, by a panic too.
+                // The sender is dropped when the thread exits or panics.
                 let _running = running;
                 run_thread::<W>(worker, share, done, run)
             }));
@@ -206,7 +206,7 @@ fn run_thread<W: Worker>(
         }
 
         let outcome = worker.call(ops);
-        // The clock is read once per call: a second reading would show in the figures of cached reads.
+        // Read the clock only once per call, because its overhead would skew cached reads.
         let end = now();
         match outcome {
             Ok(()) => measured.record(ops, end - last),
@@ -233,14 +233,14 @@ pub fn now() -> Instant {
 const DEFAULT_DURATION: Duration = Duration::from_secs(1);
 /// The measurement is this many times longer than the warm-up.
 const WARM_UP: u32 = 20;
-/// A thread gives up after so many failures: a full disk would fail every one of a billion operations.
+/// A thread gives up after this many failures, because a full disk would fail every remaining write.
 const MAX_FAILURES: u64 = 1_000;
 /// Operations between two updates of the counter that all threads share.
 const REPORT_EVERY: u64 = 1_024;
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 /// An hour, in nanoseconds. A longer call counts as an hour.
 const LONGEST_CALL: u64 = 3_600_000_000_000;
-/// Significant digits of a latency: it is off by a thousandth at most.
+/// Histogram precision in significant digits (0.1 %).
 const DIGITS: u8 = 3;
 
 #[cfg(test)]

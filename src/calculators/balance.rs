@@ -50,13 +50,13 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
     };
     let rows = cases.iter().map(|case| case.load_row(context)).collect::<Result<_, _>>()?;
 
-    // The rings of a cluster are its first cases, in the order of `vnodes`. So one position serves both.
+    // Each cluster's cases start with its rings in `vnodes` order, so one index fits both lists.
     let by_size: Vec<_> = cases.chunk_by(|one, other| one.layout.len() == other.layout.len()).collect();
     let position = featured(context, &vnodes);
     let main = &by_size[by_size.len() - 1][position];
     let mut plots = vec![main.share_plot()];
     if vnodes.len() > 1 {
-        // A terminal shows only the first plot. With several clusters, that is the one which compares them.
+        // A terminal shows only the first plot, so the comparison goes first if there are several clusters.
         plots.insert(usize::from(layouts.len() == 1), vnodes_plot(&by_size, &vnodes));
     }
 
@@ -143,7 +143,7 @@ fn read_layouts(context: &QueryContext<'_>) -> Result<Vec<NodeLayout>, UsageErro
         return Err(query.error("there are more weights than nodes", "raise --nodes"));
     }
     for layout in &mut layouts {
-        // The flag replaces all weights of the session, also those of the nodes that its list does not reach.
+        // The flag overrides all session weights; unlisted nodes get weight 1.
         layout.weights.fill(1.0);
         layout.weights[..weights.len()].copy_from_slice(&weights);
     }
@@ -182,7 +182,7 @@ fn build_cases<'a>(
     })
 }
 
-/// Replaces the shares of all hashes by those of the keys, and returns the number of keys.
+/// Recomputes each case's shares from actual keys, and returns the key count.
 fn count_keys(
     context: &QueryContext<'_>,
     keys: &KeySource,
@@ -238,7 +238,7 @@ impl BalanceCase<'_> {
         quantile(&self.sorted_loads(), 1.0)
     }
 
-    /// Returns the scheme's names for programs and for people.
+    /// Returns the scheme's JSON name and display name.
     fn names(&self) -> (&'static str, String) {
         match self.scheme {
             HashScheme::Ring { vnodes, .. } => ("ring", counted(vnodes, "vnode")),
@@ -348,7 +348,7 @@ const INTERVAL_REMARK: &str = "The intervals are over rings with random node nam
 const MOVE_REMARK: &str =
     "moved: the share of all copies that moves. minimum: the share of the node that joins, or of the last node.";
 const TIME_REMARK: &str = "Lookup times are wall-clock times on this machine. They vary from run to run.";
-/// The rings for one copy, which are cheap. Ten lie beyond each end of an interval.
+/// The sample size for one replica, where sampling is cheap. Leaves ten rings in each tail.
 const RANDOM_RINGS: usize = 2_000;
 /// Rendezvous draws once for every key and node. These draws take a few seconds.
 const MAX_RENDEZVOUS_DRAWS: u64 = 2_000_000_000;

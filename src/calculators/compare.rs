@@ -83,7 +83,7 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
 fn ignored_settings(cluster: &Cluster, rows: &[QuorumTimes<'_>]) -> Vec<String> {
     let (config, usual) = (cluster.config(), ClusterConfig::default());
     let mut ignored = Vec::new();
-    // The other flags of busy nodes need this one.
+    // The other queueing flags require --capacity, so naming it suffices.
     ignored.extend(config.capacity.map(|capacity| format!("--capacity {}", capacity.rate)));
     if config.resends.budget != usual.resends.budget {
         ignored.push("--resend-budget".to_owned());
@@ -96,14 +96,14 @@ fn ignored_settings(cluster: &Cluster, rows: &[QuorumTimes<'_>]) -> Vec<String> 
         ignored.push(format!("--timeout {}", duration_literal(config.timeout)));
     }
 
-    // The model has the session's latency.
+    // The model already accounts for latency.
     let faults = cluster.faults().into_iter().filter(|fault| !matches!(fault, Fault::Latency(_)));
     ignored.extend(faults.map(|fault| fault.to_string()));
     ignored.extend(cluster.world_view().down_nodes().into_iter().map(|node| format!("dead node {node}")));
     ignored
 }
 
-/// Sets the safe choice against the fastest one.
+/// Contrasts overlapping quorums with R=1 W=1.
 fn headline(prediction: &Prediction, within: f64, when: &str) -> String {
     let n = prediction.n;
     // W is a majority, and R is the smallest quorum that overlaps with it.
@@ -154,7 +154,7 @@ fn figures(row: &QuorumTimes<'_>, within: f64) -> Vec<Figure> {
     figures
 }
 
-/// Draws the choices with the smallest quorums, down to the chance that ten trials stand for.
+/// Plots staleness for the smallest quorums, omitting points backed by fewer than ten trials.
 fn staleness_plot(rows: &[QuorumTimes<'_>], trials: u64) -> Option<Plot> {
     let least = 10.0 / trials as f64;
     let mut stale: Vec<_> = rows.iter().filter(|row| 1.0 - row.fresh_after.share_within(0.0) >= least).collect();

@@ -101,7 +101,7 @@ impl NodeLayout {
         let given = context.query.counts("--vnodes", 1..=MAX_VNODES.into())?;
         let mut list = given.unwrap_or_else(|| valid_defaults.chain(session_vnodes(context)).collect());
         if list.is_empty() {
-            // No default is valid. The check of the first one reports why.
+            // No default is valid. Add one so that the check below reports why.
             list.push(defaults[0]);
         }
         list.sort_unstable();

@@ -27,7 +27,7 @@ impl ChoiceLimits {
         }
 
         let stale = query.share("--stale")?;
-        // A limit must stand for at least ten trials. The bound is just below 10, to allow for rounding.
+        // Require ten expected stale reads at the limit, allowing for rounding error.
         if stale.is_some_and(|stale| stale > 0.0 && stale * (trials as f64) < 9.999) {
             return Err(query.error("there are too few trials for this --stale", "raise --trials or use --stale 0%"));
         }
@@ -53,7 +53,7 @@ impl ChoiceLimits {
             let mut cells = figures(row);
             let misses = self.misses(row);
             if !misses.is_empty() {
-                // A cell without a heading is hidden from people, and stays in JSON.
+                // Cells without a heading appear only in JSON.
                 for cell in cells.iter_mut().skip(KEY_COLUMNS) {
                     cell.heading = "";
                 }
@@ -96,7 +96,7 @@ impl ChoiceLimits {
         findings
     }
 
-    /// Returns the reasons against a choice.
+    /// Describes each limit that a choice violates.
     fn misses(&self, row: &QuorumTimes<'_>) -> Vec<String> {
         let mut misses = Vec::new();
         for (percentile, limit) in &self.latencies {
@@ -132,7 +132,7 @@ impl ChoiceLimits {
         let choice = best.quorums;
         let mut remarks = vec!["cheapest: the fewest replicas, then the lowest read p99.9 + write p99.9.".to_owned()];
 
-        // A limit is met for certain only if the share still meets it when it is three standard errors lower.
+        // Warn if the choice is within three standard errors of a limit.
         let at_least = |times: &Distribution, ms| share_range(times.share_within(ms), best.trials as f64, 3.0)[0];
         let is_near = |(limit, ms): &(&Percentile, f64)| at_least(limit.times(best), *ms) < limit.share;
         let may_be_stale = |stale| !choice.overlap() && at_least(best.fresh_after, self.within) < 1.0 - stale;

@@ -99,7 +99,7 @@ fn headline(subject: &str, vnodes: u64, cost: &ChangeCost, bandwidth: u64) -> St
 
 /// A node that joins, or nodes that leave.
 struct PlannedChange {
-    /// All nodes, with those that join or leave.
+    /// All nodes, including joining or leaving ones.
     layout: NodeLayout,
     changed: Vec<NodeId>,
     joins: bool,

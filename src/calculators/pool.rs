@@ -50,7 +50,7 @@ impl Pool {
         let results: Option<_> = self.threads.install(|| (0..count).into_par_iter().with_max_len(1).map(run).collect());
         bar.finish_and_clear();
 
-        // A part may have ended early at Ctrl-C, so even a full list of results is refused then.
+        // Ctrl-C may have cut a part short, so discard even a full result list.
         self.check()?;
         Ok(results.unwrap_or_default())
     }

@@ -138,7 +138,7 @@ impl StalenessModel {
         let (mut delays, mut name) = if let Some((delays, name)) = preset.zip(query.text("--preset")) {
             (delays, name.to_owned())
         } else if let Some(path) = query.text("--round-trips") {
-            // Two halves that are drawn apart would add up to other times than were measured.
+            // Charge the whole round trip to the request: two independent halves would change the distribution.
             let out = read_latency(query, &format!("file:{path}"))?;
             let back = Latency::Constant { ms: 0.0 };
             let delays = Delays { write: out.clone(), read: out, ..Delays::equal(&back) };
@@ -152,7 +152,7 @@ impl StalenessModel {
 
         if let Some(text) = query.text("--delays") {
             let Delays { write, ack, read, response, .. } = &mut delays;
-            // A delay leaves this list when it is set, so a second word for it is refused.
+            // Delays are removed once set, which rejects duplicates.
             let mut unset = vec![("w=", write), ("a=", ack), ("r=", read), ("s=", response)];
             for word in text.split_whitespace() {
                 let Some((prefix, delay)) = unset.extract_if(.., |(prefix, _)| word.starts_with(*prefix)).next() else {
@@ -163,7 +163,7 @@ impl StalenessModel {
                 };
                 *delay = read_latency(query, &word[prefix.len()..])?;
             }
-            // `--delays` cannot replace the delay between data centres. If there is one, the name must show its source.
+            // `--delays` cannot override the inter-datacentre delay, so keep the preset's name if it has one.
             let is_complete = unset.is_empty() && delays.remote == Duration::ZERO;
             name = if is_complete { text.to_owned() } else { format!("{text}, otherwise {name}") };
         }
@@ -252,8 +252,8 @@ fn read_latency(query: &Query, spec: &str) -> Result<Latency, CommandError> {
     })
 }
 
-/// Adds one time in microseconds to each series: the read for each R, the write for each W, and then the earliest fresh t
-/// for all R and W that do not overlap.
+/// Appends one sample in microseconds to each series: read latency per R, write latency per W, then the earliest fresh
+/// t per non-overlapping (R, W).
 fn trial(model: &StalenessModel, n: usize, rng: &mut Rng, series: &mut [Vec<u64>]) {
     let delays = &model.delays;
     // Each replica has a data centre of its own, and each coordinator is in a random one of these.
@@ -288,7 +288,7 @@ fn trial(model: &StalenessModel, n: usize, rng: &mut Rng, series: &mut [Vec<u64>
     for r in 1..=n {
         heard.clear();
         heard.extend((0..n).filter_map(|replica| responses[replica][usize::from(replica >= r)]));
-        // Of two responses that arrive together, the one that left first counts. The write must not decide it.
+        // Break ties by departure time. Using the write's arrival would bias the result.
         heard.sort_by_key(|response| (response.arrives, response.leaves));
         series[r - 1].push(heard[r - 1].arrives);
         series[n + r - 1].push(acks[r - 1]);
@@ -296,7 +296,7 @@ fn trial(model: &StalenessModel, n: usize, rng: &mut Rng, series: &mut [Vec<u64>
         // One response with the write makes the read fresh, so the smallest lag counts.
         let lags = heard[..r].iter().map(|response| response.written.saturating_sub(response.leaves));
         let fresh_from = lags.fold(u64::MAX, u64::min);
-        // Only a W up to N - R does not overlap with R.
+        // Quorums with W > N - R overlap, so they need no sample.
         for done in &acks[..n - r] {
             series[next].push(fresh_from.saturating_sub(*done));
             next += 1;
@@ -399,7 +399,7 @@ pub fn milliseconds_bar(label: String, ms: f64) -> (String, f64, String) {
 
 /// The largest N of the paper.
 pub const MAX_REPLICAS: usize = 10;
-/// Some milliseconds of work.
+/// A few milliseconds of work.
 const PART_TRIALS: u64 = 20_000;
 
 #[cfg(test)]

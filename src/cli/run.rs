@@ -162,7 +162,7 @@ pub(super) fn print_usage_error(error: &clap::Error) -> SessionStatus {
     SessionStatus::WrongArguments
 }
 
-/// Hides the login of each URL in a text. clap repeats a misplaced argument in its error.
+/// Redacts URL credentials, because clap echoes misplaced arguments in its errors.
 fn without_passwords(text: &str) -> String {
     let hide = |word: &str| match word.split_once("://").zip(word.rsplit_once('@')) {
         Some(((scheme, _), (_, host))) => format!("{scheme}://***@{host}"),
@@ -186,7 +186,7 @@ fn show_in_pager(page: &[u8], pager: &str, arguments: &[&str]) -> io::Result<()>
     if pager.wait().is_ok_and(|status| status.success()) { Ok(()) } else { print(page) }
 }
 
-/// Writes to standard output. A reader that stops early, such as `head`, is no error.
+/// Writes to standard output, ignoring a broken pipe.
 fn print(bytes: &[u8]) -> io::Result<()> {
     let written = io::stdout().write_all(bytes).and_then(|()| io::stdout().flush());
     match written {

@@ -294,7 +294,7 @@ fn one_of<T: Copy + Send + Sync + 'static, const N: usize>(
     PossibleValuesParser::new(all.map(name)).try_map(parse)
 }
 
-/// Returns a parser of a path. A shell leaves the `~` of `--save=~/a.html` to the program.
+/// Returns a path parser that expands `~`, which shells do not do in `--save=~/a.html`.
 fn path() -> impl TypedValueParser<Value = PathBuf> {
     let refusal = "expected a name: standard output cannot be used here";
     PathBufValueParser::new()

@@ -58,7 +58,7 @@ pub(super) fn ignored_flag(subcommand: Option<&str>, given: &ArgMatches) -> Opti
     };
 
     let taken = flags_of(&groups.concat());
-    // The workloads on a real engine are fixed: of benchmark's own arguments, they follow only --ops.
+    // Real engines run fixed workloads, so --ops is the only benchmark flag that applies.
     let is_taken = |flag: &Arg| flag.get_id() == "ops" || taken.get_arguments().any(|it| it.get_id() == flag.get_id());
     let all = flags_of(&[benchmark::Flags::augment_args, SharedFlags::augment_args]);
     let ignored = all.get_arguments().find(|flag| is_given(flag.get_id().as_str()) && !is_taken(flag))?;
@@ -79,9 +79,9 @@ fn find<'a>(flags: &'a Command, name: &str) -> Option<&'a Arg> {
     flags.get_arguments().find(|flag| flag.get_long() == Some(long))
 }
 
-/// Each chapter has its own cluster, and the output is text.
+/// The flags that `--demo` accepts. Each chapter configures its own cluster.
 const DEMO: &[FlagGroup] = &[SeedFlag::augment_args, SaveFlag::augment_args];
-/// A real engine has its own settings for the rest.
+/// The flags that `--engine` accepts.
 const STARTED: &[FlagGroup] = &[
     EngineFlags::augment_args,
     NodesFlag::augment_args,

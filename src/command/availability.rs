@@ -33,7 +33,7 @@ impl RealCluster {
         }
     }
 
-    /// Returns what to do instead of a command. Live nodes have an alternative only to the commands that they lack.
+    /// Returns the hint for an unsupported command, or `None` if live nodes support it.
     pub(crate) fn alternative(self, spec: &Spec) -> Option<&'static str> {
         match self {
             RealCluster::Nodes => spec.on_nodes.or(match spec.need {
@@ -50,7 +50,7 @@ impl RealCluster {
     }
 }
 
-/// Names the form of a command that an engine has refused. The bare name would also deny the forms that work.
+/// Names the specific form that an engine rejected, since other forms of the command may work.
 fn refused_form(parsed: &ParsedCommand) -> &'static str {
     match parsed.command {
         Command::Inspect(InspectCommand::ShowNamed { .. }) => "show with a node or a key",

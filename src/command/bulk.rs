@@ -22,13 +22,13 @@ use super::numbers::counted;
 use super::response::{DumpSize, LoadReport, Milestone, ProgressFn, Response};
 use super::{escape, files, paths};
 
-/// The number of lines between two reports of a `load`.
+/// Records between progress reports in `load`.
 const LINES_PER_REPORT: u64 = 500;
-/// The number of keys between two reports of a `fill` or a `dump`. A shorter one shows no progress bar.
+/// Keys between progress reports in `fill` and `dump`. Smaller runs show no progress bar.
 const KEYS_PER_REPORT: u64 = 2_000;
 /// The limit of `dump -`, which is held in memory.
 const MAX_PRINTED_BYTES: usize = 1 << 30;
-/// The most keys of a `fill`. All keys are in memory.
+/// The key limit for `fill`, because all keys are held in memory.
 const MAX_FILL: usize = 1_000_000;
 
 /// Puts `key1` = `value1` and so on, in order. Stops at the first key that cannot be put.
@@ -123,7 +123,7 @@ pub(super) fn load(
 }
 
 fn open(path: &Path, layout: &FileLayout, max_value: usize) -> Result<Box<dyn Records>, FileProblem> {
-    // JSON takes up to six bytes for one, and kvsim's own lines four.
+    // Escaping expands a byte to at most six in JSON, versus four in the native format.
     let input = Input::open(path, 2 * max_line(max_value))?;
     Ok(match layout.format.or(FileFormat::of(path)) {
         None => Box::new(lines::LineReader::new(input, max_value)),
@@ -167,7 +167,7 @@ pub(super) fn dump(
         _ => failure(&error.to_string(), "check the name, the permissions and the free space"),
     };
 
-    // Checked before the long work too, not only when the file gets its name.
+    // Fail early. The final rename checks again.
     let is_stream = paths::is_stream(path);
     if !is_stream && path.symlink_metadata().is_ok() {
         return Err(unwritable(ErrorKind::AlreadyExists.into()));
@@ -184,7 +184,7 @@ pub(super) fn dump(
     let notes = skipped_note(&skipped);
 
     if is_stream {
-        // The reader of a pipe could not tell a partial dump from a whole one, so nothing is printed before the end.
+        // Buffer the output, because a pipe reader could not detect a truncated dump.
         let mut lines = Vec::new();
         let size = write_lines(backend, found, &name, format, options, progress, |line| {
             if lines.len() + line.len() > MAX_PRINTED_BYTES {
@@ -200,7 +200,7 @@ pub(super) fn dump(
     let size =
         write_lines(backend, found, &name, format, options, progress, |line| file.write_all(line).map_err(unwritable))?;
 
-    // The content is synced before the file gets its name, or a power loss could leave a partial dump under it.
+    // Fsync before renaming, or a power loss could leave a partial dump at `path`.
     let file = file.into_inner().map_err(|error| unwritable(error.into_error()))?;
     file.as_file().sync_all().map_err(unwritable)?;
     file.persist_noclobber(path).map_err(|error| unwritable(error.error))?;
@@ -271,8 +271,8 @@ fn dump_request(key: &[u8], options: &RequestOptions) -> Result<KeyRequest, Erro
     KeyRequest::new(key, KeyAction::Get, &RequestOptions { cache: CacheMode::Peek, ..options.clone() })
 }
 
-/// Returns true if so many replicas of some range were `skipped` that a read would fail. The others may lack acknowledged
-/// keys, and a scan cannot even tell which.
+/// Returns true if some range has too few live replicas for a read. The scan could then silently miss acknowledged
+/// keys.
 fn lacks_a_range(backend: &mut impl Backend, skipped: &[String], options: &RequestOptions) -> bool {
     if skipped.is_empty() {
         return false;
@@ -286,7 +286,7 @@ fn lacks_a_range(backend: &mut impl Backend, skipped: &[String], options: &Reque
     })
 }
 
-/// Returns a note that names the nodes whose keys are missing from a list or a count.
+/// Returns a note that keys held only by the `skipped` nodes are missing.
 pub(super) fn skipped_note(skipped: &[String]) -> Vec<String> {
     down_note(skipped, "keys that only it holds are missing", "keys that only they hold are missing")
 }

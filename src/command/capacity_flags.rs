@@ -173,7 +173,7 @@ pub(super) fn queue(text: &str) -> Result<usize, &'static str> {
     up_to_a_million(text).map(|places| places as usize).ok_or("expected a number of requests, from 1 to 1M")
 }
 
-/// A request takes at least the microsecond in which virtual time counts, and a full queue must fit into memory.
+/// Parses 1 to 1M. Virtual time has microsecond resolution, and a full queue must fit in memory.
 fn up_to_a_million(text: &str) -> Option<u64> {
     units::count(text).or(units::whole_number(text)).filter(|number| (1..=1_000_000).contains(number))
 }

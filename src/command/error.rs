@@ -42,7 +42,7 @@ pub enum UsageError {
     TextAfterQuote { quote: char },
     /// A backslash in double quotes begins no known escape.
     UnknownEscape { typed: String },
-    /// A file name has a character that an escape such as `\n` stands for.
+    /// A file name contains a control character, probably from an escape such as `\n`.
     EscapeInPath { typed: String },
     /// A partition with one side names every node.
     NoOtherSide,
@@ -164,7 +164,7 @@ impl UsageError {
             }
             Self::EscapeInPath { typed } => error(format!("the file name {typed} contains a control character"))
                 .hint("put the path in single quotes: in double quotes, a backslash begins an escape"),
-            // A hint to begin again could make the user apply it twice.
+            // Suggesting `begin` could make the user apply the transaction twice.
             Self::NoTransaction { indeterminate: Some(name), .. } => {
                 error(format!("{name} has ended, and may or may not have committed"))
                     .hint(format!("do not begin again: repeat it with commit {name}"))
@@ -217,8 +217,8 @@ pub enum CommandError {
     Cluster(Error),
     /// E402: a file could not be read or written. `path` is escaped; `changed` says what was done before.
     File { path: String, problem: String, changed: String, remedy: &'static str },
-    /// The cluster refused a line of a `load`. Lines count from 1, and the earlier ones are stored. The later ones up
-    /// to `last_sent` may be.
+    /// The put for `line` (1-based) of a `load` failed. Earlier lines are stored, and later ones up to `last_sent` may
+    /// have been written.
     Load { path: String, line: u64, last_sent: u64, source: Box<Error> },
     /// The cluster refused the key with this `number` in a `fill`. The other fields are as for a `load`.
     Fill { number: u64, last_sent: u64, source: Box<Error> },

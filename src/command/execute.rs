@@ -15,7 +15,7 @@ use super::numbers::{clock, counted};
 use super::response::{KeyResult, Milestone, ProgressFn, PutResponse, StoreResponse};
 use super::{Command, CommandError, Response, UsageError, bulk, latency, transaction};
 
-/// The events between two reports of an `advance`. They take some hundredths of a second, so a short one shows no bar.
+/// Events between progress reports in `advance`: tens of milliseconds of work, so short runs show no bar.
 const EVENTS_PER_REPORT: u64 = 50_000;
 /// Enough for the simulated nodes to notice a fault or its end, to elect a leader and to deliver their hints.
 const SIMULATED_FAILOVER: Duration = Duration::from_secs(10);
@@ -23,10 +23,10 @@ const SIMULATED_FAILOVER: Duration = Duration::from_secs(10);
 /// Executes `command`, and waits for its response.
 ///
 /// # Errors
-/// An error leaves the cluster unchanged, except for a write that timed out (E202) and a `load` or `fill` that
-/// stopped in the middle. An unconfirmed [`OperatorCommand::ClearData`] is refused: the terminal has to ask first. After an
-/// interrupt, a long command ends with [`CommandError::Stopped`]. A command that needs what the backend does not offer
-/// ends with [`Error::Unsupported`], and so does one that needs a session.
+/// A failed command may still have taken effect, such as a timed-out write (E202), a partial `load` or `fill`, or an
+/// unfinished ring change. An unconfirmed [`OperatorCommand::ClearData`] is rejected. Interrupted commands return
+/// [`CommandError::Stopped`]. Session commands, and commands that the backend does not support, return
+/// [`Error::Unsupported`].
 pub fn execute(
     backend: &mut impl Backend,
     command: Command,
@@ -188,7 +188,7 @@ pub(crate) fn admin_name(command: &AdminCommand) -> &'static str {
     }
 }
 
-/// Runs a command that changes the ring or all of the data.
+/// Runs an admin command, reporting its progress.
 fn administer(
     backend: &mut impl Backend,
     command: AdminCommand,
@@ -265,7 +265,7 @@ fn pass_real_time(
         TimeCommand::StopClients => {
             Response::ClientsEnded(Box::new(store.stop_clients().ok_or(UsageError::NoClients)?))
         }
-        // A session judges the history of a real store, and sends no `check` here.
+        // For real stores, the session handles `check` itself.
         TimeCommand::Check { .. }
         | TimeCommand::Step { .. }
         | TimeCommand::GoTo { .. }
@@ -284,7 +284,7 @@ fn simulate(cluster: &mut Cluster, command: TimeCommand, progress: ProgressFn<'_
     Ok(match command {
         TimeCommand::Advance { duration } => advance(cluster, duration, progress)?,
         TimeCommand::WaitFailover => advance(cluster, SIMULATED_FAILOVER, progress)?,
-        // A session goes back by a replay. Here the time has passed only if an earlier command was slower on another ring.
+        // The session rewinds by replay, so `time` is past only if a replay on a different ring ran slower.
         TimeCommand::GoTo { time } => advance(cluster, time.max(now).since(now), progress)?,
         TimeCommand::Step { count } => {
             let events = cluster.step_events(count);
@@ -329,7 +329,7 @@ fn stop_clients(cluster: &mut Cluster) -> Result<Response, CommandError> {
     Ok(Response::ClientsEnded(Box::new(report)))
 }
 
-/// Changes a setting, unless that would have no effect.
+/// Changes a setting. Queue settings require a capacity.
 fn configure(cluster: &mut Cluster, setting: Setting) -> Result<Response, CommandError> {
     let has_queues = cluster.setting(SettingName::Capacity) != Setting::Capacity(None);
     if matches!(setting, Setting::Queue(_) | Setting::Shed(Some(_))) && !has_queues {
@@ -342,7 +342,7 @@ fn configure(cluster: &mut Cluster, setting: Setting) -> Result<Response, Comman
 
 /// Turns a fault on or off.
 fn change_fault(backend: &mut impl Backend, command: FaultCommand) -> Result<Response, CommandError> {
-    // A backend without faults must be refused before a file of latencies is opened.
+    // Check for fault support before opening a latency file.
     backend.faults()?;
     let fault = match command {
         FaultCommand::Heal { scope } => return Ok(Response::Healed(backend.faults()?.heal_faults(scope))),

@@ -37,7 +37,7 @@ impl FileAccess {
         if is_trusted {
             return FileAccess::Any;
         }
-        // A link, such as /dev/stdin, does not lie where its content does.
+        // Ignore symlinks such as /dev/stdin, whose parent is not the script's directory.
         let file = path.filter(|path| path.symlink_metadata().is_ok_and(|metadata| metadata.is_file()));
         FileAccess::Confined { script_dir: file.and_then(|file| parent(file).canonicalize().ok()) }
     }
@@ -86,7 +86,7 @@ impl FileAccess {
         match resolve(path).filter(is_allowed) {
             None => Err("a script may create only visible files below the working directory"),
             Some(target) if target.exists() => Err(ONLY_NEW_FILES),
-            // There, even a new file can mark a log as removed.
+            // A new file there could act as a WAL removal marker.
             Some(target) if target.ancestors().any(is_data_dir) => Err("this is inside a data directory"),
             Some(_) => Ok(()),
         }
@@ -102,7 +102,7 @@ pub(crate) fn open(path: &Path) -> io::Result<File> {
     File::open(path)
 }
 
-/// Removes the byte order mark from the `start` of a text. Fails if it is that of UTF-16, which Windows PowerShell writes.
+/// Strips a UTF-8 byte order mark from `start`. Fails on UTF-16, which Windows PowerShell writes.
 pub(crate) fn strip_byte_order_mark(start: &mut Vec<u8>) -> io::Result<()> {
     if UTF_16_MARKS.iter().any(|mark| start.starts_with(mark)) {
         return Err(io::Error::new(ErrorKind::InvalidData, "is UTF-16"));
@@ -127,7 +127,7 @@ pub(crate) fn read_text(path: &Path) -> io::Result<String> {
 pub(crate) fn read_text_within(path: &Path, max_mib: u64) -> io::Result<String> {
     let max_bytes = max_mib << 20;
     let mut bytes = Vec::new();
-    // One byte more than the limit tells a file that is too large from one that just fits.
+    // Read one extra byte to detect an oversized file.
     open(path)?.take(max_bytes + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > max_bytes {
         return Err(io::Error::other(format!("is larger than {max_mib} MiB")));
@@ -139,7 +139,7 @@ pub(crate) fn read_text_within(path: &Path, max_mib: u64) -> io::Result<String> 
 /// Creates a hidden temporary file next to `path`, which is deleted on drop. The caller fsyncs and renames it, so a
 /// crash never leaves a partial file at `path`.
 pub(crate) fn temporary_beside(path: &Path) -> io::Result<NamedTempFile> {
-    // The library's own way of creating it would let only the owner read the file.
+    // tempfile's default permissions would be owner-only.
     tempfile::Builder::new().prefix(".kvsim-").suffix(".tmp").make_in(parent(path), |path| File::create_new(path))
 }
 
@@ -163,8 +163,8 @@ fn working_dir() -> Option<PathBuf> {
     Path::new(".").canonicalize().ok()
 }
 
-/// Returns the absolute path without links that `path` leads to, whether it exists or not. Returns `None` if that cannot
-/// be known: for a broken link, or for `..` after a missing directory.
+/// Canonicalises `path`, which need not exist. Returns `None` for an overlong path, a broken symlink, or `..` after a
+/// missing directory.
 fn resolve(path: &Path) -> Option<PathBuf> {
     if path.as_os_str().len() > MAX_PATH_BYTES {
         return None;
@@ -175,7 +175,7 @@ fn resolve(path: &Path) -> Option<PathBuf> {
     let existing = path.ancestors().find(|ancestor| ancestor.symlink_metadata().is_ok())?;
     let missing = path.strip_prefix(existing).ok()?;
 
-    // `canonicalize` needs a path that exists. The missing rest can hold no link, so it is appended as it is.
+    // `canonicalize` needs an existing path. Missing components cannot be symlinks, so append them as is.
     let mut target = existing.canonicalize().ok()?;
     for part in missing.components() {
         let Component::Normal(name) = part else { return None };
@@ -184,7 +184,7 @@ fn resolve(path: &Path) -> Option<PathBuf> {
     Some(target)
 }
 
-/// Returns true if `path` lies below `root`, and nothing on the way from there is hidden.
+/// Returns true if `path` is under `root`, with no hidden component below `root`.
 fn is_visible_below(path: &Path, root: &Path) -> bool {
     path.starts_with(root) && !path.ancestors().take_while(|ancestor| *ancestor != root).any(is_hidden)
 }

@@ -7,7 +7,7 @@ use super::numbers;
 /// An answer with tables and plots.
 #[derive(Clone, Debug, Default)]
 pub struct Findings {
-    /// The answer in one sentence.
+    /// A short summary of the result.
     pub headline: String,
     /// Top-level JSON fields, such as the inputs.
     pub fields: Vec<(&'static str, Value)>,
@@ -28,7 +28,7 @@ pub struct FigureTable {
     pub field: &'static str,
     /// The line above the table. It may be empty.
     pub title: String,
-    /// The number of shown columns that name a row. A table that is too wide is cut into parts, which repeat them.
+    /// The number of leading columns that identify a row. They repeat when a wide table is split.
     pub key_columns: usize,
     /// The cells.
     pub rows: Vec<Vec<Figure>>,
@@ -48,7 +48,7 @@ pub struct Figure {
 }
 
 impl Figure {
-    /// Returns a cell with a value for programs and a text for people.
+    /// Returns a cell with a JSON value and display text.
     pub(crate) fn new(
         field: &'static str,
         heading: &'static str,

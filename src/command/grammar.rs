@@ -334,7 +334,7 @@ impl Spec {
     /// Returns the argument that must follow `taken` others, if any must.
     fn missing(&self, taken: usize) -> Option<&'static Argument> {
         let place = self.place(taken);
-        // Repeated arguments may end only where a new round of them would begin: `mput a 1 b` lacks a value.
+        // Repeated arguments must form complete groups: `mput a 1 b` lacks a value.
         let is_round_complete = taken >= self.arguments.len() && place + self.repeats == self.arguments.len();
         self.arguments.get(place).filter(|argument| !argument.optional && !is_round_complete)
     }

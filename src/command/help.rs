@@ -7,7 +7,7 @@ use super::wrap::{flow, fold};
 
 /// The width of help: one column less than an ordinary terminal.
 const WIDTH: usize = 79;
-/// The most columns for the syntax in a list. A longer syntax has a line of its own.
+/// The width of the usage column. Longer usages get their own line.
 const USAGE_WIDTH: usize = 21;
 
 /// The commands of the first screen. A new one has to replace another.
@@ -36,7 +36,7 @@ const MORE_HELP: [(&str, &str); 3] = [
     ("help put", "explain a command, with an example"),
     ("help quorum", "explain a term"),
 ];
-/// The first screen on a real engine, where some commands do other things than on a simulated cluster.
+/// The basic help for real engines, where some commands behave differently.
 const ON_ENGINES: [(&str, &str); 16] = [
     ("put KEY VALUE", "write a key; get reads it, and del deletes it"),
     ("where KEY", "name the replicas of a key"),
@@ -124,7 +124,7 @@ fn listed(spec: &Spec, width: usize) -> Vec<String> {
     row(&spec.short_usage(), spec.brief, width)
 }
 
-/// Returns a command with a few words beside it, or below it if there is no room.
+/// Formats a usage with its description, which moves to the next line if needed.
 fn row(usage: &str, brief: &str, width: usize) -> Vec<String> {
     // In a narrow window, a column for the syntax would take more than half of each line.
     let indent = if width < 2 * (USAGE_WIDTH + 4) { 6 } else { USAGE_WIDTH + 4 };

@@ -51,7 +51,7 @@ pub(crate) fn chance(chance: f64) -> String {
         ..0.000_01 => format!("{chance:.2e}"),
         0.999_999..1.0 => ">99.9999 %".to_owned(),
         0.99..1.0 => {
-            // The decimals reach the first digit that is not a nine. With fewer, the chance would round to 100 %.
+            // Show digits up to the first non-nine, to avoid rounding to 100 %.
             let decimals = (-libm::log10(1.0 - chance).floor() - 2.0).max(2.0) as usize;
             format!("{:.decimals$} %", chance * 100.0)
         }

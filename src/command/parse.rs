@@ -80,7 +80,7 @@ fn suggestion(command: &str, arguments: impl Iterator<Item = Word>) -> String {
     }
 }
 
-/// Returns the error for `ui` or `kvsim ..`. A command that the prompt has too needs no shell.
+/// Returns the error for `ui` or `kvsim ..`, suggesting the equivalent prompt command if there is one.
 fn shell_command(typed: String, arguments: &[Word]) -> UsageError {
     let first = (typed != "kvsim").then(|| Word { bytes: typed.clone().into(), quoted: false });
     let words: Vec<Word> = first.into_iter().chain(arguments.iter().cloned()).collect();

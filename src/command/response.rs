@@ -29,8 +29,8 @@ pub enum Response {
     /// `compare`, `balance` and the other queries
     #[serde(skip)]
     Findings(Box<super::findings::Findings>),
-    /// `explain` of the `operation` put, get, incr or commit. `put` is the value of a put. For a commit, `key` is the name
-    /// of the transaction.
+    /// `explain` for a put, get, incr or commit. `put` is the value written. For a commit, `key` is the transaction
+    /// name.
     #[serde(skip)]
     Explained {
         operation: OperationKind,
@@ -65,7 +65,7 @@ pub enum Response {
     /// `mget`
     #[serde(skip)]
     GetMany(Vec<KeyResult<ReadReport>>),
-    /// `fill`, with the total duration of its puts, and the text in front of its keys
+    /// `fill`, with its total duration and key prefix
     Filled {
         keys: u64,
         #[serde(rename = "virtual_us")]
@@ -73,7 +73,7 @@ pub enum Response {
         #[serde(skip)]
         prefix: String,
     },
-    /// `load`, while it runs and at its end
+    /// `load`
     Loaded(LoadReport),
     /// `where`
     Where {
@@ -215,13 +215,13 @@ pub enum Response {
     /// `events`
     #[serde(skip)]
     Events(Vec<EventReport>),
-    /// `consistency`. `set` is true if the command changed a level.
+    /// `consistency`. `set` is true if a level was given.
     #[serde(skip)]
     Consistency { levels: Levels, set: bool, notes: Vec<String> },
     /// `check`. With `lists` every invariant is listed.
     #[serde(skip)]
     Checked { report: CheckReport, lists: bool },
-    /// `kvsim check FILE`, and `check` on a history that `is_own`: kvsim has recorded it
+    /// `kvsim check FILE` or a session's history check. `is_own` is true if kvsim recorded the history.
     #[serde(skip)]
     Judged { verdict: Box<Verdict>, is_own: bool, notes: Vec<String> },
     /// `timing`
@@ -271,7 +271,7 @@ pub enum Response {
 }
 
 named_enum! {
-    /// The direction in which a session has moved through its journal. The name says what became of the commands.
+    /// The direction of a move through the journal. The name labels the affected commands.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub enum Direction {
         /// `back` or `goto`
@@ -343,7 +343,7 @@ pub enum StoreResponse {
     Settled(FailoverReport),
 }
 
-/// A read of a transaction, or a write that waits for its commit.
+/// A read or a buffered write in a transaction.
 #[derive(Debug, Serialize)]
 pub struct KeyAccess {
     #[serde(flatten, serialize_with = "fields::key")]

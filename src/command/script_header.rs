@@ -85,7 +85,7 @@ pub fn read(flags: &str, access: &FileAccess) -> Result<ScriptHeader, String> {
     Ok(header)
 }
 
-/// Describes an error in one line. clap's own text would speak of a command line.
+/// Formats a one-line error, since clap's message assumes a command line.
 fn describe(error: &clap::Error, parser: &Command) -> String {
     let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
     // clap names a flag together with its placeholder: `--nodes <N>`.

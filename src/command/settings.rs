@@ -14,7 +14,7 @@ pub(crate) fn parse(name: SettingName, text: &str) -> Result<Setting, String> {
     Ok(match name {
         SettingName::CacheEntries => Setting::CacheEntries(cache_entries(text)?),
         SettingName::Sync => Setting::Sync(sync(text)?),
-        // On the command line, that is the absence of the flag.
+        // Equivalent to omitting `--capacity`.
         SettingName::Capacity if text == OFF => Setting::Capacity(None),
         SettingName::Capacity => {
             Setting::Capacity(Some(capacity_flags::rate(text).map_err(|expected| format!("{expected}, or {OFF}"))?))

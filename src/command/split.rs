@@ -160,7 +160,7 @@ impl<'a> Statements<'a> {
 
     /// Takes bytes until `is_end` is true for the remaining ones, or none remain.
     fn take_until(&mut self, is_end: impl Fn(&[u8]) -> bool) -> &'a [u8] {
-        // Letters and digits end nothing, and a long value has mostly those. `fold` tests many of them at once.
+        // Fast path: skip chunks with no delimiter. The branch-free `fold` can be vectorised.
         let is_plain = |byte: &u8| (b'('..=b'~').contains(byte) & (*byte != b';');
         let are_plain = |chunk: &&[u8]| chunk.iter().fold(true, |all, byte| all & is_plain(byte));
         let skipped: usize = self.rest.chunks(32).take_while(are_plain).map(<[u8]>::len).sum();
@@ -170,7 +170,7 @@ impl<'a> Statements<'a> {
     }
 }
 
-/// Checks the text between double quotes. Redis drops the backslash of an unknown escape, which spoils `"C:\data"`.
+/// Rejects unknown escapes. Redis drops the backslash instead, which corrupts `"C:\data"`.
 fn check_escapes(mut text: &[u8]) -> Result<(), UsageError> {
     while let Some(at) = text.iter().position(|byte| *byte == b'\\') {
         text = match &text[at + 1..] {

@@ -53,7 +53,7 @@ pub(crate) fn from_redis(typed: &str, arguments: &[String]) -> Option<String> {
     Some(Vec::from_iter(template.split(' ').map(fill_in)).join(" "))
 }
 
-/// Redis commands, their arguments, and the line that does the same here. The nearest name would do something else.
+/// Redis commands, their arguments and their kvsim equivalents. Edit distance would suggest the wrong command.
 const REDIS: &[(&str, &[&str], &str)] = &[
     ("decr", &["KEY"], "incr KEY -1"),
     ("decrby", &["KEY", "N"], "incr KEY -N"),

@@ -3,8 +3,8 @@
 //! Transactions are optimistic. A read goes to the cluster immediately, and its result becomes a commit condition.
 //! Writes are buffered until the commit. An open transaction holds no locks, so one user can interleave several.
 //!
-//! A *step* is a command on keys, or a line that cannot be parsed. A step that fails *spoils* its transaction, as in
-//! PostgreSQL: later steps are refused, and the commit writes nothing. Otherwise the commit would apply half of the work.
+//! A *step* is a key command or an unparsable line. A failed step *spoils* its transaction, as in PostgreSQL: later
+//! steps are rejected and the commit writes nothing. This prevents partial commits.
 //!
 //! After an indeterminate commit, `commit NAME` resends the same conditions and writes. Starting over would be unsafe:
 //! the new transaction might read the first one's writes, and with concurrent clients no read can tell whether the
@@ -27,7 +27,7 @@ use super::{Command, CommandError, Response, UsageError, escape};
 pub(super) fn control(backend: &mut impl Backend, command: TransactionCommand) -> Result<Response, CommandError> {
     let runs_transactions = backend.runs_transactions();
     let open = backend.open_transactions()?;
-    // Only the spoiled transaction that a refused `begin` has left can be ended.
+    // Without transaction support, only allow cleaning up after a rejected `begin`.
     if !runs_transactions && (matches!(command, TransactionCommand::Begin { .. }) || open.names().is_empty()) {
         return Err(unsupported("a transaction").into());
     }
@@ -84,7 +84,7 @@ fn no_transaction(open: &OpenTransactions, name: Option<String>) -> UsageError {
     UsageError::NoTransaction { name, open: open.names(), indeterminate }
 }
 
-/// Closes a transaction, or takes up its indeterminate commit. Fails with E141 if it is spoiled.
+/// Closes a transaction for commit, or retrieves an indeterminate one to retry. Fails with E141 if spoiled.
 fn end_for_commit(backend: &mut impl Backend, name: Option<String>) -> Result<Commit, CommandError> {
     let open = backend.open_transactions()?;
     if let Some(name) = &name
@@ -112,7 +112,7 @@ fn check_not_spoiled(backend: &mut impl Backend) -> Result<(), Error> {
     Err(Error::Relayed(refused.hint(format!("abort, then {}", advice(backend, "begin again")))))
 }
 
-/// Returns the `usual` advice to begin again, unless `begin` is the step that has failed, and always will.
+/// Returns the `usual` advice to begin again, unless the backend lacks transactions.
 fn advice(backend: &mut impl Backend, usual: &'static str) -> &'static str {
     if backend.runs_transactions() { usual } else { WITHOUT_TRANSACTIONS }
 }
@@ -124,7 +124,7 @@ fn failure_of(FailedStep { text, code }: &FailedStep) -> String {
     }
 }
 
-/// A transaction that has ended, and is to be sent.
+/// A closed transaction, ready to send.
 struct Commit {
     name: String,
     transaction: Transaction,
@@ -183,7 +183,7 @@ fn explain(
 }
 
 impl Commit {
-    /// Rewords the error of this attempt. Keeps the transaction if a repeat can still settle it.
+    /// Rewords this attempt's error, keeping the transaction if a retry could resolve its outcome.
     fn on_error(&self, backend: &mut impl Backend, error: &Error) -> Error {
         let name = &self.name;
         if error.is_interrupt()
@@ -197,7 +197,7 @@ impl Commit {
         }
 
         let cause = error.diagnostic();
-        // A repeat that fails says nothing about the attempts before it, so it must not say that nothing was changed.
+        // An earlier attempt may have committed, so a failed retry is still indeterminate.
         let unknown =
             |message: String| Diagnostic { is_indeterminate: true, ..Diagnostic::new(ErrorCode::Timeout, message) };
         let effect = if self.transaction.applies_at_most_once() {
@@ -228,8 +228,7 @@ impl Commit {
     }
 }
 
-/// Rewords the error of a commit that had no effect. The user has named no conditions: they are the results of the
-/// transaction's reads.
+/// Rewords the error of a commit that had no effect. Failed conditions are reported as read conflicts.
 fn of_commit(name: &str, error: &Error) -> Error {
     let diagnostic = match error {
         Error::ConditionFailed { key, found } => {
@@ -257,7 +256,7 @@ pub(super) fn current(backend: &mut impl Backend) -> Option<String> {
     Some(backend.open_transactions().ok()?.current()?.to_owned())
 }
 
-/// Returns a command without its flags, if it reads or writes keys as a client. In a transaction, that makes it a step.
+/// Returns the command's text without flags, if it would count as a transaction step.
 pub(crate) fn step_text(command: &Command) -> Option<String> {
     match command {
         Command::Data(command) => Some(without_flags(command)),
@@ -328,7 +327,7 @@ pub(super) fn take_step(
     })
 }
 
-/// Runs the step that `text` describes, unless the current transaction is spoiled. If the step fails, it spoils it.
+/// Runs a step unless the current transaction is spoiled. A failure spoils the transaction.
 fn run_step<B: Backend>(
     backend: &mut B,
     text: String,
@@ -430,6 +429,6 @@ impl<B: Backend> InTransaction<'_, B> {
     }
 }
 
-/// The words of a step that an error repeats.
+/// The maximum number of step arguments quoted in an error.
 const MAX_STEP_WORDS: usize = 4;
 const NO_CURRENT: &str = "a step has a current transaction";

@@ -117,7 +117,7 @@ pub fn offset(text: &str) -> Option<i64> {
     Some(if text.starts_with('-') { -us } else { us })
 }
 
-/// Parses the sides of a partition: `a,b`, `a,b | c`, or `a -> b`. The flag is true for the last form, a one-way partition.
+/// Parses partition sides: `a,b`, `a,b | c` or `a -> b`. The flag is true for the last, one-way form.
 pub fn sides(text: &str) -> Option<(Vec<Vec<String>>, bool)> {
     let is_one_way = !text.contains('|') && text.contains("->");
     let sides = text.split(if is_one_way { "->" } else { "|" });

@@ -68,7 +68,7 @@ fn read_and_judge(path: &Path, output: &mut Printer) -> Result<(RecordedHistory,
     Ok((history, verdict))
 }
 
-/// The limit of a history's file: about five million operations, which take some gigabytes of memory.
+/// The history file size limit: about five million operations, or a few gigabytes of memory.
 const MAX_HISTORY_MIB: u64 = 1_024;
 /// A check that ends within this time shows no progress bar.
 const QUIET_TIME: Duration = Duration::SECOND;

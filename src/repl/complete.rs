@@ -144,7 +144,7 @@ impl CursorWord<'_> {
         matches!(self.kind(), Some(ArgKind::Path | ArgKind::Lesson))
     }
 
-    /// Returns each file that begins with the word: its name, and its path as the prompt reads it.
+    /// Returns the display name and replacement text of each matching file.
     pub fn files(&self) -> Vec<(String, String)> {
         let typed = match self.word.as_bytes() {
             [quote @ (b'"' | b'\''), rest @ ..] => {
@@ -166,7 +166,7 @@ impl CursorWord<'_> {
             typed == self.word && names.iter().map(path_of).all(|path| escape::word(path.as_bytes()) == path);
         let complete = |name: &String| {
             let mut path = if is_plain { path_of(name) } else { escape::quoted(path_of(name).as_bytes()) };
-            // The quote stays open for a name inside the directory.
+            // Leave the quote open, so that completion can continue inside the directory.
             if !is_plain && name.ends_with('/') {
                 path.pop();
             }
@@ -222,7 +222,7 @@ impl CursorWord<'_> {
     }
 }
 
-/// Returns the roles of nodes. Those with a key are offered only for the latest one.
+/// Returns role completions, using only the most recent key.
 fn roles(keys: &[String]) -> Vec<String> {
     let keys = keys.first().into_iter();
     let of_keys = keys.flat_map(|key| [format!("@primary:{key}"), format!("@replica:{key}")]);

@@ -21,7 +21,7 @@ use crate::command::{
     Command, CommandError, CommandResult, Effect, Milestone, ParsedCommand, Response, UsageError, paths,
 };
 
-/// The user's side of the REPL. It stays the same when a lesson brings its own session.
+/// The user-facing side of the REPL, shared by the main session and lessons.
 pub struct Console {
     pub output: Printer,
     pub interrupt: CtrlC,
@@ -72,7 +72,7 @@ impl Console {
             self.track_keys(parsed);
             Ok(())
         });
-        // Buffered answers must not wait for a command that may take long.
+        // Flush buffered output before any potentially slow command.
         if driver.has_next() && session.simulation().is_some() && input.command().is_some_and(is_single_request) {
             self.output.start_buffering();
         } else {
@@ -152,7 +152,7 @@ impl Console {
             }
         }
 
-        // A command on keys ends at its timeout, and a query draws its own bar.
+        // Key commands are bounded by their timeout, and queries draw their own progress bar.
         if let Ok(ParsedCommand { spec, command, .. }) = &input.parsed
             && command.keys().is_empty()
             && !matches!(command, Command::Session(SessionCommand::Query(_)))
@@ -176,7 +176,7 @@ impl Console {
         session.save(&target, &mut PrintedProgress { output: &mut self.output, driver })
     }
 
-    /// Checks the `--save` of a query before its long work.
+    /// Validates a query's `--save` target before running it.
     fn target_of_query(&self, input: &mut Input, driver: &mut dyn Driver) -> Option<SaveTarget> {
         let mut target = None;
         input.check(|parsed, _| {
@@ -245,7 +245,7 @@ fn confirm(session: &mut Session, input: &mut Input, driver: &mut dyn Driver) ->
     | Command::Session(SessionCommand::Reset { confirmed }) = &mut parsed.command
     {
         *confirmed = true;
-        // A saved script has nobody to ask.
+        // Record the confirmation, because saved scripts cannot prompt.
         input.typed.text += " --yes";
     }
     editor.confirm(&format!("{question} [y/N] "))

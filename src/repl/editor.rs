@@ -20,7 +20,7 @@ use super::{CtrlC, is_on_terminal};
 use crate::command::{escape, files, split};
 
 pub const PROMPT: &str = "kvsim> ";
-/// The hint on every further line of a quote.
+/// The hint shown on continuation lines inside a quote.
 const OPEN_QUOTE: &str = "  (a quote is open: close it, or press Ctrl-C to cancel)";
 /// The question between two chapters of the demo.
 const MORE: &str = "[Enter: next, b: back, l: list, or a number; q: end] ";
@@ -100,7 +100,7 @@ impl LineEditor {
 
     /// Returns the answer in lower case, or `None` after Ctrl-D or Ctrl-C. Ctrl-C also stops the running command.
     fn ask(&mut self, question: &str) -> Option<String> {
-        // An answer is no command: it has no completion and no history.
+        // Disable command completion and hints for the reply.
         self.editor.set_helper(None);
         let answer = self.editor.readline(question);
         // The editor reads Ctrl-C as a key, so no signal sets the flag.
@@ -171,7 +171,7 @@ pub fn typed_in(text: &str) -> Cow<'_, str> {
     if typed.is_empty() { text.into() } else { typed.join("\n").into() }
 }
 
-/// Returns the rest of a line that begins with a prompt, also with that of a transaction: `kvsim t1> `.
+/// Strips a leading prompt, including a transaction prompt such as `kvsim t1> `.
 fn after_prompt(line: &str) -> Option<&str> {
     let in_transaction = || {
         let (name, rest) = line.strip_prefix("kvsim ")?.split_once("> ")?;
@@ -184,7 +184,7 @@ fn after_prompt(line: &str) -> Option<&str> {
 fn history_file() -> Option<PathBuf> {
     let directories = etcetera::choose_base_strategy().ok()?;
     let path = directories.state_dir().unwrap_or_else(|| directories.cache_dir()).join("kvsim").join("history");
-    // A link to /dev/null turns the history off. Saving to it would make that device private.
+    // A symlink to /dev/null disables history. Saving would try to chmod the device.
     let is_special = path.metadata().is_ok_and(|metadata| !metadata.is_file() && !metadata.is_dir());
     (path.is_absolute() && !is_special).then_some(path)
 }
@@ -202,7 +202,7 @@ fn create_private(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Replaces the bytes of the history that are not UTF-8. With one of them, rustyline neither reads on nor saves a line.
+/// Replaces invalid UTF-8 in the history file, which would stop rustyline from loading or saving it.
 fn make_utf8(path: &Path) -> io::Result<()> {
     let mut file = fs::OpenOptions::new().read(true).write(true).open(path)?;
     // Other sessions take the same lock to add a line.
@@ -210,7 +210,7 @@ fn make_utf8(path: &Path) -> io::Result<()> {
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes)?;
     if let Cow::Owned(text) = String::from_utf8_lossy(&bytes) {
-        // The text is no shorter than the bytes, so it covers them.
+        // Lossy conversion never shrinks the data, so no truncation is needed.
         file.rewind()?;
         file.write_all(text.as_bytes())?;
     }
@@ -224,7 +224,7 @@ struct Helper {
     has_color: bool,
 }
 
-/// Continues reading while a quote is open. In a pipe, that would silently swallow the remaining lines.
+/// Continues an open quote on the next line. Terminals only: in a pipe, it would swallow the remaining input.
 impl Validator for Helper {
     fn validate(&self, context: &mut ValidationContext<'_>) -> rustyline::Result<ValidationResult> {
         let open = io::stdin().is_terminal() && split::is_open(typed_in(context.input()).as_bytes());

@@ -32,7 +32,7 @@ pub(super) fn run(
         cluster.check_not_guest()?;
     }
     cluster.refresh();
-    // A node may have ended by itself since the last command.
+    // A node may have exited since the last command.
     cluster.note_faults(false);
     let answer = match command {
         // As the operator, kvsim records no history and starts no clients.
@@ -48,12 +48,12 @@ pub(super) fn run(
         progress.report(Report::Note(detour))?;
     }
     match answer {
-        // The session acts on a verdict.
+        // Leave verdicts unwrapped, because the script driver matches on them.
         Ok(response @ Response::Judged { .. }) => Ok(response),
         Ok(response) => Ok(Response::Live(Box::new(response))),
         Err(error @ CommandError::Cluster(Error::Unsupported { .. })) => Err(error),
         Err(error) if cluster.is_operator() && cluster.must_stop() => Err(stopped(spec, error)),
-        // The error of a request that has no answer says more than that it was stopped.
+        // Keep timeout errors, which are more informative than "stopped".
         Err(CommandError::Cluster(error)) if cluster.must_stop() && error.code() != ErrorCode::Timeout => {
             Err(CommandError::Stopped { command: spec.name, holds: format!(": {}", error.diagnostic().message) })
         }
@@ -61,13 +61,13 @@ pub(super) fn run(
     }
 }
 
-/// Turns the error of a command that Ctrl-C has stopped into one that says how far it came.
+/// Converts an interrupted command's error into one that reports its progress.
 fn stopped(spec: &Spec, error: CommandError) -> CommandError {
     let holds = match error {
         CommandError::Load { line, .. } => format!(": {} acknowledged", lines_are(line.saturating_sub(1))),
         CommandError::Fill { number, .. } => format!(" after {}", counted(number - 1, "key")),
         CommandError::Cluster(error) if error.is_indeterminate() => {
-            // Ctrl-C leaves the same doubt as a timeout, so the same advice on repeating holds.
+            // The outcome is indeterminate, as after a timeout, so keep the retry advice.
             let advice = error.diagnostic().hint.map_or(String::new(), |hint| format!("; {hint}"));
             format!(": the command may or may not take effect{advice}")
         }
@@ -83,7 +83,7 @@ fn run_plain(
     command: Command,
     progress: &mut dyn Progress,
 ) -> Result<Response, CommandError> {
-    // In a transaction that was refused, the command is refused too.
+    // Skip admission inside a spoiled transaction, where the command will be rejected.
     if cluster.is_guest() && cluster.open_transactions()?.current().is_none() {
         cluster.permit = demand::of(&command).map_or(Ok(None), |demand| cluster.admit(demand))?;
     }

@@ -96,7 +96,7 @@ impl LostStep {
         LostStep { step: FailedStep { text: escape::abbreviated(line.as_bytes()), code }, enters: entered_by(line) }
     }
 
-    /// Describes a failed command, unless a transaction can do without it.
+    /// Returns the lost step for a failed command, or `None` if it cannot affect a transaction.
     pub fn of_command(command: &Command, text: &str, error: &CommandError) -> Option<LostStep> {
         let code = error.code();
         match command {

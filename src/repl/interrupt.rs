@@ -32,7 +32,7 @@ impl CtrlC {
         let flag = self.flag();
         let mut repeats = 0;
 
-        // This fails if the calling program has a handler already. That one stays.
+        // If a handler is already installed, keep it.
         let _ = ctrlc::set_handler(move || {
             // The flag is cleared before each typed line, so the count starts again with it.
             repeats = if flag.swap(true, Ordering::Relaxed) { repeats + 1 } else { 0 };
@@ -64,5 +64,5 @@ pub(crate) fn stopped(command: &'static str) -> CommandError {
     CommandError::Stopped { command, holds: ": your cluster is unchanged".to_owned() }
 }
 
-/// The number of further signals during one command at which the program ends.
+/// The number of repeated Ctrl-C presses that forces an exit.
 const MAX_REPEATS: u32 = 2;

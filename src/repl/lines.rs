@@ -45,7 +45,7 @@ pub struct Script {
     pub name: String,
     /// The files that its commands may use.
     pub access: FileAccess,
-    /// Reading from it waits until something has arrived.
+    /// A blocking iterator over the lines.
     pub input: ScriptLines,
     /// A channel that ends the wait for the next line of standard input.
     pub waker: Option<SyncSender<NextLines>>,
@@ -70,7 +70,7 @@ impl Script {
             }
         };
 
-        // A pipe may bring a stranger's script. A terminal has the user's own lines, also without a prompt.
+        // Piped input is untrusted. Terminal input and `-c` come from the user.
         let is_typed = matches!(source, LineSource::Text(_)) || io::stdin().is_terminal();
         let access = FileAccess::of_script(None, is_trusted || is_typed);
         Ok(Script { name: name.to_owned(), access, input: without_byte_order_mark(input), waker })
@@ -83,7 +83,7 @@ impl Script {
         let input: Box<dyn Iterator<Item = _>> = if file.metadata().is_ok_and(|metadata| metadata.is_file()) {
             Box::new(lines(BufReader::new(file)).map(|line| script_line(line, true)))
         } else {
-            // The name stands for a pipe or a device, so each read may wait.
+            // Reads from a pipe or device may block.
             Box::new(batches(BufReader::with_capacity(BATCH_BYTES, file)).flat_map(script_lines))
         };
         Ok(Script { name, access, input: without_byte_order_mark(input), waker: None })
@@ -120,7 +120,7 @@ fn lines(mut reader: impl BufRead) -> impl Iterator<Item = io::Result<Vec<u8>>> 
     iter::from_fn(move || read_line().transpose())
 }
 
-/// Returns the lines that have arrived together in one batch. Waking another thread for each would take longer than a put.
+/// Batches the available lines, because a thread wakeup per line costs more than a put.
 fn batches(mut reader: BufReader<impl Read>) -> impl Iterator<Item = NextLines> {
     iter::from_fn(move || {
         let mut batch = vec![lines(&mut reader).next()?];
@@ -132,7 +132,7 @@ fn batches(mut reader: BufReader<impl Read>) -> impl Iterator<Item = NextLines> 
     })
 }
 
-/// Removes the byte order mark with which some editors begin a file. The first line fails if the file is UTF-16.
+/// Strips a leading byte order mark. The first line fails if the file is UTF-16.
 fn without_byte_order_mark(lines: ScriptLines) -> ScriptLines {
     Box::new(lines.enumerate().map(|(index, line)| {
         let mut line = line?;
@@ -154,7 +154,7 @@ fn script_line(line: io::Result<Vec<u8>>, has_next: bool) -> io::Result<ScriptLi
 
 /// The most bytes that are skipped after [`MAX_LINE`]. A longer line aborts the script.
 const MAX_SKIPPED: usize = 4 * MAX_LINE;
-/// The batches that are read ahead while one runs. Each has a line of up to [`MAX_LINE`] bytes, and [`BATCH_BYTES`] more.
+/// The read-ahead limit. A batch holds at most [`MAX_LINE`] plus [`BATCH_BYTES`] bytes.
 const BATCHES_AHEAD: usize = 1;
 /// The capacity of a pipe on Linux.
 const BATCH_BYTES: usize = 64 << 10;

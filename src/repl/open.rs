@@ -21,7 +21,7 @@ use crate::command::numbers::{counted, plural};
 /// Recording is slow, so it runs only for `--save`, or if the session `has_page`.
 pub fn simulated(options: &SessionOptions, mut output: Printer, has_page: bool) -> Result<Repl, ReplError> {
     let directory = options.directory.as_deref();
-    // The file of `--save` is checked now. At the end of the session, a wrong name would lose the recording.
+    // Validate `--save` up front, because failing at exit would lose the recording.
     let target = options.save.as_ref().map(|path| SaveTarget::of_flag(path, directory)).transpose()?;
 
     let records = has_page || target.is_some();

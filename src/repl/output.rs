@@ -42,7 +42,7 @@ pub struct Printer {
 }
 
 impl Printer {
-    /// Returns a printer to standard output and standard error. An `interactive` prompt in text uses only the first.
+    /// Returns a printer for stdout and stderr. An `interactive` text prompt uses only stdout.
     pub(crate) fn standard(format: OutputFormat, interactive: bool) -> Printer {
         let (notes, note_style) = if interactive && format == OutputFormat::Text {
             (with_escape_codes(io::stdout()), stdout_style())
@@ -132,7 +132,7 @@ impl Printer {
         Ok(())
     }
 
-    /// A terminal takes seconds for a million keys, so there an interrupt ends the answer after some whole line.
+    /// Writes or buffers a response. On a terminal, Ctrl-C truncates long output at a line boundary.
     fn write_answer(&mut self, mut bytes: &[u8]) -> io::Result<()> {
         if let Some(buffer) = &mut self.buffer
             && buffer.len() + bytes.len() <= PART_BYTES
@@ -275,7 +275,7 @@ impl Printer {
 
     /// Ignores errors: a closed stream for notes does not end the session.
     fn write_note(&mut self, bytes: &[u8]) {
-        // Both streams may go to one place.
+        // Flush first to preserve ordering if both streams share a destination.
         let _ = self.flush();
         let _ = self.notes.write_all(bytes).and_then(|()| self.notes.flush());
     }
@@ -318,7 +318,7 @@ fn escape_fields(lines: &[u8]) -> String {
     Vec::from_iter(lines.split(|byte| *byte == b'\n').map(escape_line)).join("\n")
 }
 
-/// The bytes of answers that are written at once.
+/// The output buffer and chunk size.
 const PART_BYTES: usize = 64 << 10;
 
 #[cfg(test)]

@@ -35,7 +35,7 @@ pub fn run(repl: &mut Repl) -> Result<SessionStatus, ReplError> {
         }
         if repl.console.interrupt.is_set() {
             prompt.editor.discard_input()?;
-            // Otherwise it would also cut the shutdown after a Ctrl-D short.
+            // Clear the flag, or it would interrupt the shutdown after Ctrl-D.
             repl.console.interrupt.set(false);
         }
     }
@@ -111,7 +111,7 @@ struct Paste {
 impl Paste {
     fn is_output(&mut self, line: &str, waited: Duration) -> bool {
         let has_prompt = typed_in(line) != line;
-        // Several lines in one text are a marked paste, which is complete.
+        // Multi-line input is a bracketed paste, which arrives complete.
         let is_whole = line.contains('\n') && !self.is_open;
         let begins = (has_prompt || line.starts_with("$ kvsim")) && !is_whole;
         let continues = self.is_open && waited < PASTE_GAP;

@@ -74,7 +74,7 @@ pub(crate) fn run_engines(
         };
         // All engines run the same lines, and would save to the same file.
         repl.console.save_prefix = format!("{name}-");
-        // Only the first of them could read standard input.
+        // Only the first engine could consume standard input.
         repl.console.has_data_input = false;
 
         let mut batch = Batch::new(options.bail);
@@ -157,5 +157,5 @@ fn suggestions(cluster: &EngineCluster) -> String {
     format!("Try: {commands}. More: kvsim guide engines")
 }
 
-/// Enough for the most clients on the most nodes, with three descriptors for each connection through a proxy.
+/// Covers the maximum clients and nodes, at three descriptors per proxied connection.
 const WANTED_DESCRIPTORS: usize = 8_192;

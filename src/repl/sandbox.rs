@@ -92,7 +92,7 @@ pub fn save_seed(path: &Path, record: impl FnOnce() -> Option<Cluster>) -> Resul
     Ok(())
 }
 
-/// Returns the chapter at `index` with those before it on its cluster, or all without an index.
+/// Selects chapter `index` and the chapters it continues, or all chapters if `None`.
 fn select(mut chapters: Vec<Chapter>, index: Option<usize>) -> Vec<Chapter> {
     let Some(index) = index else { return chapters };
     let first = lessons::first_on_cluster(&chapters, index);

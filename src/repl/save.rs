@@ -47,7 +47,7 @@ impl SaveTarget {
             return Err(not_written(path, "unknown file extension", endings));
         }
 
-        // A trial file finds the problem now, before the work whose result is to be saved.
+        // Check writability up front, before doing the work.
         if let Err(error) = tempfile::tempfile_in(parent(path)) {
             let problem = format!("its directory cannot be written ({})", error.kind());
             return Err(not_written(path, &problem, "choose another directory"));
@@ -98,7 +98,7 @@ impl SaveTarget {
         self.write_text(&text, &format!("kvsim run {name} replays it"), caveats)
     }
 
-    /// Saves a history that was recorded on `store`, or as a page the verdict on it.
+    /// Saves the history recorded on `store`, or its verdict if the target is HTML.
     pub fn write_history(&self, recorded: &RecordedHistory, store: &str) -> Result<Response, CommandError> {
         self.check_for_engine()?;
         let notes = verdict::caveats(recorded);
@@ -164,7 +164,7 @@ impl SaveTarget {
         Ok(SaveTarget { command, ..SaveTarget::new(path, REMOVE_IT, confirm)? })
     }
 
-    /// Saves a session. After an error there is no new file, and an old one is unchanged.
+    /// Saves a session atomically. If only the final directory fsync fails, the new file remains.
     pub fn write(&self, SessionExport { recordings, script, svg }: SessionExport) -> Result<Response, CommandError> {
         match &*extension(&self.path) {
             _ if self.is_history() => Err(not_written(&self.path, "this run has no history", "save it as .html")),

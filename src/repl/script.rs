@@ -24,7 +24,7 @@ pub struct Batch {
     failures: u64,
     /// The number of those failures that are undecided verdicts.
     undecided: u64,
-    /// The verdict of the last command, or of the last before a `save`.
+    /// The latest verdict, cleared by any later command except `save`.
     pub last_verdict: Option<Verdict>,
 }
 
@@ -36,7 +36,7 @@ impl Batch {
     /// Waits for the clients of a real cluster, and returns the exit status for the outcome `ran`.
     pub fn finish(mut self, repl: &mut Repl, ran: Result<Flow, CommandError>) -> Result<SessionStatus, CommandError> {
         match ran {
-            // A reader that goes away, such as `head`, is no error. But the user must not count on writes that never ran.
+            // A broken pipe is not an error, but warn that later writes did not run.
             Err(CommandError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
                 if repl.session.keeps_data() {
                     repl.console
@@ -81,7 +81,7 @@ impl Driver for Batch {
 /// Runs `source FILE` for the driver `outer`. An `exit` in the file ends only the file.
 pub fn source(repl: &mut Repl, path: &Path, outer: &mut dyn Driver) -> Result<Flow, CommandError> {
     let script = Script::open(path, repl.trusts_scripts)?;
-    // The resolved path reveals a cycle through another name of the same file.
+    // Canonicalise the path to detect cycles through aliases.
     let path = save::resolved(path);
     let name = &script.name;
     if repl.sourcing.contains(&path) || repl.sourcing.len() >= MAX_SOURCE_DEPTH {
@@ -150,7 +150,7 @@ fn run_lines(repl: &mut Repl, script: Script, outer: &mut dyn Driver) -> Result<
     Ok(Flow::Continue)
 }
 
-/// Adds the title, paragraphs and questions among the comments to the recording. A mistake in them is no error here.
+/// Records the title, paragraphs and questions in `comments`, ignoring parse errors.
 fn narrate(repl: &mut Repl, comments: &str, access: &FileAccess) {
     let Some(simulation) = repl.current().simulation() else { return };
     for chapter in lessons::read(comments, "", access).unwrap_or_default() {
@@ -207,5 +207,5 @@ impl Driver for LineDriver<'_> {
 }
 
 const MAX_SOURCE_DEPTH: usize = 16;
-/// The limit of the comments between two commands that are recorded.
+/// The maximum comment size recorded between two commands.
 const MAX_COMMENT_BYTES: usize = 16 << 10;

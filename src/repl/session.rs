@@ -35,7 +35,7 @@ impl Session {
         let parsed = match parsed {
             Ok(parsed) => parsed,
             Err(Refusal { error, step, .. }) => {
-                // The text may hold any bytes, and any number of them.
+                // Rejected input may be arbitrarily long or unprintable.
                 let typed = Typed { text: escape::abbreviated(typed.text.as_bytes()), ..typed };
                 return self.answer(typed, step, Err(error));
             }

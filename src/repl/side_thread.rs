@@ -26,7 +26,7 @@ impl Drop for SideThread {
     }
 }
 
-/// The owner of a [`SideThread`], as the thread sees it.
+/// Lets a [`SideThread`] detect that its owner dropped it.
 pub struct ThreadOwner(Receiver<()>);
 
 impl ThreadOwner {

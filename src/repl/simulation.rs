@@ -151,7 +151,7 @@ impl Simulation {
         let result = self.player.play_command(&mut entry, &command, effect, &mut on_progress);
         let has_played = self.cluster().event_hash() != hash || entry.outcome.ended != entry.outcome.began;
 
-        // A replay must not need the file, or the Ctrl-C, that has kept a command from starting.
+        // Do not replay a command that never started, because its file error or Ctrl-C may not recur.
         let never_started = |error: &CommandError| match error {
             CommandError::Stopped { .. } => entry.stop.is_none() || effect == Effect::Looks,
             error => {
@@ -221,7 +221,7 @@ impl Simulation {
     /// Ends the `advance` of [`Simulation::run_time`], if there is one.
     pub fn stop_time(&mut self) {
         let Some(mut entry) = self.running.take() else { return };
-        // With this last step, the parts have the same event hash as the single `advance` of a replay.
+        // This final step makes the event hash match a replay's single `advance`.
         self.player.cluster.advance(Duration::ZERO);
         self.player.end(&mut entry, None);
         self.push(entry);
@@ -320,7 +320,7 @@ impl Simulation {
         Ok(Response::Reset { nodes: self.cluster().members() })
     }
 
-    /// Replaces the cluster by one that has run `past`, and moves the cursor. After an error nothing is changed.
+    /// Replays `past` on a new cluster and moves the cursor. On error, the old cluster and journal remain.
     fn rebuild(
         &mut self,
         config: ClusterConfig,
@@ -348,7 +348,7 @@ impl Simulation {
         Ok(())
     }
 
-    /// Replays the session on a cluster in memory that records.
+    /// Replays the session in memory with recording enabled.
     fn record(&mut self, progress: &mut dyn Progress) -> Result<Player, ReplayError> {
         let mut past = self.past()?;
         let backing = match &mut self.directory {
@@ -373,7 +373,7 @@ impl Simulation {
         });
     }
 
-    /// Returns the answer for an entry whose replay gives no result.
+    /// Captures a result that replay will not reproduce.
     fn kept(&self, result: &CommandResult) -> Option<Rc<Narration>> {
         Some(Rc::new(Narration::of(result, self.cluster())))
     }

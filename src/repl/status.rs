@@ -30,7 +30,7 @@ impl Flow {
 /// The outcome of a session or another subcommand. Its number is the program's exit code.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SessionStatus {
-    /// Every command succeeded. An interactive session always exits this way, because the user saw each failure.
+    /// Success. Failed commands at the interactive prompt do not change this status.
     Done = 0,
     /// A command or a check failed.
     Failed = 1,

@@ -90,7 +90,7 @@ impl TrackedDisk {
 
     /// Runs `work` with fsync disabled. The caller must fsync or discard what it writes.
     pub fn without_syncs<T>(&self, work: impl FnOnce() -> T) -> T {
-        // Earlier writes must not wait for the end of the work.
+        // Fsync earlier writes now, because the timer pauses during `work`.
         self.sync_written();
         self.shared.skips_syncs.store(true, Ordering::Release);
         let result = work();
@@ -124,7 +124,7 @@ impl TrackedDisk {
         }
         for (name, state) in lock(&self.files).iter().filter(|(_, state)| state.is_unsynced.load(Ordering::Acquire)) {
             let mut failure = lock(&state.failure);
-            // Cleared first: the sync promises nothing about bytes that are written meanwhile.
+            // Clear the flag first, because the fsync may miss concurrent writes.
             state.is_unsynced.store(false, Ordering::Release);
             if let Err(error) = self.inner.open(name).and_then(|file| file.sync()) {
                 *failure = Some(error);
@@ -152,7 +152,7 @@ impl DiskState {
         self.skips_syncs.load(Ordering::Acquire)
     }
 
-    /// Remembers an error, unless it only says that a name is taken.
+    /// Records the first error, ignoring `AlreadyExists`.
     fn watch<T>(&self, result: io::Result<T>) -> io::Result<T> {
         result.inspect_err(|error| {
             if error.kind() != io::ErrorKind::AlreadyExists {
@@ -197,7 +197,7 @@ impl Disk for TrackedDisk {
 
     fn remove_dir_all(&self, dir: &str) -> io::Result<()> {
         let mut files = lock(&self.files);
-        // Even a removal that fails may have taken some of them.
+        // Untrack first, because a failed removal may still delete some files.
         files.retain(|name, _| !is_inside(name, dir));
         self.inner.remove_dir_all(dir)
     }
@@ -220,7 +220,7 @@ impl TrackedFile {
         lock(&self.inner).clone().ok_or_else(|| io::Error::other("the file is closed"))
     }
 
-    /// Marks the file after a write. A mark before it could be cleared by a sync that misses the write.
+    /// Marks the file dirty after a write. Marking it before could race with an fsync that misses the write.
     fn mark_after(&self, written: io::Result<()>) -> io::Result<()> {
         self.state.is_unsynced.store(true, Ordering::Release);
         self.disk.watch(written)
@@ -263,7 +263,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The wait between two rounds of syncs. With a fast disk and a few logs, a round takes the rest of 100 ms.
+/// The pause between fsync rounds. Leaves 10 ms of the 100 ms interval for the fsyncs themselves.
 const PERIOD: Duration = Duration::from_millis(90);
 
 #[cfg(test)]

@@ -162,7 +162,7 @@ fn live_state(repl: &mut Repl, Panel { speed, notice }: &Panel) -> LiveState {
 /// Handles an input of the page.
 fn on_input(repl: &mut Repl, input: PageInput, panel: &mut Panel) -> io::Result<()> {
     repl.console.interrupt.set(false);
-    // A lesson has to judge each change, so there the slider sends a command.
+    // Lessons must check every change, so their slider sends a command instead.
     let can_replay = repl.lesson.is_none() && !repl.session.keeps_data();
     let Some(simulation) = repl.current().simulation() else { return Ok(()) };
     simulation.stop_time();
@@ -178,7 +178,7 @@ fn on_input(repl: &mut Repl, input: PageInput, panel: &mut Panel) -> io::Result<
             }
             return run_line(repl, &line, panel);
         }
-        // Writes on a disk are dropped only by the button that says so.
+        // Discarding persisted writes requires the explicit "Continue from here" button.
         PageInput::Continue(PastMoment { line: Some(_), .. }) if simulation.data_dir().is_some() => {
             (Ok(Some(KEEPS_DATA.to_owned())), None)
         }
@@ -214,11 +214,11 @@ fn run_line(repl: &mut Repl, line: &[u8], panel: &mut Panel) -> io::Result<()> {
     repl.run_typed(line, panel)?;
 
     let (now, can_redo) = state(repl);
-    // Running time is a change, and would discard what was just undone.
+    // Pause, because advancing time would discard the redo history.
     if now < before || can_redo {
         panel.speed = 0.0;
     }
-    // The notice stays while it has the button that brings dropped commands back.
+    // Keep the notice while its redo button still works.
     if could_redo && can_redo {
         panel.notice = panel.notice.take().or(notice);
     }
@@ -241,14 +241,14 @@ fn run_time(
     let reports = simulation.take_reports();
     repl.console.report(reports, panel)?;
 
-    // An error can only say that the lesson was stopped, and the page shows that.
+    // The only expected error is an interrupted lesson, which the page already shows.
     repl.lesson.take_if(|lesson| lesson.check_exercise(&mut repl.console).is_err());
     Ok(())
 }
 
-/// The first command of a new session. The ring names up to twelve keys, so a scenario can add one.
+/// The first command of a new session. The page labels up to twelve keys, so a scenario can add more.
 const OPENING: &str = "fill 10";
-/// Each token gets a bead on the ring, with up to six nodes.
+/// Few enough for the page to draw every token with up to six nodes.
 const OPENING_VNODES: u16 = 4;
 const KEEPS_DATA: &str = "The command was not run: in the past it would drop later writes from the data directory. \
     Press Continue from here, or go to the end of the time line.";

@@ -99,7 +99,7 @@ impl KeyLocator {
         }
     }
 
-    /// Returns each node's share of the copies of all hashes. Jump hash and rendezvous give the fair share by construction.
+    /// Returns each node's share of all copies, for uniform keys. Jump hash and rendezvous are fair by construction.
     pub fn shares(&self, layout: &NodeLayout) -> Vec<f64> {
         let mut amounts = vec![0.0; layout.len()];
         match self {
@@ -166,7 +166,7 @@ impl KeyLocator {
     }
 }
 
-/// Follows a key from node to node as a cluster grows. The generator is the paper's, so the nodes are too.
+/// Jump consistent hash. Uses the paper's random number generator, so the results match.
 fn jump(mut state: u64, nodes: usize) -> usize {
     let mut node = 0;
     loop {
@@ -179,7 +179,7 @@ fn jump(mut state: u64, nodes: usize) -> usize {
     }
 }
 
-/// Every node draws a number for the key, and the highest wins. Between weights the highest `ln(draw) / weight` wins.
+/// Each node draws a number for the key, and the highest `ln(draw) / weight` wins.
 fn rendezvous(hash: u64, groups: &[(f64, Vec<(u64, usize)>)]) -> usize {
     // The low 16 bits of a draw name its node, so that finding the highest needs no branch.
     let draw = |(label, node): &(u64, usize)| {
@@ -197,7 +197,7 @@ fn rendezvous(hash: u64, groups: &[(f64, Vec<(u64, usize)>)]) -> usize {
 pub fn maglev_table(slots: u64, mut walks: Vec<(u64, u64)>, weights: &[f64]) -> Vec<u16> {
     const FREE: u16 = u16::MAX;
     let mut table = vec![FREE; slots as usize];
-    // Times are kept as bits, which sort as positive numbers do.
+    // Times are stored as `f64` bits, which preserve order for non-negative values.
     let mut turns: BinaryHeap<_> = (0..walks.len()).map(|node| Reverse((0, node))).collect();
     for _ in 0..slots {
         let Some(mut turn) = turns.peek_mut() else { break };

@@ -71,7 +71,7 @@ impl KeySource {
         let totals: Vec<_> = locators.iter().map(|(_, nodes)| Mutex::new(vec![0_u128; *nodes])).collect();
         let add = |keys: &[WeightedHash]| {
             for ((locator, nodes), totals) in locators.iter().zip(&totals) {
-                // A part is summed up on its own, so that the lock is taken once and not for every key.
+                // Sum locally, to lock once per batch instead of once per key.
                 let mut sums = vec![0_u64; *nodes];
                 for (hash, weight) in keys {
                     locator.count(*hash, *weight, &mut sums);
@@ -112,7 +112,7 @@ fn numbered(numbers: Range<u64>, zipf: Option<f64>) -> Vec<WeightedHash> {
     let mut key = format!("key:{:012}", numbers.start).into_bytes();
     let next = |number: u64| {
         let hash = xxh3_64(&key);
-        // Counting up in the digits saves formatting every key.
+        // Increment the digits in place to avoid formatting each key.
         for digit in key.iter_mut().rev() {
             *digit = if *digit == b'9' { b'0' } else { *digit + 1 };
             if *digit != b'0' {
@@ -165,7 +165,7 @@ fn read_file(path: &Path, pool: &Pool, add: impl Fn(&[u64]) -> Result<u64, Comma
     Ok(count + add(&hashes)?)
 }
 
-/// The hashes of a part stay in the processor's cache.
+/// Small enough for a batch to fit in the CPU cache.
 const PART_KEYS: u64 = 1 << 13;
 /// The weight of the most popular key. The sum of a part fits a `u64`.
 const FULL_WEIGHT: f64 = (1_u64 << 50) as f64;

@@ -86,5 +86,5 @@ fn gamma(shape: f64, rng: &mut Rng) -> f64 {
 
 /// The quantiles that bound a 99 % interval.
 pub const INTERVAL: [f64; 2] = [0.005, 0.995];
-/// Rings beyond so many loads only add their fullest node.
+/// After this many samples, only each ring's maximum load is kept.
 const MAX_LOADS: usize = 500_000;

@@ -16,7 +16,7 @@ pub trait Records {
 
     fn input(&self) -> &Input;
 
-    /// Tells the user how the file was understood.
+    /// Adds notes on how the file was parsed.
     fn describe(&self, report: &mut LoadReport);
 }
 

@@ -38,7 +38,7 @@ pub struct LineReader {
 
 #[derive(Default)]
 struct Peculiarities {
-    /// True if the first line has a mark of Windows, and if that is a carriage return.
+    /// True if the first line has a byte order mark or ends in CRLF.
     is_cleaned: bool,
     has_returns: bool,
     /// True if the file begins with [`EXACT`].
@@ -176,7 +176,7 @@ pub fn format_line(key: &[u8], value: &[u8], ttl: Option<Duration>) -> Vec<u8> {
     format!("\t{}\t{}{ttl}\n", escape::quoted(key), escape::quoted(value)).into_bytes()
 }
 
-/// Returns true if a carriage return in `line` ends the file, or is followed by a tab, as it is by another row.
+/// Detects CR-only line endings: a CR at the end of the file, or before a later tab.
 fn has_lone_return(line: &[u8]) -> bool {
     line.ends_with(b"\r") || line.iter().skip_while(|byte| **byte != b'\r').any(|byte| *byte == b'\t')
 }

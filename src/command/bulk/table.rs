@@ -15,7 +15,7 @@ use crate::command::response::LoadReport;
 pub struct TableReader {
     rows: csv::Reader<LineFeed>,
     layout: FileLayout,
-    /// Known from the first row on.
+    /// Set when the first row is read.
     columns: Option<Columns>,
 }
 
@@ -32,7 +32,7 @@ struct Columns {
 /// numbers would be wrong after CRLF.
 struct LineFeed {
     input: Input,
-    /// The bytes of the current line that the parser has.
+    /// Bytes of the current line already passed to the parser.
     taken: usize,
     /// The first line of the current row and its bytes so far, once it has begun.
     row: Option<(u64, Vec<u8>)>,
@@ -101,7 +101,7 @@ impl Records for TableReader {
 
 impl Columns {
     fn choose(line: u64, first: &StringRecord, layout: &FileLayout) -> Result<Columns, FileProblem> {
-        // It may be a dump that only has the name of a CSV file.
+        // This may be a native dump with a .csv extension.
         if layout.format.is_none() && first.as_slice().contains('\t') {
             let remedy = "add --as tsv or --as csv; if kvsim wrote the file, rename it to end in .tsv";
             return Err((format!("line {line} has tabs"), remedy));
@@ -165,7 +165,7 @@ impl Read for LineFeed {
     }
 }
 
-/// Checks that the cells are all that was `written`. The parser forgives a stray quote, and joins rows because of it.
+/// Checks the parsed cells against the raw text, because a stray quote makes the parser silently merge rows.
 fn check_quotes(row: &StringRecord, written: &str, line: u64) -> Result<(), FileProblem> {
     let mut rest = if line == 1 { written.strip_prefix('\u{feff}').unwrap_or(written) } else { written };
     for cell in row {

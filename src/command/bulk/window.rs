@@ -14,14 +14,14 @@ use xxhash_rust::xxh3::xxh3_128;
 pub(super) struct PutWindow<B: Backend> {
     /// The oldest first.
     in_flight: VecDeque<PendingPut<B>>,
-    /// The puts that wait for their batch to be full. A backend has either these or puts in flight.
+    /// Puts buffered for the next batch. A backend uses either this or `in_flight`.
     batch: Vec<(u64, KeyRequest)>,
     keys: HashSet<Key, ByToken<0>>,
-    /// The bytes of their values.
+    /// The total value size of pending puts.
     bytes: usize,
     /// The number of acknowledged puts.
     pub count: u64,
-    /// The hashes of the acknowledged keys. They take less memory than the keys, and are too long to collide.
+    /// Hashes of the acknowledged keys, to save memory. Collisions are negligible at 128 bits.
     written: BTreeSet<u128>,
     /// The acknowledged puts that have a TTL.
     pub ttls: u64,
@@ -72,7 +72,7 @@ impl<B: Backend> PutWindow<B> {
         let started = match KeyRequest::new(key, KeyAction::Put(value.into()), options) {
             Ok(request) if backend.max_batch() > 1 => return self.add_to_batch(backend, number, request, value.len()),
             Ok(request) => {
-                // Of two concurrent puts of a key either may win, but the later line must.
+                // Serialise puts to the same key, so that the later line wins.
                 while self.keys.contains(&request.key) {
                     self.wait_for_oldest(backend)?;
                 }
@@ -94,8 +94,8 @@ impl<B: Backend> PutWindow<B> {
             }
         }
 
-        // Other backends have the answer when they return from `start`. Nodes with a capacity would queue the puts, and
-        // might shed them or let them time out.
+        // Pipeline only on simulated nodes with unlimited capacity. Other backends block in `start`, and limited nodes
+        // might shed queued puts or let them time out.
         let overlaps =
             Cluster::downcast(backend).is_some_and(|it| it.setting(SettingName::Capacity) == Setting::Capacity(None));
         let max_puts = if overlaps { MAX_PUTS } else { 1 };
@@ -119,7 +119,7 @@ impl<B: Backend> PutWindow<B> {
     }
 
     fn add_to_batch(&mut self, backend: &mut B, number: u64, put: KeyRequest, bytes: usize) -> Result<(), FailedPut> {
-        // A large value goes alone, since a store limits the size of a request.
+        // Flush on a repeated key, or to stay within the store's request size limit.
         if self.keys.contains(&put.key) || self.bytes + bytes > MAX_BYTES {
             self.send_batch(backend)?;
         }
@@ -173,7 +173,7 @@ impl<B: Backend> PutWindow<B> {
                 let last_sent = self.in_flight.back().map_or(number, |put| put.number);
                 self.keys.clear();
                 for put in self.in_flight.drain(..) {
-                    // The backend keeps an answer until it is taken.
+                    // The backend retains each reply until it is collected.
                     drop(backend.wait_for(put.pending));
                 }
                 Err(FailedPut { number, last_sent, error: error.into() })
@@ -186,7 +186,7 @@ fn virtual_time(backend: &mut impl Backend) -> Option<Time> {
     Cluster::downcast(backend).map(|cluster| cluster.now())
 }
 
-/// Enough for many records in each commit. More would no longer fit into the processor's cache.
+/// Large enough for group commit, small enough for the CPU cache.
 const MAX_PUTS: usize = 128;
-/// It bounds the memory for large values.
+/// Bounds memory use with large values.
 const MAX_BYTES: usize = 1 << 20;

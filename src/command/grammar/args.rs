@@ -108,7 +108,7 @@ impl Args {
             let (command, usage) = (self.spec.name, self.spec.usage());
             return Err(UsageError::BadArgument { command, usage, typed: "-".to_owned(), expected });
         }
-        // Windows copies a path with double quotes, in which "data\new.tsv" has a line feed.
+        // In a pasted Windows path such as "data\new.tsv", `\n` becomes a line feed.
         if !named.is_empty() && text.contains(['\n', '\r', '\t', '\x08', '\x07']) {
             return Err(UsageError::EscapeInPath { typed: escape::abbreviated(&word) });
         }
@@ -241,7 +241,7 @@ impl Args {
     }
 }
 
-/// Converts a checked word. Only keys and values can be other than UTF-8, and they are never taken as text.
+/// Converts a validated word. Only keys and values may be invalid UTF-8, and they stay as bytes.
 fn into_text(word: Vec<u8>) -> String {
     String::from_utf8(word).unwrap_or_default()
 }

@@ -305,7 +305,7 @@ pub static SPECS: &[Spec] = &[
         .summary("Drops all messages between the sides. With one side, the rest of the cluster is the other. A -> B drops only the messages from A to B. Nodes on no side can talk to both. Several partitions can be active at once.")
         .example("partition node1,node2 | node3")
         .build(|args| {
-            // Spaces may stand around `,` and `|`, so the words are joined before they are parsed.
+            // Join the words first, because spaces may surround `,` and `|`.
             let typed = args.texts().join(" ").into_bytes();
             let (sides, is_one_way) =
                 units::sides(&escape::escaped(&typed)).ok_or_else(|| args.invalid(&typed, ArgKind::Sides))?;
@@ -346,7 +346,7 @@ pub static SPECS: &[Spec] = &[
         .example("disk node1 slow")
         .build(|args| {
             let id = args.text()?;
-            // The word is valid, so the only one that names no fault is `ok`.
+            // The word is already validated, so `None` means `ok`.
             let fault = args.optional(|name| DiskFault::ALL.into_iter().find(|fault| fault.name() == name));
             Ok(Command::Fault(FaultCommand::Disk { id, fault }))
         }),

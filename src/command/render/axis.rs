@@ -59,7 +59,7 @@ impl PlotLayout {
     }
 }
 
-/// Returns a function from the length of a bar to the place of its end. An infinite bar fills the axis.
+/// Returns a function that scales bar lengths to 0..=1. An infinite bar fills the axis.
 pub(crate) fn bar_scale(bars: &[(String, f64, String)], limit: Option<&(f64, String)>) -> impl Fn(f64) -> f64 + use<> {
     let lengths = bars.iter().map(|bar| bar.1).chain(limit.map(|limit| limit.0));
     let longest = lengths.filter(|length| length.is_finite()).fold(0.0, f64::max);
@@ -117,7 +117,7 @@ impl Axis {
 
 /// Returns multiples of a step, which is 1, 2 or 5 times a power of ten.
 fn linear_ticks((low, high): (f64, f64), max_steps: i32, min_step: f64) -> Vec<f64> {
-    // An axis needs a length. Values that are all zero get 0 to 1, and values that are all equal get zero as one end.
+    // Avoid an empty range: use 0 to 1 if all values are zero, or extend to zero if all are equal.
     let size = low.abs().max(high.abs());
     let (low, high) = if size < MAX_VALUE.recip() {
         (0.0, 1.0)
@@ -154,7 +154,7 @@ fn log_ticks((low, high): (f64, f64), max_steps: i32) -> Vec<f64> {
     // Both divisions round up: the ticks must cover all decades in at most `max_steps` steps.
     let stride = (top - bottom - 1) / max_steps + 1;
     let steps = (top - bottom - 1) / stride + 1;
-    // The end that is nearer to 1 stays: chances end at 100 %, and counts begin at 1.
+    // Anchor the end nearest 1: probabilities end at 100 %, and counts start at 1.
     let first = if top <= 0 { top - steps * stride } else { bottom };
     (0..=steps).map(|step| power(first + step * stride)).collect()
 }
@@ -187,7 +187,7 @@ fn is_log(scale: Scale) -> bool {
 const Y_STEPS: usize = 6;
 /// A rounding error of this size adds no tick.
 const SLACK: f64 = 1e-9;
-/// A tick beyond a greater value could be infinite.
+/// Larger values could overflow when rounded up to a tick.
 const MAX_VALUE: f64 = 1e290;
 
 #[cfg(test)]

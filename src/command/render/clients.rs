@@ -65,7 +65,7 @@ fn figures(out: &mut TextWriter, report: &ClientsReport) {
     if let (Some(Stall { requests, threshold, waited }), Load::Clients(clients)) = (report.stall, report.options.load) {
         let requests = counted(requests, "request");
         let threshold = timespan(threshold);
-        // The clients run side by side, so their time is the duration once for each of them.
+        // Total client time is the duration times the number of clients.
         let share = share(waited.as_micros(), report.took.as_micros().saturating_mul(clients as u64));
         out.line(&format!("stall: {requests} took over {threshold} and used {share} of the clients' time"));
     }
@@ -106,7 +106,7 @@ fn successful_reads(report: &ClientsReport) -> u64 {
     report.operations.last().map_or(0, |get| get.ok)
 }
 
-/// Names what makes the figures less than they seem.
+/// Warns about conditions that make the results misleading.
 fn caveats(out: &mut TextWriter, report: &ClientsReport) {
     let ClientsOptions { keys, value_size, .. } = report.options;
     let reads = successful_reads(report);
@@ -169,7 +169,7 @@ fn rates(out: &mut TextWriter, report: &ClientsReport) {
     }
 }
 
-/// Formats a number per second. A rare event must not be rounded to none.
+/// Formats a rate without rounding a nonzero value to 0.
 fn rate(per_second: f64) -> String {
     if per_second > 0.0 && per_second < 1.0 { "<1".to_owned() } else { grouped(per_second.round() as u64) }
 }
@@ -232,7 +232,7 @@ fn plots(report: &ClientsReport) -> Vec<Plot> {
     plots
 }
 
-/// Late successes are mentioned if they are more than one in so many.
+/// Late successes are reported if they exceed 1/N of all successes.
 const LATE_SHARE: u64 = 20;
 /// The label of each band takes a row.
 const MAX_BANDS: usize = 8;

@@ -58,7 +58,7 @@ pub(super) fn explained(
     name_middle(out, operation, trace);
 }
 
-/// Names a `goto` into the request. The times of a diagram count from its start, so `goto` cannot take them.
+/// Suggests a `goto` to the request's midpoint, since the diagram shows only relative times.
 fn name_middle(out: &mut TextWriter, operation: OperationKind, trace: &Explanation) {
     let half = Duration::from_micros(trace.took.as_micros() / 2);
     if half == Duration::ZERO {
@@ -171,7 +171,7 @@ fn arrow(nodes: &[&str], message: &TracedMessage, column: usize) -> String {
     let center = |node: &str| nodes.iter().position(|known| *known == node).unwrap_or(0) * column + column / 2;
     let from = center(&message.from);
     let to = center(&message.to);
-    // The head stands just before the receiver's lifeline, which stays visible.
+    // Draw the arrowhead just before the receiver's lifeline.
     let (tail, head, head_at) = if from < to { ('├', '►', to - 1) } else { ('┤', '◄', to + 1) };
     let head = if matches!(message.end, MessageEnd::Lost(_)) { 'x' } else { head };
     let shaft = if message.end == MessageEnd::InFlight { '╌' } else { '─' };

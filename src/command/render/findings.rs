@@ -41,7 +41,7 @@ pub(super) fn text(out: &mut TextWriter, findings: &Findings) {
     }
 }
 
-/// Returns the headline, the single figures, and a list for each table. Tables with the same name share a list.
+/// Returns the headline, the top-level fields, and a list per table. Same-named tables share a list.
 pub(super) fn json(findings: &Findings) -> Value {
     let row = |row: &Vec<Figure>| -> Value {
         row.iter().filter(|cell| !cell.field.is_empty()).map(|cell| (cell.field, cell.value.clone())).collect()
@@ -97,7 +97,7 @@ impl Column {
 
 /// Cuts a table into parts that fit `width`. Each has the key columns and at least one other.
 fn parts(columns: &[Column], key_columns: usize, width: usize) -> Vec<Vec<&Column>> {
-    // At least one column must be no key, or there would be no part at all.
+    // Keep at least one non-key column, or nothing would be drawn.
     let (keys, others) = columns.split_at(key_columns.min(columns.len().saturating_sub(1)));
     let mut parts: Vec<Vec<&Column>> = Vec::new();
     for column in others {
@@ -116,7 +116,7 @@ fn table_width(columns: &[&Column], limit: usize) -> usize {
 }
 
 fn draw_table(out: &mut TextWriter, columns: &[&Column], width: usize) {
-    // Words wrap as late as the window allows.
+    // Use the widest wrap limit that fits.
     let limit = (1..=width).rfind(|limit| table_width(columns, *limit) <= width).unwrap_or(1);
     let widths: Vec<usize> = columns.iter().map(|column| column.width(limit)).collect();
 
@@ -145,7 +145,7 @@ fn draw_table(out: &mut TextWriter, columns: &[&Column], width: usize) {
 /// The lines of an ordinary terminal. The prompt takes one.
 const SCREEN_HEIGHT: usize = 24;
 const GAP: &str = "  ";
-/// A table is cut into parts before its words wrap in narrower columns than this.
+/// The minimum wrap width before a table is split instead.
 const WRAP_WIDTH: usize = 22;
 
 #[cfg(test)]

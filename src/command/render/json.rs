@@ -237,7 +237,7 @@ fn verdict(verdict: &Verdict) -> Value {
     })
 }
 
-/// Describes an operation with the field names and words of a history's file.
+/// Serializes an operation using the history file's field names.
 fn history_operation(RecordedOp { line, client, outcome, action, .. }: &RecordedOp) -> Value {
     let value = match action {
         Action::Read(value) | Action::Write(value) | Action::Initial(value) => text_or_null(value),
@@ -315,7 +315,7 @@ fn traced(message: &TracedMessage, trace: &Explanation) -> Value {
     })
 }
 
-/// Returns the same fields on every backend. A figure that was not measured is null.
+/// Returns the same fields on every backend. Unmeasured values are null.
 fn ring_change(report: &RingChangeReport, base: TimeBase) -> Value {
     let count = |number: u64| report.is_counted().then_some(number);
     json!({
@@ -375,7 +375,7 @@ fn node_state(StatusReport { node, owns, host_id, .. }: &StatusReport) -> Value 
     })
 }
 
-/// A node that is down cannot be asked, so its own figures are null and not 0.
+/// Serializes stats, reporting null rather than 0 for nodes that are down.
 fn cluster_stats(stats: &StatsReport) -> Value {
     let mut object = derived(stats);
     for (index, _) in stats.nodes.iter().enumerate().filter(|(_, node)| node.state == NodeState::Down) {

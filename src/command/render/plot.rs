@@ -142,7 +142,7 @@ fn band_label(start: usize, length: usize, label: &str, width: usize) -> String 
     }
 }
 
-/// Returns a row of at most `width` columns with the top of a vertical line at `column`, and its label on the side that has room.
+/// Returns a row that labels the vertical line at `column`, on whichever side fits within `width`.
 fn flag(width: usize, column: usize, label: &str) -> String {
     let left = column.saturating_sub(1);
     let right = width.saturating_sub(column + 2);
@@ -163,7 +163,7 @@ struct Canvas {
 }
 
 impl Canvas {
-    /// Joins points with straight lines. Returns the cells on the way.
+    /// Joins points with straight lines, and returns the cells touched.
     fn curve(&mut self, points: &[(f64, f64)], color: AnsiColor) -> Vec<usize> {
         // Positions count in dots, from the middle of the first cell to the middle of the last, where the ticks are.
         let width = 2.0 * (self.columns - 1) as f64;
@@ -178,7 +178,7 @@ impl Canvas {
                 let x = (from.0 + part * (to.0 - from.0)) as usize;
                 let y = (from.1 + part * (to.1 - from.1)) as usize;
                 let cell = y / 4 * self.columns + x / 2;
-                // `max` turns a space, a band or the line of a mark into the empty pattern, and keeps earlier dots.
+                // `max` resets spaces and band shading to the empty pattern, but keeps existing dots.
                 let dots = u32::from(self.cells[cell].0).max(NO_DOTS) | DOTS[y % 4][x % 2];
                 self.cells[cell] = (char::from_u32(dots).unwrap_or(' '), color.on_default());
                 path.push(cell);

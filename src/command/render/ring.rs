@@ -100,7 +100,7 @@ fn summary(ring: &RingReport) -> String {
     format!("{}, {vnodes}, {replicas} per key", counted(ring.owners.len() as u64, "node"))
 }
 
-/// Returns true if a node gets a row. Of many nodes only the replicas do, and those with the largest and smallest share.
+/// Returns true if a node gets a row. Large rings show only the replicas and the largest and smallest owners.
 fn is_shown(ring: &RingReport, owner: &OwnerReport, replicas: &[String]) -> bool {
     if ring.owners.len() <= MAX_NODES || replicas.contains(&owner.id) {
         return true;
@@ -192,7 +192,7 @@ impl<'a> RingWindow<'a> {
             // A node is a replica only once, so the walk skips its later tokens.
             let mark = format!(" {} ", if nth == 0 { rank.copied().unwrap_or_default() } else { "skip" });
             let is_free = |at: &usize| cells[*at..*at + mark.len()].iter().all(|cell| matches!(cell, '-' | ' '));
-            // A rank moves past the tokens that are in its way. "skip" stands at its own token, or nowhere.
+            // Rank labels shift right past other tokens. "skip" is omitted if it does not fit.
             let last = if nth == 0 { self.columns } else { column + 1 };
             if let Some(at) = (column + 1..=last).find(is_free) {
                 cells.splice(at..at + mark.len(), mark.chars());
@@ -205,16 +205,16 @@ impl<'a> RingWindow<'a> {
 const RANKS: [&str; kvsim_core::types::MAX_COPIES] = ["1st", "2nd", "3rd", "4th", "5th", "6th", "7th"];
 /// The number of hashes.
 const WHOLE_RING: u128 = 1 << 64;
-/// A ring with at most so many tokens is drawn whole.
+/// Rings with up to this many tokens are drawn in full.
 const MAX_TOKENS: usize = 24;
-/// In a ring with at most so many nodes, each gets a row.
+/// Rings with up to this many nodes show every node.
 const MAX_NODES: usize = 12;
 const MAX_WIDTH: usize = 79;
 /// The columns for a percentage, for its bar, and for the longest mark behind a token.
 const SHARE_WIDTH: usize = 8;
 const BAR_WIDTH: usize = 12;
 const MARK_WIDTH: usize = 6;
-/// The bars give way if the ring would get fewer columns.
+/// The minimum width of the ring drawing. The bars are hidden to preserve it.
 const MIN_COLUMNS: usize = 30;
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ pub(super) fn cluster(out: &mut TextWriter, stats: &StatsReport) {
     let states = column("", stats.nodes.iter().map(unusual_state));
     let mut numbers = number_columns(stats);
 
-    // A narrow terminal loses numbers from the right, so that the bars keep their least length.
+    // On a narrow terminal, drop columns from the right to preserve the minimum bar length.
     let used = |numbers: &[Vec<String>]| -> usize {
         numbers.iter().chain([&labels, &states]).map(|cells| widest(cells) + 2).sum()
     };

@@ -87,14 +87,14 @@ pub(super) fn record_words(record: &LogRecord) -> (&'static str, String) {
     }
 }
 
-/// The node's own records are dim, so that the writes of keys stand out.
+/// Formats a record, dimming control records so that writes stand out.
 fn record_row(record: &LogRecord, remark: String) -> Row {
     let (kind, content) = record_words(record);
     let is_dim = matches!(record, LogRecord::Control(..));
     Row { number: grouped(record.sequence()), content: format!("{kind} {content}"), remark, is_dim }
 }
 
-/// Says which records a crash can take.
+/// Reports which records a crash could lose.
 fn at_risk(out: &mut TextWriter, report: &LogReport) {
     let WalProgress { appended, written, synced } = report.progress;
     if synced >= appended {
@@ -132,14 +132,14 @@ fn lost(out: &mut TextWriter, LogLoss { at, power_loss, after, count, records: l
     list(out, last.iter().map(|record| record_row(record, "lost".to_owned())).collect());
 }
 
-/// Says what merges have freed, and what they can.
+/// Reports what compaction has reclaimed and can still reclaim.
 fn garbage(out: &mut TextWriter, report: &LogReport) {
     let mut parts = Vec::new();
     if report.obsolete > 0 {
         let records = counted(report.obsolete, "obsolete record");
         parts.push(format!("compaction can free {records}, {}", bytes(report.obsolete_bytes)));
     }
-    // The records that a merge keeps have their old numbers.
+    // Compaction preserves sequence numbers.
     let merged = report.progress.appended.saturating_sub(report.records);
     if merged > 0 {
         parts.push(format!("compaction has freed {}", counted(merged, "record")));
@@ -149,7 +149,7 @@ fn garbage(out: &mut TextWriter, report: &LogReport) {
     }
 }
 
-/// Names the records after the number `after`, up to `last`.
+/// Formats the record range `after + 1..=last`.
 fn records(after: u64, last: u64) -> String {
     match last - after {
         1 => format!("record {}", grouped(last)),
@@ -266,7 +266,7 @@ pub(super) fn traced(out: &mut TextWriter, TracedStorage { sync, lookups, append
     if !appends.is_empty() {
         out.dim(&policy(*sync));
     }
-    // The first put of a session meets the syncs of the election.
+    // A session's first put often overlaps the election's fsyncs.
     if *sync != SyncPolicy::Always && appends.iter().any(|append| append.synced.is_some()) {
         out.dim("a sync covers the whole log, and votes and ring changes force one");
     }

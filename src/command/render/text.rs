@@ -412,7 +412,7 @@ fn help_text(out: &mut TextWriter, subject: HelpSubject) {
     for line in help::text(subject, out.style.width) {
         out.line(&line);
     }
-    // Only live nodes run by the wall clock, and they lack some commands.
+    // Live nodes lack some commands. Engine help is never wrapped in `Live`.
     if out.base == TimeBase::Wall {
         for line in help::simulated_only(subject, out.style.width) {
             out.line(&line);

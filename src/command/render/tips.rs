@@ -40,7 +40,7 @@ pub(crate) fn tip(response: &Response) -> Option<Tip> {
             ("kill", format!("advance 5s gives the others time to notice; restart {node} brings it back"))
         }
         Response::ClientsStarted { options, .. } => {
-            // Their last requests end after their time is over. A load of keys ends by itself.
+            // Allow time for the last requests to finish. `ycsb-load` has no fixed duration.
             let long_enough = if options.duration == Duration::MAX {
                 Duration::from_secs(60)
             } else {

@@ -51,7 +51,7 @@ pub(super) fn text(out: &mut TextWriter, verdict: &Verdict, is_own: bool) {
     }
 }
 
-/// Returns the reason why a history without a violation does not pass, if the search has decided every key.
+/// Explains an undecided verdict when the search itself did not give up.
 fn why_undecided(verdict: &Verdict) -> String {
     let Omissions { inexpressible_keys, shared_keys, is_full } = &verdict.omissions;
     let left_out = (inexpressible_keys.len() + shared_keys.len()) as u64;
@@ -86,7 +86,7 @@ fn anomalies(out: &mut TextWriter, anomalies: &Anomalies, acknowledged: u64) {
     if unchecked_writes > 0 {
         let (some, all) = (grouped(unchecked_writes), counted(acknowledged, "acknowledged write"));
         out.line(&format!("{some} of {all} not checked for loss: overwritten, or not read at the end"));
-        // These are a sample of all writes in which each loss shows.
+        // Write-once keys are a sample in which overwrites cannot mask a loss.
         if sole_writes > 0 {
             let (lost, all) = (grouped(lost_sole_writes), grouped(sole_writes));
             out.line(&format!("keys written once: {lost} of {all} lost ({})", share(lost_sole_writes, sole_writes)));
@@ -120,7 +120,7 @@ pub(crate) struct ProofDiagram<'a> {
     pub claim: String,
     /// The operations to draw, sorted by start.
     pub rows: Vec<&'a RecordedOp>,
-    /// Their moments, in order.
+    /// Their start and end ticks, sorted and deduplicated.
     pub ticks: Vec<u64>,
 }
 
@@ -134,7 +134,7 @@ impl ProofDiagram<'_> {
             }
         };
 
-        // A long proof mostly has indeterminate writes that might have helped. They are the first to be left out.
+        // Long proofs consist mostly of indeterminate writes, so drop those first.
         let mut rows: Vec<&RecordedOp> = operations.iter().rev().collect();
         rows.sort_by_key(|operation| operation.outcome == OpStatus::Indeterminate);
         rows.truncate(MAX_ROWS);
@@ -162,7 +162,7 @@ fn violation(out: &mut TextWriter, violation: &Proof) {
     }
 }
 
-/// Two violations are more often mistakes in the recording than in the store.
+/// Adds hints for two common recording mistakes that look like violations.
 fn recording_hint(out: &mut TextWriter, proof: &Proof) {
     if proof.suggests_initial_value {
         out.dim("hint: if the key had a value when the test began, record it first, with the f initial");
@@ -172,7 +172,7 @@ fn recording_hint(out: &mut TextWriter, proof: &Proof) {
     }
 }
 
-/// Draws a row for each operation, with a bar from its start to its end. Only the order of the moments is to scale.
+/// Draws each operation as a bar from start to end. The axis shows order, not duration.
 fn diagram(out: &mut TextWriter, proof: &ProofDiagram) {
     let ProofDiagram { rows: operations, ticks, .. } = proof;
     let column = |title: &str, cell: fn(&RecordedOp) -> String| -> Vec<String> {

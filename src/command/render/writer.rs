@@ -26,7 +26,7 @@ impl Default for TextStyle {
     }
 }
 
-/// A buffer for text output. It escapes all text, and is the only place that adds colour.
+/// A buffer for text output. It adds colour, and escapes everything except raw values.
 ///
 /// On a terminal, lines are folded between words at the edge of the window. Rows are never folded.
 #[derive(Debug)]

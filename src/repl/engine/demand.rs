@@ -34,5 +34,5 @@ fn of_file(path: &Path) -> io::Result<Demand> {
     Ok(Demand::of_puts(lines, bytes))
 }
 
-/// The longest key of a `fill`, with the session's prefix and its value.
+/// The maximum size of a `fill` entry: prefix, key and value.
 const FILL_BYTES: u64 = "kvsim:0123abcd:key1000000value1000000".len() as u64;

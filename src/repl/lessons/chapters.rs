@@ -108,7 +108,7 @@ impl Exercise {
 
     /// Returns the allowed commands, separated by commas.
     pub(crate) fn allowed_commands(&self) -> String {
-        // Beside the bare name, a whole command allows nothing more. It is there to be a button on the page.
+        // Omit specific forms if the bare name is allowed. They exist only as buttons for the page.
         let needed = self.allowed.iter().filter(|it| it.arguments.is_empty() || !self.allows(it.name, &[]));
         needed.map(AllowedCommand::text).collect::<Vec<_>>().join(", ")
     }
@@ -219,7 +219,7 @@ impl Chapter {
 
 /// Returns the chapters of `kvsim demo`.
 pub(crate) fn tour() -> Vec<Chapter> {
-    // Tests check that this file and that of the lessons have no error.
+    // Tests verify that the built-in tour and lessons parse.
     read(include_str!("tour.kvsim"), "", &FileAccess::Any).unwrap_or_default()
 }
 
@@ -270,7 +270,7 @@ pub fn read(script: &str, name: &str, access: &FileAccess) -> Result<Vec<Chapter
         let located = |problem| format!("line {number}: {problem}");
         match marked {
             Some(("# chapter:", title)) if chapter.steps.is_empty() => {
-                // The title replaces that of a chapter without steps, such as the one that a script begins with.
+                // Retitle an empty chapter, such as the implicit first one.
                 chapter.title = title.to_owned();
                 chapter.continues = false;
             }
@@ -296,7 +296,7 @@ pub fn read(script: &str, name: &str, access: &FileAccess) -> Result<Vec<Chapter
     }
     chapters.push(chapter);
 
-    // A question or an exercise takes several lines, so only now can it be found incomplete.
+    // Questions and exercises span several lines, so validate them last.
     for step in chapters.iter().flat_map(|chapter| &chapter.steps) {
         match step {
             // Each choice needs a letter of its own.
@@ -319,5 +319,5 @@ const MARKS: [&str; 14] = [
     "# chapter:", "# continue:", "# with:", "#:", "#=", "# question:", "# right:", "# wrong:", "# why:",
     "# exercise:", "# allowed:", "# goal:", "# hint:", "# solution:",
 ];
-/// The right answer of a question that has none yet.
+/// Placeholder until `# right:` is parsed.
 const NOT_GIVEN: usize = usize::MAX;

@@ -169,7 +169,7 @@ impl ExerciseGoal {
         }
 
         let now = match (&self.measure, value.as_deref()) {
-            // Its text already says that the opposite is the case.
+            // The goal is boolean, so the current value is implied.
             (Measure::Cached(..), Some(_)) => return Some(self.text.clone()),
             (_, Some(value)) => value,
             (Measure::Value(..), None) => "the node is down, or still writing",
@@ -237,7 +237,7 @@ fn copies(cluster: &Cluster) -> BTreeSet<(Vec<u8>, String)> {
         let replicas = cluster.locate(&key).map(|placement| placement.replicas).unwrap_or_default();
         replicas.into_iter().map(move |node| (key.clone(), node))
     };
-    // An interrupt would end `Cluster::keys`, and a goal must not be judged without the keys.
+    // Avoid `Cluster::keys`, because an interrupt would leave the key list incomplete.
     let keys = cluster.world_view().stored_keys().keys;
     keys.iter().map(|key| key.bytes().to_vec()).flat_map(with_replicas).collect()
 }

@@ -44,12 +44,12 @@ pub(super) struct Course {
     pub records: bool,
 }
 
-/// The progress of the student in an exercise. kvsim cannot tell a dead end from a detour, so it reports both.
+/// Tracks when to remind the student of unmet goals.
 #[derive(Default)]
 struct Attempt {
     /// The unmet goals at the start, or at the last report.
     known_goals: Vec<String>,
-    /// True if the present line has run a command that does more than look.
+    /// True if the current line ran a command other than an inspection.
     has_acted: bool,
     /// The number of such lines since the last report.
     silent_lines: usize,
@@ -209,7 +209,7 @@ impl Lesson {
 
     /// Returns true if the current exercise rejects the command `name` regardless of its arguments.
     pub fn refuses(&self, name: &str) -> bool {
-        // An alias such as `set` is more often a word of a sentence.
+        // Ignore aliases such as `set`, which appear in hints as ordinary words.
         let spec = grammar::find(name).filter(|spec| spec.name == name);
         let (Some(exercise), Some(spec)) = (self.exercise(), spec) else { return false };
         let is_listed = exercise.allowed.is_empty() || exercise.allowed.iter().any(|allowed| allowed.name == spec.name);
@@ -318,7 +318,7 @@ impl Lesson {
         Ok(())
     }
 
-    /// Judges a choice, or shows the right answer, and goes on.
+    /// Grades a choice or reveals the answer, then continues.
     fn reveal(
         &mut self,
         question: &QuizQuestion,
@@ -333,7 +333,7 @@ impl Lesson {
         self.play_from(self.step + 1, console)
     }
 
-    /// A choice is given by its letter or its text.
+    /// Parses a lesson command, or a choice given by letter or text.
     fn parse_word(&self, text: &str) -> Option<LessonWord> {
         Some(match text.to_ascii_lowercase().as_bytes() {
             [letter @ b'a'..=b'z'] | [letter @ b'a'..=b'z', b')'] => LessonWord::Choice(usize::from(letter - b'a')),
@@ -348,7 +348,7 @@ impl Lesson {
                     |choice: &String| choice.trim_end_matches('.').eq_ignore_ascii_case(text.trim_end_matches('.'));
                 match choices.iter().position(is_typed) {
                     Some(at) => LessonWord::Choice(at),
-                    // Another number could mean a choice's position, so it only brings the request for a letter.
+                    // Other numbers are ambiguous, so prompt for a letter.
                     None if text.parse::<u64>().is_ok() => LessonWord::Choice(usize::MAX),
                     None => return None,
                 }
@@ -437,7 +437,7 @@ pub(super) fn print(paragraph: &str, Console { output, .. }: &mut Console) -> io
     output.answer("lesson", &Response::Demonstrated(lines))
 }
 
-/// The driver of a lesson's own lines. They fail on purpose, so their errors are answers.
+/// Drives a lesson's scripted lines. Some fail on purpose, so errors print as normal output.
 struct Teacher {
     access: FileAccess,
     is_quiet: bool,
@@ -474,5 +474,5 @@ pub(super) const TYPED_BY_LESSON: &str = "  # typed by the lesson";
 pub(super) const MISSES_GOAL: &str = "warning: the lesson's own solution misses its goal";
 const LESSON_COMMANDS: &str = "In a lesson, a letter answers a question, and hint and solution help with an exercise. \
     Also: again starts over, next skips ahead, and leave returns to your own cluster.";
-/// The lines that may change the cluster in a row before an exercise says what is missing. A solution has a few steps.
+/// The number of lines without progress allowed before a reminder, since solutions take several steps.
 const MAX_SILENT_LINES: usize = 2;

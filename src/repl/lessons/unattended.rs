@@ -51,7 +51,7 @@ pub fn export(
     loop {
         while lesson.step().is_some() {
             if let Some(solution) = lesson.exercise().map(|exercise| exercise.solution.clone()) {
-                // The steps after an exercise take it as solved.
+                // Later steps assume that the exercise is solved.
                 if solution.is_empty() {
                     break;
                 }

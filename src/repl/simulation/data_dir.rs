@@ -76,7 +76,7 @@ impl DataDir {
         Ok(Backing::Disk(Arc::new(copy)))
     }
 
-    /// Replaces the files of the cluster of `nodes` by those that `build` makes from the snapshot.
+    /// Restores the initial snapshot and runs `build` on it, replacing the current files.
     pub fn rebuild<T>(
         &mut self,
         nodes: &[String],
@@ -95,7 +95,7 @@ impl DataDir {
         nodes: &[String],
         build: impl FnOnce(Backing) -> Result<T, ReplayError>,
     ) -> Result<T, ReplayError> {
-        // With the old id, a backup of an old WAL would pass as one of the new cluster.
+        // Use a new id, so that old WAL backups are not mistaken for this cluster's.
         let new_uid = boot_id::random();
         let backing = Backing::Directory { locked: self.locked.clone(), replicas: None, vnodes: None, new_uid };
         let built = self.rewrite(nodes, |_| build(backing))?;
@@ -123,7 +123,7 @@ impl DataDir {
         let old_error = disk.replace_error(None);
         let old_files = disk.close_files();
         let built = rewrite::begin(&*disk).map_err(disk_failed).and_then(|()| {
-            // A crash discards these files until the commit has synced them all.
+            // Skip fsyncs: the commit syncs everything, and an earlier crash discards these files.
             let built = disk.without_syncs(|| build(self));
             if let Some(error) = disk.error() {
                 return Err(disk_failed(error));
@@ -138,7 +138,7 @@ impl DataDir {
         {
             return Err(ReplayError::DirectoryLost(self.lost_by.insert(error.to_string()).clone()));
         }
-        // An error of the rewrite itself has not affected the cluster.
+        // After a rollback, restore the earlier error state. After a commit, clear it.
         disk.replace_error(old_error.filter(|_| built.is_err()));
         built
     }
@@ -153,7 +153,7 @@ impl DataDir {
         restored.map_err(disk_failed)
     }
 
-    /// Refuses a directory that somebody has added since the start, such as the backup of a node.
+    /// Fails on subdirectories that belong to no node, such as a user's backup.
     fn check_only_own_directories(&self, nodes: &[String]) -> Result<(), ReplayError> {
         let names = self.disk.list("").map_err(disk_failed)?;
         // A rewrite does not touch what recovery has moved aside.
@@ -231,7 +231,7 @@ fn chunks(size: u64) -> impl Iterator<Item = (u64, usize)> {
     (0..size).step_by(CHUNK_BYTES).map(move |at| (at, (size - at).min(CHUNK_BYTES as u64) as usize))
 }
 
-/// A chunk stays in the processor's cache from its read to its write.
+/// Small enough to stay in the CPU cache while copying.
 const CHUNK_BYTES: usize = 256 << 10;
-/// The bytes of a snapshot that stay in memory. Data that a person has typed fits, and needs no room on a disk.
+/// Larger snapshots spill to a temporary file.
 const MAX_SNAPSHOT_IN_MEMORY: usize = 32 << 20;

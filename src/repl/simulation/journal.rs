@@ -154,7 +154,7 @@ impl Journal {
         self.bytes >= MAX_JOURNAL_MIB << 20
     }
 
-    /// Adds an entry that has just run, and that discards nothing.
+    /// Appends an entry without discarding undone ones. Does nothing if the journal is full.
     pub fn push(&mut self, entry: Entry) {
         if self.is_full() {
             return;
@@ -245,7 +245,7 @@ impl Entry {
     }
 
     fn bytes(&self) -> usize {
-        // The command holds the words of the text once more.
+        // Count the text twice, because the parsed command holds a copy.
         ENTRY_BYTES + 2 * self.text().len() + self.answer.as_ref().map_or(0, |answer| answer.bytes())
     }
 }

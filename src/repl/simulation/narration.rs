@@ -51,7 +51,7 @@ pub fn command(text: &str) -> RecordedEvent {
     RecordedEvent::Command { text: cut(text) }
 }
 
-/// Renders a result. Its sentences have no line breaks, because the page makes its own.
+/// Renders a result without wrapping, which the page does itself.
 fn answer(result: &CommandResult, cluster: &Cluster) -> RecordedEvent {
     let style = TextStyle::default();
     let (bytes, plots) = match result {

@@ -22,7 +22,7 @@ use crate::repl::{CtrlC, verdict};
 /// The state that a replay rebuilds.
 pub struct Player {
     pub cluster: Cluster,
-    /// It follows the commands only while the cluster is recording.
+    /// Updated only while the cluster is recording.
     pub picture: Picture,
     /// The reports that the driver has not taken yet.
     pub reports: Vec<Report>,
@@ -85,7 +85,7 @@ impl Player {
         effect: Effect,
         progress: ProgressFn<'_>,
     ) -> CommandResult {
-        // A transaction would lack a step that stopped halfway, and its commit would apply the rest.
+        // Never stop a transaction step halfway, or the commit could apply a partial transaction.
         let is_step = matches!(command, Command::Data(_)) && self.cluster.transactions().current().is_some();
         self.begin(entry, !is_step);
         let hash = self.cluster.event_hash();
@@ -111,12 +111,12 @@ impl Player {
         if self.cluster.transactions().changes() != changes {
             entry.outcome.impact = entry.outcome.impact.max(Impact::Attempt);
         }
-        // Cleaning up after a refused command must not discard more than that command did.
+        // Aborting a spoiled transaction must not discard the redo history.
         if was_spoiled && matches!(command, Command::Transaction(TransactionCommand::Abort { .. })) {
             entry.outcome.impact = entry.outcome.impact.min(Impact::Attempt);
         }
 
-        // A dump may have ended early because of its file, which a replay does not write.
+        // A file error may have cut the dump short, so record where the replay must stop.
         let (stopped, polls) = self.cluster.stopped();
         let last_poll = if matches!(command, Command::Bulk(BulkCommand::Dump { .. })) { Some(polls) } else { stopped };
         entry.stop = entry.stop.or(last_poll.map(Stop::Poll));
@@ -150,7 +150,7 @@ impl Player {
         match (&entry.answer, result) {
             (Some(answer), _) if entry.stopped_at().is_none() => self.narrate(|_| (**answer).clone()),
             (None, Some(result)) => self.narrate(|cluster| Narration::of(result, cluster)),
-            // It has no answer, or `goto` has stopped it before that.
+            // There is no response, or `goto` stopped the entry first.
             _ => {}
         }
         self.report(ended);
@@ -159,7 +159,7 @@ impl Player {
     /// Takes the reports of background work that has finished.
     pub fn take_ended(&mut self) -> Vec<Report> {
         let mut ended = Vec::from_iter(iter::from_fn(|| command::take_ended(&mut self.cluster)));
-        // A `fill` or a `load` leaves a whole window of puts.
+        // A stopped `fill` or `load` leaves many puts in flight, so summarise them.
         let more = Vec::from_iter(ended.extract_if(MAX_SHOWN_REQUESTS.min(ended.len()).., |(name, _)| *name == "put"));
         let mut notes = self.cluster.take_restores();
         if !more.is_empty() {
@@ -222,7 +222,7 @@ impl Player {
     }
 }
 
-/// Judges what a command has done to the cluster. It `has_played` if time has passed or an event has happened.
+/// Classifies a command's impact. `has_played` is true if time passed or an event ran.
 fn impact(effect: Effect, result: &CommandResult, has_played: bool) -> Impact {
     match (effect, result) {
         // `back` must name the steps that a spoiled transaction has refused, so that the user repeats them.

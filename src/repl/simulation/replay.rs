@@ -36,7 +36,7 @@ pub fn replay(
 ) -> Result<Player, ReplayError> {
     check_files(entries)?;
     let opened = Player::open(config, backing, records, interrupt);
-    // An interrupt may end a wait of the opening, with the error of that wait.
+    // Check this first, because an interrupt can make opening fail with an unrelated error.
     check_interrupt(interrupt)?;
     let (mut player, _) = opened.map_err(|error| {
         let diagnostic = error.diagnostic();
@@ -58,7 +58,7 @@ pub fn replay(
             let why = format!("'{}' has a different result when it is replayed", entry.short_text());
             return Err(ReplayError::impossible(why, NEW_SESSION));
         }
-        // An unanswered operator's command continues only as a ring change. Otherwise it would silently vanish.
+        // A stopped admin command continues only if it started a ring change. Otherwise it would be lost.
         let is_operator = matches!(entry.action, Action::Execute(Command::Operator(_), _));
         let vanishes = || is_operator && entry.outcome.result.has_failed && player.cluster.change_under_way().is_none();
         let is_new_stop = proof.is_none() && entry.stop.is_some();

@@ -1,4 +1,4 @@
-//! Writes the journal as a script that reaches the same event hash.
+//! Writes the journal as a script, noting anything that prevents an exact replay.
 
 use std::collections::BTreeSet;
 
@@ -40,7 +40,7 @@ pub fn write(simulation: &Simulation) -> SavedScript {
             text += &format!("{line}{comment}\n");
             continue;
         };
-        // The time is one on the session's last ring.
+        // The stop time is only valid on the session's final ring.
         if vnodes != player.ring().vnodes {
             vnodes = player.ring().vnodes;
             text += &format!("config vnodes {vnodes}{comment}\n");
@@ -59,7 +59,7 @@ fn line(entry: &Entry) -> Option<String> {
         _ if entry.outcome.result.has_failed && entry.outcome.impact == Impact::None => None,
         Action::Execute(..) | Action::ReadAll(_) | Action::SetVnodes(_) => Some(entry.text().to_owned()),
         Action::Spoil(step) => {
-            // The step itself might work in a script. This word is no command and no name, so it fails everywhere.
+            // The original step might succeed in a script, so emit a placeholder that always fails.
             let word = escape::quoted(format!("failed: {}", step.text()).as_bytes());
             Some(match entry.outcome.spoiled? {
                 Spoils::Current => word,

@@ -61,8 +61,8 @@ impl Simulation {
         Ok(self.travelled(Direction::Forward, commands))
     }
 
-    /// Refuses to leave a transaction whose `begin` has failed since the last undo. No `redo` could bring that
-    /// transaction back, so its remaining steps would run one by one.
+    /// Blocks time travel inside a transaction whose `begin` failed since the last undo. `redo` could not restore the
+    /// transaction, so its remaining steps would run non-atomically.
     fn check_may_travel(&self) -> Result<(), ReplayError> {
         match self.journal.failed_begin() {
             Some(begin) if self.cluster().transactions().failed_step().is_some() => {
@@ -86,11 +86,11 @@ impl Simulation {
         !self.journal.undone().is_empty()
     }
 
-    /// Returns a confirmation prompt if `goto` would undo more than the last command in a data directory.
+    /// Returns a confirmation prompt if `goto` would undo or discard several commands in a data directory.
     pub fn question_before_goto(&self, time: Time) -> Option<String> {
         let directory = self.directory.as_ref()?.name();
         if time > self.cluster().now() {
-            // The user may take this for the way back to the present.
+            // The user may mistake a forward `goto` for `redo`.
             let undone =
                 self.journal.describe_undone().filter(|_| missing_commands(self.journal.undone(), []).len() > 1)?;
             return Some(format!("Discard {undone} instead of using redo?"));
@@ -196,7 +196,7 @@ impl Simulation {
     ) -> Result<bool, ReplayError> {
         let whole = past[..end].partition_point(|entry| entry.outcome.ended <= time).max(self.journal.checkpoint());
         let Some(running) = past.get(whole) else { return Ok(false) };
-        // The time is one on the present ring, so that ring stays.
+        // Keep the current ring, because `time` is only valid on it.
         let ring = past[whole..].iter().rfind(|entry| entry.vnodes().is_some());
         let ring = ring.map(|entry| Entry { outcome: Default::default(), ..entry.clone() });
 
@@ -211,7 +211,7 @@ impl Simulation {
         self.undo(past, whole, ring, progress).map(|()| true)
     }
 
-    /// Keeps the first `count` entries of the past, and runs `detour` after them. Refuses if `redo` could not return.
+    /// Replays the first `count` entries, then `detour`. Fails if the rest could not be redone.
     fn undo(
         &mut self,
         past: &[Entry],
@@ -310,5 +310,5 @@ fn cannot_go_back(error: ReplayError) -> CommandError {
     error.trying_to("go back")
 }
 
-/// The most commands whose different results are named.
+/// The maximum number of differing results to list.
 const MAX_DIFFERENCES: usize = 5;
